@@ -1,4 +1,4 @@
-//! Puts many patches into one copy of `raft-core`, each behind a run-time switch.
+//! Puts many patches into one copy of `raft-core` and `raft-runtime`, each behind a run-time switch.
 //!
 //! The compiler guides the process. An error inside the branch of a patch excludes that patch,
 //! and an error about a `const` function that calls a patched function removes that `const`.
@@ -19,20 +19,21 @@ use crate::{
 /// The environment variable that holds the id of the active patch. Without it, no patch is active.
 pub const SWITCH_VARIABLE: &str = "RAFT_PATCH";
 
-const CORE_SOURCES: &str = "raft-core/src/";
-const CORE_ROOT: &str = "raft-core/src/lib.rs";
+/// The packages whose patches can be switched, and the directories of their sources.
+const PACKAGES: [(&str, &str); 2] =
+    [("raft-core", "raft-core/src/"), ("raft-runtime", "raft-core/runtime/src/")];
 
 /// The compiler's code for a call to a non-`const` function in a `const` function.
 const NON_CONST_CALL: &str = "E0015";
 
-/// Returns whether `patch` changes nothing but function bodies in `raft-core`.
+/// Returns whether `patch` changes nothing but function bodies in `raft-core` and `raft-runtime`.
 ///
 /// # Errors
 /// Fails if the patch does not apply to the source below `root`.
 pub fn is_switchable(patch: &Patch, root: &Path) -> Result<bool, Error> {
     for (file, patched) in patch.apply(root)? {
         let original = read(root, &file)?;
-        if !file.starts_with(CORE_SOURCES)
+        if !PACKAGES.iter().any(|(_, sources)| file.starts_with(sources))
             || !Outline::new(&original).differs_only_in_bodies(&Outline::new(&patched))
         {
             return Ok(false);
@@ -58,16 +59,21 @@ pub fn make_switchable(
             weaver.patched.insert(number, patch.apply(workspace.source())?);
         }
     }
+    let packages = weaver.packages();
+    let roots: Vec<String> = packages.iter().map(|(_, path)| format!("{path}lib.rs")).collect();
     // The loop ends because each round excludes a patch, removes a `const`, or returns.
     loop {
-        let woven = weaver.weave(workspace.source())?;
+        let woven = weaver.weave(workspace.source(), &roots)?;
         let mut sources: Sources =
             woven.iter().map(|(file, woven)| (file.clone(), woven.text.clone())).collect();
-        sources.entry(CORE_ROOT.to_owned()).or_default().push_str(&switch(patches));
+        for root in &roots {
+            sources.entry(root.clone()).or_default().push_str(&switch(patches));
+        }
         workspace.sync(&sources)?;
 
         let mut check = workspace.cargo("check");
-        check.args(["-p", "raft-core", "--lib", "--message-format=json"]);
+        check.args(packages.iter().flat_map(|(name, _)| ["-p", name]));
+        check.args(["--lib", "--message-format=json"]);
         let output = check.output().map_err(Error::at("cargo"))?;
         if output.status.success() {
             return Ok(weaver.patched.keys().map(|number| patches[*number].id.clone()).collect());
@@ -113,9 +119,17 @@ struct Weaver {
 }
 
 impl Weaver {
-    fn weave(&self, root: &Path) -> Result<BTreeMap<String, Woven>, Error> {
+    /// Returns the packages that need the switch: `raft-core`, and any other that a patch changes.
+    fn packages(&self) -> Vec<(&'static str, &'static str)> {
+        let files = || self.patched.values().flat_map(Sources::keys);
+        let [core, others @ ..] = PACKAGES;
+        let changed = others.into_iter().filter(|(_, path)| files().any(|it| it.starts_with(path)));
+        [core].into_iter().chain(changed).collect()
+    }
+
+    fn weave(&self, root: &Path, libraries: &[String]) -> Result<BTreeMap<String, Woven>, Error> {
         let files = self.patched.values().flat_map(Sources::keys).chain(self.non_const.keys());
-        let files: BTreeSet<&str> = files.map(String::as_str).chain([CORE_ROOT]).collect();
+        let files: BTreeSet<&str> = files.chain(libraries).map(String::as_str).collect();
         let weave_file = |file: &str| {
             let versions: Vec<_> = (self.patched.iter())
                 .filter_map(|(number, sources)| Some((*number, Outline::new(sources.get(file)?))))
@@ -191,7 +205,7 @@ mod tests {
     fn one_build_runs_each_patch_and_leaves_out_those_that_cannot_be_switched() {
         let top = tempfile::tempdir().unwrap();
         let source = top.path().join("source");
-        fs::create_dir_all(source.join(CORE_SOURCES)).unwrap();
+        fs::create_dir_all(source.join("raft-core/src")).unwrap();
         let package = "[package]\nname = \"raft-core\"\nversion = \"0.1.0\"\n";
         let library = "mod inner;\npub const fn value() -> u8 {\n    inner::one() + 10\n}\n";
         for (file, text) in [
@@ -201,7 +215,7 @@ mod tests {
                 &format!("version = 4\n{}", package.replace("[package]", "[[package]]")),
             ),
             ("raft-core/Cargo.toml", &format!("{package}edition = \"2024\"\n")),
-            (CORE_ROOT, library),
+            ("raft-core/src/lib.rs", library),
             ("raft-core/src/inner.rs", "pub const fn one() -> u8 {\n    1\n}\n"),
             ("raft-core/src/main.rs", "fn main() { print!(\"{}\", raft_core::value()); }\n"),
         ] {

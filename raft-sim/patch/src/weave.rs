@@ -123,8 +123,10 @@ impl Woven {
 /// The closing brace of a body stands alone on its line, indented like the signature.
 fn function_at(lines: &[&str], start: usize) -> Option<Function> {
     let code = lines[start].trim_start();
-    let qualifiers = ["pub(crate) ", "pub(super) ", "pub(in crate::node) ", "pub ", "const "];
-    let unqualified = qualifiers.iter().fold(code, |rest, q| rest.strip_prefix(q).unwrap_or(rest));
+    let restricted = code.strip_prefix("pub(").and_then(|rest| rest.split_once(") "));
+    let rest = restricted.map_or(code, |(_, rest)| rest);
+    let qualifiers = ["pub ", "const ", "async "];
+    let unqualified = qualifiers.iter().fold(rest, |rest, q| rest.strip_prefix(q).unwrap_or(rest));
     unqualified.strip_prefix("fn ")?;
     let open = (start..lines.len())
         .find(|at| lines[*at].ends_with([';', '{', '}']) && !lines[*at].contains("//"))

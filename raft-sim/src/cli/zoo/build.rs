@@ -1,7 +1,7 @@
 //! Builds the patched `raft-sim` programs of the zoo.
 //!
 //! Most patches share one build, in which an environment variable selects the bug. A patch that
-//! changes more than function bodies in `raft-core` gets a build of its own.
+//! changes more than function bodies in `raft-core` and `raft-runtime` gets a build of its own.
 
 use std::{collections::BTreeSet, env::consts::EXE_SUFFIX, fs, path::PathBuf, process::Command};
 
