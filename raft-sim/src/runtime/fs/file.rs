@@ -61,7 +61,9 @@ fn put(data: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
 }
 
 fn resize(data: &mut Vec<u8>, len: usize) {
-    data.truncate(len);
+    if len <= data.len() {
+        return data.truncate(len);
+    }
     // In an unoptimised build, this is much faster than `Vec::resize`.
     data.extend_from_slice(&vec![0; len - data.len()]);
 }

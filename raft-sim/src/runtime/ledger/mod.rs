@@ -37,7 +37,7 @@ pub(super) type Position = (NodeId, usize);
 
 /// Encodes a value for comparison.
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).unwrap_or_default()
+    postcard::to_extend(value, Vec::with_capacity(64)).unwrap_or_default()
 }
 
 /// Returns an encoded `T` as JSON.

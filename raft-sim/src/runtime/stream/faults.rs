@@ -90,7 +90,7 @@ impl Net {
     /// that has forgotten them.
     pub(crate) fn silence(&mut self, a: HostId, b: HostId) {
         for (number, _) in self.sides_where(|route| route == (a, b)) {
-            self.connections.entry(number).and_modify(|connection| connection.is_silent = true);
+            self.connections.get_mut(number).into_iter().for_each(|it| it.is_silent = true);
         }
     }
 
@@ -118,7 +118,7 @@ impl Net {
 
     /// Returns the sides whose sender and receiver match.
     fn sides_where(&self, matches: impl Fn((HostId, HostId)) -> bool) -> Vec<Side> {
-        let sides = self.connections.keys().flat_map(|number| [(*number, 0), (*number, 1)]);
+        let sides = self.connections.numbers().flat_map(|number| [(number, 0), (number, 1)]);
         sides.filter(|side| self.route(*side).is_some_and(&matches)).collect()
     }
 

@@ -19,7 +19,7 @@ use raft_runtime::engine::{Action, ConnectionId, Event, Identity};
 use self::pipe::{Packet, Pipe};
 use crate::random::stream::{Purpose, Stream};
 
-/// Identifies a server or a client.
+/// Identifies a server or a client. Hosts are numbered from 0.
 pub(crate) type HostId = u64;
 
 /// The quality of the path from one host to another.
@@ -83,15 +83,45 @@ struct Connection {
     is_silent: bool,
 }
 
+/// The connections by their numbers, which are never reused. A packet needs many lookups, and
+/// this is much faster than a tree.
+#[derive(Default)]
+struct Connections(Vec<Option<Box<Connection>>>);
+
+impl Connections {
+    const fn next_number(&self) -> u64 {
+        self.0.len() as u64
+    }
+
+    fn push(&mut self, connection: Connection) {
+        self.0.push(Some(Box::new(connection)));
+    }
+
+    fn get(&self, number: u64) -> Option<&Connection> {
+        self.0.get(number as usize)?.as_deref()
+    }
+
+    fn get_mut(&mut self, number: u64) -> Option<&mut Connection> {
+        self.0.get_mut(number as usize)?.as_deref_mut()
+    }
+
+    fn remove(&mut self, number: u64) {
+        self.0[number as usize] = None;
+    }
+
+    fn numbers(&self) -> impl Iterator<Item = u64> {
+        (0..).zip(&self.0).filter(|(_, it)| it.is_some()).map(|(number, _)| number)
+    }
+}
+
 /// The hosts and their connections.
 pub(crate) struct Net {
     random: Stream,
     link: Link,
     links: BTreeMap<(HostId, HostId), Link>,
     blocked: BTreeSet<(HostId, HostId)>,
-    hosts: BTreeMap<HostId, Host>,
-    connections: BTreeMap<u64, Connection>,
-    last_connection: u64,
+    hosts: Vec<Host>,
+    connections: Connections,
     /// The ends that are not closed, by the ids that their engines use.
     sides: BTreeMap<(HostId, ConnectionId), Side>,
     /// When the first packet of a side's pipe arrives.
@@ -110,9 +140,8 @@ impl Net {
             link,
             links: BTreeMap::new(),
             blocked: BTreeSet::new(),
-            hosts: BTreeMap::new(),
-            connections: BTreeMap::new(),
-            last_connection: 0,
+            hosts: Vec::new(),
+            connections: Connections::default(),
             sides: BTreeMap::new(),
             arrivals: BinaryHeap::new(),
             events: VecDeque::new(),
@@ -122,13 +151,17 @@ impl Net {
     }
 
     fn host(&mut self, host: HostId) -> &mut Host {
-        self.hosts.entry(host).or_default()
+        let index = host as usize;
+        if self.hosts.len() <= index {
+            self.hosts.resize_with(index + 1, Host::default);
+        }
+        &mut self.hosts[index]
     }
 
     /// Lets `host` accept connections at `address`, which it takes from any other host. Dials to
     /// its previous address get no reply.
     pub(crate) fn listen(&mut self, host: HostId, address: &str) {
-        for other in self.hosts.values_mut() {
+        for other in &mut self.hosts {
             other.address.take_if(|taken| taken == address);
         }
         let state = self.host(host);
@@ -188,35 +221,43 @@ impl Net {
         self.events.pop_front()
     }
 
+    /// Returns the next event if it only reports that bytes have left their sender.
+    pub(crate) fn poll_sent(&mut self) -> Option<(HostId, Event)> {
+        self.events.front().filter(|(_, event)| matches!(event, Event::Sent { .. }))?;
+        self.events.pop_front()
+    }
+
     fn end(&mut self, (number, side): Side) -> Option<&mut End> {
-        Some(&mut self.connections.get_mut(&number)?.ends[side])
+        Some(&mut self.connections.get_mut(number)?.ends[side])
     }
 
     /// Returns the host of `side` and the host at the other end.
     fn route(&self, (number, side): Side) -> Option<(HostId, HostId)> {
-        self.connections.get(&number).map(|it| (it.ends[side].host, it.ends[1 - side].host))
+        self.connections.get(number).map(|it| (it.ends[side].host, it.ends[1 - side].host))
     }
 
     fn link_of(&self, side: Side) -> Link {
+        if self.links.is_empty() {
+            return self.link;
+        }
         *self.route(side).and_then(|route| self.links.get(&route)).unwrap_or(&self.link)
     }
 
     fn dial(&mut self, from: HostId, id: ConnectionId, address: String) {
         self.plug_in(from);
-        let owner = self.hosts.iter().find(|(_, host)| host.address.as_ref() == Some(&address));
-        let Some((&to, _)) = owner else { return };
-        self.last_connection += 1;
-        let number = self.last_connection;
+        let owner = self.hosts.iter().position(|host| host.address.as_ref() == Some(&address));
+        let Some(to) = owner.map(|index| index as HostId) else { return };
+        let number = self.connections.next_number();
         let end = |host, id| End { host, id, phase: Phase::Opening, pipe: Pipe::default() };
         let ends = [end(from, id), end(to, ConnectionId::Accepted(number))];
-        self.connections.insert(number, Connection { ends, is_silent: false });
+        self.connections.push(Connection { ends, is_silent: false });
         self.sides.insert((from, id), (number, DIALER));
         self.send((number, DIALER), Packet::Open(address));
     }
 
     fn send(&mut self, side: Side, packet: Packet) {
         let link = self.link_of(side);
-        if let Some(connection) = self.connections.get_mut(&side.0) {
+        if let Some(connection) = self.connections.get_mut(side.0) {
             connection.ends[side.1].pipe.push(self.now, packet, &link, &mut self.random);
             self.schedule(side, self.now);
         }
@@ -224,13 +265,16 @@ impl Net {
 
     /// Moves unsent bytes into the buffer, and reports them. A flush ignores the buffer's size.
     fn transmit(&mut self, side: Side, is_flush: bool) {
+        if self.end(side).is_none_or(|end| end.pipe.unsent.is_empty()) {
+            return;
+        }
         let mut link = self.link_of(side);
         if is_flush {
             link.buffer_bytes = usize::MAX;
         }
-        let Some(connection) = self.connections.get_mut(&side.0) else { return };
+        let Some(connection) = self.connections.get_mut(side.0) else { return };
         let end = &mut connection.ends[side.1];
-        if end.pipe.unsent.is_empty() || self.hosts.get(&end.host).is_some_and(|it| it.is_paused) {
+        if self.hosts.get(end.host as usize).is_some_and(|it| it.is_paused) {
             return;
         }
         let bytes = end.pipe.fill(self.now, &link, &mut self.random);
@@ -248,7 +292,7 @@ impl Net {
 
     /// Closes one end, which sends `last` after the data that is in flight.
     fn close(&mut self, side: Side, last: Option<Packet>) {
-        let Some(connection) = self.connections.get_mut(&side.0) else { return };
+        let Some(connection) = self.connections.get_mut(side.0) else { return };
         let end = &mut connection.ends[side.1];
         if std::mem::replace(&mut end.phase, Phase::Closed) != Phase::Closed {
             self.sides.remove(&(end.host, end.id));
@@ -256,7 +300,7 @@ impl Net {
         end.pipe.unsent.clear();
         let other = connection.ends[1 - side.1].phase;
         if other == Phase::Closed || (side.1 == DIALER && other == Phase::Opening) {
-            self.connections.remove(&side.0);
+            self.connections.remove(side.0);
         } else if let Some(packet) = last {
             self.send(side, packet);
         }
@@ -266,8 +310,8 @@ impl Net {
     fn arrive(&mut self, side: Side) -> Option<()> {
         let (from, to) = self.route(side)?;
         let is_held = self.blocked.contains(&(from, to))
-            || self.hosts.get(&to).is_some_and(|host| host.is_paused || host.is_unplugged);
-        let connection = self.connections.get_mut(&side.0)?;
+            || self.hosts.get(to as usize).is_some_and(|host| host.is_paused || host.is_unplugged);
+        let connection = self.connections.get_mut(side.0)?;
         let pipe = &mut connection.ends[side.1].pipe;
         pipe.is_scheduled = false;
         if is_held || connection.is_silent {

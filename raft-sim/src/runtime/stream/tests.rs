@@ -49,7 +49,7 @@ fn bytes_arrive_in_order_at_the_rate_of_the_link() {
     net.act(net.now, 1, Action::Close { connection: OUT, flush: true });
     assert_eq!(drain(&mut net), (bytes, vec!["2 closed None".into()]));
     assert_eq!((net.now / 100_000_000, net.bytes_sent()), (20, 2_000));
-    assert!(net.connections.is_empty() && net.sides.is_empty());
+    assert!(net.connections.numbers().next().is_none() && net.sides.is_empty());
 }
 
 #[test]

@@ -237,16 +237,17 @@ impl<'a, A: Application> World<'a, A> {
     /// Exchanges the time, the notes and the results of checks with the ledger.
     fn sync_ledger(&mut self) {
         let mut ledger = self.ledger.lock();
-        ledger
-            .notes
-            .iter_mut()
-            .flat_map(|notes| notes.drain(..))
-            .for_each(|it| self.watch.note(|| it));
+        ledger.clock = (self.watch.events.saturating_sub(1), self.watch.now);
+        if let Some(notes) = &mut ledger.notes {
+            notes.drain(..).for_each(|it| self.watch.note(|| it));
+        }
+        if ledger.checks.is_empty() {
+            return;
+        }
         for (defect, check) in ledger.checks.drain(..) {
             self.watch.digest.word(defect as u64);
             self.watch.record(defect.rule().oracle(), check);
         }
-        ledger.clock = (self.watch.events.saturating_sub(1), self.watch.now);
     }
 
     fn queue_schedule(&mut self) {
@@ -274,6 +275,7 @@ impl<'a, A: Application> World<'a, A> {
             self.watch.now = now;
             self.sync_ledger();
             self.turn(event);
+            self.confirm_sends();
             self.sync_ledger();
             (passed..self.watch.events).for_each(|event| self.fates.pass(event));
             (turns, passed) = (turns + 1, self.watch.events);

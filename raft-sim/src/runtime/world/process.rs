@@ -185,6 +185,14 @@ impl<'a, A: Application> World<'a, A> {
         receivers.into_iter().for_each(|host| self.drive(host as usize));
     }
 
+    /// Notifies the engines of the bytes that the network has just taken. That causes no action, so
+    /// it needs no event of its own.
+    pub(super) fn confirm_sends(&mut self) {
+        while let Some((host, event)) = self.net.poll_sent() {
+            self.hosts[host as usize].handle(self.watch.now, event);
+        }
+    }
+
     pub(super) fn on_timer(&mut self, host: usize) {
         let now = self.now();
         let process = self.hosts[host].process.as_mut();

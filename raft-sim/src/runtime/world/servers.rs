@@ -84,7 +84,10 @@ impl Observer for Tape {
             if !mem::replace(&mut recorded.has_booted, true) {
                 recorded.boot = Some((node.clone(), log.clone()));
             }
-            recorded.steps.append(&mut happened);
+            match recorded.steps.is_empty() {
+                true => recorded.steps = happened,
+                false => recorded.steps.append(&mut happened),
+            }
         });
     }
 
