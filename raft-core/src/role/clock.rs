@@ -30,6 +30,17 @@ impl LeaderClock {
         self.stamp
     }
 
+    /// Returns the timestamp for an entry that is appended at `now`, like [`LeaderClock::advance`].
+    ///
+    /// Time before the entry that has not been counted is never counted later, even if delayed
+    /// replies prove contact during that time. The timestamps of two entries therefore never differ
+    /// by more than the time between their appends, on which the expiry of sessions relies.
+    pub(crate) fn read(&mut self, now: Instant, contact: Instant, period_ns: u64) -> u64 {
+        let stamp = self.advance(now, contact, period_ns);
+        self.counted_until = now;
+        stamp
+    }
+
     /// Moves the clock forward to `stamp` if it is behind.
     pub(crate) fn raise(&mut self, stamp: u64) {
         self.stamp = self.stamp.max(stamp);
@@ -59,5 +70,16 @@ mod tests {
         clock.on_contact(Instant(190));
         assert_eq!(clock.advance(Instant(200), Instant(190), 30), 1_040);
         assert_eq!(clock.advance(Instant(195), Instant(190), 30), 1_040, "never back");
+    }
+
+    #[test]
+    fn delayed_replies_do_not_count_the_time_before_an_entry() {
+        let mut clock = LeaderClock::start(0, Instant(0));
+        assert_eq!(clock.read(Instant(100), Instant(0), 30), 30);
+        for began in [20, 40, 60, 80, 100] {
+            clock.on_contact(Instant(began));
+            clock.advance(Instant(110), Instant(began), 30);
+        }
+        assert_eq!(clock.read(Instant(110), Instant(100), 30), 40);
     }
 }

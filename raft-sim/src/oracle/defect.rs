@@ -143,6 +143,7 @@ defects! {
     BackupIncomplete, BackupComplete, "incomplete backup";
     ResourcesPileUp, Bounded, "unbounded growth";
     EngineSpins, PollTerminates, "busy loop";
+    TimeJumps, Sessions, "replicated time ran backwards or too fast";
 }
 
 impl Defect {

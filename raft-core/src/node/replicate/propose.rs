@@ -289,7 +289,7 @@ impl Node {
     pub(crate) fn append_own(&mut self, mut entry: Entry) -> LogIndex {
         if let RoleState::Leader(leader) = &mut self.role {
             let period = self.options.quorum_period();
-            entry.stamp = leader.clock.advance(self.now, leader.contact, period);
+            entry.stamp = leader.clock.read(self.now, leader.contact, period);
         }
         self.last_stamp = self.last_stamp.max(entry.stamp);
         if entry.label == 0 {

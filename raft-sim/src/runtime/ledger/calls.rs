@@ -22,6 +22,7 @@ pub(in crate::runtime) enum Purpose<'a> {
 
 pub(super) struct Call {
     pub(super) process: usize,
+    began: Ns,
     /// The time by which the call must complete, or `Ns::MAX` if there is none or it has.
     pub(super) due: Ns,
     /// The number of steps that the call's result must reflect.
@@ -59,6 +60,7 @@ impl Ledger {
         });
         self.calls.push(Call {
             process,
+            began: self.clock.1,
             due: self.clock.1.saturating_add(limit),
             floor: if matches!(purpose, Purpose::LocalRead(_)) { 0 } else { self.seen },
             step: None,
@@ -111,6 +113,8 @@ impl Ledger {
         let (index, step) = (at.index, self.steps.len());
         let Some(call) = self.calls.get_mut(id) else { return };
         let (earlier, rejection) = (call.step.replace(step), call.rejection.clone());
+        let began = call.began;
+        self.time.on_command(began, at);
         let twice = earlier.map(|earlier| {
             let first = self.index_after(earlier + 1);
             format!("operation {id} was applied at index {first} and again at index {index}")

@@ -9,6 +9,7 @@ mod calls;
 mod replay;
 #[cfg(test)]
 mod tests;
+mod time;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,8 +23,8 @@ use raft_core::{
 use raft_runtime::{Message, Replicated};
 use serde::Serialize;
 
-use self::calls::Call;
 pub(super) use self::calls::{CallId, Purpose};
+use self::{calls::Call, time::ReplicatedTime};
 use crate::{
     oracle::{Check, Defect},
     units::Ns,
@@ -119,6 +120,7 @@ pub(super) struct Ledger {
     seen: usize,
     sessions: BTreeMap<SessionId, SessionRecord>,
     leaders: BTreeMap<Term, NodeId>,
+    time: ReplicatedTime,
     /// Whether the next new command becomes one on which every state machine fails.
     pub(super) poisons_next: bool,
     /// The log indexes of such commands.
@@ -150,6 +152,7 @@ impl SharedLedger {
             seen: 0,
             sessions: BTreeMap::new(),
             leaders: BTreeMap::new(),
+            time: ReplicatedTime::default(),
             poisons_next: false,
             poisoned: BTreeSet::new(),
             breaking: BTreeSet::new(),
@@ -249,6 +252,8 @@ impl Ledger {
             let problem = self.difference(first, &step);
             return self.check(Defect::ReplicasDiffer, Some(node), problem);
         }
+        let problem = self.time.on_step(self.clock.1, at);
+        self.check(Defect::TimeJumps, Some(node), problem);
         match step.input {
             Input::Command(call, _) => self.on_command(node, call, at),
             Input::SessionEnded(session) => self.on_session_ended(node, session, at.index),
@@ -356,6 +361,7 @@ impl Ledger {
         self.seen = self.steps.len();
         self.samples.clear();
         self.leaders.clear();
+        self.time = ReplicatedTime::default();
         self.poisoned.clear();
         self.sessions.clear();
         for step in &self.steps {
