@@ -234,7 +234,9 @@ impl Admin {
 
     /// Waits briefly, and returns whether there is still time for another attempt.
     pub(super) async fn pause(&self, deadline: Instant) -> Result<bool> {
-        Ok(self.port.sleep(POLL_INTERVAL).await? < deadline)
+        let now = self.port.deadline(Timeout::After(Duration::ZERO)).await?;
+        let left = Duration::from_nanos(deadline.since(now));
+        Ok(self.port.sleep(POLL_INTERVAL.min(left)).await? < deadline)
     }
 
     /// Asks `node` which disk it has. It may have started so recently that its address is unknown.
