@@ -9,11 +9,13 @@ use crate::{
     fault::fates::Fates,
     process::core::options::{limit_log, options, tune},
     runtime::stream::Link,
-    schedule::{Fault, Schedule, strike::Oddity},
+    schedule::{Fault, Schedule, plan::Knobs, strike::Oddity},
     units::Ns,
 };
 
 const SECOND_NS: Ns = 1_000_000_000;
+/// The typical size of an entry.
+const ENTRY_BYTES: u64 = 64;
 /// The key domain of the random sizes and timeouts.
 const CHOOSE_SETTING: u64 = 0x40;
 
@@ -45,7 +47,12 @@ impl Sizes {
             _ => None,
         });
         let write_ns = slow.max().unwrap_or(0);
-        let round_ns = plan.knobs.election_ns.saturating_add(write_ns.saturating_mul(2));
+        // Timeouts must allow for one entry of each process, or keep-alives alone overload the log.
+        let Knobs { append_entries, append_bytes, inflight_messages, .. } = plan.knobs;
+        let per_append = u64::from(append_entries).min(append_bytes / ENTRY_BYTES).max(1);
+        let processes = u64::from(plan.work.clients) + u64::from(plan.nodes());
+        let appends = processes.div_ceil(per_append * u64::from(inflight_messages.max(1)));
+        let round_ns = plan.knobs.election_ns.saturating_add(write_ns.saturating_mul(2 * appends));
         let mut storage = StorageOptions::default();
         storage.may_create = true;
         storage.cache_bytes = pick(0, [1, 256, 2 << 10, 1 << 20]);
@@ -56,7 +63,10 @@ impl Sizes {
         Self {
             round_ns,
             write_ns,
-            call_timeout_ns: plan.work.timeout_ns.saturating_add(write_ns.saturating_mul(12)),
+            call_timeout_ns: plan
+                .work
+                .timeout_ns
+                .saturating_add(write_ns.saturating_mul(12 * appends)),
             link_timeout_ns: round_ns.saturating_mul(pick(3, [3, 6, 6, 12])),
             session_ttl_ns: round_ns.saturating_mul(pick(4, [6, 8, 12, 20])).max(SECOND_NS),
             frame_bytes_max: frame_bytes.max(plan.work.padding * 4),

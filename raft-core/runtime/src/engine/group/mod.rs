@@ -4,6 +4,7 @@
 //! only once.
 
 mod replica;
+mod retries;
 mod work;
 
 use std::{any::Any, sync::Arc};

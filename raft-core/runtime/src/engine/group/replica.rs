@@ -21,6 +21,7 @@ use raft_core::{
 
 use super::{
     Caller, Group, GroupOutput,
+    retries::Retries,
     work::{Done, MachineWorker, Progress, Task, run_file_task},
 };
 use crate::{
@@ -62,6 +63,7 @@ pub(in crate::engine) struct Replica<F: Format> {
     log_end_at_start: LogPosition,
     addresses: Arc<Book>,
     bootstrap: Option<OperationTicket>,
+    retries: Retries,
     frame_bytes_max: usize,
     outputs: VecDeque<GroupOutput>,
     failure: Option<Error>,
@@ -93,6 +95,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             outputs: [GroupOutput::Addresses(Arc::clone(&addresses))].into(),
             addresses,
             bootstrap: None,
+            retries: Retries::default(),
             frame_bytes_max: frame_bytes_max as usize,
             failure: None,
         }
@@ -113,6 +116,12 @@ impl<F: Format + Replicated + Send> Replica<F> {
     }
 
     fn on_client_frame(&mut self, now: Instant, from: Caller, mut frame: FrameOf<F>) {
+        if let Frame::Ask(tag, request) = &frame
+            && matches!(**request, Request::Write(_))
+            && self.retries.is_redundant(self.server.node(), from, *tag)
+        {
+            return;
+        }
         // Without a lease, for example because leases are off, a quorum confirms the read instead.
         if let Frame::Ask(_, request) = &mut frame
             && let Request::Read(how, _) = &mut **request
@@ -171,6 +180,9 @@ impl<F: Format + Replicated + Send> Replica<F> {
                 GroupOutput::Chunk(to, frame.encode(self.frame_bytes_max).ok()?)
             }
             Todo::Answer(to, frame) => {
+                if let Frame::Answer(tag, _) = &frame {
+                    self.retries.on_answer(to, *tag);
+                }
                 let (to, bytes) = self.respond(to, frame)?;
                 GroupOutput::Response(to, bytes)
             }
