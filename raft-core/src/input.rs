@@ -160,6 +160,15 @@ pub enum Input {
     /// A cluster that is bootstrapped from a backup starts its timestamps at 0. Use this input to
     /// continue from the time that the restored state machine has reached.
     RaiseStamp(u64),
+    /// Ends a period in which the driver has withheld [`Input::Tick`] from a
+    /// [quiescent](crate::Node::is_quiescent) node. The value is the latest time at which the driver
+    /// knows that the leader was running or, on the leader, a quorum.
+    ///
+    /// A follower's election timeout and a leader's check-quorum period then count from that time,
+    /// and replicated time advances to it. No lease or vote promise is renewed, so a wrong value can
+    /// only delay an election. On a leader, first report each member that was not running with
+    /// [`Input::Unreachable`].
+    Resume(crate::Instant),
 }
 
 /// A bit set of the parts of a node's visible state that a step may have changed. Observers can use

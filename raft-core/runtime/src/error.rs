@@ -74,7 +74,7 @@ pub enum Error {
     #[error("applied commands were dropped because they were not read in time; subscribe again")]
     Lagged,
     /// The call needs the handle of a server, but this handle is from `connect`.
-    #[error("this call works only on the handle that `start` returned")]
+    #[error("this call works only on a handle whose replica is in this process")]
     NotAServer,
     /// The server or client of this handle has been shut down, or has failed.
     #[error(

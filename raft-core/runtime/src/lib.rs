@@ -5,6 +5,8 @@
 //! 2. Call [`start`] with a [`Config`] on each server, and [`connect`] in other processes.
 //! 3. Write and read through the [`Handle`] that both return.
 //!
+//! To run many groups in one process, start a [`Runtime`] instead.
+//!
 //! `docs/APPLICATIONS.md` is a tutorial that starts from this program:
 //!
 //! ```no_run
@@ -29,6 +31,11 @@ struct Readme;
 #[doc = include_str!("../../../docs/APPLICATIONS.md")]
 struct Tutorial;
 
+/// Runs the examples in the page on many groups as doctests.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/GROUPS.md")]
+struct Groups;
+
 #[cfg(feature = "io")]
 mod config;
 #[doc(hidden)]
@@ -49,8 +56,9 @@ pub use config::{ClientConfig, Config};
 pub use engine::{Identity, Observer};
 pub use error::{Error, Result};
 pub use handle::{
-    Admin, Applied, AppliedCommands, Backup, Call, FailedEntry, Handle, Health, Leadership,
-    Message, NodeStatus, Read, Replicated, ServerStatus, Session, Watch,
+    Admin, Applied, AppliedCommands, Backup, Call, FailedEntry, GroupConfig, GroupStatus, Handle,
+    Health, Leadership, Message, NodeStatus, Read, Replicated, Runtime, ServerStatus, Session,
+    Watch,
 };
 pub use raft_core::{
     self, ConfigAction, ConfigChange, LogIndex, NodeId, ReadLevel, Role, Term,

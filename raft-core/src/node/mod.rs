@@ -11,6 +11,7 @@ pub(crate) mod digest;
 pub(crate) mod due;
 pub(crate) mod election;
 pub(crate) mod fast;
+pub(crate) mod idle;
 pub(crate) mod invariant;
 pub(crate) mod judge;
 pub(crate) mod lifecycle;
@@ -293,6 +294,7 @@ impl Node {
             Input::AcceptRecovery(plan) => self.on_accept_recovery(&plan)?,
             Input::Shutdown => self.halt(HaltReason::Shutdown),
             Input::RaiseStamp(stamp) => self.on_raise_stamp(stamp),
+            Input::Resume(alive_at) => self.on_resume(alive_at),
         }
         self.fast &= is_replication;
         self.snapshots.supply_due |= !is_replication;

@@ -218,6 +218,13 @@ impl<M: Format> ProtocolHalf<M> {
         self.node.deadline().into_iter().chain(clock_at).min()
     }
 
+    /// Returns whether the node is quiescent, no query is running, and no session or timer can expire.
+    pub(crate) fn is_quiescent(&self) -> bool {
+        self.expiry.1.is_none()
+            && self.queries_sent == self.queries_done
+            && self.node.is_quiescent()
+    }
+
     /// Returns the next output or job, or `None` if there is none until the next input.
     pub fn poll(&mut self) -> Option<Work<M>> {
         let serving = self.serving();

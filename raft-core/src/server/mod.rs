@@ -296,6 +296,14 @@ impl<M: Format, C: Clone> Server<M, C> {
         due.chain(bootstrap).chain(self.retires_by).min()
     }
 
+    /// Returns whether the node is [quiescent](Node::is_quiescent), no snapshot is being
+    /// transferred, and no session or timer of the state machine can expire.
+    pub fn is_quiescent(&self) -> bool {
+        self.replica.is_quiescent()
+            && self.transfers.deadline().is_none()
+            && self.retires_by.is_none()
+    }
+
     /// Passes an input directly to the node. Use this for inputs that have no [`Fact`], such as
     /// ticks and capacity reports.
     ///

@@ -186,6 +186,8 @@ impl Config {
             humantime::format_duration(heartbeat),
             humantime::format_duration(election)
         );
+        let threads = self.machine_threads.unwrap_or(1);
+        require!((1..=1_024).contains(&threads), "machine_threads is {threads}: use 1 to 1,024");
         let invalid = |why| Error::Config(format!("the options of the node are invalid: {why}"));
         options.validate().map_err(invalid)?;
         let link_timeout = &mut self.common.settings.link_timeout;

@@ -56,6 +56,7 @@ pub struct Config {
     pub(crate) store: Option<Box<dyn OpenStore>>,
     pub(crate) storage: StorageOptions,
     pub(crate) logs_to_stderr: bool,
+    pub(crate) machine_threads: Option<usize>,
 }
 
 impl Default for Config {
@@ -84,6 +85,7 @@ impl Default for Config {
             store: None,
             storage: StorageOptions::default(),
             logs_to_stderr: false,
+            machine_threads: None,
         }
     }
 }
@@ -295,6 +297,13 @@ impl Config {
     /// runtime's stacks must be large enough for your most deeply nested value.
     pub const fn apply_inline(mut self, inline: bool) -> Self {
         self.server.apply_inline = inline;
+        self
+    }
+
+    /// Sets the number of threads on which a [`Runtime`](crate::Runtime) runs the state machines of
+    /// its groups, from 1 to 1,024. The default is the number of processors, but at least 4.
+    pub const fn machine_threads(mut self, threads: usize) -> Self {
+        self.machine_threads = Some(threads);
         self
     }
 

@@ -75,6 +75,8 @@ pub enum Level {
     Warn,
     /// An ordinary change, such as an election.
     Info,
+    /// An ordinary change in one of many named groups.
+    Debug,
 }
 
 /// A sequence of work that must run in order. Different queues may run concurrently.
@@ -84,7 +86,8 @@ pub enum Queue {
     Log,
     /// Operations on snapshot files.
     Files,
-    /// Calls into the state machine of a group.
+    /// Calls into the state machine of a group. The engine emits the next one only after the previous
+    /// one has finished, so any free thread may run it.
     Machine(GroupId),
 }
 

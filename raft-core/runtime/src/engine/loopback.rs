@@ -9,7 +9,7 @@ use raft_core::{
 
 use crate::handle::{Applied, feed::FeedSender};
 
-pub(super) struct Queues<C, Q, R, A> {
+pub(crate) struct Queues<C, Q, R, A> {
     pub(super) requests: Vec<(Tag, Box<Request<C, Q>>)>,
     pub(super) answers: Vec<(Tag, Box<Answer<R, A>>)>,
     pub(super) subscribers: Vec<FeedSender<Applied<C, R>>>,
@@ -22,7 +22,7 @@ impl<C, Q, R, A> Default for Queues<C, Q, R, A> {
 }
 
 /// The queues for the state machine `M`. Both ends run in the engine, so the lock is never contended.
-pub(super) type Loopback<M> = Arc<
+pub(crate) type Loopback<M> = Arc<
     Mutex<
         Queues<
             <M as Machine>::Command,

@@ -16,6 +16,7 @@ mod host;
 mod join;
 mod loopback;
 mod network;
+mod runtime;
 mod settings;
 mod simulated;
 
@@ -25,13 +26,18 @@ use raft_core::{Instant, Node, NodeId, driver::Figure, rsm::Format};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-pub(crate) use self::network::frame::{Command, CommandReply};
 use self::{
     client::Client,
     host::Host,
     join::Join,
     loopback::Loopback,
     network::{Failure, Network, Owner},
+};
+pub(crate) use self::{
+    client::NewChannel,
+    host::NewReplica,
+    network::frame::{Command, CommandReply},
+    runtime::RuntimeRequest,
 };
 pub use self::{
     event::{Action, Completion, ConnectionId, Event, Identity, Level, Queue, Work},
@@ -59,6 +65,8 @@ pub struct Engine {
     /// The latest leader that the client was told about, and the host's current belief.
     leader: (Option<NodeId>, Option<NodeId>),
     requests: Arc<Mailbox<EngineRequest>>,
+    /// The requests of a `Runtime`, if the engine has one.
+    runtime: Option<Arc<Mailbox<RuntimeRequest>>>,
     doorbell: Arc<Doorbell>,
     needs_turn: bool,
     /// Whether the latest turn has left work that only needs the clock to advance.
@@ -136,6 +144,7 @@ impl Engine {
             join: None,
             leader: (None, None),
             requests,
+            runtime: None,
             doorbell,
             needs_turn: true,
             needs_fresh_time: false,
@@ -219,7 +228,7 @@ impl Engine {
             Event::Closed { connection, error } => network.close(connection, Failure::of_io(error)),
             Event::Finished(completion) => {
                 if let Some(host) = &mut self.host {
-                    host.on_finished(now, completion);
+                    host.on_finished(now, network, completion);
                 }
             }
         }
@@ -259,9 +268,12 @@ impl Engine {
     fn turn(&mut self, now: Instant) {
         self.network.run_timers(now);
         self.report_closed(now);
+        self.take_runtime_requests();
         self.take_requests(now);
         self.client.turn(now, &mut self.network);
+        self.notify_replicas();
         self.run_host(now);
+        self.notify_handles(now);
         self.network.flush(now);
         self.needs_turn |= self.network.has_closed();
         self.needs_fresh_time = self.client.needs_fresh_time();
@@ -302,7 +314,7 @@ impl Engine {
         self.client
             .take_local_requests()
             .iter()
-            .for_each(|frame| host.on_local_request(now, frame));
+            .for_each(|frame| host.on_local_request(now, &mut self.network, frame));
         if self.client.has_stopped() {
             host.retire(now);
         }
@@ -339,5 +351,6 @@ impl Engine {
 impl Drop for Engine {
     fn drop(&mut self) {
         self.requests.close();
+        self.end_runtime();
     }
 }

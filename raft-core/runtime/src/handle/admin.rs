@@ -245,7 +245,9 @@ impl Admin {
             match self.operate(node, Operate::Disk(node), Timeout::At(deadline)).await {
                 Ok(Operated::Disk(incarnation, _)) => return Ok(incarnation),
                 Ok(_) => return Err(unexpected_reply()),
-                Err(Error::Unreachable(_) | Error::TimedOut(_)) if self.pause(deadline).await? => {}
+                // A host declines until its replica of a named group is open.
+                Err(Error::Unreachable(_) | Error::TimedOut(_) | Error::Declined(_))
+                    if self.pause(deadline).await? => {}
                 Err(Error::Unreachable(why) | Error::TimedOut(why)) => {
                     return Err(Error::Unreachable(format!(
                         "{node} must be running before it can be added: {why}"

@@ -11,6 +11,7 @@ mod leadership;
 pub(crate) mod mailbox;
 pub(crate) mod port;
 pub(crate) mod request;
+pub(crate) mod runtime;
 mod session;
 mod status;
 mod watch;
@@ -25,6 +26,7 @@ pub use self::{
     backup::Backup,
     call::{Call, Read},
     leadership::{Applied, AppliedCommands, Leadership},
+    runtime::{GroupConfig, GroupStatus, Runtime},
     session::Session,
     status::{FailedEntry, Health, NodeStatus, ServerStatus},
     watch::Watch,
@@ -84,6 +86,10 @@ impl<M: Replicated> Handle<M> {
     ) -> Self {
         let (node, address) = server.unzip();
         Self(Arc::new(Inner { mailbox, port, node, address }))
+    }
+
+    pub(crate) fn port(&self) -> &Port {
+        &self.0.port
     }
 
     /// Applies `command` exactly once, and returns its reply.
@@ -155,6 +161,8 @@ impl<M: Replicated> Handle<M> {
     ///
     /// Pending calls get a short time to complete, and sessions are closed. A leader then transfers
     /// leadership. When the call completes, the data directory can be opened again.
+    ///
+    /// On a handle from a [`Runtime`], this closes only the handle and its replica.
     pub fn shutdown(&self) -> Call<()> {
         let port = self.0.port.clone();
         Call::steps(|timeout| async move {

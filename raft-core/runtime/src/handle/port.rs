@@ -30,6 +30,8 @@ struct Inner {
     last_key: AtomicU64,
     /// Whether the engine stops when this value is dropped.
     is_owner: bool,
+    /// For a named group, the port that keeps its host or client running.
+    _runtime: Option<Port>,
 }
 
 impl Drop for Inner {
@@ -46,13 +48,32 @@ pub(crate) struct Port(Arc<Inner>);
 impl Port {
     /// Creates the port of an application, which stops the engine when its last clone is dropped.
     pub(crate) fn owning(mailbox: Arc<Mailbox<EngineRequest>>, stopped: End) -> Self {
-        Self(Arc::new(Inner { mailbox, stopped, last_key: AtomicU64::new(0), is_owner: true }))
+        Self::new(mailbox, stopped, true, None)
+    }
+
+    /// Creates the port of a named group. If `is_owner` is set, its last clone closes the group's
+    /// channel.
+    pub(crate) fn for_group(
+        &self,
+        mailbox: Arc<Mailbox<EngineRequest>>,
+        stopped: End,
+        is_owner: bool,
+    ) -> Self {
+        Self::new(mailbox, stopped, is_owner, Some(self.clone()))
+    }
+
+    fn new(
+        mailbox: Arc<Mailbox<EngineRequest>>,
+        stopped: End,
+        is_owner: bool,
+        _runtime: Option<Self>,
+    ) -> Self {
+        Self(Arc::new(Inner { mailbox, stopped, last_key: AtomicU64::new(0), is_owner, _runtime }))
     }
 
     /// Returns a port for the engine's own use, which does not keep it running.
     pub(crate) fn detached(&self) -> Self {
-        let (mailbox, stopped) = (Arc::clone(&self.0.mailbox), self.0.stopped.clone());
-        Self(Arc::new(Inner { mailbox, stopped, last_key: AtomicU64::new(0), is_owner: false }))
+        Self::new(Arc::clone(&self.0.mailbox), self.0.stopped.clone(), false, None)
     }
 
     /// Returns a number that identifies a new session or watch.

@@ -204,6 +204,7 @@ impl Driver {
             Level::Error => tracing::error!(target: "raft_runtime", node, "{line}"),
             Level::Warn => tracing::warn!(target: "raft_runtime", node, "{line}"),
             Level::Info => tracing::info!(target: "raft_runtime", node, "{line}"),
+            Level::Debug => tracing::debug!(target: "raft_runtime", node, "{line}"),
         }
     }
 

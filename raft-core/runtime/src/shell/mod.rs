@@ -10,6 +10,7 @@ mod limits;
 mod log;
 mod network;
 mod ready;
+mod runtime;
 mod signal;
 mod socket;
 mod workers;
@@ -35,7 +36,7 @@ use self::{
 };
 use crate::{
     ClientConfig, Config, Error, Handle, Replicated, Result,
-    engine::{Engine, Entropy},
+    engine::{Engine, Entropy, ServerSettings, Settings},
     store::{OsFs, Storage},
 };
 
@@ -69,19 +70,30 @@ where
     start_server(config, machine)
 }
 
-fn start_server<M, F>(mut config: Config, machine: F) -> Result<Handle<M>>
+fn start_server<M, F>(config: Config, machine: F) -> Result<Handle<M>>
 where
     M: Replicated,
     F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>,
     F: Send + 'static,
 {
+    launch(config, 1, |settings, server, storage, entropy| {
+        Engine::server(settings, server, storage, machine, entropy)
+    })
+}
+
+/// Runs the server that `create` returns, with `machine_threads` threads for state machines.
+fn launch<H: Send>(
+    mut config: Config,
+    machine_threads: usize,
+    create: impl FnOnce(Settings, ServerSettings, Storage, Entropy) -> Result<(Engine, H)> + Send,
+) -> Result<H> {
     config.settle()?;
     if config.logs_to_stderr {
         log_to_stderr()?;
     }
     let limits = Limits::new(raise_descriptor_limit(), config.server.clients_max)?;
     let executor = Executor::new(config.common.executor.take())?;
-    let workers = Workers::start()?;
+    let workers = Workers::start(machine_threads)?;
     // If a server is started twice, the locked directory explains more than the occupied port.
     let storage = open_storage(&mut config)?;
     let listener = executor.enter(|| config.bind())?;
@@ -103,7 +115,7 @@ where
         metrics_prefix: server.metrics_prefix.clone(),
         cluster: common.settings.cluster.clone(),
     };
-    let create = || Engine::server(common.settings, server, storage, machine, entropy()?);
+    let create = || create(common.settings, server, storage, entropy()?);
     // This decodes the newest snapshot, for which the caller's stack may be too small.
     let (engine, handle) = with_large_stack(create)??;
     tracing::info!(node = id.0, "{id} listens at {bound}");
@@ -140,9 +152,16 @@ pub fn connect<M: Replicated>(
 /// # Errors
 /// Returns an error if the configuration is invalid, or if a thread cannot be started.
 pub fn connect_with<M: Replicated>(config: ClientConfig) -> Result<Handle<M>> {
+    launch_client(config, Engine::client)
+}
+
+fn launch_client<H>(
+    config: ClientConfig,
+    create: impl FnOnce(Settings, Entropy) -> (Engine, H),
+) -> Result<H> {
     config.check()?;
     let executor = Executor::new(config.executor)?;
-    let (engine, handle) = Engine::client(config.settings, entropy()?);
+    let (engine, handle) = create(config.settings, entropy()?);
     // A client accepts no connections, so it needs no handshake timeout.
     executor.spawn(Driver::new(engine, Network::new(config.transport, Duration::ZERO), None).run());
     Ok(handle)

@@ -1,8 +1,8 @@
-//! One thread for each queue of blocking work.
+//! The threads for blocking work: one for the log, one for files, and a pool for state machines.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
-    sync::mpsc,
+    sync::{Arc, Mutex, mpsc},
     task::{Context, Poll},
     thread,
 };
@@ -12,6 +12,7 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use crate::{
     Error, Result,
     engine::{Completion, Queue, Work},
+    util::lock,
 };
 
 /// The stack size of threads that may encode or decode a state of 4,096 nested levels. It allows
@@ -31,12 +32,12 @@ pub(super) struct Workers {
 
 impl Workers {
     /// Starts all threads now, so that a running server never depends on a new thread.
-    pub(super) fn start() -> Result<Self> {
+    pub(super) fn start(machine_threads: usize) -> Result<Self> {
         let (sender, completions) = channel(COMPLETIONS_MAX);
         Ok(Self {
-            log: spawn("raft-log", 2 << 20, sender.clone())?,
-            files: spawn("raft-files", STACK_BYTES, sender.clone())?,
-            machine: spawn("raft-machine", STACK_BYTES, sender)?,
+            log: spawn("raft-log", 1, 2 << 20, &sender)?,
+            files: spawn("raft-files", 1, STACK_BYTES, &sender)?,
+            machine: spawn("raft-machine", machine_threads, STACK_BYTES, &sender)?,
             completions,
         })
     }
@@ -70,21 +71,27 @@ pub(super) fn with_large_stack<T: Send>(function: impl FnOnce() -> T + Send) -> 
     })
 }
 
+/// Starts `count` threads that take their work from one queue.
 fn spawn(
     name: &str,
+    count: usize,
     stack_bytes: usize,
-    completions: Sender<thread::Result<Completion>>,
+    completions: &Sender<thread::Result<Completion>>,
 ) -> Result<mpsc::Sender<Work>> {
     let (sender, queue) = mpsc::channel::<Work>();
-    let run = move || {
-        for work in queue {
-            let result = catch_unwind(AssertUnwindSafe(|| work.run()));
-            if completions.blocking_send(result).is_err() {
-                return;
+    let queue = Arc::new(Mutex::new(queue));
+    for _ in 0..count {
+        let (queue, completions) = (Arc::clone(&queue), completions.clone());
+        let run = move || {
+            for work in std::iter::from_fn(|| lock(&queue).recv().ok()) {
+                let result = catch_unwind(AssertUnwindSafe(|| work.run()));
+                if completions.blocking_send(result).is_err() {
+                    return;
+                }
             }
-        }
-    };
-    let spawned = thread::Builder::new().name(name.into()).stack_size(stack_bytes).spawn(run);
-    spawned.map_err(|error| Error::io(format!("start the thread {name}"), error))?;
+        };
+        let spawned = thread::Builder::new().name(name.into()).stack_size(stack_bytes).spawn(run);
+        spawned.map_err(|error| Error::io(format!("start the thread {name}"), error))?;
+    }
     Ok(sender)
 }

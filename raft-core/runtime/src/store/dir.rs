@@ -22,7 +22,7 @@ pub(super) struct File {
 
 impl Dir {
     pub(super) fn path(&self, name: &str) -> String {
-        format!("{}/{name}", self.0.path().trim_end_matches('/'))
+        self.0.file_path(name)
     }
 
     pub(super) fn corrupt(&self, name: &str, cause: impl Display) -> StoreError {

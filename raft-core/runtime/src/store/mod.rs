@@ -16,6 +16,7 @@ mod error;
 mod files;
 mod format;
 mod fs;
+mod groups;
 mod manifest;
 mod memory;
 mod migrate;
@@ -39,6 +40,7 @@ pub use files::Files;
 #[cfg(feature = "io")]
 pub use fs::OsFs;
 pub use fs::{Fs, FsFile, FsLock, MemoryFs};
+pub(crate) use groups::{GroupDirectory, group_id, is_named};
 pub use memory::Memory;
 pub use storage::StorageOptions;
 #[doc(hidden)]

@@ -16,6 +16,7 @@ use super::{
     backup::{RESTORED_FILE, RESTORING_FILE},
     dir::{Dir, PIECE_BYTES},
     format::{self, FORMAT_FILE, Format, Found, NEXT_FORMAT_FILE},
+    groups::is_unnamed,
     manifest::MANIFEST_FILE,
     migrate,
 };
@@ -52,9 +53,9 @@ impl Default for StorageOptions {
 /// An open, locked data directory with its store. Dropping it without [`Storage::close`] is like a
 /// crash.
 pub struct Storage {
-    dir: Dir,
+    pub(super) dir: Dir,
     store: Box<dyn Store>,
-    options: StorageOptions,
+    pub(super) options: StorageOptions,
     host_record: Option<Bytes>,
     /// Whether the store was closed or has failed, so that it must not be written again.
     has_ended: bool,
@@ -89,8 +90,8 @@ impl Storage {
         machine: F,
     ) -> Result<(Server<F, C>, MachineHalf<F>), StoreError> {
         let (group, node) = (new.0.group, new.0.node);
-        let journal = match self.store.groups()?.into_iter().find(|found| *found != HOST) {
-            Some(found) => self.recover(found)?,
+        let journal = match self.store.groups()?.into_iter().find(|found| is_unnamed(*found)) {
+            Some(found) => self.recover(found, self.options.cache_bytes)?,
             None => self.create(new)?,
         };
         let owner = journal.log().hard_state();
@@ -101,17 +102,7 @@ impl Storage {
         let mut folder = Starting { storage: self, group };
         let hello = Hello::default();
         let started = Server::start(options, frame_bytes_max, hello, journal, machine, &mut folder);
-        started.map_err(|failure| match failure {
-            Failure::Store(error) => error,
-            Failure::Snapshot => self.dir.corrupt(
-                &newest.map(|file| file.to_string()).unwrap_or_default(),
-                "the snapshot is missing or corrupt, and the log no longer has its entries",
-            ),
-            Failure::Start(why) => StoreError::other(format!(
-                "the node does not start from {}: {why}",
-                self.dir.0.path()
-            )),
-        })
+        started.map_err(|failure| failure.explain(&self.dir, newest))
     }
 
     fn create(&mut self, (hard_state, secret): (HardState, u64)) -> Result<Journal, StoreError> {
@@ -126,7 +117,11 @@ impl Storage {
         Ok(journal.in_database(self.options.cache_bytes))
     }
 
-    fn recover(&mut self, group: GroupId) -> Result<Journal, StoreError> {
+    pub(super) fn recover(
+        &mut self,
+        group: GroupId,
+        cache_bytes: u64,
+    ) -> Result<Journal, StoreError> {
         let state = self.store.state(group)?.unwrap_or_default();
         let (mut next, mut failure) = (LogIndex(1), None);
         let entries = std::iter::from_fn(|| {
@@ -135,7 +130,7 @@ impl Storage {
             next = entries.last()?.index.next();
             Some(entries)
         });
-        let journal = Journal::recover(&state, entries, self.options.cache_bytes);
+        let journal = Journal::recover(&state, entries, cache_bytes);
         let file = format!("the log in {}", self.dir.0.path());
         failure.map_or_else(|| journal.map_err(|error| unreadable(file, error)), Err)
     }
@@ -159,7 +154,7 @@ impl Storage {
     }
 
     /// Runs `write` unless an earlier write has failed, because what that left on disk is unknown.
-    fn write(
+    pub(super) fn write(
         &mut self,
         write: impl FnOnce(&mut dyn Store) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
@@ -168,7 +163,7 @@ impl Storage {
         written
     }
 
-    fn store(&mut self) -> Result<&mut dyn Store, StoreError> {
+    pub(super) fn store(&mut self) -> Result<&mut dyn Store, StoreError> {
         if self.has_ended {
             let dir = self.dir.0.path();
             return Err(StoreError::other(format!(
@@ -214,13 +209,13 @@ impl Storage {
         self.options.cache_bytes = u64::MAX;
     }
 
-    /// Returns access to the snapshot files of `group`, which is the directory's only group.
+    /// Returns access to the snapshot files of `group`, which is not a named group.
     pub fn files(&self, _group: GroupId) -> Snapshots {
         Snapshots::new(self.dir.clone(), self.options)
     }
 }
 
-fn update(group: GroupId, batch: &Batch) -> Result<Update, StoreError> {
+pub(super) fn update(group: GroupId, batch: &Batch) -> Result<Update, StoreError> {
     let changes = batch.changes().ok_or_else(|| StoreError::other(Mistake::OtherBatch))?;
     Ok(Update::of(group, changes))
 }
@@ -345,10 +340,26 @@ struct Starting<'a> {
 }
 
 /// The reason why [`Server::start`] failed.
-enum Failure {
+pub(super) enum Failure {
     Store(StoreError),
     Snapshot,
     Start(String),
+}
+
+impl Failure {
+    /// `newest` is the snapshot in `dir` from which the server was to start.
+    pub(super) fn explain(self, dir: &Dir, newest: Option<SnapshotFile>) -> StoreError {
+        match self {
+            Self::Store(error) => error,
+            Self::Snapshot => dir.corrupt(
+                &newest.map(|file| file.to_string()).unwrap_or_default(),
+                "the snapshot is missing or corrupt, and the log no longer has its entries",
+            ),
+            Self::Start(why) => {
+                StoreError::other(format!("the node does not start from {}: {why}", dir.0.path()))
+            }
+        }
+    }
 }
 
 impl From<Mistake> for Failure {

@@ -3,6 +3,7 @@
 mod admin;
 mod calls;
 mod cluster;
+mod groups;
 mod sessions;
 mod timers;
 mod walkthroughs;

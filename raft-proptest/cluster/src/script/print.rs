@@ -330,6 +330,7 @@ pub(super) fn input(input: &Input) -> Result<String, String> {
         Input::UnsafeRecover(_) => "unsafe recovery",
         Input::AcceptRecovery(_) => "accepted recovery",
         Input::RaiseStamp(_) => "raised timestamp",
+        Input::Resume(_) => "resumption",
         Input::Shutdown => "shutdown",
         other => return Err(unknown(other)),
     };

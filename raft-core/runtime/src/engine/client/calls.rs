@@ -40,6 +40,9 @@ pub(super) trait Calls: Send {
     /// Returns whether responses of the local server wait for the next turn.
     fn has_local_answers(&self) -> bool;
 
+    /// Returns whether requests wait for the local replica.
+    fn has_local_requests(&self) -> bool;
+
     /// Returns whether lease reads wait for a later time.
     fn needs_fresh_time(&self) -> bool;
 
@@ -73,6 +76,8 @@ pub(super) struct TypedCalls<M: Replicated> {
     /// An empty buffer that is exchanged with the mailbox's.
     inbox: Vec<Request<M>>,
     loopback: Loopback<M>,
+    /// The server at the other end of the loopback, if the handle has a replica.
+    replica: Option<NodeId>,
     /// An empty buffer that is exchanged with the loopback's.
     answers: Vec<(Tag, Box<AnswerOf<M>>)>,
     writer: Writer<M>,
@@ -95,17 +100,18 @@ fn read_result<R, A>(answer: Answer<R, A>) -> Result<A> {
 impl<M: Replicated> TypedCalls<M> {
     pub(super) fn new(
         mailbox: Arc<Mailbox<Request<M>>>,
-        loopback: Loopback<M>,
+        (loopback, replica): (Loopback<M>, Option<NodeId>),
         links: &Links,
         (ttl_ns, mut random): (u64, ChaCha8Rng),
     ) -> Self {
         let mut asks = |peers| Asks::new(peers, links.answer_ns(), random.random(), read_result);
         let (reads, local_reads) =
-            (asks(links.peers(None)), links.local().map(|me| asks(links.only(me))));
+            (asks(links.peers(None)), replica.map(|me| asks(links.only(me))));
         Self {
             mailbox,
             inbox: Vec::new(),
             loopback,
+            replica,
             answers: Vec::new(),
             writer: Writer::new(ttl_ns, random),
             reads,
@@ -126,7 +132,7 @@ impl<M: Replicated> TypedCalls<M> {
                 let deadline = context.deadline(timeout);
                 match (level, &mut self.local_reads) {
                     (ReadLevel::Local, Some(local)) => local.push(deadline, request, reply),
-                    (ReadLevel::Lease, Some(_)) => {
+                    (ReadLevel::Lease, _) if context.links.local().is_some() => {
                         self.lease_reads_at = context.now;
                         self.lease_reads.push((deadline, request, reply));
                     }
@@ -142,7 +148,7 @@ impl<M: Replicated> TypedCalls<M> {
             }
             Request::Next { key } => self.writer.watches.want(key),
             Request::Unwatch { key } => self.writer.unwatch(context.now, key),
-            Request::Subscribe(subscriber) if context.links.local().is_some() => {
+            Request::Subscribe(subscriber) if self.replica.is_some() => {
                 lock(&self.loopback).subscribers.push(subscriber);
             }
             Request::Subscribe(_) => {}
@@ -181,7 +187,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
         let mut queues = lock(&self.loopback);
         let mut send =
             |context: &mut Context<'_>, to, tag, request: RequestOf<M>| -> Result<(), Never> {
-                if context.links.local() != Some(to) {
+                if self.replica != Some(to) {
                     return context.send(to, tag, request);
                 }
                 queues.requests.push((tag, Box::new(request)));
@@ -209,6 +215,11 @@ impl<M: Replicated> Calls for TypedCalls<M> {
 
     fn has_local_answers(&self) -> bool {
         !lock(&self.loopback).answers.is_empty()
+    }
+
+    fn has_local_requests(&self) -> bool {
+        let queues = lock(&self.loopback);
+        !queues.requests.is_empty() || !queues.subscribers.is_empty()
     }
 
     fn on_answer(&mut self, now: Instant, mut frame: BytesMut) -> Result<bool, Failure> {

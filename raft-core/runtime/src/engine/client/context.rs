@@ -9,12 +9,18 @@ use raft_core::{
 use serde::Serialize;
 
 use super::links::{Links, Sender};
-use crate::{Error, engine::network::Network, handle::call::Timeout};
+use crate::{
+    Error,
+    engine::network::{Network, routed::Route},
+    handle::call::Timeout,
+};
 
 pub(super) struct Context<'a> {
     pub(super) now: Instant,
     pub(super) links: &'a mut Links,
     pub(super) network: &'a mut Network,
+    /// The address of a named group.
+    pub(super) route: Option<Route>,
     pub(super) call_timeout: Duration,
     /// The server that is most likely the leader.
     pub(super) leader: Option<NodeId>,
@@ -38,12 +44,26 @@ impl Context<'_> {
             client::protocol::Garbage::TooLong(_) => Never::TooLarge { max: bytes_max as u64 },
             _ => Never::Unwritable,
         })?;
-        self.links.send(self.now, self.network, to, Sender::Call(tag), frame);
+        self.send_frame(to, Sender::Call(tag), frame);
         Ok(())
     }
 
+    pub(super) fn send_frame(&mut self, to: NodeId, sender: Sender, mut frame: Vec<u8>) {
+        if let Some(route) = self.route {
+            frame = route.wrap(&frame);
+        }
+        self.links.send(self.now, self.network, to, (self.route, sender), frame);
+    }
+
     pub(super) fn timed_out(&self) -> Error {
-        Error::TimedOut(self.links.diagnosis())
+        Error::TimedOut(match self.route {
+            Some(_) if self.links.is_connected() => {
+                "no leader responded; check the group's name, and that its members are running and \
+                 have opened it"
+                    .into()
+            }
+            _ => self.links.diagnosis(),
+        })
     }
 
     /// Converts the failure of a request into the error for its caller.

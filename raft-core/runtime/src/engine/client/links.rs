@@ -24,6 +24,7 @@ use crate::{
         network::{
             Closed, Failure, FailureKind, Network, Owner, Watchdog,
             frame::{Control, Extension, Greeting},
+            routed::Route,
         },
     },
     util::nanos,
@@ -47,9 +48,12 @@ pub(super) enum Sender {
     Command(u64),
 }
 
+/// A request, with the address of its group if that is a named one.
+pub(super) type Origin = (Option<Route>, Sender);
+
 pub(super) enum LinkEvent {
     /// The request was not sent, because the server cannot be reached.
-    NotSent(Sender),
+    NotSent(Origin),
     /// The command with this number was not sent, because the server is too old.
     Unsupported(u64),
     /// The connection to this server has broken, and the requests on it may be lost.
@@ -64,7 +68,7 @@ pub(super) enum LinkEvent {
 enum State {
     #[default]
     Closed,
-    Dialing(ConnectionId, Vec<(Sender, Vec<u8>)>),
+    Dialing(ConnectionId, Vec<(Origin, Vec<u8>)>),
     Open {
         connection: ConnectionId,
         is_extended: bool,
@@ -189,7 +193,7 @@ impl Links {
         is_connected
     }
 
-    fn is_connected(&self) -> bool {
+    pub(super) fn is_connected(&self) -> bool {
         self.local.is_some()
             || self.links.values().any(|link| matches!(link.state, State::Open { .. }))
     }
@@ -237,19 +241,19 @@ impl Links {
         now: Instant,
         network: &mut Network,
         to: NodeId,
-        sender: Sender,
+        sender: Origin,
         frame: Vec<u8>,
     ) {
         if self.local == Some(to) {
             return self.local_requests.push(frame);
         }
         // The known servers may all be reachable and yet outside the cluster.
-        self.is_searching |= matches!(sender, Sender::Call(tag) if tag.attempt > USUAL_ATTEMPTS);
+        self.is_searching |= matches!(sender.1, Sender::Call(tag) if tag.attempt > USUAL_ATTEMPTS);
         let Some(link) = self.links.get_mut(&to) else {
             self.is_searching = true;
             return self.events.push_back(LinkEvent::NotSent(sender));
         };
-        match (&mut link.state, sender) {
+        match (&mut link.state, sender.1) {
             (State::Open { is_extended: false, .. }, Sender::Command(number)) => {
                 self.events.push_back(LinkEvent::Unsupported(number));
             }

@@ -128,7 +128,7 @@ impl Operator {
             }
         };
         self.operations.insert(number, PendingOperation { node, deadline, effect, reply });
-        context.links.send(context.now, context.network, node, sender, frame);
+        context.send_frame(node, sender, frame);
     }
 
     pub(super) fn on_reply(&mut self, number: u64, reply: OperationReply) {

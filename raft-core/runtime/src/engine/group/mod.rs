@@ -30,6 +30,9 @@ pub(super) enum Caller {
     Remote(ConnectionId),
     /// A remote client that predates the runtime.
     Legacy(ConnectionId),
+    /// A handle for a named group, by its connection and its number. Without a connection, the handle
+    /// is in this process.
+    Routed(Option<ConnectionId>, u64),
 }
 
 /// Something that a group needs from its host.
@@ -53,6 +56,8 @@ pub(super) enum GroupOutput {
 
 pub(super) trait Group: Send {
     fn node(&self) -> &Node;
+
+    fn incarnation(&self) -> raft_core::Incarnation;
 
     /// Returns the application version of the state machine's code.
     fn version(&self) -> u32;
@@ -84,6 +89,12 @@ pub(super) trait Group: Send {
     fn poll(&mut self, now: Instant) -> Result<Option<GroupOutput>>;
 
     fn deadline(&self) -> Option<Instant>;
+
+    /// Returns whether only heartbeats are left to do.
+    fn is_quiescent(&self) -> bool;
+
+    /// Returns whether responses wait for the local handle.
+    fn has_local_answers(&self) -> bool;
 
     /// Passes the steps since the last call to `observer`.
     fn report_to(&mut self, now: Instant, observer: &mut dyn Observer);

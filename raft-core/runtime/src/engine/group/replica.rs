@@ -35,7 +35,7 @@ use crate::{
         },
     },
     handle::{feed::FeedSender, mailbox::CALLS_MAX},
-    store::{Snapshots, Storage},
+    store::{Snapshots, is_named},
     util::lock,
 };
 
@@ -72,7 +72,7 @@ pub(in crate::engine) struct Replica<F: Format> {
 impl<F: Format + Replicated + Send> Replica<F> {
     pub(in crate::engine) fn new(
         (mut server, machine): (Server<F, Caller>, MachineHalf<F>),
-        storage: &Storage,
+        files: impl Fn(GroupId) -> Snapshots,
         loopback: Loopback<F>,
         frame_bytes_max: u32,
         apply_inline: bool,
@@ -83,11 +83,11 @@ impl<F: Format + Replicated + Send> Replica<F> {
             id,
             log_end_at_start: server.node().last(),
             server,
-            machine: Arc::new(Mutex::new(MachineWorker { machine, files: storage.files(id) })),
+            machine: Arc::new(Mutex::new(MachineWorker { machine, files: files(id) })),
             tasks: Vec::new(),
             is_machine_busy: false,
             apply_inline,
-            files: Arc::new(Mutex::new(storage.files(id))),
+            files: Arc::new(Mutex::new(files(id))),
             loopback,
             requests: Vec::new(),
             answers: Vec::new(),
@@ -218,6 +218,10 @@ impl<F: Format + Replicated + Send> Replica<F> {
                               how to fix or skip a command that crashes the state machine";
                 Some(GroupOutput::Log(Level::Error, advice.into()))
             }
+            Event::Unwritable(_) if is_named(self.id) => {
+                let line = "cannot serialize the state machine, so the log keeps growing";
+                Some(GroupOutput::Log(Level::Warn, line.into()))
+            }
             Event::Ran(ran) => {
                 self.publish(*ran);
                 None
@@ -283,6 +287,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.server.node()
     }
 
+    fn incarnation(&self) -> raft_core::Incarnation {
+        self.server.journal().log().hard_state().incarnation
+    }
+
     fn version(&self) -> u32 {
         F::VERSION
     }
@@ -306,7 +314,8 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn on_request(&mut self, now: Instant, from: Caller, frame: BytesMut) -> Result<(), Failure> {
-        let tag = frame::tag(&frame, kind::ASK).filter(|_| matches!(from, Caller::Remote(_)));
+        let tag = frame::tag(&frame, kind::ASK)
+            .filter(|_| matches!(from, Caller::Remote(_) | Caller::Routed(..)));
         match (Self::decode(frame, None), tag) {
             (Ok(frame), _) => self.on_client_frame(now, from, frame),
             (Err(_), Some(tag)) => self.reject_unreadable(from, tag),
@@ -379,6 +388,14 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn deadline(&self) -> Option<Instant> {
         self.server.deadline()
+    }
+
+    fn is_quiescent(&self) -> bool {
+        !self.is_machine_busy && self.tasks.is_empty() && self.server.is_quiescent()
+    }
+
+    fn has_local_answers(&self) -> bool {
+        !lock(&self.loopback).answers.is_empty()
     }
 
     fn report_to(&mut self, now: Instant, observer: &mut dyn Observer) {

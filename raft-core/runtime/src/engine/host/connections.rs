@@ -15,6 +15,7 @@ use crate::engine::{
         frame::{self, Control, Greeting, PREFACE, kind},
     },
 };
+use crate::store::is_named;
 
 /// The number of handshakes that may be in progress even when all client slots are taken, so that
 /// peers can always connect.
@@ -57,7 +58,10 @@ impl Host {
         let result = match (incoming, self.peers.node(connection)) {
             (Incoming::Frame(frame), Some(node)) => {
                 self.peers.on_frame(network, node);
-                self.on_peer_frame(now, node, frame)
+                self.on_peer_frame(now, network, node, frame)
+            }
+            (Incoming::Frame(frame), None) if self.is_routed(&frame) => {
+                self.on_routed_request(now, network, Some(connection), frame)
             }
             (Incoming::Frame(frame), None) => {
                 let caller = match self.clients.get(&connection) {
@@ -92,8 +96,16 @@ impl Host {
     }
 
     /// Handles an encoded administrative request from this process.
-    pub(in crate::engine) fn on_local_request(&mut self, now: Instant, frame: &[u8]) {
+    pub(in crate::engine) fn on_local_request(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        frame: &[u8],
+    ) {
         match frame::split(frame) {
+            _ if self.is_routed(frame) => {
+                _ = self.on_routed_request(now, network, None, frame.into())
+            }
             (Some(kind::CONTROL), body) => {
                 if let Some(Control::Command(number, command)) = Control::decode(body) {
                     let reply = Control::Reply(number, self.on_command(now, &command));
@@ -155,6 +167,7 @@ impl Host {
         self.choose_between_disks(network, node, &theirs)?;
         self.learn_from(node, &theirs);
         self.peers.on_open(now, network, connection, (node, theirs));
+        self.on_link_changed(node);
         if dialed.is_some() {
             // This server's greeting may have changed since it dialed.
             self.peers.update(now, network, node, &self.greeting);
@@ -234,17 +247,25 @@ impl Host {
     fn on_peer_frame(
         &mut self,
         now: Instant,
+        network: &mut Network,
         from: NodeId,
         frame: BytesMut,
     ) -> Result<(), Failure> {
         match frame::split(&frame) {
+            (Some(kind::ROUTED | kind::SIGNAL), _) if self.named.is_some() => {
+                self.on_groups_frame(now, network, from, frame)
+            }
             (Some(kind::RAFT), body) => {
                 let decoded = self.messages.decode(body);
                 self.counters.invalid_frames += u64::from(decoded.is_none());
                 for envelope in decoded.into_iter().flatten() {
                     // The node trusts the `from` field, so it must be the connection's peer.
                     let is_accepted = envelope.from == from
-                        && self.group.step(now, Input::Receive(Box::new(envelope))).is_ok();
+                        && if is_named(envelope.group) {
+                            self.on_groups_message(now, network, envelope)
+                        } else {
+                            self.group.step(now, Input::Receive(Box::new(envelope))).is_ok()
+                        };
                     self.counters.rejected_messages += u64::from(!is_accepted);
                 }
                 Ok(())
@@ -273,6 +294,7 @@ impl Host {
         let peer = self.peers.node(*connection);
         if let Some(node) = self.peers.on_closed(now, network.timeout_ns(), *connection) {
             self.messages.forget(node);
+            self.on_link_changed(node);
             let _not_the_leader = self.group.step(now, Input::Unreachable(node));
         }
         self.is_stale |= peer.is_some();

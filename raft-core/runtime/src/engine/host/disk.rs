@@ -30,9 +30,9 @@ pub(super) enum DiskDone {
 }
 
 pub(super) struct Disk {
-    storage: Arc<Mutex<Storage>>,
+    pub(super) storage: Arc<Mutex<Storage>>,
     files: Arc<Mutex<Snapshots>>,
-    is_quick: bool,
+    pub(super) is_quick: bool,
     /// The changes that wait for the save in flight, so that they share the next sync.
     batches: Vec<(GroupId, Box<Batch>)>,
     record: Option<Bytes>,

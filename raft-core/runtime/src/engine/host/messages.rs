@@ -73,6 +73,36 @@ impl Messages {
         self.send_on(now, network, peers, lane, envelope);
     }
 
+    /// Sends a message of a named group, or drops it. `local` is the time on the clock of `node`.
+    ///
+    /// Only a follower that is late with its reply gets an extra heartbeat, because one with every
+    /// append would double the messages of groups with few writes.
+    pub(super) fn send_named(
+        &mut self,
+        (now, local): (Instant, Instant),
+        network: &mut Network,
+        peers: &Peers,
+        node: &Node,
+        envelope: &Envelope,
+    ) {
+        let mut lane = Lane::Urgent;
+        if let Message::AppendEntries(append) = &envelope.message
+            && let Some(peer) = node.peers().find(|peer| peer.peer == envelope.to)
+            && (!append.entries.is_empty() || peer.inflight > 0)
+        {
+            lane = Lane::Bulk;
+            let has_earlier = peer.inflight > u64::from(!append.entries.is_empty());
+            let is_late = |at| local.since(at) >= node.options().heartbeat_ns / 2;
+            if has_earlier
+                && peer.answered_at.is_none_or(is_late)
+                && let Some(heartbeat) = urgent_heartbeat(node, envelope, append)
+            {
+                self.send_on(now, network, peers, Lane::Urgent, &heartbeat);
+            }
+        }
+        self.send_on(now, network, peers, lane, envelope);
+    }
+
     fn is_heartbeat_due(&mut self, now: Instant, peers: &Peers, node: &Node, to: NodeId) -> bool {
         if self.heartbeat_at.get(&to).is_some_and(|at| now < *at)
             || peers.connection(to, Lane::Urgent) == peers.connection(to, Lane::Bulk)

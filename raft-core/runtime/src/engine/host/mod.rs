@@ -4,6 +4,7 @@ mod addresses;
 mod bootstrap;
 mod connections;
 mod disk;
+mod groups;
 mod leadership;
 mod membership;
 mod messages;
@@ -18,6 +19,8 @@ use std::{
 
 use raft_core::{Incarnation, Input, Instant, Node, Role, Term, TransferRequest};
 
+pub(super) use self::groups::Groups;
+pub(crate) use self::groups::NewReplica;
 use self::{
     addresses::Addresses,
     bootstrap::PendingBootstrap,
@@ -36,6 +39,7 @@ use super::{
 use crate::{
     Error, Result,
     handle::{call::Reply, feed::End},
+    store::is_named,
     util::earliest,
 };
 
@@ -50,6 +54,8 @@ enum Phase {
 
 pub(super) struct Host {
     group: Box<dyn Group>,
+    /// The named groups of a `Runtime`, whose `group` then only holds the list of hosts.
+    named: Option<Box<Groups>>,
     incarnation: Incarnation,
     advertise: String,
     greeting: Greeting,
@@ -125,6 +131,7 @@ impl Host {
             self.disk.deadline(),
             self.peers.deadline(),
             self.next_refresh(),
+            self.groups().and_then(Groups::deadline),
         ])
     }
 
@@ -162,6 +169,7 @@ impl Host {
             self.refresh(now, network)?;
         }
         self.peers.dial(now, network, &self.addresses);
+        self.turn_groups(now, network);
         while let Some(work) = self.disk.poll(now) {
             self.run(work);
         }
@@ -199,7 +207,7 @@ impl Host {
             Caller::Remote(connection) | Caller::Legacy(connection) => {
                 network.respond(now, connection, &frame)
             }
-            Caller::Admin | Caller::Handle => self.local_responses.push(frame),
+            Caller::Admin | Caller::Handle | Caller::Routed(..) => self.local_responses.push(frame),
         }
     }
 
@@ -208,9 +216,16 @@ impl Host {
         self.actions.push_back(Action::Run(work));
     }
 
-    pub(super) fn on_finished(&mut self, now: Instant, completion: Completion) {
+    pub(super) fn on_finished(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        completion: Completion,
+    ) {
         self.work_in_flight = self.work_in_flight.saturating_sub(1);
-        if completion.group.is_some() {
+        if completion.group.is_some_and(is_named) {
+            self.on_groups_finished(now, network, completion);
+        } else if completion.group.is_some() {
             if self.phase != Phase::Ended {
                 self.group.on_finished(now, completion.result);
             }
@@ -258,13 +273,14 @@ impl Host {
 
     /// Starts a graceful shutdown, unless one has begun.
     pub(super) fn retire(&mut self, now: Instant) {
-        if self.phase == Phase::Running {
+        if self.phase == Phase::Running && self.groups_mut().is_none_or(|it| it.retire(now)) {
             self.phase = Phase::Retiring;
             self.group.retire(now);
         }
     }
 
     fn end(&mut self, now: Instant, network: &mut Network) {
+        self.end_groups(now, network);
         self.phase = Phase::Ended;
         for (to, frame) in self.group.end(now) {
             self.respond(now, network, to, frame);

@@ -2,10 +2,13 @@
 
 use std::fmt::Write;
 
-use raft_core::{Lifecycle, driver::Figure};
+use raft_core::{Lifecycle, Node, driver::Figure};
 
 use super::Host;
-use crate::{FailedEntry, Health, NodeStatus, engine::network::FailureKind};
+use crate::{
+    FailedEntry, Health, NodeStatus,
+    engine::{group::Group, network::FailureKind},
+};
 
 /// The counts of events that the core's `Server` does not see.
 #[derive(Default)]
@@ -36,40 +39,47 @@ impl Counters {
     }
 }
 
+fn health_of(node: &Node, is_disk_low: bool) -> Health {
+    let health = node.status().health();
+    if node.lifecycle() != Lifecycle::Running || node.apply_halted().is_some() {
+        Health::Failed
+    } else if !node.configuration_in_force_ref().is_member(node.id()) {
+        Health::NotMember
+    } else if !health.live {
+        Health::NoLeader
+    } else if health.lagging {
+        Health::CatchingUp
+    } else if is_disk_low {
+        Health::DiskLow
+    } else {
+        Health::Ready
+    }
+}
+
+pub(super) fn status_of(group: &dyn Group, is_disk_low: bool) -> NodeStatus {
+    let status = group.node().status();
+    let low = if is_disk_low { ", takes no writes: its disk is nearly full" } else { "" };
+    let failed_entry = status
+        .apply_halted
+        .and_then(|it| Some(FailedEntry { index: it.index, digest: it.digest? }));
+    NodeStatus {
+        role: status.role,
+        term: status.term,
+        summary: format!("{status}{low}"),
+        health: Some(health_of(group.node(), is_disk_low)),
+        applied: Some(status.applied),
+        version: Some(group.version()),
+        failed_entry,
+    }
+}
+
 impl Host {
     fn health(&self) -> Health {
-        let node = self.node();
-        let health = node.status().health();
-        if node.lifecycle() != Lifecycle::Running || node.apply_halted().is_some() {
-            Health::Failed
-        } else if !node.configuration_in_force_ref().is_member(node.id()) {
-            Health::NotMember
-        } else if !health.live {
-            Health::NoLeader
-        } else if health.lagging {
-            Health::CatchingUp
-        } else if self.is_disk_low {
-            Health::DiskLow
-        } else {
-            Health::Ready
-        }
+        health_of(self.node(), self.is_disk_low)
     }
 
     pub(super) fn status(&self) -> NodeStatus {
-        let status = self.node().status();
-        let low = if self.is_disk_low { ", takes no writes: its disk is nearly full" } else { "" };
-        let failed_entry = status
-            .apply_halted
-            .and_then(|it| Some(FailedEntry { index: it.index, digest: it.digest? }));
-        NodeStatus {
-            role: status.role,
-            term: status.term,
-            summary: format!("{status}{low}"),
-            health: Some(self.health()),
-            applied: Some(status.applied),
-            version: Some(self.group.version()),
-            failed_entry,
-        }
+        status_of(self.group.as_ref(), self.is_disk_low)
     }
 
     pub(in crate::engine) fn figures(&self) -> Vec<Figure> {
@@ -135,6 +145,7 @@ impl Host {
                 counters.excess,
             ),
         ]);
+        figures.extend(self.groups().into_iter().flat_map(|groups| groups.figures()));
         figures
     }
 

@@ -31,8 +31,7 @@ impl Host {
         (random, unix_ms): (&mut impl Rng, u64),
     ) -> Result<Self> {
         let id = GroupId(SnapshotDigest::of(settings.cluster.as_bytes()) >> 2);
-        let created = (unix_ms % (1 << (62 - RANDOM_BITS))) << RANDOM_BITS;
-        let incarnation = Incarnation(created | random.random_range(1..1 << RANDOM_BITS));
+        let incarnation = new_incarnation(random, unix_ms);
         let blank = (HardState::new(ClusterId(0), id, own.id, incarnation), random.random());
         if own.observer.as_ref().is_some_and(|observer| observer.needs_whole_log()) {
             storage.keep_log_in_memory();
@@ -59,7 +58,7 @@ impl Host {
 
         let mut group = Replica::new(
             (server, machine),
-            &storage,
+            |id| storage.files(id),
             loopback,
             settings.frame_bytes_max,
             own.apply_inline,
@@ -70,6 +69,7 @@ impl Host {
         let hello = Hello { cluster: settings.cluster.clone(), ..Hello::default() };
         Ok(Self {
             group: Box::new(group),
+            named: None,
             incarnation,
             advertise: own.advertise,
             greeting: Greeting { hello, extension: None },
@@ -99,6 +99,12 @@ impl Host {
             actions: Default::default(),
         })
     }
+}
+
+/// Returns an incarnation that is higher than those that were created before `unix_ms`.
+pub(super) fn new_incarnation(random: &mut impl Rng, unix_ms: u64) -> Incarnation {
+    let created = (unix_ms % (1 << (62 - RANDOM_BITS))) << RANDOM_BITS;
+    Incarnation(created | random.random_range(1..1 << RANDOM_BITS))
 }
 
 fn read_record(storage: &Storage) -> Result<HostRecord> {

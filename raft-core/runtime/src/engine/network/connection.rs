@@ -5,7 +5,10 @@ use std::{fmt, io};
 use bytes::{Buf, Bytes, BytesMut};
 use raft_core::Instant;
 
-use super::frame::{self, Control, Greeting, HEADER_BYTES, PREFACE, kind};
+use super::{
+    frame::{self, Control, Greeting, HEADER_BYTES, PREFACE, kind},
+    routed::ROUTE_BYTES,
+};
 use crate::{engine::Identity, util::earliest};
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -256,11 +259,11 @@ impl Connection {
     }
 
     fn cut(&mut self, bytes_max: usize) -> Result<Option<BytesMut>, Failure> {
-        let Some([_, length @ ..]) = self.input.first_chunk::<HEADER_BYTES>() else {
+        let Some([kind, length @ ..]) = self.input.first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
         };
         let length = u32::from_le_bytes(*length) as usize;
-        if length > bytes_max {
+        if length > bytes_max + if *kind == kind::ROUTED { ROUTE_BYTES } else { 0 } {
             return Err(Failure::garbage(format!(
                 "a frame has {length} bytes, but the limit is {bytes_max}"
             )));

@@ -28,7 +28,10 @@ pub(in crate::engine) mod kind {
     pub(in crate::engine) const RAFT: u8 = 2;
     pub(in crate::engine) const ASK: u8 = 4;
     pub(in crate::engine) const ANSWER: u8 = 5;
+    pub(in crate::engine) const OPERATE: u8 = 6;
     pub(in crate::engine) const CONTROL: u8 = 8;
+    pub(in crate::engine) const ROUTED: u8 = 9;
+    pub(in crate::engine) const SIGNAL: u8 = 10;
 }
 
 /// A core frame that carries no value of the state machine.
@@ -110,7 +113,7 @@ pub(in crate::engine) fn write_frame(
     out.len() > start
 }
 
-fn encode(kind: u8, body: &impl Serialize) -> Vec<u8> {
+pub(super) fn encode(kind: u8, body: &impl Serialize) -> Vec<u8> {
     let mut out = Vec::new();
     write_frame(&mut out, kind, |out| postcard::to_allocvec(body).map(|it| out.extend(it)).is_ok());
     out

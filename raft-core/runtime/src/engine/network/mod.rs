@@ -2,6 +2,7 @@
 
 mod connection;
 pub(super) mod frame;
+pub(super) mod routed;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -8,6 +8,9 @@ use super::record::{Change, Record};
 
 /// The size up to which consecutive records of a group share one span, which is read as a whole.
 const SPAN_BYTES: u64 = 64 << 10;
+/// The size up to which a span may mostly consist of other records. Without such a limit, reading the
+/// entries of `n` interleaved groups would read the log `n` times.
+const GAPS_BYTES: u64 = 4 << 10;
 
 /// A range of whole records in one segment.
 #[derive(Clone, Copy, Debug)]
@@ -117,7 +120,7 @@ impl Group {
         if self.extendable.replace(span.last) == Some(before)
             && let Some(&Span { first, place, bytes, .. }) = self.spans.get(&before)
             && place.segment == span.place.segment
-            && span.place.end - place.start <= SPAN_BYTES
+            && span.place.end - place.start <= SPAN_BYTES.min(2 * (bytes + span.bytes) + GAPS_BYTES)
         {
             self.spans.remove(&before);
             (span.first, span.place.start, span.bytes) = (first, place.start, span.bytes + bytes);

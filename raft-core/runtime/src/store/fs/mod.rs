@@ -23,6 +23,11 @@ pub trait Fs: Debug + Send + Sync {
     /// Returns the directory's path, for messages.
     fn path(&self) -> String;
 
+    /// Returns the path of the file `name`, for messages.
+    fn file_path(&self, name: &str) -> String {
+        format!("{}/{name}", self.path().trim_end_matches('/'))
+    }
+
     /// Opens a file for reading and writing. Fails with [`io::ErrorKind::NotFound`] if it is
     /// missing.
     fn open(&self, name: &str) -> io::Result<Box<dyn FsFile>>;

@@ -1,0 +1,272 @@
+//! The calls of one handle and its clones, which all address the same group.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use raft_core::{Instant, NodeId, client::protocol::Frame};
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+
+use super::{
+    backlog::Backlog,
+    calls::Calls,
+    context::Context,
+    links::{Links, Sender},
+    operator::Operator,
+};
+use crate::{
+    Error,
+    engine::{
+        Settings,
+        network::{
+            Failure, Incoming, Network,
+            frame::{self, Control, kind},
+            routed::Route,
+        },
+    },
+    handle::{
+        call::{Reply, complete},
+        request::{EngineRequest, OperationReply},
+    },
+    util::{earliest, nanos},
+};
+
+/// The time that pending calls get to complete at a shutdown, and sessions to close after that.
+const DRAIN_NS: u64 = 1_000_000_000;
+
+#[derive(Clone, Copy)]
+enum Phase {
+    Running,
+    /// Pending calls may complete until this time.
+    Draining(Instant),
+    /// Sessions may close until this time.
+    Closing(Instant),
+    Stopped,
+}
+
+pub(super) struct Channel {
+    pub(super) calls: Box<dyn Calls>,
+    pub(super) operator: Operator,
+    /// The address of a named group.
+    route: Option<Route>,
+    sleepers: Backlog<Reply<Instant>>,
+    leader: Option<NodeId>,
+    /// When to check the connections next, while there are watches.
+    ping_at: Option<Instant>,
+    call_timeout: Duration,
+    phase: Phase,
+}
+
+impl Channel {
+    pub(super) fn new(
+        (settings, links): (&Settings, &Links),
+        route: Option<Route>,
+        calls: impl FnOnce(&Links, (u64, ChaCha8Rng)) -> Box<dyn Calls>,
+        mut random: ChaCha8Rng,
+    ) -> Self {
+        Self {
+            operator: Operator::new(links, random.random(), random.random()),
+            calls: calls(links, (nanos(settings.session_ttl), random)),
+            route,
+            sleepers: Backlog::default(),
+            leader: None,
+            ping_at: None,
+            call_timeout: settings.call_timeout,
+            phase: Phase::Running,
+        }
+    }
+
+    fn context<'a>(
+        &self,
+        now: Instant,
+        (links, network): (&'a mut Links, &'a mut Network),
+    ) -> Context<'a> {
+        let Self { route, leader, call_timeout, .. } = *self;
+        Context { now, links, network, route, call_timeout, leader }
+    }
+
+    /// Handles a request that needs no replica.
+    pub(super) fn on_request(
+        &mut self,
+        now: Instant,
+        shared: (&mut Links, &mut Network),
+        request: EngineRequest,
+    ) {
+        let mut context = self.context(now, shared);
+        match request {
+            EngineRequest::Deadline(timeout, reply) => {
+                complete(reply, Ok(context.deadline(timeout)))
+            }
+            EngineRequest::Sleep(timeout, reply) => {
+                self.sleepers.make_room(|reply| !reply.is_canceled());
+                if let Err(reply) = self.sleepers.push(context.deadline(timeout), reply) {
+                    complete(reply, Err(Error::Overloaded));
+                }
+            }
+            EngineRequest::Servers(timeout, fails_early, reply) => {
+                self.operator.list_servers(context.deadline(timeout), fails_early, reply);
+            }
+            EngineRequest::Ask(timeout, request, reply) => {
+                self.operator.ask(context.deadline(timeout), request, reply)
+            }
+            EngineRequest::Operate(timeout, node, operation, reply) => {
+                let deadline = context.deadline(timeout);
+                self.operator.operate(&mut context, (node, deadline), operation, reply);
+            }
+            EngineRequest::Lead(reply) => complete(reply, Err(Error::NotAServer)),
+            EngineRequest::Shutdown => self.shut_down(now),
+        }
+    }
+
+    pub(super) const fn shut_down(&mut self, now: Instant) {
+        if self.is_running() {
+            self.phase = Phase::Draining(now.plus(DRAIN_NS));
+        }
+    }
+
+    /// Sends what is due. Returns whether a shutdown has advanced, which needs another call.
+    pub(super) fn send(&mut self, now: Instant, shared: (&mut Links, &mut Network)) -> bool {
+        let mut context = self.context(now, shared);
+        self.calls.turn(&mut context);
+        self.operator.turn(&mut context);
+        advance_shutdown(&mut self.phase, self.calls.as_mut(), &mut context)
+    }
+
+    /// Fails the calls that have not been sent, if no server can ever be reached.
+    pub(super) fn fail_if_unreachable(&mut self, links: &Links) {
+        if let Some(error) = links.failure_of_seeds(true) {
+            self.calls.fail_backlog(&error);
+            self.operator.asks.fail_backlog(&error);
+        }
+    }
+
+    pub(super) fn run_timers(&mut self, now: Instant, (links, network): (&Links, &mut Network)) {
+        self.sleepers.take_expired(now).into_iter().for_each(|reply| complete(reply, Ok(now)));
+        if self.ping_at.take_if(|at| *at <= now).is_some() {
+            links.ping(now, network);
+        }
+        if self.calls.has_watches() {
+            self.ping_at.get_or_insert(now.plus(network.timeout_ns()));
+        }
+    }
+
+    pub(super) fn turn(&mut self, now: Instant, (links, network): (&mut Links, &mut Network)) {
+        while self.send(now, (links, network)) {}
+        self.fail_if_unreachable(links);
+        self.run_timers(now, (links, network));
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let phase = match self.phase {
+            Phase::Draining(until) | Phase::Closing(until) => Some(until),
+            Phase::Running | Phase::Stopped => None,
+        };
+        let timers = earliest([self.sleepers.deadline(), self.ping_at, phase]);
+        earliest([self.calls.deadline(), self.operator.deadline(), timers])
+    }
+
+    pub(super) const fn is_running(&self) -> bool {
+        matches!(self.phase, Phase::Running)
+    }
+
+    pub(super) const fn has_stopped(&self) -> bool {
+        matches!(self.phase, Phase::Stopped)
+    }
+
+    pub(super) fn on_not_sent(&mut self, now: Instant, links: &Links, sender: Sender) {
+        match sender {
+            Sender::Call(tag) => match self.operator.asks.owner_of(tag) {
+                Some(client) => client.unreachable(now, tag),
+                None => self.calls.on_not_sent(now, tag),
+            },
+            Sender::Operation(number) | Sender::Command(number) => {
+                self.operator.on_not_sent(links, number);
+            }
+        }
+    }
+
+    pub(super) fn on_hung_up(&mut self, now: Instant, node: NodeId) {
+        self.leader.take_if(|leader| *leader == node);
+        self.operator.on_hung_up(now, node);
+        self.calls.on_hung_up(now, node);
+    }
+
+    pub(super) fn on_servers_changed(&mut self, servers: &[NodeId]) {
+        self.operator.asks.client().peers_mut().members(servers);
+        self.calls.on_servers_changed(servers);
+    }
+
+    /// Sends the next requests to `node`.
+    pub(super) fn prefer(&mut self, node: NodeId) {
+        self.operator.asks.client().peers_mut().success(node);
+        self.calls.on_leader(node);
+    }
+
+    /// Follows the leader that the replica on the server `local` has recognized, without waiting for
+    /// any timeout.
+    pub(super) fn on_local_leader(
+        &mut self,
+        now: Instant,
+        local: Option<NodeId>,
+        (old, new): (Option<NodeId>, NodeId),
+    ) {
+        if let Some(old) = old.filter(|old| *old != new && Some(*old) != local) {
+            self.calls.on_hung_up(now, old);
+        }
+        self.leader = Some(new);
+        self.prefer(new);
+    }
+
+    pub(super) fn on_response(
+        &mut self,
+        now: Instant,
+        from: Option<NodeId>,
+        incoming: Incoming,
+    ) -> Result<(), Failure> {
+        match incoming {
+            Incoming::Frame(frame) => return self.on_frame(now, from, frame),
+            Incoming::Control(Control::Reply(number, reply)) => {
+                self.operator.on_reply(number, OperationReply::Command(reply));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_frame(
+        &mut self,
+        now: Instant,
+        from: Option<NodeId>,
+        frame: BytesMut,
+    ) -> Result<(), Failure> {
+        let tag = frame::tag(&frame, kind::ANSWER);
+        let operator = tag.map(|tag| self.operator.asks.owner_of(tag));
+        if let Some(None) = operator {
+            if self.calls.on_answer(now, frame)? {
+                self.leader = from.or(self.leader);
+            }
+            return Ok(());
+        }
+        match (frame::decode_untyped(frame), operator.flatten()) {
+            (Some(Frame::Answer(tag, answer)), Some(client)) => client.answer(now, tag, *answer),
+            (Some(Frame::Operated(number, reply)), _) => {
+                self.operator.on_reply(number, OperationReply::Core(*reply))
+            }
+            _ => return Err(Failure::garbage("the server sent a frame that is not a response")),
+        }
+        Ok(())
+    }
+}
+
+/// Moves a shutdown to its next phase if it can. Returns whether it has.
+fn advance_shutdown(phase: &mut Phase, calls: &mut dyn Calls, context: &mut Context<'_>) -> bool {
+    *phase = match *phase {
+        Phase::Draining(until) if calls.drain(context) || until <= context.now => {
+            calls.close_sessions();
+            Phase::Closing(context.now.plus(DRAIN_NS))
+        }
+        Phase::Closing(until) if !calls.has_sessions() || until <= context.now => Phase::Stopped,
+        _ => return false,
+    };
+    true
+}

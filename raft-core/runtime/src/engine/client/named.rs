@@ -1,0 +1,357 @@
+//! The channels of the handles for named groups.
+//!
+//! A turn visits only the channels that have a request, a response or an expired timer.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::{Arc, Mutex},
+    task::{Wake, Waker},
+};
+
+use bytes::BytesMut;
+use raft_core::{GroupId, Incarnation, Instant, NodeId, Term};
+use rand::SeedableRng;
+use rand_chacha::ChaCha8Rng;
+
+use super::{
+    Client, as_response,
+    calls::{Calls, TypedCalls},
+    channel::Channel,
+    links::Links,
+};
+use crate::{
+    Error, Handle, Replicated, Result,
+    engine::{
+        Settings,
+        join::Join,
+        loopback::Loopback,
+        network::{Failure, Network, routed::Route},
+    },
+    handle::{
+        call::Reply,
+        feed::{End, EndSender, feed},
+        mailbox::{Doorbell, Mailbox},
+        port::Port,
+        request::EngineRequest,
+        runtime::Hosts,
+    },
+    store::group_id,
+    util::lock,
+};
+
+type NewCalls = Box<dyn FnOnce(&Links, (u64, ChaCha8Rng)) -> Box<dyn Calls> + Send>;
+
+/// The engine's end of a new handle for a named group.
+pub(crate) struct NewChannel {
+    group: GroupId,
+    calls: NewCalls,
+    shared: Shared,
+}
+
+/// The parts of a channel that its handle knows.
+struct Shared {
+    requests: Arc<Mailbox<EngineRequest>>,
+    doorbell: Arc<Doorbell>,
+    /// The port for joining the group. `None` if the handle has no replica on this host.
+    own_port: Option<Port>,
+    end: EndSender,
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.requests.close();
+    }
+}
+
+impl NewChannel {
+    /// Creates a handle for the group `name`, and the loopback for its replica if it has one.
+    pub(crate) fn new<M: Replicated>(
+        hosts: &Handle<Hosts>,
+        name: &str,
+        has_replica: bool,
+    ) -> (Self, Handle<M>, Loopback<M>) {
+        let (doorbell, (end, stopped)) = (Arc::new(Doorbell::default()), feed());
+        let requests = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
+        let mailbox = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
+        // A replica serves other hosts and clients, so it outlives its handle.
+        let port = hosts.port().for_group(Arc::clone(&requests), stopped, !has_replica);
+        let own_port = has_replica.then(|| port.detached());
+        let server = hosts.node().zip(hosts.address().map(String::from)).filter(|_| has_replica);
+        let handle = Handle::new(Arc::clone(&mailbox), port, server);
+        let loopback = Loopback::<M>::default();
+        let ends = (mailbox, Arc::clone(&loopback), has_replica);
+        let calls: NewCalls = Box::new(move |links, sessions| {
+            let (mailbox, loopback, has_replica) = ends;
+            let replica = links.local().filter(|_| has_replica);
+            Box::new(TypedCalls::new(mailbox, (loopback, replica), links, sessions))
+        });
+        let shared = Shared { requests, doorbell, own_port, end };
+        (Self { group: group_id(name), calls, shared }, handle, loopback)
+    }
+}
+
+/// Something that a handle needs from its replica.
+pub(in crate::engine) enum ReplicaRequest {
+    /// The loopback has requests.
+    Serve,
+    Lead(Reply<(Term, End)>),
+    Close,
+    /// Log this reason why the replica has not joined its group.
+    Warn(String),
+}
+
+/// Something that a replica reports to its handle.
+pub(in crate::engine) enum ReplicaNews {
+    /// The loopback has responses.
+    Answers,
+    /// The replica has recognized a leader. The first field is the previous one.
+    Leader(Option<NodeId>, NodeId),
+    /// The replica with this incarnation needs to be added to its group, or no longer does.
+    Joining(Option<Incarnation>),
+    Closed(Result<()>),
+}
+
+/// Marks a channel as ready when its doorbell rings.
+struct Ring {
+    channel: u64,
+    rung: Arc<Mutex<Vec<u64>>>,
+    engine: Arc<Doorbell>,
+}
+
+impl Wake for Ring {
+    fn wake(self: Arc<Self>) {
+        lock(&self.rung).push(self.channel);
+        self.engine.wake_by_ref();
+    }
+}
+
+struct Entry {
+    channel: Channel,
+    group: GroupId,
+    waker: Waker,
+    join: Option<Join>,
+    /// The value of [`Named::servers_changes`] when the channel last learned the servers.
+    servers_changes: u64,
+    /// The time under which the channel is listed in the timers.
+    timer: Option<Instant>,
+    shared: Shared,
+}
+
+pub(super) struct Named {
+    entries: BTreeMap<u64, Box<Entry>>,
+    last_channel: u64,
+    rung: Arc<Mutex<Vec<u64>>>,
+    ready: BTreeSet<u64>,
+    /// Each channel with calls or sessions, under a time that is no later than its deadline.
+    timers: BTreeSet<(Instant, u64)>,
+    servers_changes: u64,
+    for_replicas: Vec<(GroupId, ReplicaRequest)>,
+    needs_fresh_time: bool,
+    settings: Settings,
+    random: ChaCha8Rng,
+}
+
+impl Named {
+    pub(super) fn new(settings: &Settings, random: ChaCha8Rng) -> Self {
+        Self {
+            entries: BTreeMap::new(),
+            last_channel: 0,
+            rung: Arc::default(),
+            ready: BTreeSet::new(),
+            timers: BTreeSet::new(),
+            servers_changes: 0,
+            for_replicas: Vec::new(),
+            needs_fresh_time: false,
+            settings: settings.clone(),
+            random,
+        }
+    }
+
+    /// Returns a channel for a change, and arranges for its turn.
+    pub(super) fn touch(&mut self, channel: u64) -> Option<&mut Channel> {
+        let entry = self.entries.get_mut(&channel)?;
+        self.ready.insert(channel);
+        Some(&mut entry.channel)
+    }
+
+    /// Changes the channels that have calls or sessions, and arranges for their turns.
+    pub(super) fn touch_busy(&mut self, mut change: impl FnMut(&mut Channel)) {
+        for (_, channel) in &self.timers {
+            self.entries.get_mut(channel).map(|entry| change(&mut entry.channel));
+            self.ready.insert(*channel);
+        }
+    }
+
+    pub(super) fn on_servers_changed(&mut self) {
+        self.servers_changes += 1;
+        self.touch_busy(|_| {});
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        !self.timers.is_empty() || !self.ready.is_empty()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    pub(super) const fn needs_fresh_time(&self) -> bool {
+        self.needs_fresh_time
+    }
+
+    /// Runs the channels that are ready. `is_stopping` shuts each of them down.
+    pub(super) fn turn(
+        &mut self,
+        now: Instant,
+        (links, network): (&mut Links, &mut Network),
+        is_stopping: bool,
+    ) {
+        if self.entries.is_empty() && self.ready.is_empty() {
+            return;
+        }
+        self.ready.extend(mem::take(&mut *lock(&self.rung)));
+        self.ready.extend(self.timers.range(..=(now, u64::MAX)).map(|(_, channel)| *channel));
+        self.needs_fresh_time = false;
+        while let Some(channel) = self.ready.pop_first() {
+            let Some(entry) = self.entries.get_mut(&channel) else { continue };
+            if mem::replace(&mut entry.servers_changes, self.servers_changes)
+                != self.servers_changes
+            {
+                entry.channel.on_servers_changed(&links.servers());
+            }
+            if is_stopping {
+                entry.channel.shut_down(now);
+            }
+            let group = entry.group;
+            entry.turn(now, (links, network), |request| self.for_replicas.push((group, request)));
+            self.needs_fresh_time |= entry.channel.calls.needs_fresh_time();
+
+            let has_stopped = entry.channel.has_stopped();
+            let deadline = entry.channel.deadline().filter(|_| !has_stopped);
+            // A timer that fires too early is harmless, so ordinary traffic rarely moves it.
+            if !entry.timer.zip(deadline).is_some_and(|(timer, due)| now < timer && timer <= due) {
+                mem::replace(&mut entry.timer, deadline)
+                    .map(|at| self.timers.remove(&(at, channel)));
+                self.timers.extend(deadline.map(|at| (at, channel)));
+            }
+            if has_stopped && entry.shared.own_port.is_none() {
+                self.entries.remove(&channel);
+            } else if has_stopped && !is_stopping {
+                self.for_replicas.push((group, ReplicaRequest::Close));
+            }
+        }
+    }
+
+    /// Makes `error` the result of all handles.
+    pub(super) fn end_all(&self, error: &Error) {
+        self.entries.values().for_each(|entry| entry.shared.end.end(error.clone()));
+    }
+}
+
+impl Entry {
+    fn turn(
+        &mut self,
+        now: Instant,
+        (links, network): (&mut Links, &mut Network),
+        mut ask_replica: impl FnMut(ReplicaRequest),
+    ) {
+        let Shared { requests: mailbox, doorbell, own_port, .. } = &self.shared;
+        doorbell.register(&self.waker);
+        let mut requests = Vec::new();
+        mailbox.take(&mut requests);
+        for request in requests {
+            match request {
+                EngineRequest::Lead(reply) if own_port.is_some() => {
+                    ask_replica(ReplicaRequest::Lead(reply));
+                }
+                request => self.channel.on_request(now, (links, network), request),
+            }
+        }
+        self.channel.turn(now, (links, network));
+        if own_port.is_some() && self.channel.calls.has_local_requests() {
+            ask_replica(ReplicaRequest::Serve);
+        }
+        if let Some(join) = &mut self.join {
+            let problem = join.poll(&Waker::from(Arc::clone(doorbell)));
+            problem.map(ReplicaRequest::Warn).into_iter().for_each(ask_replica);
+        }
+    }
+}
+
+impl Client {
+    /// Adds the channel of a new handle, and returns its number.
+    pub(in crate::engine) fn add_channel(
+        &mut self,
+        new: NewChannel,
+        engine: &Arc<Doorbell>,
+    ) -> u64 {
+        let (named, NewChannel { group, calls, shared }) = (&mut self.named, new);
+        named.last_channel += 1;
+        let (number, random) = (named.last_channel, ChaCha8Rng::from_rng(&mut named.random));
+        let route = Some(Route { group, channel: number });
+        let ring = Ring { channel: number, rung: Arc::clone(&named.rung), engine: engine.clone() };
+        let entry = Entry {
+            channel: Channel::new((&named.settings, &self.links), route, calls, random),
+            group,
+            waker: Arc::new(ring).into(),
+            join: None,
+            servers_changes: named.servers_changes,
+            timer: None,
+            shared,
+        };
+        named.entries.insert(number, Box::new(entry));
+        named.ready.insert(number);
+        number
+    }
+
+    pub(in crate::engine) fn has_ready_channels(&self) -> bool {
+        !self.named.ready.is_empty()
+    }
+
+    pub(in crate::engine) fn take_replica_requests(&mut self) -> Vec<(GroupId, ReplicaRequest)> {
+        mem::take(&mut self.named.for_replicas)
+    }
+
+    pub(in crate::engine) fn on_replica_news(
+        &mut self,
+        now: Instant,
+        number: u64,
+        news: ReplicaNews,
+    ) {
+        let named = &mut self.named;
+        let Some(entry) = named.entries.get_mut(&number) else { return };
+        named.ready.insert(number);
+        match news {
+            ReplicaNews::Answers => {}
+            ReplicaNews::Leader(old, new) => {
+                entry.channel.on_local_leader(now, self.links.local(), (old, new));
+            }
+            ReplicaNews::Joining(incarnation) => {
+                let me = self.links.local().zip(incarnation);
+                let joiner = entry.shared.own_port.clone().zip(me);
+                entry.join = joiner.map(|(port, (node, disk))| Join::new(port, node, disk));
+            }
+            ReplicaNews::Closed(result) => {
+                entry.timer.map(|at| named.timers.remove(&(at, number)));
+                let error = result.err().unwrap_or(Error::Stopped);
+                entry.channel.calls.fail_backlog(&error);
+                entry.shared.end.end(error);
+                named.entries.remove(&number);
+            }
+        }
+    }
+
+    /// Handles a response for a named group, from which `route` was removed.
+    pub(super) fn on_routed_response(
+        &mut self,
+        now: Instant,
+        (from, route): (Option<NodeId>, Route),
+        frame: BytesMut,
+    ) -> Result<(), Failure> {
+        match self.named.touch(route.channel).zip(as_response(frame)) {
+            Some((channel, response)) => channel.on_response(now, from, response),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! Where a host passes the frames and events of its named groups.
+
+use bytes::BytesMut;
+use raft_core::{
+    Envelope, GroupId, Instant, NodeId,
+    client::{
+        Answer,
+        protocol::{Frame, Operate, Operated},
+    },
+};
+
+use super::{Groups, Io, log::Finished, member::Member, table::Table};
+use crate::engine::{
+    Command, CommandReply, Completion, ConnectionId,
+    group::Caller,
+    host::{Host, report::status_of},
+    network::{
+        Failure, Network,
+        frame::{self, Control, UntypedFrame, kind},
+        routed::{GroupSignal, Report, Route, Signal},
+    },
+};
+
+fn no_route() -> Failure {
+    Failure::garbage("a frame for a group has no valid address")
+}
+
+impl Host {
+    pub(in crate::engine) fn run_groups(&mut self, groups: Groups) {
+        self.named = Some(Box::new(groups));
+    }
+
+    pub(in crate::engine) fn groups(&self) -> Option<&Groups> {
+        self.named.as_deref()
+    }
+
+    pub(in crate::engine) fn groups_mut(&mut self) -> Option<&mut Groups> {
+        let has_ended = self.has_ended();
+        self.named.as_deref_mut().filter(|_| !has_ended)
+    }
+
+    /// Calls `function` if the host has named groups and has not ended.
+    fn with_groups<T>(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        function: impl FnOnce(&mut Table, &mut Io<'_>) -> T,
+    ) -> Option<T> {
+        let has_ended = self.has_ended();
+        let Groups { table, shared } = self.named.as_deref_mut().filter(|_| !has_ended)?;
+        let mut io = Io {
+            now,
+            shared,
+            hosts: self.group.node(),
+            incarnation: self.incarnation,
+            is_disk_low: self.is_disk_low,
+            network,
+            peers: &self.peers,
+            messages: &mut self.messages,
+            disk: &mut self.disk,
+            actions: &mut self.actions,
+            work_in_flight: &mut self.work_in_flight,
+            local_responses: &mut self.local_responses,
+        };
+        Some(function(table, &mut io))
+    }
+
+    pub(in crate::engine::host) fn turn_groups(&mut self, now: Instant, network: &mut Network) {
+        self.with_groups(now, network, Table::turn);
+    }
+
+    pub(in crate::engine::host) fn end_groups(&mut self, now: Instant, network: &mut Network) {
+        self.with_groups(now, network, Table::end);
+    }
+
+    /// Records that a connection with `node` has opened or closed, which can lose or reorder signals.
+    pub(in crate::engine::host) fn on_link_changed(&mut self, node: NodeId) {
+        if let Some(groups) = &mut self.named {
+            groups.shared.liveness.change_own_epoch(node);
+        }
+    }
+
+    pub(in crate::engine::host) fn on_groups_finished(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        completion: Completion,
+    ) {
+        match completion.result.downcast::<Finished>().map(|finished| *finished) {
+            Ok(Ok(done)) => _ = self.with_groups(now, network, |table, io| table.on_done(done, io)),
+            Ok(Err(error)) => _ = self.failure.get_or_insert(error.into()),
+            Err(result) => {
+                if let Some((groups, id)) = self.groups_mut().zip(completion.group)
+                    && let Some(member) = groups.table.on_finished(id)
+                {
+                    member.group.on_finished(member.clock(now), result);
+                }
+            }
+        }
+    }
+
+    /// Passes a Raft message to its replica. Returns `false` if the replica rejects it.
+    pub(in crate::engine::host) fn on_groups_message(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        envelope: Envelope,
+    ) -> bool {
+        let deliver = |table: &mut Table, io: &mut Io<'_>| {
+            table.touch_member(envelope.group).is_none_or(|it| it.on_message(envelope, io))
+        };
+        self.with_groups(now, network, deliver).unwrap_or(false)
+    }
+
+    /// Handles a signal, or a part of a snapshot, from the host `from`.
+    pub(in crate::engine::host) fn on_groups_frame(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        from: NodeId,
+        mut frame: BytesMut,
+    ) -> Result<(), Failure> {
+        let deliver = |table: &mut Table, io: &mut Io<'_>| {
+            if let (Some(kind::SIGNAL), body) = frame::split(&frame) {
+                Signal::decode(body).map(|(epoch, it)| table.on_signal((from, epoch), it, io));
+                return Ok(());
+            }
+            let route = Route::take(&mut frame).ok_or_else(no_route)?;
+            let Some(member) = table.touch_member(route.group) else { return Ok(()) };
+            member.on_activity(io);
+            member.group.on_peer_frame(member.clock(now), from, frame)
+        };
+        self.with_groups(now, network, deliver).unwrap_or(Ok(()))
+    }
+
+    /// Returns whether `frame` is a request for a named group.
+    pub(in crate::engine::host) fn is_routed(&self, frame: &[u8]) -> bool {
+        self.named.is_some() && frame.first() == Some(&kind::ROUTED)
+    }
+
+    /// Handles a request from a client or, without a connection, from this process.
+    pub(in crate::engine::host) fn on_routed_request(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        connection: Option<ConnectionId>,
+        mut frame: BytesMut,
+    ) -> Result<(), Failure> {
+        let Route { group, channel } = Route::take(&mut frame).ok_or_else(no_route)?;
+        let caller = Caller::Routed(connection, channel);
+        let deliver = |table: &mut Table, io: &mut Io<'_>| {
+            let response = match table.touch_member(group) {
+                Some(member) => member.on_request(caller, frame, io)?,
+                None => decline(io.hosts.id(), frame),
+            };
+            response.into_iter().for_each(|response| io.respond(group, caller, &response));
+            Ok(())
+        };
+        self.with_groups(now, network, deliver).unwrap_or(Ok(()))
+    }
+}
+
+fn as_command(frame: &[u8]) -> Option<(u64, Command)> {
+    let (Some(kind::CONTROL), body) = frame::split(frame) else { return None };
+    match Control::decode(body)? {
+        Control::Command(number, command) => Some((number, command)),
+        _ => None,
+    }
+}
+
+fn as_operation(frame: &[u8]) -> Option<(u64, Operate)> {
+    frame.first().filter(|found| **found == kind::OPERATE)?;
+    match frame::decode_untyped(frame.into())? {
+        Frame::Operate(number, what) => Some((number, what)),
+        _ => None,
+    }
+}
+
+/// Returns the response of the host `me`, which has no running replica of the request's group.
+fn decline(me: NodeId, frame: BytesMut) -> Option<Vec<u8>> {
+    let why = || format!("{me} has no open replica of this group");
+    if let Some((number, _)) = as_command(&frame) {
+        return Some(Control::Reply(number, CommandReply::Declined(why())).encode());
+    }
+    let response: UntypedFrame = match as_operation(&frame) {
+        Some((number, _)) => Frame::Operated(number, Operated::Refused(why()).into()),
+        None => Frame::Answer(frame::tag(&frame, kind::ASK)?, Answer::NotLeader(None).into()),
+    };
+    response.encode(usize::MAX).ok()
+}
+
+impl Member {
+    /// Handles a request, and returns the response if there is one immediately. Monitoring does not
+    /// wake a group.
+    fn on_request(
+        &mut self,
+        from: Caller,
+        frame: BytesMut,
+        io: &mut Io<'_>,
+    ) -> Result<Option<Vec<u8>>, Failure> {
+        let now = self.clock(io.now);
+        let Some((number, command)) = as_command(&frame) else {
+            if !matches!(as_operation(&frame), Some((_, Operate::Status))) {
+                self.on_activity(io);
+            }
+            return self.group.on_request(now, from, frame).map(|()| None);
+        };
+        let reply = match command {
+            Command::Status => CommandReply::Status(status_of(&*self.group, io.is_disk_low)),
+            Command::Skip { index, digest } => {
+                self.on_activity(io);
+                let skipped = self.group.skip(now, index, digest);
+                skipped.map_or_else(CommandReply::Declined, |()| CommandReply::Begun)
+            }
+        };
+        Ok(Some(Control::Reply(number, reply).encode()))
+    }
+}
+
+impl Table {
+    /// Handles a signal from a host in the given epoch.
+    fn on_signal(&mut self, sender: (NodeId, u64), signal: Signal, io: &mut Io<'_>) {
+        let (from, epoch) = sender;
+        io.shared.liveness.on_signal(io.now, from, epoch, &mut io.shared.wakes);
+        let Signal::Group(id, signal) = signal else { return };
+        let Some(member) = self.touch_member(id) else {
+            return self.respond_without_replica(from, id, &signal, io);
+        };
+        match signal {
+            GroupSignal::Inquiry(theirs) => member.on_inquiry(from, theirs, io),
+            GroupSignal::Report(asker, report) => member.on_report(from, asker, report),
+            GroupSignal::Sleep { offer, last } => member.on_sleep(sender, (offer, last), io),
+            GroupSignal::Asleep(offer) => member.on_response(sender, offer, true),
+            GroupSignal::Absent(offer) => member.on_response(sender, offer, false),
+            GroupSignal::Wake => member.on_wake(from, io),
+        }
+    }
+
+    fn respond_without_replica(
+        &self,
+        to: NodeId,
+        id: GroupId,
+        signal: &GroupSignal,
+        io: &mut Io<'_>,
+    ) {
+        let response = match *signal {
+            GroupSignal::Inquiry(theirs) if self.stored.contains_key(&id) => {
+                GroupSignal::Report(theirs, Report::Unopened)
+            }
+            GroupSignal::Inquiry(theirs) => GroupSignal::Report(theirs, Report::Nothing),
+            GroupSignal::Sleep { offer, .. } => GroupSignal::Absent(offer),
+            _ => return,
+        };
+        io.signal(to, id, response);
+    }
+}

@@ -1,0 +1,327 @@
+//! Stopping the timers of a group that has nothing to do, and starting them again.
+//!
+//! 1. A leader that has been quiescent for a while offers `Sleep` to its members, and keeps sending
+//!    heartbeats.
+//! 2. A follower that has applied the same log stops its election timer and accepts. From then on it
+//!    relies on the liveness of the leader's host, and on a `Wake` if the leader steps down.
+//! 3. The leader stops its heartbeats once each member on a live host has accepted or has no open
+//!    replica, provided that those that have accepted form a quorum with it.
+//!
+//! Only ticks are withheld. The node's clock keeps running, so leases and vote promises expire as
+//! usual, and a mistake here can delay a group but cannot make it unsafe.
+
+use std::mem;
+
+use raft_core::{Envelope, GroupId, Input, Instant, LogPosition, Message, NodeId, Role};
+use rand::RngExt;
+
+use super::{Io, creation::Entrance, member::Member};
+use crate::engine::network::routed::GroupSignal;
+
+/// The time without activity before a leader offers to go idle, and between its offers.
+const QUIET_HEARTBEATS: u64 = 2;
+/// The time without activity after which a replica that is not a member stops its timer.
+const QUIET_ELECTIONS: u64 = 4;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// The replica has just been opened, and waits for its turn in the queue of wakes.
+    Opened,
+    Awake,
+    /// The replica is not a member, and waits for a message.
+    Outside,
+    /// The follower relies on the host of `leader`, in this epoch.
+    Following {
+        leader: NodeId,
+        epoch: u64,
+    },
+    Leading,
+}
+
+/// A member's response to the current offer, which holds while its host stays in `epoch`.
+struct Response {
+    node: NodeId,
+    epoch: u64,
+    /// Whether the member has accepted. Otherwise it has no open replica.
+    is_asleep: bool,
+}
+
+pub(super) struct Idling {
+    state: State,
+    /// The time of the latest activity or offer.
+    quiet_since: Instant,
+    /// The number of the current offer, and the end of the log for which it was made.
+    offer: (u64, Option<LogPosition>),
+    responses: Vec<Response>,
+    /// Whether followers may rely on this leader to wake them.
+    has_offered: bool,
+}
+
+impl Idling {
+    pub(super) fn new(id: GroupId, io: &mut Io<'_>) -> Self {
+        io.shared.wakes.add(id);
+        Self {
+            state: State::Opened,
+            quiet_since: io.now,
+            offer: (io.shared.random.random::<u32>().into(), None),
+            responses: Vec::new(),
+            has_offered: false,
+        }
+    }
+
+    fn withdraw_offer(&mut self) {
+        if self.offer.1.take().is_some() {
+            self.offer.0 += 1;
+            self.responses.clear();
+        }
+    }
+
+    /// Returns the response of `node`, unless its host has been lost or has changed its epoch.
+    fn response(&self, node: NodeId, io: &Io<'_>) -> Option<&Response> {
+        let epoch = io.shared.liveness.epoch(node)?;
+        self.responses.iter().find(|it| (it.node, it.epoch) == (node, epoch))
+    }
+}
+
+impl Member {
+    pub(super) fn is_awake(&self) -> bool {
+        self.idling.state == State::Awake
+    }
+
+    pub(super) const fn is_idle(&self) -> bool {
+        !matches!(self.idling.state, State::Awake | State::Opened)
+    }
+
+    fn others(&self) -> impl Iterator<Item = NodeId> + use<> {
+        let (me, node) = (self.group.node().id(), self.group.node());
+        node.configuration_in_force_ref().members().into_iter().filter(move |it| *it != me)
+    }
+
+    fn is_asleep(&self, node: NodeId, io: &Io<'_>) -> bool {
+        self.idling.response(node, io).is_some_and(|response| response.is_asleep)
+    }
+
+    fn has_sleeping_quorum(&self, io: &Io<'_>) -> bool {
+        let node = self.group.node();
+        let voters = node.configuration_in_force_ref().voters();
+        let present = voters.iter().filter(|it| **it == node.id() || self.is_asleep(**it, io));
+        2 * present.count() > voters.len()
+    }
+
+    /// Returns whether the liveness of the other hosts allows this replica to be in `state`.
+    fn may_be(&self, state: State, io: &Io<'_>) -> bool {
+        let liveness = &io.shared.liveness;
+        match state {
+            State::Opened => false,
+            State::Awake | State::Outside => true,
+            State::Following { leader, epoch } => liveness.epoch(leader) == Some(epoch),
+            State::Leading => {
+                let is_settled =
+                    |it| liveness.epoch(it).is_none() || self.idling.response(it, io).is_some();
+                self.others().all(is_settled) && self.has_sleeping_quorum(io)
+            }
+        }
+    }
+
+    fn enter(&mut self, state: State, io: &mut Io<'_>) {
+        io.shared.idle_count -= u64::from(self.is_idle());
+        self.idling.state = state;
+        io.shared.idle_count += u64::from(self.is_idle());
+        let liveness = &mut io.shared.liveness;
+        match state {
+            State::Following { leader, .. } => liveness.add_dependent(leader, self.id),
+            State::Leading => self.others().for_each(|it| liveness.add_dependent(it, self.id)),
+            State::Opened | State::Awake | State::Outside => liveness.remove_dependent(self.id),
+        }
+    }
+
+    /// Wakes the replica if it has just been opened, or if a change of another host requires it.
+    pub(super) fn examine(&mut self, io: &mut Io<'_>) {
+        let state = self.idling.state;
+        if self.may_be(state, io) {
+            return self.enter(state, io);
+        }
+        self.on_activity(io);
+        if state != State::Leading {
+            let until = io.now.plus(self.group.node().options().election_max_ns);
+            io.shared.wakes.on_woken(self.id, until);
+        }
+    }
+
+    /// Wakes the replica for a request, and keeps it awake for a while.
+    pub(super) fn on_activity(&mut self, io: &mut Io<'_>) {
+        self.wake(None, io);
+    }
+
+    /// `cause` is the member whose message wakes this replica, if any.
+    fn wake(&mut self, cause: Option<NodeId>, io: &mut Io<'_>) {
+        let state = self.idling.state;
+        if state != State::Awake {
+            // However late a follower is woken, it draws a random delay, which avoids split votes.
+            let timeout_ns = self.group.node().options().election_min_ns;
+            let alive_at = self.alive_at(io).max(Instant(io.now.0.saturating_sub(timeout_ns)));
+            for node in self.others().filter(|_| state == State::Leading) {
+                if !self.is_asleep(node, io) {
+                    self.step(io.now, Input::Unreachable(node));
+                }
+            }
+            self.step(io.now, Input::Resume(self.clock(alive_at)));
+            self.enter(State::Awake, io);
+        }
+        match state {
+            State::Following { leader, .. } if cause != Some(leader) => {
+                io.signal(leader, self.id, GroupSignal::Wake);
+            }
+            // The leader may have gone idle without this replica.
+            State::Opened if self.group.node().configuration_in_force_ref().is_blank() => {
+                let peers = io.peers;
+                peers.connected().for_each(|(to, _)| io.signal(to, self.id, GroupSignal::Wake));
+            }
+            State::Opened => self.wake_others(io),
+            _ => {}
+        }
+        self.idling.quiet_since = io.now;
+        self.idling.withdraw_offer();
+    }
+
+    /// Returns the latest time at which the leader or, on the leader, a quorum was known to run.
+    fn alive_at(&self, io: &Io<'_>) -> Instant {
+        match self.idling.state {
+            State::Following { leader, epoch } => io.shared.liveness.heard_at(leader, epoch),
+            State::Leading if self.has_sleeping_quorum(io) => io.now,
+            _ => Instant(0),
+        }
+    }
+
+    fn wake_others(&self, io: &mut Io<'_>) {
+        self.others().for_each(|to| io.signal(to, self.id, GroupSignal::Wake));
+    }
+
+    /// Passes a Raft message to the node. Returns `false` if the node rejects it.
+    pub(super) fn on_message(&mut self, envelope: Envelope, io: &mut Io<'_>) -> bool {
+        let (node, state, from) = (self.group.node(), self.idling.state, envelope.from);
+        let is_current = envelope.term == node.term();
+        match (&envelope.message, state) {
+            // The leader sends heartbeats until all members have accepted its offer.
+            (Message::AppendEntries(append), State::Following { .. })
+                if is_current && append.entries.is_empty() => {}
+            (Message::AppendReply(_), State::Leading | State::Awake) if is_current => {}
+            // The node would grant a pre-vote, because it does not know that the leader is running.
+            (Message::PreVote(_), State::Following { .. } | State::Leading)
+                if self.may_be(state, io) || state == State::Leading =>
+            {
+                if state == State::Leading || !node.configuration_in_force_ref().is_member(from) {
+                    self.on_activity(io);
+                }
+                return true;
+            }
+            _ => self.wake(Some(from), io),
+        }
+        self.step(io.now, Input::Receive(Box::new(envelope)))
+    }
+
+    /// Handles the offer of the leader `from`, whose log ends at `last`.
+    pub(super) fn on_sleep(
+        &mut self,
+        (from, epoch): (NodeId, u64),
+        (offer, last): (u64, LogPosition),
+        io: &mut Io<'_>,
+    ) {
+        let node = self.group.node();
+        let is_caught_up = node.last() == last && self.group.is_quiescent();
+        let follows = node.leader_hint() == Some(from) && node.term() == last.term;
+        if is_caught_up && follows && self.may_idle() {
+            self.enter(State::Following { leader: from, epoch }, io);
+            io.signal(from, self.id, GroupSignal::Asleep(offer));
+        }
+    }
+
+    const fn may_idle(&self) -> bool {
+        self.config.idles && matches!(self.entrance, Entrance::Done)
+    }
+
+    /// Records a member's response to an offer.
+    pub(super) fn on_response(
+        &mut self,
+        (node, epoch): (NodeId, u64),
+        offer: u64,
+        is_asleep: bool,
+    ) {
+        let Idling { offer: (current, last), responses, .. } = &mut self.idling;
+        let is_member = self.group.node().configuration_in_force_ref().is_member(node);
+        if offer == *current && last.is_some() && is_member {
+            responses.retain(|response| response.node != node);
+            responses.push(Response { node, epoch, is_asleep });
+        }
+    }
+
+    pub(super) fn on_wake(&mut self, from: NodeId, io: &mut Io<'_>) {
+        let node = self.group.node();
+        if node.role() == Role::Leader || node.leader_hint() == Some(from) {
+            self.wake(Some(from), io);
+        }
+    }
+
+    /// Wakes an idle member that has been given work. Returns whether it did.
+    pub(super) fn wake_if_busy(&mut self, io: &mut Io<'_>) -> bool {
+        let relies = matches!(self.idling.state, State::Following { .. } | State::Leading);
+        let is_busy = relies && !self.group.is_quiescent();
+        if is_busy {
+            self.on_activity(io);
+        }
+        is_busy
+    }
+
+    /// Takes the next step towards going idle, at the end of a turn.
+    pub(super) fn advance_idling(&mut self, io: &mut Io<'_>) {
+        let node = self.group.node();
+        if node.role() == Role::Leader {
+            return self.advance_offer(io);
+        }
+        if mem::take(&mut self.idling.has_offered) {
+            self.idling.withdraw_offer();
+            self.wake_others(io);
+        }
+        let quiet_ns = node.options().election_max_ns.saturating_mul(QUIET_ELECTIONS);
+        let is_outside = io.now.since(self.idling.quiet_since) >= quiet_ns
+            && !node.configuration_in_force_ref().is_member(node.id())
+            && node.configuration_index() <= node.commit();
+        if is_outside && self.is_awake() && self.may_idle() {
+            self.enter(State::Outside, io);
+        }
+    }
+
+    fn advance_offer(&mut self, io: &mut Io<'_>) {
+        let node = self.group.node();
+        let (last, quiet_ns) =
+            (node.last(), node.options().heartbeat_ns.saturating_mul(QUIET_HEARTBEATS));
+        let is_due = io.now.since(self.idling.quiet_since) >= quiet_ns;
+        if !(self.is_awake() && self.may_idle() && (is_due || self.idling.offer.1.is_some())) {
+            return;
+        }
+        if !self.group.is_quiescent() || self.idling.offer.1.is_some_and(|it| it != last) {
+            return self.idling.withdraw_offer();
+        }
+        if is_due {
+            (self.idling.offer.1, self.idling.has_offered) = (Some(last), true);
+            self.idling.quiet_since = io.now;
+            for to in self.others() {
+                if io.shared.liveness.epoch(to).is_some() && self.idling.response(to, io).is_none()
+                {
+                    io.signal(to, self.id, GroupSignal::Sleep { offer: self.idling.offer.0, last });
+                }
+            }
+        }
+        if self.may_be(State::Leading, io) {
+            self.enter(State::Leading, io);
+        }
+    }
+
+    /// Tells the members that rely on this replica that it is about to end.
+    pub(super) fn end_idling(&mut self, io: &mut Io<'_>) {
+        self.on_activity(io);
+        if self.idling.has_offered {
+            self.wake_others(io);
+        }
+    }
+}

@@ -1,0 +1,389 @@
+//! Opening, closing and deleting the replica of a named group.
+//!
+//! Nothing here blocks the engine. The log's thread reads the journal, the pool loads the snapshot,
+//! and the record of the boot joins the next shared save.
+
+use std::{
+    collections::BTreeMap,
+    mem,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
+
+use bytes::Bytes;
+use raft_core::{ClusterId, GroupId, HardState, Instant, Options, driver::Journal, rsm::Format};
+use rand::RngExt;
+use serde::{Deserialize, Serialize};
+
+use super::{Io, Shared, log::Done, member::Member, table::Table};
+use crate::{
+    Error, GroupConfig, Replicated, Result,
+    engine::{
+        Level, Queue,
+        group::{Group, Replica},
+        host::{leadership::LeadershipEvents, start::new_incarnation},
+        loopback::Loopback,
+    },
+    handle::{
+        call::{Reply, complete},
+        runtime::NameGuard,
+    },
+    store::{GroupDirectory, Update, group_id},
+};
+
+/// The most journals that one job reads, so that the saves of running groups are not delayed.
+const LOAD_GROUPS_MAX: usize = 64;
+/// The most replicas that are loaded at the same time.
+const LOADING_MAX: usize = 256;
+/// The most callers that may wait for one deletion.
+const DELETIONS_MAX: usize = 64;
+
+/// The engine's durable record of a named group. New fields may only be appended.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) name: String,
+    /// Whether the replica has asked to join, and is not a voter yet.
+    is_joining: bool,
+}
+
+/// A replica in the data directory.
+pub(super) struct Stored {
+    /// `None` if a crash has interrupted the replica's creation or deletion.
+    pub(super) record: Option<Record>,
+    /// The replica's files, unless it has been open since they were listed.
+    files: Option<Vec<String>>,
+}
+
+impl Stored {
+    pub(super) fn decode(record: Option<Bytes>, files: Vec<String>) -> Result<Self> {
+        let record =
+            record.map(|bytes| postcard::from_bytes(&bytes)).transpose().map_err(|_| {
+                Error::Halted(
+                    "a group's record has an unknown format; start a newer release".into(),
+                )
+            })?;
+        Ok(Self { record, files: Some(files) })
+    }
+}
+
+/// The arguments for starting a replica.
+pub(super) struct Starting {
+    journal: (Journal, Option<Vec<String>>),
+    directory: GroupDirectory,
+    options: Options,
+    frame_bytes_max: u32,
+    apply_inline: bool,
+}
+
+type Start = Box<dyn FnOnce(Starting) -> Result<(Box<dyn Group>, Update)> + Send>;
+
+/// A replica to open, without the types of its state machine.
+pub(crate) struct NewReplica {
+    config: GroupConfig,
+    guard: NameGuard,
+    start: Start,
+}
+
+impl NewReplica {
+    pub(crate) fn new<F: Format + Replicated + Send>(
+        config: GroupConfig,
+        guard: NameGuard,
+        machine: F,
+        loopback: Loopback<F>,
+    ) -> Self {
+        let start: Start = Box::new(move |starting| {
+            let Starting { journal, directory, options, frame_bytes_max, apply_inline } = starting;
+            let (server, machine, boot) =
+                directory.start_server(journal, options, frame_bytes_max, machine)?;
+            let (halves, files) = ((server, machine), |id| directory.files(id));
+            let replica = Replica::new(halves, files, loopback, frame_bytes_max, apply_inline);
+            Ok((Box::new(replica), boot))
+        });
+        Self { config, guard, start }
+    }
+}
+
+/// Each stage after `Loading` ends only when the replica has no work in flight.
+pub(super) enum Stage {
+    /// The replica waits for its journal and then, without the function, for its snapshot.
+    Loading(Option<Start>),
+    Booting(Box<dyn Group>),
+    Running(Box<Member>),
+    Ended(Result<()>),
+    DeletingLog,
+    DeletingFiles,
+}
+
+pub(super) struct Entry {
+    config: GroupConfig,
+    /// The channel of the replica's handle. `None` if the entry exists only for a deletion.
+    pub(super) channel: Option<u64>,
+    guard: Option<NameGuard>,
+    pub(super) stage: Stage,
+    /// The number of saves and other jobs of this replica that have not finished.
+    pub(super) in_flight: usize,
+    pub(super) is_ready: bool,
+    pub(super) timer: Option<Instant>,
+    /// Whether the handle has put requests into the loopback.
+    pub(super) has_requests: bool,
+    pub(super) warning: Option<String>,
+    pub(super) leadership: LeadershipEvents,
+    pub(super) must_close: bool,
+    deletions: Vec<Reply<()>>,
+}
+
+impl Entry {
+    fn new(config: GroupConfig, handle: Option<(u64, NameGuard)>, stage: Stage) -> Box<Self> {
+        let (channel, guard) = handle.unzip();
+        Box::new(Self {
+            config,
+            channel,
+            guard,
+            stage,
+            in_flight: 0,
+            is_ready: false,
+            timer: None,
+            has_requests: false,
+            warning: None,
+            leadership: LeadershipEvents::default(),
+            must_close: false,
+            deletions: Vec::new(),
+        })
+    }
+
+    pub(super) fn member_mut(&mut self) -> Option<&mut Member> {
+        match &mut self.stage {
+            Stage::Running(member) => Some(member),
+            _ => None,
+        }
+    }
+
+    /// Does all that the replica can do now. Returns its result once the entry is no longer needed.
+    pub(super) fn advance(
+        &mut self,
+        id: GroupId,
+        stored: &mut BTreeMap<GroupId, Stored>,
+        io: &mut Io<'_>,
+    ) -> Option<Result<()>> {
+        if let Some(line) = self.warning.take() {
+            io.log(Level::Warn, &self.config.name, &line);
+        }
+        loop {
+            self.stage = match mem::replace(&mut self.stage, Stage::Loading(None)) {
+                Stage::Running(mut member) => match self.run(&mut member, stored, io) {
+                    None => break self.stage = Stage::Running(member),
+                    Some(result) => {
+                        member.end(io);
+                        self.leadership = LeadershipEvents::default();
+                        self.ended(result, io)
+                    }
+                },
+                stage @ Stage::Loading(_) => break self.stage = stage,
+                stage if self.in_flight > 0 => break self.stage = stage,
+                Stage::Booting(group) => {
+                    let record = stored.get(&id).and_then(|stored| stored.record.as_ref());
+                    let is_joining = record.is_some_and(|record| record.is_joining);
+                    let handle = (self.config.clone(), self.channel.unwrap_or_default());
+                    Stage::Running(Box::new(Member::new(group, handle, is_joining, io)))
+                }
+                Stage::Ended(result) if self.deletions.is_empty() => return Some(result),
+                Stage::Ended(_) => {
+                    self.update(id, Update::removing(id), io.shared);
+                    Stage::DeletingLog
+                }
+                Stage::DeletingLog => {
+                    self.in_flight += 1;
+                    io.shared.log.clear(id);
+                    Stage::DeletingFiles
+                }
+                Stage::DeletingFiles => {
+                    stored.remove(&id);
+                    return Some(Ok(()));
+                }
+            };
+        }
+        None
+    }
+
+    /// Runs a turn of `member`. Returns its result if it must end.
+    fn run(
+        &mut self,
+        member: &mut Member,
+        stored: &mut BTreeMap<GroupId, Stored>,
+        io: &mut Io<'_>,
+    ) -> Option<Result<()>> {
+        if mem::take(&mut self.has_requests) {
+            member.on_activity(io);
+        }
+        if self.must_close {
+            member.retire(io);
+        }
+        let was_joining = member.is_joining();
+        if let Err(error) = member.turn(io, &mut self.in_flight) {
+            return Some(Err(error));
+        }
+        self.leadership.update(member.group.node());
+        if member.is_joining() != was_joining {
+            let (name, is_joining) = (self.config.name.clone(), member.is_joining());
+            self.save_record(member.id, Record { name, is_joining }, stored, io.shared);
+        }
+        (self.must_close && member.has_retired(io.now)).then_some(Ok(()))
+    }
+
+    fn ended(&self, result: Result<()>, io: &mut Io<'_>) -> Stage {
+        if let Err(error) = &result {
+            io.log(Level::Error, &self.config.name, &format!("the replica has stopped: {error}"));
+        }
+        Stage::Ended(result)
+    }
+
+    fn update(&mut self, id: GroupId, updates: impl IntoIterator<Item = Update>, to: &mut Shared) {
+        self.in_flight += 1;
+        to.log.update(id, updates);
+    }
+
+    fn save_record(
+        &mut self,
+        id: GroupId,
+        record: Record,
+        stored: &mut BTreeMap<GroupId, Stored>,
+        shared: &mut Shared,
+    ) {
+        let bytes = postcard::to_allocvec(&record).unwrap_or_default().into();
+        self.update(id, [Update::of_record(id, bytes)], shared);
+        stored.insert(id, Stored { record: Some(record), files: None });
+    }
+
+    /// Releases the name before the deletions complete, so that their callers can open it again.
+    pub(super) fn finish(self) {
+        drop(self.guard);
+        self.deletions.into_iter().for_each(|reply| complete(reply, Ok(())));
+    }
+}
+
+impl Table {
+    /// Returns the name of another group on this host that has the same id as `name`.
+    fn namesake(&self, name: &str) -> Option<&String> {
+        let id = group_id(name);
+        let stored = self.stored.get(&id).and_then(|it| it.record.as_ref()).map(|it| &it.name);
+        let open = self.entries.get(&id).map(|entry| &entry.config.name);
+        stored.or(open).filter(|other| *other != name)
+    }
+
+    pub(super) fn open(&mut self, replica: NewReplica, channel: u64) -> Result<()> {
+        let NewReplica { config, guard, start } = replica;
+        let (name, id) = (&config.name, group_id(&config.name));
+        if let Some(other) = self.namesake(name) {
+            let why = format!("the groups `{name}` and `{other}` have the same id; rename one");
+            return Err(Error::Config(why));
+        } else if self.entries.contains_key(&id) {
+            let why = format!("the group `{name}` is being deleted; open it when that has ended");
+            return Err(Error::Config(why));
+        }
+        let entry = Entry::new(config, Some((channel, guard)), Stage::Loading(Some(start)));
+        self.entries.insert(id, entry);
+        self.to_load.push_back(id);
+        Ok(())
+    }
+
+    pub(super) fn delete(&mut self, name: &str, reply: Reply<()>) {
+        let id = group_id(name);
+        let is_here = self.entries.contains_key(&id) || self.stored.contains_key(&id);
+        if !is_here || self.namesake(name).is_some() {
+            return complete(reply, Ok(()));
+        }
+        let unopened = || Entry::new(GroupConfig::new(name), None, Stage::Ended(Ok(())));
+        self.entries.entry(id).or_insert_with(unopened);
+        let Some(entry) = self.touch(id).filter(|it| it.deletions.len() < DELETIONS_MAX) else {
+            return complete(reply, Err(Error::Overloaded));
+        };
+        entry.must_close = true;
+        entry.deletions.push(reply);
+    }
+
+    pub(super) fn start_loading(&mut self, io: &mut Io<'_>) {
+        while !self.to_load.is_empty() && self.loading + LOAD_GROUPS_MAX <= LOADING_MAX {
+            let count = self.to_load.len().min(LOAD_GROUPS_MAX);
+            let unix_ms = io.shared.unix_ms + io.now.0 / 1_000_000;
+            let blank = |id| {
+                // A replica that is deleted and created again has forgotten its votes, so each
+                // replica has its own incarnation.
+                let incarnation = new_incarnation(&mut io.shared.random, unix_ms);
+                (
+                    HardState::new(ClusterId(0), id, io.hosts.id(), incarnation),
+                    io.shared.random.random(),
+                )
+            };
+            let groups = self.to_load.drain(..count).map(blank).collect();
+            self.loading += count;
+            io.load(groups);
+        }
+    }
+
+    pub(super) fn on_done(&mut self, done: Done, io: &mut Io<'_>) {
+        io.on_log_done(&done);
+        match done {
+            Done::Loaded(all) => all.into_iter().for_each(|(id, it)| self.on_loaded(id, it, io)),
+            Done::Started(id, started) => self.on_started(id, started, io),
+            Done::Saved(batches, others) => {
+                for (id, batch) in batches {
+                    if let Some(member) = self.on_finished(id) {
+                        member.group.on_saved(member.clock(io.now), batch);
+                    }
+                }
+                others.into_iter().for_each(|id| _ = self.on_finished(id));
+            }
+            Done::Read(id, input) => _ = self.on_finished(id).map(|it| it.step(io.now, input)),
+            Done::Cleared(groups) => groups.into_iter().for_each(|id| _ = self.on_finished(id)),
+        }
+    }
+
+    /// Records that a job of the replica `id` has finished, and returns the replica if it runs.
+    pub(super) fn on_finished(&mut self, id: GroupId) -> Option<&mut Member> {
+        let entry = self.touch(id)?;
+        entry.in_flight -= 1;
+        entry.member_mut()
+    }
+
+    fn on_loaded(&mut self, id: GroupId, journal: Journal, io: &mut Io<'_>) {
+        let Some(Stage::Loading(start)) = self.entries.get_mut(&id).map(|it| &mut it.stage) else {
+            return;
+        };
+        let Some(start) = start.take() else { return };
+        let files = self.stored.get_mut(&id).map_or(Some(Vec::new()), |it| it.files.take());
+        let starting = Starting {
+            journal: (journal, files),
+            directory: io.shared.directory.clone(),
+            options: io.shared.options.clone(),
+            frame_bytes_max: io.shared.frame_bytes_max,
+            apply_inline: io.shared.apply_inline,
+        };
+        io.run_shared((Queue::Machine(id), false), move || {
+            let started = catch_unwind(AssertUnwindSafe(|| start(starting))).unwrap_or_else(|_| {
+                Err(Error::Halted("the state machine panicked while it loaded a snapshot".into()))
+            });
+            Ok(Done::Started(id, started))
+        });
+    }
+
+    fn on_started(
+        &mut self,
+        id: GroupId,
+        started: Result<(Box<dyn Group>, Update)>,
+        io: &mut Io<'_>,
+    ) {
+        self.loading -= 1;
+        self.touch(id);
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        entry.stage = match started {
+            Ok((group, boot)) => {
+                entry.update(id, [boot], io.shared);
+                if self.stored.get(&id).is_none_or(|stored| stored.record.is_none()) {
+                    let record = Record { name: entry.config.name.clone(), is_joining: false };
+                    entry.save_record(id, record, &mut self.stored, io.shared);
+                }
+                Stage::Booting(group)
+            }
+            Err(error) => entry.ended(Err(error), io),
+        };
+    }
+}

@@ -1,0 +1,157 @@
+//! One running replica of a named group.
+
+use std::mem;
+
+use raft_core::{GroupId, Input, Instant, Lifecycle, NodeId};
+
+use super::{Io, creation::Entrance, idle::Idling};
+use crate::{
+    GroupConfig, Result,
+    engine::{
+        Level,
+        client::ReplicaNews,
+        group::{Group, GroupOutput},
+        host::peers::Lane,
+        network::routed::Route,
+    },
+    util::earliest,
+};
+
+pub(super) struct Member {
+    pub(super) id: GroupId,
+    pub(super) config: GroupConfig,
+    /// The channel of the replica's handle.
+    pub(super) channel: u64,
+    pub(super) group: Box<dyn Group>,
+    /// The engine's time at which the node's clock was 0. The node counts the vote promise of its
+    /// previous boot from there.
+    opened_at: Instant,
+    pub(super) entrance: Entrance,
+    pub(super) idling: Idling,
+    /// The latest leader that the handle was told about, and the node's current belief.
+    leader: (Option<NodeId>, Option<NodeId>),
+    is_retiring: bool,
+}
+
+impl Member {
+    pub(super) fn new(
+        group: Box<dyn Group>,
+        (config, channel): (GroupConfig, u64),
+        is_joining: bool,
+        io: &mut Io<'_>,
+    ) -> Self {
+        let id = group.node().origin().group;
+        Self {
+            id,
+            entrance: Entrance::new(group.node(), &config, is_joining),
+            idling: Idling::new(id, io),
+            config,
+            channel,
+            group,
+            opened_at: io.now,
+            leader: (None, None),
+            is_retiring: false,
+        }
+    }
+
+    /// Converts the engine's time to the node's.
+    pub(super) const fn clock(&self, now: Instant) -> Instant {
+        Instant(now.since(self.opened_at))
+    }
+
+    /// Passes an input to the node, and returns whether the node has accepted it.
+    pub(super) fn step(&mut self, now: Instant, input: Input) -> bool {
+        self.group.step(self.clock(now), input).is_ok()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let node = self.group.deadline().map(|at| self.opened_at.plus(at.0));
+        earliest([node, self.entrance.deadline()]).filter(|_| self.is_awake())
+    }
+
+    /// Handles the timers and the outputs. Each job that it starts is counted in `in_flight`.
+    pub(super) fn turn(&mut self, io: &mut Io<'_>, in_flight: &mut usize) -> Result<()> {
+        let now = self.clock(io.now);
+        self.group.set_out_of_space(io.is_disk_low);
+        loop {
+            if self.is_awake() {
+                self.advance_entrance(io)?;
+                self.group.begin_turn(now);
+            }
+            while let Some(output) = self.group.poll(now)? {
+                self.on_output(output, io, in_flight);
+            }
+            if !self.wake_if_busy(io) {
+                break;
+            }
+        }
+        self.advance_idling(io);
+        self.notify_handle(io);
+        Ok(())
+    }
+
+    fn on_output(&mut self, output: GroupOutput, io: &mut Io<'_>, in_flight: &mut usize) {
+        let is_job =
+            matches!(output, GroupOutput::Save(_) | GroupOutput::Read(_) | GroupOutput::Run(_));
+        *in_flight += usize::from(is_job);
+        let node = self.group.node();
+        match output {
+            GroupOutput::Message(envelope) => {
+                let times = (io.now, self.clock(io.now));
+                io.messages.send_named(times, io.network, io.peers, node, &envelope);
+            }
+            GroupOutput::Chunk(to, frame) => {
+                let frame = Route { group: self.id, channel: 0 }.wrap(&frame);
+                let connection = io.peers.connection(to, Lane::Bulk);
+                let is_sent = connection.is_some_and(|it| io.network.send(io.now, it, &frame));
+                io.messages.dropped += u64::from(!is_sent);
+            }
+            GroupOutput::Response(to, frame) => io.respond(self.id, to, &frame),
+            GroupOutput::Save(batch) => io.shared.log.save(self.id, batch),
+            GroupOutput::Read(ask) => io.read(self.id, ask),
+            GroupOutput::Run(work) => io.run(work),
+            GroupOutput::Log(level, line) => {
+                // The elections of thousands of groups would hide everything else.
+                let is_sound =
+                    node.lifecycle() == Lifecycle::Running && node.apply_halted().is_none();
+                let level = if level == Level::Info && is_sound { Level::Debug } else { level };
+                io.log(level, &self.config.name, &line);
+            }
+            GroupOutput::Addresses(_) | GroupOutput::Changed | GroupOutput::Bootstrapped => {}
+        }
+    }
+
+    fn notify_handle(&mut self, io: &mut Io<'_>) {
+        let hint = self.group.node().leader_hint();
+        if mem::replace(&mut self.leader.1, hint) != hint
+            && let Some(leader) = hint
+        {
+            let news = ReplicaNews::Leader(self.leader.0.replace(leader), leader);
+            io.shared.news.push((self.channel, news));
+            io.shared.wakes.on_elected(self.id);
+        }
+        if self.group.has_local_answers() {
+            io.shared.news.push((self.channel, ReplicaNews::Answers));
+        }
+    }
+
+    /// Starts to transfer leadership before the replica is closed, unless that has begun.
+    pub(super) fn retire(&mut self, io: &mut Io<'_>) {
+        if !mem::replace(&mut self.is_retiring, true) {
+            self.on_activity(io);
+            self.group.retire(self.clock(io.now));
+        }
+    }
+
+    /// Returns whether the transfer of leadership has ended, or was impossible.
+    pub(super) fn has_retired(&self, now: Instant) -> bool {
+        self.group.has_retired(self.clock(now)) || self.group.node().transfer_status().is_none()
+    }
+
+    pub(super) fn end(&mut self, io: &mut Io<'_>) {
+        self.end_idling(io);
+        for (to, frame) in self.group.end(self.clock(io.now)) {
+            io.respond(self.id, to, &frame);
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! The named groups of a host.
+//!
+//! | module | job |
+//! |---|---|
+//! | `table`, `lifecycle` | all replicas, from their opening to their deletion |
+//! | `member` | one running replica |
+//! | `creation` | how an empty replica creates or joins its group |
+//! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
+//! | `log` | the work on the shared log |
+//! | `frames` | the entry points for the host |
+//!
+//! A turn visits only the replicas that have an event or an expired timer.
+
+mod creation;
+mod frames;
+mod idle;
+mod lifecycle;
+mod liveness;
+mod log;
+mod member;
+mod table;
+mod wakes;
+
+use std::{collections::VecDeque, mem};
+
+use raft_core::{GroupId, Incarnation, Instant, Node, NodeId, Options, driver::Figure};
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+
+pub(crate) use self::lifecycle::NewReplica;
+use self::{liveness::Liveness, log::SharedLog, table::Table, wakes::Wakes};
+use super::{
+    disk::Disk,
+    messages::Messages,
+    peers::{Lane, Peers},
+};
+use crate::{
+    GroupStatus, Result,
+    engine::{
+        Action, Level, ServerSettings, Settings, Work,
+        client::{ReplicaNews, ReplicaRequest},
+        group::Caller,
+        network::{
+            Network,
+            routed::{GroupSignal, Route, Signal},
+        },
+    },
+    handle::call::Reply,
+    store::{GroupDirectory, Storage, group_id},
+    util::earliest,
+};
+
+pub(in crate::engine) struct Groups {
+    table: Table,
+    shared: Shared,
+}
+
+/// The state that all replicas use.
+struct Shared {
+    log: SharedLog,
+    liveness: Liveness,
+    wakes: Wakes,
+    /// The news for the replicas' handles, by channel.
+    news: Vec<(u64, ReplicaNews)>,
+    idle_count: u64,
+    directory: GroupDirectory,
+    options: Options,
+    frame_bytes_max: u32,
+    apply_inline: bool,
+    random: ChaCha8Rng,
+    /// The wall clock at the engine's start.
+    unix_ms: u64,
+}
+
+/// Everything outside itself that a replica can use.
+struct Io<'a> {
+    now: Instant,
+    shared: &'a mut Shared,
+    /// This host's node in the group of all hosts, and its incarnation.
+    hosts: &'a Node,
+    incarnation: Incarnation,
+    is_disk_low: bool,
+    network: &'a mut Network,
+    peers: &'a Peers,
+    messages: &'a mut Messages,
+    disk: &'a mut Disk,
+    actions: &'a mut VecDeque<Action>,
+    work_in_flight: &'a mut usize,
+    local_responses: &'a mut Vec<Vec<u8>>,
+}
+
+impl Io<'_> {
+    fn run(&mut self, work: Work) {
+        *self.work_in_flight += 1;
+        self.actions.push_back(Action::Run(work));
+    }
+
+    fn log(&mut self, level: Level, group: &str, line: &str) {
+        self.actions.push_back(Action::Log(level, format!("group `{group}`: {line}")));
+    }
+
+    fn respond(&mut self, group: GroupId, to: Caller, frame: &[u8]) {
+        let Caller::Routed(connection, channel) = to else { return };
+        let frame = Route { group, channel }.wrap(frame);
+        match connection {
+            Some(connection) => self.network.respond(self.now, connection, &frame),
+            None => self.local_responses.push(frame),
+        }
+    }
+
+    fn signal(&mut self, to: NodeId, group: GroupId, signal: GroupSignal) {
+        self.send_signal(to, &Signal::Group(group, signal));
+    }
+
+    fn send_signal(&mut self, to: NodeId, signal: &Signal) {
+        if to == self.hosts.id() {
+            return;
+        }
+        let frame = signal.encode(self.shared.liveness.own_epoch(to));
+        let connection = self.peers.connection(to, Lane::Urgent);
+        if !connection.is_some_and(|connection| self.network.send(self.now, connection, &frame)) {
+            self.shared.liveness.change_own_epoch(to);
+        }
+    }
+
+    /// Sends the pulses that are due, and queues the idle groups that depend on a lost host.
+    fn watch_hosts(&mut self) {
+        let (options, peers) = (self.hosts.options(), self.peers);
+        let Shared { liveness, wakes, .. } = self.shared;
+        liveness.expire(self.now, options.election_min_ns, wakes);
+        if liveness.take_pulse(self.now, options.heartbeat_ns) {
+            liveness.forget_unused(|node| peers.greeting(node).is_some());
+            peers.connected().for_each(|(node, _)| self.send_signal(node, &Signal::Pulse));
+        }
+    }
+}
+
+/// Lowers the limits whose defaults assume that a group has a host to itself.
+fn for_many(mut options: Options) -> Options {
+    let default = Options::default();
+    if options.tail_entries_max == default.tail_entries_max {
+        options.tail_entries_max = options.append_entries_max;
+    }
+    if options.tail_bytes_max == default.tail_bytes_max {
+        options.tail_bytes_max = options.entry_bytes_max.max(1 << 20);
+    }
+    options
+}
+
+impl Groups {
+    pub(in crate::engine) fn new(
+        (settings, server): (&Settings, &ServerSettings),
+        storage: &mut Storage,
+        (mut random, unix_ms): (ChaCha8Rng, u64),
+    ) -> Result<Self> {
+        let shared = Shared {
+            log: SharedLog::default(),
+            liveness: Liveness::new(random.random()),
+            wakes: Wakes::default(),
+            news: Vec::new(),
+            idle_count: 0,
+            directory: storage.group_directory(),
+            options: for_many(server.options.clone()),
+            frame_bytes_max: settings.frame_bytes_max,
+            apply_inline: server.apply_inline,
+            random,
+            unix_ms,
+        };
+        Ok(Self { table: Table::new(storage)?, shared })
+    }
+
+    /// Opens a replica whose handle has the given channel.
+    pub(in crate::engine) fn open(&mut self, replica: NewReplica, channel: u64) {
+        if let Err(error) = self.table.open(replica, channel) {
+            self.shared.news.push((channel, ReplicaNews::Closed(Err(error))));
+        }
+    }
+
+    pub(in crate::engine) fn delete(&mut self, name: &str, reply: Reply<()>) {
+        self.table.delete(name, reply);
+    }
+
+    pub(in crate::engine) fn list(&self) -> Vec<GroupStatus> {
+        self.table.list()
+    }
+
+    /// Returns the node of a running replica, and whether it is idle.
+    pub(in crate::engine) fn node(&self, name: &str) -> Option<(&Node, bool)> {
+        self.table.member(group_id(name)).map(|member| (member.group.node(), member.is_idle()))
+    }
+
+    pub(in crate::engine) fn on_request(&mut self, group: GroupId, request: ReplicaRequest) {
+        self.table.on_request(group, request);
+    }
+
+    pub(in crate::engine) fn take_news(&mut self) -> Vec<(u64, ReplicaNews)> {
+        mem::take(&mut self.shared.news)
+    }
+
+    /// Returns whether another turn is needed immediately.
+    pub(in crate::engine) fn has_ready(&self) -> bool {
+        self.table.has_ready()
+    }
+
+    /// Transfers leadership before a shutdown. Returns whether that has ended.
+    pub(super) fn retire(&mut self, now: Instant) -> bool {
+        self.table.retire(now, self.shared.options.election_max_ns)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let Shared { liveness, wakes, .. } = &self.shared;
+        earliest([self.table.deadline(), Some(liveness.deadline()), wakes.deadline()])
+    }
+
+    pub(super) fn figures(&self) -> [Figure; 2] {
+        let gauge = |name, help, value| Figure { name, help, grows: false, value };
+        [
+            gauge("groups", "Open replicas of named groups.", self.table.len() as u64),
+            gauge("idle_groups", "Replicas whose timer is stopped.", self.shared.idle_count),
+        ]
+    }
+}

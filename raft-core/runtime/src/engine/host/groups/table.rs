@@ -1,0 +1,186 @@
+//! All replicas of named groups on a host, with the queue and the timers that select them for a turn.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    mem,
+};
+
+use raft_core::{GroupId, Instant, Role};
+
+use super::{
+    Io,
+    lifecycle::{Entry, Stage, Stored},
+    member::Member,
+};
+use crate::{
+    GroupStatus, Result,
+    engine::client::{ReplicaNews, ReplicaRequest},
+    store::Storage,
+    util::earliest,
+};
+
+/// The most replicas that transfer leadership at the same time during a shutdown.
+const RETIRING_MAX: usize = 256;
+/// The minimum time for which a host that is shutting down waits for successors.
+const RETIRE_MIN_NS: u64 = 2_000_000_000;
+
+#[derive(Default)]
+pub(super) struct Table {
+    /// The replicas that are open, or are being opened, closed or deleted.
+    pub(super) entries: BTreeMap<GroupId, Box<Entry>>,
+    /// The replicas in the data directory, whether or not they are open.
+    pub(super) stored: BTreeMap<GroupId, Stored>,
+    pub(super) to_load: VecDeque<GroupId>,
+    /// The number of replicas whose journal or snapshot is being loaded.
+    pub(super) loading: usize,
+    ready: Vec<GroupId>,
+    /// Each replica that is awake, under a time that is no later than its deadline.
+    timers: BTreeSet<(Instant, GroupId)>,
+    retirement: Option<Retirement>,
+}
+
+/// The transfer of all leaderships before a shutdown.
+struct Retirement {
+    waiting: Vec<GroupId>,
+    closing: BTreeSet<GroupId>,
+    /// The time limit, which is `None` once the host has been told of the end.
+    until: Option<Instant>,
+}
+
+impl Retirement {
+    fn is_complete(&self) -> bool {
+        self.waiting.is_empty() && self.closing.is_empty()
+    }
+}
+
+impl Table {
+    pub(super) fn new(storage: &mut Storage) -> Result<Self> {
+        let stored = storage.named_groups()?.into_iter();
+        let stored = stored.map(|(id, it)| Ok((id, Stored::decode(it.record, it.files)?)));
+        Ok(Self { stored: stored.collect::<Result<_>>()?, ..Self::default() })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns a replica for a change, and arranges for its turn.
+    pub(super) fn touch(&mut self, id: GroupId) -> Option<&mut Entry> {
+        let entry = self.entries.get_mut(&id)?;
+        if !mem::replace(&mut entry.is_ready, true) {
+            self.ready.push(id);
+        }
+        Some(entry)
+    }
+
+    /// Returns a running replica like [`Table::touch`].
+    pub(super) fn touch_member(&mut self, id: GroupId) -> Option<&mut Member> {
+        self.touch(id)?.member_mut()
+    }
+
+    pub(super) fn member(&self, id: GroupId) -> Option<&Member> {
+        match &self.entries.get(&id)?.stage {
+            Stage::Running(member) => Some(member),
+            _ => None,
+        }
+    }
+
+    pub(super) fn list(&self) -> Vec<GroupStatus> {
+        let status = |(id, stored): (&GroupId, &Stored)| {
+            let member = self.member(*id);
+            let role = member.map(|member| member.group.node().role());
+            let is_idle = member.is_some_and(Member::is_idle);
+            Some(GroupStatus { name: stored.record.as_ref()?.name.clone(), role, is_idle })
+        };
+        let mut list: Vec<_> = self.stored.iter().filter_map(status).collect();
+        list.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        list
+    }
+
+    pub(super) fn on_request(&mut self, id: GroupId, request: ReplicaRequest) {
+        let Some(entry) = self.touch(id) else { return };
+        match request {
+            ReplicaRequest::Serve => entry.has_requests = true,
+            ReplicaRequest::Lead(reply) => entry.leadership.wait(reply),
+            ReplicaRequest::Close => entry.must_close = true,
+            ReplicaRequest::Warn(line) => entry.warning = Some(line),
+        }
+    }
+
+    pub(super) fn has_ready(&self) -> bool {
+        let can_proceed = |it: &Retirement| it.until.is_some() && it.closing.is_empty();
+        !self.ready.is_empty() || self.retirement.as_ref().is_some_and(can_proceed)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let retire_by = self.retirement.as_ref().and_then(|it| it.until);
+        earliest([self.timers.first().map(|(at, _)| *at), retire_by])
+    }
+
+    pub(super) fn turn(&mut self, io: &mut Io<'_>) {
+        io.watch_hosts();
+        // Until the hosts have formed their cluster, no group can reach its members.
+        let may_wake = !io.hosts.configuration_in_force_ref().is_blank();
+        for id in io.shared.wakes.step(io.now, io.hosts.options(), may_wake) {
+            self.touch_member(id).into_iter().for_each(|member| member.examine(io));
+        }
+        while let Some(&(at, id)) = self.timers.first().filter(|(at, _)| *at <= io.now) {
+            self.timers.remove(&(at, id));
+            self.touch(id).into_iter().for_each(|entry| entry.timer = None);
+        }
+        for id in mem::take(&mut self.ready) {
+            self.run_entry(id, io);
+        }
+        self.start_loading(io);
+        io.flush_log();
+    }
+
+    fn run_entry(&mut self, id: GroupId, io: &mut Io<'_>) {
+        let (Some(entry), stored) = (self.entries.get_mut(&id), &mut self.stored) else { return };
+        entry.is_ready = false;
+        let outcome = entry.advance(id, stored, io);
+        let deadline = entry.member_mut().and_then(|member| member.deadline());
+        // A timer that fires too early is harmless, so ordinary traffic rarely moves it.
+        if entry.timer.zip(deadline).is_none_or(|(timer, deadline)| deadline < timer) {
+            mem::replace(&mut entry.timer, deadline).map(|at| self.timers.remove(&(at, id)));
+            self.timers.extend(deadline.map(|at| (at, id)));
+        }
+        if let Some(result) = outcome
+            && let Some(entry) = self.entries.remove(&id)
+        {
+            self.retirement.as_mut().map(|it| it.closing.remove(&id));
+            io.shared.news.extend(entry.channel.map(|it| (it, ReplicaNews::Closed(result))));
+            entry.finish();
+        }
+    }
+
+    /// Closes the next leaders. Returns whether all are closed, or the time for that is over.
+    pub(super) fn retire(&mut self, now: Instant, election_ns: u64) -> bool {
+        let mut retirement = self.retirement.take().unwrap_or_else(|| {
+            let leads = |id: &GroupId| {
+                self.member(*id).is_some_and(|it| it.group.node().role() == Role::Leader)
+            };
+            let until = now.plus(election_ns.saturating_mul(2).max(RETIRE_MIN_NS));
+            let waiting = self.entries.keys().copied().filter(leads).collect();
+            Retirement { waiting, closing: BTreeSet::new(), until: Some(until) }
+        });
+        while retirement.closing.len() < RETIRING_MAX
+            && let Some(id) = retirement.waiting.pop()
+        {
+            if let Some(entry) = self.touch(id) {
+                entry.must_close = true;
+                retirement.closing.insert(id);
+            }
+        }
+        let is_complete = retirement.is_complete();
+        retirement.until.take_if(|until| is_complete || *until <= now);
+        self.retirement.insert(retirement).until.is_none()
+    }
+
+    /// Responds to the callers that still wait, before the host stops.
+    pub(super) fn end(&mut self, io: &mut Io<'_>) {
+        (self.ready, self.retirement) = (Vec::new(), None);
+        let members = self.entries.values_mut().filter_map(|entry| entry.member_mut());
+        members.filter(|member| !member.is_idle()).for_each(|member| member.end(io));
+    }
+}

@@ -1,0 +1,98 @@
+//! The frames for named groups. `docs/WIRE.md` specifies them.
+
+use bytes::{Buf, Bytes, BytesMut};
+use raft_core::{GroupId, Incarnation, LogPosition, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::frame::{self, HEADER_BYTES, kind, write_frame};
+
+/// The number of bytes by which a [`Route`] lengthens the body of a frame.
+pub(super) const ROUTE_BYTES: usize = 16 + HEADER_BYTES;
+
+/// The address of a frame that belongs to a named group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) struct Route {
+    pub(in crate::engine) group: GroupId,
+    /// The client's number for the handle that sends a request. The response repeats it.
+    pub(in crate::engine) channel: u64,
+}
+
+impl Route {
+    /// Returns a frame that carries `inner` to this address.
+    pub(in crate::engine) fn wrap(self, inner: &[u8]) -> Vec<u8> {
+        let mut out = Vec::with_capacity(ROUTE_BYTES + inner.len());
+        write_frame(&mut out, kind::ROUTED, |out| {
+            out.extend_from_slice(&self.group.0.to_le_bytes());
+            out.extend_from_slice(&self.channel.to_le_bytes());
+            out.extend_from_slice(inner);
+            true
+        });
+        out
+    }
+
+    /// Removes the address from `frame`, if it has one.
+    pub(in crate::engine) fn take(frame: &mut BytesMut) -> Option<Self> {
+        if frame.first() != Some(&kind::ROUTED) || frame.len() < HEADER_BYTES + ROUTE_BYTES {
+            return None;
+        }
+        frame.advance(HEADER_BYTES);
+        Some(Self { group: GroupId(frame.get_u64_le()), channel: frame.get_u64_le() })
+    }
+}
+
+/// A message between two hosts. Variants are only ever appended, and unknown ones are ignored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) enum Signal {
+    /// Shows that the sender is running.
+    Pulse,
+    /// A signal about one group.
+    Group(GroupId, GroupSignal),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) enum GroupSignal {
+    /// The sender's empty replica, which has this incarnation, asks whether the group exists.
+    Inquiry(Incarnation),
+    /// The response to the inquiry of the replica with this incarnation.
+    Report(Incarnation, Report),
+    /// The leader, whose log ends at `last`, offers to go idle.
+    Sleep { offer: u64, last: LogPosition },
+    /// The follower has accepted this offer, and has stopped its timer.
+    Asleep(u64),
+    /// The receiver of this offer has no open replica.
+    Absent(u64),
+    /// The sender is awake, and the receiver must not rely on an earlier offer or acceptance.
+    Wake,
+}
+
+/// What a host has of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) enum Report {
+    Nothing,
+    /// The host has a replica that is not open, so its contents are unknown.
+    Unopened,
+    /// The replica is empty, and wants to create the group with these members and encoded settings.
+    Creating {
+        incarnation: Incarnation,
+        members: Vec<NodeId>,
+        settings: Bytes,
+    },
+    /// The group still has the members and the encoded settings with which it was created.
+    Initial {
+        members: Vec<(NodeId, Incarnation)>,
+        settings: Bytes,
+    },
+    /// The group exists, and has changed since its creation.
+    Established,
+}
+
+impl Signal {
+    /// Encodes the signal with the sender's current `epoch` for the receiver.
+    pub(in crate::engine) fn encode(&self, epoch: u64) -> Vec<u8> {
+        frame::encode(kind::SIGNAL, &(epoch, self))
+    }
+
+    pub(in crate::engine) fn decode(body: &[u8]) -> Option<(u64, Self)> {
+        postcard::from_bytes(body).ok()
+    }
+}

@@ -1,0 +1,128 @@
+//! The part of an engine that serves a [`Runtime`]: its requests, and the exchange between the
+//! handles of named groups and their replicas.
+
+use std::sync::Arc;
+
+use raft_core::{Instant, rsm::Serde};
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+use super::{
+    Engine, Entropy, ServerSettings, Settings,
+    client::NewChannel,
+    host::{Groups, NewReplica},
+};
+use crate::{
+    Error, GroupStatus, Handle, Result, Runtime,
+    handle::{
+        call::{Reply, complete},
+        mailbox::Mailbox,
+        runtime::Hosts,
+    },
+    store::Storage,
+};
+
+/// A request of a [`Runtime`].
+pub(crate) enum RuntimeRequest {
+    /// Creates a handle for a group, with or without a replica on this host.
+    Open(NewChannel, Option<NewReplica>),
+    List(Reply<Vec<GroupStatus>>),
+    Delete(String, Reply<()>),
+}
+
+/// Renames the cluster, so that the connections and data directories of a [`Runtime`] are never
+/// confused with those of a single group.
+fn with_groups(settings: Settings) -> Settings {
+    Settings { cluster: format!("{} (groups)", settings.cluster), ..settings }
+}
+
+impl Engine {
+    /// Creates a host for named groups, and its handle. This reads the data directory.
+    ///
+    /// # Errors
+    /// Returns an error if the settings are invalid or the data directory cannot be used.
+    pub fn runtime(
+        settings: Settings,
+        server: ServerSettings,
+        mut storage: Storage,
+        entropy: Entropy,
+    ) -> Result<(Self, Runtime)> {
+        let mut random = ChaCha8Rng::from_seed(entropy.seed);
+        let seed = random.random();
+        let groups = Groups::new((&settings, &server), &mut storage, (random, entropy.unix_ms))?;
+        let (settings, entropy) = (with_groups(settings), Entropy { seed, ..entropy });
+        let (mut engine, hosts) = Self::server(settings, server, storage, Serde(Hosts), entropy)?;
+        if let Some(host) = &mut engine.host {
+            host.run_groups(groups);
+        }
+        Ok(engine.with_runtime(hosts))
+    }
+
+    /// Creates a client of hosts with named groups, and its handle.
+    #[must_use]
+    pub fn runtime_client(settings: Settings, entropy: Entropy) -> (Self, Runtime) {
+        let (engine, hosts) = Self::client(with_groups(settings), entropy);
+        engine.with_runtime(hosts)
+    }
+
+    fn with_runtime(mut self, hosts: Handle<Hosts>) -> (Self, Runtime) {
+        let requests = Arc::new(Mailbox::new(Arc::clone(&self.doorbell)));
+        self.runtime = Some(Arc::clone(&requests));
+        (self, Runtime::new(hosts, requests))
+    }
+
+    /// Returns the Raft node of the running replica of the group `name`, and whether it is idle.
+    #[must_use]
+    pub fn group_node(&self, name: &str) -> Option<(&raft_core::Node, bool)> {
+        self.host.as_ref()?.groups()?.node(name)
+    }
+
+    pub(super) fn take_runtime_requests(&mut self) {
+        let Some(mailbox) = &self.runtime else { return };
+        let mut requests = Vec::new();
+        mailbox.take(&mut requests);
+        for request in requests {
+            match (request, self.host.as_mut().and_then(|host| host.groups_mut())) {
+                (RuntimeRequest::Open(channel, replica), groups) => {
+                    let channel = self.client.add_channel(channel, &self.doorbell);
+                    if let Some((groups, replica)) = groups.zip(replica) {
+                        groups.open(replica, channel);
+                    }
+                }
+                (RuntimeRequest::List(reply), Some(groups)) => complete(reply, Ok(groups.list())),
+                (RuntimeRequest::Delete(name, reply), Some(groups)) => groups.delete(&name, reply),
+                (RuntimeRequest::List(reply), None) => complete(reply, Err(Error::NotAServer)),
+                (RuntimeRequest::Delete(_, reply), None) => complete(reply, Err(Error::NotAServer)),
+            }
+        }
+    }
+
+    /// Fails the calls of all handles for named groups, including those that no turn has seen.
+    pub(super) fn end_runtime(&mut self) {
+        let Some(mailbox) = self.runtime.take() else { return };
+        for request in mailbox.close() {
+            if let RuntimeRequest::Open(channel, _) = request {
+                self.client.add_channel(channel, &self.doorbell);
+            }
+        }
+        self.host = None; // A caller may open the directory as soon as it learns of the end.
+        self.client.end_named(&self.end.1);
+    }
+
+    /// Passes the requests of the handles to their replicas.
+    pub(super) fn notify_replicas(&mut self) {
+        let Some(groups) = self.host.as_mut().and_then(|host| host.groups_mut()) else { return };
+        for (group, request) in self.client.take_replica_requests() {
+            groups.on_request(group, request);
+        }
+    }
+
+    /// Passes the news of the replicas to their handles.
+    pub(super) fn notify_handles(&mut self, now: Instant) {
+        let Some(groups) = self.host.as_mut().and_then(|host| host.groups_mut()) else { return };
+        for (channel, news) in groups.take_news() {
+            self.client.on_replica_news(now, channel, news);
+        }
+        self.needs_turn |= self.client.has_ready_channels() || groups.has_ready();
+    }
+}

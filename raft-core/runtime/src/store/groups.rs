@@ -1,0 +1,271 @@
+//! The records and files of a host's named groups.
+//!
+//! A named group has two keys in the store. Its journal is under its id, and a record of the engine
+//! with its name is under a second key. Its snapshot files have its id as a prefix.
+
+use std::{collections::BTreeMap, io, sync::Arc};
+
+use bytes::Bytes;
+use raft_core::{
+    Configuration, GroupId, HardState, Options,
+    chunk::SnapshotDigest,
+    client::protocol::Hello,
+    driver::{Batch, Folder, Journal, Server},
+    rsm::{Format, MachineHalf},
+};
+
+use super::{
+    Fs, FsFile, FsLock, Snapshots, Storage, StorageOptions, StoreError, Update,
+    dir::Dir,
+    storage::{Failure, update},
+};
+
+/// The two highest bits of a key are 0 for the host's own group, and 3 for the host record.
+const KIND_SHIFT: u32 = 62;
+const JOURNAL: u64 = 1;
+const RECORD: u64 = 2;
+/// The most memory for the newest entries of one named group, in bytes.
+const CACHE_BYTES_MAX: u64 = 64 << 10;
+
+/// Returns the id of the group called `name`.
+pub(crate) fn group_id(name: &str) -> GroupId {
+    with_kind(JOURNAL, GroupId(SnapshotDigest::of(name.as_bytes()) >> 2))
+}
+
+/// Returns whether `id` is the id of a named group.
+pub(crate) const fn is_named(id: GroupId) -> bool {
+    id.0 >> KIND_SHIFT == JOURNAL
+}
+
+/// Returns whether `key` belongs to the group that `start` replicates.
+pub(super) const fn is_unnamed(key: GroupId) -> bool {
+    key.0 >> KIND_SHIFT == 0
+}
+
+const fn with_kind(kind: u64, id: GroupId) -> GroupId {
+    GroupId(kind << KIND_SHIFT | id.0 & u64::MAX >> 2)
+}
+
+/// Splits the name of a group's file into the group's id and the rest.
+fn split_name(name: &str) -> Option<(GroupId, &str)> {
+    let (id, rest) = name.strip_prefix("group-")?.split_once('-')?;
+    Some((GroupId(u64::from_str_radix(id, 16).ok()?), rest)).filter(|(id, _)| is_named(*id))
+}
+
+/// The traces of a named group that a data directory had when it was opened.
+#[derive(Default)]
+pub(crate) struct StoredGroup {
+    pub(crate) record: Option<Bytes>,
+    pub(crate) files: Vec<String>,
+}
+
+impl Update {
+    /// Returns the update that replaces the engine's record of the named group `id`.
+    pub(crate) fn of_record(id: GroupId, record: Bytes) -> Self {
+        Self { state: Some(record), ..Self::new(with_kind(RECORD, id)) }
+    }
+
+    /// Returns the updates that delete the named group `id`.
+    pub(crate) fn removing(id: GroupId) -> [Self; 2] {
+        [id, with_kind(RECORD, id)].map(|key| Self { remove: true, ..Self::new(key) })
+    }
+}
+
+impl Storage {
+    /// Returns the named groups, and deletes the files that an interrupted removal has left.
+    pub(crate) fn named_groups(&mut self) -> Result<BTreeMap<GroupId, StoredGroup>, StoreError> {
+        let mut groups = BTreeMap::<_, StoredGroup>::new();
+        for key in self.store()?.groups()? {
+            if is_named(key) {
+                groups.entry(key).or_default();
+            } else if key.0 >> KIND_SHIFT == RECORD {
+                let record = self.store()?.state(key)?;
+                groups.entry(with_kind(JOURNAL, key)).or_default().record = record;
+            }
+        }
+        let mut has_removed = false;
+        for name in self.dir.list()? {
+            let Some((id, file)) = split_name(&name) else { continue };
+            if let Some(group) = groups.get_mut(&id) {
+                group.files.push(file.into());
+            } else {
+                self.dir.remove(&name)?;
+                has_removed = true;
+            }
+        }
+        if has_removed {
+            self.dir.sync()?;
+        }
+        Ok(groups)
+    }
+
+    /// Recovers the journal of the named group in `new`, or creates it from `new`, which is a blank
+    /// hard state and a random secret.
+    pub(crate) fn named_journal(&mut self, new: (HardState, u64)) -> Result<Journal, StoreError> {
+        let cache_bytes = match self.blocks() {
+            true => self.options.cache_bytes.min(CACHE_BYTES_MAX),
+            false => u64::MAX,
+        };
+        if self.store()?.state(new.0.group)?.is_some() {
+            return self.recover(new.0.group, cache_bytes);
+        }
+        Ok(Journal::new(new.0, Configuration::default(), new.1).in_database(cache_bytes))
+    }
+
+    /// Makes `batches` and `others` durable with one sync.
+    pub(crate) fn save_named(
+        &mut self,
+        batches: &[(GroupId, Box<Batch>)],
+        mut others: Vec<Update>,
+    ) -> Result<(), StoreError> {
+        for (group, batch) in batches {
+            others.push(update(*group, batch)?);
+        }
+        self.write(|store| store.save(&others))
+    }
+
+    pub(crate) fn group_directory(&self) -> GroupDirectory {
+        GroupDirectory { fs: Arc::clone(&self.dir.0), options: self.options }
+    }
+}
+
+/// Access to the files of named groups, which needs no lock on the log.
+#[derive(Clone)]
+pub(crate) struct GroupDirectory {
+    fs: Arc<dyn Fs>,
+    options: StorageOptions,
+}
+
+impl GroupDirectory {
+    fn dir(&self, id: GroupId) -> Dir {
+        Dir(Arc::new(GroupFs { fs: Arc::clone(&self.fs), id }))
+    }
+
+    pub(crate) fn files(&self, id: GroupId) -> Snapshots {
+        Snapshots::new(self.dir(id), self.options)
+    }
+
+    /// Starts the server of `journal`. `names` are the group's files, if they are known. The server
+    /// must not be used before the returned update, which records its boot, is durable.
+    pub(crate) fn start_server<F: Format, C: Clone>(
+        &self,
+        (journal, names): (Journal, Option<Vec<String>>),
+        options: Options,
+        frame_bytes_max: u32,
+        machine: F,
+    ) -> Result<(Server<F, C>, MachineHalf<F>, Update), StoreError> {
+        let id = journal.log().hard_state().group;
+        let newest = journal.snapshot().and_then(|newest| newest.file());
+        let mut folder = Starting { dir: self.dir(id), names, boot: Update::new(id) };
+        let hello = Hello::default();
+        let started = Server::start(options, frame_bytes_max, hello, journal, machine, &mut folder);
+        let (server, machine) = started.map_err(|failure| failure.explain(&folder.dir, newest))?;
+        Ok((server, machine, folder.boot))
+    }
+
+    /// Durably deletes all files of these groups, whose ids are in ascending order.
+    pub(crate) fn remove_files(&self, groups: &[GroupId]) -> Result<(), StoreError> {
+        let dir = Dir(Arc::clone(&self.fs));
+        for name in dir.list()? {
+            if split_name(&name).is_some_and(|(id, _)| groups.binary_search(&id).is_ok()) {
+                dir.remove(&name)?;
+            }
+        }
+        dir.sync()
+    }
+}
+
+/// A group's files as [`Server::start`] sees them. The write is kept for later, so that the boots of
+/// many groups share one sync.
+struct Starting {
+    dir: Dir,
+    names: Option<Vec<String>>,
+    boot: Update,
+}
+
+impl Folder for Starting {
+    type Error = Failure;
+
+    fn names(&mut self) -> Result<Vec<String>, Failure> {
+        self.names.take().map_or_else(|| self.dir.list().map_err(Failure::Store), Ok)
+    }
+
+    fn read(&mut self, name: &str) -> Result<Vec<u8>, Failure> {
+        self.dir.read(name).map(Option::unwrap_or_default).map_err(Failure::Store)
+    }
+
+    fn read_piece(&mut self, name: &str, offset: u64) -> Result<Vec<u8>, Failure> {
+        let file = self.dir.find(name).map_err(Failure::Store)?;
+        file.map_or(Ok(Vec::new()), |file| file.read_piece(offset).map_err(Failure::Store))
+    }
+
+    fn write(&mut self, batch: &Batch) -> Result<(), Failure> {
+        self.boot = update(self.boot.group, batch).map_err(Failure::Store)?;
+        Ok(())
+    }
+}
+
+/// The files of one group, as a directory of their own.
+#[derive(Debug)]
+struct GroupFs {
+    fs: Arc<dyn Fs>,
+    id: GroupId,
+}
+
+impl GroupFs {
+    fn name(&self, name: &str) -> String {
+        format!("group-{:016x}-{name}", self.id.0)
+    }
+}
+
+impl Fs for GroupFs {
+    fn path(&self) -> String {
+        self.fs.path()
+    }
+
+    fn file_path(&self, name: &str) -> String {
+        self.fs.file_path(&self.name(name))
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
+        self.fs.open(&self.name(name))
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
+        self.fs.create(&self.name(name))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.fs.rename(&self.name(from), &self.name(to))
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.fs.remove(&self.name(name))
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        let names = self.fs.list()?;
+        let own = names.iter().filter_map(|name| split_name(name)).filter(|(id, _)| *id == self.id);
+        Ok(own.map(|(_, name)| name.into()).collect())
+    }
+
+    fn sync_dir(&self) -> io::Result<()> {
+        self.fs.sync_dir()
+    }
+
+    fn free_bytes(&self) -> io::Result<u64> {
+        self.fs.free_bytes()
+    }
+
+    fn lock(&self) -> io::Result<FsLock> {
+        self.fs.lock()
+    }
+
+    fn exists(&self) -> io::Result<bool> {
+        self.fs.exists()
+    }
+
+    fn random(&self) -> u64 {
+        self.fs.random()
+    }
+}

@@ -1,0 +1,312 @@
+//! Many groups on hosts in this process.
+
+use std::{
+    collections::BTreeMap,
+    net::TcpListener,
+    path::PathBuf,
+    sync::{Arc, Barrier},
+    time::Duration,
+};
+
+use raft_runtime::{
+    Applying, ClientConfig, Config, Error, GroupConfig, GroupStatus, Handle, Health, Machine,
+    NodeId, Plain, ReadLevel, Role, Runtime,
+    machines::{Counter, CounterCommand},
+};
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+use crate::cluster::{Command, Ledger, MOMENT, PATIENCE, Query};
+
+const SESSION_TTL: Duration = Duration::from_secs(2);
+
+/// Hosts whose sockets stay bound while they are down.
+struct Hosts {
+    listeners: BTreeMap<u64, TcpListener>,
+    running: BTreeMap<u64, Runtime>,
+    configure: fn(Config) -> Config,
+    directory: TempDir,
+}
+
+impl Hosts {
+    fn start(count: u64, configure: fn(Config) -> Config) -> Self {
+        let listeners = (1..=count).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
+        let (listeners, directory) = (listeners.collect(), TempDir::new().unwrap());
+        let mut hosts = Self { listeners, running: BTreeMap::new(), configure, directory };
+        (1..=count).for_each(|id| hosts.run(id));
+        hosts
+    }
+
+    fn address(&self, id: u64) -> String {
+        self.listeners[&id].local_addr().unwrap().to_string()
+    }
+
+    fn data(&self, id: u64) -> PathBuf {
+        self.directory.path().join(format!("n{id}"))
+    }
+
+    fn config(&self, id: u64) -> Config {
+        let config = Config::new()
+            .id(id)
+            .data(self.data(id))
+            .peers(self.listeners.keys().map(|id| (*id, self.address(*id))))
+            .listener(self.listeners[&id].try_clone().unwrap())
+            .election_timeout(Duration::from_millis(200))
+            .link_timeout(Duration::from_secs(1))
+            .call_timeout(PATIENCE);
+        (self.configure)(config)
+    }
+
+    fn run(&mut self, id: u64) {
+        self.running.insert(id, Runtime::start(self.config(id)).unwrap());
+    }
+
+    fn stop(&mut self, id: u64) {
+        self.running.remove(&id).unwrap().shutdown().wait().unwrap();
+    }
+
+    fn host(&self, id: u64) -> &Runtime {
+        &self.running[&id]
+    }
+
+    fn ledger(&self, id: u64, group: impl Into<GroupConfig>) -> Handle<Ledger> {
+        self.host(id).group(group, Ledger::default()).unwrap()
+    }
+
+    /// Opens a ledger on all running hosts, and returns the handles in the order of their ids.
+    fn ledgers(&self, group: impl Into<GroupConfig> + Clone) -> Vec<Handle<Ledger>> {
+        self.running.keys().map(|id| self.ledger(*id, group.clone())).collect()
+    }
+
+    fn client(&self) -> Runtime {
+        let config = ClientConfig::new([self.address(1)]).link_timeout(Duration::from_secs(1));
+        Runtime::connect_with(config.call_timeout(PATIENCE)).unwrap()
+    }
+
+    fn groups(&self, id: u64) -> Vec<GroupStatus> {
+        self.host(id).groups().wait().unwrap()
+    }
+
+    fn files(&self, id: u64, prefix: &str) -> usize {
+        let names = self.data(id).read_dir().unwrap().map(|it| it.unwrap().file_name());
+        names.filter(|name| name.to_str().unwrap().starts_with(prefix)).count()
+    }
+
+    fn until(&self, mut condition: impl FnMut() -> bool) {
+        let timer = raft_runtime::connect::<Ledger>([self.address(1)]).unwrap();
+        let mut attempts = 0..3_000;
+        while !condition() {
+            assert!(attempts.next().is_some(), "the condition did not become true");
+            timer.sleep(PATIENCE / 3_000).wait().unwrap();
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        self.running.keys().all(|id| self.groups(*id).iter().all(|group| group.is_idle))
+    }
+
+    /// Returns the host that leads the only group.
+    fn leader(&self) -> Option<u64> {
+        self.running.keys().copied().find(|id| self.groups(*id)[0].role == Some(Role::Leader))
+    }
+}
+
+impl Drop for Hosts {
+    fn drop(&mut self) {
+        self.running.values().for_each(|host| _ = host.shutdown().wait());
+    }
+}
+
+fn add(ledger: &Handle<Ledger>, amount: u64) -> u64 {
+    ledger.write(Command::Add(amount)).wait().unwrap()
+}
+
+fn local_total(ledger: &Handle<Ledger>) -> Option<u64> {
+    ledger.read(Query::Total).level(ReadLevel::Local).timeout(MOMENT).wait().ok()
+}
+
+fn members(ledger: &Handle<Ledger>) -> Vec<u64> {
+    let mut members: Vec<_> =
+        ledger.admin().members().wait().unwrap().iter().map(|it| it.0).collect();
+    members.sort_unstable();
+    members
+}
+
+fn with_snapshots(config: Config) -> Config {
+    config.options(|options| {
+        (options.snapshot_entries, options.snapshot_keep_entries) = (4, 0);
+        options.retained_entries_max = 4;
+    })
+}
+
+#[test]
+fn groups_have_their_own_members_and_types_and_survive_a_restart() {
+    let mut hosts = Hosts::start(3, with_snapshots);
+    let open = |hosts: &Hosts| {
+        hosts.ledgers("ledger");
+        for id in [2, 3] {
+            let pair = GroupConfig::new("counter").members([3, 2]);
+            hosts.host(id).group_with_format(pair, Plain(Counter::default())).unwrap();
+        }
+    };
+    open(&hosts);
+    let ledger = hosts.client().handle::<Ledger>("ledger").unwrap();
+    let counter = hosts.host(1).handle::<Counter>("counter").unwrap();
+    (1..=10).for_each(|total| assert_eq!(add(&ledger, 1), total));
+    assert_eq!(counter.write(CounterCommand::Add(7)).wait().unwrap(), 7);
+    assert_eq!(counter.admin().members().wait().unwrap().len(), 2);
+
+    (1..=3).for_each(|id| hosts.stop(id));
+    assert!(counter.stopped().wait().is_ok());
+    (1..=3).for_each(|id| hosts.run(id));
+    let stored = |id| hosts.groups(id).into_iter().map(|it| (it.name, it.role)).collect::<Vec<_>>();
+    assert_eq!(stored(1), [("ledger".into(), None)]);
+    assert_eq!(stored(2), [("counter".into(), None), ("ledger".into(), None)]);
+    open(&hosts);
+    assert_eq!(add(&ledger, 1), 11);
+    let counter = hosts.client().handle::<Counter>("counter").unwrap();
+    assert_eq!(counter.write(CounterCommand::Add(1)).wait().unwrap(), 8);
+}
+
+#[test]
+fn a_replica_moves_to_another_host() {
+    let hosts = Hosts::start(3, with_snapshots);
+    let pair = GroupConfig::new("moving").members([1, 2]);
+    let (first, second) = (hosts.ledger(1, pair.clone()), hosts.ledger(2, pair));
+    (0..12).for_each(|_| _ = add(&first, 1));
+    let third = hosts.ledger(3, "moving");
+    hosts.until(|| local_total(&third) == Some(12));
+    second.admin().promote(3).wait().ok();
+    second.admin().remove(1).wait().unwrap();
+    hosts.until(|| hosts.files(1, "group-") > 0);
+    hosts.host(1).delete("moving").wait().unwrap();
+    assert_eq!((hosts.groups(1), hosts.files(1, "group-")), (vec![], 0));
+    assert!(first.stopped().wait().is_ok());
+    assert_eq!((members(&third), add(&third, 1)), (vec![2, 3], 13));
+
+    let learner = hosts.ledger(1, GroupConfig::new("moving").wait_until_added());
+    third.admin().add_learner(1).wait().unwrap();
+    hosts.until(|| local_total(&learner) == Some(13));
+}
+
+#[test]
+fn a_deleted_group_starts_empty_and_a_closed_one_continues() {
+    let hosts = Hosts::start(1, with_snapshots);
+    let ledger = hosts.ledger(1, "a");
+    assert_eq!(add(&ledger, 5), 5);
+    ledger.shutdown().wait().unwrap();
+    assert!(matches!(ledger.write(Command::Add(1)).wait(), Err(Error::Stopped)));
+    assert_eq!(add(&hosts.ledger(1, "a"), 1), 6);
+    hosts.host(1).delete("a").wait().unwrap();
+    assert_eq!(add(&hosts.ledger(1, "a"), 1), 1);
+}
+
+#[test]
+fn mistakes_are_reported() {
+    let mut hosts = Hosts::start(1, |config| config);
+    let open = |group: GroupConfig| hosts.host(1).group(group, Ledger::default()).map(drop);
+    open("a".into()).unwrap();
+    let named = |name: &str| GroupConfig::new(name);
+    for wrong in [named("a"), named(""), named("b").members([2, 3]), named("b").members([1, 1])] {
+        assert!(matches!(open(wrong), Err(Error::Config(_))));
+    }
+    let client = hosts.client();
+    assert!(matches!(client.group("a", Ledger::default()), Err(Error::NotAServer)));
+    let unknown = client.handle::<Ledger>("b").unwrap().write(Command::Add(1)).timeout(MOMENT);
+    assert!(matches!(unknown.wait(), Err(Error::TimedOut(_))));
+    let single = raft_runtime::connect::<Ledger>([hosts.address(1)]).unwrap();
+    assert!(matches!(single.read(Query::Total).wait(), Err(Error::Unreachable(_))));
+    hosts.stop(1);
+    assert!(matches!(
+        raft_runtime::start(hosts.config(1), Ledger::default()),
+        Err(Error::Store(_))
+    ));
+}
+
+/// Blocks in `apply` until the test has passed the barrier twice.
+#[derive(Default, Serialize, Deserialize)]
+struct Slow {
+    #[serde(skip)]
+    barrier: Option<Arc<Barrier>>,
+}
+
+impl Machine for Slow {
+    type Command = ();
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &Applying, (): ()) {
+        self.barrier.iter().for_each(|barrier| _ = (barrier.wait(), barrier.wait()));
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+#[test]
+fn a_slow_or_failed_group_does_not_stall_the_others() {
+    let hosts = Hosts::start(1, |config| config);
+    let barrier = Arc::new(Barrier::new(2));
+    let slow = hosts.host(1).group("slow", Slow { barrier: Some(barrier.clone()) }).unwrap();
+    let writer = std::thread::spawn(move || slow.write(()).wait());
+    barrier.wait();
+    let failed = hosts.ledger(1, "failed");
+    add(&failed, 1);
+    assert!(failed.write(Command::Panic).timeout(MOMENT).wait().is_err());
+    hosts.until(|| failed.health().wait().unwrap() == Health::Failed);
+    assert_eq!(add(&hosts.ledger(1, "sound"), 3), 3);
+    barrier.wait();
+    writer.join().unwrap().unwrap();
+}
+
+#[test]
+fn an_idle_group_does_not_keep_the_shared_log_from_being_cleaned_up() {
+    let mut hosts = Hosts::start(1, |config| {
+        with_snapshots(config).storage_options(|options| options.segment_bytes = 8 << 10)
+    });
+    assert_eq!(add(&hosts.ledger(1, "idle"), 5), 5);
+    let busy = hosts.ledger(1, "busy");
+    (0..60).for_each(|_| _ = busy.write(Command::Ignore("x".repeat(4 << 10))).wait().unwrap());
+    hosts.until(|| add(&busy, 0) == 0 && hosts.files(1, "journal") < 8);
+    hosts.stop(1);
+    hosts.run(1);
+    assert_eq!(add(&hosts.ledger(1, "idle"), 1), 6);
+}
+
+#[test]
+fn idle_groups_wake_for_requests_and_for_a_lost_or_returning_host() {
+    let mut hosts = Hosts::start(3, |config| config.session_ttl(SESSION_TTL));
+    let ledgers = hosts.ledgers("a");
+    assert_eq!(add(&ledgers[0], 1), 1);
+    hosts.until(|| hosts.is_idle());
+    assert_eq!(ledgers[1].health().wait().unwrap(), Health::Ready);
+    assert_eq!(ledgers[1].read(Query::Total).wait().unwrap(), 1);
+    hosts.until(|| hosts.is_idle());
+
+    let mut leader = None;
+    hosts.until(|| hosts.leader().inspect(|id| leader = Some(*id)).is_some());
+    let (lost, other) = (leader.unwrap(), leader.unwrap() as usize % 3);
+    hosts.stop(lost);
+    assert_eq!(add(&ledgers[other], 1), 2);
+    hosts.until(|| hosts.is_idle());
+    hosts.run(lost);
+    let returned = hosts.ledger(lost, "a");
+    hosts.until(|| hosts.is_idle());
+    assert_eq!(local_total(&returned), Some(2));
+    ledgers[other].admin().transfer_to(NodeId(lost)).wait().unwrap();
+}
+
+#[test]
+fn a_timer_or_a_member_that_never_idles_keeps_its_group_awake() {
+    let hosts = Hosts::start(2, |config| config.session_ttl(SESSION_TTL));
+    let timed = hosts.ledgers("timed").remove(0);
+    timed.write(Command::ResetIn(3_600_000)).wait().unwrap();
+    let mixed = hosts.ledger(1, "mixed");
+    hosts.ledger(2, GroupConfig::new("mixed").never_idle());
+    add(&mixed, 1);
+    add(&hosts.ledgers("plain")[0], 1);
+    let idle = |id| hosts.groups(id).into_iter().filter(|it| it.is_idle).map(|it| it.name);
+    hosts.until(|| idle(1).eq(["plain"]) && idle(2).eq(["plain"]));
+    timed.write(Command::ResetIn(1)).wait().unwrap();
+    hosts.until(|| idle(1).eq(["plain", "timed"]) && idle(2).eq(["plain", "timed"]));
+}

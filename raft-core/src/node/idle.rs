@@ -1,0 +1,61 @@
+//! Support for a driver that stops the timers of groups with nothing to do.
+//!
+//! The node has no idle state. A driver that knows by other means that the members' hosts are
+//! running withholds [`crate::Input::Tick`] from a quiescent node, and passes
+//! [`crate::Input::Resume`] before the next tick. Safety never depends on the driver's judgement,
+//! because the node's clock keeps running: leases and vote promises expire as usual.
+
+use crate::{
+    node::Node,
+    peer::Moment,
+    role::state::RoleState,
+    types::{Instant, Lifecycle, Role},
+};
+
+impl Node {
+    /// Returns whether only heartbeats are left to do: the node knows a leader, has stored and
+    /// applied its whole log, and has no request, snapshot or membership change in progress.
+    ///
+    /// The result says nothing about the other members. Call this after [`Node::poll`] has returned
+    /// `None`. See [`crate::Input::Resume`] for how a driver uses it.
+    #[must_use]
+    pub fn is_quiescent(&self) -> bool {
+        let last = self.log.last();
+        // A leader that should not lead looks for a successor at each heartbeat.
+        let keeps_role = match self.role() {
+            Role::Leader => self.is_preferred_leader(),
+            _ => self.leader.is_some(),
+        };
+        keeps_role
+            && self.lifecycle() == Lifecycle::Running
+            && last.term == self.hard.term
+            && [self.commit, self.machine.applied, self.writes.durable()] == [last.index; 3]
+            && self.writes.open() == 0
+            && self.requests.tickets.open_count() == 0
+            && self.snapshots.taking.is_none()
+            && self.snapshot_deadline().is_none()
+            && self.may_go_fast()
+    }
+
+    pub(crate) fn on_resume(&mut self, alive_at: Instant) {
+        let alive_at = alive_at.min(self.now);
+        match &mut self.role {
+            // `leader.contact` and the peers' promises stay as they are, so no lease is renewed.
+            RoleState::Leader(leader) => {
+                leader.clock.advance(self.now, alive_at, 0);
+                leader.judged_from = leader.judged_from.max(alive_at);
+                for peer in self.peers.iter_mut().filter(|peer| !peer.silence.is_silent()) {
+                    if peer.heard_at.get().is_some_and(|at| at < alive_at) {
+                        peer.heard_at = Moment::at(alive_at);
+                    }
+                }
+            }
+            RoleState::Follower => {
+                let running = self.election.at;
+                self.restart_election_timer();
+                self.election.at = running.max(alive_at.plus(self.election.at.since(self.now)));
+            }
+            RoleState::PreCandidate { .. } | RoleState::Candidate => {}
+        }
+    }
+}
