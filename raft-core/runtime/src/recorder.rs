@@ -127,6 +127,10 @@ impl Recorder {
 }
 
 impl Observer for Recorder {
+    fn on_damage(&mut self) {
+        self.observations = 0;
+    }
+
     fn observe(&mut self, now: Instant, node: &Node, log: &MemoryLog, happened: Vec<Happened>) {
         if self.observations == 0 {
             self.observations = 1;

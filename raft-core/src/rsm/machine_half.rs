@@ -269,6 +269,12 @@ impl<M: Format> MachineHalf<M> {
         &self.state.machine
     }
 
+    /// Returns the state machine, and drops its sessions and watches.
+    #[must_use]
+    pub fn into_machine(self) -> M {
+        self.state.machine
+    }
+
     /// Returns the address book that the last applied [`Write::SetAddresses`](super::Write) has
     /// set. It is empty in a new group, and in a group that was just restored from a backup.
     ///

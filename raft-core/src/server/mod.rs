@@ -156,11 +156,27 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// # Errors
     /// Returns an error if `folder` fails, or if the journal or snapshots cannot be booted from.
     pub fn start<F: Folder>(
+        options: Options,
+        frame_bytes_max: u32,
+        hello: Hello,
+        journal: Journal,
+        machine: M,
+        folder: &mut F,
+    ) -> Result<(Self, MachineHalf<M>), F::Error> {
+        Self::start_lazily(options, frame_bytes_max, hello, journal, || machine, folder)
+    }
+
+    /// Starts a server like [`Server::start`], but calls `machine` only after the snapshot has been
+    /// verified. If no snapshot is usable, the caller therefore still has its state machine.
+    ///
+    /// # Errors
+    /// Returns an error in the same cases as [`Server::start`].
+    pub fn start_lazily<F: Folder>(
         mut options: Options,
         frame_bytes_max: u32,
         hello: Hello,
         mut journal: Journal,
-        machine: M,
+        machine: impl FnOnce() -> M,
         folder: &mut F,
     ) -> Result<(Self, MachineHalf<M>), F::Error> {
         // Look for a snapshot that an earlier boot received in part.
@@ -206,7 +222,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         let desk = Desk::new(&options);
         let peers = wire::Peers::new(options.level).with_limits(limits);
         let mut pieces = snapshot_file.map(|file| FilePieces::new(folder, file));
-        let booted = Replica::boot_from_pieces(options, boot, machine, pieces.as_mut(), Instant(0));
+        let booted =
+            Replica::boot_from_pieces(options, boot, machine(), pieces.as_mut(), Instant(0));
         pieces.map(FilePieces::finish).transpose()?;
         let (replica, machine) = booted?.split();
         let mut server = Self {
@@ -355,19 +372,26 @@ impl<M: Format, C: Clone> Server<M, C> {
             Fact::File(report) => {
                 self.transfers.report(now, report);
                 if let Some(file) = self.transfers.take_corrupt() {
-                    self.on_corrupt_snapshot(now, file);
+                    self.replace_corrupt_snapshot(now, file);
                 }
             }
         }
-        if self.corrupt_snapshot.take_if(|index| *index < self.replica.node().applied()).is_some() {
-            // If this fails, the next transfer finds the corruption again.
-            let _in_progress = self.replica.take_snapshot(now);
-        }
+        self.take_replacement_snapshot(now);
         Ok(())
     }
 
-    /// Arranges for a new snapshot if `file` is the newest one, which peers would be sent again.
-    fn on_corrupt_snapshot(&mut self, now: Instant, file: SnapshotFile) {
+    fn take_replacement_snapshot(&mut self, now: Instant) {
+        if self.corrupt_snapshot.take_if(|index| *index < self.replica.node().applied()).is_some() {
+            // If this fails, the next reader finds the corruption again.
+            let _in_progress = self.replica.take_snapshot(now);
+        }
+    }
+
+    /// Arranges for a new snapshot if the corrupt `file` holds the newest one.
+    ///
+    /// A new snapshot needs an applied entry after the corrupt one. A leader proposes such an entry
+    /// itself, and a follower waits for it; see [`Server::propose_empty`].
+    pub fn replace_corrupt_snapshot(&mut self, now: Instant, file: SnapshotFile) {
         let newest = self.journal.snapshot().filter(|newest| newest.file() == Some(file));
         let Some(index) = newest.map(|newest| newest.meta.index()) else { return };
         if self.corrupt_snapshot.replace(index).is_none() {
@@ -376,8 +400,15 @@ impl<M: Format, C: Clone> Server<M, C> {
             ));
         }
         if self.node().last().index <= index {
-            let _no_longer_leader = self.replica.write_empty(now);
+            self.propose_empty(now);
         }
+        self.take_replacement_snapshot(now);
+    }
+
+    /// Proposes an entry without a command. Returns `false` if the node rejects it, for example
+    /// because it is not the leader.
+    pub fn propose_empty(&mut self, now: Instant) -> bool {
+        self.replica.write_empty(now).is_ok()
     }
 
     /// Returns the next task, or `None` if there is none until the next event.

@@ -45,6 +45,9 @@ pub struct Serve {
     /// If the directory is empty, join the cluster at ADDRESS, or else wait for `kv member add`
     #[arg(long, value_name = "ADDRESS", num_args = 0..=1, value_delimiter = ',')]
     join: Option<Vec<String>>,
+    /// Stop if the data is corrupt, instead of rebuilding it from the other members
+    #[arg(long)]
+    no_repair: bool,
     /// The log store of a new directory [default: file]
     #[arg(long)]
     store: Option<Kind>,
@@ -110,6 +113,9 @@ impl Serve {
             Some([]) => config.wait_until_added(),
             Some(addresses) => config.join(addresses),
         };
+        if self.no_repair {
+            config = config.no_repair();
+        }
         config = match self.store {
             None => config,
             Some(Kind::File) => config.store(Files),

@@ -34,6 +34,9 @@ struct RaftFlags {
     /// Never create a new cluster; recommended once the cluster exists
     #[arg(long)]
     no_bootstrap: bool,
+    /// Stop if the data is corrupt, instead of rebuilding it from the other members
+    #[arg(long)]
+    no_repair: bool,
     /// The name of the cluster [default: raft]
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
@@ -94,6 +97,7 @@ impl RaftFlags {
         }
         config.waits_until_added |= self.wait_until_added;
         config.may_bootstrap &= !self.no_bootstrap;
+        config.server.repairs &= !self.no_repair;
         config.is_insecure |= self.insecure;
         config = match self.store {
             None => config,

@@ -205,6 +205,13 @@ impl Config {
         self.store(Memory::new()).fs(Arc::new(MemoryFs::new()))
     }
 
+    /// Makes a node with corrupt data stop with an error. By default, it sets its files aside and is
+    /// rebuilt from the other members, once those have shown that they have a quorum.
+    pub const fn no_repair(mut self) -> Self {
+        self.server.repairs = false;
+        self
+    }
+
     /// Changes the sizes of the log cache, of segments and of the disk reserve.
     pub fn storage_options(mut self, change: impl FnOnce(&mut StorageOptions)) -> Self {
         change(&mut self.storage);

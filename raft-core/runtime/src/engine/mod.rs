@@ -337,13 +337,13 @@ impl Engine {
         self.needs_turn |= self.client.has_local_answers();
 
         self.join.take_if(|_| !host.is_joining());
-        if let Some(join) = &mut self.join {
-            if hint.is_none() {
-                self.client.search();
-            }
-            if let Some(problem) = join.poll(&Waker::from(Arc::clone(&self.doorbell))) {
-                host.log(Level::Warn, problem);
-            }
+        if hint.is_none() && (self.join.is_some() || host.is_repairing()) {
+            self.client.search();
+        }
+        if let Some(join) = &mut self.join
+            && let Some(problem) = join.poll(&Waker::from(Arc::clone(&self.doorbell)))
+        {
+            host.log(Level::Warn, problem);
         }
     }
 }

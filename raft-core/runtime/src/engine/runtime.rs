@@ -43,10 +43,12 @@ impl Engine {
     /// Returns an error if the settings are invalid or the data directory cannot be used.
     pub fn runtime(
         settings: Settings,
-        server: ServerSettings,
+        mut server: ServerSettings,
         mut storage: Storage,
         entropy: Entropy,
     ) -> Result<(Self, Runtime)> {
+        // A repair replaces only the unnamed group, so a damaged host of named groups stops.
+        server.repairs = false;
         let mut random = ChaCha8Rng::from_seed(entropy.seed);
         let seed = random.random();
         let groups = Groups::new((&settings, &server), &mut storage, (random, entropy.unix_ms))?;

@@ -71,6 +71,8 @@ pub struct ServerSettings {
     pub clients_max: usize,
     /// Whether the state machine runs on the engine's own thread.
     pub apply_inline: bool,
+    /// Whether a node with corrupt data is rebuilt from its peers. Otherwise it stops.
+    pub repairs: bool,
     /// The prefix of the metric names on the `/metrics` page.
     pub metrics_prefix: String,
     /// Receives every step of the Raft node.
@@ -95,6 +97,7 @@ impl ServerSettings {
             options,
             clients_max: 16_384,
             apply_inline: false,
+            repairs: true,
             metrics_prefix: "raft".into(),
             observer: None,
         }
@@ -115,6 +118,10 @@ pub trait Observer: Send {
     /// Called with no steps directly after the boot, and then whenever the node has no more
     /// outputs. `node` and `log` are the state after the steps in `happened`.
     fn observe(&mut self, now: Instant, node: &Node, log: &MemoryLog, happened: Vec<Happened>);
+
+    /// Called when the node has stopped or has not booted, because its data is corrupt. The next
+    /// call of [`Observer::observe`] follows the boot of the blank node that replaces it.
+    fn on_damage(&mut self) {}
 
     /// Returns whether `log` must hold all entries, which switches their eviction off.
     fn needs_whole_log(&self) -> bool {

@@ -36,6 +36,10 @@ pub enum Health {
     DiskLow,
     /// The server's state machine has stopped, or the server is quarantined or disabled.
     Failed,
+    /// The server's data is corrupt. The repair starts once the other members have a quorum.
+    Damaged,
+    /// The server has set its corrupt data aside, and is being rebuilt from its peers.
+    Repairing,
 }
 
 impl fmt::Display for Health {
@@ -47,6 +51,8 @@ impl fmt::Display for Health {
             Self::CatchingUp => "catching up with the leader",
             Self::DiskLow => "the disk is nearly full",
             Self::Failed => "failed; the server's log has the cause",
+            Self::Damaged => "damaged; waiting for a quorum of the other members",
+            Self::Repairing => "being rebuilt from its peers",
         })
     }
 }
@@ -80,6 +86,8 @@ pub struct NodeStatus {
     pub version: Option<u32>,
     /// The entry at which the server's state machine has failed, if it has.
     pub failed_entry: Option<FailedEntry>,
+    /// The corrupt files of this server and of its peers that are not repaired yet, for humans.
+    pub damage: Option<String>,
 }
 
 /// One server in the result of [`Admin::status`].
@@ -156,6 +164,6 @@ impl StatusRequest {
             return Err(unexpected_reply());
         };
         let (health, applied, version, failed_entry) = (None, None, None, None);
-        Ok(NodeStatus { role, term, summary, health, applied, version, failed_entry })
+        Ok(NodeStatus { role, term, summary, health, applied, version, failed_entry, damage: None })
     }
 }

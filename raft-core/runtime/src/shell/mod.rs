@@ -49,8 +49,8 @@ use crate::{
 /// limit.
 ///
 /// # Errors
-/// Returns an error if the configuration is invalid, if the data directory is locked, corrupt or
-/// belongs to another node, if the address is in use, or if a thread cannot be started.
+/// Returns an error if the configuration is invalid, if the data directory is locked, belongs to
+/// another node, or is corrupt and cannot be repaired from other members, if the address is in use, or if a thread cannot be started.
 pub fn start<M>(config: Config, machine: M) -> Result<Handle<M>>
 where
     M: Replicated + Serialize + DeserializeOwned + Send,
@@ -129,7 +129,7 @@ fn open_storage(config: &mut Config) -> Result<Storage> {
         Some(fs) => fs,
         None => Arc::new(OsFs::new(config.directory())?),
     };
-    Ok(Storage::open(fs, config.store.as_deref(), config.storage)?)
+    Ok(Storage::open_or_stand_in(fs, config.store.as_deref(), config.storage)?)
 }
 
 /// Returns a handle for the cluster at these addresses, over TCP. One address that responds is

@@ -22,6 +22,8 @@ mod memory;
 mod migrate;
 #[cfg(feature = "redb")]
 mod redb;
+mod repair;
+mod scrub;
 mod snapshots;
 mod storage;
 
@@ -44,7 +46,7 @@ pub(crate) use groups::{GroupDirectory, group_id, is_named};
 pub use memory::Memory;
 pub use storage::StorageOptions;
 #[doc(hidden)]
-pub use {snapshots::Snapshots, storage::Storage};
+pub use {scrub::SnapshotScrub, snapshots::Snapshots, storage::Storage};
 
 /// A database that holds one opaque state record and a range of log entries for each group.
 ///

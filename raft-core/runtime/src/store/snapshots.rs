@@ -13,10 +13,11 @@ use raft_core::{
 };
 
 use super::{
-    StorageOptions, StoreError,
+    SnapshotScrub, StorageOptions, StoreError,
     backup::{self, RESTORED_FILE},
     dir::{Dir, File},
     format::FORMAT_FILE,
+    repair::check_present,
 };
 
 /// The snapshot files of one group.
@@ -98,6 +99,11 @@ impl Snapshots {
         Ok(self.dir.open(&file.to_string())?.read(offset, len.into())?.into())
     }
 
+    /// Verifies the next piece of a snapshot file. Returns the file as the error if it is corrupt.
+    pub fn scrub(&self, scrub: SnapshotScrub) -> Result<SnapshotScrub, SnapshotFile> {
+        scrub.step(&self.dir)
+    }
+
     /// Removes the file `name` if it exists.
     pub fn remove(&mut self, name: &str) -> Result<(), StoreError> {
         // An open file would keep its space.
@@ -147,9 +153,11 @@ impl Snapshots {
     /// was deleted or replaced.
     pub fn has_room(&mut self) -> Result<bool, StoreError> {
         // Other errors, such as a lack of file descriptors, say nothing about the directory.
-        let is_emptied = matches!(self.dir.find(FORMAT_FILE), Ok(None));
-        if is_emptied || matches!(self.dir.0.exists(), Ok(false)) {
-            return Err(StoreError::Gone { dir: self.dir.0.path() });
+        if matches!(self.dir.find(FORMAT_FILE), Ok(None))
+            || matches!(self.dir.0.exists(), Ok(false))
+        {
+            check_present(&self.dir)?;
+            return Err(self.dir.corrupt(FORMAT_FILE, "the file is missing"));
         }
         Ok(self.free_bytes() > self.options.reserve_bytes)
     }

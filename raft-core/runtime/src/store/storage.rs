@@ -19,10 +19,11 @@ use super::{
     groups::is_unnamed,
     manifest::MANIFEST_FILE,
     migrate,
+    repair::{self, MEMBERS_FILE},
 };
 
 /// The group whose state record is the host record. No cluster name maps to this id.
-const HOST: GroupId = GroupId(u64::MAX);
+pub(super) const HOST: GroupId = GroupId(u64::MAX);
 
 /// The settings of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,12 +54,16 @@ impl Default for StorageOptions {
 /// An open, locked data directory with its store. Dropping it without [`Storage::close`] is like a
 /// crash.
 pub struct Storage {
+    /// The data directory, which differs from `dir` while this storage is only a stand-in.
+    pub(super) home: Dir,
     pub(super) dir: Dir,
-    store: Box<dyn Store>,
+    pub(super) store: Box<dyn Store>,
     pub(super) options: StorageOptions,
-    host_record: Option<Bytes>,
+    pub(super) host_record: Option<Bytes>,
+    pub(super) damage: Option<Arc<StoreError>>,
+    pub(super) repairable_kind: Option<&'static dyn OpenStore>,
     /// Whether the store was closed or has failed, so that it must not be written again.
-    has_ended: bool,
+    pub(super) has_ended: bool,
     _lock: FsLock,
 }
 
@@ -68,16 +73,39 @@ impl Storage {
     pub fn open(
         fs: Arc<dyn Fs>,
         store: Option<&dyn OpenStore>,
-        mut options: StorageOptions,
+        options: StorageOptions,
     ) -> Result<Self, StoreError> {
+        let (dir, lock) = Self::lock(fs)?;
+        let opened = repair::open_checked(&dir, store, options)?;
+        Ok(Self::new((dir, lock), opened, options))
+    }
+
+    pub(super) fn lock(fs: Arc<dyn Fs>) -> Result<(Dir, FsLock), StoreError> {
         let dir = Dir(fs);
-        let lock = dir.lock()?;
-        let mut store = open_store(&dir, store, options)?;
-        if !store.blocks() {
-            options.cache_bytes = u64::MAX; // Eviction would free nothing.
+        dir.lock().map(|lock| (dir, lock))
+    }
+
+    pub(super) fn new(
+        (dir, lock): (Dir, FsLock),
+        (store, host_record): (Box<dyn Store>, Option<Bytes>),
+        options: StorageOptions,
+    ) -> Self {
+        Self {
+            home: dir.clone(),
+            dir,
+            store,
+            options,
+            host_record,
+            damage: None,
+            repairable_kind: None,
+            has_ended: false,
+            _lock: lock,
         }
-        let host_record = store.state(HOST)?;
-        Ok(Self { dir, store, options, host_record, has_ended: false, _lock: lock })
+    }
+
+    fn cache_bytes(&self) -> u64 {
+        // If the store is in memory, eviction would free nothing.
+        if self.store.blocks() { self.options.cache_bytes } else { u64::MAX }
     }
 
     /// Starts the server of the group in `new`, recovering its journal or creating it from `new`,
@@ -89,9 +117,21 @@ impl Storage {
         frame_bytes_max: u32,
         machine: F,
     ) -> Result<(Server<F, C>, MachineHalf<F>), StoreError> {
+        self.start_server_lazily(new, options, frame_bytes_max, || machine)
+    }
+
+    /// Does the same as [`Storage::start_server`], but calls `machine` only after the log and the
+    /// snapshot have been verified.
+    pub fn start_server_lazily<F: rsm::Format, C: Clone>(
+        &mut self,
+        new: (HardState, u64),
+        options: Options,
+        frame_bytes_max: u32,
+        machine: impl FnOnce() -> F,
+    ) -> Result<(Server<F, C>, MachineHalf<F>), StoreError> {
         let (group, node) = (new.0.group, new.0.node);
         let journal = match self.store.groups()?.into_iter().find(|found| is_unnamed(*found)) {
-            Some(found) => self.recover(found, self.options.cache_bytes)?,
+            Some(found) => self.recover(found, self.cache_bytes())?,
             None => self.create(new)?,
         };
         let owner = journal.log().hard_state();
@@ -101,7 +141,8 @@ impl Storage {
         let newest = journal.snapshot().and_then(|newest| newest.file());
         let mut folder = Starting { storage: self, group };
         let hello = Hello::default();
-        let started = Server::start(options, frame_bytes_max, hello, journal, machine, &mut folder);
+        let started =
+            Server::start_lazily(options, frame_bytes_max, hello, journal, machine, &mut folder);
         started.map_err(|failure| failure.explain(&self.dir, newest))
     }
 
@@ -110,11 +151,12 @@ impl Storage {
             let cause = format!("it contains {name}, but the log is missing");
             return Err(StoreError::corrupt(self.dir.0.path(), cause));
         }
-        if !self.options.may_create {
+        // Only a repair writes the host record before the journal.
+        if !self.options.may_create && self.damage.is_none() && self.host_record.is_none() {
             return Err(StoreError::NoData { dir: self.dir.0.path() });
         }
         let journal = Journal::new(hard_state, Configuration::default(), secret);
-        Ok(journal.in_database(self.options.cache_bytes))
+        Ok(journal.in_database(self.cache_bytes()))
     }
 
     pub(super) fn recover(
@@ -135,7 +177,7 @@ impl Storage {
         failure.map_or_else(|| journal.map_err(|error| unreadable(file, error)), Err)
     }
 
-    /// Returns the engine's opaque record, as it was when the directory was opened.
+    /// Returns the engine's opaque record. A stand-in returns the copy in `MEMBERS`.
     pub fn host_record(&self) -> Option<Bytes> {
         self.host_record.clone()
     }
@@ -148,9 +190,15 @@ impl Storage {
         host_record: Option<Bytes>,
     ) -> Result<(), StoreError> {
         let updates = batches.iter().map(|(group, batch)| update(*group, batch));
-        let host = host_record.map(|state| Ok(Update { state: Some(state), ..Update::new(HOST) }));
+        let host = |state: &Bytes| Ok(Update { state: Some(state.clone()), ..Update::new(HOST) });
+        let host = host_record.as_ref().map(host);
         let updates = updates.chain(host).collect::<Result<Vec<_>, _>>()?;
-        self.write(|store| store.save(&updates))
+        self.write(|store| store.save(&updates))?;
+        if host_record.is_some() {
+            self.host_record = host_record;
+            self.update_copy();
+        }
+        Ok(())
     }
 
     /// Runs `write` unless an earlier write has failed, because what that left on disk is unknown.
@@ -189,7 +237,12 @@ impl Storage {
 
     /// Verifies the next small part of the log. Call this once a second.
     pub fn scrub(&mut self) -> Result<(), StoreError> {
-        self.write(|store| store.scrub())
+        if self.damage.is_some() {
+            return repair::check_present(&self.home);
+        }
+        self.write(|store| store.scrub())?;
+        self.update_copy();
+        Ok(())
     }
 
     /// Records a clean shutdown. Nothing can be saved or read afterwards.
@@ -224,6 +277,10 @@ pub(super) fn is_snapshot(name: &str) -> bool {
     name.parse::<SnapshotFile>().is_ok()
 }
 
+pub(super) fn is_of_store(name: &str) -> bool {
+    name == MANIFEST_FILE || name.starts_with("journal")
+}
+
 /// Converts the error of a journal that is stored in `file`.
 pub(super) fn unreadable(file: String, error: JournalError) -> StoreError {
     match error {
@@ -236,7 +293,7 @@ pub(super) fn unreadable(file: String, error: JournalError) -> StoreError {
 }
 
 /// Returns the kind of store called `found`, which must be the `wanted` one if there is one.
-fn kind_of<'a>(
+pub(super) fn kind_of<'a>(
     dir: &Dir,
     found: &str,
     wanted: Option<&'a dyn OpenStore>,
@@ -251,21 +308,25 @@ fn kind_of<'a>(
         .ok_or_else(|| StoreError::OtherStore { dir: dir.0.path(), found: found.into() })
 }
 
-fn open_store(
-    dir: &Dir,
-    wanted: Option<&dyn OpenStore>,
-    options: StorageOptions,
-) -> Result<Box<dyn Store>, StoreError> {
-    let opening = |format: &Format, is_new| Opening {
+fn opening(dir: &Dir, format: &Format, is_new: bool, options: StorageOptions) -> Opening {
+    Opening {
         fs: dir.0.clone(),
         id: format.id,
         is_new,
         segment_bytes: options.segment_bytes,
         is_migrated: format.is_migrated,
-    };
-    let (kind, old) = match Found::read(dir, FORMAT_FILE)? {
+    }
+}
+
+pub(super) fn open_store(
+    dir: &Dir,
+    wanted: Option<&dyn OpenStore>,
+    options: StorageOptions,
+) -> Result<Box<dyn Store>, StoreError> {
+    let (kind, journal) = match Found::read(dir, FORMAT_FILE)? {
         Some(Found::Current(format)) => {
-            let store = kind_of(dir, &format.store, wanted)?.open(&opening(&format, false))?;
+            let kind = kind_of(dir, &format.store, wanted)?;
+            let store = kind.open(&opening(dir, &format, false, options))?;
             // The previous start may have ended before it had made the name `FORMAT` durable.
             dir.sync()?;
             if format.is_migrated {
@@ -274,7 +335,7 @@ fn open_store(
             return Ok(store);
         }
         Some(Found::Old(store)) => {
-            (kind_of(dir, &store, wanted)?, Some(migrate::load(dir, &store, options.may_create)?))
+            (kind_of(dir, &store, wanted)?, migrate::load(dir, &store, options.may_create)?)
         }
         Some(Found::Newer(version)) => return Err(format::newer(dir, version)),
         found => {
@@ -282,22 +343,10 @@ fn open_store(
             if !options.may_create {
                 return Err(StoreError::NoData { dir: dir.0.path() });
             }
-            (wanted.unwrap_or(&Files), None)
+            return create_store(dir, wanted.unwrap_or(&Files), options);
         }
     };
-    let format =
-        Format { store: kind.name().into(), id: dir.0.random(), is_migrated: old.is_some() };
-    format.begin(dir)?;
-    let mut store = kind.open(&opening(&format, true))?;
-    if !store.groups()?.is_empty() {
-        return Err(StoreError::other(format!(
-            "{} is empty, but the store {} already holds a log; give each node its own store, and \
-             keep it together with its data directory",
-            dir.0.path(),
-            format.store
-        )));
-    }
-    let Some(journal) = old else { return Format::commit(dir).map(|()| store) };
+    let mut store = begin_store(dir, kind, true, options)?;
     if let Some(journal) = journal {
         migrate::copy(journal, &mut *store).inspect_err(|_| migrate::remove_copy(dir))?;
     }
@@ -308,6 +357,36 @@ fn open_store(
     open_store(dir, wanted, options)
 }
 
+pub(super) fn create_store(
+    dir: &Dir,
+    kind: &dyn OpenStore,
+    options: StorageOptions,
+) -> Result<Box<dyn Store>, StoreError> {
+    let store = begin_store(dir, kind, false, options)?;
+    Format::commit(dir).map(|()| store)
+}
+
+/// Creates an empty store, which becomes the directory's store with [`Format::commit`].
+fn begin_store(
+    dir: &Dir,
+    kind: &dyn OpenStore,
+    is_migrated: bool,
+    options: StorageOptions,
+) -> Result<Box<dyn Store>, StoreError> {
+    let format = Format { store: kind.name().into(), id: dir.0.random(), is_migrated };
+    format.begin(dir)?;
+    let mut store = kind.open(&opening(dir, &format, true, options))?;
+    if !store.groups()?.is_empty() {
+        return Err(StoreError::other(format!(
+            "{} is empty, but the store {} already holds a log; give each node its own store, and \
+             keep it together with its data directory",
+            dir.0.path(),
+            format.store
+        )));
+    }
+    Ok(store)
+}
+
 /// Checks that a directory without a valid `FORMAT` has never held acknowledged data.
 fn check_empty(dir: &Dir, has_format: bool) -> Result<(), StoreError> {
     let names = dir.list()?;
@@ -315,7 +394,6 @@ fn check_empty(dir: &Dir, has_format: bool) -> Result<(), StoreError> {
         let cause = "the restore was interrupted; run it again".into();
         return Err(StoreError::Backup { file: dir.path(RESTORING_FILE), cause });
     }
-    let is_of_store = |name: &str| name == MANIFEST_FILE || name.starts_with("journal");
     let was_interrupted = match Found::read(dir, NEXT_FORMAT_FILE)? {
         Some(Found::Current(format)) => !format.is_migrated,
         _ => false,
@@ -324,7 +402,8 @@ fn check_empty(dir: &Dir, has_format: bool) -> Result<(), StoreError> {
         name == RESTORED_FILE || name == NEXT_FORMAT_FILE || was_interrupted && is_of_store(name)
     };
     let names: Vec<String> = names.into_iter().filter(|name| !is_harmless(name)).collect();
-    if let Some(name) = names.iter().find(|name| is_of_store(name) || is_snapshot(name)) {
+    let is_ours = |name: &&String| is_of_store(name) || is_snapshot(name) || *name == MEMBERS_FILE;
+    if let Some(name) = names.iter().find(is_ours) {
         let state = if has_format { "corrupt" } else { "missing" };
         let cause = format!("the file is {state}, but the directory contains {name}");
         return Err(dir.corrupt(FORMAT_FILE, cause));

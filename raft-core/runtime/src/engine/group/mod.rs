@@ -4,6 +4,7 @@
 //! only once.
 
 mod replica;
+mod restart;
 mod retries;
 mod work;
 
@@ -13,10 +14,13 @@ use bytes::BytesMut;
 use raft_core::{
     Bootstrap, BootstrapError, Envelope, Input, Instant, Node, NodeId, ReadEntries,
     client::protocol::Book,
-    driver::{Batch, Figure},
+    driver::{Batch, Figure, SnapshotFile, StoredSnapshot},
 };
 
-pub(super) use self::replica::Replica;
+pub(super) use self::{
+    replica::Replica,
+    restart::{Recipe, Restart, capture_initial},
+};
 use super::{ConnectionId, Level, Observer, Work, network::Failure};
 use crate::Result;
 
@@ -103,6 +107,18 @@ pub(super) trait Group: Send {
 
     /// Proposes a new replicated address book. The proposal may be lost.
     fn propose_addresses(&mut self, now: Instant, book: Book);
+
+    /// Proposes an entry without a command, and returns whether the node has accepted it.
+    fn propose_empty(&mut self, now: Instant) -> bool;
+
+    fn newest_snapshot(&self) -> Option<&StoredSnapshot>;
+
+    /// Arranges for a new snapshot if the corrupt `file` holds the newest one.
+    fn replace_corrupt_snapshot(&mut self, now: Instant, file: SnapshotFile);
+
+    /// Gives up the state machine for a new replica. The group must have ended, and must have no
+    /// work in flight.
+    fn release(&mut self) -> Option<Restart>;
 
     /// Proposes to skip an entry, or returns the reason why that is impossible.
     fn skip(&mut self, now: Instant, index: raft_core::LogIndex, digest: u64)

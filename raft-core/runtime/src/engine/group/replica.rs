@@ -4,7 +4,7 @@ use std::{
     any::Any,
     collections::VecDeque,
     mem,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use bytes::BytesMut;
@@ -15,12 +15,15 @@ use raft_core::{
         Answer, Never, Request, Tag,
         protocol::{Book, Frame, FrameOf},
     },
-    driver::{Batch, Fact, Figure, Halted, MachineTask, Server, Todo, Who},
+    driver::{
+        Batch, Fact, Figure, Halted, MachineTask, Server, SnapshotFile, StoredSnapshot, Todo, Who,
+    },
     rsm::{Event, Format, Machine, MachineHalf, Ran, Reader, Write},
 };
 
 use super::{
-    Caller, Group, GroupOutput,
+    Caller, Group, GroupOutput, Restart,
+    restart::reset,
     retries::Retries,
     work::{Done, MachineWorker, Progress, Task, run_file_task},
 };
@@ -46,7 +49,8 @@ type Subscriber<F> = FeedSender<Applied<<F as Machine>::Command, <F as Machine>:
 pub(in crate::engine) struct Replica<F: Format> {
     id: GroupId,
     server: Server<F, Caller>,
-    machine: Arc<Mutex<MachineWorker<F>>>,
+    /// `None` once the state machine has been released.
+    machine: Option<Arc<Mutex<MachineWorker<F>>>>,
     /// The tasks for the state machine, which are batched while it is busy.
     tasks: Vec<Task<F>>,
     is_machine_busy: bool,
@@ -83,7 +87,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             id,
             log_end_at_start: server.node().last(),
             server,
-            machine: Arc::new(Mutex::new(MachineWorker { machine, files: files(id) })),
+            machine: Some(Arc::new(Mutex::new(MachineWorker { machine, files: files(id) }))),
             tasks: Vec::new(),
             is_machine_busy: false,
             apply_inline,
@@ -255,7 +259,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             return None;
         }
         self.is_machine_busy = true;
-        let (machine, tasks) = (Arc::clone(&self.machine), mem::take(&mut self.tasks));
+        let (machine, tasks) = (self.machine.clone()?, mem::take(&mut self.tasks));
         // Loading a snapshot reads a file of any size, which would delay heartbeats.
         let is_install = |task: &Task<F>| matches!(task, Task::Core(MachineTask::Install(..)));
         let is_quick = self.apply_inline && !tasks.iter().any(is_install);
@@ -410,6 +414,35 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn propose_addresses(&mut self, now: Instant, book: Book) {
         let _retried_later = self.server.replica_mut().write(now, &Write::SetAddresses(book));
+    }
+
+    fn propose_empty(&mut self, now: Instant) -> bool {
+        self.server.propose_empty(now)
+    }
+
+    fn newest_snapshot(&self) -> Option<&StoredSnapshot> {
+        self.server.journal().snapshot()
+    }
+
+    fn replace_corrupt_snapshot(&mut self, now: Instant, file: SnapshotFile) {
+        self.server.replace_corrupt_snapshot(now, file);
+    }
+
+    fn release(&mut self) -> Option<Restart> {
+        let worker = Arc::into_inner(self.machine.take()?)?;
+        let (loopback, apply_inline) = (Arc::clone(&self.loopback), self.apply_inline);
+        let frame_bytes_max = self.frame_bytes_max as u32;
+        lock(&loopback).subscribers.extend(self.subscribers.take().unwrap_or_default());
+        Some(Box::new(move |storage, recipe| {
+            let worker = worker.into_inner().unwrap_or_else(PoisonError::into_inner);
+            let mut machine = worker.machine.into_machine();
+            recipe.initial.map(|initial| reset(&mut machine, initial)).transpose()?;
+            let mut started =
+                storage.start_server(recipe.blank, recipe.options, frame_bytes_max, machine)?;
+            started.0.replica_mut().record(recipe.is_observed);
+            let files = |id| storage.files(id);
+            Ok(Box::new(Self::new(started, files, loopback, frame_bytes_max, apply_inline)))
+        }))
     }
 
     fn skip(&mut self, now: Instant, index: LogIndex, digest: u64) -> Result<(), String> {

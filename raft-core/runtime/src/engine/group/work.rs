@@ -48,7 +48,7 @@ pub(super) struct Progress<F: Format> {
 }
 
 /// Runs `call`, and returns `None` if it panics. `MachineHalf` records which call it was.
-fn contain<T>(call: impl FnOnce() -> T) -> Option<T> {
+pub(super) fn contain<T>(call: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(call)).ok()
 }
 

@@ -74,6 +74,12 @@ impl PendingBootstrap {
                 missing.push(node.to_string());
                 continue;
             };
+            if let Some(damage) = greeting.extension.as_ref().and_then(|it| it.damage.as_ref()) {
+                return Decision::Wait(format!(
+                    "the cluster is not bootstrapped, because {node} has had data: {}",
+                    damage.description
+                ));
+            }
             let theirs = greeting.extension.as_ref().and_then(|it| it.proposal.as_ref());
             if let Some(difference) = theirs.and_then(|theirs| self.difference(theirs)) {
                 return Decision::Wait(format!(

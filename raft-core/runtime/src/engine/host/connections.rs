@@ -84,7 +84,11 @@ impl Host {
                 network.respond(now, connection, &reply.encode());
                 Ok(())
             }
-            (Incoming::Control(_), _) => Ok(()),
+            (Incoming::Control(control), Some(node)) => {
+                self.on_peer_control(now, node, &control);
+                Ok(())
+            }
+            (Incoming::Control(_), None) => Ok(()),
             (Incoming::Http(path), _) => {
                 network.send(now, connection, self.http_response(&path).as_bytes());
                 Err(Failure::new(FailureKind::Ended, "the page was served"))
@@ -92,6 +96,17 @@ impl Host {
         };
         if let Err(failure) = result {
             network.finish(now, connection, failure);
+        }
+    }
+
+    fn on_peer_control(&mut self, now: Instant, from: NodeId, control: &Control) {
+        match *control {
+            Control::Acknowledged(reminder) => self.on_reminder(from, reminder),
+            Control::Rebuild(incarnation, seat) => self.on_rebuild(incarnation, seat),
+            Control::NeedsEntryAfter(index) if self.node().last().index <= index => {
+                self.group.propose_empty(now);
+            }
+            _ => {}
         }
     }
 
@@ -168,6 +183,7 @@ impl Host {
         self.learn_from(node, &theirs);
         self.peers.on_open(now, network, connection, (node, theirs));
         self.on_link_changed(node);
+        self.remind(now, network, (node, connection));
         if dialed.is_some() {
             // This server's greeting may have changed since it dialed.
             self.peers.update(now, network, node, &self.greeting);
@@ -235,6 +251,7 @@ impl Host {
     }
 
     fn learn_from(&mut self, node: NodeId, greeting: &Greeting) {
+        self.note_damage(node, greeting);
         self.addresses.hear(&greeting.hello.book);
         if let Some(address) = greeting.hello.book.get(&node) {
             self.addresses.claim(node, address);
@@ -252,6 +269,8 @@ impl Host {
         frame: BytesMut,
     ) -> Result<(), Failure> {
         match frame::split(&frame) {
+            // A node must not vote or acknowledge anything with corrupt or volatile data.
+            _ if self.repair.is_stand_in || self.failure.is_some() => Ok(()),
             (Some(kind::ROUTED | kind::SIGNAL), _) if self.named.is_some() => {
                 self.on_groups_frame(now, network, from, frame)
             }
@@ -293,6 +312,7 @@ impl Host {
         self.clients.remove(connection);
         let peer = self.peers.node(*connection);
         if let Some(node) = self.peers.on_closed(now, network.timeout_ns(), *connection) {
+            self.note_acknowledged();
             self.messages.forget(node);
             self.on_link_changed(node);
             let _not_the_leader = self.group.step(now, Input::Unreachable(node));

@@ -6,11 +6,14 @@ use std::{
 };
 
 use bytes::Bytes;
-use raft_core::{GroupId, Input, Instant, ReadEntries, driver::Batch};
+use raft_core::{
+    GroupId, Input, Instant, ReadEntries,
+    driver::{Batch, SnapshotFile, StoredSnapshot},
+};
 
 use crate::{
-    engine::{Queue, Work},
-    store::{Snapshots, Storage, StoreError},
+    engine::{Queue, Work, group::Group},
+    store::{SnapshotScrub, Snapshots, Storage, StoreError},
     util::lock,
 };
 
@@ -24,7 +27,10 @@ pub(super) enum DiskDone {
     Saved(Vec<(GroupId, Box<Batch>)>),
     Read(Input),
     Scrubbed,
-    HasRoom(bool),
+    /// Whether the disk has room, and the progress in the newest snapshot or its corrupt file.
+    Checked(bool, Option<Result<SnapshotScrub, SnapshotFile>>),
+    /// The replica that replaces the ended one during a repair.
+    Replaced(crate::Result<Box<dyn Group>>),
     /// The work needs no reaction.
     Other,
 }
@@ -32,6 +38,8 @@ pub(super) enum DiskDone {
 pub(super) struct Disk {
     pub(super) storage: Arc<Mutex<Storage>>,
     files: Arc<Mutex<Snapshots>>,
+    /// The path of the data directory.
+    path: String,
     pub(super) is_quick: bool,
     /// The changes that wait for the save in flight, so that they share the next sync.
     batches: Vec<(GroupId, Box<Batch>)>,
@@ -40,6 +48,7 @@ pub(super) struct Disk {
     /// When to scrub and to check the free space next. `None` while that work is in flight.
     scrub_at: Option<Instant>,
     check_at: Option<Instant>,
+    snapshot_scrub: Option<SnapshotScrub>,
     pub(super) saves: u64,
     pub(super) save_time_ns: u64,
 }
@@ -48,6 +57,7 @@ impl Disk {
     pub(super) fn new(storage: Storage, group: GroupId) -> Self {
         Self {
             files: Arc::new(Mutex::new(storage.files(group))),
+            path: storage.path(),
             is_quick: !storage.blocks(),
             storage: Arc::new(Mutex::new(storage)),
             batches: Vec::new(),
@@ -55,9 +65,40 @@ impl Disk {
             saving_since: None,
             scrub_at: Some(Instant(CHECK_INTERVAL_NS)),
             check_at: Some(Instant(0)),
+            snapshot_scrub: None,
             saves: 0,
             save_time_ns: 0,
         }
+    }
+
+    /// Starts over after a repair has changed the storage. Returns its damage if it is a stand-in.
+    pub(super) fn reopen(&mut self, now: Instant, group: GroupId) -> Option<Arc<StoreError>> {
+        let storage = lock(&self.storage);
+        (self.files, self.is_quick) =
+            (Arc::new(Mutex::new(storage.files(group))), !storage.blocks());
+        (self.batches, self.record, self.saving_since) = (Vec::new(), None, None);
+        (self.scrub_at, self.check_at) = (Some(now.plus(CHECK_INTERVAL_NS)), Some(now));
+        self.snapshot_scrub = None;
+        storage.damage().cloned()
+    }
+
+    /// Returns the error for corruption that the store's own checks cannot see.
+    pub(super) fn corruption(&self, cause: String) -> StoreError {
+        StoreError::corrupt(&self.path, cause)
+    }
+
+    /// Returns the work that makes every later start fail with `damage`.
+    pub(super) fn mark_damaged(&self, damage: Arc<StoreError>) -> Work {
+        self.on_storage(move |storage| storage.mark_damaged(&damage).map(|()| DiskDone::Other))
+    }
+
+    /// Returns work that may wait for the real disk, even if the storage is a stand-in.
+    pub(super) fn on_storage(
+        &self,
+        job: impl FnOnce(&mut Storage) -> DiskResult + Send + 'static,
+    ) -> Work {
+        let storage = Arc::clone(&self.storage);
+        Work::new(Queue::Log, None, false, move || job(&mut lock(&storage)))
     }
 
     fn on_log(&self, job: impl FnOnce(&mut Storage) -> DiskResult + Send + 'static) -> Work {
@@ -99,8 +140,8 @@ impl Disk {
         self.scrub_at.into_iter().chain(self.check_at).min()
     }
 
-    /// Returns the next work that is due.
-    pub(super) fn poll(&mut self, now: Instant) -> Option<Work> {
+    /// Returns the next work that is due. `snapshot` is the newest one, which the scrub verifies.
+    pub(super) fn poll(&mut self, now: Instant, snapshot: Option<&StoredSnapshot>) -> Option<Work> {
         if self.saving_since.is_none() && (!self.batches.is_empty() || self.record.is_some()) {
             self.saving_since = Some(now);
             let (batches, record) = (mem::take(&mut self.batches), self.record.take());
@@ -110,7 +151,10 @@ impl Disk {
         } else if self.scrub_at.take_if(|at| *at <= now).is_some() {
             Some(self.on_log(|storage| storage.scrub().map(|()| DiskDone::Scrubbed)))
         } else if self.check_at.take_if(|at| *at <= now).is_some() {
-            Some(self.on_files(|files| files.has_room().map(DiskDone::HasRoom)))
+            let scrub = snapshot.and_then(|it| SnapshotScrub::of(it, self.snapshot_scrub.take()));
+            Some(self.on_files(|files| {
+                Ok(DiskDone::Checked(files.has_room()?, scrub.map(|scrub| files.scrub(scrub))))
+            }))
         } else {
             None
         }
@@ -123,8 +167,11 @@ impl Disk {
                 self.save_time_ns += self.saving_since.take().map_or(0, |since| now.since(since));
             }
             DiskDone::Scrubbed => self.scrub_at = Some(now.plus(CHECK_INTERVAL_NS)),
-            DiskDone::HasRoom(_) => self.check_at = Some(now.plus(CHECK_INTERVAL_NS)),
-            DiskDone::Read(_) | DiskDone::Other => {}
+            DiskDone::Checked(_, scrub) => {
+                self.check_at = Some(now.plus(CHECK_INTERVAL_NS));
+                self.snapshot_scrub = scrub.clone().and_then(Result::ok);
+            }
+            DiskDone::Read(_) | DiskDone::Replaced(_) | DiskDone::Other => {}
         }
     }
 }

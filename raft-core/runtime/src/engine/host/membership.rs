@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use raft_core::{
-    BootstrapError, Instant, NodeId, Role,
+    BootstrapError, ClusterId, Instant, NodeId, Role,
     client::protocol::{Book, Hello},
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Host, bootstrap::Decision};
+use super::{Host, bootstrap::Decision, repair::RepairRecord};
 use crate::{
     Error, Result,
     engine::{
@@ -29,6 +30,21 @@ pub(super) struct HostRecord {
     pub(super) replicates_addresses: bool,
     /// Whether this node has asked to join, and has not been promoted yet.
     pub(super) is_joining: bool,
+    /// The cluster's id and whether this node votes in it, which a repair needs without the log.
+    pub(super) cluster: ClusterId,
+    pub(super) is_voter: bool,
+    pub(super) repair: Option<RepairRecord>,
+}
+
+impl HostRecord {
+    pub(super) fn encode(&self) -> Bytes {
+        postcard::to_allocvec(self).unwrap_or_default().into()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        // The zeros stand for the fields that were appended after the record was written.
+        postcard::from_bytes(&[bytes, &[0; 8]].concat()).ok()
+    }
 }
 
 impl Host {
@@ -45,11 +61,15 @@ impl Host {
     /// Brings everything up to date that depends on the configuration or on the peers.
     pub(super) fn refresh(&mut self, now: Instant, network: &mut Network) -> Result<()> {
         self.advance_bootstrap(now)?;
+        self.advance_repairs(now, network);
         let (me, configuration) =
             (self.node().id(), self.node().configuration_in_force_ref().clone());
         let members: BTreeSet<NodeId> = configuration.members().into_iter().collect();
         let mut needed = members.clone();
-        if !configuration.is_member(me) {
+        if self.is_repairing() {
+            needed.extend(self.record.addresses.keys());
+        }
+        if !configuration.is_member(me) || self.is_repairing() {
             // The members that this node knows, if any, may all have been replaced.
             needed.extend(self.addresses.rumored_nodes());
         }
@@ -63,10 +83,12 @@ impl Host {
         self.record.is_joining &= !(configuration.is_voter(me) && is_this_disk);
         if !members.is_empty() {
             self.record.addresses = self.book_of(members.iter().copied());
+            self.record.cluster = self.node().origin().cluster;
+            self.record.is_voter = configuration.is_voter(me) && is_this_disk;
         }
         if self.record != self.saved_record {
             self.saved_record = self.record.clone();
-            self.disk.save_record(postcard::to_allocvec(&self.record).unwrap_or_default().into());
+            self.disk.save_record(self.record.encode());
         }
         self.replicate_addresses(now);
         let listed: Vec<_> = members.into_iter().chain(self.peers.visitors()).chain([me]).collect();
@@ -96,16 +118,23 @@ impl Host {
             term: node.term(),
         };
         let extension = Extension {
-            cluster: node.origin().cluster,
+            // A node that is being repaired must not be rebuilt by another cluster.
+            cluster: if self.is_repairing() { self.record.cluster } else { node.origin().cluster },
             configuration_index: node.configuration_index(),
             proposal: self.bootstrap.as_ref().map(|bootstrap| bootstrap.proposal.clone()),
             replicates_addresses: self.record.replicates_addresses,
             is_disk_low: self.is_disk_low,
+            damage: self.damage(),
         };
         Greeting { hello, extension: Some(extension) }
     }
 
-    fn publish_greeting(&mut self, now: Instant, network: &mut Network, greeting: Greeting) {
+    pub(super) fn publish_greeting(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        greeting: Greeting,
+    ) {
         if greeting == self.greeting {
             return;
         }
@@ -183,7 +212,7 @@ impl Host {
         };
         let is_replaced = self.node().configuration_in_force_ref().is_blank()
             && self.peers.connected().any(|(_, greeting)| knows_another_disk(greeting));
-        if is_replaced && !self.has_warned_of_disk {
+        if is_replaced && !self.is_repairing() && !self.has_warned_of_disk {
             self.has_warned_of_disk = true;
             self.log(
                 Level::Error,

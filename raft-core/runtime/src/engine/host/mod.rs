@@ -9,7 +9,10 @@ mod leadership;
 mod membership;
 mod messages;
 mod peers;
+mod rebuild;
+mod repair;
 mod report;
+mod rollback;
 mod start;
 
 use std::{
@@ -17,7 +20,10 @@ use std::{
     mem,
 };
 
-use raft_core::{Incarnation, Input, Instant, Node, Role, Term, TransferRequest};
+use raft_core::{
+    Incarnation, Input, Instant, LogIndex, Node, NodeId, Role, Term, TransferRequest,
+    driver::SnapshotFile,
+};
 
 pub(super) use self::groups::Groups;
 pub(crate) use self::groups::NewReplica;
@@ -29,17 +35,22 @@ use self::{
     membership::HostRecord,
     messages::Messages,
     peers::{Lane, Peers},
+    rebuild::DamagedPeers,
+    repair::Repair,
     report::Counters,
 };
 use super::{
     Action, Completion, ConnectionId, Level, Observer, Work,
     group::{Caller, Group, GroupOutput},
-    network::{Network, frame::Greeting},
+    network::{
+        Network,
+        frame::{Acknowledged, Control, Greeting},
+    },
 };
 use crate::{
     Error, Result,
     handle::{call::Reply, feed::End},
-    store::is_named,
+    store::{StoreError, is_named},
     util::earliest,
 };
 
@@ -69,6 +80,14 @@ pub(super) struct Host {
     saved_record: HostRecord,
     bootstrap: Option<PendingBootstrap>,
     has_warned_of_disk: bool,
+    repair: Repair,
+    damaged: DamagedPeers,
+    /// What each follower has acknowledged while this node was the leader.
+    acknowledged: BTreeMap<NodeId, Acknowledged>,
+    /// The commit index at which `acknowledged` was last updated.
+    noted_commit: LogIndex,
+    /// A corrupt snapshot file that the scrub has found since the last turn.
+    corrupt_snapshot: Option<SnapshotFile>,
 
     peers: Peers,
     messages: Messages,
@@ -136,28 +155,36 @@ impl Host {
     }
 
     fn next_refresh(&self) -> Option<Instant> {
-        earliest([self.refresh_at, self.bootstrap.as_ref().map(|bootstrap| bootstrap.report_at)])
+        let report_at = self.bootstrap.as_ref().map(|bootstrap| bootstrap.report_at);
+        earliest([self.refresh_at, report_at, self.damaged.check_at])
     }
 
     /// Handles the timers, and everything that follows from the events since the last turn.
     pub(super) fn turn(&mut self, now: Instant, network: &mut Network) {
         if self.phase == Phase::Ended {
-            return;
+            return self.replace_node(now);
         }
         if self.failure.is_none() {
             self.failure = self.advance(now, network).err();
         }
-        if self.failure.is_some() || self.phase == Phase::Retiring && self.group.has_retired(now) {
+        let has_retired = self.phase == Phase::Retiring && self.group.has_retired(now);
+        if self.failure.is_some() || has_retired || self.repair.has_next_step() {
             self.end(now, network);
         }
         self.leadership.update(self.group.node());
-        if let Some(observer) = &mut self.observer {
+        if let Some(observer) = self.observer.as_mut().filter(|_| !self.repair.is_stand_in) {
             self.group.report_to(now, observer.as_mut());
+        }
+        if self.phase == Phase::Ended {
+            self.replace_node(now);
         }
     }
 
     fn advance(&mut self, now: Instant, network: &mut Network) -> Result<()> {
         self.group.begin_turn(now);
+        if let Some(file) = self.corrupt_snapshot.take() {
+            self.replace_snapshot(now, network, file);
+        }
         self.is_stale |= self.next_refresh().is_some_and(|at| at <= now);
         loop {
             while let Some(output) = self.group.poll(now)? {
@@ -168,12 +195,27 @@ impl Host {
             }
             self.refresh(now, network)?;
         }
+        if mem::replace(&mut self.noted_commit, self.group.node().commit()) != self.noted_commit {
+            self.note_acknowledged();
+        }
         self.peers.dial(now, network, &self.addresses);
         self.turn_groups(now, network);
-        while let Some(work) = self.disk.poll(now) {
+        while let Some(work) = self.disk.poll(now, self.group.newest_snapshot()) {
             self.run(work);
         }
         Ok(())
+    }
+
+    fn replace_snapshot(&mut self, now: Instant, network: &mut Network, file: SnapshotFile) {
+        self.group.replace_corrupt_snapshot(now, file);
+        let newest = self.group.newest_snapshot().filter(|newest| newest.file() == Some(file));
+        let leader = self.node().leader_hint();
+        let connection = leader.and_then(|leader| self.peers.connection(leader, Lane::Urgent));
+        let is_extended =
+            leader.and_then(|it| self.peers.greeting(it)?.extension.as_ref()).is_some();
+        if let Some((newest, connection)) = newest.zip(connection).filter(|_| is_extended) {
+            network.send(now, connection, &Control::NeedsEntryAfter(newest.meta.index()).encode());
+        }
     }
 
     fn on_output(&mut self, now: Instant, network: &mut Network, output: GroupOutput) {
@@ -231,8 +273,11 @@ impl Host {
             }
         } else if let Ok(result) = completion.result.downcast::<DiskResult>() {
             match *result {
+                Ok(DiskDone::Replaced(group)) => self.on_replaced(now, group),
                 Ok(done) if self.phase != Phase::Ended => self.on_disk_done(now, done),
                 Ok(_) => {}
+                // The deletion of the directory may first have shown as a missing file.
+                Err(gone @ StoreError::Gone { .. }) => self.on_gone(gone),
                 Err(error) => _ = self.failure.get_or_insert(error.into()),
             }
         }
@@ -245,8 +290,11 @@ impl Host {
                 batches.into_iter().for_each(|(_, batch)| self.group.on_saved(now, batch))
             }
             DiskDone::Read(input) => _ = self.group.step(now, input),
-            DiskDone::HasRoom(has_room) => self.on_disk_checked(now, !has_room),
-            DiskDone::Scrubbed | DiskDone::Other => {}
+            DiskDone::Checked(has_room, scrub) => {
+                self.corrupt_snapshot = scrub.and_then(Result::err);
+                self.on_disk_checked(now, !has_room);
+            }
+            DiskDone::Scrubbed | DiskDone::Replaced(_) | DiskDone::Other => {}
         }
     }
 
@@ -281,9 +329,12 @@ impl Host {
 
     fn end(&mut self, now: Instant, network: &mut Network) {
         self.end_groups(now, network);
-        self.phase = Phase::Ended;
+        let was_running = mem::replace(&mut self.phase, Phase::Ended) == Phase::Running;
         for (to, frame) in self.group.end(now) {
             self.respond(now, network, to, frame);
+        }
+        if self.repair.has_next_step() || self.on_failure(now, network, was_running) {
+            return self.disconnect(now, network);
         }
         match &self.failure {
             Some(failure) => self.log(Level::Error, failure.to_string()),
@@ -297,7 +348,7 @@ impl Host {
 
     /// Returns the result of the host, once it has ended and has no work in flight.
     pub(super) fn outcome(&self) -> Option<Result<()>> {
-        (self.has_ended() && self.work_in_flight == 0)
+        (self.has_ended() && self.work_in_flight == 0 && !self.repair.has_next_step())
             .then(|| self.failure.clone().map_or(Ok(()), Err))
     }
 }

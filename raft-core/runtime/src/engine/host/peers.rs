@@ -91,6 +91,11 @@ impl Peers {
         self.peers.get(&node)?.connection(lane)
     }
 
+    /// Returns all connections with other nodes, including the dials in progress.
+    pub(super) fn connections(&self) -> impl Iterator<Item = ConnectionId> {
+        self.nodes.keys().copied()
+    }
+
     /// Returns the connections with `node` whose handshake is complete.
     pub(super) fn open_connections(&self, node: NodeId) -> impl Iterator<Item = ConnectionId> {
         let peer = self.peers.get(&node).into_iter();

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use raft_core::{Lifecycle, Node, driver::Figure};
 
-use super::Host;
+use super::{Host, repair::OPTIONS};
 use crate::{
     FailedEntry, Health, NodeStatus,
     engine::{group::Group, network::FailureKind},
@@ -70,16 +70,38 @@ pub(super) fn status_of(group: &dyn Group, is_disk_low: bool) -> NodeStatus {
         applied: Some(status.applied),
         version: Some(group.version()),
         failed_entry,
+        damage: None,
     }
 }
 
 impl Host {
     fn health(&self) -> Health {
-        health_of(self.node(), self.is_disk_low)
+        if self.repair.is_stand_in || self.repair.has_next_step() {
+            Health::Damaged
+        } else if self.is_repairing() {
+            Health::Repairing
+        } else {
+            health_of(self.node(), self.is_disk_low)
+        }
+    }
+
+    /// Describes the damage of this server and of its peers, with the options while a repair waits.
+    fn damage_report(&self) -> Option<String> {
+        let (own, me) = (self.damage(), self.node().id());
+        let own = own.iter().map(|damage| (me, damage.description.as_str()));
+        let all = own.chain(self.damaged.descriptions());
+        let lines: Vec<_> =
+            all.map(|(node, description)| format!("{node}: {description}")).collect();
+        let is_waiting = self.repair.is_stand_in || self.node().leader_hint().is_none();
+        let options = if is_waiting { format!(". {OPTIONS}") } else { String::new() };
+        (!lines.is_empty()).then(|| lines.join("; ") + &options)
     }
 
     pub(super) fn status(&self) -> NodeStatus {
-        status_of(self.group.as_ref(), self.is_disk_low)
+        let (mut status, damage) =
+            (status_of(self.group.as_ref(), self.is_disk_low), self.damage_report());
+        status.summary.extend(damage.as_ref().map(|damage| format!("; {damage}")));
+        NodeStatus { health: Some(self.health()), damage, ..status }
     }
 
     pub(in crate::engine) fn figures(&self) -> Vec<Figure> {
@@ -102,6 +124,11 @@ impl Host {
                 "ready",
                 "1 while this node can serve requests.",
                 (self.health() == Health::Ready).into(),
+            ),
+            gauge(
+                "damaged",
+                "1 from the discovery of corrupt data until its repair is complete.",
+                self.is_repairing().into(),
             ),
             gauge(
                 "connections",
@@ -158,6 +185,7 @@ impl Host {
             body = format!("{health}\n");
             if health != Health::Ready {
                 status = "503 Service Unavailable";
+                body.extend(self.damage_report().map(|damage| damage + "\n"));
             }
         } else {
             for Figure { name, help, grows, value } in self.figures() {

@@ -1,27 +1,27 @@
 //! Starting a host from its data directory.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use raft_core::{
-    Bootstrap, ClusterId, Configuration, GroupId, HardState, Incarnation, Instant,
-    chunk::SnapshotDigest, client::protocol::Hello, driver::Server, rsm::Format,
+    Bootstrap, Configuration, GroupId, Instant, chunk::SnapshotDigest, client::protocol::Hello,
+    driver::Server, rsm::Format,
 };
-use rand::{Rng, RngExt};
+use rand::Rng;
 
-use super::{Addresses, Disk, Host, HostRecord, Messages, PendingBootstrap, Phase};
+use super::{
+    Addresses, Disk, Host, HostRecord, Messages, PendingBootstrap, Phase, Repair,
+    repair::blank_disk,
+};
 use crate::{
     Error, Replicated, Result,
     engine::{
         ServerSettings, Settings, Start,
-        group::{Caller, Group, Replica},
+        group::{Caller, Group, Replica, capture_initial},
         loopback::Loopback,
         network::frame::Greeting,
     },
-    store::Storage,
+    store::{Storage, StoreError},
 };
-
-/// The number of random bits in an incarnation, below those of its creation time.
-const RANDOM_BITS: u32 = 20;
 
 impl Host {
     pub(in crate::engine) fn start<F: Format + Replicated + Send>(
@@ -31,24 +31,41 @@ impl Host {
         (random, unix_ms): (&mut impl Rng, u64),
     ) -> Result<Self> {
         let id = GroupId(SnapshotDigest::of(settings.cluster.as_bytes()) >> 2);
-        let incarnation = new_incarnation(random, unix_ms);
-        let blank = (HardState::new(ClusterId(0), id, own.id, incarnation), random.random());
+        let blank = blank_disk((id, own.id), unix_ms, random);
         if own.observer.as_ref().is_some_and(|observer| observer.needs_whole_log()) {
             storage.keep_log_in_memory();
         }
         own.options.validate().map_err(|error| Error::Config(error.to_string()))?;
-        let (mut server, machine) =
-            storage.start_server(blank, own.options.clone(), settings.frame_bytes_max, machine)?;
-        server.replica_mut().record(own.observer.is_some());
+        let initial = (own.repairs && storage.is_repairable()).then(|| capture_initial(&machine));
+        let has_seeds = !settings.seeds.is_empty();
+        let repair =
+            Repair::new((&own, &storage), initial.flatten(), has_seeds, (blank.1, unix_ms));
+        let mut machine = Some(machine);
+        let (mut server, machine) = loop {
+            let (options, frame_bytes_max) = (own.options.clone(), settings.frame_bytes_max);
+            let take = || machine.take().expect("the loop ends once the state machine is taken");
+            match storage.start_server_lazily(blank.clone(), options, frame_bytes_max, take) {
+                Err(damage @ StoreError::Corrupt { .. })
+                    if machine.is_some() && storage.damage().is_none() =>
+                {
+                    storage.stand_in(Arc::new(damage))?;
+                }
+                started => break started?,
+            }
+        };
+        let damage = storage.damage().cloned();
+        server.replica_mut().record(own.observer.is_some() && damage.is_none());
 
         let incarnation = server.journal().log().hard_state().incarnation;
         let is_blank = server.node().configuration_in_force_ref().is_blank();
         let saved_record = read_record(&storage)?;
-        let is_joining = own.start == Start::Join && (is_blank || saved_record.is_joining);
+        let seat = saved_record.repair.as_ref().map(|repair| repair.seat);
+        let is_new = is_blank && damage.is_none() && seat.flatten().is_none();
+        let is_joining = own.start == Start::Join && (is_new || saved_record.is_joining);
         let mut bootstrap = None;
         if !is_blank {
             let _retried_at_the_next_start = storage.files(id).remove_backup();
-        } else if own.start == Start::Bootstrap {
+        } else if own.start == Start::Bootstrap && is_new && seat.is_none() {
             let members: BTreeSet<_> = own.peers.keys().copied().chain([own.id]).collect();
             let (arguments, me) = (initial_state(&mut server, &storage)?, (own.id, incarnation));
             let members = members.into_iter().collect();
@@ -63,11 +80,11 @@ impl Host {
             settings.frame_bytes_max,
             own.apply_inline,
         );
-        if let Some(observer) = &mut own.observer {
+        if let Some(observer) = own.observer.as_mut().filter(|_| damage.is_none()) {
             group.report_to(Instant(0), observer.as_mut());
         }
         let hello = Hello { cluster: settings.cluster.clone(), ..Hello::default() };
-        Ok(Self {
+        let mut host = Self {
             group: Box::new(group),
             named: None,
             incarnation,
@@ -81,6 +98,11 @@ impl Host {
             saved_record,
             bootstrap,
             has_warned_of_disk: false,
+            repair,
+            damaged: Default::default(),
+            acknowledged: Default::default(),
+            noted_commit: Default::default(),
+            corrupt_snapshot: None,
             peers: Default::default(),
             messages: Messages::new(own.options.level, settings.frame_bytes_max),
             handshakes: Default::default(),
@@ -97,19 +119,19 @@ impl Host {
             failure: None,
             work_in_flight: 0,
             actions: Default::default(),
-        })
+        };
+        match damage {
+            Some(damage) if host.can_repair() => host.begin_waiting(&damage),
+            Some(damage) => return Err(Error::Store(damage)),
+            None => {}
+        }
+        Ok(host)
     }
-}
-
-/// Returns an incarnation that is higher than those that were created before `unix_ms`.
-pub(super) fn new_incarnation(random: &mut impl Rng, unix_ms: u64) -> Incarnation {
-    let created = (unix_ms % (1 << (62 - RANDOM_BITS))) << RANDOM_BITS;
-    Incarnation(created | random.random_range(1..1 << RANDOM_BITS))
 }
 
 fn read_record(storage: &Storage) -> Result<HostRecord> {
     let Some(bytes) = storage.host_record() else { return Ok(HostRecord::default()) };
-    postcard::from_bytes(&bytes).map_err(|_| {
+    HostRecord::decode(&bytes).ok_or_else(|| {
         Error::Halted("the stored address book has an unknown format; start a newer release".into())
     })
 }

@@ -5,7 +5,7 @@
 
 use bytes::{Bytes, BytesMut};
 use raft_core::{
-    ClusterId, LogIndex, LogPosition, NodeId,
+    ClusterId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, Term,
     client::{
         Tag,
         protocol::{Book, Frame, Hello, Stranger},
@@ -56,6 +56,43 @@ pub(in crate::engine) struct Extension {
     /// Whether the cluster keeps its address book in the log.
     pub(in crate::engine) replicates_addresses: bool,
     pub(in crate::engine) is_disk_low: bool,
+    pub(in crate::engine) damage: Option<Damage>,
+}
+
+/// A server's report that its data was found corrupt, until its repair is complete.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Damage {
+    /// The file and the cause, for the operator.
+    pub(in crate::engine) description: String,
+    pub(in crate::engine) stage: RepairStage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) enum RepairStage {
+    /// The server is stopping its node.
+    Stopping,
+    /// The server has not touched its files, and waits for [`Control::Rebuild`].
+    Waiting,
+    /// The server has a new, durable incarnation, which should get this role.
+    Rebuilding(Option<Seat>),
+}
+
+/// The role of a member in a configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Seat {
+    pub(in crate::engine) is_voter: bool,
+    pub(in crate::engine) is_witness: bool,
+}
+
+/// What one disk has acknowledged as durable to the leader of `term`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Acknowledged {
+    pub(in crate::engine) group: GroupId,
+    pub(in crate::engine) incarnation: Incarnation,
+    pub(in crate::engine) term: Term,
+    pub(in crate::engine) matched: LogIndex,
+    /// The part of `matched` that is committed, so that no later leader truncates it.
+    pub(in crate::engine) committed: LogIndex,
 }
 
 /// Everything that the initial members must agree on before they bootstrap.
@@ -81,6 +118,13 @@ pub(in crate::engine) enum Control {
     Rejected(String),
     Command(u64, Command),
     Reply(u64, CommandReply),
+    /// Reminds a node of what it has acknowledged, so that it notices if its disk has lost that.
+    Acknowledged(Acknowledged),
+    /// Notifies the damaged server with this incarnation that the others have a quorum without it,
+    /// and of its role if it is a member.
+    Rebuild(Incarnation, Option<Seat>),
+    /// Asks the leader for an entry after this index, at which the sender can take a snapshot.
+    NeedsEntryAfter(LogIndex),
 }
 
 /// An administrative request for which the core's protocol has no frame.

@@ -10,6 +10,7 @@ use std::{
 
 use redb::{BackendError, StorageBackend};
 
+use super::pages::Pages;
 use crate::store::{FsFile, memory::locked};
 
 #[derive(Debug)]
@@ -24,11 +25,24 @@ pub(super) struct Backend {
     file: Arc<dyn FsFile>,
     /// The operations that are held back, or `None` once they have been released.
     held: Arc<Mutex<Option<Vec<Operation>>>>,
+    pages: Arc<Mutex<Pages>>,
 }
 
 impl Backend {
     pub(super) fn new(file: Box<dyn FsFile>) -> Self {
-        Self { file: file.into(), held: Arc::new(Mutex::new(Some(Vec::new()))) }
+        let held = Arc::new(Mutex::new(Some(Vec::new())));
+        Self { file: file.into(), held, pages: Arc::default() }
+    }
+
+    /// Returns the number of bytes that can be verified, which is 0 while writes are held back.
+    pub(super) fn known_bytes(&self) -> u64 {
+        let is_held = locked(&self.held).is_some();
+        if is_held { 0 } else { locked(&self.pages).known_bytes() }
+    }
+
+    /// Checks that `bytes`, which were read at `offset`, are what was written or read before.
+    pub(super) fn verify(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        locked(&self.pages).verify(offset, bytes)
     }
 
     /// Performs the operations that were held back, and all later ones immediately.
@@ -96,10 +110,11 @@ impl StorageBackend for Backend {
             Some(held) => self.read_held(held, offset, out),
             None => self.file.read_at(offset, out),
         };
-        read.map_err(BackendError::Io)
+        read.and_then(|()| self.verify(offset, out)).map_err(BackendError::Io)
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        locked(&self.pages).on_set_len(len);
         if self.hold(|| Operation::SetLen(len)) {
             return Ok(());
         }
@@ -114,6 +129,7 @@ impl StorageBackend for Backend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        locked(&self.pages).on_write(offset, data);
         if self.hold(|| Operation::Write(offset, data.to_vec())) {
             return Ok(());
         }

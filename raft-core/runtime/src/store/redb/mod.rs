@@ -1,6 +1,7 @@
 //! A store in the embedded database redb.
 
 mod backend;
+mod pages;
 
 use std::{
     io::ErrorKind,
@@ -37,7 +38,7 @@ const PAGE_BYTES: u64 = 4 << 10;
 /// The page cache is small because the journal caches the newest entries.
 const CACHE_BYTES: usize = 8 << 20;
 /// The number of bytes that one step of the scrub verifies.
-const SCRUB_BYTES: usize = 256 << 10;
+const SCRUB_BYTES: u64 = 1 << 20;
 
 /// A store in the embedded database [redb](https://docs.rs/redb), in the file `journal.redb`.
 ///
@@ -82,7 +83,7 @@ impl OpenStore for Redb {
         }
         // The old table must survive until the migration is committed.
         let has_old_table = opening.is_migrated && !opening.is_new;
-        let (is_writing, scrubbed) = (false, (0, 0));
+        let (is_writing, scrubbed) = (false, 0);
         Ok(Box::new(Open {
             dir,
             id,
@@ -191,8 +192,8 @@ struct Open {
     has_old_table: bool,
     /// Whether the manifest durably says that the store is in use.
     is_writing: bool,
-    /// The key at which the scrub continues.
-    scrubbed: (u64, u64),
+    /// The offset at which the scrub continues.
+    scrubbed: u64,
 }
 
 /// Appends a checksum to a value.
@@ -329,18 +330,17 @@ impl Store for Open {
 
     fn scrub(&mut self) -> Result<(), StoreError> {
         self.manifest.scrub(&self.dir)?;
-        unless_busy(self.dir.open(FILE))?;
-        self.scrubbed = self.database.run(|database| {
-            let (table, mut bytes) = (database.begin_read()?.open_table(ENTRIES)?, 0);
-            for piece in table.range(self.scrubbed..)? {
-                let (key, value) = piece?;
-                if bytes >= SCRUB_BYTES {
-                    return Ok(key.value());
-                }
-                bytes += verified(value.value())?.len();
+        // Open the file by its name, so that a deleted or replaced file is noticed.
+        let Some(file) = unless_busy(self.dir.open(FILE))? else { return Ok(()) };
+        let backend = &self.database.backend;
+        self.scrubbed = match backend.known_bytes() {
+            size if self.scrubbed < size => {
+                let bytes = file.read(self.scrubbed, SCRUB_BYTES.min(size - self.scrubbed))?;
+                guard(&file.path, || Ok(backend.verify(self.scrubbed, &bytes)?))?;
+                (self.scrubbed + SCRUB_BYTES).min(size) % size
             }
-            Ok((0, 0))
-        })?;
+            _ => 0,
+        };
         Ok(())
     }
 }

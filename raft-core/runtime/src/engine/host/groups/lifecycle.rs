@@ -20,7 +20,7 @@ use crate::{
     engine::{
         Level, Queue,
         group::{Group, Replica},
-        host::{leadership::LeadershipEvents, start::new_incarnation},
+        host::{leadership::LeadershipEvents, repair::new_incarnation},
         loopback::Loopback,
     },
     handle::{

@@ -1,0 +1,212 @@
+//! The steps by which a corrupt data directory becomes an empty one, which peers can fill again.
+//!
+//! 1. The server runs on a stand-in in memory, and leaves the corrupt files as they are. If it has
+//!    found the corruption while it was running, the file `DAMAGED` records that, because a start
+//!    might not find it again.
+//! 2. Once the other members have shown that they have a quorum, [`Storage::set_aside`] creates
+//!    `DAMAGED.moving`, gives the files the prefix `damaged.`, creates an empty store, and removes
+//!    the markers.
+//!
+//! A directory with either marker counts as corrupt, so a crash in step 2 leads back to step 1.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_core::driver::NOTE_FILE;
+
+use super::{
+    Files, Fs, Memory, MemoryFs, OpenStore, Store, StoreError, Update,
+    backup::RESTORED_FILE,
+    dir::{Dir, PIECE_BYTES, unless_busy},
+    format::{FORMAT_FILE, Found, NEXT_FORMAT_FILE},
+    storage::{
+        HOST, Storage, StorageOptions, create_store, is_of_store, is_snapshot, kind_of, open_store,
+    },
+};
+
+/// The markers. Each contains the name of the corrupt file and the cause, on separate lines.
+const FOUND_FILE: &str = "DAMAGED";
+const MOVING_FILE: &str = "DAMAGED.moving";
+/// The prefix of the files that were set aside.
+const ASIDE_PREFIX: &str = "damaged.";
+/// A copy of the host record, from which a node with a corrupt log learns its peers.
+pub(super) const MEMBERS_FILE: &str = "MEMBERS";
+
+impl Storage {
+    /// Opens a data directory like [`Storage::open`], but returns a stand-in if it is corrupt.
+    pub fn open_or_stand_in(
+        fs: Arc<dyn Fs>,
+        store: Option<&dyn OpenStore>,
+        options: StorageOptions,
+    ) -> Result<Self, StoreError> {
+        let (home, lock) = Self::lock(fs)?;
+        let opened = open_checked(&home, store, options);
+        let kind = repairable_kind(&home, store);
+        let mut storage = match opened {
+            Ok(opened) => Self::new((home, lock), opened, options),
+            Err(damage @ StoreError::Corrupt { .. }) if kind.is_some() => {
+                let mut storage = Self::new((home, lock), (in_memory(options)?.1, None), options);
+                storage.stand_in(Arc::new(damage))?;
+                storage
+            }
+            Err(error) => return Err(error),
+        };
+        storage.repairable_kind = kind;
+        Ok(storage)
+    }
+
+    /// Returns the corruption because of which this storage is only a stand-in, if it is one.
+    pub const fn damage(&self) -> Option<&Arc<StoreError>> {
+        self.damage.as_ref()
+    }
+
+    /// Returns whether all of the store's data is in the directory, so that it can be set aside.
+    pub const fn is_repairable(&self) -> bool {
+        self.repairable_kind.is_some()
+    }
+
+    /// Returns the path of the data directory, even if this storage is a stand-in.
+    pub fn path(&self) -> String {
+        self.home.0.path()
+    }
+
+    /// Makes every later start fail with `damage`, until the files have been set aside.
+    pub fn mark_damaged(&mut self, damage: &StoreError) -> Result<(), StoreError> {
+        self.has_ended = true;
+        check_present(&self.home)?;
+        write_marker(&self.home, FOUND_FILE, damage)
+    }
+
+    /// Closes the store without a further write, and continues with an empty one in memory.
+    pub fn stand_in(&mut self, damage: Arc<StoreError>) -> Result<(), StoreError> {
+        (self.dir, self.store) = in_memory(self.options)?;
+        self.host_record = read_copy(&self.home).ok().flatten();
+        (self.damage, self.has_ended) = (Some(damage), false);
+        Ok(())
+    }
+
+    /// Replaces the stand-in with an empty store in the directory, which holds only `host_record`.
+    /// The corrupt files replace those of an earlier repair.
+    pub fn set_aside(&mut self, host_record: Bytes) -> Result<(), StoreError> {
+        let (Some(damage), Some(kind)) = (&self.damage, self.repairable_kind) else {
+            return Err(StoreError::other("only a corrupt data directory can be set aside"));
+        };
+        let home = &self.home;
+        if home.find(MOVING_FILE)?.is_none() {
+            let mut earlier =
+                home.list()?.into_iter().filter(|name| name.starts_with(ASIDE_PREFIX));
+            earlier.try_for_each(|name| home.remove(&name))?;
+            home.sync()?;
+            write_marker(home, MOVING_FILE, damage)?;
+        }
+        // The marker of an interrupted attempt may not be durable yet.
+        home.sync()?;
+        let names = home.list()?;
+        for name in names.iter().filter(|name| is_data(name)) {
+            let aside = format!("{ASIDE_PREFIX}{name}");
+            // If both exist, the file belongs to the empty store of an interrupted attempt.
+            if names.contains(&aside) { home.remove(name)? } else { home.rename(name, &aside)? }
+        }
+        home.sync()?;
+        write_copy(home, &host_record)?;
+        let mut store = create_store(home, kind, self.options)?;
+        store.save(&[Update { state: Some(host_record.clone()), ..Update::new(HOST) }])?;
+        // If `DAMAGED` outlived the other marker, the next attempt would remove the files just moved.
+        for marker in [FOUND_FILE, MOVING_FILE] {
+            home.remove(marker)?;
+            home.sync()?;
+        }
+        (self.dir, self.store, self.host_record) = (home.clone(), store, Some(host_record));
+        (self.damage, self.has_ended) = (None, false);
+        Ok(())
+    }
+
+    /// Rewrites the copy of the host record if it is missing, outdated or corrupt. A failure only
+    /// delays that until the next call, because the copy is not needed while the log is intact.
+    pub(super) fn update_copy(&self) {
+        let Some(record) = self.host_record.as_ref().filter(|_| self.is_repairable()) else {
+            return;
+        };
+        let found = unless_busy(read_copy(&self.dir)).unwrap_or(Some(None));
+        if found.is_some_and(|found| found.as_ref() != Some(record)) {
+            let _retried_by_the_scrub = write_copy(&self.dir, record);
+        }
+    }
+}
+
+fn in_memory(options: StorageOptions) -> Result<(Dir, Box<dyn Store>), StoreError> {
+    let dir = Dir(Arc::new(MemoryFs::new()));
+    create_store(&dir, &Memory::new(), options).map(|store| (dir, store))
+}
+
+/// Opens the store and reads the host record, unless a marker shows that the directory is corrupt.
+pub(super) fn open_checked(
+    dir: &Dir,
+    wanted: Option<&dyn OpenStore>,
+    options: StorageOptions,
+) -> Result<(Box<dyn Store>, Option<Bytes>), StoreError> {
+    for marker in [MOVING_FILE, FOUND_FILE] {
+        let Some(file) = dir.find(marker)? else { continue };
+        let text = String::from_utf8_lossy(&file.read_piece(0)?).into_owned();
+        let (name, cause) = text.split_once('\n').unwrap_or(("", "the cause is lost"));
+        let path = if name.is_empty() { dir.0.path() } else { dir.path(name) };
+        let cause = format!("{} (as recorded in {})", cause.trim_end(), file.path);
+        return Err(StoreError::corrupt(path, cause));
+    }
+    let mut store = open_store(dir, wanted, options)?;
+    let record = store.state(HOST)?;
+    Ok((store, record))
+}
+
+/// Returns an error if the directory was deleted, replaced or emptied.
+pub(super) fn check_present(dir: &Dir) -> Result<(), StoreError> {
+    let is_needed =
+        |name: &String| [FORMAT_FILE, MOVING_FILE].contains(&&**name) || is_of_store(name);
+    // Other errors, such as a lack of file descriptors, say nothing about the directory.
+    let is_emptied = dir.list().is_ok_and(|names| !names.iter().any(is_needed));
+    if is_emptied || matches!(dir.0.exists(), Ok(false)) {
+        return Err(StoreError::Gone { dir: dir.0.path() });
+    }
+    Ok(())
+}
+
+/// Returns whether a file holds data of the node. Files that others have put there stay in place.
+fn is_data(name: &str) -> bool {
+    [FORMAT_FILE, NEXT_FORMAT_FILE, NOTE_FILE, RESTORED_FILE].contains(&name)
+        || is_of_store(name)
+        || is_snapshot(name)
+        || name.starts_with("group-")
+}
+
+/// Returns the kind of the directory's store, if that is one whose files are all in the directory.
+fn repairable_kind(dir: &Dir, wanted: Option<&dyn OpenStore>) -> Option<&'static dyn OpenStore> {
+    let has_database = || dir.list().is_ok_and(|it| it.iter().any(|name| name.ends_with(".redb")));
+    let name = match (wanted, Found::read(dir, FORMAT_FILE)) {
+        (Some(wanted), _) => wanted.name().into(),
+        (_, Ok(Some(Found::Current(format)))) => format.store,
+        _ if has_database() => "Redb".into(),
+        _ => Files.name().to_owned(),
+    };
+    kind_of(dir, &name, None).ok()
+}
+
+fn write_marker(dir: &Dir, marker: &str, damage: &StoreError) -> Result<(), StoreError> {
+    let StoreError::Corrupt { file, cause } = damage else { return Ok(()) };
+    let name = file.strip_prefix(&dir.path("")).unwrap_or_default();
+    // Unlike `Dir::write`, this keeps the file after a failure, because even an empty marker counts.
+    let marker = dir.open_or_create(marker)?;
+    dir.sync()?;
+    marker.write(0, format!("{name}\n{cause}\n").as_bytes()).and_then(|()| marker.sync())
+}
+
+fn read_copy(dir: &Dir) -> Result<Option<Bytes>, StoreError> {
+    let Some(file) = dir.find(MEMBERS_FILE)? else { return Ok(None) };
+    let bytes = file.read(0, file.size()?.min(PIECE_BYTES))?;
+    let parts = bytes.split_last_chunk();
+    let parts = parts.filter(|(record, sum)| crc32fast::hash(record) == u32::from_le_bytes(**sum));
+    Ok(parts.map(|(record, _)| Bytes::copy_from_slice(record)))
+}
+
+fn write_copy(dir: &Dir, record: &[u8]) -> Result<(), StoreError> {
+    dir.write(MEMBERS_FILE, [Ok([record, &crc32fast::hash(record).to_le_bytes()].concat())])
+}

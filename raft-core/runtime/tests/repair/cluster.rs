@@ -1,0 +1,202 @@
+//! A cluster of three servers in one process, whose directories a test can copy and damage.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::PathBuf,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use raft_core::NodeId;
+use raft_runtime::{
+    Applying, Config, Handle, Health, Machine, NodeStatus, ReadLevel, Result,
+    store::{Files, Redb},
+    transport::InProcess,
+};
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(60);
+/// The time after which a test gives up. Only a failing test waits this long.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The names and contents of the files in a directory.
+pub(crate) type Contents = BTreeMap<String, Vec<u8>>;
+
+/// A list of numbers. It does not start empty, so a rebuilt server needs the initial state too.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct List(Vec<u32>);
+
+impl Machine for List {
+    /// A number, and padding that fills the log.
+    type Command = (u32, String);
+    type Reply = ();
+    type Query = ();
+    type Answer = Vec<u32>;
+
+    fn apply(&mut self, _: &Applying, (number, _): Self::Command) {
+        self.0.push(number);
+    }
+
+    fn query(&self, (): ()) -> Vec<u32> {
+        self.0.clone()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Files,
+    Redb,
+}
+
+pub(crate) const KINDS: [Kind; 2] = [Kind::Files, Kind::Redb];
+
+pub(crate) struct Cluster {
+    servers: BTreeMap<u64, Handle<List>>,
+    kind: Kind,
+    network: InProcess,
+    root: TempDir,
+    /// The last number that was acknowledged. The list must hold all numbers from 0 up to it.
+    pub(crate) written: u32,
+    pub(crate) snapshot_entries: u64,
+}
+
+#[track_caller]
+pub(crate) fn wait_until(what: &str, mut is_reached: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !is_reached() {
+        assert!(began.elapsed() < TIMEOUT, "timed out before {what}");
+        sleep(Duration::from_millis(10));
+    }
+}
+
+impl Cluster {
+    /// Creates a cluster whose servers are not running yet.
+    pub(crate) fn new(kind: Kind) -> Self {
+        let (network, root) = (InProcess::new(), tempfile::tempdir().unwrap());
+        Self { servers: BTreeMap::new(), kind, network, root, written: 0, snapshot_entries: 16 }
+    }
+
+    pub(crate) fn running(kind: Kind, writes: u32) -> Self {
+        let mut cluster = Self::new(kind);
+        cluster.start(&[1, 2, 3]);
+        cluster.write(writes);
+        cluster.wait_until_healed();
+        cluster
+    }
+
+    pub(crate) fn directory(&self, id: u64) -> PathBuf {
+        self.root.path().join(format!("n{id}"))
+    }
+
+    pub(crate) fn config(&self, id: u64) -> Config {
+        let config = Config::new().id(id).peers([(1, "a"), (2, "b"), (3, "c")]);
+        let config = match self.kind {
+            Kind::Files => config.store(Files),
+            Kind::Redb => config.store(Redb),
+        };
+        config
+            .data(self.directory(id))
+            .transport(self.network.clone())
+            .election_timeout(ELECTION_TIMEOUT)
+            .link_timeout(Duration::from_secs(1))
+            .call_timeout(TIMEOUT)
+            .apply_inline(true)
+            .storage_options(|options| {
+                (options.segment_bytes, options.reserve_bytes) = (4 << 10, 0)
+            })
+            .options(|options| {
+                options.snapshot_entries = self.snapshot_entries;
+                (options.snapshot_keep_entries, options.retained_entries_max) = (2, 2);
+            })
+    }
+
+    pub(crate) fn start_with(&mut self, id: u64, config: Config) -> Result<()> {
+        self.servers.insert(id, raft_runtime::start(config, List(vec![0]))?);
+        Ok(())
+    }
+
+    pub(crate) fn start(&mut self, ids: &[u64]) {
+        ids.iter().for_each(|id| self.start_with(*id, self.config(*id)).unwrap());
+    }
+
+    pub(crate) fn stop(&mut self, ids: &[u64]) {
+        ids.iter().for_each(|id| self.servers.remove(id).unwrap().shutdown().wait().unwrap());
+    }
+
+    pub(crate) fn server(&self, id: u64) -> &Handle<List> {
+        &self.servers[&id]
+    }
+
+    pub(crate) fn health(&self, id: u64) -> Option<Health> {
+        self.server(id).health().timeout(Duration::from_secs(1)).wait().ok()
+    }
+
+    pub(crate) fn status(&self, id: u64) -> Option<NodeStatus> {
+        let all = self.server(id).admin().status().timeout(Duration::from_secs(1)).wait().ok()?;
+        all.into_iter().find(|server| server.id == NodeId(id))?.status.ok()
+    }
+
+    /// Appends the next `count` numbers through the running server with the lowest id.
+    pub(crate) fn write(&mut self, count: u32) {
+        for _ in 0..count {
+            let server = self.servers.values().next().unwrap();
+            server.write((self.written + 1, "x".repeat(300))).wait().unwrap();
+            self.written += 1;
+        }
+    }
+
+    pub(crate) fn expected(&self) -> Vec<u32> {
+        (0..=self.written).collect()
+    }
+
+    /// Waits until every running server is ready and has all writes. No server may ever return
+    /// anything but a prefix of them.
+    pub(crate) fn wait_until_healed(&self) {
+        for (id, server) in &self.servers {
+            wait_until(&format!("n{id} was healed"), || {
+                let read = server.read(()).level(ReadLevel::Local).timeout(ELECTION_TIMEOUT).wait();
+                let list = read.unwrap_or_default();
+                assert!(self.expected().starts_with(&list), "n{id} has {list:?}");
+                list == self.expected() && self.health(*id) == Some(Health::Ready)
+            });
+        }
+    }
+
+    /// Returns the files of a server. If it is running, they are what a kill would leave.
+    pub(crate) fn contents(&self, id: u64) -> Contents {
+        let read = || -> Option<Contents> {
+            let files = fs::read_dir(self.directory(id)).ok()?.map(|file| {
+                let file = file.ok()?;
+                Some((file.file_name().into_string().ok()?, fs::read(file.path()).ok()?))
+            });
+            files.collect()
+        };
+        let mut contents = None;
+        wait_until("the files were at rest", || {
+            let earlier = std::mem::replace(&mut contents, read());
+            earlier.is_some() && earlier == contents
+        });
+        contents.unwrap()
+    }
+
+    /// Replaces the files of a stopped server.
+    pub(crate) fn set_contents(&self, id: u64, contents: &Contents) {
+        let directory = self.directory(id);
+        let _may_be_missing = fs::remove_dir_all(&directory);
+        fs::create_dir(&directory).unwrap();
+        contents.iter().for_each(|(name, bytes)| fs::write(directory.join(name), bytes).unwrap());
+    }
+
+    pub(crate) fn was_rebuilt(&self, id: u64) -> bool {
+        let mut files = fs::read_dir(self.directory(id)).unwrap().flatten();
+        files.any(|file| file.file_name().to_string_lossy().starts_with("damaged."))
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.servers.values().for_each(|server| _ = server.shutdown().wait());
+    }
+}

@@ -1,0 +1,7 @@
+//! Tests of damaged data directories, with real files and three servers in one process.
+
+#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
+
+mod cluster;
+mod scenarios;
+mod sweep;

@@ -1,0 +1,168 @@
+//! The ways in which damage is found, and what happens when it cannot be repaired.
+
+use std::{
+    fs::{self, OpenOptions},
+    io::{Seek, SeekFrom, Write},
+    path::Path,
+};
+
+use raft_core::NodeId;
+use raft_runtime::{Error, Health, store::StoreError};
+
+use crate::cluster::{Cluster, ELECTION_TIMEOUT, KINDS, Kind, wait_until};
+
+/// Overwrites a few bytes of a file in place.
+fn overwrite(file: &Path, offset: u64) {
+    let mut file = OpenOptions::new().write(true).open(file).unwrap();
+    file.seek(SeekFrom::Start(offset)).and_then(|_| file.write_all(b"rot")).unwrap();
+}
+
+fn lose_manifest(cluster: &Cluster, id: u64) {
+    fs::remove_file(cluster.directory(id).join("MANIFEST")).unwrap();
+}
+
+/// Checks that `id` has its vote back, by stopping another voter.
+fn assert_votes(cluster: &mut Cluster, id: u64) {
+    wait_until("the files were set aside", || cluster.was_rebuilt(id));
+    cluster.wait_until_healed();
+    cluster.stop(&[id % 3 + 1]);
+    cluster.write(1);
+    cluster.wait_until_healed();
+}
+
+#[test]
+fn rot_under_a_running_leader_is_repaired_without_a_restart() {
+    for kind in KINDS {
+        let mut cluster = Cluster::new(kind);
+        // Without a snapshot, the rebuilt server must return to its initial state.
+        cluster.snapshot_entries = 1_000;
+        cluster.start(&[1, 2, 3]);
+        cluster.write(3);
+        let leader = cluster.server(1).admin().members().wait().unwrap()[0].0;
+        let (name, bytes) =
+            cluster.contents(leader).into_iter().find(|it| it.0.starts_with("journal")).unwrap();
+        for (offset, _) in bytes.chunks(64).enumerate().filter(|(_, it)| **it == [b'x'; 64]) {
+            overwrite(&cluster.directory(leader).join(&name), 64 * offset as u64);
+        }
+        assert_votes(&mut cluster, leader);
+    }
+}
+
+#[test]
+fn a_follower_replaces_a_corrupt_snapshot_in_an_idle_cluster() {
+    let cluster = Cluster::running(Kind::Files, 1);
+    // A backup takes a snapshot at the last entry, so a newer snapshot needs a new entry.
+    cluster.server(1).admin().backup_to(std::io::sink()).wait().unwrap();
+    let snapshots = |id| cluster.contents(id).into_keys().filter(|it| it.starts_with("snapshot"));
+    let id = (1..=3).find(|id| snapshots(*id).count() > 0).unwrap();
+    cluster.server(id).admin().transfer_to(id % 3 + 1).wait().unwrap();
+    let corrupt: Vec<_> = snapshots(id).collect();
+    corrupt.iter().for_each(|name| overwrite(&cluster.directory(id).join(name), 5));
+    wait_until("there was a new snapshot", || snapshots(id).any(|it| !corrupt.contains(&it)));
+    assert!(!cluster.was_rebuilt(id));
+}
+
+#[test]
+fn a_directory_that_went_back_loses_its_vote_and_is_rebuilt() {
+    let mut cluster = Cluster::running(Kind::Files, 1);
+    cluster.stop(&[2, 3]);
+    let older = cluster.contents(2);
+    cluster.start(&[2]);
+    // Whichever of the two leads first, node 1 must lead while node 2 acknowledges a write.
+    let leader = |cluster: &Cluster| cluster.server(1).admin().members().wait().unwrap()[0];
+    wait_until("node 1 has led a write", || {
+        let _checked_below = cluster.server(1).admin().transfer_to(1).wait();
+        let term = cluster.status(1).map(|status| status.term);
+        cluster.write(2);
+        leader(&cluster) == NodeId(1) && term == cluster.status(1).map(|status| status.term)
+    });
+    cluster.stop(&[2]);
+    cluster.set_contents(2, &older);
+    cluster.start(&[2]);
+    let report = |cluster: &Cluster, id| cluster.status(id).and_then(|status| status.damage);
+    for id in [1, 2] {
+        wait_until("the loss was reported", || {
+            report(&cluster, id).is_some_and(|it| it.contains("n2 is damaged: it has gone back"))
+        });
+    }
+    // Nodes 2 and 3 both lack the last writes, and only a marker in the directory still knows that.
+    cluster.stop(&[1, 2]);
+    cluster.start(&[2, 3]);
+    assert_eq!(cluster.health(2), Some(Health::Damaged));
+    assert!(cluster.server(3).read(()).timeout(5 * ELECTION_TIMEOUT).wait().is_err());
+    cluster.start(&[1]);
+    assert_votes(&mut cluster, 2);
+}
+
+#[test]
+fn with_two_damaged_nodes_the_cluster_stops_and_touches_nothing() {
+    let mut cluster = Cluster::running(Kind::Files, 3);
+    cluster.stop(&[1, 2, 3]);
+    let intact = cluster.contents(2);
+    let damaged = [2, 3].map(|id| {
+        lose_manifest(&cluster, id);
+        cluster.contents(id)
+    });
+    cluster.start(&[1, 2, 3]);
+    wait_until("the intact node named both files and the options", || {
+        let report = cluster.status(1).and_then(|status| status.damage).unwrap_or_default();
+        ["n2/MANIFEST", "n3/MANIFEST", "restore a backup"].iter().all(|it| report.contains(it))
+    });
+    assert!(cluster.server(1).read(()).timeout(5 * ELECTION_TIMEOUT).wait().is_err());
+    assert!([2, 3].map(|id| cluster.contents(id)) == damaged);
+
+    cluster.stop(&[2]);
+    cluster.set_contents(2, &intact);
+    cluster.start(&[2]);
+    assert_votes(&mut cluster, 3);
+}
+
+#[test]
+fn empty_nodes_do_not_bootstrap_with_a_damaged_one() {
+    let mut cluster = Cluster::running(Kind::Files, 1);
+    cluster.stop(&[1, 2, 3]);
+    [1, 2].into_iter().for_each(|id| cluster.set_contents(id, &Default::default()));
+    lose_manifest(&cluster, 3);
+    cluster.start(&[1, 2, 3]);
+    assert!(cluster.server(1).read(()).timeout(10 * ELECTION_TIMEOUT).wait().is_err());
+    assert!(!cluster.was_rebuilt(3));
+}
+
+#[test]
+fn a_node_finds_its_peers_without_its_log_and_stays_a_learner() {
+    let mut cluster = Cluster::running(Kind::Files, 1);
+    let admin = cluster.server(1).admin();
+    admin.remove(3).wait().and_then(|()| admin.add_learner(3).wait()).unwrap();
+    cluster.write(1);
+    cluster.wait_until_healed();
+    cluster.stop(&[3]);
+    lose_manifest(&cluster, 3);
+    cluster.start_with(3, cluster.config(3).peers([(3, "c")])).unwrap();
+    wait_until("the files were set aside", || cluster.was_rebuilt(3));
+    cluster.wait_until_healed();
+    cluster.stop(&[2]);
+    let write = cluster.server(1).write((9, String::new())).timeout(10 * ELECTION_TIMEOUT);
+    assert!(write.wait().is_err(), "node 3 has become a voter");
+}
+
+#[test]
+fn without_repair_a_damaged_node_does_not_start() {
+    let mut cluster = Cluster::running(Kind::Files, 1);
+    cluster.stop(&[3]);
+    lose_manifest(&cluster, 3);
+    let damaged = cluster.contents(3);
+    let error = cluster.start_with(3, cluster.config(3).no_repair()).unwrap_err();
+    assert!(error.to_string().contains("n3/MANIFEST is damaged"), "{error}");
+    assert!(cluster.contents(3) == damaged);
+}
+
+#[cfg(unix)]
+#[test]
+fn a_server_whose_directory_is_deleted_stops() {
+    for kind in KINDS {
+        let cluster = Cluster::running(kind, 1);
+        fs::rename(cluster.directory(3), cluster.directory(4)).unwrap();
+        let Err(Error::Store(error)) = cluster.server(3).stopped().wait() else { panic!() };
+        assert!(matches!(*error, StoreError::Gone { .. }), "{error}");
+    }
+}
