@@ -139,6 +139,7 @@ defects! {
     CallOverdue, RequestDeadline, "call overdue";
     FalseStatus, StatusAccuracy, "handle reported something untrue";
     DurableWriteLost, StoreDurable, "durable write lost";
+    PrematureRepair, StoreDurable, "files set aside without a quorum";
     FalseCorruption, CorruptionReal, "intact disk reported as corrupt";
     BackupIncomplete, BackupComplete, "incomplete backup";
     ResourcesPileUp, Bounded, "unbounded growth";

@@ -206,7 +206,7 @@ rules! {
         "The invariant of the application holds after every command, tick and end of a session.";
     StoreDurable, "store-durable", PersistBeforeSend,
         "A server that starts from its data directory finds every write that it had reported as \
-         durable.";
+         durable. A damaged server gives its files up only after the others have shown a quorum.";
     CorruptionReal, "corruption-real", Live,
         "A server reports corruption or enters quarantine only if its files were damaged.";
     BackupComplete, "backup-complete", NothingLost,

@@ -100,7 +100,9 @@ impl State {
 
     /// Chooses a file and an offset, mostly before the zeros with which a file may be preallocated.
     fn choose_place(&self, random: &mut Stream) -> Option<(String, Inode, usize)> {
-        let (name, inode) = self.names.iter().nth(random.below(self.names.len() as u64) as usize)?;
+        // Files that a repair has set aside are never read again.
+        let mut names = self.names.iter().filter(|(name, _)| !name.starts_with("damaged."));
+        let (name, inode) = names.nth(random.below(names.clone().count() as u64) as usize)?;
         let data = &self.files.get(inode)?.cache;
         let last = data.iter().rposition(|byte| *byte != 0).filter(|_| random.one_in(7, 8));
         let len = last.map_or(data.len(), |last| last + 1);

@@ -6,11 +6,7 @@ use super::{Event, World, choose};
 use crate::{
     net::partition::all_links_of,
     oracle::Phase,
-    runtime::{
-        Application,
-        fs::{Corruption, Failure},
-        stream::Link,
-    },
+    runtime::{Application, fs::Failure, stream::Link},
     schedule::{
         Fault, Incident, Operation, TimedFault,
         driver::ROOMY,
@@ -241,26 +237,6 @@ impl<A: Application> World<'_, A> {
             Incident::Corrupt => return self.corrupt(host, word, false),
             Incident::CorruptStopped => return self.shut_down(host, for_ns, Some(word)),
         }
-        true
-    }
-
-    /// Corrupts a file on `host`, if the cluster can tolerate the loss of that disk. If it cannot,
-    /// but the server `has_shut_down`, the operator keeps a copy of the intact files.
-    pub(super) fn corrupt(&mut self, host: usize, word: u64, has_shut_down: bool) -> bool {
-        let is_tolerated = self.tolerates_loss_of(host);
-        let can_copy = has_shut_down && !self.servers[host].is_damaged;
-        if self.phase != Some(Phase::Chaos) || !(is_tolerated || can_copy) {
-            return false;
-        }
-        let server = &mut self.servers[host];
-        let original = (!is_tolerated).then(|| server.disk.fork());
-        let kind = Corruption::ALL[(word >> 48) as usize % Corruption::ALL.len()];
-        let Some(damage) = server.disk.corrupt(kind, word) else { return false };
-        (server.is_damaged, server.original) = (true, original);
-        if matches!(kind, Corruption::LostWrite | Corruption::Older) {
-            server.rollback.get_or_insert(false);
-        }
-        self.note(|| damage);
         true
     }
 

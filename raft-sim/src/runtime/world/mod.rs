@@ -5,6 +5,7 @@
 //! their engines on simulated disks and connections.
 
 mod clients;
+mod damage;
 mod faults;
 mod operator;
 mod phases;
@@ -112,6 +113,8 @@ struct World<'a, A: Application> {
     backup: Rc<RefCell<Option<BackupFile>>>,
     /// Whether an operator has asked to raise the version, which forbids downgrades.
     is_version_raised: bool,
+    /// The highest commit index that any node of the current cluster has had.
+    highest_commit: LogIndex,
     /// The current phase, or `None` once the run is over.
     phase: Option<Phase>,
     /// The number of operator requests after healing that are still to come.
@@ -203,6 +206,7 @@ impl<'a, A: Application> World<'a, A> {
             triggers: Vec::new(),
             backup: Rc::default(),
             is_version_raised: false,
+            highest_commit: LogIndex::ZERO,
             phase: Some(Phase::Chaos),
             upkeep_left: 0,
             excused: None,
@@ -306,6 +310,7 @@ impl<'a, A: Application> World<'a, A> {
             Event::Look => {
                 self.push_after(self.sizes.round_ns / 2, Event::Look);
                 self.ledger.lock().check_pending();
+                self.put_files_back();
                 self.repair();
                 if self.phase != Some(Phase::Chaos) {
                     self.restart_stranded_clients();

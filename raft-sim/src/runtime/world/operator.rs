@@ -56,12 +56,13 @@ impl<'a, A: Application> World<'a, A> {
         (is_current && is_committed).then(|| leader.configuration_in_force_ref())
     }
 
-    /// Returns whether `member` still has the intact disk that `configuration` expects.
+    /// Returns whether `member` still has the disk that `configuration` expects, and has not reported
+    /// it as damaged.
     pub(super) fn is_intact(&self, configuration: &Configuration, member: NodeId) -> bool {
         let expected = configuration.incarnation(member);
         self.servers.iter().any(|server| {
             server.id == member
-                && !server.is_damaged
+                && !server.damage.as_ref().is_some_and(|damage| damage.is_reported)
                 && server.incarnation.is_some_and(|it| expected.0 == 0 || it == expected)
         })
     }
@@ -74,6 +75,7 @@ impl<'a, A: Application> World<'a, A> {
             let node = self.servers[voter.0 as usize - 1].node();
             **voter != id
                 && self.is_intact(configuration, **voter)
+                && self.servers[voter.0 as usize - 1].damage.is_none()
                 && !configuration.is_witness(**voter)
                 && node.is_some_and(|node| node.configuration_in_force_ref() == configuration)
         };
@@ -111,12 +113,12 @@ impl<'a, A: Application> World<'a, A> {
             _ => return false,
         };
         // A careful operator changes nothing else while a disk is being replaced.
-        if self.servers.iter().any(|server| server.is_lost || server.is_damaged)
+        if self.servers.iter().any(|server| server.is_lost)
             || !self.names_known_disks(&mut change.action)
         {
             return false;
         }
-        self.servers.iter_mut().for_each(|server| server.must_join = false);
+        self.servers.iter_mut().for_each(|server| (server.must_join, server.role) = (false, None));
         if let ConfigAction::AddVoter { node, witness: true, .. }
         | ConfigAction::AddLearner { node, witness: true, .. }
         | ConfigAction::ToWitness { node } = change.action
@@ -221,7 +223,7 @@ impl<'a, A: Application> World<'a, A> {
         self.collect_counts();
         self.ledger.lock().rewind(backup.index);
         self.watch.oracles = oracles(self.schedule, self.options, self.ignored);
-        self.reporter = Reporter::new(LogIndex::ZERO);
+        (self.reporter, self.highest_commit) = (Reporter::new(LogIndex::ZERO), LogIndex::ZERO);
         self.note(|| format!("a new cluster starts from the backup up to index {}", backup.index));
         for host in 0..self.servers.len() {
             let old = &self.servers[host];
@@ -261,7 +263,7 @@ impl<'a, A: Application> World<'a, A> {
         let (disk, server) = (self.new_disk(host), &mut self.servers[host]);
         let is_eager =
             oddities(self.schedule, server.id.0).any(|it| it == Oddity::ComesUnannounced);
-        (server.disk, server.start, server.restart) = (disk, Start::Join, None);
+        (server.disk, server.start, server.restart, server.role) = (disk, Start::Join, None, None);
         (server.is_lost, server.is_held, server.must_join) = (true, !is_eager, true);
         self.push_after(0, Event::Start { host });
     }

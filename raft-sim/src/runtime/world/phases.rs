@@ -81,13 +81,14 @@ impl<A: Application> World<'_, A> {
         let last = leader.last();
         let is_current = |node: &Node| node.last() == last && node.applied() == last.index;
         let has_joined = |server: &Server| leader.configuration_in_force_ref().is_voter(server.id);
-        self.settled_configuration().is_some()
+        let has_roles = |it: &_| self.servers.iter().all(|server| server.has_its_role(it));
+        self.settled_configuration().is_some_and(has_roles)
             && self.members().into_iter().all(|host| self.node(host).is_some_and(is_current))
             && self.servers.iter().all(|it| !it.is_lost && (!it.must_join || has_joined(it)))
     }
 
     /// Returns whether the intact disks form a quorum of every configuration that may be in effect.
-    fn is_recoverable(&self) -> bool {
+    pub(super) fn is_recoverable(&self) -> bool {
         let nodes = || self.servers.iter().filter_map(Server::node);
         let committed = nodes().filter(|node| node.configuration_index() <= node.commit());
         let oldest = committed.map(Node::configuration_index).max().unwrap_or_default();

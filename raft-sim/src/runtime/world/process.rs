@@ -258,6 +258,7 @@ impl<'a, A: Application> World<'a, A> {
                 }
             }
             Some(Action::Log(_, line)) => {
+                self.read_log(host, &line);
                 self.watch.note(|| format!("log: {}: {line}", self.hosts[host].name));
             }
             Some(Action::Stop) => {

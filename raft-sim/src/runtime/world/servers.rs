@@ -13,7 +13,12 @@ use raft_runtime::{
     store::Storage,
 };
 
-use super::{Event, World, choose, clients::Machine, faults::Trigger};
+use super::{
+    Event, World, choose,
+    clients::Machine,
+    damage::{Damage, Role},
+    faults::Trigger,
+};
 use crate::{
     fault::fates::Fates,
     oracle::{Defect, Observation},
@@ -39,13 +44,14 @@ pub(super) struct Server {
     /// The number of times that the server has moved to another address.
     pub(super) moves: u32,
     pub(super) is_upgraded: bool,
-    /// Whether a file was corrupted, so that the server may report corruption.
-    pub(super) is_damaged: bool,
-    /// Whether the damage may have rolled the newest saves back, and whether a power loss has since
-    /// made that impossible to detect.
-    pub(super) rollback: Option<bool>,
-    /// A copy of the stopped server's disk from before it was corrupted, until the next start.
-    pub(super) original: Option<Disk>,
+    /// Set once a file of this incarnation was corrupted, so that the server may report corruption.
+    pub(super) damage: Option<Damage>,
+    /// Whether the server has noticed damage, and has not been able to vote since.
+    pub(super) is_being_repaired: bool,
+    /// The role that the server had when it was damaged, and must therefore have in the end.
+    pub(super) role: Option<Role>,
+    /// Whether the server's process has a node that the oracles know as running.
+    is_up: bool,
     /// Whether the server has been made a witness, which is quarantined while it waits for data.
     pub(super) was_witness: bool,
     /// Whether the operator keeps the server down.
@@ -65,6 +71,7 @@ pub(super) struct Server {
 #[derive(Default)]
 struct Recorded {
     has_booted: bool,
+    has_noticed_damage: bool,
     boot: Option<(Node, MemoryLog)>,
     steps: Vec<Happened>,
 }
@@ -91,6 +98,10 @@ impl Observer for Tape {
         });
     }
 
+    fn on_damage(&mut self) {
+        self.with(|recorded| (recorded.has_booted, recorded.has_noticed_damage) = (false, true));
+    }
+
     fn needs_whole_log(&self) -> bool {
         false
     }
@@ -106,9 +117,10 @@ impl Server {
             start: if is_voter { Start::Bootstrap } else { Start::Wait },
             moves: 0,
             is_upgraded: !schedule.plan.versions.old.contains(&id.0),
-            is_damaged: false,
-            rollback: None,
-            original: None,
+            damage: None,
+            is_being_repaired: false,
+            role: None,
+            is_up: false,
             was_witness: false,
             is_held: false,
             is_lost: false,
@@ -159,7 +171,6 @@ impl<A: Application> World<'_, A> {
         }
         match started {
             Ok(engine) => {
-                self.servers[host].original = None;
                 self.report_boot(host);
                 if self.sizes.is_authenticated {
                     self.net.authenticate(host as u64, Identity::Node(self.servers[host].id));
@@ -191,7 +202,7 @@ impl<A: Application> World<'_, A> {
         let mut seeds = self.hosts[host].seeds.clone();
         seeds.remove(host);
         let (settings, entropy) = (self.sizes.engine(seeds), self.entropy(host));
-        let storage = Storage::open(server.disk.mount(), None, self.sizes.storage)?;
+        let storage = Storage::open_or_stand_in(server.disk.mount(), None, self.sizes.storage)?;
         let (id, ledger) = (server.id, self.ledger.clone());
         if server.is_upgraded {
             let machine = Probe::new(self.application.machine(), id, ledger);
@@ -209,10 +220,7 @@ impl<A: Application> World<'_, A> {
         let (id, incarnation) = (server.id, log.hard_state().incarnation);
         let is_new = server.incarnation != Some(incarnation);
         if is_new && server.incarnation.is_some() {
-            let problem =
-                (!server.is_damaged).then(|| format!("{id} started with a new incarnation"));
-            self.check(Defect::FalseCorruption, Some(id), problem);
-            self.forget_disk(host);
+            self.on_set_aside(host);
         }
         let earlier = self.servers[host].replica.take();
         let possible = earlier.as_ref().map_or_else(Vec::new, Replica::possible_disks);
@@ -250,7 +258,7 @@ impl<A: Application> World<'_, A> {
         }
         if let Some(loss) = &problem {
             self.begin_event("start-failed", host);
-            if self.servers[host].rollback == Some(true) {
+            if self.servers[host].damage.as_ref().is_some_and(|it| it.rollback == Some(true)) {
                 self.excused =
                     Some(format!("a rollback before a power loss is undetectable: {loss}"));
                 self.phase = None;
@@ -261,7 +269,9 @@ impl<A: Application> World<'_, A> {
         self.reporter.boot(&mut self.watch, &mut replica);
         let server = &mut self.servers[host];
         (server.incarnation, server.replica) = (Some(incarnation), Some(replica));
-        let is_false = is_quarantined && !server.is_damaged && !server.was_witness;
+        server.is_up = true;
+        server.damage.iter_mut().for_each(|it| (it.original, it.is_reported) = (None, false));
+        let is_false = is_quarantined && server.damage.is_none() && !server.was_witness;
         self.check(
             Defect::FalseCorruption,
             Some(id),
@@ -272,7 +282,7 @@ impl<A: Application> World<'_, A> {
     /// Records that the server on `host`, which is down, has lost the data of its incarnation.
     pub(super) fn forget_disk(&mut self, host: usize) {
         let server = &mut self.servers[host];
-        (server.replica, server.is_damaged, server.rollback) = (None, false, None);
+        (server.replica, server.damage) = (None, None);
         if server.incarnation.take().is_some() {
             let node = server.id;
             self.watch.see(Observation::DiskLost { node });
@@ -282,6 +292,19 @@ impl<A: Application> World<'_, A> {
 
     /// Reports the new steps of the node on `host`. Returns the fault that they trigger, if any.
     pub(super) fn report_steps(&mut self, host: usize) -> Option<Trigger> {
+        let tape = &self.servers.get(host)?.tape;
+        let (id, (is_damaged, has_boot)) = (
+            self.servers[host].id,
+            tape.with(|it| (mem::take(&mut it.has_noticed_damage), it.boot.is_some())),
+        );
+        if is_damaged {
+            self.begin_event("stopped", host);
+            self.report_down(host, false, false);
+            self.on_damage_noticed(host, || format!("{id} waits for its repair"));
+        }
+        if has_boot {
+            self.report_boot(host);
+        }
         let steps = self.servers.get(host)?.tape.with(|recorded| mem::take(&mut recorded.steps));
         let (mut steps, mut trigger) = (steps.into_iter().peekable(), None);
         while let Some(happened) = steps.next() {
@@ -301,6 +324,7 @@ impl<A: Application> World<'_, A> {
             let step = replica.step(local, input, polls);
             let now = self.watch.now;
             self.reporter.step(&mut self.watch, replica, now, &step);
+            self.highest_commit = self.highest_commit.max(replica.node.commit());
             let installs =
                 step.outputs.iter().filter(|it| matches!(it, Output::InstallSnapshot(_)));
             self.stats.snapshots += installs.count() as u64;
@@ -322,7 +346,8 @@ impl<A: Application> World<'_, A> {
         let (now, was_running) = (self.now(), self.hosts[host].process.is_some());
         if let Some(server) = self.servers.get_mut(host) {
             server.restart = None;
-            server.rollback = server.rollback.map(|is_hidden| is_hidden || is_power_loss);
+            let rollback = server.damage.as_mut().and_then(|damage| damage.rollback.as_mut());
+            rollback.into_iter().for_each(|is_hidden| *is_hidden |= is_power_loss);
             let key = (host as u64) << 32 | self.hosts[host].boots;
             let word = self.fates.choose(choose::CRASH, key, u64::MAX);
             let queue = [WorkQueue::Log, WorkQueue::Log, WorkQueue::Files][(word % 3) as usize];
@@ -351,7 +376,10 @@ impl<A: Application> World<'_, A> {
     /// Tells the oracles that a server is down. Until its next start shows what its disk holds, they
     /// count only on the writes that it had reported as durable.
     fn report_down(&mut self, host: usize, power_loss: bool, has_lost_writes: bool) {
-        let Some(Replica { node, disk, .. }) = &self.servers[host].replica else { return };
+        let Server { replica, is_up, .. } = &mut self.servers[host];
+        let (Some(Replica { node, disk, .. }), true) = (&*replica, mem::take(is_up)) else {
+            return;
+        };
         let (node, writes_lost) = (node.id(), u64::from(has_lost_writes));
         self.watch.note(|| format!("{node} is down; {writes_lost} writes lost"));
         let (hard, log) = (disk.hard, &disk.ids[..]);
@@ -369,7 +397,7 @@ impl<A: Application> World<'_, A> {
     /// Checks the reason why a server has stopped or has not started, and starts it again.
     fn after_stop(&mut self, host: usize, result: Result<()>) {
         let server = &mut self.servers[host];
-        let (id, is_damaged, restart) = (server.id, server.is_damaged, server.restart.take());
+        let (id, restart) = (server.id, server.restart.take());
         let has_failed_machine = server.node().is_some_and(|node| node.apply_halted().is_some());
         let has_disk_failed = server.disk.take_errors() > 0;
         self.note(|| match &result {
@@ -379,15 +407,8 @@ impl<A: Application> World<'_, A> {
         match result {
             Ok(()) if restart.is_some() => {}
             Err(Error::Store(error)) if error.is_corruption() => {
-                self.check(
-                    Defect::FalseCorruption,
-                    Some(id),
-                    (!is_damaged).then(|| error.to_string()),
-                );
-                let server = &mut self.servers[host];
-                let Some(original) = server.original.take() else { return self.replace_disk(host) };
-                (server.disk, server.is_damaged, server.rollback) = (original, false, None);
-                self.note(|| format!("the operator puts the intact files of {id} back"));
+                self.on_damage_noticed(host, || error.to_string());
+                self.read_log(host, &error.to_string());
             }
             Err(Error::Store(_)) if has_disk_failed => {}
             Err(Error::Halted(_)) if has_failed_machine => {}
@@ -409,7 +430,8 @@ impl<A: Application> World<'_, A> {
         let server = &self.servers[host];
         let Some(node) = server.node() else { return };
         let entries = node.last().index.since(node.log_base().index);
-        let (id, names) = (server.id, server.disk.fork().mount().list().unwrap_or_default());
+        let (id, mut names) = (server.id, server.disk.fork().mount().list().unwrap_or_default());
+        names.retain(|name| !name.starts_with("damaged."));
         let snapshots = names.iter().filter(|name| name.parse::<SnapshotFile>().is_ok()).count();
         let is_excessive = snapshots > SNAPSHOTS_MAX || names.len() as u64 > FILES_MAX + entries;
         let problem = is_excessive.then(|| {

@@ -1,0 +1,138 @@
+//! Corrupts the files of servers, and checks how the cluster deals with that.
+//!
+//! The operator repairs nothing while the intact members have a quorum, so the cluster reaches the
+//! goals of the run only if it heals by itself. Without such a quorum, a run is excused only by the
+//! damage that servers have reported together with the name of their directory.
+
+use raft_core::{Configuration, LogIndex};
+
+use super::{World, servers::Server, tasks::Duty};
+use crate::{
+    oracle::{Defect, Phase},
+    runtime::{
+        Application,
+        fs::{Corruption, Disk},
+    },
+};
+
+/// The corruption of one incarnation of a data directory.
+#[derive(Default)]
+pub(super) struct Damage {
+    /// Whether the damage may have rolled the newest saves back, and whether a power loss has since
+    /// made that impossible to detect.
+    pub(super) rollback: Option<bool>,
+    /// A copy of the stopped server's disk from before it was corrupted, until a node boots from it.
+    pub(super) original: Option<Disk>,
+    /// Whether the server has named its directory as damaged, in its log or in its exit status.
+    pub(super) is_reported: bool,
+    /// The highest commit index in the cluster when the server stopped its node for the damage.
+    noticed_at: Option<LogIndex>,
+}
+
+/// Whether a member votes, and whether it is a witness.
+pub(super) type Role = (bool, bool);
+
+impl Server {
+    /// Returns whether `configuration` gives this server's disk the role that it had before any
+    /// damage. An earlier request of the operator may have promoted it since.
+    pub(super) fn has_its_role(&self, configuration: &Configuration) -> bool {
+        self.role.is_none_or(|(is_voter, is_witness)| {
+            [0, self.incarnation.unwrap_or_default().0]
+                .contains(&configuration.incarnation(self.id).0)
+                && configuration.is_member(self.id)
+                && (configuration.is_voter(self.id) || !is_voter)
+                && configuration.is_witness(self.id) == is_witness
+        })
+    }
+}
+
+impl<A: Application> World<'_, A> {
+    /// Corrupts a file on `host`. If the cluster cannot tolerate the loss of that disk, this happens
+    /// only sometimes, or if the server `has_shut_down` so that the operator can keep a copy.
+    pub(super) fn corrupt(&mut self, host: usize, word: u64, has_shut_down: bool) -> bool {
+        let is_tolerated = self.tolerates_loss_of(host);
+        let can_copy = has_shut_down && self.servers[host].damage.is_none();
+        // Damage to a server that is being repaired takes no further copy away.
+        let is_repeated = self.servers[host].is_being_repaired;
+        let is_chosen = is_tolerated || can_copy || is_repeated || word >> 40 & 7 == 0;
+        if self.phase != Some(Phase::Chaos) || !is_chosen || self.highest_commit == LogIndex::ZERO {
+            return false;
+        }
+        let is_changing = self.caller(self.operator()).is_some_and(|it| it.tasks.has(Duty::Calls));
+        let id = self.servers[host].id;
+        let configuration = self.settled_configuration().filter(|it| it.is_member(id));
+        let role = configuration.filter(|it| !is_changing && !it.is_joint());
+        let role = role.map(|it| (it.is_voter(id), it.is_witness(id)));
+
+        let server = &mut self.servers[host];
+        let original = can_copy.then(|| server.disk.fork());
+        let kind = Corruption::ALL[(word >> 48) as usize % Corruption::ALL.len()];
+        let Some(description) = server.disk.corrupt(kind, word) else { return false };
+        server.role = server.role.or(role.filter(|_| !server.is_lost));
+        let damage = server.damage.get_or_insert(Damage { original, ..Damage::default() });
+        if matches!(kind, Corruption::LostWrite | Corruption::Older) {
+            damage.rollback.get_or_insert(false);
+        }
+        self.note(|| description);
+        true
+    }
+
+    /// Takes in a line of a server's log, or the reason for its exit.
+    pub(super) fn read_log(&mut self, host: usize, line: &str) {
+        let Some(server) = self.servers.get_mut(host) else { return };
+        if let Some(damage) = &mut server.damage
+            && let Some((file, _)) = line.split_once(" is damaged: ")
+        {
+            damage.is_reported |= file.split('/').nth(1) == Some(&server.id.to_string())
+                && !file.starts_with("the vote of");
+        }
+    }
+
+    /// Checks that the server on `host`, which considers itself damaged, is right.
+    pub(super) fn on_damage_noticed(&mut self, host: usize, claim: impl FnOnce() -> String) {
+        let server = &mut self.servers[host];
+        let (id, is_false) = (server.id, server.damage.is_none());
+        server.is_being_repaired = true;
+        if let Some(damage) = &mut server.damage {
+            damage.noticed_at.get_or_insert(self.highest_commit);
+        }
+        self.check(Defect::FalseCorruption, Some(id), is_false.then(claim));
+    }
+
+    /// Checks that the server on `host` had a reason to start with a new incarnation, and that the
+    /// others have committed an entry without it since.
+    pub(super) fn on_set_aside(&mut self, host: usize) {
+        let Server { id, damage, .. } = &self.servers[host];
+        let (id, noticed_at) = (*id, damage.as_ref().map(|damage| damage.noticed_at));
+        let problem = noticed_at.is_none().then(|| format!("{id} started with a new incarnation"));
+        self.check(Defect::FalseCorruption, Some(id), problem);
+        let is_early = noticed_at.flatten().is_none_or(|index| self.highest_commit <= index);
+        let problem =
+            is_early.then(|| format!("nothing was committed since {id} found its damage"));
+        self.check(Defect::PrematureRepair, Some(id), problem);
+        self.forget_disk(host);
+    }
+
+    /// Puts the intact files of a damaged server back, if the cluster has no quorum without them.
+    pub(super) fn put_files_back(&mut self) {
+        for host in 0..self.servers.len() {
+            let is_ready =
+                self.node(host).is_some_and(|node| node.can_vote() && node.commit().0 > 0);
+            let server = &mut self.servers[host];
+            server.is_being_repaired &= !is_ready;
+            let has_copy =
+                server.damage.as_ref().is_some_and(|it| it.is_reported && it.original.is_some());
+            if !has_copy || self.is_recoverable() {
+                continue;
+            }
+            self.begin_event("operator", host);
+            self.crash(host, false, 0);
+            let server = &mut self.servers[host];
+            let id = server.id;
+            if let Some(original) = server.damage.take().and_then(|damage| damage.original) {
+                server.disk = original;
+            }
+            self.note(|| format!("the operator puts the intact files of {id} back"));
+        }
+    }
+}
