@@ -5,6 +5,7 @@ mod directory;
 mod journal;
 mod kit;
 mod migration;
+mod repair;
 mod space;
 
 use std::{collections::BTreeMap, sync::Arc};

@@ -31,6 +31,7 @@ const MOVING_FILE: &str = "DAMAGED.moving";
 const ASIDE_PREFIX: &str = "damaged.";
 /// A copy of the host record, from which a node with a corrupt log learns its peers.
 pub(super) const MEMBERS_FILE: &str = "MEMBERS";
+const NEXT_MEMBERS_FILE: &str = "MEMBERS.new";
 
 impl Storage {
     /// Opens a data directory like [`Storage::open`], but returns a stand-in if it is corrupt.
@@ -208,5 +209,7 @@ fn read_copy(dir: &Dir) -> Result<Option<Bytes>, StoreError> {
 }
 
 fn write_copy(dir: &Dir, record: &[u8]) -> Result<(), StoreError> {
-    dir.write(MEMBERS_FILE, [Ok([record, &crc32fast::hash(record).to_le_bytes()].concat())])
+    // While the log is set aside, the earlier copy is the only one, so it must not be overwritten.
+    dir.write(NEXT_MEMBERS_FILE, [Ok([record, &crc32fast::hash(record).to_le_bytes()].concat())])?;
+    dir.rename(NEXT_MEMBERS_FILE, MEMBERS_FILE)
 }

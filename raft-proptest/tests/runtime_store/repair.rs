@@ -1,0 +1,77 @@
+//! Setting the files of a corrupt data directory aside.
+
+use std::sync::Arc;
+
+use raft_proptest::conform::Disk;
+use raft_runtime::store::{Files, OpenStore, Redb, Storage, StorageOptions, StoreError};
+
+use crate::{Contents, SEGMENT_BYTES, contents, disk_with, open, start};
+
+/// Opens the directory as a server does that may not create one, and that names no store.
+fn open_or_stand_in(disk: &Disk) -> Result<Storage, StoreError> {
+    let mut options = StorageOptions::default();
+    options.segment_bytes = SEGMENT_BYTES;
+    Storage::open_or_stand_in(Arc::new(disk.clone()), None, options)
+}
+
+/// Returns a directory that has lost `FORMAT`, and has the files of an earlier repair.
+fn damaged(kind: &dyn OpenStore) -> Contents {
+    let disk = Disk::default();
+    let mut storage = open(&disk, Some(kind), true).unwrap();
+    start(&mut storage, 1).unwrap();
+    storage.save(&[], Some("before".into())).unwrap();
+    let mut files = contents(&disk);
+    files.remove("FORMAT");
+    let others = ["damaged.MANIFEST", "damaged.snapshot-1", "notes"];
+    files.extend(others.map(|name| (name.into(), b"other".into())));
+    files
+}
+
+#[test]
+fn setting_files_aside_can_crash_at_any_point() {
+    for (kind, lucks) in [(&Files as &dyn OpenStore, 6), (&Redb, 1)] {
+        let before = damaged(kind);
+        for luck in 0..lucks {
+            for after in 0.. {
+                let disk = disk_with(&before);
+                let repair = || {
+                    let mut storage = open_or_stand_in(&disk)?;
+                    assert!(storage.host_record().is_some(), "the peers are forgotten");
+                    if storage.damage().is_some() {
+                        storage.set_aside("after".into())?;
+                    }
+                    start(&mut storage, 1).map(drop)
+                };
+                disk.cut_power(after);
+                let is_done = repair().is_ok();
+                disk.crash(luck);
+                repair().unwrap_or_else(|error| panic!("{kind:?}, {after}, {luck}: {error}"));
+
+                let files = contents(&disk);
+                for name in
+                    before.keys().filter(|it| *it == "MANIFEST" || it.starts_with("journal"))
+                {
+                    assert!(files[&format!("damaged.{name}")] == before[name], "{after}: {name}");
+                }
+                assert!(files.contains_key("notes") && !files.contains_key("damaged.snapshot-1"));
+                let storage = open(&disk, Some(kind), false).unwrap();
+                assert_eq!(storage.host_record(), Some("after".into()));
+                if is_done {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn damage_that_was_found_while_running_is_remembered() {
+    let disk = Disk::default();
+    let mut storage = open(&disk, None, true).unwrap();
+    start(&mut storage, 1).unwrap();
+    storage.mark_damaged(&StoreError::corrupt(storage.path(), "it has gone back")).unwrap();
+    drop(storage);
+    disk.crash(0);
+    let error = open(&disk, None, true).err().unwrap();
+    assert!(error.is_corruption() && error.to_string().contains("it has gone back"), "{error}");
+}
