@@ -43,6 +43,8 @@ pub mod engine;
 mod error;
 mod handle;
 #[cfg(feature = "io")]
+mod maintenance;
+#[cfg(feature = "io")]
 mod recorder;
 #[cfg(feature = "io")]
 mod shell;
@@ -60,6 +62,8 @@ pub use handle::{
     Health, Leadership, Message, NodeStatus, Read, Replicated, Runtime, ServerStatus, Session,
     Watch,
 };
+#[cfg(feature = "io")]
+pub use maintenance::{Maintenance, Recovery, Restored, Survivor};
 pub use raft_core::{
     self, ConfigAction, ConfigChange, LogIndex, NodeId, ReadLevel, Role, Term,
     client::{Never, SessionEnd},

@@ -156,7 +156,7 @@ impl<M: Format> Iterator for Image<M> {
 }
 
 /// The first bytes of snapshot data: [`MAGIC`] and the format version.
-struct Preamble(u8);
+pub(super) struct Preamble(u8);
 
 impl Codec for Preamble {
     fn write(&self, out: &mut Vec<u8>) {

@@ -98,6 +98,7 @@ mod machine_half;
 pub mod machines;
 #[cfg(feature = "postcard")]
 pub(crate) mod nesting;
+mod offline;
 mod pages;
 mod pieces;
 mod protocol_half;
@@ -125,6 +126,7 @@ pub use image::Image;
 pub use limits::{Limits, LimitsError};
 pub use machine::{Applying, HostFailure, Machine, SessionId};
 pub use machine_half::{Job, MachineHalf, Report};
+pub use offline::{Renumbering, Replay};
 pub use pieces::Pieces;
 pub use protocol_half::{ProtocolHalf, Work, WriteError};
 pub use ran::Ran;

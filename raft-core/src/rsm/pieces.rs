@@ -12,7 +12,7 @@ use super::{
 use crate::{snapshot::chunk::SnapshotDigest, wire::CursorError};
 
 /// The size of the checksum that ends snapshot data.
-const SUM_BYTES: usize = 8;
+pub(super) const SUM_BYTES: usize = 8;
 
 /// A serialized state that arrives in pieces, as passed to
 /// [`Format::restore_from_pieces`](super::Format::restore_from_pieces).

@@ -211,7 +211,7 @@ fn backup() -> (SnapshotMeta, Vec<u8>, Vec<u8>) {
 fn only_an_intact_backup_is_restored() {
     let (meta, backup, data) = backup();
     let disk = Disk::default();
-    let restore = |bytes: &[u8]| restore_into(bytes, "saved", Arc::new(disk.clone()));
+    let restore = |bytes: &[u8]| restore_into(bytes, "saved", Arc::new(disk.clone()), 0);
     for at in 0..backup.len() {
         let mut flipped = backup.clone();
         flipped[at] ^= 1;

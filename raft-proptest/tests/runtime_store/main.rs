@@ -5,6 +5,7 @@ mod directory;
 mod journal;
 mod kit;
 mod migration;
+mod recovery;
 mod repair;
 mod space;
 

@@ -1,8 +1,12 @@
-//! The commands `kv backup` and `kv restore`.
+//! The commands `kv backup`, `kv verify`, `kv restore` and `kv recover`.
 
-use std::{path::Path, process::ExitCode};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
-use raft_runtime::{Backup, store};
+use raft_core::rsm::machines::Kv;
+use raft_runtime::{Backup, Error, Maintenance, store};
 
 use crate::commands::{Group, Trouble, print, text};
 #[expect(deprecated, reason = "keeps the old path")]
@@ -14,18 +18,62 @@ pub const MAGIC: &[u8] = store::BACKUP_MAGIC;
 impl Group {
     /// Writes a verified backup of the cluster to `file`.
     pub fn backup(&self, file: &Path) -> Result<ExitCode, Trouble> {
-        let Backup { index, size_bytes, .. } = self.connect()?.admin().backup(file).wait()?;
-        let name = text(file.as_os_str().as_encoded_bytes());
-        print(format!("{size_bytes} bytes in {name}, up to entry {index}"))?;
-        Ok(ExitCode::SUCCESS)
+        let taken = self.connect()?.admin().backup(file).wait();
+        let Backup { index, size_bytes, .. } = taken.map_err(|error| match error {
+            Error::TimedOut(_) => format!(
+                "{error}; if the cluster has no leader, stop a server and back up its directory \
+                 with --data"
+            )
+            .into(),
+            error => Trouble::from(error),
+        })?;
+        done(format!("{size_bytes} bytes in {}, up to entry {index}", name(file)))
     }
+
+    /// Writes a verified backup of the stopped server in the directory `data` to `file`.
+    pub fn backup_stopped(&self, data: &Path, file: &Path) -> Result<ExitCode, Trouble> {
+        let backup = Maintenance::new().cluster(&self.cluster).backup(data, file, Kv::default())?;
+        done(format!(
+            "{} bytes in {}, up to entry {}; writes that had not reached {} are missing",
+            backup.size_bytes,
+            name(file),
+            backup.index,
+            name(data)
+        ))
+    }
+
+    /// Turns the stopped survivors in `dirs` into a new cluster, or with `dry_run` only describes it.
+    pub fn recover(&self, dirs: &[PathBuf], gap: u64, dry_run: bool) -> Result<ExitCode, Trouble> {
+        let maintenance = Maintenance::new().cluster(&self.cluster).gap(gap);
+        let recovery = match dry_run {
+            true => maintenance.plan_recovery(dirs)?,
+            false => maintenance.recover(dirs, Kv::default())?,
+        };
+        done(recovery.to_string())
+    }
+}
+
+/// Checks a backup without restoring it.
+pub fn verify(file: &Path) -> Result<ExitCode, Trouble> {
+    done(format!("{} is intact: {}", name(file), Maintenance::new().verify(file)?))
 }
 
 /// Prepares the empty directory `data`, so that its server bootstraps a cluster from a backup.
 pub fn restore(file: &Path, data: &Path) -> Result<ExitCode, Trouble> {
-    let index = store::restore(file, data)?.index();
-    print(format!(
-        "up to entry {index}; do the same for each initial member, then start them with --new"
-    ))?;
+    restore_with_gap(file, data, store::DEFAULT_GAP)
+}
+
+/// Does the same as [`restore`], and advances the log index by `gap`.
+pub fn restore_with_gap(file: &Path, data: &Path, gap: u64) -> Result<ExitCode, Trouble> {
+    let restored = Maintenance::new().gap(gap).restore(file, data)?;
+    done(format!("{restored}, then start them with --new"))
+}
+
+fn name(path: &Path) -> String {
+    text(path.as_os_str().as_encoded_bytes())
+}
+
+fn done(result: String) -> Result<ExitCode, Trouble> {
+    print(result)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -4,6 +4,7 @@ pub mod backup;
 pub mod children;
 pub mod client;
 pub mod commands;
+pub mod footprint;
 #[deprecated(note = "use raft-runtime, which provides the server, the stores and the client")]
 pub mod legacy;
 pub mod recorder;

@@ -14,10 +14,11 @@ use raft_core::{
 use raft_kv::{
     backup, children,
     commands::{self, Group, Trouble},
+    footprint,
     server::{Serve, serve},
     tls, torture,
 };
-use raft_runtime::Error;
+use raft_runtime::{Error, store::DEFAULT_GAP};
 
 /// A replicated key-value store.
 #[derive(Parser)]
@@ -84,7 +85,14 @@ enum Command {
     /// Complete a rolling upgrade, after all servers have been upgraded
     RaiseVersion,
     /// Write a consistent backup to a file
-    Backup { file: PathBuf },
+    Backup {
+        file: PathBuf,
+        /// Back up the directory of a stopped server instead of the running cluster
+        #[arg(long)]
+        data: Option<PathBuf>,
+    },
+    /// Check a backup without restoring it
+    Verify { file: PathBuf },
     /// Prepare an empty directory, so that its server bootstraps a cluster from a backup
     Restore {
         /// The backup
@@ -92,6 +100,21 @@ enum Command {
         /// The data directory
         #[arg(long)]
         data: PathBuf,
+        /// How far to advance the log index, so that lock tokens keep increasing
+        #[arg(long, default_value_t = DEFAULT_GAP)]
+        gap: u64,
+    },
+    /// Turn the stopped survivors of a lost majority into a new cluster; this may lose writes
+    Recover {
+        /// The data directories of the survivors
+        #[arg(required = true)]
+        directories: Vec<PathBuf>,
+        /// How far to advance the log index, so that lock tokens keep increasing
+        #[arg(long, default_value_t = DEFAULT_GAP)]
+        gap: u64,
+        /// Print what would be kept and lost, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Create certificates, which servers need to accept connections from other hosts
     Certs {
@@ -104,6 +127,8 @@ enum Command {
     Demo,
     /// Inject faults into a cluster, and record the history of its clients
     Torture(torture::Plan),
+    /// Measure the memory, bytes written and restart time of a server with a large state
+    Footprint(footprint::Plan),
 }
 
 fn main() -> ExitCode {
@@ -139,10 +164,14 @@ fn run(command: Command, group: &Group) -> Result<ExitCode, Trouble> {
         Command::Member { what, id } => group.member(what, NodeId(id)),
         Command::Transfer { to } => group.transfer(to.map(NodeId)),
         Command::RaiseVersion => group.raise_version(),
-        Command::Backup { file } => group.backup(&file),
-        Command::Restore { file, data } => backup::restore(&file, &data),
+        Command::Backup { file, data: None } => group.backup(&file),
+        Command::Backup { file, data: Some(data) } => group.backup_stopped(&data, &file),
+        Command::Verify { file } => backup::verify(&file),
+        Command::Restore { file, data, gap } => backup::restore_with_gap(&file, &data, gap),
+        Command::Recover { directories, gap, dry_run } => group.recover(&directories, gap, dry_run),
         Command::Certs { dir, nodes } => tls::make(&dir, &nodes),
         Command::Demo => children::demo(),
         Command::Torture(plan) => torture::torture(&plan),
+        Command::Footprint(plan) => footprint::footprint(&plan),
     }
 }

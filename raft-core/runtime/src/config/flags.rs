@@ -2,10 +2,10 @@
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
-use clap::{ArgMatches, Args, Command, FromArgMatches, error::ErrorKind};
+use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand, error::ErrorKind};
 use humantime::parse_duration;
 
-use super::Config;
+use super::{Config, tasks::Task};
 use crate::{Error, Result, store::Files};
 
 #[derive(Args)]
@@ -123,17 +123,28 @@ impl Config {
     /// Reads the configuration from the command line of this process. `--help` prints all flags and
     /// exits.
     ///
+    /// The command line may instead have one of the subcommands `backup`, `verify`, `restore` and
+    /// `recover`. [`start`](crate::start) then runs that [`Maintenance`](crate::Maintenance)
+    /// operation, prints the result and, if it has succeeded, exits the process.
+    ///
     /// If the process has no `tracing` subscriber when the server starts, the server calls
     /// [`log_to_stderr`](crate::log_to_stderr).
     ///
     /// # Errors
     /// Returns an error if a flag is unknown or malformed, or if the identity file is unusable.
     pub fn from_args() -> Result<Self> {
-        let matches = command().try_get_matches().map_err(|error| match error.kind() {
-            ErrorKind::DisplayHelp => error.exit(),
-            _ => usage_error(&error),
+        let command = ["data", "cluster"]
+            .into_iter()
+            .fold(command(), |command, flag| command.mut_arg(flag, |it| it.global(true)));
+        let matches = Task::augment_subcommands(command).try_get_matches().map_err(|error| {
+            match error.kind() {
+                ErrorKind::DisplayHelp => error.exit(),
+                _ => usage_error(&error),
+            }
         })?;
-        Self { logs_to_stderr: true, ..Self::new() }.with_matches(&matches)
+        let task = matches.subcommand().map(|_| Task::from_arg_matches(&matches));
+        let task = task.transpose().map_err(|error| usage_error(&error))?;
+        Self { logs_to_stderr: true, task, ..Self::new() }.with_matches(&matches)
     }
 
     /// Reads the configuration from a list of arguments without the name of a program, such as

@@ -3,6 +3,7 @@
 mod check;
 mod client;
 mod flags;
+mod tasks;
 
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
@@ -57,6 +58,8 @@ pub struct Config {
     pub(crate) storage: StorageOptions,
     pub(crate) logs_to_stderr: bool,
     pub(crate) machine_threads: Option<usize>,
+    /// The subcommand that runs instead of a server.
+    pub(crate) task: Option<tasks::Task>,
 }
 
 impl Default for Config {
@@ -86,6 +89,7 @@ impl Default for Config {
             storage: StorageOptions::default(),
             logs_to_stderr: false,
             machine_threads: None,
+            task: None,
         }
     }
 }

@@ -44,6 +44,8 @@ pub use self::{
     settings::{Entropy, Observer, ServerSettings, Settings, Start},
     simulated::SimulatedThread,
 };
+#[cfg(feature = "io")]
+pub(crate) use self::{host::Replaced, settings::group_of};
 use crate::{
     Error, Handle, Replicated, Result,
     handle::{

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use raft_core::{
-    Instant, Node, NodeId, Options,
+    GroupId, Instant, Node, NodeId, Options,
+    chunk::SnapshotDigest,
     client::protocol::Book,
     driver::{Happened, MemoryLog},
 };
@@ -39,6 +40,11 @@ impl Default for Settings {
             frame_bytes_max: 1 << 20,
         }
     }
+}
+
+/// Returns the id of the group of the cluster called `name`.
+pub(crate) fn group_of(name: &str) -> GroupId {
+    GroupId(SnapshotDigest::of(name.as_bytes()) >> 2)
 }
 
 /// The behaviour of a server that belongs to no cluster yet.
@@ -89,6 +95,8 @@ impl ServerSettings {
         options.election_max_ns = 1_000 * MILLISECOND_NS;
         options.heartbeat_ns = 100 * MILLISECOND_NS;
         options.check_quorum_ns = 1_000 * MILLISECOND_NS;
+        // Without these triggers, the runtime's own `SnapshotPolicy` applies.
+        (options.snapshot_entries, options.snapshot_bytes) = (0, 0);
         Self {
             id,
             advertise,

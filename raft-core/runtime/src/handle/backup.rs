@@ -1,6 +1,6 @@
 //! Taking a backup of a running cluster.
 
-use std::io::Write;
+use std::{fmt, io::Write};
 
 use raft_core::{
     ConfigAction, LogIndex, NodeId, SnapshotMeta, StageId,
@@ -19,6 +19,18 @@ pub struct Backup {
     pub index: LogIndex,
     /// The size of the replicated state, in bytes.
     pub size_bytes: u64,
+}
+
+impl Backup {
+    pub(crate) const fn of(meta: &SnapshotMeta) -> Self {
+        Self { index: meta.index(), size_bytes: meta.size_bytes }
+    }
+}
+
+impl fmt::Display for Backup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes, up to entry {}", self.size_bytes, self.index)
+    }
 }
 
 impl Admin {
@@ -41,26 +53,14 @@ impl Admin {
     /// the disk while it is polled, so give it a thread of its own in a latency-sensitive program.
     #[cfg(feature = "io")]
     pub fn backup(&self, path: impl Into<std::path::PathBuf>) -> Call<Backup> {
-        use crate::store::{Fs, OsFs};
+        use crate::maintenance::BackupFile;
 
         let (admin, path) = (self.clone(), path.into());
         Call::steps(|timeout| async move {
+            let mut out = BackupFile::create(&path)?;
             let name = path.display().to_string();
-            let cannot_write = |error| Error::io(format!("write {name}"), error);
-            // A rename would replace a device or a pipe instead of writing to it.
-            if path.metadata().is_ok_and(|found| !found.is_file()) {
-                let why = "it exists and is not a regular file; name another path";
-                return Err(cannot_write(std::io::Error::other(why)));
-            }
-            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-            let dir = dir.unwrap_or(".".as_ref());
-            let temporary = tempfile::Builder::new().prefix(".backup-").tempfile_in(dir);
-            let mut temporary = temporary.map_err(cannot_write)?;
-            let backup = admin.download(&mut temporary, &name, timeout).await?;
-            temporary.as_file().sync_all().map_err(cannot_write)?;
-            temporary.persist(&path).map_err(|failed| cannot_write(failed.error))?;
-            OsFs::new(dir)?.sync_dir().map_err(cannot_write)?;
-            Ok(backup)
+            let backup = admin.download(&mut out.file, &name, timeout).await?;
+            out.commit().map(|()| backup)
         })
     }
 
@@ -101,7 +101,7 @@ impl Admin {
             )));
         }
         out.flush().map_err(cannot_write)?;
-        Ok(Backup { index: meta.index(), size_bytes: meta.size_bytes })
+        Ok(Backup::of(&meta))
     }
 
     /// Makes the leader take a snapshot that includes all completed writes.

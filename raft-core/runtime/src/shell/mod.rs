@@ -25,6 +25,7 @@ pub use log::log_to_stderr;
 use raft_core::rsm::{Format, Serde};
 use serde::{Serialize, de::DeserializeOwned};
 pub use signal::UntilSignal;
+pub(crate) use workers::with_large_stack;
 
 use self::{
     acceptor::Acceptor,
@@ -32,7 +33,7 @@ use self::{
     executor::Executor,
     limits::{Limits, raise_descriptor_limit},
     network::Network,
-    workers::{Workers, with_large_stack},
+    workers::Workers,
 };
 use crate::{
     ClientConfig, Config, Error, Handle, Replicated, Result,
@@ -70,12 +71,16 @@ where
     start_server(config, machine)
 }
 
-fn start_server<M, F>(config: Config, machine: F) -> Result<Handle<M>>
+fn start_server<M, F>(mut config: Config, machine: F) -> Result<Handle<M>>
 where
     M: Replicated,
     F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>,
     F: Send + 'static,
 {
+    if let Some(task) = config.task.take() {
+        task.run(config, machine)?;
+        std::process::exit(0);
+    }
     launch(config, 1, |settings, server, storage, entropy| {
         Engine::server(settings, server, storage, machine, entropy)
     })
@@ -87,6 +92,11 @@ fn launch<H: Send>(
     machine_threads: usize,
     create: impl FnOnce(Settings, ServerSettings, Storage, Entropy) -> Result<(Engine, H)> + Send,
 ) -> Result<H> {
+    if config.task.is_some() {
+        let why =
+            "the subcommands do not support a host with named groups; leave the subcommand out";
+        return Err(Error::Config(why.into()));
+    }
     config.settle()?;
     if config.logs_to_stderr {
         log_to_stderr()?;

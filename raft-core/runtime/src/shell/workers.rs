@@ -62,7 +62,7 @@ impl Workers {
 }
 
 /// Calls `function` on a thread with a stack of [`STACK_BYTES`], and waits for its result.
-pub(super) fn with_large_stack<T: Send>(function: impl FnOnce() -> T + Send) -> Result<T> {
+pub(crate) fn with_large_stack<T: Send>(function: impl FnOnce() -> T + Send) -> Result<T> {
     thread::scope(|scope| {
         let builder = thread::Builder::new().name("raft-start".into()).stack_size(STACK_BYTES);
         let spawned = builder.spawn_scoped(scope, function);

@@ -2,7 +2,9 @@
 
 use std::{io::Read, sync::Arc};
 
-use raft_core::{SnapshotMeta, chunk::SnapshotDigest, driver::NoBackup};
+use raft_core::{
+    LogIndex, LogPosition, SnapshotMeta, Term, chunk::SnapshotDigest, driver::NoBackup,
+};
 
 use super::{
     Fs, StoreError,
@@ -11,29 +13,67 @@ use super::{
 
 /// The first bytes of a backup.
 pub const BACKUP_MAGIC: &[u8] = b"kv-backup 1\n";
-/// The backup from which a restored directory bootstraps its cluster.
+/// The amount by which a restore or recovery advances the log index and the term by default. A
+/// cluster that appends 100,000 entries per second needs 115 days to use it up.
+pub const DEFAULT_GAP: u64 = 1_000_000_000_000;
+/// The highest index and term at which a cluster may start. It leaves half of their range.
+const START_MAX: u64 = 1 << 61;
+/// The backup from which a restored directory bootstraps its cluster. Its metadata has the position
+/// after the gap, and its data still has the original index.
 pub(super) const RESTORED_FILE: &str = "founding";
 pub(super) const RESTORING_FILE: &str = "founding.new";
 
+/// Returns the position at which a new cluster starts if it keeps the log up to `kept`.
+pub(crate) fn after_gap(kept: LogPosition, gap: u64) -> Result<LogPosition, StoreError> {
+    let most = START_MAX.saturating_sub(kept.index.0.max(kept.term.0));
+    if gap > most {
+        return Err(StoreError::other(format!("the gap {gap} is too large; use at most {most}")));
+    }
+    Ok(LogPosition::new(Term(kept.term.0 + gap), LogIndex(kept.index.0 + gap)))
+}
+
+#[cfg(feature = "io")]
+fn open_file(path: &std::path::Path) -> Result<std::fs::File, StoreError> {
+    std::fs::File::open(path).map_err(|error| StoreError::io("open", path.display(), error))
+}
+
+/// Checks the file `backup`, and returns its metadata.
+#[cfg(feature = "io")]
+pub(crate) fn verify(backup: &std::path::Path) -> Result<SnapshotMeta, StoreError> {
+    let mut backup = Backup::open(open_file(backup)?, &backup.display().to_string())?;
+    backup.try_for_each(|piece| piece.map(drop))?;
+    Ok(backup.meta)
+}
+
 /// Prepares the empty directory `dir`, so that its server bootstraps a cluster with the data of the
-/// file `backup`. Do this for every initial member. Returns the backup's metadata.
+/// file `backup`, after the [`DEFAULT_GAP`]. Do this for every initial member. Returns the backup's
+/// metadata. To choose the gap, use [`Maintenance`](crate::Maintenance).
 #[cfg(feature = "io")]
 pub fn restore(
     backup: impl AsRef<std::path::Path>,
     dir: impl AsRef<std::path::Path>,
 ) -> Result<SnapshotMeta, StoreError> {
-    let name = backup.as_ref().display().to_string();
-    let open = || std::fs::File::open(&backup).map_err(|it| StoreError::io("open", &name, it));
-    // Verify the backup first, so that a bad one leaves no directory behind.
-    Backup::open(open()?, &name)?.try_for_each(|piece| piece.map(drop))?;
-    restore_into(open()?, &name, Arc::new(super::OsFs::new(dir)?))
+    restore_file(backup.as_ref(), dir.as_ref(), DEFAULT_GAP)
 }
 
-/// Does the same as `restore` for any reader and directory. Errors call the backup `name`.
+#[cfg(feature = "io")]
+pub(crate) fn restore_file(
+    backup: &std::path::Path,
+    dir: &std::path::Path,
+    gap: u64,
+) -> Result<SnapshotMeta, StoreError> {
+    // Check the arguments first, so that bad ones leave no directory behind.
+    after_gap(verify(backup)?.position, gap)?;
+    let name = backup.display().to_string();
+    restore_into(open_file(backup)?, &name, Arc::new(super::OsFs::new(dir)?), gap)
+}
+
+/// Does the same as `restore` for any reader, directory and gap. Errors call the backup `name`.
 pub fn restore_into(
     backup: impl Read,
     name: &str,
     fs: Arc<dyn Fs>,
+    gap: u64,
 ) -> Result<SnapshotMeta, StoreError> {
     let dir = Dir(fs);
     let _lock = dir.lock()?;
@@ -42,7 +82,9 @@ pub fn restore_into(
     }
     let backup = Backup::open(backup, name)?;
     let meta = backup.meta.clone();
-    dir.write(RESTORING_FILE, [Ok(meta.backup_head(BACKUP_MAGIC))].into_iter().chain(backup))?;
+    let mut start = meta.clone();
+    start.position = after_gap(meta.position, gap)?;
+    dir.write(RESTORING_FILE, [Ok(start.backup_head(BACKUP_MAGIC))].into_iter().chain(backup))?;
     dir.rename(RESTORING_FILE, RESTORED_FILE)?;
     Ok(meta)
 }
@@ -55,7 +97,7 @@ pub(super) struct Backup<R> {
     digest: SnapshotDigest,
 }
 
-fn invalid(name: &str, why: NoBackup) -> StoreError {
+pub(super) fn invalid(name: &str, why: NoBackup) -> StoreError {
     StoreError::Backup { file: name.into(), cause: why.to_string() }
 }
 

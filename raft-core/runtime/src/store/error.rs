@@ -100,8 +100,8 @@ pub enum StoreError {
         /// The path of the directory.
         dir: String,
     },
-    /// A backup cannot be restored.
-    #[error("cannot restore {file}: {cause}")]
+    /// A backup is invalid, or its restore was interrupted.
+    #[error("cannot use the backup {file}: {cause}")]
     #[non_exhaustive]
     Backup {
         /// The path of the backup.

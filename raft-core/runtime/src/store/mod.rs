@@ -25,6 +25,8 @@ mod redb;
 mod repair;
 mod scrub;
 mod snapshots;
+#[cfg(feature = "io")]
+mod stopped;
 mod storage;
 
 use std::{fmt::Debug, sync::Arc};
@@ -36,7 +38,7 @@ use raft_core::{Entries, GroupId, LogIndex};
 pub use self::redb::Redb;
 #[cfg(feature = "io")]
 pub use backup::restore;
-pub use backup::{BACKUP_MAGIC, restore_into};
+pub use backup::{BACKUP_MAGIC, DEFAULT_GAP, restore_into};
 pub use error::StoreError;
 pub use files::Files;
 #[cfg(feature = "io")]
@@ -45,6 +47,11 @@ pub use fs::{Fs, FsFile, FsLock, MemoryFs};
 pub(crate) use groups::{GroupDirectory, group_id, is_named};
 pub use memory::Memory;
 pub use storage::StorageOptions;
+#[cfg(feature = "io")]
+pub(crate) use {
+    backup::{after_gap, restore_file, verify},
+    stopped::Stopped,
+};
 #[doc(hidden)]
 pub use {scrub::SnapshotScrub, snapshots::Snapshots, storage::Storage};
 

@@ -146,6 +146,14 @@ pub(super) fn open_checked(
     wanted: Option<&dyn OpenStore>,
     options: StorageOptions,
 ) -> Result<(Box<dyn Store>, Option<Bytes>), StoreError> {
+    check_markers(dir)?;
+    let mut store = open_store(dir, wanted, options)?;
+    let record = store.state(HOST)?;
+    Ok((store, record))
+}
+
+/// Returns the corruption that a marker records, if there is one.
+pub(super) fn check_markers(dir: &Dir) -> Result<(), StoreError> {
     for marker in [MOVING_FILE, FOUND_FILE] {
         let Some(file) = dir.find(marker)? else { continue };
         let text = String::from_utf8_lossy(&file.read_piece(0)?).into_owned();
@@ -154,9 +162,7 @@ pub(super) fn open_checked(
         let cause = format!("{} (as recorded in {})", cause.trim_end(), file.path);
         return Err(StoreError::corrupt(path, cause));
     }
-    let mut store = open_store(dir, wanted, options)?;
-    let record = store.state(HOST)?;
-    Ok((store, record))
+    Ok(())
 }
 
 /// Returns an error if the directory was deleted, replaced or emptied.

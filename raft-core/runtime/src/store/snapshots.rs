@@ -8,8 +8,8 @@ use std::io::ErrorKind;
 use bytes::Bytes;
 use raft_core::{
     SnapshotMeta,
-    driver::{FileWork, NOTE_FILE, SnapshotFile},
-    rsm::{Format, ImageError, MachineHalf},
+    driver::{FileWork, NOTE_FILE, NoBackup, SnapshotFile},
+    rsm::{Format, ImageError, MachineHalf, Renumbering},
 };
 
 use super::{
@@ -135,12 +135,17 @@ impl Snapshots {
         }))
     }
 
-    /// If a restore has left a backup, verifies it, copies its data to `file` and returns its
-    /// metadata.
+    /// If a restore has left a backup, verifies it, copies its data to `file` for the log index
+    /// after the gap, and returns the metadata of that copy.
     pub fn stage_backup(&mut self, file: SnapshotFile) -> Result<Option<SnapshotMeta>, StoreError> {
         let Some(backup) = backup::restored(&self.dir)? else { return Ok(None) };
-        let meta = backup.meta.clone();
-        self.dir.write(&file.to_string(), backup)?;
+        let mut meta = backup.meta.clone();
+        let mut renumbering = Renumbering::new(meta.size_bytes, meta.index());
+        let corrupt = |_| backup::invalid(&self.dir.path(RESTORED_FILE), NoBackup::Damaged);
+        let pieces = backup.map(|piece| renumbering.convert(piece?.into()).map_err(corrupt));
+        self.dir.write(&file.to_string(), pieces)?;
+        let data = renumbering.digest();
+        (meta.digest, meta.size_bytes) = (data.finish(), data.len_bytes());
         Ok(Some(meta))
     }
 

@@ -44,7 +44,7 @@ impl Default for StorageOptions {
     fn default() -> Self {
         Self {
             may_create: false,
-            cache_bytes: 32 << 20,
+            cache_bytes: 16 << 20,
             segment_bytes: 16 << 20,
             reserve_bytes: 256 << 20,
         }
@@ -164,17 +164,7 @@ impl Storage {
         group: GroupId,
         cache_bytes: u64,
     ) -> Result<Journal, StoreError> {
-        let state = self.store.state(group)?.unwrap_or_default();
-        let (mut next, mut failure) = (LogIndex(1), None);
-        let entries = std::iter::from_fn(|| {
-            let read = self.store.read(group, next, LogIndex(u64::MAX), PIECE_BYTES);
-            let entries = read.map_err(|error| failure = Some(error)).ok()?;
-            next = entries.last()?.index.next();
-            Some(entries)
-        });
-        let journal = Journal::recover(&state, entries, cache_bytes);
-        let file = format!("the log in {}", self.dir.0.path());
-        failure.map_or_else(|| journal.map_err(|error| unreadable(file, error)), Err)
+        read_journal(&mut *self.store, &self.dir, group, cache_bytes)
     }
 
     /// Returns the engine's opaque record. A stand-in returns the copy in `MEMBERS`.
@@ -266,6 +256,28 @@ impl Storage {
     pub fn files(&self, _group: GroupId) -> Snapshots {
         Snapshots::new(self.dir.clone(), self.options)
     }
+}
+
+pub(super) fn read_journal(
+    store: &mut dyn Store,
+    dir: &Dir,
+    group: GroupId,
+    cache_bytes: u64,
+) -> Result<Journal, StoreError> {
+    let state = store.state(group)?.unwrap_or_default();
+    let (mut next, mut failure) = (LogIndex(1), None);
+    let entries = std::iter::from_fn(|| {
+        let read = store.read(group, next, LogIndex(u64::MAX), PIECE_BYTES);
+        let entries = read.map_err(|error| failure = Some(error)).ok()?;
+        next = entries.last()?.index.next();
+        Some(entries)
+    });
+    // A restart needs its memory for the state, so a cache that evicts starts empty.
+    let mut journal =
+        Journal::recover(&state, entries, if cache_bytes == u64::MAX { cache_bytes } else { 0 });
+    journal.iter_mut().for_each(|journal| journal.set_cache_bytes(cache_bytes));
+    let file = format!("the log in {}", dir.0.path());
+    failure.map_or_else(|| journal.map_err(|error| unreadable(file, error)), Err)
 }
 
 pub(super) fn update(group: GroupId, batch: &Batch) -> Result<Update, StoreError> {

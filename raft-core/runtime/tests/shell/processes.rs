@@ -145,6 +145,31 @@ fn three_processes_bootstrap_a_fourth_joins_and_one_restarts() {
     }
 }
 
+#[test]
+fn every_application_has_the_maintenance_subcommands() {
+    let directory = tempfile::tempdir().unwrap();
+    let serve = |data: &str| {
+        let arguments = format!("--data {data} --listen 127.0.0.1:0");
+        let mut server = Server::start(directory.path(), data, &arguments);
+        let waiting = server.waiting();
+        server.stop(Signal::TERM);
+        waiting
+    };
+    let run = |arguments: &str, is_success: bool, expected: &str| {
+        let mut command = Command::new(executable("queue"));
+        let output = command.args(arguments.split(' ')).current_dir(&directory).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.success() == is_success && text.contains(expected), "{text}");
+    };
+    assert_eq!(serve("old"), 1);
+    run("backup saved --data old", true, "up to entry");
+    run("verify saved", true, "is intact");
+    run("verify old/FORMAT", false, "not a backup");
+    run("recover old", false, "majority");
+    run("--data new restore saved --gap 7", true, "a gap of 7");
+    assert_eq!(serve("new"), 2);
+}
+
 /// Opens a connection and sends the handshake of a client.
 fn greet(address: &str) -> TcpStream {
     let hello = Hello { cluster: "raft".into(), ..Hello::default() };

@@ -7,10 +7,12 @@ use bytes::Bytes;
 use super::{Batch, Journal};
 use crate::{
     base::rng::mix,
-    driver::{JournalError, MemoryLog, snapshots::Snapshots},
+    driver::{JournalError, MemoryLog, StoredSnapshot, snapshots::Snapshots},
     log::Entries,
+    membership::configuration::Configuration,
     output::ReadEntries,
     snapshot::meta::SnapshotMeta,
+    storage::HardState,
     types::{BootId, LogIndex},
     wire::journal::{FrameReadError, JournalHead, JournalRecord, JournalWrite},
 };
@@ -101,6 +103,25 @@ impl Journal {
         let database = Some(Database { cache_bytes, base, last });
         let journal = Self::begin(log, snapshots, boot, mix(file, boot.0));
         Ok(Self { database, written: last, ..journal })
+    }
+
+    /// Changes the size of the cache of a journal [in a database](Journal::in_database). To start
+    /// with an empty cache, recover the journal with a size of 0 and then call this.
+    pub const fn set_cache_bytes(&mut self, cache_bytes: u64) {
+        if let Some(database) = &mut self.database {
+            database.cache_bytes = cache_bytes;
+        }
+    }
+
+    /// Returns the journal of an initial member of a new group, which has `hard_state` and starts
+    /// from `snapshot`. It replaces this journal on the same disk, so it reuses no file id. Remove
+    /// all stored entries together with writing its first batch.
+    #[must_use]
+    pub fn start_over(self, hard_state: HardState, snapshot: StoredSnapshot) -> Self {
+        let (meta, base) = (Some(snapshot.meta.clone()), snapshot.meta.index());
+        let log = MemoryLog::based(hard_state, Configuration::default(), meta, base);
+        let snapshots = Snapshots { known: alloc::vec![snapshot], ..Snapshots::default() };
+        Self::begin(log, snapshots, self.boot, self.file)
     }
 
     /// Returns the request to answer from the database if the first entry of `ask` has been evicted

@@ -69,6 +69,12 @@ impl Node {
         }
     }
 
+    /// Returns the payload, in bytes, that has been emitted for applying since the newest snapshot.
+    #[must_use]
+    pub fn bytes_since_snapshot(&self) -> u64 {
+        self.snapshots.grown_bytes()
+    }
+
     fn check_take_snapshot(&self) -> Result<(), TakeSnapshotError> {
         if self.halted.is_some() {
             return Err(TakeSnapshotError::Halted);

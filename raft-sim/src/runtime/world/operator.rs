@@ -6,7 +6,11 @@ use std::rc::Rc;
 use raft_core::{
     ConfigAction, ConfigChange, Configuration, Input, LogIndex, Node, NodeId, Role, TransferRequest,
 };
-use raft_runtime::{Call, Limits, engine::Start, store::restore_into};
+use raft_runtime::{
+    Call, Limits,
+    engine::Start,
+    store::{DEFAULT_GAP, restore_into},
+};
 
 use super::{
     Event, World, choose, oracles,
@@ -231,7 +235,8 @@ impl<'a, A: Application> World<'a, A> {
             let mut server = Server::new(self.schedule, &self.fates, id);
             (server.disk, server.moves, server.is_upgraded) = (disk, moves, true);
             if server.start == Start::Bootstrap {
-                let restored = restore_into(&backup.bytes[..], "the backup", server.disk.mount());
+                let restored =
+                    restore_into(&backup.bytes[..], "the backup", server.disk.mount(), DEFAULT_GAP);
                 self.check(
                     Defect::BackupIncomplete,
                     Some(id),

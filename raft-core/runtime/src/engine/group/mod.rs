@@ -6,6 +6,7 @@
 mod replica;
 mod restart;
 mod retries;
+mod snapshot_policy;
 mod work;
 
 use std::{any::Any, sync::Arc};

@@ -25,6 +25,7 @@ use super::{
     Caller, Group, GroupOutput, Restart,
     restart::reset,
     retries::Retries,
+    snapshot_policy::SnapshotPolicy,
     work::{Done, MachineWorker, Progress, Task, run_file_task},
 };
 use crate::{
@@ -69,6 +70,7 @@ pub(in crate::engine) struct Replica<F: Format> {
     bootstrap: Option<OperationTicket>,
     retries: Retries,
     frame_bytes_max: usize,
+    snapshots: SnapshotPolicy,
     outputs: VecDeque<GroupOutput>,
     failure: Option<Error>,
 }
@@ -101,6 +103,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             bootstrap: None,
             retries: Retries::default(),
             frame_bytes_max: frame_bytes_max as usize,
+            snapshots: SnapshotPolicy::default(),
             failure: None,
         }
     }
@@ -369,6 +372,9 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         if self.server.deadline().is_some_and(|deadline| deadline <= now) {
             let _halted = self.server.step(now, Input::Tick);
         }
+        if self.snapshots.take_due(now, self.server.node()) {
+            let _requested_again_later = self.server.step(now, Input::TakeSnapshot);
+        }
         for (tag, request) in requests.drain(..) {
             self.on_client_frame(now, Caller::Handle, Frame::Ask(tag, request));
         }
@@ -450,6 +456,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn set_out_of_space(&mut self, is_out_of_space: bool) {
+        self.snapshots.is_out_of_space = is_out_of_space;
         self.server.set_out_of_space(is_out_of_space);
     }
 

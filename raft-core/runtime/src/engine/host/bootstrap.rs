@@ -111,15 +111,22 @@ impl PendingBootstrap {
             && hello.disks.get(&self.me.0) == Some(&self.me.1)
     }
 
-    fn difference(&self, theirs: &Proposal) -> Option<&'static str> {
+    fn difference(&self, theirs: &Proposal) -> Option<String> {
+        let start = |proposal: &Proposal| match proposal.data {
+            (_, 0) => "without a backup".to_owned(),
+            (at, digest) => format!("from a backup at index {} with digest {digest:x}", at.index),
+        };
         if theirs.members != self.proposal.members {
-            Some("has another list of peers; give all initial members the same list")
+            Some("has another list of peers; give all initial members the same list".into())
         } else if theirs.data != self.proposal.data {
-            Some(
-                "starts from other data; restore the same backup on all initial members, or on none",
-            )
+            Some(format!(
+                "starts from other data: it starts {}, and this node {}; restore the same backup \
+                 with the same gap on all initial members, or on none",
+                start(theirs),
+                start(&self.proposal)
+            ))
         } else if theirs.settings != self.proposal.settings {
-            Some("has other timeouts or limits; give all initial members the same settings")
+            Some("has other timeouts or limits; give all initial members the same settings".into())
         } else {
             None
         }

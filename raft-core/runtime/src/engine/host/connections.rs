@@ -165,6 +165,7 @@ impl Host {
             // The greeting also shows a stranger why it is rejected.
             network.greet(now, connection, &self.greeting);
         }
+        self.check_not_replaced(&theirs, dialed.and(network.identity(connection)))?;
         let Some(node) = dialed.or(theirs.hello.node) else {
             self.greeting.check_same_cluster(&theirs)?;
             let acknowledges = theirs.extension.is_some();

@@ -9,7 +9,7 @@ use raft_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Host, bootstrap::Decision, repair::RepairRecord};
+use super::{Host, Replaced, bootstrap::Decision, repair::RepairRecord};
 use crate::{
     Error, Result,
     engine::{
@@ -34,6 +34,8 @@ pub(super) struct HostRecord {
     pub(super) cluster: ClusterId,
     pub(super) is_voter: bool,
     pub(super) repair: Option<RepairRecord>,
+    /// The clusters from which this one was recovered, oldest first.
+    pub(super) replaced: Vec<Replaced>,
 }
 
 impl HostRecord {
@@ -62,6 +64,7 @@ impl Host {
     pub(super) fn refresh(&mut self, now: Instant, network: &mut Network) -> Result<()> {
         self.advance_bootstrap(now)?;
         self.advance_repairs(now, network);
+        self.learn_of_recoveries();
         let (me, configuration) =
             (self.node().id(), self.node().configuration_in_force_ref().clone());
         let members: BTreeSet<NodeId> = configuration.members().into_iter().collect();
@@ -125,6 +128,7 @@ impl Host {
             replicates_addresses: self.record.replicates_addresses,
             is_disk_low: self.is_disk_low,
             damage: self.damage(),
+            replaced: self.record.replaced.clone(),
         };
         Greeting { hello, extension: Some(extension) }
     }

@@ -11,6 +11,7 @@ mod messages;
 mod peers;
 mod rebuild;
 mod repair;
+mod replaced;
 mod report;
 mod rollback;
 mod start;
@@ -27,6 +28,7 @@ use raft_core::{
 
 pub(super) use self::groups::Groups;
 pub(crate) use self::groups::NewReplica;
+pub(crate) use self::replaced::Replaced;
 use self::{
     addresses::Addresses,
     bootstrap::PendingBootstrap,

@@ -3,8 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use raft_core::{
-    Bootstrap, Configuration, GroupId, Instant, chunk::SnapshotDigest, client::protocol::Hello,
-    driver::Server, rsm::Format,
+    Bootstrap, Configuration, Instant, client::protocol::Hello, driver::Server, rsm::Format,
 };
 use rand::Rng;
 
@@ -19,6 +18,7 @@ use crate::{
         group::{Caller, Group, Replica, capture_initial},
         loopback::Loopback,
         network::frame::Greeting,
+        settings::group_of,
     },
     store::{Storage, StoreError},
 };
@@ -30,7 +30,7 @@ impl Host {
         (machine, loopback): (F, Loopback<F>),
         (random, unix_ms): (&mut impl Rng, u64),
     ) -> Result<Self> {
-        let id = GroupId(SnapshotDigest::of(settings.cluster.as_bytes()) >> 2);
+        let id = group_of(&settings.cluster);
         let blank = blank_disk((id, own.id), unix_ms, random);
         if own.observer.as_ref().is_some_and(|observer| observer.needs_whole_log()) {
             storage.keep_log_in_memory();

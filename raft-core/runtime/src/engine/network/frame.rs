@@ -14,7 +14,7 @@ use raft_core::{
 use serde::{Deserialize, Serialize};
 
 use super::{Failure, FailureKind};
-use crate::NodeStatus;
+use crate::{NodeStatus, engine::host::Replaced};
 
 /// The first bytes in each direction of a connection.
 pub(in crate::engine) const PREFACE: &[u8; 8] = b"raft-kv1";
@@ -57,6 +57,8 @@ pub(in crate::engine) struct Extension {
     pub(in crate::engine) replicates_addresses: bool,
     pub(in crate::engine) is_disk_low: bool,
     pub(in crate::engine) damage: Option<Damage>,
+    /// The clusters from which the sender's cluster was recovered.
+    pub(in crate::engine) replaced: Vec<Replaced>,
 }
 
 /// A server's report that its data was found corrupt, until its repair is complete.

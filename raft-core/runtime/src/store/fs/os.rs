@@ -62,7 +62,12 @@ impl Fs for OsFs {
     fn open(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
         let file = match self.file(name, false) {
             // A copy of a directory may have read-only files, and most files are only read.
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem
+                ) =>
+            {
                 return Ok(Box::new(OsFile {
                     file: File::open(self.dir.join(name))?,
                     is_read_only: true,

@@ -1,0 +1,63 @@
+//! The subcommands that [`Config::from_args`] offers in addition to running a server.
+
+use std::{io::Write, path::PathBuf};
+
+use raft_core::rsm::Format;
+
+use super::Config;
+use crate::{Error, Maintenance, Result, store::DEFAULT_GAP};
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Task {
+    /// Write a backup of the stopped server in --data
+    Backup { file: PathBuf },
+    /// Check a backup without restoring it
+    Verify { file: PathBuf },
+    /// Prepare the empty directory in --data, so that its server bootstraps a cluster from a backup
+    Restore {
+        file: PathBuf,
+        /// How far to advance the log index, so that fencing tokens keep increasing
+        #[arg(long, default_value_t = DEFAULT_GAP)]
+        gap: u64,
+    },
+    /// Turn the stopped survivors of a lost majority into a new cluster; this may lose writes
+    Recover {
+        /// The data directories of the survivors
+        #[arg(required = true)]
+        directories: Vec<PathBuf>,
+        /// How far to advance the log index, so that fencing tokens keep increasing
+        #[arg(long, default_value_t = DEFAULT_GAP)]
+        gap: u64,
+        /// Print what would be kept and lost, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+impl Task {
+    /// Carries out the subcommand, and prints its result.
+    pub(crate) fn run<F: Format + Send>(self, mut config: Config, machine: F) -> Result<()> {
+        config.server.id = config.id.unwrap_or(config.server.id);
+        let dir = config.directory();
+        let mut maintenance = Maintenance::new().cluster(config.common.settings.cluster);
+        maintenance.store = config.store;
+        let result = match self {
+            Self::Backup { file } => {
+                let backup = maintenance.backup(&dir, &file, machine)?;
+                format!("{}: {backup}; later writes may be missing", file.display())
+            }
+            Self::Verify { file } => {
+                format!("{} is intact: {}", file.display(), maintenance.verify(&file)?)
+            }
+            Self::Restore { file, gap } => maintenance.gap(gap).restore(file, dir)?.to_string(),
+            Self::Recover { directories, gap, dry_run: true } => {
+                maintenance.gap(gap).plan_recovery(&directories)?.to_string()
+            }
+            Self::Recover { directories, gap, dry_run: false } => {
+                maintenance.gap(gap).recover(&directories, machine)?.to_string()
+            }
+        };
+        let printed = writeln!(std::io::stdout(), "{result}");
+        printed.map_err(|error| Error::io("write to standard output", error))
+    }
+}

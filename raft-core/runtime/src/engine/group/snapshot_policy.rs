@@ -1,0 +1,88 @@
+//! The runtime's default rule for taking snapshots.
+
+use raft_core::{Instant, LogIndex, Node};
+
+/// The size of the log below which a snapshot is not worth its syncs, in bytes.
+const LOG_BYTES_MIN: u64 = 16 << 20;
+/// The approximate size of a stored entry without its payload, in bytes.
+const ENTRY_BYTES: u64 = 32;
+/// The pause after a request, which grows by one second per 10 MB of the previous snapshot.
+const PAUSE_NS: u64 = 10_000_000_000;
+const PAUSE_NS_PER_BYTE: u64 = 100;
+
+/// Requests a snapshot when the log after the previous one is larger than that snapshot. Each
+/// snapshot is then paid for by log writes of a similar size, so the total of bytes written is
+/// linear in the data. A rule with a fixed number of entries or bytes would make it quadratic.
+#[derive(Default)]
+pub(super) struct SnapshotPolicy {
+    pub(super) is_out_of_space: bool,
+    /// The snapshot index at the latest request, and the end of the pause after that request.
+    requested: Option<(LogIndex, Instant)>,
+}
+
+impl SnapshotPolicy {
+    /// Returns whether to request a snapshot now.
+    pub(super) fn take_due(&mut self, now: Instant, node: &Node) -> bool {
+        let (Some(newest), options) = (node.snapshot(), node.options()) else { return false };
+        let has_other_rule = options.snapshot_entries > 0
+            || options.snapshot_bytes > 0
+            || options.snapshot_growth > 0;
+        let entries = node.applied().since(newest.index());
+        let log_bytes =
+            node.bytes_since_snapshot().saturating_add(entries.saturating_mul(ENTRY_BYTES));
+        !has_other_rule
+            && entries > 0
+            && self.decide(now, (newest.index(), newest.size_bytes), log_bytes)
+    }
+
+    /// Decides from the index and size of the newest snapshot, and the size of the log after it.
+    fn decide(
+        &mut self,
+        now: Instant,
+        (newest, size_bytes): (LogIndex, u64),
+        log_bytes: u64,
+    ) -> bool {
+        let has_grown = log_bytes > size_bytes.max(LOG_BYTES_MIN);
+        // Deleted data keeps its disk space until a snapshot replaces the files that hold it.
+        let is_due = match self.requested {
+            Some((index, until)) if now < until => has_grown && index != newest,
+            _ => has_grown || self.is_out_of_space,
+        };
+        if is_due {
+            let pause = size_bytes.saturating_mul(PAUSE_NS_PER_BYTE);
+            self.requested = Some((newest, now.plus(pause.saturating_add(PAUSE_NS))));
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_snapshots_of_a_growing_state_total_at_most_twice_its_size() {
+        let (mut policy, mut newest, mut written) = (SnapshotPolicy::default(), 0, 0);
+        for state in (1..=10_000).map(|megabytes| megabytes << 20) {
+            if policy.decide(Instant(0), (LogIndex(newest), newest), state - newest) {
+                (newest, written) = (state, written + state);
+            }
+            assert!(written <= 2 * state && state - newest <= newest.max(LOG_BYTES_MIN));
+        }
+    }
+
+    #[test]
+    fn a_failed_snapshot_is_repeated_only_after_a_pause() {
+        for (is_out_of_space, log_bytes) in [(false, 1 << 30), (true, 1)] {
+            let mut policy = SnapshotPolicy { is_out_of_space, requested: None };
+            let due = [0, 19, 20].map(|seconds| {
+                policy.decide(
+                    Instant(seconds * 1_000_000_000),
+                    (LogIndex(1), 100_000_000),
+                    log_bytes,
+                )
+            });
+            assert_eq!(due, [true, false, true]);
+        }
+    }
+}

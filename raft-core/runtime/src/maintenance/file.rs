@@ -1,0 +1,43 @@
+//! Replacing a backup file atomically.
+
+use std::{io, path::Path};
+
+use tempfile::NamedTempFile;
+
+use crate::{
+    Error, Result,
+    store::{Fs, OsFs, StoreError},
+};
+
+/// A private temporary file that replaces `path` on [`BackupFile::commit`], and is otherwise removed.
+pub(crate) struct BackupFile<'a> {
+    pub(super) path: &'a Path,
+    pub(crate) file: NamedTempFile,
+}
+
+impl<'a> BackupFile<'a> {
+    pub(crate) fn create(path: &'a Path) -> Result<Self> {
+        // A rename would replace a device or a pipe instead of writing to it.
+        if path.metadata().is_ok_and(|found| !found.is_file()) {
+            let why = io::Error::other("it exists and is not a regular file; name another path");
+            return Err(Error::io(format!("write {}", path.display()), why));
+        }
+        let file = tempfile::Builder::new().prefix(".backup-").tempfile_in(Self::directory(path));
+        Ok(Self { path, file: file.map_err(|error| Self::cannot_write(path, error))? })
+    }
+
+    pub(crate) fn commit(self) -> Result<()> {
+        let cannot_write = |error| Self::cannot_write(self.path, error);
+        self.file.as_file().sync_all().map_err(cannot_write)?;
+        self.file.persist(self.path).map_err(|failed| cannot_write(failed.error))?;
+        OsFs::new(Self::directory(self.path))?.sync_dir().map_err(cannot_write)
+    }
+
+    pub(super) fn directory(path: &Path) -> &Path {
+        path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(".".as_ref())
+    }
+
+    pub(super) fn cannot_write(path: &Path, error: io::Error) -> Error {
+        StoreError::io("write", path.display(), error).into()
+    }
+}

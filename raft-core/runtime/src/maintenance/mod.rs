@@ -1,0 +1,220 @@
+//! Backups, restores and disaster recovery on the files of stopped servers.
+
+mod file;
+mod recover;
+mod report;
+
+use std::{
+    io::{Seek, Write},
+    path::Path,
+    sync::Arc,
+};
+
+pub(crate) use file::BackupFile;
+use raft_core::{SnapshotMeta, chunk::SnapshotDigest, rsm::Format};
+pub use report::{Recovery, Restored, Survivor};
+
+use crate::{
+    Backup, Error, Result,
+    engine::{Settings, group_of},
+    shell::with_large_stack,
+    store::{self, BACKUP_MAGIC, Fs, OpenStore, OsFs, Stopped, StoreError},
+};
+
+/// Operations on backups and on the data directories of stopped servers. All of them block.
+/// `docs/OPERATIONS.md` has the procedures.
+///
+/// Where a method takes a `machine`, pass the state machine in its initial state, as for
+/// [`start_with_format`](crate::start_with_format). If the servers use [`start`](crate::start), wrap
+/// it in [`Serde`](raft_core::rsm::Serde).
+///
+/// ```no_run
+/// use raft_runtime::{Maintenance, machines::Kv};
+///
+/// // Only n2 and n3 are left of five servers.
+/// let recovery = Maintenance::new().cluster("kv").recover(&["n2", "n3"], Kv::default())?;
+/// println!("{recovery}");
+/// # Ok::<(), raft_runtime::Error>(())
+/// ```
+#[derive(Debug)]
+#[must_use]
+pub struct Maintenance {
+    cluster: String,
+    gap: u64,
+    pub(crate) store: Option<Box<dyn OpenStore>>,
+}
+
+impl Default for Maintenance {
+    fn default() -> Self {
+        Self { cluster: Settings::default().cluster, gap: store::DEFAULT_GAP, store: None }
+    }
+}
+
+impl Maintenance {
+    /// Creates the default settings.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets the name of the cluster that the directories must belong to. The default is `raft`.
+    pub fn cluster(mut self, name: impl Into<String>) -> Self {
+        self.cluster = name.into();
+        self
+    }
+
+    /// Sets how far a restore or recovery advances the log index and the term. The default is
+    /// [`DEFAULT_GAP`](store::DEFAULT_GAP).
+    ///
+    /// Fencing tokens are log indexes or terms. They keep increasing if the gap exceeds the number
+    /// of entries that the old cluster has written beyond the data that is kept.
+    pub const fn gap(mut self, gap: u64) -> Self {
+        self.gap = gap;
+        self
+    }
+
+    /// Sets the log store. Only a store of your own must be set.
+    pub fn store(mut self, store: impl OpenStore + 'static) -> Self {
+        self.store = Some(Box::new(store));
+        self
+    }
+
+    /// Reads a whole backup and checks its checksums.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read, is not a backup, or is corrupt or truncated.
+    pub fn verify(&self, backup: impl AsRef<Path>) -> Result<Backup> {
+        Ok(Backup::of(&store::verify(backup.as_ref())?))
+    }
+
+    /// Prepares the empty directory `dir`, so that its server bootstraps a cluster from `backup`.
+    /// Do this for every initial member, with the same backup and gap.
+    ///
+    /// # Errors
+    /// Returns an error if the backup is invalid, or if `dir` is not empty or cannot be written.
+    pub fn restore(&self, backup: impl AsRef<Path>, dir: impl AsRef<Path>) -> Result<Restored> {
+        let meta = store::restore_file(backup.as_ref(), dir.as_ref(), self.gap)?;
+        Ok(Restored { backup: Backup::of(&meta), gap: self.gap })
+    }
+
+    /// Writes the state of the stopped server in `dir` to the file `backup`, and leaves `dir` as it
+    /// is. The backup is verified and synced before it replaces an earlier file.
+    ///
+    /// The backup has the server's whole log applied. It lacks the writes that had not reached that
+    /// server, and may contain writes that were never acknowledged.
+    ///
+    /// # Errors
+    /// Returns an error if the server is running, if its data is corrupt or belongs to a cluster of
+    /// another name, or if the file cannot be written.
+    pub fn backup<F: Format + Send>(
+        &self,
+        dir: impl AsRef<Path>,
+        backup: impl AsRef<Path>,
+        machine: F,
+    ) -> Result<Backup> {
+        let (mut node, path) = (self.open(existing(dir.as_ref())?)?, backup.as_ref());
+        let canonical = |path: &Path| path.canonicalize().ok();
+        if canonical(BackupFile::directory(path)) == canonical(dir.as_ref()) {
+            return Err(Error::Config(format!(
+                "{} is inside the data directory {}; write the backup to another directory",
+                path.display(),
+                node.path()
+            )));
+        }
+        let mut out = BackupFile::create(path)?;
+        let meta = with_large_stack(|| write_backup(&mut node, machine, &mut out))??;
+        store::verify(out.file.path())?;
+        out.commit()?;
+        Ok(Backup::of(&meta))
+    }
+
+    /// Returns what [`Maintenance::recover`] would do with these directories, and changes nothing.
+    ///
+    /// # Errors
+    /// Returns an error in the same cases as `recover`.
+    pub fn plan_recovery(&self, dirs: &[impl AsRef<Path>]) -> Result<Recovery> {
+        let nodes = dirs.iter().map(|dir| self.open(existing(dir.as_ref())?));
+        Ok(recover::Plan::new(nodes.collect::<Result<_>>()?, self.gap)?.report())
+    }
+
+    /// Turns the directories of the stopped survivors of a lost majority into those of a new
+    /// cluster, which has the data of the survivor with the most up-to-date log. **Writes that only
+    /// the lost members had stored are lost.**
+    ///
+    /// Afterwards, start the survivors with their usual configuration. If the call fails or is
+    /// interrupted, repeat it with the same arguments.
+    ///
+    /// # Errors
+    /// Returns an error if a server is running, if a directory is corrupt, if the directories do not
+    /// belong to one cluster, or if they still hold a majority of its voters.
+    pub fn recover<F: Format + Send>(
+        &self,
+        dirs: &[impl AsRef<Path>],
+        machine: F,
+    ) -> Result<Recovery> {
+        let dirs = dirs.iter().map(|dir| existing(dir.as_ref()));
+        self.recover_in(dirs.collect::<Result<_>>()?, machine)
+    }
+
+    /// Does the same as [`Maintenance::recover`] on any file system.
+    ///
+    /// # Errors
+    /// Returns an error in the same cases as `recover`.
+    pub fn recover_in<F: Format + Send>(
+        &self,
+        dirs: Vec<Arc<dyn Fs>>,
+        machine: F,
+    ) -> Result<Recovery> {
+        let random = dirs.first().map_or(0, |dir| dir.random());
+        let nodes = dirs.into_iter().map(|dir| self.open(dir)).collect::<Result<_>>()?;
+        let plan = recover::Plan::new(nodes, self.gap)?;
+        with_large_stack(|| plan.run(machine, random))?
+    }
+
+    fn open(&self, fs: Arc<dyn Fs>) -> Result<Stopped<'_>> {
+        let node = Stopped::open(fs, self.store.as_deref())?;
+        // The name also keeps one application from rewriting the data of another.
+        if node.disk.group != group_of(&self.cluster) {
+            return Err(Error::Config(format!(
+                "{} does not belong to a cluster named {}; set the name with --cluster",
+                node.path(),
+                self.cluster
+            )));
+        }
+        Ok(node)
+    }
+}
+
+/// Opens a directory without creating it.
+fn existing(dir: &Path) -> Result<Arc<dyn Fs>> {
+    dir.read_dir().map_err(|error| StoreError::io("open the directory", dir.display(), error))?;
+    Ok(Arc::new(OsFs::new(dir)?))
+}
+
+fn write_backup<F: Format>(
+    node: &mut Stopped<'_>,
+    machine: F,
+    out: &mut BackupFile<'_>,
+) -> Result<SnapshotMeta> {
+    let finished = node.replay(machine)?.finish(node.disk.last.index);
+    let (mut meta, image) = finished.map_err(|why| cannot_serialize(node, why))?;
+    // The header precedes the data but contains its digest, so the data is written twice.
+    let write = || {
+        let mut data = tempfile::tempfile_in(BackupFile::directory(out.path))?;
+        let mut digest = SnapshotDigest::new();
+        for piece in image {
+            digest.update(&piece);
+            data.write_all(&piece)?;
+        }
+        (meta.digest, meta.size_bytes) = (digest.finish(), digest.len_bytes());
+        out.file.write_all(&meta.backup_head(BACKUP_MAGIC))?;
+        data.rewind()?;
+        std::io::copy(&mut data, out.file.as_file_mut())?;
+        Ok(meta)
+    };
+    write().map_err(|error| BackupFile::cannot_write(out.path, error))
+}
+
+fn cannot_serialize(node: &Stopped<'_>, why: raft_core::rsm::FormatError) -> StoreError {
+    let dir = node.path();
+    StoreError::other(format!("cannot serialize the state of {dir}: {why}; fix the state machine"))
+}

@@ -1,0 +1,195 @@
+//! The data directory of a stopped node, which is read without being changed.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use raft_core::{
+    BootId, HardState, Inspection, LogIndex, SnapshotMeta,
+    chunk::SnapshotDigest,
+    driver::{Journal, NOTE_FILE, SnapshotFile, StoredSnapshot},
+    rsm::{self, Replay},
+};
+
+use super::{
+    Fs, FsLock, Memory, OpenStore, Opening, StorageOptions, Store, StoreError, Update,
+    dir::{Dir, PIECE_BYTES},
+    format::{self, FORMAT_FILE, Found},
+    migrate, repair,
+    storage::{self, HOST, is_snapshot},
+};
+
+/// The locked data directory of a node that belongs to a cluster.
+pub(crate) struct Stopped<'a> {
+    dir: Dir,
+    kind: Option<&'a dyn OpenStore>,
+    store: Box<dyn Store>,
+    journal: Journal,
+    pub(crate) disk: Inspection,
+    pub(crate) host_record: Option<Bytes>,
+    _lock: FsLock,
+}
+
+impl<'a> Stopped<'a> {
+    /// Locks the directory, and reads and verifies its log.
+    pub(crate) fn open(
+        fs: Arc<dyn Fs>,
+        kind: Option<&'a dyn OpenStore>,
+    ) -> Result<Self, StoreError> {
+        let dir = Dir(fs);
+        let lock = dir.lock()?;
+        repair::check_markers(&dir)?;
+        let mut store = open_to_read(&dir, kind)?;
+        let groups: Vec<_> = store.groups()?.into_iter().filter(|group| *group != HOST).collect();
+        let [group] = groups[..] else {
+            return Err(unusable(&dir, "it holds no group, or the named groups of a `Runtime`"));
+        };
+        let journal = storage::read_journal(&mut *store, &dir, group, 0)?;
+        let disk = journal.log().inspect().map_err(|why| StoreError::corrupt(dir.0.path(), why))?;
+        if disk.snapshot.is_none() {
+            return Err(unusable(&dir, "its node has not received any data from a cluster"));
+        }
+        let host_record = store.state(HOST)?;
+        Ok(Self { dir, kind, store, journal, disk, host_record, _lock: lock })
+    }
+
+    pub(crate) fn path(&self) -> String {
+        self.dir.0.path()
+    }
+
+    /// Returns the newest intact snapshot, from which the log continues.
+    pub(crate) fn snapshot(&mut self) -> Result<StoredSnapshot, StoreError> {
+        loop {
+            let snapshot = self.journal.snapshot().filter(|_| !self.disk.lacks_data).cloned();
+            let snapshot = snapshot.ok_or_else(|| unusable(&self.dir, "its node is a witness"))?;
+            let Some(file) = snapshot.file() else { return Ok(snapshot) };
+            let mut found = SnapshotDigest::new();
+            self.pieces(&snapshot).try_for_each(|piece| piece.map(|it| found.update(&it)))?;
+            let meta = &snapshot.meta;
+            if (found.len_bytes(), found.finish()) == (meta.size_bytes, meta.digest) {
+                return Ok(snapshot);
+            }
+            self.journal.snapshot_is_damaged().map_err(|_| {
+                let cause = format!("{} is missing or corrupt", self.dir.path(&file.to_string()));
+                unusable(&self.dir, &cause)
+            })?;
+        }
+    }
+
+    /// Iterates over the data of `snapshot`, which is empty if its file is missing.
+    pub(crate) fn pieces(
+        &self,
+        snapshot: &StoredSnapshot,
+    ) -> impl Iterator<Item = Result<Bytes, StoreError>> + use<> {
+        let (dir, name, mut offset) = (self.dir.clone(), snapshot.file(), 0);
+        std::iter::from_fn(move || {
+            let file = dir.find(&name?.to_string()).transpose()?;
+            let piece = file.and_then(|file| file.read_piece(offset)).map(Bytes::from);
+            offset += piece.as_ref().map_or(0, |piece| piece.len() as u64);
+            (!piece.as_ref().is_ok_and(Bytes::is_empty)).then_some(piece)
+        })
+    }
+
+    /// Loads the snapshot into `machine`, and applies the whole log after it.
+    pub(crate) fn replay<F: rsm::Format>(&mut self, machine: F) -> Result<Replay<F>, StoreError> {
+        let (snapshot, dir) = (self.snapshot()?, self.path());
+        let failed = |cause: String| {
+            StoreError::other(format!(
+                "cannot rebuild the state of {dir}: {cause}; use the program that ran the node, \
+                 and fix its state machine if that has failed"
+            ))
+        };
+        let boot = self.journal.log().clone().boot(BootId(1), 0);
+        let pieces = self.pieces(&snapshot).map_while(Result::ok);
+        let replay = catch_unwind(AssertUnwindSafe(|| Replay::new(machine, &boot, pieces)));
+        let replay = replay.map_err(|_| failed("loading the snapshot panicked".into()))?;
+        let mut replay = replay.map_err(|why| failed(why.to_string()))?;
+        while replay.applied() < self.disk.last.index {
+            let next = replay.applied().next();
+            let entries =
+                self.store.read(self.disk.group, next, LogIndex(u64::MAX), PIECE_BYTES)?;
+            if entries.is_empty() {
+                return Err(StoreError::corrupt(&dir, format!("entry {next} is missing")));
+            }
+            catch_unwind(AssertUnwindSafe(|| replay.apply(&entries)))
+                .map_err(|_| failed(format!("entry {} panicked", replay.applied().next())))?
+                .map_err(|why| failed(why.to_string()))?;
+        }
+        Ok(replay)
+    }
+
+    /// Writes a snapshot file that the node ignores until [`Stopped::replace`] refers to it.
+    pub(crate) fn stage(
+        &self,
+        file: SnapshotFile,
+        pieces: impl Iterator<Item = Result<Bytes, StoreError>>,
+    ) -> Result<SnapshotDigest, StoreError> {
+        let mut digest = SnapshotDigest::new();
+        let pieces = pieces.map(|piece| piece.inspect(|piece| digest.update(piece)));
+        self.dir.write(&file.to_string(), pieces)?;
+        Ok(digest)
+    }
+
+    /// Atomically replaces the node's log and hard state with those of a new cluster that starts
+    /// from the snapshot in `file`. `host_record` becomes durable first.
+    pub(crate) fn replace(
+        self,
+        hard_state: HardState,
+        (file, meta): (SnapshotFile, SnapshotMeta),
+        host_record: Bytes,
+    ) -> Result<Self, StoreError> {
+        let Self { dir, kind, store, journal, disk, _lock, .. } = self;
+        drop(store);
+        let mut store = storage::open_store(&dir, kind, StorageOptions::default())?;
+        // A partly received snapshot of the old cluster must not be resumed.
+        dir.remove(NOTE_FILE)?;
+        dir.sync()?;
+        store.save(&[Update { state: Some(host_record.clone()), ..Update::new(HOST) }])?;
+        let snapshot = StoredSnapshot { stage: Some(file.0), meta };
+        let mut journal = journal.start_over(hard_state, snapshot).in_database(0);
+        let state = journal.next_batch().and_then(|batch| batch.changes()?.state.clone());
+        store.save(&[Update { remove: true, state, ..Update::new(disk.group) }])?;
+        store.close()?;
+        let is_obsolete = |name: &&String| is_snapshot(name) && name.parse() != Ok(file);
+        dir.list()?.iter().filter(is_obsolete).try_for_each(|name| dir.remove(name))?;
+        let disk = journal.log().inspect().map_err(StoreError::other)?;
+        let (store, host_record) = (in_memory(&dir)?, Some(host_record));
+        Ok(Self { dir, kind, store, journal, disk, host_record, _lock })
+    }
+}
+
+fn unusable(dir: &Dir, cause: &str) -> StoreError {
+    StoreError::other(format!(
+        "cannot use {}: {cause}; use the directory of another member, or restore a backup",
+        dir.0.path()
+    ))
+}
+
+fn in_memory(dir: &Dir) -> Result<Box<dyn Store>, StoreError> {
+    Memory::new().open(&Opening::new(dir.0.clone(), 0, true))
+}
+
+/// Opens the store without migrating or cleaning the directory. A store writes nothing before its
+/// first save.
+fn open_to_read(dir: &Dir, wanted: Option<&dyn OpenStore>) -> Result<Box<dyn Store>, StoreError> {
+    match Found::read(dir, FORMAT_FILE)? {
+        Some(Found::Current(format)) => {
+            let opening = Opening::new(dir.0.clone(), format.id, false);
+            let opening = Opening { is_migrated: format.is_migrated, ..opening };
+            storage::kind_of(dir, &format.store, wanted)?.open(&opening)
+        }
+        Some(Found::Old(name)) => {
+            storage::kind_of(dir, &name, wanted)?;
+            let mut store = in_memory(dir)?;
+            if let Some(journal) = migrate::load(dir, &name, true)? {
+                migrate::copy(journal, &mut *store)?;
+            }
+            Ok(store)
+        }
+        Some(Found::Newer(version)) => Err(format::newer(dir, version)),
+        Some(Found::Invalid) => Err(dir.corrupt(FORMAT_FILE, "its checksum does not match")),
+        None => Err(unusable(dir, "it has no file FORMAT, so it is not a data directory")),
+    }
+}

@@ -1,0 +1,140 @@
+//! Backups of stopped servers, restores, and recovery from a lost majority.
+
+use std::{collections::BTreeMap, fs, path::Path};
+
+use raft_core::rsm::Serde;
+use raft_runtime::{Admin, Config, Health, Maintenance, NodeId, store::DEFAULT_GAP};
+
+use crate::cluster::{Cluster, Command, Ledger, MOMENT, Query};
+
+fn machine() -> Serde<Ledger> {
+    Serde(Ledger::default())
+}
+
+fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
+    let files = dir.read_dir().unwrap().map(Result::unwrap);
+    files.map(|it| (it.file_name().into_string().unwrap(), fs::read(it.path()).unwrap())).collect()
+}
+
+/// Stops all servers of a cluster of three, after making sure that n3 has the total 7.
+fn stopped_cluster() -> Cluster<Ledger> {
+    let mut cluster = Cluster::ledger(3);
+    cluster.server(1).write(Command::Add(3)).wait().unwrap();
+    cluster.stop(1).unwrap();
+    cluster.server(3).write(Command::Add(4)).wait().unwrap();
+    (2..=3).for_each(|id| cluster.stop(id).unwrap());
+    cluster
+}
+
+#[test]
+fn a_survivor_becomes_a_cluster_that_stops_the_lost_members() {
+    let mut cluster = stopped_cluster();
+    let (maintenance, dirs) = (Maintenance::new(), [cluster.data(3)]);
+    let majority = maintenance.recover(&[cluster.data(2), cluster.data(3)], machine());
+    assert!(majority.unwrap_err().to_string().contains("majority"));
+    let foreign = Maintenance::new().cluster("other").recover(&dirs, machine());
+    assert!(foreign.unwrap_err().to_string().contains("--cluster"));
+    let before = contents(&dirs[0]);
+    assert!(!maintenance.plan_recovery(&dirs).unwrap().is_done);
+    assert_eq!(contents(&dirs[0]), before);
+
+    let recovery = maintenance.recover(&dirs, machine()).unwrap();
+    assert_eq!(
+        (&recovery.members, &recovery.lost),
+        (&vec![NodeId(3)], &vec![NodeId(1), NodeId(2)])
+    );
+    cluster.run(3);
+    assert!(maintenance.recover(&dirs, machine()).unwrap_err().to_string().contains("stop it"));
+    assert_eq!(cluster.server(3).write(Command::Add(1)).wait().unwrap(), 8);
+    let term = cluster.server(3).leadership().wait().unwrap().term();
+    assert!(term.0 > recovery.kept.term.0 + DEFAULT_GAP);
+
+    cluster.run(2);
+    let why = cluster.server(2).stopped().wait().unwrap_err().to_string();
+    assert!(why.contains("a recovery has replaced this cluster"), "{why}");
+    let _halted = cluster.stop(2);
+
+    // A member that joins later also stops the old ones.
+    fs::remove_dir_all(cluster.data(2)).unwrap();
+    let seed = cluster.address(3);
+    cluster.run_with(2, |config| config.join([seed]));
+    cluster.until(|| cluster.server(3).admin().transfer_to(2).wait().is_ok());
+    assert_eq!(cluster.server(2).write(Command::Add(1)).wait().unwrap(), 9);
+    cluster.stop(3).unwrap();
+    cluster.run(1);
+    let why = cluster.server(1).stopped().wait().unwrap_err().to_string();
+    assert!(why.contains("n2 reports that a recovery"), "{why}");
+}
+
+#[test]
+fn the_backup_of_a_directory_has_its_log_and_needs_equal_gaps() {
+    let old = stopped_cluster();
+    let (dir, file) = (old.data(3), old.data(0));
+    let before = contents(&dir);
+    let backup = Maintenance::new().backup(&dir, &file, machine()).unwrap();
+    assert!(Maintenance::new().backup(&dir, dir.join("FORMAT"), machine()).is_err());
+    assert_eq!(contents(&dir), before);
+    assert_eq!(Maintenance::new().verify(&file).unwrap(), backup);
+
+    let mut cluster = Cluster::<Ledger>::stopped(2, raft_runtime::start);
+    let restore = |dir, gap| Maintenance::new().gap(gap).restore(&file, dir);
+    assert!(restore(cluster.data(1), u64::MAX).is_err() && !cluster.data(1).exists());
+    restore(cluster.data(1), 500).unwrap();
+    restore(cluster.data(2), 501).unwrap();
+    (1..=2).for_each(|id| cluster.run(id));
+    assert!(cluster.server(1).write(Command::Add(1)).timeout(MOMENT).wait().is_err());
+    assert_eq!(cluster.server(1).health().wait().unwrap(), Health::NotMember);
+    cluster.stop(2).unwrap();
+    fs::remove_dir_all(cluster.data(2)).unwrap();
+    restore(cluster.data(2), 500).unwrap();
+    cluster.run(2);
+    assert_eq!(cluster.server(2).read(Query::Total).wait().unwrap(), 7);
+    let (_, next) = cluster.server(2).admin().backup_to(Vec::new()).wait().unwrap();
+    assert!(next.index.0 > backup.index.0 + 500);
+
+    let mut bytes = fs::read(&file).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&file, bytes).unwrap();
+    assert!(Maintenance::new().verify(&file).unwrap_err().to_string().contains("corrupt"));
+}
+
+#[test]
+fn the_backup_of_a_directory_leaves_out_a_skipped_command() {
+    let mut cluster = Cluster::ledger(1);
+    let (server, file) = (cluster.server(1), cluster.data(0));
+    server.write(Command::Add(5)).wait().unwrap();
+    assert!(server.write(Command::Panic).timeout(MOMENT).wait().is_err());
+    let failed = |admin: &Admin| admin.status().wait().ok()?.pop()?.status.ok()?.failed_entry;
+    cluster.until(|| failed(&server.admin()).is_some());
+    let entry = failed(&server.admin()).unwrap();
+    drop(server);
+    cluster.stop(1).unwrap();
+    let poisoned = Maintenance::new().backup(cluster.data(1), &file, machine()).unwrap_err();
+    assert!(
+        poisoned.to_string().contains(&format!("entry {} panicked", entry.index)),
+        "{poisoned}"
+    );
+
+    cluster.run(1);
+    let admin = cluster.server(1).admin();
+    cluster.until(|| failed(&admin).is_some());
+    let _the_server_may_stop_first = admin.skip(entry.index, entry.digest).wait();
+    assert!(cluster.server(1).stopped().wait().is_err());
+    let _halted = cluster.stop(1);
+    Maintenance::new().backup(cluster.data(1), &file, machine()).unwrap();
+}
+
+#[test]
+fn a_server_without_space_takes_a_snapshot_to_drop_its_log() {
+    let mut cluster = Cluster::ledger(1);
+    cluster.server(1).write(Command::Add(1)).wait().unwrap();
+    cluster.stop(1).unwrap();
+    let dir = cluster.data(1);
+    let has_snapshot = || {
+        let mut names = dir.read_dir().unwrap().map(|it| it.unwrap().file_name());
+        names.any(|name| name.to_string_lossy().starts_with("snapshot-"))
+    };
+    assert!(!has_snapshot());
+    cluster.run_with(1, |config: Config| config.storage_options(|it| it.reserve_bytes = u64::MAX));
+    cluster.until(has_snapshot);
+}

@@ -1,0 +1,161 @@
+//! Building snapshot data without a running node, for backups and disaster recovery.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::{
+    codec::{Codec, Reader},
+    error::{ImageError, Stop},
+    format::{Format, FormatError},
+    image::{Image, Incoming, Preamble},
+    pieces::SUM_BYTES,
+    state::State,
+};
+use crate::{
+    Boot, Entries, EntryKind, LogIndex, Settings, SnapshotMeta, chunk::SnapshotDigest,
+    log::skips::decode_skip,
+};
+
+/// Applies the log of a stopped node to its snapshot.
+///
+/// A stopped node does not know which of its last entries are committed, so the result may include
+/// commands that the group never committed. Use it only to start a new group.
+pub struct Replay<M: Format> {
+    state: State<M>,
+    /// The metadata as of the last applied entry, except for the configuration.
+    meta: SnapshotMeta,
+    skipped: Vec<LogIndex>,
+}
+
+impl<M: Format> Replay<M> {
+    /// Loads the snapshot of `boot` from `pieces` into `machine`, which is in its initial state.
+    ///
+    /// # Errors
+    /// Returns an [`ImageError`] if `boot` has no snapshot or `pieces` is not its data.
+    pub fn new(
+        machine: M,
+        boot: &Boot,
+        pieces: impl IntoIterator<Item = Bytes>,
+    ) -> Result<Self, ImageError> {
+        let meta = boot.snapshot.as_deref().cloned().filter(|meta| !meta.lacks_data());
+        let (meta, mut state) = (meta.ok_or(ImageError::Damaged)?, State::new(machine));
+        match meta.size_bytes {
+            0 => state.begin_at(&meta),
+            size => state.load(Incoming(pieces.into_iter(), size), meta.machine_id, &meta)?,
+        }
+        let skips = boot.marks.iter().filter(|(_, entry)| entry.kind == EntryKind::SKIP);
+        let skipped = skips.filter_map(|(_, entry)| Some(decode_skip(entry.payload.clone())?.0));
+        Ok(Self { state, meta, skipped: skipped.collect() })
+    }
+
+    /// Returns the index of the last applied entry.
+    #[must_use]
+    pub const fn applied(&self) -> LogIndex {
+        self.meta.index()
+    }
+
+    /// Applies `entries`, which must follow the last applied entry.
+    ///
+    /// # Errors
+    /// Returns the reason why the state machine cannot apply an entry.
+    pub fn apply(&mut self, entries: &Entries) -> Result<(), Stop> {
+        for at in entries.iter() {
+            self.state.apply(at, self.skipped.contains(&at.position.index))?;
+            self.state.effects.ended.clear();
+            if at.entry.kind == EntryKind::SETTINGS
+                && let Ok(settings) = Settings::decode(at.entry.payload.clone())
+            {
+                self.meta.settings = settings;
+            }
+            (self.meta.position, self.meta.stamp) = (at.position, at.entry.stamp);
+        }
+        Ok(())
+    }
+
+    /// Returns the state as snapshot data for the log index `index`, which may be above the last
+    /// applied one. The metadata has that index and the newest settings. Its configuration is still
+    /// that of the loaded snapshot, and the caller must fill in its digest and size.
+    ///
+    /// # Errors
+    /// Returns a [`FormatError`] if the state cannot be serialized.
+    pub fn finish(mut self, index: LogIndex) -> Result<(SnapshotMeta, Image<M>), FormatError> {
+        (self.state.index, self.meta.position.index) = (index, index);
+        let image = Image::of(&self.state, self.meta.machine_id)?;
+        Ok((self.meta, image))
+    }
+}
+
+/// Converts snapshot data so that it belongs to another log index, without decoding the state.
+///
+/// The conversion replaces the data's checksum, so the caller must verify the original's digest.
+#[derive(Debug)]
+pub struct Renumbering {
+    index: LogIndex,
+    /// The number of bytes of the original that are still expected before its checksum.
+    left: u64,
+    digest: SnapshotDigest,
+}
+
+impl Renumbering {
+    /// Prepares to move snapshot data of `size_bytes` bytes to `index`.
+    #[must_use]
+    pub fn new(size_bytes: u64, index: LogIndex) -> Self {
+        let left = size_bytes.saturating_sub(SUM_BYTES as u64);
+        Self { index, left, digest: SnapshotDigest::new() }
+    }
+
+    /// Converts the next piece. The first piece must have at least 32 bytes, or all of the data.
+    ///
+    /// # Errors
+    /// Returns [`ImageError::Damaged`] if the first piece is not the start of snapshot data.
+    pub fn convert(&mut self, mut piece: Bytes) -> Result<Vec<u8>, ImageError> {
+        let (mut out, is_first) = (Vec::new(), self.digest.len_bytes() == 0);
+        piece.truncate(usize::try_from(self.left).unwrap_or(usize::MAX));
+        self.left = self.left.saturating_sub(piece.len() as u64);
+        let mut rest = Reader::new(&piece);
+        if is_first {
+            let damaged = |_| ImageError::Damaged;
+            rest.read::<Preamble>().map_err(damaged)?.write(&mut out);
+            let machine_id: u64 = rest.read().map_err(damaged)?;
+            machine_id.write(&mut out);
+            let _old_index = rest.read::<LogIndex>().map_err(damaged)?;
+            self.index.write(&mut out);
+        }
+        out.extend_from_slice(rest.as_slice());
+        self.digest.update(&out);
+        if self.left == 0 && !piece.is_empty() {
+            let sum = self.digest.finish().to_le_bytes();
+            self.digest.update(&sum);
+            out.extend_from_slice(&sum);
+        }
+        Ok(out)
+    }
+
+    /// Returns the digest and size of the converted pieces.
+    #[must_use]
+    pub const fn digest(&self) -> &SnapshotDigest {
+        &self.digest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rsm::{Plain, machines::Counter};
+
+    #[test]
+    fn renumbered_data_equals_data_that_was_written_for_the_new_index() {
+        let image = |index| {
+            Image::founding(Plain(Counter::default()), 9, LogIndex(index)).unwrap().into_bytes()
+        };
+        let (old, new) = (image(5), image(1 << 40));
+        for cut in 16..=old.len() {
+            let mut renumbering = Renumbering::new(old.len() as u64, LogIndex(1 << 40));
+            let pieces = [old.slice(..cut), old.slice(cut..)];
+            assert_eq!(pieces.map(|it| renumbering.convert(it).unwrap()).concat(), new, "{cut}");
+            assert_eq!(renumbering.digest().finish(), SnapshotDigest::of(&new));
+        }
+        assert!(Renumbering::new(40, LogIndex(1)).convert([0; 40].to_vec().into()).is_err());
+    }
+}
