@@ -22,6 +22,14 @@ const PIECE_BYTES: usize = 64 << 10;
 
 type Page<K, V> = Arc<Vec<(K, V)>>;
 
+/// Inserts into a page, which grows in small steps because doubling would waste much of it.
+fn insert_sparingly<T>(page: &mut Vec<T>, place: usize, entry: T) {
+    if page.len() == page.capacity() {
+        page.reserve_exact(PAGE.saturating_sub(page.len()).min(PAGE / 8));
+    }
+    page.insert(place, entry);
+}
+
 /// A sorted map stored in shared, non-empty pages.
 #[derive(Clone, Debug)]
 pub(super) struct Pages<K, V> {
@@ -96,17 +104,22 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         if place == 0 {
             *first = key.clone();
         }
-        entries.insert(place, (key, make(None)));
+        let entry = (key, make(None));
         self.len = self.len.saturating_add(1);
-        if entries.len() > PAGE {
-            // When appending at the end, split so that the old page stays full.
-            let cut = if place >= PAGE { PAGE } else { PAGE / 2 };
-            let upper = entries.split_off(cut);
-            // The insertion has doubled the capacity, which a page never needs.
-            entries.shrink_to(PAGE);
-            if let Some((first, _)) = upper.first() {
-                self.pages.insert(at.saturating_add(1), (first.clone(), Arc::new(upper)));
-            }
+        if entries.len() < PAGE {
+            insert_sparingly(entries, place, entry);
+            return None;
+        }
+        // Split first, so that the page never needs more capacity. When appending at the end, the
+        // old page stays full.
+        let cut = if place >= PAGE { PAGE } else { PAGE / 2 };
+        let mut upper = entries.split_off(cut);
+        match place.checked_sub(cut) {
+            Some(place) => insert_sparingly(&mut upper, place, entry),
+            None => entries.insert(place, entry),
+        }
+        if let Some((first, _)) = upper.first() {
+            self.pages.insert(at.saturating_add(1), (first.clone(), Arc::new(upper)));
         }
         None
     }
