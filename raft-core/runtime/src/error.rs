@@ -4,7 +4,7 @@ use std::{fmt, io, sync::Arc};
 
 use raft_core::{
     client::{Never, SessionEnd},
-    rsm::{NotArmed, Refusal},
+    rsm::{DatabaseError, NotArmed, Refusal},
 };
 
 use crate::store::StoreError;
@@ -34,6 +34,9 @@ pub enum Error {
     /// The data directory cannot be used.
     #[error(transparent)]
     Store(Arc<StoreError>),
+    /// The database of a state machine on disk has failed, or does not fit the log.
+    #[error(transparent)]
+    Database(DatabaseError),
     /// The server cannot continue, for the given reason.
     #[error("the server has halted: {0}")]
     Halted(String),
@@ -98,7 +101,10 @@ impl Error {
 
 impl From<StoreError> for Error {
     fn from(error: StoreError) -> Self {
-        Self::Store(Arc::new(error))
+        match error {
+            StoreError::Database(error) => Self::Database(error),
+            error => Self::Store(Arc::new(error)),
+        }
     }
 }
 

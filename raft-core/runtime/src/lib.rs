@@ -19,7 +19,7 @@
 //! |---|---|
 //! | `io` (default) | [`start`], [`connect`], TCP and the real file system. Without it, only the simulator can run a server. |
 //! | `tls` | Mutual TLS, and the creation of certificates. |
-//! | `redb` | A log store in the embedded database redb. |
+//! | `redb` | A log store and the key-value state machine `DiskKv` in the embedded database redb. |
 
 /// Runs the examples in the README as doctests.
 #[cfg(doctest)]
@@ -36,6 +36,11 @@ struct Tutorial;
 #[doc = include_str!("../../../docs/GROUPS.md")]
 struct Groups;
 
+/// Runs the examples about state on disk as doctests.
+#[cfg(all(doctest, feature = "redb"))]
+#[doc = include_str!("../../../docs/ON-DISK.md")]
+struct OnDiskManual;
+
 #[cfg(feature = "io")]
 mod config;
 #[doc(hidden)]
@@ -44,6 +49,7 @@ mod error;
 mod handle;
 #[cfg(feature = "io")]
 mod maintenance;
+mod on_disk;
 #[cfg(feature = "io")]
 mod recorder;
 #[cfg(feature = "io")]
@@ -64,12 +70,17 @@ pub use handle::{
 };
 #[cfg(feature = "io")]
 pub use maintenance::{Maintenance, Recovery, Restored, Survivor};
+#[cfg(feature = "redb")]
+pub use on_disk::DiskKv;
+pub use on_disk::{DiskMachine, DiskResult, OnDisk};
 pub use raft_core::{
     self, ConfigAction, ConfigChange, LogIndex, NodeId, ReadLevel, Role, Term,
     client::{Never, SessionEnd},
-    rsm::{Applying, Format, Limits, Machine, Plain, Scope, SessionId, machines},
+    rsm::{Applying, DatabaseError, Format, Limits, Machine, Plain, Scope, SessionId, machines},
 };
 #[cfg(feature = "io")]
 pub use recorder::Recorder;
 #[cfg(feature = "io")]
-pub use shell::{UntilSignal, connect, connect_with, log_to_stderr, start, start_with_format};
+pub use shell::{
+    UntilSignal, connect, connect_with, log_to_stderr, start, start_on_disk, start_with_format,
+};

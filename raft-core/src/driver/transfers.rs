@@ -245,12 +245,33 @@ impl Transfers {
     /// Starts the transfer that an [`crate::Output::SendSnapshot`] requests, unless one to that
     /// peer is already running in the same term.
     pub fn send(&mut self, now: Instant, send: SendSnapshot) {
+        self.send_file(now, send, None);
+    }
+
+    /// Returns whether a transfer to the peer of `send` is running in the term of `send`.
+    #[cfg(feature = "rsm")]
+    pub(crate) fn is_sending(&self, send: &SendSnapshot) -> bool {
+        self.senders.iter().any(|it| it.to() == send.to && it.stream().term == send.term)
+    }
+
+    #[cfg(feature = "rsm")]
+    pub(crate) fn is_reading(&self, file: SnapshotFile) -> bool {
+        self.sources.iter().any(|source| source.file == Some(file))
+    }
+
+    /// Starts a transfer like [`Transfers::send`]. Without a `file`, the journal supplies it.
+    pub(crate) fn send_file(
+        &mut self,
+        now: Instant,
+        send: SendSnapshot,
+        file: Option<SnapshotFile>,
+    ) {
         // Replace only a transfer from another term. A repeated request continues the existing one.
         self.senders.retain(|sender| sender.to() != send.to || sender.stream().term == send.term);
         if self.senders.iter().all(|sender| sender.to() != send.to) {
             let (to, meta, digest) = (send.to, send.meta.clone(), SnapshotDigest::new());
             self.sources.retain(|source| source.to != to);
-            self.sources.push(Source { to, meta, file: None, digest });
+            self.sources.push(Source { to, meta, file, digest });
             self.senders.push(ChunkSender::new(self.options, self.me, send, now));
         }
     }

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use super::{format::FormatError, machine::HostFailure};
+use super::{checkpoint::DatabaseError, format::FormatError, machine::HostFailure};
 use crate::{storage::recover::BootError, types::LogIndex, wire::CursorError};
 
 /// The reason why a state machine has stopped applying entries. The node continues to vote and
@@ -185,6 +185,14 @@ pub enum StartError {
         /// The value of `Boot::applied`.
         applied: LogIndex,
     },
+    /// The database of a state machine on disk has failed, or does not fit the log.
+    Database(DatabaseError),
+}
+
+impl From<DatabaseError> for StartError {
+    fn from(error: DatabaseError) -> Self {
+        Self::Database(error)
+    }
 }
 
 impl From<ImageError> for StartError {
@@ -209,6 +217,7 @@ impl fmt::Display for StartError {
                  `None` to `Replica::boot`",
             ),
             Self::Image(error) => error.fmt(f),
+            Self::Database(error) => error.fmt(f),
             Self::Applied { applied } => {
                 write!(
                     f,

@@ -87,6 +87,9 @@ pub enum Event<M: Format> {
     Load(Box<SnapshotMeta>),
     /// The state machine has stopped applying entries. Emitted once per stop.
     Stopped(Stop),
+    /// The database of a state machine on disk has finished a job.
+    #[doc(hidden)]
+    Database(super::DatabaseEvent),
 }
 
 /// A snapshot that the driver must write.
@@ -135,6 +138,7 @@ where
             Self::Save(save) => write!(f, "Save({})", save.meta.index()),
             Self::Unwritable(error) => write!(f, "Unwritable({error:?})"),
             Self::Load(meta) => write!(f, "Load({})", meta.index()),
+            Self::Database(event) => event.fmt(f),
             Self::Stopped(stop) => write!(f, "Stopped({stop:?})"),
         }
     }

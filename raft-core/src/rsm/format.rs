@@ -6,6 +6,7 @@ use core::{fmt, iter::Once};
 use bytes::Bytes;
 
 use super::{
+    checkpoint::Database,
     codec::{Codec, Reader},
     machine::{Applying, HostFailure, Machine, SessionId},
     pieces::Pieces,
@@ -23,6 +24,10 @@ use crate::wire::CursorError;
 pub trait Format: Machine + Sized {
     /// A point-in-time copy of the state, which yields its serialized form in pieces of any size.
     type Capture: Iterator<Item = Bytes> + Send + 'static;
+
+    /// Whether the state is in the database that [`Format::on_disk_database`] returns.
+    #[doc(hidden)]
+    const IS_ON_DISK: bool = false;
 
     /// Appends the encoding of `command` to `out`.
     ///
@@ -88,6 +93,18 @@ pub trait Format: Machine + Sized {
         state: &mut Pieces<'_>,
     ) -> Result<(), FormatError> {
         self.restore(version, state.rest()?)
+    }
+
+    /// Returns the database of a state machine on disk.
+    #[doc(hidden)]
+    fn on_disk_database(&mut self) -> Option<&mut dyn Database> {
+        None
+    }
+
+    /// Returns the failure that has made `capture` end early, if any.
+    #[doc(hidden)]
+    fn capture_failure(_capture: &Self::Capture) -> Option<HostFailure> {
+        None
     }
 }
 
@@ -165,6 +182,10 @@ macro_rules! wrapped {
             command: Self::Command,
         ) -> Result<Self::Reply, HostFailure> {
             self.0.try_apply(at, command)
+        }
+
+        fn try_query(&self, query: Self::Query) -> Result<Self::Answer, HostFailure> {
+            self.0.try_query(query)
         }
 
         fn session_ended(&mut self, at: &Applying, session: SessionId) {

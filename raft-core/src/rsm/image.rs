@@ -14,6 +14,7 @@ use super::{
     error::ImageError,
     format::{Format, FormatError},
     limits::Limits,
+    machine::HostFailure,
     pieces::Pieces,
     sessions::{Sessions, SessionsSnapshot},
     state::State,
@@ -54,12 +55,43 @@ struct Extension {
 
 codec!(struct Extension { addresses, suspension });
 
+/// The part of an image that precedes the application's state.
+pub(super) struct Prefix {
+    head: Head,
+    extension: Extension,
+    sessions: SessionsSnapshot,
+}
+
+impl Prefix {
+    pub(super) fn of<M>(state: &State<M>, machine_id: u64, written_by: u32) -> Self {
+        let State { index, clock, version, limits, .. } = *state;
+        let extension = Extension {
+            addresses: BTreeMap::clone(&state.addresses),
+            suspension: state.timer.suspension,
+        };
+        let head = Head { machine_id, index, clock, written_by, version, limits };
+        Self { head, extension, sessions: state.sessions.freeze() }
+    }
+
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
+        let is_extended = self.extension != Extension::default();
+        Preamble(if is_extended { EXTENDED } else { BASIC }).write(out);
+        self.head.write(out);
+        if is_extended {
+            self.extension.write(out);
+        }
+        self.sessions.write(out);
+    }
+}
+
 /// The snapshot data of a state machine and its sessions at one index.
 ///
 /// Iterate over it and write the pieces in order. It is independent of the live state machine,
 /// which keeps running meanwhile.
 pub struct Image<M: Format> {
-    head: Option<(Head, Extension, SessionsSnapshot)>,
+    prefix: Option<Prefix>,
+    /// The encoded prefix, which an image of a database has instead of `prefix`.
+    stored_prefix: Option<Bytes>,
     state: M::Capture,
     digest: SnapshotDigest,
     done: bool,
@@ -81,21 +113,22 @@ impl<M: Format> Image<M> {
             Some(capture) => (state.version, capture),
             None => (M::VERSION, state.machine.capture()?),
         };
-        let head = Head {
-            machine_id,
-            index: state.index,
-            clock: state.clock,
-            written_by,
-            version: state.version,
-            limits: state.limits,
-        };
-        let extension = Extension {
-            addresses: BTreeMap::clone(&state.addresses),
-            suspension: state.timer.suspension,
-        };
         Ok(Self {
-            head: Some((head, extension, state.sessions.freeze())),
+            prefix: Some(Prefix::of(state, machine_id, written_by)),
+            stored_prefix: None,
             state: capture,
+            digest: SnapshotDigest::new(),
+            done: false,
+        })
+    }
+
+    /// Captures the latest commit of a state machine on disk, whose checkpoint contains `prefix`.
+    pub(super) fn of_commit(machine: &M, prefix: Bytes) -> Option<Self> {
+        let (_, head): (Preamble, Head) = Reader::new(&prefix).read().ok()?;
+        Some(Self {
+            prefix: None,
+            stored_prefix: Some(prefix),
+            state: machine.capture_as(head.written_by)?,
             digest: SnapshotDigest::new(),
             done: false,
         })
@@ -120,6 +153,12 @@ impl<M: Format> Image<M> {
         self.done.then_some(SnapshotTaken { id, digest, size_bytes })
     }
 
+    /// Returns the failure of a database that has made the data end early, without its checksum.
+    #[doc(hidden)]
+    pub fn failure(&self) -> Option<HostFailure> {
+        M::capture_failure(&self.state)
+    }
+
     /// Concatenates the remaining pieces into one buffer.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
@@ -133,18 +172,13 @@ impl<M: Format> Iterator for Image<M> {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
-        let piece = if let Some((head, extension, sessions)) = self.head.take() {
-            let is_extended = extension != Extension::default();
-            let mut out = Preamble(if is_extended { EXTENDED } else { BASIC }).to_bytes();
-            head.write(&mut out);
-            if is_extended {
-                extension.write(&mut out);
-            }
-            sessions.write(&mut out);
+        let piece = if let Some(prefix) = self.prefix.take() {
+            let mut out = Vec::new();
+            prefix.write(&mut out);
             out.into()
-        } else if let Some(piece) = self.state.next() {
+        } else if let Some(piece) = self.stored_prefix.take().or_else(|| self.state.next()) {
             piece
-        } else if !self.done {
+        } else if !self.done && self.failure().is_none() {
             self.done = true;
             Bytes::copy_from_slice(&self.digest.finish().to_le_bytes())
         } else {
@@ -196,16 +230,18 @@ impl<M: Format> State<M> {
         meta: &SnapshotMeta,
     ) -> Result<(), ImageError> {
         let mut from = Pieces::of_image(&mut pieces, size_bytes);
-        let result = self.decode(&mut from, machine_id, meta);
+        let result = self.decode(&mut from, machine_id, meta, M::restore_from_pieces);
         // Corruption can look like any other error.
         result.map_err(|error| if from.is_intact() { error } else { ImageError::Damaged })
     }
 
-    fn decode(
+    /// Reads a [`Prefix`], and lets `restore` read the application's state from the rest.
+    pub(super) fn decode(
         &mut self,
         from: &mut Pieces<'_>,
         machine_id: u64,
         meta: &SnapshotMeta,
+        restore: impl FnOnce(&mut M, u32, &mut Pieces<'_>) -> Result<(), FormatError>,
     ) -> Result<(), ImageError> {
         let (index, damaged) = (meta.index(), |_| ImageError::Damaged);
         let Preamble(format) = from.read().map_err(damaged)?;
@@ -227,7 +263,7 @@ impl<M: Format> State<M> {
             if format == EXTENDED { from.read().map_err(damaged)? } else { Extension::default() };
         let sessions = Sessions::read(from).map_err(damaged)?;
         self.is_torn = true;
-        self.machine.restore_from_pieces(head.written_by, from).map_err(ImageError::State)?;
+        restore(&mut self.machine, head.written_by, from).map_err(ImageError::State)?;
         if !from.is_intact() {
             return Err(ImageError::Damaged);
         }

@@ -85,6 +85,15 @@ pub trait Machine {
         Ok(self.apply(at, command))
     }
 
+    /// Evaluates a query, for a state machine that depends on external resources. The default calls
+    /// `query`.
+    ///
+    /// # Errors
+    /// Return a [`HostFailure`] in the same cases as from [`Machine::try_apply`].
+    fn try_query(&self, query: Self::Query) -> Result<Self::Answer, HostFailure> {
+        Ok(self.query(query))
+    }
+
     /// Called when a session ends, so that the state machine can release what the session owned,
     /// such as locks.
     fn session_ended(&mut self, _at: &Applying, _session: SessionId) {}

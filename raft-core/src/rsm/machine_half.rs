@@ -11,12 +11,13 @@ use alloc::{
 use bytes::Bytes;
 
 use super::{
+    checkpoint::{DatabaseEvent, Owner, export},
     error::{ImageError, Stop},
     event::{Event, Save},
     event_queue::EventQueue,
     format::Format,
     image::{Image, Incoming},
-    machine::Applying,
+    machine::{Applying, HostFailure},
     ran::UnreportedCommands,
     response::Response,
     state::State,
@@ -32,6 +33,11 @@ use crate::{
 pub struct Job<M: Format>(pub(super) Task<M>);
 
 impl<M: Format> Job<M> {
+    /// Creates the job that exports the latest commit of a database, which includes `index`.
+    pub(crate) const fn export(index: LogIndex) -> Self {
+        Self(Task::Export(index))
+    }
+
     /// Returns the node output that this job carries out, for scheduling or measurement, or `None`
     /// for other jobs such as reads. Entries are shared, not copied.
     #[must_use]
@@ -40,7 +46,7 @@ impl<M: Format> Job<M> {
             Task::Apply(apply) => Output::Apply(apply.clone()),
             Task::Capture { id, meta } => Output::TakeSnapshot { id: *id, meta: meta.clone() },
             Task::Install(meta) => Output::InstallSnapshot(meta.clone()),
-            Task::Answer(_) | Task::Lead(_) | Task::Unwatch(_) => return None,
+            Task::Export(_) | Task::Answer(_) | Task::Lead(_) | Task::Unwatch(_) => return None,
         })
     }
 }
@@ -51,6 +57,7 @@ pub(super) enum Task<M: Format> {
         id: SnapshotId,
         meta: Box<SnapshotMeta>,
     },
+    Export(LogIndex),
     Install(Box<SnapshotMeta>),
     Answer(ReadyQuery<M>),
     /// Sets the term in which the node is leader and accepts requests, or `None` if it does not.
@@ -125,6 +132,7 @@ pub struct Report {
 pub struct MachineHalf<M: Format> {
     state: State<M>,
     machine_id: u64,
+    owner: Owner,
     /// The call in progress. If it is still set on entry to a method, that call panicked.
     active_call: Option<Call>,
     current: Option<Apply>,
@@ -148,10 +156,11 @@ pub struct MachineHalf<M: Format> {
 }
 
 impl<M: Format> MachineHalf<M> {
-    pub(super) fn new(state: State<M>, machine_id: u64) -> Self {
+    pub(super) fn new(state: State<M>, machine_id: u64, owner: Owner) -> Self {
         Self {
             state,
             machine_id,
+            owner,
             active_call: None,
             current: None,
             loading: None,
@@ -250,6 +259,7 @@ impl<M: Format> MachineHalf<M> {
         self.state.load(image, self.machine_id, meta)?;
         self.has_changed = true;
         (self.loading, self.stopped) = (None, None);
+        self.commit(meta);
         self.run_queued();
         Ok(())
     }
@@ -307,6 +317,41 @@ impl<M: Format> MachineHalf<M> {
         self.stopped.as_ref()
     }
 
+    /// Returns the failure of the state machine's database. Discard all events after a failure.
+    #[doc(hidden)]
+    pub fn database_failure(&mut self) -> Option<HostFailure> {
+        self.state.machine.on_disk_database()?.failure()
+    }
+
+    /// Commits the database, if there is one, or stops the state machine. Returns whether the
+    /// commit has succeeded.
+    fn commit(&mut self, meta: &SnapshotMeta) -> bool {
+        let committed = self.state.commit(self.owner, meta);
+        committed.map_err(|failure| self.stop_after_failure(failure)).is_ok()
+    }
+
+    #[cold]
+    fn stop_after_failure(&mut self, failure: HostFailure) {
+        self.stop(Stop::Host { index: self.state.index.next(), failure });
+    }
+
+    /// Takes a snapshot of a state machine on disk, which only needs a commit.
+    fn checkpoint(&mut self, id: SnapshotId, meta: Box<SnapshotMeta>) {
+        if self.commit(&meta) {
+            self.events.push_back(Event::Database(DatabaseEvent::Committed(id, meta)));
+        } else {
+            self.lost = Some(id);
+        }
+    }
+
+    fn export(&mut self, index: LogIndex) {
+        let event = match export(&mut self.state.machine, self.owner) {
+            Some(save) if save.meta.index() >= index => Event::Save(Box::new(save)),
+            _ => Event::Database(DatabaseEvent::NotExported),
+        };
+        self.events.push_back(event);
+    }
+
     fn execute(&mut self, task: Task<M>) {
         if self.stopped.is_some() {
             match task {
@@ -320,6 +365,8 @@ impl<M: Format> MachineHalf<M> {
         match task {
             Task::Apply(apply) => self.apply(apply),
             Task::Install(meta) => self.request_snapshot(meta),
+            Task::Export(index) => self.export(index),
+            Task::Capture { id, meta } if M::IS_ON_DISK => self.checkpoint(id, meta),
             Task::Capture { id, meta } => {
                 self.active_call = Some(Call::Capture(id));
                 let image = Image::of(&self.state, self.machine_id);
@@ -346,12 +393,15 @@ impl<M: Format> MachineHalf<M> {
         let armed = watch.map_or(Ok(()), |watch| self.arm(watch, M::scope(&query), (term, level)));
         let event = match armed {
             Err(why) => Event::NotArmed { ticket, why },
-            Ok(()) => Event::Answered {
-                ticket,
-                index: self.state.index,
-                level,
-                staleness_ns,
-                answer: self.state.machine.query(query),
+            Ok(()) => match self.state.machine.try_query(query) {
+                Ok(answer) => {
+                    Event::Answered { ticket, index: self.state.index, level, staleness_ns, answer }
+                }
+                Err(failure) => {
+                    watch.into_iter().for_each(|watch| _ = self.watches.cancel(watch.id()));
+                    self.stop_after_failure(failure);
+                    Event::Output(Output::ReadFailed { ticket, reason: ReadFailure::Halted })
+                }
             },
         };
         self.active_call = None;
@@ -534,9 +584,9 @@ impl<M: Format> MachineHalf<M> {
     /// Switches to a newer snapshot while an older one is still awaited. The queued commands are
     /// dropped because it covers them, and the queued reads are served from it.
     fn install_newer(&mut self, meta: Box<SnapshotMeta>) {
-        let (reads, rest) = core::mem::take(&mut self.queue)
-            .into_iter()
-            .partition(|task| matches!(task, Task::Answer(_) | Task::Lead(_) | Task::Unwatch(_)));
+        let (reads, rest) = core::mem::take(&mut self.queue).into_iter().partition(|task| {
+            matches!(task, Task::Answer(_) | Task::Lead(_) | Task::Unwatch(_) | Task::Export(_))
+        });
         self.queue = reads;
         self.superseded = self.loading.as_ref().map(|older| older.index());
         rest.into_iter().for_each(|task| self.fail_task(task));
@@ -566,6 +616,8 @@ impl<M: Format> MachineHalf<M> {
                 self.lost = Some(id);
                 return;
             }
+            // The latest commit is intact, and a skip may need the peer that waits for the export.
+            Task::Export(index) => return self.export(index),
             Task::Apply(_) | Task::Install(_) => return,
         };
         self.events.push_back(Event::Output(output));

@@ -86,6 +86,7 @@
 //! [`Machine::needs`] returns a higher one are rejected. A node whose code is older than the
 //! group's version stops its state machine with [`Stop::NewerVersion`].
 
+mod checkpoint;
 mod codec;
 mod error;
 mod event;
@@ -117,7 +118,9 @@ mod watch;
 mod write;
 
 #[cfg(feature = "postcard")]
-pub use self::serde::Serde;
+pub use self::serde::{Serde, serde_format};
+pub(crate) use checkpoint::{Checkpoint, Owner};
+pub use checkpoint::{Database, DatabaseError, DatabaseEvent};
 pub use codec::{Codec, Reader};
 pub use error::{ImageError, StartError, Stop};
 pub use event::{Event, Save};

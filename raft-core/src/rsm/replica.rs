@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{
+    checkpoint::{Checkpoint, DatabaseError, Owner},
     error::{ImageError, StartError, Stop},
     event::Event,
     format::Format,
@@ -83,7 +84,13 @@ impl<M: Format> Replica<M> {
         let mut state = State::new(machine);
         match (&boot.snapshot, image) {
             (Some(meta), Some(image)) if meta.size_bytes > 0 => {
-                state.load(image, options.machine_id, meta)?;
+                let loaded = state.load(image, options.machine_id, meta);
+                if let Some(failure) = state.machine.on_disk_database().and_then(|it| it.failure())
+                {
+                    return Err(DatabaseError::Failed(failure).into());
+                }
+                loaded?;
+                state.commit(Owner::of(&boot.hard_state), meta).map_err(DatabaseError::Failed)?;
             }
             (_, Some(_)) => return Err(StartError::NoSnapshot),
             (Some(meta), None) if meta.size_bytes > 0 => {
@@ -92,12 +99,34 @@ impl<M: Format> Replica<M> {
             (Some(meta), None) => state.begin_at(meta),
             (None, None) => {}
         }
+        Self::assemble(options, boot, state, now)
+    }
+
+    /// Starts a replica whose state machine is on disk and has reached the newest snapshot.
+    pub(crate) fn resume(
+        options: Options,
+        boot: Boot,
+        machine: M,
+        checkpoint: Checkpoint,
+        now: Instant,
+    ) -> Result<Self, StartError> {
+        let mut state = State::new(machine);
+        state.resume(checkpoint, options.machine_id)?;
+        Self::assemble(options, boot, state, now)
+    }
+
+    fn assemble(
+        options: Options,
+        boot: Boot,
+        state: State<M>,
+        now: Instant,
+    ) -> Result<Self, StartError> {
         if boot.applied > state.index {
             return Err(StartError::Applied { applied: boot.applied });
         }
-        let machine_id = options.machine_id;
+        let (machine_id, owner) = (options.machine_id, Owner::of(&boot.hard_state));
         let node = Node::boot(options, boot, now).map_err(StartError::Boot)?;
-        let machine = MachineHalf::new(state, machine_id);
+        let machine = MachineHalf::new(state, machine_id, owner);
         let mut replica = Self { protocol: ProtocolHalf::new(node, now), machine, now };
         replica.settle();
         Ok(replica)

@@ -59,6 +59,24 @@ fn read<T: DeserializeOwned>(bytes: &[u8], levels: u32) -> Result<T, FormatError
     }
 }
 
+/// The encoding of commands and replies that [`Serde`] uses. It is public only for `raft-runtime`.
+#[doc(hidden)]
+pub mod serde_format {
+    use super::*;
+
+    pub fn write_command(command: &impl Serialize, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        write(command, out, COMMAND_DEPTH_MAX)
+    }
+
+    pub fn write_reply(reply: &impl Serialize, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        write(reply, out, LOGGED_DEPTH_MAX)
+    }
+
+    pub fn read_logged<T: DeserializeOwned>(from: &Reader<'_>) -> Result<T, FormatError> {
+        read(from.as_slice(), LOGGED_DEPTH_MAX)
+    }
+}
+
 impl<M: Machine + Serialize + DeserializeOwned> Format for Serde<M>
 where
     M::Command: Serialize + DeserializeOwned,
@@ -67,19 +85,19 @@ where
     type Capture = Once<Bytes>;
 
     fn write_command(command: &Self::Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        write(command, out, COMMAND_DEPTH_MAX)
+        serde_format::write_command(command, out)
     }
 
     fn read_command(from: &mut Reader<'_>) -> Result<Self::Command, FormatError> {
-        read(from.as_slice(), LOGGED_DEPTH_MAX)
+        serde_format::read_logged(from)
     }
 
     fn write_reply(reply: &Self::Reply, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        write(reply, out, LOGGED_DEPTH_MAX)
+        serde_format::write_reply(reply, out)
     }
 
     fn read_reply(from: &mut Reader<'_>) -> Result<Self::Reply, FormatError> {
-        read(from.as_slice(), LOGGED_DEPTH_MAX)
+        serde_format::read_logged(from)
     }
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {

@@ -8,8 +8,10 @@
 
 mod addresses;
 mod bootstrap;
+mod database;
 mod downloads;
 mod duplicates;
+mod exports;
 mod operate;
 mod pieces;
 mod work;
@@ -24,19 +26,20 @@ use alloc::{
 
 use crate::{
     Accepted, Capacity, Incarnation, Input, Instant, Lifecycle, LogIndex, Node, NodeId, Options,
-    Output, Rejected, Role, SnapshotMeta, TransferRequest,
+    Output, Rejected, Role, SnapshotId, SnapshotMeta, SnapshotTaken, TransferRequest,
     chunk::{ChunkMessage, ChunkOptions, Partial},
     client::{
         Desk, Request, Tag,
         protocol::{Book, Frame, FrameOf, Hello},
     },
     driver::{Journal, Mistake, SnapshotFile, StoredSnapshot, TransferOutput, Transfers},
-    rsm::{Event, Format, MachineHalf, ProtocolHalf, Replica, Work},
+    rsm::{DatabaseEvent, Event, Format, MachineHalf, ProtocolHalf, Replica, StartError, Work},
     wire,
 };
 use bootstrap::PendingBootstrap;
 use downloads::Downloads;
 use duplicates::Duplicates;
+use exports::Exports;
 use pieces::FilePieces;
 pub use work::{Fact, Figure, FileTask, Folder, Halted, MachineTask, Todo, Who};
 
@@ -122,6 +125,8 @@ pub struct Server<M: Format, C> {
     desk: Desk<M, (C, Tag)>,
     duplicates: Duplicates,
     downloads: Downloads,
+    /// `None` unless the state machine is on disk.
+    exports: Option<Box<Exports>>,
     peers: wire::Peers,
     hello: Hello,
     /// The address that each node last reported for itself.
@@ -167,7 +172,8 @@ impl<M: Format, C: Clone> Server<M, C> {
     }
 
     /// Starts a server like [`Server::start`], but calls `machine` only after the snapshot has been
-    /// verified. If no snapshot is usable, the caller therefore still has its state machine.
+    /// verified. If no snapshot is usable, the caller therefore still has its state machine,
+    /// unless that is on disk.
     ///
     /// # Errors
     /// Returns an error in the same cases as [`Server::start`].
@@ -191,8 +197,19 @@ impl<M: Format, C: Clone> Server<M, C> {
         }
         folder.names()?.iter().for_each(|name| journal.found(name));
         let mut todo = VecDeque::new();
+        let mut machine = database::Lazy::new(machine);
+        let exports = M::IS_ON_DISK.then(Box::default);
+        if M::IS_ON_DISK {
+            database::adjust(&mut options);
+        }
+        let mut checkpoint;
         let snapshot_file = loop {
+            checkpoint =
+                database::resume(machine.database(), &mut journal).map_err(StartError::from)?;
             let Some(file) = journal.snapshot().and_then(StoredSnapshot::file) else { break None };
+            if checkpoint.is_some() {
+                break None;
+            }
             // Verify the file before loading it, because a failed load leaves no state machine to
             // load the previous snapshot into.
             let found = FilePieces::new(folder, file).digest()?;
@@ -222,8 +239,11 @@ impl<M: Format, C: Clone> Server<M, C> {
         let desk = Desk::new(&options);
         let peers = wire::Peers::new(options.level).with_limits(limits);
         let mut pieces = snapshot_file.map(|file| FilePieces::new(folder, file));
-        let booted =
-            Replica::boot_from_pieces(options, boot, machine(), pieces.as_mut(), Instant(0));
+        let machine = machine.get();
+        let booted = match checkpoint {
+            Some(checkpoint) => Replica::resume(options, boot, machine, checkpoint, Instant(0)),
+            None => Replica::boot_from_pieces(options, boot, machine, pieces.as_mut(), Instant(0)),
+        };
         pieces.map(FilePieces::finish).transpose()?;
         let (replica, machine) = booted?.split();
         let mut server = Self {
@@ -233,6 +253,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             desk,
             duplicates: Duplicates::default(),
             downloads: Downloads::default(),
+            exports,
             peers,
             hello,
             own_addresses: Book::new(),
@@ -310,7 +331,9 @@ impl<M: Format, C: Clone> Server<M, C> {
     pub fn deadline(&self) -> Option<Instant> {
         let bootstrap = self.bootstrap.iter().map(|bootstrap| bootstrap.report_at);
         let due = self.replica.deadline().into_iter().chain(self.transfers.deadline());
-        due.chain(bootstrap).chain(self.retires_by).min()
+        let due = due.chain(bootstrap).chain(self.retires_by).min();
+        let Some(exports) = &self.exports else { return due };
+        due.into_iter().chain(exports.deadline()).min()
     }
 
     /// Returns whether the node is [quiescent](Node::is_quiescent), no snapshot is being
@@ -319,6 +342,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.replica.is_quiescent()
             && self.transfers.deadline().is_none()
             && self.retires_by.is_none()
+            && self.exports.as_ref().is_none_or(|exports| exports.is_empty())
     }
 
     /// Passes an input directly to the node. Use this for inputs that have no [`Fact`], such as
@@ -361,6 +385,10 @@ impl<M: Format, C: Clone> Server<M, C> {
                 }
                 events.into_iter().try_for_each(|event| self.pass(now, event))?;
             }
+            Fact::Saved(file, save) if save.id == SnapshotId::EXPORT => {
+                self.on_exported(now, file, *save);
+            }
+            Fact::NotSaved(SnapshotId::EXPORT) => self.on_export_failed(now),
             Fact::Saved(file, save) => match save.image.taken(save.id) {
                 Some(taken) => {
                     count(&mut self.counters.snapshots);
@@ -372,6 +400,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             Fact::File(report) => {
                 self.transfers.report(now, report);
                 if let Some(file) = self.transfers.take_corrupt() {
+                    self.on_corrupt_export(file);
                     self.replace_corrupt_snapshot(now, file);
                 }
             }
@@ -430,6 +459,8 @@ impl<M: Format, C: Clone> Server<M, C> {
                 return Ok(Some(Todo::Answer(to, Frame::Answer(tag, Box::new(answer)))));
             } else if let Some(output) = self.transfers.poll(now, position, &mut self.journal) {
                 self.transfer(now, output);
+            } else if self.exports.is_some() && self.advance_exports(now) {
+                continue;
             } else if self.is_hello_stale || self.hello.term != position.1 {
                 self.update_hello();
                 return Ok(Some(Todo::Greet(self.hello.clone())));
@@ -595,6 +626,15 @@ impl<M: Format, C: Clone> Server<M, C> {
         let todo = match self.desk.pass(event) {
             Some(Event::Output(output)) => return self.on_output(now, output),
             Some(Event::Save(save)) => Todo::File(FileTask::Save(self.new_file()?, save)),
+            Some(Event::Database(DatabaseEvent::Committed(id, meta))) => {
+                let (size_bytes, digest) = SnapshotMeta::CHECKPOINT;
+                let (unused, taken) = (self.new_file()?, SnapshotTaken { id, digest, size_bytes });
+                return Ok(self.journal.snapshot_taken(unused.0, *meta, taken)?);
+            }
+            Some(Event::Database(DatabaseEvent::NotExported)) => {
+                self.on_export_failed(now);
+                return Ok(());
+            }
             Some(Event::Load(meta)) => {
                 // If a newer snapshot has replaced this one, its install follows.
                 let Some(stored) = self.journal.snapshot_of(&meta) else { return Ok(()) };
@@ -637,7 +677,10 @@ impl<M: Format, C: Clone> Server<M, C> {
                     self.todo.push_back(Todo::Send(message.to, Frame::Raft(bytes.into())));
                 }
             }
-            Output::SendSnapshot(send) => self.transfers.send(now, *send),
+            Output::SendSnapshot(send) => match &mut self.exports {
+                Some(exports) if send.meta.is_checkpoint() => exports.on_send(*send),
+                _ => self.transfers.send(now, *send),
+            },
             Output::DiscardSnapshot(stage) => self.journal.discard(stage),
             Output::Halted(reason) => return Err(Halted::Node(reason)),
             output => {

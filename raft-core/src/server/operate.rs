@@ -32,7 +32,9 @@ impl<M: Format, C: Clone> Server<M, C> {
             Operate::Snapshot(index) => self.snapshot(now, index),
             Operate::Piece(stage, offset, len) => {
                 let (file, len) = (SnapshotFile(stage), len.min(PIECE_BYTES_MAX));
-                self.downloads.on_piece(now, file, offset.saturating_add(len.into()));
+                let end = offset.saturating_add(len.into());
+                self.downloads.on_piece(now, file, end);
+                self.exports.iter_mut().for_each(|exports| exports.on_piece(now, file, end));
                 return Todo::File(FileTask::Piece { to: (to, number), file, offset, len });
             }
         };
@@ -52,12 +54,21 @@ impl<M: Format, C: Clone> Server<M, C> {
 
     /// Returns the newest snapshot if it covers `index`, and otherwise requests a new one.
     fn snapshot(&mut self, now: Instant, index: LogIndex) -> Operated {
+        if let Some(offer) = self.exports.as_mut().and_then(|exports| exports.offer(now, index)) {
+            return offer;
+        }
         let newest = self.journal.snapshot().filter(|stored| stored.meta.index() >= index);
         if let Some(stored) = newest
             && let Some(file) = stored.file()
         {
             self.downloads.on_offer(now, file, stored.meta.size_bytes);
             return Operated::Snapshot(file.0, stored.meta.encode());
+        }
+        if let Some(exports) = &mut self.exports
+            && newest.is_some_and(|stored| stored.meta.is_checkpoint())
+        {
+            exports.on_backup(index);
+            return Operated::Begun;
         }
         match self.replica.take_snapshot(now) {
             Err(why @ (TakeSnapshotError::NoData | TakeSnapshotError::Halted)) => {

@@ -75,6 +75,22 @@ impl SnapshotMeta {
         self.size_bytes == 0 && self.digest == Self::WITHOUT_DATA
     }
 
+    /// The size and digest of a checkpoint. No snapshot of a replica is as short as this.
+    pub(crate) const CHECKPOINT: (u64, u64) = (1, u64::MAX - 1);
+
+    /// Returns whether this describes a checkpoint of a state machine on disk. The data of a
+    /// checkpoint is in the state machine's database, and not in a snapshot file.
+    #[must_use]
+    pub const fn is_checkpoint(&self) -> bool {
+        matches!((self.size_bytes, self.digest), Self::CHECKPOINT)
+    }
+
+    #[cfg(feature = "rsm")]
+    pub(crate) fn into_checkpoint(mut self) -> Self {
+        (self.size_bytes, self.digest) = Self::CHECKPOINT;
+        self
+    }
+
     /// Returns the metadata with its data marked as omitted, as for a witness. An empty snapshot is
     /// returned unchanged.
     #[must_use]

@@ -30,6 +30,10 @@ pub struct SnapshotId {
 }
 
 impl SnapshotId {
+    /// The id of a snapshot that a server exports without a request of its node.
+    #[cfg(feature = "rsm")]
+    pub(crate) const EXPORT: Self = Self { tag: 0, number: 0 };
+
     /// Returns the request's sequence number within this boot, starting at 1.
     #[must_use]
     pub const fn number(self) -> u64 {

@@ -73,11 +73,13 @@ pub struct StoredSnapshot {
 }
 
 impl StoredSnapshot {
-    /// Returns the file with the snapshot's data, or `None` if the state machine was empty or the
-    /// data was omitted ([`SnapshotMeta::lacks_data`]).
+    /// Returns the file with the snapshot's data, or `None` if the state machine was empty, the
+    /// data was omitted ([`SnapshotMeta::lacks_data`]) or the snapshot is a checkpoint.
     #[must_use]
     pub fn file(&self) -> Option<SnapshotFile> {
-        self.stage.filter(|_| self.meta.size_bytes > 0).map(SnapshotFile)
+        self.stage
+            .filter(|_| self.meta.size_bytes > 0 && !self.meta.is_checkpoint())
+            .map(SnapshotFile)
     }
 
     /// Returns whether `data` has the size and digest recorded in the metadata. For data too large

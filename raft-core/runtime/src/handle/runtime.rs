@@ -18,7 +18,7 @@ use super::{
     mailbox::Mailbox,
 };
 use crate::{
-    Error, Result,
+    DiskMachine, Error, OnDisk, Result,
     engine::{NewChannel, NewReplica, RuntimeRequest, Start},
     util::lock,
 };
@@ -212,6 +212,20 @@ impl Runtime {
         M: Replicated + Format + Send,
     {
         self.open(group.into(), machine)
+    }
+
+    /// Opens a replica like [`Runtime::group`], for a state machine that keeps its state in a
+    /// database. Each group needs a database of its own, which [`Runtime::delete`] does not delete.
+    ///
+    /// # Errors
+    /// Returns an error in the same cases as [`Runtime::group`]. If the database fails or does not
+    /// fit the log, [`Handle::stopped`] returns [`Error::Database`].
+    pub fn group_on_disk<M: DiskMachine>(
+        &self,
+        group: impl Into<GroupConfig>,
+        machine: M,
+    ) -> Result<Handle<OnDisk<M>>> {
+        self.open(group.into(), OnDisk::new(machine))
     }
 
     fn open<M, F>(&self, config: GroupConfig, machine: F) -> Result<Handle<M>>

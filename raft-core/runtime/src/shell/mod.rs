@@ -36,7 +36,7 @@ use self::{
     workers::Workers,
 };
 use crate::{
-    ClientConfig, Config, Error, Handle, Replicated, Result,
+    ClientConfig, Config, DiskMachine, Error, Handle, OnDisk, Replicated, Result,
     engine::{Engine, Entropy, ServerSettings, Settings},
     store::{OsFs, Storage},
 };
@@ -69,6 +69,16 @@ where
     M: Replicated + Format + Send,
 {
     start_server(config, machine)
+}
+
+/// Starts a server like [`start`], for a state machine that keeps its state in a database. The
+/// server continues from the database's latest commit. `docs/ON-DISK.md` describes the details.
+///
+/// # Errors
+/// Returns an error in the same cases as [`start`], and [`Error::Database`] if the database fails,
+/// has lost commits, or belongs to another node, group or data directory.
+pub fn start_on_disk<M: DiskMachine>(config: Config, machine: M) -> Result<Handle<OnDisk<M>>> {
+    start_server(config, OnDisk::new(machine))
 }
 
 fn start_server<M, F>(mut config: Config, machine: F) -> Result<Handle<M>>

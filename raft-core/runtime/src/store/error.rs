@@ -109,6 +109,9 @@ pub enum StoreError {
         /// The problem with the backup, and the next step.
         cause: String,
     },
+    /// The database of a state machine on disk has failed, or does not fit the log.
+    #[error(transparent)]
+    Database(raft_core::rsm::DatabaseError),
     /// Any other failure, such as an error of the database behind a custom store.
     #[error(transparent)]
     Other(Box<dyn Error + Send + Sync>),

@@ -51,6 +51,13 @@ impl<'a> Stopped<'a> {
         if disk.snapshot.is_none() {
             return Err(unusable(&dir, "its node has not received any data from a cluster"));
         }
+        if journal.snapshot().is_some_and(|snapshot| snapshot.meta.is_checkpoint()) {
+            return Err(StoreError::other(format!(
+                "cannot use {}: its state machine is on disk, which this operation does not \
+                 support; back up the running cluster, and restore such a backup to recover",
+                dir.0.path()
+            )));
+        }
         let host_record = store.state(HOST)?;
         Ok(Self { dir, kind, store, journal, disk, host_record, _lock: lock })
     }

@@ -461,7 +461,10 @@ impl From<Mistake> for Failure {
 
 impl From<StartError> for Failure {
     fn from(error: StartError) -> Self {
-        Self::Start(error.to_string())
+        match error {
+            StartError::Database(error) => Self::Store(StoreError::Database(error)),
+            error => Self::Start(error.to_string()),
+        }
     }
 }
 

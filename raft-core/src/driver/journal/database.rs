@@ -133,6 +133,24 @@ impl Journal {
         is_evicted.then(|| ReadEntries { last: ask.last.min(last), ..*ask })
     }
 
+    /// Records a checkpoint that a state machine on disk committed before a restart. Call this
+    /// before the first batch.
+    #[cfg(feature = "rsm")]
+    pub(crate) fn adopt_checkpoint(
+        &mut self,
+        meta: &SnapshotMeta,
+    ) -> Result<(), crate::driver::Mistake> {
+        if self.log.position_at(meta.index()) != Some(meta.position) {
+            return Err(crate::driver::Mistake::Snapshot { position: meta.position });
+        }
+        let snapshot = StoredSnapshot { stage: None, meta: meta.clone() };
+        let change = JournalWrite { snapshot: Some(snapshot), ..JournalWrite::default() };
+        self.log.apply(&change)?;
+        self.add(change);
+        self.passed = meta.index();
+        Ok(())
+    }
+
     /// Returns the changes since the previous batch, or `None` if no batch is needed.
     pub(super) fn take_changes(&mut self, stored: Database) -> Option<Changes> {
         let (base, last) = (self.log.first().prev(), self.log.last().index);

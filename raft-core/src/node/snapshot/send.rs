@@ -241,6 +241,12 @@ impl Node {
         if helps { SnapshotDelivery::None } else { SnapshotDelivery::Wait }
     }
 
+    /// Returns whether the snapshot `meta` may be sent to `peer`.
+    #[cfg(feature = "rsm")]
+    pub(crate) fn snapshot_suits(&self, peer: NodeId, meta: &SnapshotMeta) -> bool {
+        self.peer(peer).is_some_and(|peer| self.serves(peer, meta))
+    }
+
     /// Returns whether the snapshot `meta` suits `peer`. It must be above the index that the peer
     /// requested, must not be affected by a skip, and must not list the peer as a voter under an
     /// outdated incarnation, which would cost the peer its vote.

@@ -84,6 +84,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         apply_inline: bool,
     ) -> Self {
         server.emit_messages();
+        let apply_inline = apply_inline && !F::IS_ON_DISK;
         let (id, addresses) = (server.node().origin().group, Arc::clone(machine.addresses()));
         Self {
             id,

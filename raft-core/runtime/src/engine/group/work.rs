@@ -10,7 +10,7 @@ use raft_core::{
     LogPosition,
     client::protocol::{Book, Operated},
     driver::{Fact, FileTask, MachineTask},
-    rsm::{Event, Format, MachineHalf, Report},
+    rsm::{DatabaseError, Event, Format, HostFailure, MachineHalf, Report},
 };
 
 use super::Caller;
@@ -52,8 +52,18 @@ pub(super) fn contain<T>(call: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(call)).ok()
 }
 
+const fn database_error(failure: HostFailure) -> Error {
+    Error::Database(DatabaseError::Failed(failure))
+}
+
 impl<F: Format> MachineWorker<F> {
     pub(super) fn run(&mut self, tasks: Vec<Task<F>>) -> Result<Progress<F>> {
+        let progress = self.run_tasks(tasks);
+        // Results that were computed after a failure of the database may be wrong.
+        self.machine.database_failure().map_or(progress, |failure| Err(database_error(failure)))
+    }
+
+    fn run_tasks(&mut self, tasks: Vec<Task<F>>) -> Result<Progress<F>> {
         let Self { machine, files } = self;
         for task in tasks {
             match task {
@@ -91,6 +101,9 @@ pub(super) fn run_file_task<F: Format>(
         FileTask::Save(file, mut save) => {
             let saved =
                 contain(|| files.save(file, save.image.by_ref()).map_err(|it| it.to_string()));
+            if let Some(failure) = save.image.failure() {
+                return Done::Machine(Err(database_error(failure)));
+            }
             match saved.unwrap_or_else(|| Err("the state machine panicked".into())) {
                 Ok(()) => fact = Some(Fact::Saved(file, save)),
                 Err(why) => {

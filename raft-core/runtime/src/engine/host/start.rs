@@ -36,12 +36,17 @@ impl Host {
             storage.keep_log_in_memory();
         }
         own.options.validate().map_err(|error| Error::Config(error.to_string()))?;
+        // A repair needs the initial state, which a database no longer has.
+        own.repairs &= !F::IS_ON_DISK;
         let initial = (own.repairs && storage.is_repairable()).then(|| capture_initial(&machine));
         let has_seeds = !settings.seeds.is_empty();
         let repair =
             Repair::new((&own, &storage), initial.flatten(), has_seeds, (blank.1, unix_ms));
         let mut machine = Some(machine);
         let (mut server, machine) = loop {
+            if let Some(damage) = storage.damage().filter(|_| F::IS_ON_DISK) {
+                return Err(Error::Store(Arc::clone(damage)));
+            }
             let (options, frame_bytes_max) = (own.options.clone(), settings.frame_bytes_max);
             let take = || machine.take().expect("the loop ends once the state machine is taken");
             match storage.start_server_lazily(blank.clone(), options, frame_bytes_max, take) {

@@ -1,0 +1,213 @@
+//! Presents a [`DiskMachine`] to the core as a state machine with a database.
+
+use std::{
+    io::{self, ErrorKind, Read},
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{Arc, OnceLock},
+};
+
+use bytes::{Buf, Bytes};
+use raft_core::rsm::{
+    Applying, Database, Format, FormatError, HostFailure, Machine, Pieces, Reader, Scope,
+    SessionId, serde_format,
+};
+
+use super::{DiskMachine, DiskResult};
+
+/// The [`Machine`] type of the handles of a [`DiskMachine`], as in `Handle<OnDisk<M>>`.
+pub struct OnDisk<M> {
+    machine: M,
+    fuse: Fuse,
+}
+
+/// The first failure of a database. It blocks all later operations, because a transaction that
+/// lacks a change must never be committed.
+#[derive(Clone, Default)]
+struct Fuse(Arc<OnceLock<HostFailure>>);
+
+impl Fuse {
+    fn failure(&self) -> Option<HostFailure> {
+        self.0.get().cloned()
+    }
+
+    fn run<T>(&self, name: &str, call: impl FnOnce() -> DiskResult<T>) -> Result<T, HostFailure> {
+        if let Some(failure) = self.failure() {
+            return Err(failure);
+        }
+        let blow = |error| self.0.get_or_init(|| HostFailure(format!("{name}: {error}"))).clone();
+        call().map_err(blow)
+    }
+
+    /// Also treats a panic as a failure. This is for the calls that no command causes, because
+    /// skipping a command cannot fix them.
+    fn guard<T>(&self, name: &str, call: impl FnOnce() -> DiskResult<T>) -> Result<T, HostFailure> {
+        let panicked = |_| Err("the state machine panicked".into());
+        self.run(name, || catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(panicked))
+    }
+}
+
+impl<M: DiskMachine> OnDisk<M> {
+    /// Wraps `machine` for an engine. This is public only for the simulator.
+    #[doc(hidden)]
+    pub fn new(machine: M) -> Self {
+        Self { machine, fuse: Fuse::default() }
+    }
+}
+
+impl<M: DiskMachine> Machine for OnDisk<M> {
+    type Command = M::Command;
+    type Reply = M::Reply;
+    type Query = M::Query;
+    type Answer = M::Answer;
+
+    const VERSION: u32 = M::VERSION;
+
+    fn apply(&mut self, at: &Applying, command: M::Command) -> M::Reply {
+        self.try_apply(at, command).expect("a replica calls only `try_apply`")
+    }
+
+    fn query(&self, query: M::Query) -> M::Answer {
+        self.try_query(query).expect("a replica calls only `try_query`")
+    }
+
+    fn try_apply(&mut self, at: &Applying, command: M::Command) -> Result<M::Reply, HostFailure> {
+        self.fuse.run("apply", || self.machine.apply(at, command))
+    }
+
+    fn try_query(&self, query: M::Query) -> Result<M::Answer, HostFailure> {
+        self.fuse.run("query", || self.machine.query(query))
+    }
+
+    fn session_ended(&mut self, at: &Applying, session: SessionId) {
+        let _in_fuse = self.fuse.run("session_ended", || self.machine.session_ended(at, session));
+    }
+
+    fn replicated_deadline_ns(&self) -> Option<u64> {
+        self.fuse.0.get().map_or_else(|| self.machine.replicated_deadline_ns(), |_| None)
+    }
+
+    fn replicated_tick(&mut self, at: &Applying) {
+        let _in_fuse = self.fuse.run("replicated_tick", || self.machine.replicated_tick(at));
+    }
+
+    fn needs(command: &M::Command) -> u32 {
+        M::needs(command)
+    }
+
+    fn binds_to_session(command: &M::Command) -> bool {
+        M::binds_to_session(command)
+    }
+
+    fn command_frees_space(command: &M::Command) -> bool {
+        M::command_frees_space(command)
+    }
+
+    fn scope(query: &M::Query) -> Scope {
+        M::scope(query)
+    }
+}
+
+impl<M: DiskMachine> Database for OnDisk<M> {
+    fn checkpoint(&mut self) -> Result<Option<Bytes>, HostFailure> {
+        Ok(self.fuse.guard("checkpoint", || self.machine.checkpoint())?.map(Bytes::from))
+    }
+
+    fn commit(&mut self, checkpoint: &[u8]) -> Result<(), HostFailure> {
+        self.fuse.guard("commit", || self.machine.commit(checkpoint))
+    }
+
+    fn failure(&self) -> Option<HostFailure> {
+        self.fuse.failure()
+    }
+}
+
+impl<M: DiskMachine> Format for OnDisk<M> {
+    type Capture = Export<M>;
+
+    const IS_ON_DISK: bool = true;
+
+    fn write_command(command: &M::Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        serde_format::write_command(command, out)
+    }
+
+    fn read_command(from: &mut Reader<'_>) -> Result<M::Command, FormatError> {
+        serde_format::read_logged(from)
+    }
+
+    fn write_reply(reply: &M::Reply, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        serde_format::write_reply(reply, out)
+    }
+
+    fn read_reply(from: &mut Reader<'_>) -> Result<M::Reply, FormatError> {
+        serde_format::read_logged(from)
+    }
+
+    /// Only the latest commit can be exported, which the replica does with `capture_as`.
+    fn capture(&self) -> Result<Export<M>, FormatError> {
+        Err(FormatError::Unsupported)
+    }
+
+    fn capture_as(&self, version: u32) -> Option<Export<M>> {
+        let pieces = self.fuse.guard("export", || self.machine.export(version)).ok()?;
+        Some(Export { pieces, fuse: self.fuse.clone() })
+    }
+
+    fn capture_failure(export: &Export<M>) -> Option<HostFailure> {
+        export.fuse.failure()
+    }
+
+    fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError> {
+        self.restore_from_pieces(version, &mut state.into())
+    }
+
+    fn restore_from_pieces(
+        &mut self,
+        version: u32,
+        state: &mut Pieces<'_>,
+    ) -> Result<(), FormatError> {
+        let mut reader = Import { pieces: state, piece: Bytes::new() };
+        // The fuse is separate, because corrupt input is not the database's failure.
+        let result = Fuse::default().guard("import", || self.machine.import(version, &mut reader));
+        while state.next_piece()?.is_some() {}
+        result.map_err(|failure| {
+            self.fuse.0.get_or_init(|| failure);
+            FormatError::Unsupported
+        })
+    }
+
+    fn on_disk_database(&mut self) -> Option<&mut dyn Database> {
+        Some(self)
+    }
+}
+
+/// The pieces of an export, which end early if the database fails.
+pub struct Export<M: DiskMachine> {
+    pieces: M::Export,
+    fuse: Fuse,
+}
+
+impl<M: DiskMachine> Iterator for Export<M> {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        self.fuse.guard("export", || self.pieces.next().transpose()).ok()?.map(Bytes::from)
+    }
+}
+
+struct Import<'a, 'b> {
+    pieces: &'a mut Pieces<'b>,
+    piece: Bytes,
+}
+
+impl Read for Import<'_, '_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if self.piece.is_empty() {
+            let next = self.pieces.next_piece();
+            let next = next.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
+            self.piece = next.unwrap_or_default();
+        }
+        let len = out.len().min(self.piece.len());
+        self.piece.copy_to_slice(&mut out[..len]);
+        Ok(len)
+    }
+}

@@ -1,0 +1,106 @@
+//! State machines that keep their state in a database of their own.
+
+mod adapter;
+#[cfg(feature = "redb")]
+mod kv;
+
+use std::io::Read;
+
+pub use adapter::OnDisk;
+#[cfg(feature = "redb")]
+pub use kv::DiskKv;
+use raft_core::rsm::{Applying, Scope, SessionId};
+
+use crate::Message;
+
+/// The result of an operation on a state machine's database. Any error converts with `?`.
+pub type DiskResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// A deterministic state machine whose state is in a database, and may be larger than memory.
+///
+/// There is one rule: **all changes belong to one open transaction, which only
+/// [`commit`](Self::commit) ends**. Commands and queries see the changes so far, and a crash or a drop
+/// discards them. The server then applies the entries since the last commit again.
+///
+/// Return an error only if the database fails, never because of a command's content. After an
+/// error the group stops with [`Error::Database`](crate::Error::Database), and the state machine is
+/// only dropped. The provided methods mean the same as those of [`Machine`](crate::Machine).
+///
+/// `docs/ON-DISK.md` has an example.
+pub trait DiskMachine: Send + 'static {
+    /// A request that may change the state.
+    type Command: Message + Clone;
+    /// The result of a command.
+    type Reply: Message;
+    /// A read-only request.
+    type Query: Message + Clone;
+    /// The result of a query.
+    type Answer: Message;
+    /// A serialized copy of the state, in pieces that each fit in memory.
+    type Export: Iterator<Item = DiskResult<Vec<u8>>> + Send + 'static;
+
+    /// The application version that this code implements.
+    const VERSION: u32 = 1;
+
+    /// Executes a command in the open transaction. Every replica must compute the same state and
+    /// reply.
+    fn apply(&mut self, at: &Applying, command: Self::Command) -> DiskResult<Self::Reply>;
+
+    /// Evaluates a query against the current state, including the open transaction.
+    fn query(&self, query: Self::Query) -> DiskResult<Self::Answer>;
+
+    /// Stores `checkpoint` in the open transaction, and commits the transaction atomically and
+    /// durably. The log is compacted afterwards, so do not return before the data is synced.
+    fn commit(&mut self, checkpoint: &[u8]) -> DiskResult<()>;
+
+    /// Returns the checkpoint of the latest commit, or `None` for a new database.
+    fn checkpoint(&self) -> DiskResult<Option<Vec<u8>>>;
+
+    /// Begins to export the state **as of the latest commit**, without its checkpoint, in the format
+    /// of application `version`.
+    ///
+    /// Commands wait for this call, so only open a read transaction here. Another thread consumes
+    /// the result, which neither the open transaction nor later commits may affect.
+    fn export(&self, version: u32) -> DiskResult<Self::Export>;
+
+    /// Replaces the whole state, in the open transaction, with an export in the format of
+    /// application `version`. A commit follows if the export's checksum is correct.
+    fn import(&mut self, version: u32, export: &mut dyn Read) -> DiskResult<()>;
+
+    /// Releases what `session` owned, in the open transaction.
+    fn session_ended(&mut self, _at: &Applying, _session: SessionId) -> DiskResult<()> {
+        Ok(())
+    }
+
+    /// Returns the replicated time at which [`Self::replicated_tick`] should next run. It is called
+    /// for every entry, so keep the value in memory, and load it when opening and importing.
+    fn replicated_deadline_ns(&self) -> Option<u64> {
+        None
+    }
+
+    /// Does the work that is due at `at.now_ns` in the open transaction, and moves or clears the
+    /// deadline.
+    fn replicated_tick(&mut self, _at: &Applying) -> DiskResult<()> {
+        Ok(())
+    }
+
+    /// Returns the application version that the group must have reached to accept `command`.
+    fn needs(_command: &Self::Command) -> u32 {
+        1
+    }
+
+    /// Returns whether `command` may acquire something that [`Self::session_ended`] releases.
+    fn binds_to_session(_command: &Self::Command) -> bool {
+        true
+    }
+
+    /// Returns whether `command` can only shrink the state, as a deletion does.
+    fn command_frees_space(_command: &Self::Command) -> bool {
+        false
+    }
+
+    /// Returns the keys on which the result of `query` depends, for watches.
+    fn scope(_query: &Self::Query) -> Scope {
+        Scope::Everything
+    }
+}

@@ -1,0 +1,40 @@
+//! State machines on disk in a host with many groups.
+
+use raft_runtime::{DatabaseError, Error, GroupConfig, Runtime};
+
+use crate::{
+    cluster::{Cluster, INTERVAL, add, await_total},
+    total::Disk,
+};
+
+#[test]
+fn a_failed_database_stops_only_its_group_which_reopens_from_its_checkpoint() {
+    let cluster = Cluster::new(1);
+    let host = Runtime::start(cluster.config(1)).unwrap();
+    let (disk, other_disk) = (Disk::default(), Disk::default());
+    let group = host.group_on_disk("a", disk.open()).unwrap();
+    let other = host.group_on_disk("b", other_disk.open()).unwrap();
+    add(&group, 3 * INTERVAL);
+    disk.lock().failing = "query";
+    group.read(()).wait().unwrap_err();
+    assert!(matches!(group.stopped().wait(), Err(Error::Database(DatabaseError::Failed(_)))));
+    assert_eq!(other.write(5).wait().unwrap(), 5);
+
+    disk.lock().failing = "";
+    let foreign = host.group_on_disk("c", disk.open()).unwrap().stopped().wait();
+    assert!(matches!(foreign, Err(Error::Database(DatabaseError::Foreign { .. }))), "{foreign:?}");
+    let group = host.group_on_disk("a", disk.open()).unwrap();
+    assert_eq!(group.read(()).wait().unwrap(), 3 * INTERVAL);
+    assert_eq!(disk.count("import"), 0);
+}
+
+#[test]
+fn a_new_replica_of_a_named_group_gets_an_export() {
+    let cluster = Cluster::new(2);
+    let [first, second] = [1, 2].map(|id| Runtime::start(cluster.config(id)).unwrap());
+    let alone = GroupConfig::new("a").members([1]);
+    add(&first.group_on_disk(alone, cluster.disk(1).open()).unwrap(), 3 * INTERVAL);
+    let joined = second.group_on_disk(GroupConfig::new("a").join(), cluster.disk(2).open());
+    await_total(&joined.unwrap(), 3 * INTERVAL);
+    assert!(cluster.disk(2).count("import") > 0);
+}

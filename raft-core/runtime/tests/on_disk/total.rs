@@ -1,0 +1,99 @@
+//! A state machine whose "disk" is shared with the test, which can inspect it and make it fail.
+
+use std::{
+    io::Read,
+    sync::{Arc, Mutex, MutexGuard, mpsc::Receiver},
+};
+
+use raft_runtime::{Applying, DiskMachine, DiskResult, SessionId};
+
+#[derive(Default)]
+pub(crate) struct Contents {
+    pub(crate) committed: Option<(u64, Vec<u8>)>,
+    /// The name of each operation so far.
+    pub(crate) calls: Vec<&'static str>,
+    /// The name of an operation that fails.
+    pub(crate) failing: &'static str,
+    /// Delays the next export until the sender is dropped.
+    pub(crate) export_gate: Option<Receiver<()>>,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Disk(Arc<Mutex<Contents>>);
+
+impl Disk {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Contents> {
+        self.0.lock().unwrap()
+    }
+
+    pub(crate) fn count(&self, name: &str) -> usize {
+        self.lock().calls.iter().filter(|call| **call == name).count()
+    }
+
+    pub(crate) fn open(&self) -> Total {
+        Total { total: self.lock().committed.as_ref().map_or(0, |it| it.0), disk: self.clone() }
+    }
+
+    fn call(&self, name: &'static str) -> DiskResult<()> {
+        let mut contents = self.lock();
+        contents.calls.push(name);
+        if contents.failing == name { Err("the disk is broken".into()) } else { Ok(()) }
+    }
+}
+
+/// The sum of all commands.
+pub(crate) struct Total {
+    total: u64,
+    disk: Disk,
+}
+
+impl DiskMachine for Total {
+    type Command = u64;
+    type Reply = u64;
+    type Query = ();
+    type Answer = u64;
+    type Export = Box<dyn Iterator<Item = DiskResult<Vec<u8>>> + Send>;
+
+    fn apply(&mut self, _: &Applying, amount: u64) -> DiskResult<u64> {
+        self.disk.call("apply")?;
+        self.total += amount;
+        Ok(self.total)
+    }
+
+    fn query(&self, (): ()) -> DiskResult<u64> {
+        self.disk.call("query").map(|()| self.total)
+    }
+
+    fn commit(&mut self, checkpoint: &[u8]) -> DiskResult<()> {
+        self.disk.call("commit")?;
+        self.disk.lock().committed = Some((self.total, checkpoint.into()));
+        self.disk.call("sync")
+    }
+
+    fn checkpoint(&self) -> DiskResult<Option<Vec<u8>>> {
+        self.disk.call("checkpoint")?;
+        Ok(self.disk.lock().committed.clone().map(|(_, checkpoint)| checkpoint))
+    }
+
+    fn export(&self, _: u32) -> DiskResult<Self::Export> {
+        self.disk.call("export")?;
+        let (disk, gate) = (self.disk.clone(), self.disk.lock().export_gate.take());
+        let total = self.disk.open().total;
+        Ok(Box::new(total.to_le_bytes().into_iter().map(move |byte| {
+            let _opened = gate.as_ref().map(Receiver::recv);
+            disk.call("piece").map(|()| vec![byte])
+        })))
+    }
+
+    fn import(&mut self, _: u32, export: &mut dyn Read) -> DiskResult<()> {
+        self.disk.call("import")?;
+        let mut bytes = [0; 8];
+        export.read_exact(&mut bytes)?;
+        self.total = u64::from_le_bytes(bytes);
+        Ok(())
+    }
+
+    fn session_ended(&mut self, _: &Applying, _: SessionId) -> DiskResult<()> {
+        self.disk.call("session_ended")
+    }
+}

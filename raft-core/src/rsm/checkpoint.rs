@@ -1,0 +1,259 @@
+//! Checkpoints of a state machine that keeps its state in a database.
+//!
+//! A checkpoint holds all replicated state except the application's own. The database commits it
+//! in the same transaction as the application's changes, because state without its sessions would
+//! execute a retried write twice. To the node, a checkpoint is a snapshot that has no file.
+
+use alloc::{boxed::Box, vec::Vec};
+use core::{fmt, iter::once};
+
+use bytes::Bytes;
+
+use super::{
+    codec::{Codec, Reader},
+    error::{ImageError, StartError},
+    event::Save,
+    format::Format,
+    image::{Image, Prefix},
+    machine::HostFailure,
+    pieces::Pieces,
+    state::State,
+};
+use crate::{
+    GroupId, HardState, Incarnation, LogIndex, NodeId, SnapshotId, SnapshotMeta,
+    chunk::SnapshotDigest, wire::CursorError,
+};
+
+const MAGIC: &[u8; 8] = b"raft-chk";
+const FORMAT: u8 = 1;
+
+/// The database of a state machine on disk. Applications implement `raft_runtime::DiskMachine`
+/// instead of this trait, which is not part of the stable interface.
+#[doc(hidden)]
+pub trait Database {
+    /// Returns the checkpoint of the latest commit, if there has been one.
+    fn checkpoint(&mut self) -> Result<Option<Bytes>, HostFailure>;
+
+    /// Makes all changes and `checkpoint` durable, atomically.
+    fn commit(&mut self, checkpoint: &[u8]) -> Result<(), HostFailure>;
+
+    /// Returns the first failure of any operation. All later operations fail too.
+    fn failure(&self) -> Option<HostFailure>;
+}
+
+/// The result of a job for a [`Database`].
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum DatabaseEvent {
+    /// The checkpoint that stands in for this snapshot is durable.
+    Committed(SnapshotId, Box<SnapshotMeta>),
+    /// The requested export could not begin.
+    NotExported,
+}
+
+/// The reason why the database of a state machine on disk cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DatabaseError {
+    /// An operation of the database has failed.
+    Failed(HostFailure),
+    /// The database returned a checkpoint that is corrupt.
+    Corrupt,
+    /// The checkpoint has this format version, from a newer release.
+    Newer(u8),
+    /// The database is empty, although the log relies on a checkpoint.
+    #[non_exhaustive]
+    Missing {
+        /// The index of the checkpoint that the log relies on.
+        needed: LogIndex,
+    },
+    /// The database has lost commits, or was replaced by an older copy.
+    #[non_exhaustive]
+    Outdated {
+        /// The index of the database's checkpoint.
+        found: LogIndex,
+        /// The index of the checkpoint that the log relies on.
+        needed: LogIndex,
+    },
+    /// The log lacks the last entry that the database has applied.
+    #[non_exhaustive]
+    AheadOfLog {
+        /// The index of the database's checkpoint.
+        found: LogIndex,
+    },
+    /// The database belongs to another node or group.
+    #[non_exhaustive]
+    Foreign {
+        /// The node that wrote the database.
+        node: NodeId,
+        /// The group that wrote the database.
+        group: GroupId,
+    },
+    /// The database was written by this node, but together with another data directory.
+    OtherIncarnation,
+    /// The log relies on a database, but the state machine keeps its state in memory.
+    NotOnDisk,
+}
+
+impl fmt::Display for DatabaseError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const REPLACE: &str = "If it is lost, delete both the database and the data directory, \
+                               remove the node from the cluster and add it again";
+        match self {
+            Self::Failed(failure) => write!(
+                f,
+                "the state machine's database has failed: {failure}; fix the cause and restart \
+                 the server"
+            ),
+            Self::Corrupt => write!(
+                f,
+                "the checkpoint in the state machine's database is corrupt; restore the database. \
+                 {REPLACE}"
+            ),
+            Self::Newer(format) => write!(
+                f,
+                "the checkpoint in the state machine's database has format {format}, but this \
+                 release reads only format {FORMAT}; start a newer release"
+            ),
+            Self::Missing { needed } => write!(
+                f,
+                "the state machine's database is empty, but the log needs its checkpoint at index \
+                 {needed}; check the path of the database. {REPLACE}"
+            ),
+            Self::Outdated { found, needed } => write!(
+                f,
+                "the state machine's database is at index {found}, but it had committed index \
+                 {needed}; put back the newest database. {REPLACE}"
+            ),
+            Self::AheadOfLog { found } => write!(
+                f,
+                "the state machine's database is at index {found}, but the log lacks that entry; \
+                 put back the newest data directory. {REPLACE}"
+            ),
+            Self::Foreign { node, group } => write!(
+                f,
+                "the state machine's database belongs to {node} in group {}; give each node and \
+                 group a database of its own",
+                group.0
+            ),
+            Self::OtherIncarnation => write!(
+                f,
+                "the state machine's database was written together with another data directory; \
+                 check the path of the data directory. {REPLACE}"
+            ),
+            Self::NotOnDisk => f.write_str(
+                "the data directory belongs to a state machine on disk, but this state machine is \
+                 in memory; start the server with its database",
+            ),
+        }
+    }
+}
+
+impl core::error::Error for DatabaseError {}
+
+/// The disk whose log a database belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Owner {
+    group: GroupId,
+    node: NodeId,
+    incarnation: Incarnation,
+}
+
+impl Owner {
+    pub(crate) const fn of(hard_state: &HardState) -> Self {
+        Self { group: hard_state.group, node: hard_state.node, incarnation: hard_state.incarnation }
+    }
+}
+
+impl Codec for Owner {
+    fn write(&self, out: &mut Vec<u8>) {
+        [self.group.0, self.node.0, self.incarnation.0].iter().for_each(|id| id.write(out));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {
+        let (group, node) = (GroupId(from.read()?), from.read()?);
+        Ok(Self { group, node, incarnation: Incarnation(from.read()?) })
+    }
+}
+
+/// A checkpoint that was read from a database.
+pub(crate) struct Checkpoint {
+    pub(crate) meta: SnapshotMeta,
+    /// The encoded [`Prefix`].
+    prefix: Bytes,
+    /// The whole checkpoint, as the database stores it.
+    pub(crate) bytes: Bytes,
+}
+
+impl Checkpoint {
+    /// Reads the checkpoint of `database`, which must belong to `expected`.
+    pub(crate) fn read(
+        database: &mut dyn Database,
+        expected: Owner,
+    ) -> Result<Option<Self>, DatabaseError> {
+        let Some(bytes) = database.checkpoint().map_err(DatabaseError::Failed)? else {
+            return Ok(None);
+        };
+        let (owner, checkpoint) = Self::decode(&bytes)?;
+        if (owner.group, owner.node) != (expected.group, expected.node) {
+            return Err(DatabaseError::Foreign { node: owner.node, group: owner.group });
+        } else if owner.incarnation != expected.incarnation {
+            return Err(DatabaseError::OtherIncarnation);
+        }
+        Ok(Some(checkpoint))
+    }
+
+    fn decode(bytes: &Bytes) -> Result<(Owner, Self), DatabaseError> {
+        let (checked, sum) = bytes.split_last_chunk().ok_or(DatabaseError::Corrupt)?;
+        let is_intact = SnapshotDigest::of(checked) == u64::from_le_bytes(*sum);
+        let rest = checked.strip_prefix(MAGIC).filter(|_| is_intact);
+        let body = match rest.and_then(<[u8]>::split_first) {
+            Some((&FORMAT, body)) => bytes.slice_ref(body),
+            Some((&format, _)) => return Err(DatabaseError::Newer(format)),
+            None => return Err(DatabaseError::Corrupt),
+        };
+        let mut from = Reader::new(&body);
+        let (owner, meta) = from.read().map_err(|_| DatabaseError::Corrupt)?;
+        let meta = SnapshotMeta::decode(meta).map_err(|_| DatabaseError::Corrupt)?;
+        Ok((owner, Self { meta, prefix: body.slice_ref(from.as_slice()), bytes: bytes.clone() }))
+    }
+}
+
+/// Begins to export the latest commit of `machine`. Returns `None` if there is none, or if the
+/// database fails.
+pub(super) fn export<M: Format>(machine: &mut M, owner: Owner) -> Option<Save<M>> {
+    let checkpoint = Checkpoint::read(machine.on_disk_database()?, owner).ok()??;
+    let image = Image::of_commit(machine, checkpoint.prefix)?;
+    Some(Save { id: SnapshotId::EXPORT, meta: checkpoint.meta, image })
+}
+
+impl<M: Format> State<M> {
+    /// Commits the database, if there is one, with a checkpoint of this state. `meta` describes a
+    /// snapshot at the applied index.
+    pub(super) fn commit(&mut self, owner: Owner, meta: &SnapshotMeta) -> Result<(), HostFailure> {
+        if !M::IS_ON_DISK {
+            return Ok(());
+        }
+        let mut out: Vec<u8> = MAGIC.iter().copied().chain(once(FORMAT)).collect();
+        owner.write(&mut out);
+        Bytes::from(meta.clone().into_checkpoint().encode()).write(&mut out);
+        // Recording the group's version instead of the code's allows a rollback until it is raised.
+        Prefix::of(self, meta.machine_id, self.version).write(&mut out);
+        out.extend_from_slice(&SnapshotDigest::of(&out).to_le_bytes());
+        self.machine.on_disk_database().map_or(Ok(()), |database| database.commit(&out))
+    }
+
+    /// Continues from `checkpoint`. The database already holds the application's state.
+    pub(super) fn resume(
+        &mut self,
+        checkpoint: Checkpoint,
+        machine_id: u64,
+    ) -> Result<(), StartError> {
+        let mut from = Pieces::from(checkpoint.prefix);
+        let decoded = self.decode(&mut from, machine_id, &checkpoint.meta, |_, _, _| Ok(()));
+        decoded.map_err(|error| match error {
+            ImageError::Damaged => DatabaseError::Corrupt.into(),
+            error => error.into(),
+        })
+    }
+}

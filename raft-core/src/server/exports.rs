@@ -1,0 +1,168 @@
+//! Snapshots that a state machine on disk exports for a peer or a backup.
+//!
+//! The node's snapshots are checkpoints, which have no file. When the node asks to send one, the
+//! server exports its latest commit to a file and sends that instead, which is at least as new.
+//! Neither the node nor the journal knows of the file, so a restart removes it as garbage.
+
+use alloc::{format, string::ToString, vec::Vec};
+use core::mem::take;
+
+use super::{FileTask, MachineTask, Server, Todo, count};
+use crate::{
+    Input, Instant, LogIndex, SendFailure, SendSnapshot, SnapshotId, SnapshotMeta,
+    client::protocol::Operated,
+    driver::SnapshotFile,
+    rsm::{Format, Job, Save},
+};
+
+/// The time for which an unused export is kept, so that an interrupted transfer can resume.
+const IDLE_NS: u64 = 30_000_000_000;
+/// The maximum number of exports on disk.
+const FILES_MAX: usize = 4;
+
+struct Export {
+    file: SnapshotFile,
+    meta: SnapshotMeta,
+    is_downloading: bool,
+    expires_at: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct Exports {
+    /// The finished exports, oldest first.
+    files: Vec<Export>,
+    is_exporting: bool,
+    /// The transfers that wait for an export, at most one for each peer.
+    sends: Vec<SendSnapshot>,
+    /// The index that a backup needs an export to include.
+    backup: Option<LogIndex>,
+}
+
+impl Exports {
+    /// Returns whether no export is wanted, in progress or waiting for its removal.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.files.is_empty()
+            && self.sends.is_empty()
+            && self.backup.is_none()
+            && !self.is_exporting
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.files.iter().map(|export| export.expires_at).min()
+    }
+
+    /// Queues the node's request to send a checkpoint.
+    pub(super) fn on_send(&mut self, send: SendSnapshot) {
+        self.sends.retain(|earlier| earlier.to != send.to);
+        self.sends.push(send);
+    }
+
+    /// Offers an export that includes `index` for download, if there is one.
+    pub(super) fn offer(&mut self, now: Instant, index: LogIndex) -> Option<Operated> {
+        let export = self.files.last_mut().filter(|it| it.meta.index() >= index)?;
+        (export.is_downloading, export.expires_at) = (true, now.plus(IDLE_NS));
+        Some(Operated::Snapshot(export.file.0, export.meta.encode()))
+    }
+
+    /// Requests an export for a backup that needs `index`, which a checkpoint includes.
+    pub(super) fn on_backup(&mut self, index: LogIndex) {
+        self.backup = Some(index);
+    }
+
+    /// Records that an operator has requested the bytes of `file` below `end`.
+    pub(super) fn on_piece(&mut self, now: Instant, file: SnapshotFile, end: u64) {
+        for export in self.files.iter_mut().filter(|export| export.file == file) {
+            export.is_downloading = end < export.meta.size_bytes;
+            export.expires_at = now.plus(IDLE_NS);
+        }
+    }
+}
+
+impl<M: Format, C: Clone> Server<M, C> {
+    /// Starts the transfers and the export that are due, and removes unused files. Returns whether
+    /// anything happened.
+    pub(super) fn advance_exports(&mut self, now: Instant) -> bool {
+        let Some(mut exports) = self.exports.take() else { return false };
+        let waiting = exports.sends.len();
+        exports.sends.retain(|send| !self.dispatch(now, send, exports.files.last()));
+        let has_dispatched = exports.sends.len() < waiting;
+        for export in exports.files.iter_mut().filter(|it| self.transfers.is_reading(it.file)) {
+            export.expires_at = now.plus(IDLE_NS);
+        }
+        self.remove_exports(&mut exports, |export| export.expires_at <= now);
+        self.begin_export(&mut exports);
+        self.exports = Some(exports);
+        has_dispatched || !self.todo.is_empty()
+    }
+
+    /// Starts or rejects a transfer. Returns `false` if the transfer must wait for an export.
+    fn dispatch(&mut self, now: Instant, send: &SendSnapshot, newest: Option<&Export>) -> bool {
+        let node = self.replica.node();
+        if send.term != node.term() || self.transfers.is_sending(send) {
+            return true;
+        }
+        // The node keeps trying a peer that is down, which must not cost an export each time.
+        let is_responsive = node.peers().any(|peer| peer.peer == send.to && !peer.silent);
+        match newest.filter(|export| export.meta.index() >= send.meta.index()) {
+            None if is_responsive => return false,
+            Some(export) if is_responsive && node.snapshot_suits(send.to, &export.meta) => {
+                let send = SendSnapshot { meta: export.meta.clone(), ..send.clone() };
+                self.transfers.send_file(now, send, Some(export.file));
+            }
+            _ => self.fail_send(now, send.id),
+        }
+        true
+    }
+
+    fn fail_send(&mut self, now: Instant, id: SnapshotId) {
+        self.step_or_ignore(now, Input::SnapshotSendFailed { id, failure: SendFailure::Failed });
+    }
+
+    fn begin_export(&mut self, exports: &mut Exports) {
+        let needed = exports.sends.iter().map(|send| send.meta.index()).chain(exports.backup).max();
+        let Some(needed) = needed.filter(|_| !exports.is_exporting) else { return };
+        self.remove_exports(exports, |export| !export.is_downloading);
+        if exports.files.len() < FILES_MAX {
+            exports.is_exporting = true;
+            self.log("exporting the state for a peer or a backup".into());
+            self.todo.push_back(Todo::Machine(MachineTask::Run(Job::export(needed))));
+        }
+    }
+
+    /// Removes the exports that match `is_unneeded` and that no transfer is reading.
+    fn remove_exports(&mut self, exports: &mut Exports, is_unneeded: impl Fn(&Export) -> bool) {
+        let is_unused = |it: &mut Export| is_unneeded(it) && !self.transfers.is_reading(it.file);
+        for export in exports.files.extract_if(.., is_unused) {
+            self.todo.push_back(Todo::File(FileTask::Remove(export.file.to_string())));
+        }
+    }
+
+    /// Handles an export that has been written to `file`.
+    pub(super) fn on_exported(&mut self, now: Instant, file: SnapshotFile, save: Save<M>) {
+        let (Some(taken), Some(exports)) = (save.image.taken(save.id), &mut self.exports) else {
+            return self.on_export_failed(now);
+        };
+        count(&mut self.counters.snapshots);
+        let meta = SnapshotMeta { digest: taken.digest, size_bytes: taken.size_bytes, ..save.meta };
+        // The flag keeps the file until the operator's next request has found it.
+        let is_downloading = exports.backup.take_if(|index| *index <= meta.index()).is_some();
+        exports.files.push(Export { file, meta, is_downloading, expires_at: now.plus(IDLE_NS) });
+        exports.is_exporting = false;
+    }
+
+    /// Ends the requests that waited for an export. The node and the operator repeat them later.
+    pub(super) fn on_export_failed(&mut self, now: Instant) {
+        let Some(exports) = &mut self.exports else { return };
+        (exports.is_exporting, exports.backup) = (false, None);
+        take(&mut exports.sends).into_iter().for_each(|send| self.fail_send(now, send.id));
+    }
+
+    /// Removes `file` if it is an export, so that the next transfer gets a new one.
+    pub(super) fn on_corrupt_export(&mut self, file: SnapshotFile) {
+        let Some(exports) = &mut self.exports else { return };
+        if exports.files.extract_if(.., |export| export.file == file).count() > 0 {
+            self.log(format!("the export {file} is unreadable or corrupt. Check the disk"));
+            self.todo.push_back(Todo::File(FileTask::Remove(file.to_string())));
+        }
+    }
+}
