@@ -7,17 +7,17 @@ use raft_runtime::store::{Files, OpenStore, Redb, Storage, StorageOptions, Store
 
 use crate::{Contents, SEGMENT_BYTES, contents, disk_with, open, start};
 
-/// Opens the directory as a server does that may not create one, and that names no store.
-fn open_or_stand_in(disk: &Disk) -> Result<Storage, StoreError> {
+/// Opens the directory as a server does. Only with a `kind` may the server create a store.
+fn open_or_stand_in(disk: &Disk, kind: Option<&dyn OpenStore>) -> Result<Storage, StoreError> {
     let mut options = StorageOptions::default();
-    options.segment_bytes = SEGMENT_BYTES;
-    Storage::open_or_stand_in(Arc::new(disk.clone()), None, options)
+    (options.may_create, options.segment_bytes) = (kind.is_some(), SEGMENT_BYTES);
+    Storage::open_or_stand_in(Arc::new(disk.clone()), kind, options)
 }
 
 /// Returns a directory that has lost `FORMAT`, and has the files of an earlier repair.
 fn damaged(kind: &dyn OpenStore) -> Contents {
     let disk = Disk::default();
-    let mut storage = open(&disk, Some(kind), true).unwrap();
+    let mut storage = open_or_stand_in(&disk, Some(kind)).unwrap();
     start(&mut storage, 1).unwrap();
     storage.save(&[], Some("before".into())).unwrap();
     let mut files = contents(&disk);
@@ -35,8 +35,7 @@ fn setting_files_aside_can_crash_at_any_point() {
             for after in 0.. {
                 let disk = disk_with(&before);
                 let repair = || {
-                    let mut storage = open_or_stand_in(&disk)?;
-                    assert!(storage.host_record().is_some(), "the peers are forgotten");
+                    let mut storage = open_or_stand_in(&disk, None)?;
                     if storage.damage().is_some() {
                         storage.set_aside("after".into())?;
                     }
@@ -45,6 +44,8 @@ fn setting_files_aside_can_crash_at_any_point() {
                 disk.cut_power(after);
                 let is_done = repair().is_ok();
                 disk.crash(luck);
+                let record = open_or_stand_in(&disk, None).unwrap().host_record();
+                assert!(record.is_some(), "{kind:?}, {after}, {luck}: the peers are forgotten");
                 repair().unwrap_or_else(|error| panic!("{kind:?}, {after}, {luck}: {error}"));
 
                 let files = contents(&disk);
