@@ -52,6 +52,8 @@ pub enum Promise {
     EndIsReported,
     /// Transport of `raft-runtime`: a connection reports the true identity of its other end.
     ProvenIdentity,
+    /// State machine on disk: after a restart, the state is exactly that of its checkpoint.
+    CommitIsAtomic,
 }
 
 impl Promise {
@@ -198,6 +200,11 @@ impl Promise {
                 "when one end closes a connection, a read at the other end must report it",
                 "every restart of a server stalls its peers and clients until they time out",
             ),
+            Self::CommitIsAtomic => (
+                "commit-is-atomic",
+                "after a restart, the state must be exactly that of the commit that stored the checkpoint",
+                "commands are applied twice or not at all, so replicas diverge",
+            ),
             Self::ProvenIdentity => (
                 "proven-identity",
                 "a connection must report the identity that its other end has",
@@ -258,7 +265,8 @@ impl fmt::Display for Broken {
             "To reproduce, paste this into a test (`open` is the function you gave the kit):\n"
         )?;
         writeln!(f, "    use raft_proptest::conform::{play}::{{Step::*, play}};")?;
-        writeln!(f, "    play(open, &[")?;
+        let queries = if *play == "disk_machine" { "queries, " } else { "" };
+        writeln!(f, "    play(open, {queries}&[")?;
         steps.iter().try_for_each(|step| writeln!(f, "        {step},"))?;
         f.write_str("    ])?;\n")
     }

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "runtime")]
 mod fs;
+#[cfg(feature = "runtime")]
+mod real;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

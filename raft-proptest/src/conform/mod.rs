@@ -12,6 +12,7 @@
 //! | your own log store or a database | [`store::Store`] | [`Kit::store`] |
 //! | a store of `raft-runtime` (feature `runtime`) | `raft_runtime::store::{Store, OpenStore}` | `Kit::runtime_store` |
 //! | a state machine | [`machine::Machine`], or wrap an `rsm` state machine in [`machine::Typed`] | [`Kit::machine`] |
+//! | a state machine on disk (feature `runtime`) | `raft_runtime::DiskMachine` | `Kit::disk_machine` |
 //! | a transport | [`transport::Transport`] | [`Kit::transport`] |
 //! | a transport of `raft-runtime` (feature `runtime`) | its `Transport` | `Kit::streams` |
 //! | a driver loop | [`driver::Driver`] | [`Kit::driver`] |
@@ -21,6 +22,8 @@
 
 mod broken;
 mod disk;
+#[cfg(feature = "runtime")]
+pub mod disk_machine;
 pub mod driver;
 pub mod journal;
 pub mod machine;

@@ -2,6 +2,7 @@
 
 mod damage;
 mod directory;
+mod disk_machine;
 mod journal;
 mod kit;
 mod migration;
