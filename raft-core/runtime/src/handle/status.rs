@@ -26,7 +26,7 @@ use crate::{
 pub enum Health {
     /// The server is a member, is in contact with a leader, and has caught up.
     Ready,
-    /// The server has not been bootstrapped or added yet, or it has been removed.
+    /// The server has not been bootstrapped or added yet, or it has been removed or replaced.
     NotMember,
     /// The server has no contact with a leader or, as the leader, with a majority.
     NoLeader,

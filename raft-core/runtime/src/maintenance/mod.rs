@@ -112,8 +112,7 @@ impl Maintenance {
         machine: F,
     ) -> Result<Backup> {
         let (mut node, path) = (self.open(existing(dir.as_ref())?)?, backup.as_ref());
-        let canonical = |path: &Path| path.canonicalize().ok();
-        if canonical(BackupFile::directory(path)) == canonical(dir.as_ref()) {
+        if is_same(BackupFile::directory(path), dir.as_ref()) {
             return Err(Error::Config(format!(
                 "{} is inside the data directory {}; write the backup to another directory",
                 path.display(),
@@ -132,7 +131,7 @@ impl Maintenance {
     /// # Errors
     /// Returns an error in the same cases as `recover`.
     pub fn plan_recovery(&self, dirs: &[impl AsRef<Path>]) -> Result<Recovery> {
-        let nodes = dirs.iter().map(|dir| self.open(existing(dir.as_ref())?));
+        let nodes = distinct(dirs)?.into_iter().map(|dir| self.open(dir));
         Ok(recover::Plan::new(nodes.collect::<Result<_>>()?, self.gap)?.report())
     }
 
@@ -141,7 +140,8 @@ impl Maintenance {
     /// the lost members had stored are lost.**
     ///
     /// Afterwards, start the survivors with their usual configuration. If the call fails or is
-    /// interrupted, repeat it with the same arguments.
+    /// interrupted, repeat it with the same arguments. Never call it for other survivors of the same
+    /// cluster as well, because each call creates a separate cluster.
     ///
     /// # Errors
     /// Returns an error if a server is running, if a directory is corrupt, if the directories do not
@@ -151,8 +151,7 @@ impl Maintenance {
         dirs: &[impl AsRef<Path>],
         machine: F,
     ) -> Result<Recovery> {
-        let dirs = dirs.iter().map(|dir| existing(dir.as_ref()));
-        self.recover_in(dirs.collect::<Result<_>>()?, machine)
+        self.recover_in(distinct(dirs)?, machine)
     }
 
     /// Does the same as [`Maintenance::recover`] on any file system.
@@ -188,6 +187,25 @@ impl Maintenance {
 fn existing(dir: &Path) -> Result<Arc<dyn Fs>> {
     dir.read_dir().map_err(|error| StoreError::io("open the directory", dir.display(), error))?;
     Ok(Arc::new(OsFs::new(dir)?))
+}
+
+/// Opens existing directories, and rejects one that is listed twice.
+fn distinct(dirs: &[impl AsRef<Path>]) -> Result<Vec<Arc<dyn Fs>>> {
+    let dirs: Vec<&Path> = dirs.iter().map(AsRef::as_ref).collect();
+    for (at, dir) in dirs.iter().enumerate() {
+        if let Some(earlier) = dirs[..at].iter().find(|earlier| is_same(earlier, dir)) {
+            return Err(Error::Config(format!(
+                "{} and {} are the same directory; list each survivor once",
+                earlier.display(),
+                dir.display()
+            )));
+        }
+    }
+    dirs.into_iter().map(existing).collect()
+}
+
+fn is_same(one: &Path, other: &Path) -> bool {
+    matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
 fn write_backup<F: Format>(

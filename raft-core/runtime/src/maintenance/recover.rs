@@ -132,9 +132,14 @@ fn choose(nodes: &[Stopped<'_>], gap: u64) -> Result<(usize, Configuration, Repl
     let plan = RecoveryPlan::choose(&disks, 0).map_err(|why| rejected(why.to_string()))?;
     let best = disks.iter().position(|disk| disk.node == plan.keep).unwrap_or_default();
     let old = &disks[best].configuration;
-    let has_majority = |voters: &[NodeId]| {
-        2 * voters.iter().filter(|id| plan.survivors.contains(id)).count() > voters.len()
+    // A disk that has been replaced cannot vote, even though it has the id of a voter.
+    let can_vote = |id: &&NodeId| {
+        let is_listed = |disk: Incarnation| [Incarnation(0), disk].contains(&old.incarnation(**id));
+        plan.survivors.contains(id)
+            && disks.iter().any(|it| it.node == **id && is_listed(it.incarnation))
     };
+    let has_majority =
+        |voters: &[NodeId]| 2 * voters.iter().filter(can_vote).count() > voters.len();
     if has_majority(old.voters()) && (old.outgoing().is_empty() || has_majority(old.outgoing())) {
         return Err(rejected(
             "that is a majority of the voters, which loses nothing without a recovery; start these \

@@ -55,7 +55,9 @@ impl fmt::Display for Restored {
         write!(
             f,
             "restored the data up to entry {index}; after a gap of {gap}, the log continues above \
-             index {}. Restore the same backup with the same gap for each initial member",
+             index {}. If the cluster was restored or recovered after this backup was taken, lock \
+             tokens repeat unless you raise the gap. Restore the same backup with the same gap for \
+             each initial member",
             index.0.saturating_add(gap)
         )
     }
@@ -96,7 +98,8 @@ impl fmt::Display for Recovery {
         write!(
             f,
             "Next: start {members} as before, and restart the clients. Never start {lost} on the \
-             old data; add them with empty directories and --join."
+             old data, and do not recover them too, because that would create a second cluster. \
+             Add them with empty directories and --join."
         )
     }
 }

@@ -47,7 +47,7 @@ const fn with_kind(kind: u64, id: GroupId) -> GroupId {
 }
 
 /// Splits the name of a group's file into the group's id and the rest.
-fn split_name(name: &str) -> Option<(GroupId, &str)> {
+pub(super) fn split_name(name: &str) -> Option<(GroupId, &str)> {
     let (id, rest) = name.strip_prefix("group-")?.split_once('-')?;
     Some((GroupId(u64::from_str_radix(id, 16).ok()?), rest)).filter(|(id, _)| is_named(*id))
 }

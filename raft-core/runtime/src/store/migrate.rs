@@ -16,7 +16,7 @@ use super::{
 };
 
 /// The single journal file of format 1.
-const SINGLE_FILE: &str = "journal";
+pub(super) const SINGLE_FILE: &str = "journal";
 /// The number of pieces of entries that are copied with one sync.
 const PIECES_PER_SAVE: usize = 16;
 

@@ -18,7 +18,11 @@ use super::{
     Files, Fs, Memory, MemoryFs, OpenStore, Store, StoreError, Update,
     backup::RESTORED_FILE,
     dir::{Dir, PIECE_BYTES, unless_busy},
+    files::SegmentName,
     format::{FORMAT_FILE, Found, NEXT_FORMAT_FILE},
+    groups::split_name,
+    manifest::MANIFEST_FILE,
+    migrate::SINGLE_FILE,
     storage::{
         HOST, Storage, StorageOptions, create_store, is_of_store, is_snapshot, kind_of, open_store,
     },
@@ -32,6 +36,8 @@ const ASIDE_PREFIX: &str = "damaged.";
 /// A copy of the host record, from which a node with a corrupt log learns its peers.
 pub(super) const MEMBERS_FILE: &str = "MEMBERS";
 const NEXT_MEMBERS_FILE: &str = "MEMBERS.new";
+/// The file of the store `Redb`. A build without that store must recognise it too.
+pub(super) const REDB_FILE: &str = "journal.redb";
 
 impl Storage {
     /// Opens a data directory like [`Storage::open`], but returns a stand-in if it is corrupt.
@@ -94,8 +100,8 @@ impl Storage {
         };
         let home = &self.home;
         if home.find(MOVING_FILE)?.is_none() {
-            let mut earlier =
-                home.list()?.into_iter().filter(|name| name.starts_with(ASIDE_PREFIX));
+            let is_aside = |name: &String| name.strip_prefix(ASIDE_PREFIX).is_some_and(is_data);
+            let mut earlier = home.list()?.into_iter().filter(is_aside);
             earlier.try_for_each(|name| home.remove(&name))?;
             home.sync()?;
             write_marker(home, MOVING_FILE, damage)?;
@@ -179,22 +185,35 @@ pub(super) fn check_present(dir: &Dir) -> Result<(), StoreError> {
 
 /// Returns whether a file holds data of the node. Files that others have put there stay in place.
 fn is_data(name: &str) -> bool {
-    [FORMAT_FILE, NEXT_FORMAT_FILE, NOTE_FILE, RESTORED_FILE].contains(&name)
-        || is_of_store(name)
+    [FORMAT_FILE, NEXT_FORMAT_FILE, MANIFEST_FILE, SINGLE_FILE, NOTE_FILE, RESTORED_FILE]
+        .contains(&name)
+        || is_log(name)
         || is_snapshot(name)
-        || name.starts_with("group-")
+        || split_name(name).is_some()
+}
+
+fn is_log(name: &str) -> bool {
+    name == REDB_FILE || SegmentName::parse(name).is_some()
+}
+
+/// Returns whether the directory has a file that only a server can have written. A name such as
+/// `MANIFEST` or `journal` is no proof, and a repair must not touch a directory of another program.
+fn is_data_directory(dir: &Dir) -> bool {
+    matches!(Found::read(dir, FORMAT_FILE), Ok(Some(Found::Current(_) | Found::Old(_))))
+        || matches!(read_copy(dir), Ok(Some(record)) if !record.is_empty())
+        || dir.list().is_ok_and(|names| names.iter().any(|it| is_log(it) || it == MOVING_FILE))
 }
 
 /// Returns the kind of the directory's store, if that is one whose files are all in the directory.
 fn repairable_kind(dir: &Dir, wanted: Option<&dyn OpenStore>) -> Option<&'static dyn OpenStore> {
-    let has_database = || dir.list().is_ok_and(|it| it.iter().any(|name| name.ends_with(".redb")));
+    let has_database = || dir.list().is_ok_and(|it| it.iter().any(|name| name == REDB_FILE));
     let name = match (wanted, Found::read(dir, FORMAT_FILE)) {
         (Some(wanted), _) => wanted.name().into(),
         (_, Ok(Some(Found::Current(format)))) => format.store,
         _ if has_database() => "Redb".into(),
         _ => Files.name().to_owned(),
     };
-    kind_of(dir, &name, None).ok()
+    kind_of(dir, &name, None).ok().filter(|_| is_data_directory(dir))
 }
 
 fn write_marker(dir: &Dir, marker: &str, damage: &StoreError) -> Result<(), StoreError> {
@@ -214,7 +233,7 @@ fn read_copy(dir: &Dir) -> Result<Option<Bytes>, StoreError> {
     Ok(parts.map(|(record, _)| Bytes::copy_from_slice(record)))
 }
 
-fn write_copy(dir: &Dir, record: &[u8]) -> Result<(), StoreError> {
+pub(super) fn write_copy(dir: &Dir, record: &[u8]) -> Result<(), StoreError> {
     // While the log is set aside, the earlier copy is the only one, so it must not be overwritten.
     dir.write(NEXT_MEMBERS_FILE, [Ok([record, &crc32fast::hash(record).to_le_bytes()].concat())])?;
     dir.rename(NEXT_MEMBERS_FILE, MEMBERS_FILE)

@@ -39,6 +39,16 @@ impl<'a> Stopped<'a> {
         kind: Option<&'a dyn OpenStore>,
     ) -> Result<Self, StoreError> {
         let dir = Dir(fs);
+        // The usual advice for corruption assumes that the cluster is still available.
+        Self::read(dir.clone(), kind).map_err(|error| match error {
+            StoreError::Corrupt { file, cause } => {
+                unusable(&dir, &format!("{file} is damaged: {cause}"))
+            }
+            error => error,
+        })
+    }
+
+    fn read(dir: Dir, kind: Option<&'a dyn OpenStore>) -> Result<Self, StoreError> {
         let lock = dir.lock()?;
         repair::check_markers(&dir)?;
         let mut store = open_to_read(&dir, kind)?;
@@ -159,6 +169,10 @@ impl<'a> Stopped<'a> {
         let state = journal.next_batch().and_then(|batch| batch.changes()?.state.clone());
         store.save(&[Update { remove: true, state, ..Update::new(disk.group) }])?;
         store.close()?;
+        // With the old copy, a repair would return this node to the old cluster.
+        if dir.find(repair::MEMBERS_FILE)?.is_some() {
+            repair::write_copy(&dir, &host_record)?;
+        }
         let is_obsolete = |name: &&String| is_snapshot(name) && name.parse() != Ok(file);
         dir.list()?.iter().filter(is_obsolete).try_for_each(|name| dir.remove(name))?;
         let disk = journal.log().inspect().map_err(StoreError::other)?;
@@ -169,7 +183,8 @@ impl<'a> Stopped<'a> {
 
 fn unusable(dir: &Dir, cause: &str) -> StoreError {
     StoreError::other(format!(
-        "cannot use {}: {cause}; use the directory of another member, or restore a backup",
+        "cannot use {}: {cause}; leave it out and use the directory of another member, or \
+         restore a backup",
         dir.0.path()
     ))
 }

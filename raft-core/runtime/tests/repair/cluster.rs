@@ -26,7 +26,7 @@ pub(crate) type Contents = BTreeMap<String, Vec<u8>>;
 
 /// A list of numbers. It does not start empty, so a rebuilt server needs the initial state too.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct List(Vec<u32>);
+pub(crate) struct List(pub(crate) Vec<u32>);
 
 impl Machine for List {
     /// A number, and padding that fills the log.

@@ -3,5 +3,6 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
 
 mod cluster;
+mod mistakes;
 mod scenarios;
 mod sweep;

@@ -121,7 +121,8 @@ impl PendingBootstrap {
         } else if theirs.data != self.proposal.data {
             Some(format!(
                 "starts from other data: it starts {}, and this node {}; restore the same backup \
-                 with the same gap on all initial members, or on none",
+                 with the same gap on all initial members, or on none. To start over on a member, \
+                 stop it and delete its directory",
                 start(theirs),
                 start(&self.proposal)
             ))

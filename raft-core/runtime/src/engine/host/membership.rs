@@ -204,27 +204,34 @@ impl Host {
         Ok(())
     }
 
-    /// Explains once why an empty node with a member's id gets no data.
-    fn warn_if_replaced(&mut self) {
-        let me = self.node().id();
-        let knows_another_disk = |greeting: &Greeting| {
-            greeting
-                .hello
-                .disks
-                .get(&me)
-                .is_some_and(|disk| disk.0 != 0 && *disk != self.incarnation)
+    /// Returns whether a peer's configuration lists another disk for this node, and is newer than
+    /// any configuration that lists this disk.
+    pub(super) fn is_other_disk_member(&self) -> bool {
+        let (node, me) = (self.node(), self.node().id());
+        let own = node.configuration_in_force_ref();
+        let lists_other = |greeting: &Greeting| {
+            let disk = greeting.hello.disks.get(&me);
+            disk.is_some_and(|disk| disk.0 != 0 && *disk != self.incarnation)
         };
-        let is_replaced = self.node().configuration_in_force_ref().is_blank()
-            && self.peers.connected().any(|(_, greeting)| knows_another_disk(greeting));
-        if is_replaced && !self.is_repairing() && !self.has_warned_of_disk {
+        let is_newer = |greeting: &Greeting| {
+            let index = greeting.extension.as_ref().map(|it| it.configuration_index);
+            own.incarnation(me) == self.incarnation
+                && greeting.hello.term >= node.term()
+                && index > Some(node.configuration_index())
+        };
+        self.peers.connected().any(|(_, it)| lists_other(it) && (own.is_blank() || is_newer(it)))
+    }
+
+    /// Explains once why a node with a member's id gets no data.
+    fn warn_if_replaced(&mut self) {
+        if !self.has_warned_of_disk && !self.is_repairing() && self.is_other_disk_member() {
             self.has_warned_of_disk = true;
-            self.log(
-                Level::Error,
-                format!(
-                    "the cluster knows another disk of {me}, so this node cannot vote; if that disk \
-                     is lost, remove the node from the cluster and add it again"
-                ),
+            let me = self.node().id();
+            let line = format!(
+                "the cluster knows another disk of {me}, so this node cannot vote; check --data. If \
+                 that disk is lost, remove the node from the cluster and add it again"
             );
+            self.log(Level::Error, line);
         }
     }
 }

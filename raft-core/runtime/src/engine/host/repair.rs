@@ -128,6 +128,10 @@ impl Host {
     /// One other node has a quorum only if this node has no vote.
     pub(super) fn can_repair(&self) -> bool {
         let (me, record) = (self.node().id(), &self.record);
+        // The command line of an only voter may still list its former peers.
+        if record.is_voter && record.addresses.keys().eq([&me]) {
+            return false;
+        }
         let mut others = record.addresses.keys().copied().chain(self.addresses.rumored_nodes());
         let first = others.find(|node| *node != me);
         let has_second = others.any(|node| node != me && Some(node) != first);

@@ -52,8 +52,13 @@ impl Replaced {
         replaced.retain(|it| it.cluster != self.cluster);
         replaced.push(self.clone());
         replaced.drain(..replaced.len().saturating_sub(Self::REMEMBERED));
-        let record =
-            super::HostRecord { addresses, replicates_addresses, replaced, ..Default::default() };
+        let record = super::HostRecord {
+            addresses,
+            replicates_addresses,
+            is_voter: true,
+            replaced,
+            ..Default::default()
+        };
         record.encode()
     }
 }
@@ -91,10 +96,14 @@ impl Host {
         if [Some(Identity::Unverified), Some(Identity::Node(node))].contains(&dialed)
             && let Some(replaced) = replacement(theirs, &self.greeting)
         {
-            let (kept, own) = (replaced.kept.index, self.node().last().index);
+            let kept = replaced.kept.index;
+            let own = match self.repair.is_stand_in {
+                true => "data is corrupt".into(),
+                false => format!("log ends at entry {}", self.node().last().index),
+            };
             self.failure.get_or_insert(Error::Halted(format!(
                 "{node} reports that a recovery has replaced this cluster and kept its log up to \
-                 entry {kept}; this node's log ends at entry {own}. If you need this node's data, \
+                 entry {kept}; this node's {own}. If you need this node's data, \
                  take a backup of its directory. Then start it with --join in an empty directory"
             )));
         }

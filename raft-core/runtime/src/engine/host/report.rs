@@ -80,6 +80,8 @@ impl Host {
             Health::Damaged
         } else if self.is_repairing() {
             Health::Repairing
+        } else if self.is_other_disk_member() {
+            Health::NotMember
         } else {
             health_of(self.node(), self.is_disk_low)
         }

@@ -26,7 +26,7 @@ use super::{
 };
 use backend::Backend;
 
-const FILE: &str = "journal.redb";
+const FILE: &str = super::repair::REDB_FILE;
 /// The id of the data directory and the number of saves.
 const HEAD: TableDefinition<'_, (), (u64, u64)> = TableDefinition::new("head");
 const STATES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("states");

@@ -1,0 +1,106 @@
+//! The mistakes of an operator, which must not harm any data.
+
+use std::fs;
+
+use raft_core::rsm::Serde;
+use raft_runtime::{Health, Maintenance};
+
+use crate::cluster::{Cluster, Contents, Kind, List, wait_until};
+
+fn files(names: &[&str]) -> Contents {
+    names.iter().map(|name| (name.to_string(), b"not ours".to_vec())).collect()
+}
+
+fn lose_manifest(cluster: &Cluster, id: u64) {
+    fs::remove_file(cluster.directory(id).join("MANIFEST")).unwrap();
+}
+
+/// Stops the server `id`, corrupts its directory, and waits until it has been rebuilt.
+fn rebuild(cluster: &mut Cluster, id: u64) {
+    cluster.stop(&[id]);
+    lose_manifest(cluster, id);
+    cluster.start(&[id]);
+    cluster.wait_until_healed();
+}
+
+#[test]
+fn a_directory_of_another_program_is_not_repaired() {
+    let mut cluster = Cluster::new(Kind::Files);
+    for name in ["journal", "journal.txt", "MANIFEST", "MEMBERS", "snapshot-1"] {
+        let theirs = files(&[name, "photo"]);
+        cluster.set_contents(3, &theirs);
+        assert!(cluster.start_with(3, cluster.config(3)).is_err(), "{name}");
+        assert!(cluster.contents(3) == theirs);
+    }
+}
+
+#[test]
+fn a_repair_leaves_the_files_of_others_in_place() {
+    let mut cluster = Cluster::running(Kind::Files, 1);
+    let theirs = files(&["journal-1-1.copy", "group-photo", "damaged.notes"]);
+    theirs.iter().for_each(|(name, it)| fs::write(cluster.directory(3).join(name), it).unwrap());
+    rebuild(&mut cluster, 3);
+    let mut after = cluster.contents(3);
+    assert!(after.contains_key("damaged.FORMAT"));
+    after.retain(|name, _| theirs.contains_key(name));
+    assert_eq!(after, theirs);
+}
+
+#[test]
+fn a_disk_that_returns_after_its_repair_reports_that_it_is_no_member() {
+    let mut cluster = Cluster::running(Kind::Files, 1);
+    cluster.stop(&[3]);
+    let replaced = cluster.contents(3);
+    cluster.start(&[3]);
+    rebuild(&mut cluster, 3);
+    cluster.stop(&[3]);
+    cluster.set_contents(3, &replaced);
+    cluster.start(&[3]);
+    let health = || cluster.server(3).health().wait().ok();
+    wait_until("the old disk was recognised", || health() == Some(Health::NotMember));
+}
+
+#[test]
+fn a_recovery_explains_why_it_cannot_use_a_directory() {
+    let mut cluster = Cluster::running(Kind::Files, 1);
+    cluster.stop(&[1, 2, 3]);
+    lose_manifest(&cluster, 2);
+    let why = |dirs: &[_]| Maintenance::new().plan_recovery(dirs).unwrap_err().to_string();
+    let [one, two] = [1, 2].map(|id| cluster.directory(id));
+    let twice = why(&[one.clone(), one.join(".")]);
+    assert!(twice.contains("are the same directory"), "{twice}");
+    let corrupt = why(&[one, two]);
+    assert!(corrupt.contains("n2/MANIFEST") && corrupt.contains("leave it out"), "{corrupt}");
+}
+
+#[test]
+fn a_replaced_disk_does_not_count_toward_a_surviving_majority() {
+    let mut cluster = Cluster::running(Kind::Files, 1);
+    cluster.stop(&[3]);
+    let replaced = cluster.contents(3);
+    cluster.start(&[3]);
+    rebuild(&mut cluster, 3);
+    cluster.stop(&[1, 2, 3]);
+    cluster.set_contents(3, &replaced);
+    let dirs = [1, 3].map(|id| cluster.directory(id));
+    Maintenance::new().recover(&dirs, Serde(List(vec![0]))).unwrap();
+    cluster.start(&[1, 3]);
+    cluster.wait_until_healed();
+}
+
+#[test]
+fn a_damaged_only_voter_stops_instead_of_waiting_for_its_former_peers() {
+    for has_run in [false, true] {
+        let mut cluster = Cluster::running(Kind::Files, 1);
+        cluster.stop(&[1, 2, 3]);
+        Maintenance::new().recover(&[cluster.directory(1)], Serde(List(vec![0]))).unwrap();
+        if has_run {
+            cluster.start(&[1]);
+            cluster.write(1);
+            cluster.stop(&[1]);
+        }
+        lose_manifest(&cluster, 1);
+        let started = cluster.start_with(1, cluster.config(1));
+        assert!(started.is_err_and(|it| it.to_string().contains("n1/MANIFEST is damaged")));
+    }
+}
