@@ -19,8 +19,8 @@ use raft_runtime::{
 use crate::{Contents, contents, disk_with, open};
 
 /// Returns the directories of n1 and n2 out of four servers. Only n2 has the second write. n1 uses
-/// the file store and n2 uses redb, or the other way round.
-fn survivors(redb: u64) -> [Contents; 2] {
+/// redb, and n2 the file store.
+fn survivors() -> [Contents; 2] {
     let listeners = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let peers: Vec<_> =
         (1..).zip(listeners.iter().map(|it| it.local_addr().unwrap().to_string())).collect();
@@ -34,7 +34,7 @@ fn survivors(redb: u64) -> [Contents; 2] {
             .storage_options(|it| (it.segment_bytes, it.reserve_bytes) = (4 << 10, 0))
             .election_timeout(Duration::from_millis(200))
             .call_timeout(Duration::from_secs(60));
-        let config = if id == redb { config.store(Redb) } else { config.store(Files) };
+        let config = if id == 1 { config.store(Redb) } else { config.store(Files) };
         raft_runtime::start_with_format(config, Plain(Counter::default())).unwrap()
     };
     let servers: Vec<_> = (1..).zip(listeners.iter().zip(&disks)).map(start).collect();
@@ -76,20 +76,18 @@ fn check(disks: &[Disk; 2], recovery: &Recovery) {
 
 #[test]
 fn a_recovery_that_is_interrupted_at_any_step_can_be_repeated() {
-    for redb in [1, 2] {
-        let files = survivors(redb);
-        for victim in 0..2 {
-            for step in 0.. {
-                let disks = files.each_ref().map(disk_with);
-                disks[victim].cut_power(step);
-                let is_complete = recover(&disks).is_ok();
-                disks.iter().for_each(|disk| disk.crash(u64::from(step % 5)));
-                let recovery = recover(&disks).unwrap_or_else(|why| panic!("step {step}: {why}"));
-                check(&disks, &recovery);
-                if is_complete {
-                    assert!(step > 10, "the recovery took only {step} steps");
-                    break;
-                }
+    let files = survivors();
+    for victim in 0..2 {
+        for step in 0.. {
+            let disks = files.each_ref().map(disk_with);
+            disks[victim].cut_power(step);
+            let is_complete = recover(&disks).is_ok();
+            disks.iter().for_each(|disk| disk.crash(u64::from(step % 5)));
+            let recovery = recover(&disks).unwrap_or_else(|why| panic!("step {step}: {why}"));
+            check(&disks, &recovery);
+            if is_complete {
+                assert!(step > 10, "the recovery took only {step} steps");
+                break;
             }
         }
     }

@@ -10,7 +10,7 @@ use std::{
 
 use raft_core::{GroupId, LogIndex, StageId, driver::SnapshotFile};
 use raft_proptest::conform::Disk;
-use raft_runtime::store::{Files, Fs, FsFile, FsLock, OpenStore, Opening, Store};
+use raft_runtime::store::{Files, Fs, FsFile, FsLock, OpenStore, Opening, Redb, Store};
 
 use crate::{GROUP, SEGMENT_BYTES, append, contents, entries, open, start};
 
@@ -21,6 +21,8 @@ struct Metered<T = Disk>(T, Arc<Meter>);
 #[derive(Debug, Default)]
 struct Meter {
     is_full: AtomicBool,
+    /// The bytes that truncations have freed.
+    freed: AtomicU64,
     syncs: AtomicU64,
 }
 
@@ -68,12 +70,19 @@ impl FsFile for Metered<Box<dyn FsFile>> {
         self.0.read_at(offset, out)
     }
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        if self.1.is_full.load(Relaxed) && offset + bytes.len() as u64 > self.size()? {
-            return Err(ErrorKind::StorageFull.into());
+        if self.1.is_full.load(Relaxed) {
+            // As in a sparse file, a range that holds only zeros takes space when it is written.
+            let mut old = vec![0; bytes.len()];
+            let is_new = self.0.read_at(offset, &mut old).is_err() || old.iter().all(|it| *it == 0);
+            let take = |freed: u64| freed.checked_sub(bytes.len() as u64);
+            if is_new && self.1.freed.fetch_update(Relaxed, Relaxed, take).is_err() {
+                return Err(ErrorKind::StorageFull.into());
+            }
         }
         self.0.write_at(offset, bytes)
     }
     fn set_len(&self, len: u64) -> io::Result<()> {
+        self.1.freed.fetch_add(self.size()?.saturating_sub(len), Relaxed);
         self.0.set_len(len)
     }
     fn sync(&self) -> io::Result<()> {
@@ -144,6 +153,22 @@ fn a_full_disk_fails_a_save_without_losing_earlier_ones() {
         let found = log.read(GROUP, LogIndex(1), LogIndex(u64::MAX), u64::MAX).unwrap();
         assert_eq!(found, entries(1, index - 1, 200));
     }
+}
+
+#[test]
+fn redb_saves_on_a_full_disk_until_its_reserve_is_used_up() {
+    let saves_when_full = |has_reserve: bool| {
+        let fs = Metered::default();
+        let mut log = Redb.open(&Opening::new(Arc::new(fs.clone()), 1, true)).unwrap();
+        if has_reserve {
+            log.scrub().unwrap();
+        }
+        fs.1.freed.store(0, Relaxed);
+        fs.1.is_full.store(true, Relaxed);
+        (1..200).take_while(|index| log.save(&[append(GROUP, *index, 1, 30_000)]).is_ok()).count()
+    };
+    let (without, with) = (saves_when_full(false), saves_when_full(true));
+    assert!(without + 10 < with && with < 199, "{without} and {with} saves");
 }
 
 #[test]

@@ -39,6 +39,8 @@ impl<'a> Plan<'a> {
         };
         nodes[..=first].rotate_right(1);
         after_gap(replaced.kept, gap)?;
+        // A dry run must not name a survivor whose snapshot is corrupt.
+        nodes[0].snapshot()?;
         Ok(Self { nodes, members, replaced })
     }
 

@@ -101,10 +101,21 @@ impl Host {
                 true => "data is corrupt".into(),
                 false => format!("log ends at entry {}", self.node().last().index),
             };
+            let is_left_out = replaced.lost.contains(&self.node().id())
+                || !theirs.hello.disks.contains_key(&self.node().id());
+            let advice = match is_left_out {
+                true => {
+                    "If you need this node's data, take a backup of its directory. Then start \
+                         it with --join in an empty directory"
+                }
+                false => {
+                    "The recovery has not converted this directory; stop the other survivors, \
+                     and repeat the command"
+                }
+            };
             self.failure.get_or_insert(Error::Halted(format!(
                 "{node} reports that a recovery has replaced this cluster and kept its log up to \
-                 entry {kept}; this node's {own}. If you need this node's data, \
-                 take a backup of its directory. Then start it with --join in an empty directory"
+                 entry {kept}; this node's {own}. {advice}"
             )));
         }
         replacement(&self.greeting, theirs).map_or(Ok(()), |_| {

@@ -2,6 +2,7 @@
 
 mod backend;
 mod pages;
+mod reserve;
 
 use std::{
     io::ErrorKind,
@@ -25,6 +26,7 @@ use super::{
     manifest::{Extent, MANIFEST_FILE, Manifest},
 };
 use backend::Backend;
+use reserve::WithReserve;
 
 const FILE: &str = super::repair::REDB_FILE;
 /// The id of the data directory and the number of saves.
@@ -57,7 +59,7 @@ impl OpenStore for Redb {
         let (database, manifest) = if opening.is_new {
             let file =
                 if opening.is_migrated { dir.open_or_create(FILE) } else { dir.create(FILE) };
-            let database = Guarded::open(file?)?;
+            let database = Guarded::open(&dir, file?)?;
             database.write(|transaction| {
                 transaction.delete_table(STATES)?;
                 transaction.delete_table(ENTRIES)?;
@@ -67,7 +69,7 @@ impl OpenStore for Redb {
             (database, Manifest::create(&dir, id, Extent::default())?)
         } else {
             let manifest = Manifest::open(&dir, id)?;
-            (Guarded::open(dir.open(FILE)?)?, manifest)
+            (Guarded::open(&dir, dir.open(FILE)?)?, manifest)
         };
         let head = database.run(|database| {
             Ok(database.begin_read()?.open_table(HEAD)?.get(())?.map(|head| head.value()))
@@ -91,6 +93,7 @@ impl OpenStore for Redb {
             manifest,
             saves,
             has_old_table,
+            reserve_bytes: (opening.segment_bytes / 16).min(1 << 20),
             is_writing,
             scrubbed,
         }))
@@ -100,7 +103,7 @@ impl OpenStore for Redb {
 /// Returns the file's name and the journal that format 1 stored in it, if there is one.
 pub(super) fn load_old(dir: &Dir) -> Result<Option<(String, Vec<u8>)>, StoreError> {
     let Some(file) = dir.find(FILE)? else { return Ok(None) };
-    let bytes = Guarded::open(file)?.run(|database| {
+    let bytes = Guarded::open(dir, file)?.run(|database| {
         let mut bytes = Vec::new();
         match database.begin_read()?.open_table(OLD_RECORDS) {
             Err(TableError::TableDoesNotExist(_)) => {}
@@ -140,9 +143,9 @@ fn guard<T>(path: &str, call: impl FnOnce() -> Result<T, Error>) -> Result<T, St
 }
 
 impl Guarded {
-    fn open(file: File) -> Result<Self, StoreError> {
+    fn open(dir: &Dir, file: File) -> Result<Self, StoreError> {
         let path = file.path.clone();
-        let (size, backend) = (file.size()?, Backend::new(file.into_inner()));
+        let (size, backend) = (file.size()?, Backend::new(Box::new(WithReserve::new(dir, file))));
         if size % PAGE_BYTES != 0 {
             // A crash while the file grows can leave part of a page, which redb would reject. If
             // data is missing instead, the checksums show that.
@@ -190,6 +193,7 @@ struct Open {
     manifest: Manifest,
     saves: u64,
     has_old_table: bool,
+    reserve_bytes: u64,
     /// Whether the manifest durably says that the store is in use.
     is_writing: bool,
     /// The offset at which the scrub continues.
@@ -330,6 +334,7 @@ impl Store for Open {
 
     fn scrub(&mut self) -> Result<(), StoreError> {
         self.manifest.scrub(&self.dir)?;
+        let _tried_again_by_the_next_scrub = reserve::refill(&self.dir, self.reserve_bytes);
         // Open the file by its name, so that a deleted or replaced file is noticed.
         let Some(file) = unless_busy(self.dir.open(FILE))? else { return Ok(()) };
         let backend = &self.database.backend;
