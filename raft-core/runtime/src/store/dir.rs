@@ -132,17 +132,28 @@ impl File {
 
     /// Reads a range that the file must contain.
     pub(super) fn read(&self, offset: u64, len: u64) -> Result<Vec<u8>, StoreError> {
-        let (mut out, size) = (Vec::new(), usize::try_from(len).unwrap_or(usize::MAX));
+        let mut out = Vec::new();
+        self.read_into(offset, len, &mut out).map(|()| out)
+    }
+
+    /// Reads like [`File::read`], and replaces the contents of `out` with the result.
+    pub(super) fn read_into(
+        &self,
+        offset: u64,
+        len: u64,
+        out: &mut Vec<u8>,
+    ) -> Result<(), StoreError> {
+        let size = usize::try_from(len).unwrap_or(usize::MAX);
+        out.clear();
         out.try_reserve_exact(size).map_err(|error| self.failed("read")(error.into()))?;
         out.resize(size, 0);
-        self.file.read_at(offset, &mut out).map_err(|error| match error.kind() {
+        self.file.read_at(offset, out).map_err(|error| match error.kind() {
             ErrorKind::UnexpectedEof => self.corrupt(format_args!(
                 "the file is shorter than the expected {} bytes",
                 offset.saturating_add(len)
             )),
             _ => self.failed("read")(error),
-        })?;
-        Ok(out)
+        })
     }
 
     /// Reads the next piece from `offset` on, which is empty at the end of the file.

@@ -29,9 +29,11 @@ pub(super) fn recover(series: &Series, extent: Extent) -> Result<Recovered, Stor
     let leftovers = find_leftovers(series, extent)?;
     let (mut index, mut sealed) = (Index::default(), BTreeMap::new());
     let mut segment = series.open(extent.first)?;
+    // With a buffer for each segment, the allocator would keep their memory after the start.
+    let mut bytes = Vec::new();
     while segment.number < extent.last {
         let next = series.open(segment.number + 1)?;
-        let bytes = segment.file.read(0, next.previous_end)?;
+        segment.file.read_into(0, next.previous_end, &mut bytes)?;
         let (end, invalid) = replay(&segment, &bytes, &mut index);
         if end != next.previous_end {
             return Err(segment.corrupt_record(invalid));
@@ -45,7 +47,7 @@ pub(super) fn recover(series: &Series, extent: Extent) -> Result<Recovered, Stor
         return Err(segment.file.corrupt(format!("it has {size} bytes instead of {expected}")));
     }
     let len = if extent.is_clean { extent.len } else { size - size % ALIGNMENT as u64 };
-    let bytes = segment.file.read(0, len)?;
+    segment.file.read_into(0, len, &mut bytes)?;
     let (end, invalid) = replay(&segment, &bytes, &mut index);
     if extent.is_clean && end > extent.end {
         return Err(older_manifest(series, segment.number));
