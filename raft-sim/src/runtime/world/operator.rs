@@ -6,11 +6,7 @@ use std::rc::Rc;
 use raft_core::{
     ConfigAction, ConfigChange, Configuration, Input, LogIndex, Node, NodeId, Role, TransferRequest,
 };
-use raft_runtime::{
-    Call, Limits,
-    engine::Start,
-    store::{DEFAULT_GAP, restore_into},
-};
+use raft_runtime::{Call, Limits, engine::Start, store::restore_into};
 
 use super::{
     Event, World, choose, oracles,
@@ -27,6 +23,10 @@ use crate::{
     tape::Reporter,
     units::Ns,
 };
+
+/// The number of log indexes that a restore skips. It is small because the oracles keep a record for
+/// each index.
+const RESTORE_GAP: u64 = 20;
 
 /// The last backup that the operator has taken.
 pub(super) struct BackupFile {
@@ -236,7 +236,7 @@ impl<'a, A: Application> World<'a, A> {
             (server.disk, server.moves, server.is_upgraded) = (disk, moves, true);
             if server.start == Start::Bootstrap {
                 let restored =
-                    restore_into(&backup.bytes[..], "the backup", server.disk.mount(), DEFAULT_GAP);
+                    restore_into(&backup.bytes[..], "the backup", server.disk.mount(), RESTORE_GAP);
                 self.check(
                     Defect::BackupIncomplete,
                     Some(id),
