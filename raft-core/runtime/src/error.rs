@@ -49,8 +49,11 @@ pub enum Error {
     /// The call may have taken effect, or may still do so. Contains the reason for the doubt.
     #[error("the outcome is unknown, so read the state before you retry: {0}")]
     Unknown(String),
-    /// The command was applied, but its reply could not be delivered.
-    #[error("the command was applied, but its reply was too large to return; read the state")]
+    /// The command was applied, but its reply could not be delivered or decoded.
+    #[error(
+        "the command was applied, but its reply was too large to return or has another type; read \
+         the state"
+    )]
     ReplyLost,
     /// The request is invalid, so a retry would fail as well.
     #[error(transparent)]

@@ -67,8 +67,8 @@ impl GroupConfig {
     /// Sets the ids of the hosts that create the group, including this one. The group is created
     /// once all of them have opened it with the same members. The first one starts the first
     /// election, so it usually becomes the leader.
-    pub fn members(mut self, members: impl IntoIterator<Item = u64>) -> Self {
-        self.members = Some(members.into_iter().map(NodeId).collect());
+    pub fn members(mut self, members: impl IntoIterator<Item = impl Into<NodeId>>) -> Self {
+        self.members = Some(members.into_iter().map(Into::into).collect());
         self
     }
 
@@ -255,7 +255,8 @@ impl Runtime {
     }
 
     /// Returns a handle for the group `name` without opening a replica, like `connect` does for a
-    /// single group. Calls time out if no host has such a group.
+    /// single group. Calls time out if no host has such a group. `M` must be the group's state
+    /// machine type, which is not checked.
     ///
     /// # Errors
     /// Returns an error if the name is invalid, or if this host or client has stopped.
@@ -267,7 +268,7 @@ impl Runtime {
     }
 
     /// Lists this host's replicas by name, including those that are stored and have not been opened
-    /// since the start.
+    /// since the start. A new replica is listed shortly after it has been opened.
     pub fn groups(&self) -> Call<Vec<GroupStatus>> {
         self.call(Effect::None, RuntimeRequest::List)
     }
@@ -276,7 +277,8 @@ impl Runtime {
     ///
     /// To move a replica away, first remove the host from the group with [`Admin::remove`], because
     /// the group otherwise counts it as a member that is down. To delete a whole group, call this
-    /// method on all of its members.
+    /// method on all of its members. Open the name again only when all those calls have completed,
+    /// because a new replica would otherwise join the old group.
     pub fn delete(&self, name: &str) -> Call<()> {
         let name = name.to_owned();
         self.call(Effect::Possible, |reply| RuntimeRequest::Delete(name, reply))

@@ -102,7 +102,11 @@ impl Hosts {
     }
 
     fn is_idle(&self) -> bool {
-        self.running.keys().all(|id| self.groups(*id).iter().all(|group| group.is_idle))
+        self.are_idle(self.running.keys().copied())
+    }
+
+    fn are_idle(&self, hosts: impl IntoIterator<Item = u64>) -> bool {
+        hosts.into_iter().all(|id| self.groups(id).iter().all(|group| group.is_idle))
     }
 
     /// Returns the host that leads the only group.
@@ -119,6 +123,14 @@ impl Drop for Hosts {
 
 fn add(ledger: &Handle<Ledger>, amount: u64) -> u64 {
     ledger.write(Command::Add(amount)).wait().unwrap()
+}
+
+/// Writes in a session that cannot expire on a busy host, and does not keep the group awake.
+fn write_and_close(ledger: &Handle<Ledger>, command: Command) -> u64 {
+    let session = ledger.session(PATIENCE).wait().unwrap();
+    let total = session.write(command).wait().unwrap();
+    session.close().wait().unwrap();
+    total
 }
 
 fn local_total(ledger: &Handle<Ledger>) -> Option<u64> {
@@ -277,9 +289,10 @@ fn an_idle_group_does_not_keep_the_shared_log_from_being_cleaned_up() {
 fn idle_groups_wake_for_requests_and_for_a_lost_or_returning_host() {
     let mut hosts = Hosts::start(3, |config| config.session_ttl(SESSION_TTL));
     let ledgers = hosts.ledgers("a");
-    assert_eq!(add(&ledgers[0], 1), 1);
+    write_and_close(&ledgers[0], Command::Add(1));
+    hosts.until(|| ledgers[0].write(Command::Add(0)).wait().is_ok()); // opens an implicit session
     hosts.until(|| hosts.is_idle());
-    assert_eq!(ledgers[1].health().wait().unwrap(), Health::Ready);
+    hosts.until(|| ledgers[1].health().wait().unwrap() == Health::Ready && hosts.is_idle());
     assert_eq!(ledgers[1].read(Query::Total).wait().unwrap(), 1);
     hosts.until(|| hosts.is_idle());
 
@@ -287,7 +300,7 @@ fn idle_groups_wake_for_requests_and_for_a_lost_or_returning_host() {
     hosts.until(|| hosts.leader().inspect(|id| leader = Some(*id)).is_some());
     let (lost, other) = (leader.unwrap(), leader.unwrap() as usize % 3);
     hosts.stop(lost);
-    assert_eq!(add(&ledgers[other], 1), 2);
+    assert_eq!(write_and_close(&ledgers[other], Command::Add(1)), 2);
     hosts.until(|| hosts.is_idle());
     hosts.run(lost);
     let returned = hosts.ledger(lost, "a");
@@ -298,15 +311,111 @@ fn idle_groups_wake_for_requests_and_for_a_lost_or_returning_host() {
 
 #[test]
 fn a_timer_or_a_member_that_never_idles_keeps_its_group_awake() {
-    let hosts = Hosts::start(2, |config| config.session_ttl(SESSION_TTL));
+    let hosts = Hosts::start(2, |config| config);
     let timed = hosts.ledgers("timed").remove(0);
-    timed.write(Command::ResetIn(3_600_000)).wait().unwrap();
+    write_and_close(&timed, Command::ResetIn(3_600_000));
     let mixed = hosts.ledger(1, "mixed");
     hosts.ledger(2, GroupConfig::new("mixed").never_idle());
-    add(&mixed, 1);
-    add(&hosts.ledgers("plain")[0], 1);
+    write_and_close(&mixed, Command::Add(1));
+    write_and_close(&hosts.ledgers("plain")[0], Command::Add(1));
     let idle = |id| hosts.groups(id).into_iter().filter(|it| it.is_idle).map(|it| it.name);
     hosts.until(|| idle(1).eq(["plain"]) && idle(2).eq(["plain"]));
-    timed.write(Command::ResetIn(1)).wait().unwrap();
+    write_and_close(&timed, Command::ResetIn(1));
     hosts.until(|| idle(1).eq(["plain", "timed"]) && idle(2).eq(["plain", "timed"]));
+}
+
+#[test]
+fn a_reopened_replica_wakes_an_idle_leader_that_it_does_not_know() {
+    let hosts = Hosts::start(4, with_snapshots);
+    let group = GroupConfig::new("a").members([1, 2, 3]);
+    let [first, _, third] = [1, 2, 3].map(|id| hosts.ledger(id, group.clone()));
+    write_and_close(&first, Command::Add(1));
+    hosts.until(|| local_total(&third) == Some(1));
+    third.shutdown().wait().unwrap();
+    hosts.ledger(4, "a");
+    hosts.until(|| first.admin().transfer_to(4).wait().is_ok());
+    (0..3).for_each(|_| _ = write_and_close(&first, Command::Add(1)));
+    hosts.until(|| hosts.are_idle([1, 2, 4]));
+    let third = hosts.ledger(3, group);
+    hosts.until(|| local_total(&third) == Some(4));
+}
+
+#[test]
+fn a_replica_that_missed_its_removal_learns_of_it_from_an_idle_group() {
+    let hosts = Hosts::start(3, with_snapshots);
+    let ledgers = hosts.ledgers("a");
+    write_and_close(&ledgers[2], Command::Add(1));
+    hosts.until(|| hosts.is_idle());
+    ledgers[2].shutdown().wait().unwrap();
+    hosts.until(|| ledgers[0].admin().remove(3).wait().is_ok());
+    hosts.until(|| hosts.are_idle([1, 2]));
+    let removed = hosts.ledger(3, "a");
+    hosts.until(|| removed.health().wait().is_ok_and(|it| it == Health::NotMember));
+    hosts.until(|| hosts.is_idle());
+}
+
+#[test]
+fn a_group_that_is_created_again_ignores_a_replica_of_its_predecessor() {
+    let mut hosts = Hosts::start(3, with_snapshots);
+    let (ledgers, client) = (hosts.ledgers("a"), hosts.client().handle("a").unwrap());
+    assert_eq!(write_and_close(&client, Command::Add(5)), 5);
+    hosts.until(|| local_total(&ledgers[2]) == Some(5) && hosts.is_idle());
+    hosts.stop(3);
+    (1..=2).for_each(|id| hosts.host(id).delete("a").wait().unwrap());
+    hosts.ledgers(GroupConfig::new("a").members([1, 2]));
+    assert_eq!(write_and_close(&client, Command::Add(1)), 1);
+    hosts.run(3);
+    hosts.ledger(3, "a");
+    // The old replica asks for votes at least twice during these 50 checks.
+    let mut idle_checks = 0;
+    hosts.until(|| {
+        idle_checks = if hosts.are_idle([1, 2]) { idle_checks + 1 } else { 0 };
+        idle_checks == 50
+    });
+    assert_eq!(write_and_close(&client, Command::Add(1)), 2);
+}
+
+#[test]
+fn a_host_that_has_just_started_does_not_create_a_group_that_another_host_has() {
+    let mut hosts =
+        Hosts::start(2, |config| config.link_timeout(PATIENCE).handshake_timeout(PATIENCE));
+    add(&hosts.ledger(2, GroupConfig::new("a").members([2])), 5);
+    hosts.until(|| hosts.host(1).health().wait().unwrap() == Health::Ready);
+    (1..=2).for_each(|id| hosts.stop(id));
+    // The socket of host 2 accepts the connection, so that host is slow and not known to be down.
+    hosts.run(1);
+    let second = hosts.ledger(1, GroupConfig::new("a").members([1]));
+    assert!(second.read(Query::Total).timeout(3 * MOMENT).wait().is_err());
+    hosts.run(2);
+    hosts.ledger(2, "a");
+    assert_eq!(add(&second, 1), 6);
+}
+
+/// Has the requests of a [`Ledger`], but cannot decode its results.
+struct Misread;
+
+impl Machine for Misread {
+    type Command = Command;
+    type Reply = String;
+    type Query = Query;
+    type Answer = String;
+
+    fn apply(&mut self, _: &Applying, _: Command) -> String {
+        String::new()
+    }
+
+    fn query(&self, _: Query) -> String {
+        String::new()
+    }
+}
+
+#[test]
+fn a_handle_of_the_wrong_type_fails_its_calls_instead_of_the_shared_connection() {
+    let hosts = Hosts::start(1, |config| config);
+    let ledger = hosts.ledger(1, "a");
+    let wrong = hosts.client().handle::<Misread>("a").unwrap();
+    assert!(matches!(wrong.write(Command::Add(100)).wait(), Err(Error::ReplyLost)));
+    assert!(matches!(wrong.read(Query::Total).wait(), Err(Error::Rejected(_))));
+    assert!(matches!(wrong.watch(Query::Total).next().wait(), Err(Error::Rejected(_))));
+    assert_eq!(add(&ledger, 1), 101);
 }

@@ -9,6 +9,7 @@ use raft_core::{
         self, Answer, Never, Tag,
         protocol::{Frame, FrameOf},
     },
+    rsm::Response,
 };
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -21,7 +22,10 @@ use super::{
 };
 use crate::{
     Error, Replicated, Result,
-    engine::{loopback::Loopback, network::Failure},
+    engine::{
+        loopback::Loopback,
+        network::{Failure, frame::Typed},
+    },
     handle::{
         call::{Reply, complete},
         mailbox::Mailbox,
@@ -48,6 +52,9 @@ pub(super) trait Calls: Send {
 
     /// Handles an encoded response. Returns whether it shows that its sender is the leader.
     fn on_answer(&mut self, now: Instant, frame: BytesMut) -> Result<bool, Failure>;
+
+    /// Fails the call whose response has a part of the wrong type.
+    fn on_undecodable(&mut self, now: Instant, tag: Tag, part: Typed);
 
     fn on_not_sent(&mut self, now: Instant, tag: Tag);
 
@@ -231,6 +238,14 @@ impl<M: Replicated> Calls for TypedCalls<M> {
         let is_from_leader = matches!(*answer, Answer::Written(_));
         self.answer(now, tag, *answer);
         Ok(is_from_leader)
+    }
+
+    fn on_undecodable(&mut self, now: Instant, tag: Tag, part: Typed) {
+        let answer = match part {
+            Typed::Reply => Answer::Written(Response::ReplyLost { digest: 0 }),
+            Typed::Answer => Answer::Never(Never::Unreadable),
+        };
+        self.answer(now, tag, answer);
     }
 
     fn on_not_sent(&mut self, now: Instant, tag: Tag) {

@@ -20,7 +20,7 @@ use crate::{
         Settings,
         network::{
             Failure, Incoming, Network,
-            frame::{self, Control, kind},
+            frame::{self, Control},
             routed::Route,
         },
     },
@@ -239,11 +239,17 @@ impl Channel {
         from: Option<NodeId>,
         frame: BytesMut,
     ) -> Result<(), Failure> {
-        let tag = frame::tag(&frame, kind::ANSWER);
-        let operator = tag.map(|tag| self.operator.asks.owner_of(tag));
+        let head = frame::answer_head(&frame);
+        let operator = head.map(|(tag, _)| self.operator.asks.owner_of(tag));
         if let Some(None) = operator {
-            if self.calls.on_answer(now, frame)? {
-                self.leader = from.or(self.leader);
+            match (self.calls.on_answer(now, frame), head) {
+                (Ok(true), _) => self.leader = from.or(self.leader),
+                (Ok(false), _) => {}
+                // Closing the connection would interrupt the calls for all other groups.
+                (Err(_), Some((tag, Some(typed)))) if self.route.is_some() => {
+                    self.calls.on_undecodable(now, tag, typed);
+                }
+                (Err(failure), _) => return Err(failure),
             }
             return Ok(());
         }

@@ -82,6 +82,12 @@ impl Peers {
         self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.greeting.as_ref()?)))
     }
 
+    /// Returns whether `node` has no connection, and the latest dialed one has failed. A node that
+    /// has not been tried yet may well be running.
+    pub(super) fn is_down(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.greeting.is_none() && peer.failures > 0)
+    }
+
     /// Returns the nodes that have dialed this server.
     pub(super) fn visitors(&self) -> impl Iterator<Item = NodeId> {
         self.peers.iter().filter(|(_, peer)| peer.accepted.is_some()).map(|(node, _)| *node)

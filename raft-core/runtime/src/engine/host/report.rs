@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use raft_core::{Lifecycle, Node, driver::Figure};
+use raft_core::{Lifecycle, Membership, Node, driver::Figure};
 
 use super::{Host, repair::OPTIONS};
 use crate::{
@@ -43,7 +43,9 @@ fn health_of(node: &Node, is_disk_low: bool) -> Health {
     let health = node.status().health();
     if node.lifecycle() != Lifecycle::Running || node.apply_halted().is_some() {
         Health::Failed
-    } else if !node.configuration_in_force_ref().is_member(node.id()) {
+    } else if !node.configuration_in_force_ref().is_member(node.id())
+        || node.membership() == Membership::Removed
+    {
         Health::NotMember
     } else if !health.live {
         Health::NoLeader

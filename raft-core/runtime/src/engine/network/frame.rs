@@ -176,6 +176,25 @@ pub(in crate::engine) fn tag(frame: &[u8], kind: u8) -> Option<Tag> {
     postcard::from_bytes(body).ok().filter(|_| found == Some(kind))
 }
 
+/// The part of a response that has one of the state machine's types.
+#[derive(Clone, Copy)]
+pub(in crate::engine) enum Typed {
+    Reply,
+    Answer,
+}
+
+/// Returns the tag of the response `frame`, and its typed part if it has one.
+pub(in crate::engine) fn answer_head(frame: &[u8]) -> Option<(Tag, Option<Typed>)> {
+    let (Some(kind::ANSWER), body) = split(frame) else { return None };
+    let (tag, answer) = postcard::take_from_bytes(body).ok()?;
+    let typed = match answer {
+        [0, 0 | 1, ..] => Some(Typed::Reply), // `Written` with `Reply` or `Replayed`
+        [1, ..] => Some(Typed::Answer),       // `Read`
+        _ => None,
+    };
+    Some((tag, typed))
+}
+
 pub(in crate::engine) fn decode_untyped(mut frame: BytesMut) -> Option<UntypedFrame> {
     UntypedFrame::cut(&mut frame, usize::MAX).ok().flatten()
 }

@@ -80,8 +80,8 @@ impl Entrance {
 }
 
 impl Inquiry {
-    /// `connected` are the hosts that must respond in addition to the members.
-    fn decide(&self, intent: &Intent, connected: impl Iterator<Item = NodeId>) -> Decision {
+    /// `hosts` are those that must respond in addition to the members.
+    fn decide(&self, intent: &Intent, hosts: impl Iterator<Item = NodeId>) -> Decision {
         let (me, mut created) = (intent.me, None);
         for (node, report) in &self.reports {
             match report {
@@ -101,7 +101,7 @@ impl Inquiry {
             return Decision::Wait(me.0, "is not a voting host");
         }
         let mut disks = BTreeMap::from([me]);
-        for node in intent.members.iter().copied().chain(connected).filter(|it| *it != me.0) {
+        for node in intent.members.iter().copied().chain(hosts).filter(|it| *it != me.0) {
             let why = match self.reports.get(&node) {
                 None => "does not respond",
                 Some(Report::Nothing) if !intent.members.contains(&node) => continue,
@@ -171,7 +171,13 @@ impl Member {
         let Entrance::Inquiring(inquiry) = &mut self.entrance else { return Ok(()) };
         let hosts = io.hosts.configuration_in_force_ref();
         let connected = || peers.connected().map(|(it, _)| it).filter(|it| hosts.is_member(*it));
-        match inquiry.decide(&intent, connected()) {
+        let running = hosts.members().into_iter().filter(|it| !peers.is_down(*it));
+        let decision = match hosts.is_member(intent.me.0) {
+            true => inquiry.decide(&intent, running),
+            // This host does not know all the hosts that may have the group yet.
+            false => Decision::Wait(intent.me.0, "is not in the cluster of hosts"),
+        };
+        match decision {
             Decision::Create(members) => return self.create(members, io),
             Decision::Join => self.entrance = Entrance::Joining(false),
             Decision::Wait(node, why) if inquiry.next_round_at <= io.now => {

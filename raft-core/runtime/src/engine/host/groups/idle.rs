@@ -12,7 +12,9 @@
 
 use std::mem;
 
-use raft_core::{Envelope, GroupId, Input, Instant, LogPosition, Message, NodeId, Role};
+use raft_core::{
+    ClusterId, Envelope, GroupId, Input, Instant, LogPosition, Membership, Message, NodeId, Role,
+};
 use rand::RngExt;
 
 use super::{Io, creation::Entrance, member::Member};
@@ -172,12 +174,12 @@ impl Member {
             State::Following { leader, .. } if cause != Some(leader) => {
                 io.signal(leader, self.id, GroupSignal::Wake);
             }
-            // The leader may have gone idle without this replica.
-            State::Opened if self.group.node().configuration_in_force_ref().is_blank() => {
+            // The leader may have gone idle without this replica, and may have joined after the
+            // latest configuration that this replica knows.
+            State::Opened => {
                 let peers = io.peers;
                 peers.connected().for_each(|(to, _)| io.signal(to, self.id, GroupSignal::Wake));
             }
-            State::Opened => self.wake_others(io),
             _ => {}
         }
         self.idling.quiet_since = io.now;
@@ -201,18 +203,24 @@ impl Member {
     pub(super) fn on_message(&mut self, envelope: Envelope, io: &mut Io<'_>) -> bool {
         let (node, state, from) = (self.group.node(), self.idling.state, envelope.from);
         let is_current = envelope.term == node.term();
+        let is_member = || node.configuration_in_force_ref().is_member(from);
+        let clusters = [envelope.cluster, node.origin().cluster];
         match (&envelope.message, state) {
+            // The node rejects a replica that was left over when a group of this name was deleted.
+            _ if clusters[0] != clusters[1] && !clusters.contains(&ClusterId(0)) => {}
             // The leader sends heartbeats until all members have accepted its offer.
             (Message::AppendEntries(append), State::Following { .. })
                 if is_current && append.entries.is_empty() => {}
             (Message::AppendReply(_), State::Leading | State::Awake) if is_current => {}
             // The node would grant a pre-vote, because it does not know that the leader is running.
-            (Message::PreVote(_), State::Following { .. } | State::Leading)
-                if self.may_be(state, io) || state == State::Leading =>
+            // A replica that has missed its removal needs the reply, in order to stop asking.
+            (Message::PreVote(_), State::Following { .. })
+                if is_member() && self.may_be(state, io) =>
             {
-                if state == State::Leading || !node.configuration_in_force_ref().is_member(from) {
-                    self.on_activity(io);
-                }
+                return true;
+            }
+            (Message::PreVote(_), State::Leading) if is_member() => {
+                self.on_activity(io);
                 return true;
             }
             _ => self.wake(Some(from), io),
@@ -283,10 +291,13 @@ impl Member {
             self.wake_others(io);
         }
         let quiet_ns = node.options().election_max_ns.saturating_mul(QUIET_ELECTIONS);
-        let is_outside = io.now.since(self.idling.quiet_since) >= quiet_ns
-            && !node.configuration_in_force_ref().is_member(node.id())
-            && node.configuration_index() <= node.commit();
-        if is_outside && self.is_awake() && self.may_idle() {
+        let is_quiet = io.now.since(self.idling.quiet_since) >= quiet_ns;
+        let is_outside = || {
+            let is_unlisted = !node.configuration_in_force_ref().is_member(node.id())
+                && node.configuration_index() <= node.commit();
+            is_unlisted || node.membership() == Membership::Removed
+        };
+        if is_quiet && self.is_awake() && self.may_idle() && is_outside() {
             self.enter(State::Outside, io);
         }
     }
