@@ -240,6 +240,9 @@ fn mistakes_are_reported() {
 struct Slow {
     #[serde(skip)]
     barrier: Option<Arc<Barrier>>,
+    /// Whether dropping the state machine blocks too.
+    #[serde(skip)]
+    is_slow_to_drop: bool,
 }
 
 impl Machine for Slow {
@@ -259,7 +262,8 @@ impl Machine for Slow {
 fn a_slow_or_failed_group_does_not_stall_the_others() {
     let hosts = Hosts::start(1, |config| config);
     let barrier = Arc::new(Barrier::new(2));
-    let slow = hosts.host(1).group("slow", Slow { barrier: Some(barrier.clone()) }).unwrap();
+    let machine = Slow { barrier: Some(barrier.clone()), is_slow_to_drop: false };
+    let slow = hosts.host(1).group("slow", machine).unwrap();
     let writer = std::thread::spawn(move || slow.write(()).wait());
     barrier.wait();
     let failed = hosts.ledger(1, "failed");
@@ -269,6 +273,28 @@ fn a_slow_or_failed_group_does_not_stall_the_others() {
     assert_eq!(add(&hosts.ledger(1, "sound"), 3), 3);
     barrier.wait();
     writer.join().unwrap().unwrap();
+}
+
+impl Drop for Slow {
+    fn drop(&mut self) {
+        if self.is_slow_to_drop {
+            self.apply(&Applying::default(), ());
+        }
+    }
+}
+
+#[test]
+fn a_state_machine_that_is_slow_to_drop_does_not_stall_the_others() {
+    let hosts = Hosts::start(1, |config| config);
+    let barrier = Arc::new(Barrier::new(2));
+    let machine = Slow { barrier: Some(barrier.clone()), is_slow_to_drop: true };
+    let slow = hosts.host(1).group("slow", machine).unwrap();
+    slow.read(()).wait().unwrap();
+    let closer = std::thread::spawn(move || slow.shutdown().wait());
+    barrier.wait();
+    assert_eq!(add(&hosts.ledger(1, "sound"), 3), 3);
+    barrier.wait();
+    closer.join().unwrap().unwrap();
 }
 
 #[test]

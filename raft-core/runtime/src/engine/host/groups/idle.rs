@@ -206,8 +206,8 @@ impl Member {
         let is_member = || node.configuration_in_force_ref().is_member(from);
         let clusters = [envelope.cluster, node.origin().cluster];
         match (&envelope.message, state) {
-            // The node rejects a replica that was left over when a group of this name was deleted.
-            _ if clusters[0] != clusters[1] && !clusters.contains(&ClusterId(0)) => {}
+            // The sender was left over when an earlier group of this name was deleted.
+            _ if clusters[0] != clusters[1] && !clusters.contains(&ClusterId(0)) => return false,
             // The leader sends heartbeats until all members have accepted its offer.
             (Message::AppendEntries(append), State::Following { .. })
                 if is_current && append.entries.is_empty() => {}

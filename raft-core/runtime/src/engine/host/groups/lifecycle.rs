@@ -173,6 +173,7 @@ impl Entry {
                     None => break self.stage = Stage::Running(member),
                     Some(result) => {
                         member.end(io);
+                        self.drop_in_pool(id, member.group, io);
                         self.leadership = LeadershipEvents::default();
                         self.ended(result, io)
                     }
@@ -227,6 +228,16 @@ impl Entry {
             self.save_record(member.id, Record { name, is_joining }, stored, io.shared);
         }
         (self.must_close && member.has_retired(io.now)).then_some(Ok(()))
+    }
+
+    /// Drops a replica outside the engine, because freeing a large state or closing a database can
+    /// take seconds.
+    fn drop_in_pool(&mut self, id: GroupId, group: Box<dyn Group>, io: &mut Io<'_>) {
+        self.in_flight += 1;
+        io.run_shared((Queue::Machine(id), false), move || {
+            let _already_reported = catch_unwind(AssertUnwindSafe(|| drop(group)));
+            Ok(Done::Dropped(id))
+        });
     }
 
     fn ended(&self, result: Result<()>, io: &mut Io<'_>) -> Stage {
@@ -333,6 +344,7 @@ impl Table {
                 others.into_iter().for_each(|id| _ = self.on_finished(id));
             }
             Done::Read(id, input) => _ = self.on_finished(id).map(|it| it.step(io.now, input)),
+            Done::Dropped(id) => _ = self.on_finished(id),
             Done::Cleared(groups) => groups.into_iter().for_each(|id| _ = self.on_finished(id)),
         }
     }

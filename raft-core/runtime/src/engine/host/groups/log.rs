@@ -26,6 +26,8 @@ pub(super) enum Done {
     /// The batches are durable, and so is one update for each of the other groups.
     Saved(Vec<(GroupId, Box<Batch>)>, Vec<GroupId>),
     Read(GroupId, Input),
+    /// The state machine of a replica that has ended is gone.
+    Dropped(GroupId),
     /// The files of these groups are gone.
     Cleared(Vec<GroupId>),
 }
@@ -116,7 +118,7 @@ impl Io<'_> {
                     log.saving_since.take().map_or(0, |at| self.now.since(at));
             }
             Done::Cleared(_) => log.is_clearing = false,
-            Done::Loaded(_) | Done::Started(..) | Done::Read(..) => {}
+            Done::Loaded(_) | Done::Started(..) | Done::Read(..) | Done::Dropped(_) => {}
         }
     }
 }
