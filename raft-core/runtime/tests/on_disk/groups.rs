@@ -38,3 +38,28 @@ fn a_new_replica_of_a_named_group_gets_an_export() {
     await_total(&joined.unwrap(), 3 * INTERVAL);
     assert!(cluster.disk(2).count("import") > 0);
 }
+
+#[cfg(feature = "redb")]
+#[test]
+fn a_group_releases_its_database_when_it_ends_and_a_new_group_rejects_that_database() {
+    use raft_runtime::{
+        DiskKv,
+        machines::{KvAnswer, KvCommand, KvQuery},
+    };
+
+    let cluster = Cluster::new(1);
+    let (host, path) = (Runtime::start(cluster.config(1)).unwrap(), cluster.path("database"));
+    let open = || host.group_on_disk("a", DiskKv::open(&path, 1 << 20).unwrap()).unwrap();
+    let group = open();
+    group.write(KvCommand::put("exported", "1")).wait().unwrap();
+    group.admin().backup(cluster.path("backup")).wait().unwrap();
+    group.write(KvCommand::put("only in the log", "2")).wait().unwrap();
+    group.shutdown().wait().unwrap();
+    assert_eq!(open().read(KvQuery::Count).wait().unwrap(), KvAnswer::Count(2));
+
+    host.delete("a").wait().unwrap();
+    let reused = open().stopped().wait();
+    assert!(matches!(reused, Err(Error::Database(DatabaseError::OtherIncarnation))), "{reused:?}");
+    std::fs::remove_dir_all(&path).unwrap();
+    assert_eq!(open().read(KvQuery::Count).wait().unwrap(), KvAnswer::Count(0));
+}
