@@ -140,6 +140,8 @@ pub struct Server<M: Format, C> {
     corrupt_snapshot: Option<LogIndex>,
     todo: VecDeque<Todo<M, C>>,
     counters: Counters,
+    /// The maximum size of a piece of a backup, which must fit into a frame.
+    piece_bytes_max: u32,
     is_full: bool,
     /// Whether messages to peers are emitted without being encoded.
     emits_messages: bool,
@@ -263,6 +265,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             corrupt_snapshot: None,
             todo,
             counters: Counters::default(),
+            piece_bytes_max: operate::PIECE_BYTES_MAX.min(frame_bytes_max / 2).max(1),
             is_full: false,
             emits_messages: false,
             retires_by: None,

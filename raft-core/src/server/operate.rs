@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The maximum number of snapshot bytes returned for one backup request.
-const PIECE_BYTES_MAX: u32 = 128 << 10;
+pub(super) const PIECE_BYTES_MAX: u32 = 128 << 10;
 
 impl<M: Format, C: Clone> Server<M, C> {
     pub(super) fn operate(
@@ -31,7 +31,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             Operate::Transfer(target) => self.transfer_leadership(now, number, target),
             Operate::Snapshot(index) => self.snapshot(now, index),
             Operate::Piece(stage, offset, len) => {
-                let (file, len) = (SnapshotFile(stage), len.min(PIECE_BYTES_MAX));
+                let (file, len) = (SnapshotFile(stage), len.min(self.piece_bytes_max));
                 let end = offset.saturating_add(len.into());
                 self.downloads.on_piece(now, file, end);
                 self.exports.iter_mut().for_each(|exports| exports.on_piece(now, file, end));
