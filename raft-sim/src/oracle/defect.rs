@@ -145,6 +145,9 @@ defects! {
     ResourcesPileUp, Bounded, "unbounded growth";
     EngineSpins, PollTerminates, "busy loop";
     TimeJumps, Sessions, "replicated time ran backwards or too fast";
+    ChangeMisreported, StatusAccuracy, "membership change reported wrongly";
+    MatchBeyondLog, CommittedDurable, "match index beyond the follower's log";
+    FailureWithoutFault, Live, "failure in a run without faults";
 }
 
 impl Defect {

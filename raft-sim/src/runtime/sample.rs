@@ -14,6 +14,9 @@ use crate::{schedule::ClientOp, workload::kv::Call};
 
 const LOCK_NAMES: [Bytes; 2] = [Bytes::from_static(b"a"), Bytes::from_static(b"b")];
 
+/// The maximum number of filler bytes in a rare command, which may exceed a segment or a frame.
+const OVERSIZED_BYTES: u32 = 12_000;
+
 pub(super) struct Sample {
     /// The maximum number of filler bytes in a command.
     pub(super) padding: u32,
@@ -187,7 +190,8 @@ impl Application for Sample {
                 Command::Expire { key: call.key(), after_ns: (word >> 16) % 1_000_000_000 }
             }
             (_, Call::Put { key, value }) => {
-                let filler = vec![0x5a; ((word >> 16) % (u64::from(self.padding) + 1)) as usize];
+                let bytes_max = if word >> 58 == 0 { OVERSIZED_BYTES } else { self.padding };
+                let filler = vec![0x5a; ((word >> 16) % (u64::from(bytes_max) + 1)) as usize];
                 Command::Put { key, value, filler: filler.into() }
             }
             (_, Call::Append { key, value }) => Command::Append { key, value },

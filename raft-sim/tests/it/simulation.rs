@@ -308,5 +308,8 @@ fn a_failure_that_needs_a_cluster_is_shrunk_and_can_be_replayed() {
     let simulation = Simulation::with_format(Queries::default).commands(Just(())).queries(Just(()));
     let text = panic_of(|| simulation.check(0..1));
     assert_has(&text, &["the cluster fails", "shrunk to", "`query` changes"]);
-    assert_has(&panic_of(|| simulation.replay(file_in(&text))), &["the cluster fails", "BROKEN"]);
+    let again = panic_of(|| simulation.replay(file_in(&text)));
+    for text in [text, again] {
+        assert_has(&text, &["the cluster fails", "Seen: state machines behave differently"]);
+    }
 }

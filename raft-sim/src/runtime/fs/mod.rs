@@ -60,6 +60,8 @@ struct State {
     /// The value that `changes_until_crash` gets when the next file is created.
     changes_after_creation: Option<u32>,
     has_crashed: bool,
+    changes_until_copy: Option<u32>,
+    copy: Option<Box<Self>>,
     failure: Option<Failure>,
     capacity: Option<u64>,
     /// The number of operations that failed because of a [`Failure`] or a full disk.
@@ -88,6 +90,8 @@ impl Disk {
             changes_until_crash: None,
             changes_after_creation: None,
             has_crashed: false,
+            changes_until_copy: None,
+            copy: None,
             failure: None,
             capacity: None,
             errors: 0,
@@ -151,6 +155,19 @@ impl Disk {
     /// Like [`Disk::crash_after`], but starts to count when the next file has been created.
     pub(crate) fn crash_after_creation(&self, changes: u32) {
         self.state().changes_after_creation = Some(changes);
+    }
+
+    /// Lets `changes` more operations change the disk, and copies the disk before the next one.
+    pub(crate) fn copy_after(&self, changes: u32) {
+        self.state().changes_until_copy = Some(changes);
+    }
+
+    /// Returns the copy of [`Disk::copy_after`] without any injected failure, or cancels that copy.
+    pub(crate) fn take_copy(&self) -> Option<Self> {
+        let mut state = self.state();
+        state.changes_until_copy = None;
+        let copy = State { failure: None, capacity: None, ..*state.copy.take()? };
+        Some(Self(Arc::new(Mutex::new(copy))))
     }
 
     /// Returns whether the crash of [`Disk::crash_after`] has struck. The caller must then discard

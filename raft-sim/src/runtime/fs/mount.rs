@@ -65,6 +65,10 @@ impl State {
     }
 
     fn count_change(&mut self) -> io::Result<()> {
+        if self.changes_until_copy.take_if(|left| *left == 0).is_some() {
+            self.copy = Some(Box::new(self.clone()));
+        }
+        self.changes_until_copy = self.changes_until_copy.map(|left| left - 1);
         self.has_crashed = self.changes_until_crash == Some(0);
         self.changes_until_crash = self.changes_until_crash.and_then(|left| left.checked_sub(1));
         if self.has_crashed { Err(crashed()) } else { Ok(()) }

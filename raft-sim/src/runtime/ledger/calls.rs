@@ -83,10 +83,26 @@ impl Ledger {
         if let Some(error) = error {
             self.note(|_| format!("call {id} operation {id} fails: {error}"));
         }
+        if let Some(
+            error @ (Error::TimedOut(_)
+            | Error::Unknown(_)
+            | Error::Unreachable(_)
+            | Error::SessionEnded(_)),
+        ) = error
+        {
+            self.on_failure(|| format!("operation {id} failed: {error}"));
+        }
         let problem = self.lateness(id);
         self.check(Defect::CallOverdue, None, problem);
+        self.end_change(id, error);
         self.calls[id].due = Ns::MAX;
         self.calls[id].is_unknown = error.is_some_and(Error::is_unknown);
+    }
+
+    /// Records that the caller has dropped a call, which may still take effect.
+    pub(in crate::runtime) fn abandon(&mut self, id: CallId) {
+        self.note(|_| format!("call {id} operation {id} is dropped by its caller"));
+        (self.calls[id].due, self.calls[id].is_unknown) = (Ns::MAX, true);
     }
 
     fn lateness(&self, id: CallId) -> Option<String> {

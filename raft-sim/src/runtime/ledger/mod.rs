@@ -6,6 +6,8 @@
 //! runs a fresh state machine through them.
 
 mod calls;
+mod leaders;
+mod members;
 mod replay;
 #[cfg(test)]
 mod tests;
@@ -24,7 +26,7 @@ use raft_runtime::{Message, Replicated};
 use serde::Serialize;
 
 pub(super) use self::calls::{CallId, Purpose};
-use self::{calls::Call, time::ReplicatedTime};
+use self::{calls::Call, leaders::Unreported, members::Members, time::ReplicatedTime};
 use crate::{
     oracle::{Check, Defect},
     units::Ns,
@@ -120,7 +122,11 @@ pub(super) struct Ledger {
     seen: usize,
     sessions: BTreeMap<SessionId, SessionRecord>,
     leaders: BTreeMap<Term, NodeId>,
+    unreported: BTreeMap<NodeId, Unreported>,
+    members: Members,
     time: ReplicatedTime,
+    /// Whether the run has had no fault, so that nothing may time out or expire.
+    pub(super) is_calm: bool,
     /// Whether the next new command becomes one on which every state machine fails.
     pub(super) poisons_next: bool,
     /// The log indexes of such commands.
@@ -152,7 +158,10 @@ impl SharedLedger {
             seen: 0,
             sessions: BTreeMap::new(),
             leaders: BTreeMap::new(),
+            unreported: BTreeMap::new(),
+            members: Members::default(),
             time: ReplicatedTime::default(),
+            is_calm: false,
             poisons_next: false,
             poisoned: BTreeSet::new(),
             breaking: BTreeSet::new(),
@@ -244,6 +253,9 @@ impl Ledger {
         if self.poisoned.contains(&at.index) {
             return;
         }
+        if let (Input::Command(..), Some(unreported)) = (&input, self.unreported.get_mut(&node)) {
+            unreported.on_command(at);
+        }
         // The original also carries the keys that the step has changed.
         let mut context = Applying::at(at.index, at.now_ns);
         (context.term, context.version, context.session) = (at.term, at.version, at.session);
@@ -308,6 +320,19 @@ impl Ledger {
         self.sessions.entry(session).or_default().trusted_by = None;
     }
 
+    /// Checks that the cluster has ended `session`, whose `close` has succeeded.
+    pub(super) fn on_closed(&mut self, session: SessionId) {
+        let is_open = !self.sessions.entry(session).or_default().has_ended;
+        let problem = is_open.then(|| format!("`close` succeeded, but {session} is still open"));
+        self.check(Defect::FalseStatus, None, problem);
+    }
+
+    /// Checks that a fault explains the `failure` of a call, a session or a connection.
+    pub(super) fn on_failure(&mut self, failure: impl FnOnce() -> String) {
+        let problem = self.is_calm.then(failure);
+        self.check(Defect::FailureWithoutFault, None, problem);
+    }
+
     /// Releases `process` from all deadlines, because it is paused or stopping.
     pub(super) fn excuse(&mut self, process: usize) {
         self.sessions.values_mut().for_each(|it| _ = it.trusted_by.take_if(|by| *by == process));
@@ -331,36 +356,13 @@ impl Ledger {
         self.samples.push((steps, self.origin(node), sample));
     }
 
-    /// Checks the report of a handle that `node` leads in `term`.
-    pub(super) fn on_leadership(&mut self, node: NodeId, term: Term) {
-        let other = self.leaders.insert(term, node);
-        let problem = other.map(|other| format!("{other} and {node} both led in term {term}"));
-        self.check(Defect::FalseStatus, Some(node), problem);
-    }
-
-    /// Checks a command that `Handle::applied` has reported on `node`.
-    pub(super) fn on_reported(
-        &mut self,
-        node: NodeId,
-        call: CallId,
-        index: LogIndex,
-        reply: &[u8],
-    ) {
-        let step = self.calls.get(call).and_then(|call| self.steps.get(call.step?));
-        let is_true = step.is_some_and(|step| step.context.index == index && step.reply == reply);
-        let problem = (!is_true).then(|| {
-            let reply = (self.printers.reply)(reply);
-            format!("operation {call} was not applied at index {index} with the reply {reply}")
-        });
-        self.check(Defect::FalseStatus, Some(node), problem);
-    }
-
     /// Forgets everything after `index`, because the cluster restarts from a backup.
     pub(super) fn rewind(&mut self, index: LogIndex) {
         self.steps.retain(|step| step.context.index <= index);
         self.seen = self.steps.len();
         self.samples.clear();
         self.leaders.clear();
+        self.members = Members::default();
         self.time = ReplicatedTime::default();
         self.poisoned.clear();
         self.sessions.clear();

@@ -1,7 +1,7 @@
 //! Each check of the ledger fires for a history that breaks its rule, and only then.
 
 use raft_core::{
-    LogIndex, NodeId, Term,
+    ConfigAction, Configuration, LogIndex, LogPosition, NodeId, Term,
     rsm::{Applying, Machine, Serde, SessionId},
 };
 use raft_runtime::Error;
@@ -275,6 +275,58 @@ fn a_backup_has_the_writes_that_completed_before_it() {
         });
         assert_eq!(defect, expected);
     }
+}
+
+#[test]
+fn a_server_reports_each_new_command_once_and_in_order() {
+    let wrong = Some(Defect::FalseStatus);
+    for (reported, expected) in [([1, 2], None), ([0, 1], wrong), ([2, 1], wrong), ([1, 1], wrong)]
+    {
+        let defect = defect_of(|h| {
+            h.ledger.lock().on_subscription(NodeId(0), LogPosition::new(Term(9), LogIndex(2)));
+            let writes = [2, 3, 4].map(|index| (LogIndex(index), h.write(index, 1)));
+            for (index, (id, reply)) in reported.map(|nth: usize| &writes[nth]) {
+                h.ledger.lock().on_reported(NodeId(0), *id, *index, reply);
+            }
+        });
+        assert_eq!(defect, expected, "{reported:?}");
+    }
+}
+
+#[test]
+fn a_membership_change_takes_effect_as_its_result_says() {
+    let (timed_out, unknown) = (Error::TimedOut(String::new()), Error::Unknown(String::new()));
+    for (is_committed, error, is_right) in [
+        (true, None, true),
+        (true, Some(&unknown), true),
+        (false, Some(&timed_out), true),
+        (true, Some(&timed_out), false),
+        (false, None, false),
+    ] {
+        let defect = defect_of(|h| {
+            let commit = |index, voters: u64| {
+                let configuration = Configuration::new((1..=voters).map(NodeId)).unwrap();
+                h.ledger.lock().on_configuration((LogIndex(index), &configuration), |_| false);
+            };
+            commit(1, 3);
+            let id = h.begin(&Purpose::Other(&String::new));
+            h.ledger.lock().begin_change(id, &ConfigAction::Remove { node: NodeId(3) });
+            commit(2, if is_committed { 2 } else { 3 });
+            h.ledger.lock().end(id, error);
+        });
+        assert_eq!(defect, (!is_right).then_some(Defect::ChangeMisreported), "{error:?}");
+    }
+}
+
+#[test]
+fn a_closed_session_has_ended_and_a_calm_run_has_no_timeouts() {
+    assert_eq!(defect_of(|h| h.ledger.lock().on_closed(SESSION)), Some(Defect::FalseStatus));
+    let defect = defect_of(|h| {
+        h.ledger.lock().is_calm = true;
+        let id = h.begin(&Purpose::Read(&[]));
+        h.ledger.lock().end(id, Some(&Error::TimedOut(String::new())));
+    });
+    assert_eq!(defect, Some(Defect::FailureWithoutFault));
 }
 
 #[test]

@@ -1,17 +1,18 @@
 //! The application code of clients: writes, reads, sessions and watches through a handle.
 
 use core::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     pin::Pin,
     task::{Context, Waker},
     time::Duration,
 };
 use std::{collections::VecDeque, rc::Rc};
 
-use raft_core::ReadLevel;
-use raft_runtime::{Call, Error, Handle, Health, Result, Session};
+use raft_core::{LogPosition, NodeId, ReadLevel, Term, client::SessionEnd, rsm::SessionId};
+use raft_runtime::{Call, Error, Handle, Result, Session};
 
 use super::{
+    operator::BackupFile,
     settings::Sizes,
     tasks::{Duty, Tasks},
 };
@@ -19,7 +20,7 @@ use crate::{
     random::prf::Prf,
     runtime::{
         Application,
-        application::QueryOf,
+        application::{QueryOf, ReplyOf},
         ledger::{CallId, Purpose, SharedLedger, encode},
         probe::Probe,
     },
@@ -32,6 +33,8 @@ use crate::{
 const OPERATION_DOMAIN: u64 = 0x41;
 /// The time by which a call that polls for its result may exceed its timeout.
 const POLL_SLACK_NS: Ns = 25_000_000;
+/// The default number of writes that a session may have in flight.
+const WINDOW: u64 = 64;
 
 pub(super) type Machine<A> = Probe<<A as Application>::Machine>;
 /// The operations that a client has not started. They survive a restart of its process.
@@ -52,27 +55,37 @@ pub(super) struct Caller<'a, A: Application> {
     pub(super) drift_ppm: u64,
     /// The watches that are running, with their queries.
     pub(super) watches: RefCell<Vec<(CallId, QueryOf<A>)>>,
+    /// The term for which the process holds a `Leadership` that is not lost.
+    pub(super) leadership: Cell<Option<Term>>,
 }
 
 /// A session that its client relies on until this value is dropped or `ended` completes.
-struct HeldSession<A: Application>(Session<Machine<A>>, SharedLedger);
+pub(super) struct HeldSession<A: Application>(Reliance, Session<Machine<A>>);
 
-impl<A: Application> Drop for HeldSession<A> {
+struct Reliance(SessionId, SharedLedger);
+
+impl Drop for Reliance {
     fn drop(&mut self) {
-        self.1.lock().distrust(self.0.id());
+        self.1.lock().distrust(self.0);
     }
 }
 
+/// Polls `call` once, which starts it, and returns whether it has completed.
+fn has_completed<T>(call: &mut Call<T>) -> bool {
+    Pin::new(call).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+}
+
 /// Returns an operation that is not in the schedule.
-fn extra_operation(client: usize, number: u32, call: kv::Call) -> ClientOp {
+pub(super) fn extra_operation(client: usize, number: u32, call: kv::Call) -> ClientOp {
     let (how, with) = (Default::default(), Terms::default());
     ClientOp { client: client as u32, number: u32::MAX - number, think_ns: 0, call, how, with }
 }
 
 impl<'a, A: Application> Caller<'a, A> {
-    /// Records the start of a call that has the default timeout.
-    pub(super) fn begin(&self, purpose: &Purpose<'_>) -> CallId {
-        let timeout = self.sizes.call_timeout_ns.saturating_add(POLL_SLACK_NS);
+    /// Records the start of a call that has `timeout_ns`, or else the default timeout.
+    pub(super) fn begin(&self, purpose: &Purpose<'_>, timeout_ns: Option<Ns>) -> CallId {
+        let timeout =
+            timeout_ns.unwrap_or(self.sizes.call_timeout_ns).saturating_add(POLL_SLACK_NS);
         let drift = (timeout / 1_000_000 + 1).saturating_mul(2 * self.drift_ppm);
         self.begin_within(purpose, timeout.saturating_add(drift))
     }
@@ -83,7 +96,7 @@ impl<'a, A: Application> Caller<'a, A> {
 
     /// Makes a call that has the default timeout and no other checks.
     pub(super) async fn call<T>(&self, phrase: impl Fn() -> String, call: Call<T>) -> Result<T> {
-        let id = self.begin(&Purpose::Other(&phrase));
+        let id = self.begin(&Purpose::Other(&phrase), None);
         let result = call.await;
         self.ledger.lock().end(id, result.as_ref().err());
         result
@@ -93,13 +106,13 @@ impl<'a, A: Application> Caller<'a, A> {
         self.handle.sleep(Duration::from_nanos(ns)).await
     }
 
-    fn word(&self, op: &ClientOp, which: u64) -> u64 {
+    pub(super) fn word(&self, op: &ClientOp, which: u64) -> u64 {
         self.random.hash([OPERATION_DOMAIN, u64::from(op.client), u64::from(op.number), which])
     }
 
     /// Runs the operations of `script`, some of them concurrently and some in a session.
     pub(super) async fn follow(self: Rc<Self>, script: Script<'a>) -> Result<()> {
-        let mut session = None;
+        let mut session: Option<Rc<HeldSession<A>>> = None;
         loop {
             let think_ns = script.borrow().front().map(|op| op.think_ns);
             self.sleep(think_ns.ok_or(Error::Stopped)?).await?;
@@ -107,18 +120,21 @@ impl<'a, A: Application> Caller<'a, A> {
             let choice = self.word(op, 0);
             match choice % 16 {
                 0 => session = None,
-                1..=3 if session.is_none() => session = self.open_session().await,
+                1..=3 if session.is_none() => session = self.open_session().await.map(Rc::new),
                 4 if self.watches.borrow().len() < 2 => self.start_watch(op),
+                5 => {
+                    if let Some(unused) = session.take().and_then(Rc::into_inner) {
+                        self.close_session(unused).await;
+                    }
+                }
                 _ => {}
             }
-            let (caller, session) =
-                (Rc::clone(&self), session.clone().filter(|_| choice & 16 == 0));
-            let perform = async move {
-                match op.call {
-                    kv::Call::Get { .. } => _ = caller.read_for(op).await,
-                    _ => _ = caller.write(op, session.as_deref()).await,
-                }
-            };
+            let session = session.clone().filter(|_| choice & 16 == 0);
+            for _ in 0..self.burst(op) {
+                let repetition = Rc::clone(&self).perform(op, session.clone());
+                self.tasks.spawn(Duty::Calls, repetition);
+            }
+            let perform = Rc::clone(&self).perform(op, session);
             match (choice >> 8) % 4 {
                 0 => self.tasks.spawn(Duty::Calls, perform),
                 _ => perform.await,
@@ -126,13 +142,63 @@ impl<'a, A: Application> Caller<'a, A> {
         }
     }
 
-    async fn write(&self, op: &ClientOp, session: Option<&HeldSession<A>>) -> Result<()> {
+    /// Returns how many more calls like `op` start together with it.
+    fn burst(&self, op: &ClientOp) -> u64 {
+        let word = self.word(op, 3);
+        match word % 512 {
+            _ if self.sizes.write_ns > 0 => 0,
+            0 if !self.sizes.is_calm => WINDOW + 2,
+            1..=24 => 1 + (word >> 16) % 4,
+            _ => 0,
+        }
+    }
+
+    async fn perform(self: Rc<Self>, op: &ClientOp, session: Option<Rc<HeldSession<A>>>) {
+        let (Sizes { round_ns, session_ttl_ns, .. }, word) = (self.sizes, self.word(op, 4));
+        let timeout_ns = match word % 16 {
+            _ if self.sizes.is_calm => None,
+            0 => Some((word >> 8) % round_ns),
+            1 | 2 => Some(session_ttl_ns.saturating_mul(2)),
+            _ => None,
+        };
+        if matches!(op.call, kv::Call::Get { .. }) {
+            drop(self.read_for(op).await);
+        } else if word % 16 == 3 {
+            let (id, mut call) = self.start_write(op, session.as_deref(), None);
+            has_completed(&mut call);
+            self.ledger.lock().abandon(id);
+        } else {
+            drop(self.write(op, session, timeout_ns).await);
+        }
+    }
+
+    fn start_write(
+        &self,
+        op: &ClientOp,
+        session: Option<&HeldSession<A>>,
+        timeout_ns: Option<Ns>,
+    ) -> (CallId, Call<ReplyOf<A>>) {
         let command = self.application.command(op, self.word(op, 1));
-        let id = self.begin(&Purpose::Write(&encode(&command)));
-        let call = match session {
-            Some(session) => session.0.write((id, command)),
+        let id = self.begin(&Purpose::Write(&encode(&command)), timeout_ns);
+        let mut call = match session {
+            Some(session) => session.1.write((id, command)),
             None => self.handle.write((id, command)),
         };
+        if let Some(timeout_ns) = timeout_ns {
+            call = call.timeout(Duration::from_nanos(timeout_ns));
+        }
+        (id, call)
+    }
+
+    pub(super) async fn write(
+        &self,
+        op: &ClientOp,
+        session: Option<Rc<HeldSession<A>>>,
+        timeout_ns: Option<Ns>,
+    ) -> Result<()> {
+        let (id, call) = self.start_write(op, session.as_deref(), timeout_ns);
+        // Otherwise the client may close the session while the write is pending.
+        let _kept = session.filter(|_| self.sizes.is_calm);
         let result = call.await.map(|reply| encode(&reply));
         self.ledger.lock().end_write(id, &result);
         result.map(drop)
@@ -148,32 +214,47 @@ impl<'a, A: Application> Caller<'a, A> {
         Some(self.read(self.application.query(op, self.word(op, 1))?, level).await)
     }
 
-    async fn read(&self, query: QueryOf<A>, level: ReadLevel) -> Result<Vec<u8>> {
+    pub(super) async fn read(&self, query: QueryOf<A>, level: ReadLevel) -> Result<Vec<u8>> {
         let (encoded, is_ordered) = (encode(&query), level != ReadLevel::Local);
         let purpose = if is_ordered { Purpose::Read } else { Purpose::LocalRead };
-        let id = self.begin(&purpose(&encoded));
+        let id = self.begin(&purpose(&encoded), None);
         let result = self.handle.read((id, query)).level(level).await.map(|it| encode(&it));
         self.ledger.lock().end_read(id, &result, is_ordered);
         result
     }
 
-    async fn open_session(&self) -> Option<Rc<HeldSession<A>>> {
+    pub(super) async fn open_session(&self) -> Option<HeldSession<A>> {
         let open = self.handle.session(Duration::from_nanos(self.sizes.session_ttl_ns));
         let session = self.call(|| "opens a session".to_owned(), open).await.ok()?;
         let (id, mut ended) = (session.id(), session.ended());
-        let has_ended = Pin::new(&mut ended).poll(&mut Context::from_waker(Waker::noop()));
-        if has_ended.is_ready() {
+        if has_completed(&mut ended) {
             return None;
         }
         let (ledger, name) = (self.ledger.clone(), self.name.clone());
         ledger.lock().note(|_| format!("runtime: {name} holds {id}"));
         ledger.lock().trust(self.process, id);
         self.tasks.spawn(Duty::Background, async move {
-            let _reason = ended.await;
+            if ended.await.is_ok_and(|why| why != SessionEnd::Closed) {
+                ledger.lock().on_failure(|| format!("{id} of {name} expired"));
+            }
             ledger.lock().note(|_| format!("runtime: {name} is notified of the end of {id}"));
             ledger.lock().distrust(id);
         });
-        Some(Rc::new(HeldSession(session, self.ledger.clone())))
+        Some(HeldSession(Reliance(id, self.ledger.clone()), session))
+    }
+
+    /// Closes a session, and returns whether the cluster has confirmed that.
+    pub(super) async fn close_session(
+        &self,
+        HeldSession(reliance, session): HeldSession<A>,
+    ) -> bool {
+        let id = session.id();
+        drop(reliance);
+        let is_closed = self.call(|| format!("closes {id}"), session.close()).await.is_ok();
+        if is_closed {
+            self.ledger.lock().on_closed(id);
+        }
+        is_closed
     }
 
     fn start_watch(self: &Rc<Self>, op: &ClientOp) {
@@ -183,57 +264,41 @@ impl<'a, A: Application> Caller<'a, A> {
         let (caller, mut watch) = (Rc::clone(self), self.handle.watch((id, query)));
         // Some readers give up and ask again, which must lose no change.
         let timeout = self.sizes.round_ns.saturating_mul([3, 1_000][id % 2]);
+        // Some readers drop the watch after a few calls.
+        let calls = [2, 5, u64::MAX, u64::MAX][id / 2 % 4];
         self.tasks.spawn(Duty::Background, async move {
-            loop {
+            for _ in 0..calls {
                 match watch.next().timeout(Duration::from_nanos(timeout)).await {
                     Ok(answer) => caller.ledger.lock().on_watch_answer(id, encode(&answer)),
                     Err(_) if caller.sleep(caller.sizes.round_ns / 8).await.is_ok() => {}
                     Err(_) => break,
                 }
             }
+            caller.watches.borrow_mut().retain(|(other, _)| *other != id);
         });
     }
 
-    /// Writes until the cluster has processed a command.
-    pub(super) async fn write_once(&self) -> Result<()> {
-        for attempt in 0.. {
-            let call = kv::Call::Append { key: 0, value: (self.process as u64) << 32 | 1 << 62 };
-            match self.write(&extra_operation(self.process, attempt, call), None).await {
-                Ok(()) | Err(Error::Refused(_) | Error::ReplyLost) => break,
-                Err(_) => self.sleep(self.sizes.round_ns).await?,
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits until each watch has returned the answer that a read returns.
-    pub(super) async fn catch_up_watches(&self) -> Result<()> {
-        let watches = self.watches.borrow().clone();
-        for (id, query) in watches {
-            loop {
-                let answer = self.read(query.clone(), ReadLevel::Linearizable).await;
-                if answer.is_ok_and(|answer| self.ledger.lock().watch_has(id, &answer)) {
-                    break;
-                }
-                self.sleep(self.sizes.round_ns).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits until this server reports that it is ready, and then reads its own state.
-    pub(super) async fn await_ready(&self) -> Result<()> {
-        while !matches!(self.handle.health().await, Ok(Health::Ready)) {
-            self.sleep(self.sizes.round_ns / 2).await?;
-        }
+    /// Starts a lease read in the background.
+    pub(super) fn start_lease_read(self: &Rc<Self>) {
         let mut op = extra_operation(self.process, 0, kv::Call::Get { key: 0 });
-        op.how.level = Level::Local;
-        self.read_for(&op).await.transpose().map(drop)
+        op.how.level = Level::Lease;
+        let caller = Rc::clone(self);
+        self.tasks.spawn(Duty::Calls, async move { drop(caller.read_for(&op).await) });
     }
 
-    /// Follows the leadership of this server and the commands that it applies as the leader.
-    pub(super) fn watch_leadership(self: &Rc<Self>) {
-        let Some(node) = self.handle.node() else { return };
+    pub(super) async fn take_backup(&self) -> Option<BackupFile> {
+        // The timeout applies to each step, so the whole call has no deadline.
+        let id = self.begin_within(&Purpose::Other(&|| "takes a backup".to_owned()), Ns::MAX);
+        let result = self.handle.admin().backup_to(Vec::new()).await;
+        self.ledger.lock().end(id, result.as_ref().err());
+        let (bytes, backup) = result.ok()?;
+        self.ledger.lock().check_backup(id, backup.index);
+        Some(BackupFile { bytes, index: backup.index })
+    }
+
+    /// Follows the commands that this server applies as the leader. Its log ends at `log_end`.
+    pub(super) fn subscribe(self: &Rc<Self>, node: NodeId, log_end: LogPosition) {
+        self.ledger.lock().on_subscription(node, log_end);
         let (caller, mut commands) = (Rc::clone(self), self.handle.applied());
         self.tasks.spawn(Duty::Background, async move {
             while let Ok(applied) = commands.next().await {
@@ -241,11 +306,17 @@ impl<'a, A: Application> Caller<'a, A> {
                 caller.ledger.lock().on_reported(node, applied.command.0, applied.index, &reply);
             }
         });
+    }
+
+    pub(super) fn watch_leadership(self: &Rc<Self>) {
+        let Some(node) = self.handle.node() else { return };
         let caller = Rc::clone(self);
         self.tasks.spawn(Duty::Background, async move {
             while let Ok(leadership) = caller.handle.leadership().await {
                 caller.ledger.lock().on_leadership(node, leadership.term());
+                caller.leadership.set(Some(leadership.term()));
                 let _stopped = leadership.lost().await;
+                caller.leadership.set(None);
             }
         });
     }

@@ -2,7 +2,7 @@
 
 use raft_core::{EntryKind, Input, NodeId, Output, Role};
 
-use super::{Event, World, choose};
+use super::{Event, World, choose, tasks::Duty};
 use crate::{
     net::partition::all_links_of,
     oracle::Phase,
@@ -222,6 +222,9 @@ impl<A: Application> World<'_, A> {
                 let Some(client) = client else { return false };
                 self.watch.note(|| format!("runtime: this hits {}", self.hosts[client].name));
                 return match what {
+                    Incident::KillClient if word >> 33 & 1 == 0 => {
+                        self.spawn(client, Duty::Background, |caller| caller.handle.shutdown())
+                    }
                     Incident::KillClient => self.crash(client, word >> 32 & 1 == 0, for_ns),
                     _ => self.cut(self.links_of(client, self.hosts.len()), for_ns),
                 };
@@ -240,12 +243,12 @@ impl<A: Application> World<'_, A> {
         true
     }
 
-    fn links_of(&self, host: usize, among: usize) -> Vec<(usize, usize)> {
+    pub(super) fn links_of(&self, host: usize, among: usize) -> Vec<(usize, usize)> {
         all_links_of(host, among).into_iter().map(|(from, to)| (from.into(), to.into())).collect()
     }
 
     /// Blocks `links` for a while. Returns whether there are any.
-    fn cut(&mut self, links: Vec<(usize, usize)>, for_ns: Ns) -> bool {
+    pub(super) fn cut(&mut self, links: Vec<(usize, usize)>, for_ns: Ns) -> bool {
         for &(from, to) in &links {
             *self.cuts.entry((from, to)).or_default() += 1;
             self.net.block(from as u64, to as u64);
@@ -256,7 +259,8 @@ impl<A: Application> World<'_, A> {
     }
 
     pub(super) fn reconnect(&mut self, links: &[(usize, usize)]) {
-        for &(from, to) in links {
+        // Healing has ended the partitions of the schedule.
+        for &(from, to) in links.iter().filter(|_| self.phase == Some(Phase::Chaos)) {
             let Some(count) = self.cuts.get_mut(&(from, to)) else { continue };
             *count -= 1;
             if *count == 0 {
@@ -284,6 +288,7 @@ impl<A: Application> World<'_, A> {
             None => {
                 self.net.pause(host as u64);
                 self.ledger.lock().excuse(host);
+                process.paused_at.get_or_insert(self.watch.now);
                 &mut process.paused_until
             }
         };

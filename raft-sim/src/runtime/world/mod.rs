@@ -7,9 +7,13 @@
 mod clients;
 mod damage;
 mod faults;
+mod goals;
 mod operator;
 mod phases;
 mod process;
+mod quorum;
+mod rehearsal;
+mod reports;
 mod servers;
 mod settings;
 mod tasks;
@@ -51,6 +55,7 @@ mod choose {
     pub(super) const CRASH: u64 = 0x45;
     pub(super) const DISK: u64 = 0x46;
     pub(super) const LIMITS: u64 = 0x47;
+    pub(super) const REHEARSAL: u64 = 0x4f;
 }
 
 /// An event in the queue. `host` is an index, and `boot` identifies one process on that host.
@@ -117,6 +122,12 @@ struct World<'a, A: Application> {
     highest_commit: LogIndex,
     /// The current phase, or `None` once the run is over.
     phase: Option<Phase>,
+    /// The time by which the current phase must reach its goal.
+    limit_at: Ns,
+    /// The servers that stay partitioned after healing, until the others have made progress.
+    isolated: Vec<usize>,
+    /// Whether the operator has allowed fewer sessions than the clients need.
+    lacks_sessions: bool,
     /// The number of operator requests after healing that are still to come.
     upkeep_left: usize,
     excused: Option<String>,
@@ -208,6 +219,9 @@ impl<'a, A: Application> World<'a, A> {
             is_version_raised: false,
             highest_commit: LogIndex::ZERO,
             phase: Some(Phase::Chaos),
+            limit_at: 0,
+            isolated: Vec::new(),
+            lacks_sessions: false,
             upkeep_left: 0,
             excused: None,
             stats: RunStats::empty(),
@@ -255,6 +269,7 @@ impl<'a, A: Application> World<'a, A> {
     }
 
     fn queue_schedule(&mut self) {
+        self.ledger.lock().is_calm = self.sizes.is_calm;
         (0..self.hosts.len()).for_each(|host| self.push_at(0, Event::Start { host }));
         for (index, timed) in self.schedule.faults.iter().enumerate() {
             if timed.fault.is_timed() {

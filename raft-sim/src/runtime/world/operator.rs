@@ -30,8 +30,8 @@ const RESTORE_GAP: u64 = 20;
 
 /// The last backup that the operator has taken.
 pub(super) struct BackupFile {
-    bytes: Vec<u8>,
-    index: LogIndex,
+    pub(super) bytes: Vec<u8>,
+    pub(super) index: LogIndex,
 }
 
 impl<'a, A: Application> World<'a, A> {
@@ -97,6 +97,22 @@ impl<'a, A: Application> World<'a, A> {
         })
     }
 
+    /// Like [`World::ask`], for a call that carries out `action`.
+    fn ask_for(
+        &mut self,
+        duty: Duty,
+        phrase: String,
+        action: ConfigAction,
+        call: Call<()>,
+    ) -> bool {
+        self.spawn(self.operator(), duty, |caller| async move {
+            let id = caller.begin(&Purpose::Other(&|| format!("asks to {phrase}")), None);
+            caller.ledger.lock().begin_change(id, &action);
+            let result = call.await;
+            caller.ledger.lock().end(id, result.as_ref().err());
+        })
+    }
+
     /// Carries out a request of the schedule for the server on `host`, if the runtime supports it.
     pub(super) fn operate(&mut self, host: usize, what: &Operation, word: u64) -> bool {
         let Some(admin) = self.caller(self.operator()).map(|it| it.handle.admin()) else {
@@ -129,7 +145,7 @@ impl<'a, A: Application> World<'a, A> {
         {
             self.servers.iter_mut().for_each(|server| server.was_witness |= server.id == node);
         }
-        let is_plain = change.expect.is_none() && !change.force;
+        let (is_plain, action) = (change.expect.is_none() && !change.force, change.action.clone());
         let call = match change.action {
             ConfigAction::AddVoter { node, witness: false, .. } if is_plain => {
                 let host = node.0 as usize - 1;
@@ -144,9 +160,10 @@ impl<'a, A: Application> World<'a, A> {
                 admin.add_learner(node)
             }
             ConfigAction::Remove { node } if is_plain => admin.remove(node),
+            ConfigAction::Promote { node, if_ready: true } if is_plain => admin.promote(node),
             _ => admin.change(change),
         };
-        self.ask(Duty::Calls, phrase, call)
+        self.ask_for(Duty::Calls, phrase, action, call)
     }
 
     /// Fills in the incarnation of a new member. Returns `false` if a new member has none, or if the
@@ -178,10 +195,13 @@ impl<'a, A: Application> World<'a, A> {
     pub(super) fn limit_sessions(&mut self) {
         let Some(caller) = self.caller(self.operator()) else { return };
         let mut limits = Limits::default();
-        match self.fates.choose(choose::LIMITS, 0, 8) {
+        match self.fates.choose(choose::LIMITS, 0, 12) {
+            _ if self.sizes.is_calm || self.phase != Some(Phase::Chaos) => return,
             0 => limits.window = 1,
             1 => limits.replies_bytes_max = 2,
-            2 => limits.sessions_max = self.hosts.len() as u64,
+            2 => (limits.sessions_max, self.lacks_sessions) = (self.hosts.len() as u64, true),
+            3 => (limits.sessions_max, self.lacks_sessions) = (2, true),
+            4 => limits.window = 3,
             _ => return,
         }
         let call = caller.handle.admin().set_limits(limits);
@@ -206,13 +226,8 @@ impl<'a, A: Application> World<'a, A> {
     pub(super) fn back_up(&mut self) -> bool {
         let file = Rc::clone(&self.backup);
         self.spawn(self.operator(), Duty::Background, |caller| async move {
-            // The timeout applies to each step, so the whole call has no deadline.
-            let id = caller.begin_within(&Purpose::Other(&|| "takes a backup".to_owned()), Ns::MAX);
-            let result = caller.handle.admin().backup_to(Vec::new()).await;
-            caller.ledger.lock().end(id, result.as_ref().err());
-            if let Ok((bytes, backup)) = result {
-                caller.ledger.lock().check_backup(id, backup.index);
-                file.replace(Some(BackupFile { bytes, index: backup.index }));
+            if let Some(backup) = caller.take_backup().await {
+                file.replace(Some(backup));
             }
         })
     }
@@ -292,11 +307,16 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Takes the next step towards a working cluster, if one is needed.
     pub(super) fn repair(&mut self) {
-        let mut has_poison = false;
+        let configuration = self.settled_configuration().cloned();
+        let mut poison = None;
         for host in 0..self.servers.len() {
             let Some(failure) = self.node(host).and_then(Node::apply_halted) else { continue };
             if self.ledger.lock().poisoned.contains(&failure.index) {
-                has_poison = true;
+                // A server that has been removed never learns of the skip.
+                let id = self.servers[host].id;
+                if configuration.as_ref().is_none_or(|it| it.is_member(id)) {
+                    poison = poison.max(Some(failure.index));
+                }
             } else if self.servers[host].restart.is_none() {
                 self.begin_event("operator", host);
                 self.note(|| {
@@ -305,32 +325,42 @@ impl<'a, A: Application> World<'a, A> {
                 self.shut_down(host, 0, None);
             }
         }
-        let configuration = self.settled_configuration().cloned();
         let mut lost = None;
-        for (host, server) in self.servers.iter_mut().enumerate().filter(|(_, it)| it.is_lost) {
+        for (host, server) in self.servers.iter_mut().enumerate() {
             let Some(configuration) = &configuration else { break };
             let listed = configuration.incarnation(server.id);
-            if configuration.is_member(server.id) && server.incarnation != Some(listed) {
-                lost = Some(server.id);
-            } else {
+            let is_other = configuration.is_member(server.id) && server.incarnation != Some(listed);
+            // The request of a lost disk to join may arrive after that disk has been removed.
+            let has_rejoined = server.start == Start::Join
+                && server.incarnation.is_some()
+                && !server.is_being_repaired;
+            if is_other && (server.is_lost || has_rejoined && listed.0 != 0) {
+                (lost, server.is_lost) = (Some(server.id), true);
+            } else if server.is_lost {
                 (server.is_lost, server.is_held) = (false, false);
                 self.queue.push(self.watch.now, super::Class::World, 0, Event::Start { host });
             }
         }
+        // A retry of the request to remove a lost disk may also remove its replacement.
+        let is_evicted = |server: &&Server| {
+            let has_joined = server.must_join && server.node().is_some_and(|it| it.commit().0 > 0);
+            has_joined && configuration.as_ref().is_some_and(|it| !it.is_member(server.id))
+        };
+        let evicted = self.servers.iter().find(is_evicted).map(|server| server.id);
         let Some(caller) = self.caller(self.operator()).filter(|it| !it.tasks.has(Duty::Repair))
         else {
             return;
         };
         let (admin, is_healed) = (caller.handle.admin(), self.phase != Some(Phase::Chaos));
-        if has_poison {
+        if let Some(index) = poison {
             self.spawn(self.operator(), Duty::Repair, |caller| async move {
                 let status =
                     admin.status().timeout(core::time::Duration::from_nanos(caller.sizes.round_ns));
                 let servers =
                     caller.call(|| "asks for the status".to_owned(), status).await.ok()?;
-                let failed = servers.iter().filter_map(|it| it.status.as_ref().ok()?.failed_entry);
-                let is_poison = |index| caller.ledger.lock().poisoned.contains(&index);
-                let entry = failed.filter(|it| is_poison(it.index)).max_by_key(|it| it.index)?;
+                let mut failed =
+                    servers.iter().filter_map(|it| it.status.as_ref().ok()?.failed_entry);
+                let entry = failed.find(|it| it.index == index)?;
                 let phrase = || format!("asks to skip entry {}", entry.index);
                 caller.call(phrase, admin.skip(entry.index, entry.digest)).await.ok()
             });
@@ -339,11 +369,20 @@ impl<'a, A: Application> World<'a, A> {
                 ConfigChange { expect: None, action: ConfigAction::LeaveJoint, force: false };
             self.ask(Duty::Repair, words::operation(&Operation::LeaveJoint), admin.change(change));
         } else if let Some(node) = lost {
-            self.ask(
-                Duty::Repair,
-                format!("remove {node}, whose disk is lost"),
-                admin.remove(node),
-            );
+            let phrase = format!("remove {node}, whose disk is lost");
+            self.ask_for(Duty::Repair, phrase, ConfigAction::Remove { node }, admin.remove(node));
+        } else if let Some(node) = evicted {
+            self.ask(Duty::Repair, format!("add {node} again"), admin.add(node));
+        } else if self.lacks_sessions && is_healed && self.phase != Some(Phase::Quiesce) {
+            // The request is repeated, because the one that set the limit may still arrive.
+            let mut limits = Limits::default();
+            let nodes = self.servers.iter().filter_map(Server::node);
+            let election_ns = nodes.map(|node| node.options().election_max_ns).max().unwrap_or(0);
+            limits.ttl_min_ns = limits.ttl_min_ns.max(election_ns + 1);
+            self.spawn(self.operator(), Duty::Repair, |caller| async move {
+                let _repeated = admin.set_limits(limits).await;
+                caller.sleep(4 * caller.sizes.round_ns).await
+            });
         }
     }
 }

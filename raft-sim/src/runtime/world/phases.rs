@@ -2,14 +2,14 @@
 //!
 //! | phase | goal |
 //! |---|---|
-//! | `Settle` | All calls have ended, and every process with a handle has completed a write. |
+//! | `Settle` | All calls have ended, and every process with a handle has completed a write and a read. |
 //! | `Drain` | The operator's last requests have ended. |
-//! | `FinalReads` | Every watch has returned the latest answer. |
+//! | `FinalReads` | Every watch has returned the latest answer, and the leader has reported its commands. The operator has used a session, and has taken a backup or seen the status of all members. |
 //! | `Quiesce` | All sessions have ended, and every member is ready and has applied the whole log. |
 
 use core::fmt::Write;
 
-use raft_core::{Node, NodeId};
+use raft_core::{LogIndex, Node, NodeId};
 
 use super::{Event, World, servers::Server, tasks::Duty};
 use crate::{
@@ -22,14 +22,19 @@ use crate::{
 const ELECTIONS_MAX: u64 = 60;
 
 impl<A: Application> World<'_, A> {
-    fn has_tasks(&self, duty: Duty) -> bool {
+    pub(super) fn has_tasks(&self, duty: Duty) -> bool {
         let mut processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
         processes.any(|process| process.caller.tasks.has(duty))
     }
 
     /// Ends the current phase if it has reached its goal.
     pub(super) fn check_goal(&mut self) {
-        let is_busy = self.has_tasks(Duty::Calls) || self.ledger.lock().has_pending_calls();
+        if !self.isolated.is_empty() {
+            return self.check_majority();
+        }
+        let is_busy = self.has_tasks(Duty::Calls)
+            || self.has_tasks(Duty::Progress)
+            || self.ledger.lock().has_pending_calls();
         let Some(phase) = self.phase.filter(|_| !is_busy) else { return };
         let mut scripts = self.hosts.iter().flat_map(|host| &host.scripts);
         let is_reached = match phase {
@@ -38,7 +43,7 @@ impl<A: Application> World<'_, A> {
             Phase::Drain => {
                 self.upkeep_left == 0 && self.servers.iter().all(|it| it.restart.is_none())
             }
-            Phase::FinalReads => !self.has_tasks(Duty::Watch),
+            Phase::FinalReads => !self.has_tasks(Duty::Watch) && self.unreported().is_none(),
             Phase::Quiesce => self.has_converged() && self.ledger.lock().open_session().is_none(),
         };
         if is_reached {
@@ -47,11 +52,15 @@ impl<A: Application> World<'_, A> {
     }
 
     pub(super) fn on_phase_limit(&mut self, phase: Phase) {
-        if self.phase != Some(phase) {
+        if self.phase != Some(phase) || self.now() < self.limit_at {
             return;
         }
         self.begin_event("given-up", self.operator());
-        if phase == Phase::FinalReads && self.has_converged() {
+        if !self.isolated.is_empty() {
+            self.report_stalled_majority();
+        } else if phase == Phase::FinalReads && self.has_converged() {
+            let problem = self.unreported().map(|it| format!("`applied` omitted index {it}"));
+            self.check(Defect::FalseStatus, None, problem);
             let mut hosts = self.hosts.iter();
             let has_watch = |it: &super::process::Process<'_, A>| it.caller.tasks.has(Duty::Watch);
             let host = hosts.find(|host| host.process.as_ref().is_some_and(has_watch));
@@ -67,6 +76,11 @@ impl<A: Application> World<'_, A> {
             );
         }
         self.end_phase(phase, phase == Phase::Chaos);
+    }
+
+    /// Returns a command that the leader has applied, and that its handle has not reported.
+    fn unreported(&self) -> Option<LogIndex> {
+        self.ledger.lock().unreported_by(self.servers[self.leader()?].id)
     }
 
     /// Returns the hosts of the members that store data.
@@ -103,9 +117,11 @@ impl<A: Application> World<'_, A> {
     }
 
     /// Describes what is still pending, and the state of each server.
-    fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let is_waiting = |host: &&super::Host<'_, A>| {
-            host.process.as_ref().is_some_and(|it| it.caller.tasks.has(Duty::Calls))
+            host.process.as_ref().is_some_and(|it| {
+                it.caller.tasks.has(Duty::Calls) || it.caller.tasks.has(Duty::Progress)
+            })
         };
         let waiting: Vec<_> = self.hosts.iter().filter(is_waiting).map(|it| &it.name[..]).collect();
         let mut text = match (self.leader(), self.has_converged()) {
@@ -153,19 +169,28 @@ impl<A: Application> World<'_, A> {
                 for host in 0..self.hosts.len() {
                     self.spawn(host, Duty::Watch, |it| async move { it.catch_up_watches().await });
                 }
+                let (operator, takes_backup) =
+                    (self.operator(), self.schedule.key.k0 >> 12 & 1 == 0);
+                self.spawn(operator, Duty::Calls, |it| async move { it.use_session().await });
+                self.spawn(operator, Duty::Calls, |it| async move {
+                    if takes_backup { it.complete_backup().await } else { it.await_status().await }
+                });
             }
             Phase::Quiesce => self.stop_clients(),
         }
+        self.set_limit(phase);
+        self.check_goal();
+    }
+
+    pub(super) fn set_limit(&mut self, phase: Phase) {
         // An operator may make the election timeout up to eight times as long.
         let nodes = self.servers.iter().filter_map(Server::node);
         let election_ns = nodes.map(|node| node.options().election_max_ns).max().unwrap_or(0);
         let round_ns = self.sizes.round_ns.saturating_add(election_ns);
         let limit_ns = round_ns.saturating_mul(ELECTIONS_MAX);
-        self.push_after(
-            limit_ns.saturating_add(self.sizes.session_ttl_ns),
-            Event::PhaseLimit(phase),
-        );
-        self.check_goal();
+        let limit_ns = limit_ns.saturating_add(self.sizes.session_ttl_ns);
+        self.limit_at = self.now().saturating_add(limit_ns);
+        self.push_at(self.limit_at, Event::PhaseLimit(phase));
     }
 
     /// Ends all faults. Connections that have died without notice stay dead.
@@ -179,6 +204,7 @@ impl<A: Application> World<'_, A> {
         self.net.heal(now);
         self.cuts.clear();
         self.triggers.clear();
+        self.ledger.lock().is_calm = false;
         self.ledger.lock().poisons_next = false;
         self.ledger.lock().breaking.clear();
         for server in &self.servers {
@@ -191,12 +217,14 @@ impl<A: Application> World<'_, A> {
             self.resume(host);
             self.start(host);
         }
-        (0..self.hosts.len()).for_each(|host| self.demand_write(host));
+        self.isolate_minority();
+        (0..self.hosts.len()).for_each(|host| self.demand_progress(host));
     }
 
-    fn demand_write(&mut self, host: usize) {
-        if host == self.operator() || !self.hosts[host].scripts.is_empty() {
-            self.spawn(host, Duty::Calls, |caller| async move { caller.write_once().await });
+    pub(super) fn demand_progress(&mut self, host: usize) {
+        let is_client = host == self.operator() || !self.hosts[host].scripts.is_empty();
+        if is_client && !self.isolated.contains(&host) {
+            self.spawn(host, Duty::Progress, |caller| async move { caller.write_and_read().await });
         }
     }
 
@@ -204,19 +232,21 @@ impl<A: Application> World<'_, A> {
     /// leads to a running member. Such a process may have no way to find the cluster.
     pub(super) fn restart_stranded_clients(&mut self) {
         let mut members = self.members();
-        members.retain(|host| self.node(*host).is_some());
+        members.retain(|host| self.node(*host).is_some() && !self.isolated.contains(host));
         let addresses: Vec<String> = members.iter().map(|it| self.servers[*it].address()).collect();
         for host in (0..self.hosts.len()).filter(|it| !members.is_empty() && !members.contains(it))
         {
             let tasks = self.caller(host).map(|caller| caller.tasks.clone());
-            let is_waiting = tasks.is_some_and(|it| it.has(Duty::Calls) || it.has(Duty::Watch));
+            let duties = [Duty::Calls, Duty::Progress, Duty::Watch];
+            let is_waiting = tasks.is_some_and(|it| duties.into_iter().any(|duty| it.has(duty)))
+                && !self.isolated.contains(&host);
             if is_waiting && !addresses.iter().any(|it| self.hosts[host].seeds.contains(it)) {
                 self.begin_event("operator", host);
                 self.watch
                     .note(|| format!("runtime: {} gets new addresses", self.hosts[host].name));
                 self.crash(host, false, 0);
                 self.start(host);
-                self.demand_write(host);
+                self.demand_progress(host);
             }
         }
     }

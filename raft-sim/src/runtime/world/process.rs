@@ -12,7 +12,7 @@ use std::{
 use raft_core::Instant;
 use raft_runtime::{
     Handle,
-    engine::{Action, Engine, Entropy, Event as EngineEvent, Queue as WorkQueue, Work},
+    engine::{Action, Engine, Entropy, Event as EngineEvent, Level, Queue as WorkQueue, Work},
 };
 
 use super::{
@@ -52,6 +52,8 @@ pub(super) struct Host<'a, A: Application> {
 pub(super) struct Process<'a, A: Application> {
     pub(super) engine: Engine,
     pub(super) caller: Rc<Caller<'a, A>>,
+    /// Declared after the engine, so that it is dropped later.
+    _tasks: OwnedTasks<'a>,
     /// The reading of the host's clock at which the engine's clock was 0.
     started_at: Ns,
     /// The time of the earliest timer in the queue.
@@ -63,13 +65,20 @@ pub(super) struct Process<'a, A: Application> {
     pub(super) paused_until: Ns,
     pub(super) disk_hangs_until: Ns,
     pub(super) machine_hangs_until: Ns,
+    /// The start of the current pause.
+    pub(super) paused_at: Option<Ns>,
     /// The queues whose first work waits for one of these times.
     stalled: Vec<WorkQueue>,
 }
 
-impl<A: Application> Drop for Process<'_, A> {
+/// The tasks of a process, which end with it.
+struct OwnedTasks<'a>(Tasks<'a>);
+
+impl Drop for OwnedTasks<'_> {
+    /// Lets the tasks see the results that the end of the engine has given to their pending calls.
     fn drop(&mut self) {
-        self.caller.tasks.cancel();
+        while !std::thread::panicking() && self.0.run() {}
+        self.0.cancel();
     }
 }
 
@@ -144,14 +153,20 @@ impl<'a, A: Application> World<'a, A> {
             name: name.clone(),
             drift_ppm: self.schedule.plan.knobs.clock_error().into(),
             watches: Default::default(),
+            leadership: Default::default(),
         });
         for script in scripts {
             let client = Rc::clone(&caller).follow(Rc::clone(script));
             caller.tasks.spawn(Duty::Background, async move { drop(client.await) });
         }
         caller.watch_leadership();
+        // Without a subscriber, commands are applied on a faster path.
+        if let Some(node) = engine.node().filter(|_| self.schedule.key.k1 >> (8 + host) & 1 == 0) {
+            caller.subscribe(node.id(), node.last());
+        }
         self.hosts[host].process = Some(Process {
             engine,
+            _tasks: OwnedTasks(caller.tasks.clone()),
             caller,
             started_at: clock.local(self.watch.now),
             timer: None,
@@ -159,6 +174,7 @@ impl<'a, A: Application> World<'a, A> {
             work: BTreeMap::new(),
             works_started: 0,
             paused_until: 0,
+            paused_at: None,
             disk_hangs_until: 0,
             machine_hangs_until: 0,
             stalled: Vec::new(),
@@ -203,12 +219,18 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Runs the engine and the tasks on `host` until they wait, and carries out their actions.
     pub(super) fn drive(&mut self, host: usize) {
+        self.drive_as_of(host, self.now());
+    }
+
+    /// Drives an engine whose thread has read its clock at the time `read_at`.
+    fn drive_as_of(&mut self, host: usize, read_at: Ns) {
         let now = self.now();
         let Host { clock, process: Some(process), .. } = &mut self.hosts[host] else { return };
         if process.paused_until > now {
             return;
         }
-        let local = Instant(clock.local(now) - process.started_at);
+        let local = Instant(clock.local(read_at) - process.started_at);
+        process.paused_at = None;
         let (mut actions, mut spins) = (Vec::new(), 0);
         while spins < SPINS_MAX {
             match process.engine.poll(local) {
@@ -233,6 +255,7 @@ impl<'a, A: Application> World<'a, A> {
         }
         let trigger = self.report_steps(host);
         self.sync_ledger();
+        self.check_leadership(host);
         let carried_out = trigger.map_or(usize::MAX, |trigger| trigger.actions_before());
         actions.into_iter().take(carried_out).for_each(|action| self.carry_out(host, action));
         if let Some(trigger) = trigger {
@@ -257,8 +280,14 @@ impl<'a, A: Application> World<'a, A> {
                     _ => {}
                 }
             }
-            Some(Action::Log(_, line)) => {
+            Some(Action::Log(level, line)) => {
                 self.read_log(host, &line);
+                // A dial to a server that has not started yet times out in its handshake.
+                let is_lost =
+                    line.starts_with("closed the connection") && !line.contains("handshake");
+                if level == Level::Error || is_lost {
+                    self.ledger.lock().on_failure(|| format!("{}: {line}", self.hosts[host].name));
+                }
                 self.watch.note(|| format!("log: {}: {line}", self.hosts[host].name));
             }
             Some(Action::Stop) => {
@@ -271,6 +300,8 @@ impl<'a, A: Application> World<'a, A> {
                     && host < self.servers.len()
                 {
                     self.on_server_stopped(host, result);
+                } else if self.phase != Some(Phase::Quiesce) {
+                    self.push_after(0, Event::Start { host });
                 }
             }
             _ => {}
@@ -310,8 +341,13 @@ impl<'a, A: Application> World<'a, A> {
             return process.stalled.push(queue);
         }
         let Some(work) = process.work.get_mut(&queue).and_then(VecDeque::pop_front) else { return };
+        let job = process.works_started;
         self.arm_disk_trigger(host);
+        let rehearsal = is_disk.then(|| self.prepare_rehearsal(host, job)).flatten();
         let completion = work.run();
+        if let Some(word) = rehearsal {
+            self.rehearse(host, word);
+        }
         if self.strike_if_disk_crashed(host) {
             return;
         }
@@ -329,8 +365,16 @@ impl<'a, A: Application> World<'a, A> {
                 (0, 0, 0);
         }
         if process.paused_until <= now {
+            let paused_at = process.paused_at.take();
             for queue in core::mem::take(&mut process.stalled) {
                 self.push_at(now, Event::WorkDone { host, boot, queue });
+            }
+            if let Some((paused_at, caller)) = paused_at.zip(self.caller(host)) {
+                // The pause may have begun between the engine's reading of the clock and its turn,
+                // and another thread may wake up first.
+                caller.start_lease_read();
+                caller.tasks.run();
+                self.drive_as_of(host, paused_at);
             }
             self.net.resume(now, host as u64);
             self.drive(host);

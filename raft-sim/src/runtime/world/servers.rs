@@ -4,7 +4,7 @@ use core::mem;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use raft_core::{
-    Incarnation, Instant, Lifecycle, LogPosition, Node, NodeId, Output,
+    Configuration, Incarnation, Instant, Lifecycle, LogPosition, Node, NodeId, Output,
     driver::{Happened, MemoryLog, SnapshotFile},
 };
 use raft_runtime::{
@@ -63,7 +63,9 @@ pub(super) struct Server {
     /// For a server that is shutting down, the time until its restart, and a random number if a file
     /// is to be corrupted in between.
     pub(super) restart: Option<(Ns, Option<u64>)>,
-    replica: Option<Replica>,
+    /// The active configuration and the position of its entry, while that is not committed.
+    pub(super) uncommitted: Option<(LogPosition, Configuration)>,
+    pub(super) replica: Option<Replica>,
     tape: Tape,
 }
 
@@ -77,11 +79,16 @@ struct Recorded {
 }
 
 #[derive(Clone, Default)]
-struct Tape(Arc<Mutex<Recorded>>);
+pub(super) struct Tape(Arc<Mutex<Recorded>>);
 
 impl Tape {
     fn with<T>(&self, access: impl FnOnce(&mut Recorded) -> T) -> T {
         access(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns the node and its log as they were at the start.
+    pub(super) fn take_boot(&self) -> Option<(Node, MemoryLog)> {
+        self.with(|recorded| recorded.boot.take())
     }
 }
 
@@ -126,6 +133,7 @@ impl Server {
             is_lost: false,
             must_join: false,
             restart: None,
+            uncommitted: None,
             replica: None,
             tape: Tape::default(),
         }
@@ -138,6 +146,16 @@ impl Server {
     /// Returns the node as of its last step.
     pub(super) fn node(&self) -> Option<&Node> {
         self.replica.as_ref().map(|replica| &replica.node)
+    }
+
+    /// Returns the contents of the disk that the node knows to be durable.
+    pub(super) fn durable_disk(&self) -> Option<&tape::Disk> {
+        self.replica.as_ref().map(|replica| &replica.disk)
+    }
+
+    /// Returns all contents that a crash may leave on the disk.
+    pub(super) fn possible_disks(&self) -> Vec<tape::Disk> {
+        self.replica.as_ref().map_or_else(Vec::new, Replica::possible_disks)
     }
 }
 
@@ -163,7 +181,10 @@ impl<A: Application> World<'_, A> {
             self.servers[host].disk.crash_after(trigger.after_outputs as u32);
         }
         self.arm_disk_trigger(host);
-        let started = self.open_server(host);
+        self.servers[host].tape = Tape::default();
+        let Server { disk, tape, .. } = &self.servers[host];
+        let storage = Storage::open_or_stand_in(disk.mount(), None, self.sizes.storage);
+        let started = storage.map_err(Error::from).and_then(|it| self.open_server(host, it, tape));
         if let Some(trigger) = trigger {
             return self.strike(host, trigger);
         } else if self.strike_if_disk_crashed(host) {
@@ -186,8 +207,12 @@ impl<A: Application> World<'_, A> {
         }
     }
 
-    fn open_server(&mut self, host: usize) -> Result<(Engine, Handle<Machine<A>>)> {
-        self.servers[host].tape = Tape::default();
+    pub(super) fn open_server(
+        &self,
+        host: usize,
+        storage: Storage,
+        tape: &Tape,
+    ) -> Result<(Engine, Handle<Machine<A>>)> {
         let server = &self.servers[host];
         let mut own = ServerSettings::new(server.id, server.address());
         let is_initial = server.start == Start::Bootstrap
@@ -198,11 +223,10 @@ impl<A: Application> World<'_, A> {
         own.start = server.start;
         own.options = self.sizes.node(self.schedule, server.id.0);
         own.apply_inline = self.schedule.key.k0 >> 8 & 3 == 0;
-        own.observer = Some(Box::new(server.tape.clone()));
+        own.observer = Some(Box::new(tape.clone()));
         let mut seeds = self.hosts[host].seeds.clone();
         seeds.remove(host);
         let (settings, entropy) = (self.sizes.engine(seeds), self.entropy(host));
-        let storage = Storage::open_or_stand_in(server.disk.mount(), None, self.sizes.storage)?;
         let (id, ledger) = (server.id, self.ledger.clone());
         if server.is_upgraded {
             let machine = Probe::new(self.application.machine(), id, ledger);
@@ -216,42 +240,22 @@ impl<A: Application> World<'_, A> {
     /// Reports the start of a server, and checks that its disk has kept every durable write.
     fn report_boot(&mut self, host: usize) {
         let server = &mut self.servers[host];
-        let Some((node, log)) = server.tape.with(|recorded| recorded.boot.take()) else { return };
+        let Some((node, log)) = server.tape.take_boot() else { return };
         let (id, incarnation) = (server.id, log.hard_state().incarnation);
         let is_new = server.incarnation != Some(incarnation);
         if is_new && server.incarnation.is_some() {
             self.on_set_aside(host);
         }
-        let earlier = self.servers[host].replica.take();
-        let possible = earlier.as_ref().map_or_else(Vec::new, Replica::possible_disks);
-        let found = self.reporter.disk_of(&self.watch, &log);
-        let has_term_of = |id: &crate::process::EntryId| {
-            let index = id.position.index;
-            let position = node.term_at(index).map(|term| LogPosition::new(term, index));
-            position.is_none_or(|position| self.reporter.known_position(position) == id.position)
-        };
-        // The journal has evicted some entries, so identify the disk by their positions.
-        let kept = possible.iter().rev().find(|disk| {
-            (disk.hard.term, disk.hard.vote) == (found.hard.term, found.hard.vote)
-                && disk.last() == log.last().index.0
-                && disk.ids.iter().skip(log.first().prev().0 as usize).all(has_term_of)
-        });
-        let problem = possible.first().filter(|_| kept.is_none()).map(|durable| {
-            let state = |disk: &tape::Disk, last: u64| {
-                let vote =
-                    disk.hard.vote.map_or("no vote".to_owned(), |to| format!("a vote for {to}"));
-                format!("term {}, {vote} and the log up to index {last}", disk.hard.term)
-            };
-            let (had, has) = (state(durable, durable.last()), state(&found, log.last().index.0));
-            format!("{id} had persisted {had}, but started with {has}")
-        });
-        let ids = kept.map_or(found.ids, |disk| disk.ids.clone());
+        let kept = self.identify_disk(&node, &log, &self.servers[host].possible_disks());
+        self.servers[host].replica = None;
+        let problem = kept.as_ref().err().cloned();
+        let disk = kept.unwrap_or_else(|_| self.reporter.disk_of(&self.watch, &log));
         // A new disk also counts as quarantined until its log has passed the configurations that
         // name the lost one.
         let listed = node.configuration_in_force_ref().incarnation(id);
         let is_listed = listed.0 == 0 || listed == incarnation;
         let is_quarantined = node.lifecycle() == Lifecycle::Quarantined && is_listed;
-        let mut replica = Replica::new(node, tape::Disk { hard: found.hard, ids });
+        let mut replica = Replica::new(node, disk);
         replica.boots = self.hosts[host].boots - 1;
         if is_new {
             self.reporter.incarnations.entry(id).or_default().push(incarnation);
@@ -277,6 +281,44 @@ impl<A: Application> World<'_, A> {
             Some(id),
             is_false.then(|| format!("{id} is quarantined")),
         );
+    }
+
+    /// Returns which of the `possible` contents of its disk `node` has started with. The first of
+    /// them has the writes that were reported as durable.
+    pub(super) fn identify_disk(
+        &self,
+        node: &Node,
+        log: &MemoryLog,
+        possible: &[tape::Disk],
+    ) -> Result<tape::Disk, String> {
+        let found = self.reporter.disk_of(&self.watch, log);
+        let Some(durable) = possible.first() else { return Ok(found) };
+        let has_term_of = |id: &crate::process::EntryId| {
+            let index = id.position.index;
+            let position = node.term_at(index).map(|term| LogPosition::new(term, index));
+            position.is_none_or(|position| self.reporter.known_position(position) == id.position)
+        };
+        // The journal has evicted some entries, so identify the disk by their positions.
+        let kept = possible.iter().rev().find(|disk| {
+            (disk.hard.term, disk.hard.vote) == (found.hard.term, found.hard.vote)
+                && disk.last() == log.last().index.0
+                && disk.ids.iter().skip(log.first().prev().0 as usize).all(has_term_of)
+        });
+        kept.map(|disk| tape::Disk { hard: found.hard, ids: disk.ids.clone() }).ok_or_else(|| {
+            let state = |disk: &tape::Disk, last: u64| {
+                let vote =
+                    disk.hard.vote.map_or("no vote".to_owned(), |to| format!("a vote for {to}"));
+                format!("term {}, {vote} and the log up to index {last}", disk.hard.term)
+            };
+            let (had, has) = (state(durable, durable.last()), state(&found, log.last().index.0));
+            format!("{} had persisted {had}, but started with {has}", node.id())
+        })
+    }
+
+    /// Returns whether the server `id` has never lost its data.
+    pub(super) fn has_first_disk(&self, id: NodeId) -> bool {
+        let has_disk = self.servers.iter().any(|it| it.id == id && it.incarnation.is_some());
+        has_disk && self.reporter.incarnations.get(&id).is_some_and(|disks| disks.len() == 1)
     }
 
     /// Records that the server on `host`, which is down, has lost the data of its incarnation.
@@ -328,6 +370,10 @@ impl<A: Application> World<'_, A> {
             let installs =
                 step.outputs.iter().filter(|it| matches!(it, Output::InstallSnapshot(_)));
             self.stats.snapshots += installs.count() as u64;
+            if !step.outputs.is_empty() {
+                self.report_configurations(host);
+                self.check_match_indexes(host);
+            }
             if trigger.is_none() && !self.triggers.is_empty() {
                 let id = self.servers[host].id;
                 let occurs = |moment| {
@@ -381,6 +427,7 @@ impl<A: Application> World<'_, A> {
             return;
         };
         let (node, writes_lost) = (node.id(), u64::from(has_lost_writes));
+        self.ledger.lock().forget_subscription(node);
         self.watch.note(|| format!("{node} is down; {writes_lost} writes lost"));
         let (hard, log) = (disk.hard, &disk.ids[..]);
         self.watch.see(Observation::Crashed { node, hard, log, writes_lost, power_loss });

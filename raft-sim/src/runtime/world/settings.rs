@@ -9,7 +9,7 @@ use crate::{
     fault::fates::Fates,
     process::core::options::{limit_log, options, tune},
     runtime::stream::Link,
-    schedule::{Fault, Schedule, plan::Knobs, strike::Oddity},
+    schedule::{Fault, Schedule, plan::Knobs, strike::Oddity, swarm::ProfileId},
     units::Ns,
 };
 
@@ -34,6 +34,8 @@ pub(super) struct Sizes {
     pub(super) link: Link,
     /// Whether the transport proves the identity of servers.
     pub(super) is_authenticated: bool,
+    /// Whether the schedule has no faults and no delays.
+    pub(super) is_calm: bool,
 }
 
 impl Sizes {
@@ -51,7 +53,7 @@ impl Sizes {
         let Knobs { append_entries, append_bytes, inflight_messages, .. } = plan.knobs;
         let per_append = u64::from(append_entries).min(append_bytes / ENTRY_BYTES).max(1);
         let processes = u64::from(plan.work.clients) + u64::from(plan.nodes());
-        let appends = processes.div_ceil(per_append * u64::from(inflight_messages.max(1)));
+        let appends = processes.div_ceil(per_append * u64::from(inflight_messages.clamp(1, 4)));
         let round_ns = plan.knobs.election_ns.saturating_add(write_ns.saturating_mul(2 * appends));
         let mut storage = StorageOptions::default();
         storage.may_create = true;
@@ -72,6 +74,7 @@ impl Sizes {
             frame_bytes_max: frame_bytes.max(plan.work.padding * 4),
             storage,
             is_authenticated: pick(6, [0, 0, 1, 1]) == 1,
+            is_calm: is_calm(schedule),
             link: Link {
                 latency_ns: (plan.net.delay_min_ns, delay_max_ns),
                 split_one_in: pick(5, [0, 0, 16, 4]) as _,
@@ -93,6 +96,10 @@ impl Sizes {
     /// Returns the options of the Raft node `id`.
     pub(super) fn node(&self, schedule: &Schedule, id: u64) -> Options {
         let mut options = options(&schedule.plan, u64::from(self.frame_bytes_max / 2));
+        // A leader pipelines its appends only while its cache has room for the largest entry.
+        if self.write_ns > 0 || schedule.key.k0 >> 16 & 3 != 0 {
+            options.tail_bytes_max = options.entry_bytes_max + schedule.plan.knobs.tail_bytes;
+        }
         for oddity in oddities(schedule, id) {
             match oddity {
                 Oddity::LogBytes(limits) => limit_log(&mut options, limits),
@@ -102,6 +109,11 @@ impl Sizes {
         }
         options
     }
+}
+
+fn is_calm(schedule: &Schedule) -> bool {
+    let Schedule { plan, faults, .. } = schedule;
+    plan.profile == ProfileId::Calm.name() && plan.axes.is_empty() && faults.is_empty()
 }
 
 /// Returns the ways in which node `id` differs from the others.

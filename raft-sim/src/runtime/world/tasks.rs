@@ -15,6 +15,8 @@ pub(super) enum Duty {
     Background,
     /// The task makes calls that the current phase waits for.
     Calls,
+    /// The task repeats calls until they succeed, which needs only a majority of the voters.
+    Progress,
     /// The task waits until a watch has the latest answer.
     Watch,
     /// The task repairs the cluster. The operator runs one such task at a time.

@@ -1,11 +1,13 @@
 //! Whole runs of the system `runtime`.
 
+use raft_core::Term;
+
 use super::World;
 use crate::{
-    oracle::{Rule, RuleSet},
+    oracle::{Defect, Phase, Rule, RuleSet},
     outcome::{RunOptions, Verdict},
     runtime::{sample::Sample, system},
-    schedule::swarm,
+    schedule::{Schedule, swarm},
 };
 
 #[test]
@@ -33,4 +35,47 @@ fn a_server_that_starts_from_an_older_directory_has_lost_durable_writes() {
     world.run_until(11 * election_ns);
     let Verdict::Violation(violation) = world.finish().verdict else { panic!("no violation") };
     assert_eq!(violation.rule(), Rule::StoreDurable);
+}
+
+/// Runs three voters without faults until they have a leader, calls `tamper` with the leader's host,
+/// and returns the reason of the violation that follows.
+fn violation_after(tamper: impl FnOnce(&mut World<'_, Sample>, usize)) -> String {
+    let mut plan = swarm::plan("calm", 0).unwrap();
+    (plan.voters, plan.heal_quorum_only) = (3, true);
+    let schedule = Schedule { core: vec![1, 2], ..swarm::schedule(plan, 0, "runtime") };
+    let (sample, options) = (Sample { padding: 0, ballast: 0 }, RunOptions::default());
+    let mut world = World::new(&sample, &schedule, &options, RuleSet::default());
+    world.queue_schedule();
+    world.run_until(6 * schedule.plan.knobs.election_ns);
+    let leader = world.leader().unwrap();
+    tamper(&mut world, leader);
+    let Verdict::Violation(violation) = world.finish().verdict else { panic!("no violation") };
+    violation.reason
+}
+
+#[test]
+fn a_false_match_index_and_a_false_leadership_are_reported() {
+    let reason = violation_after(|world, leader| {
+        world.servers[(leader + 1) % 3].replica.as_mut().unwrap().disk.ids.clear();
+        world.check_match_indexes(leader);
+    });
+    assert!(Defect::MatchBeyondLog.describes(&reason), "{reason}");
+    for held in [None, Some(Term(1))] {
+        let reason = violation_after(|world, leader| {
+            world.caller(leader).unwrap().leadership.set(held);
+            world.check_leadership(leader);
+        });
+        assert!(reason.contains("but its handle reports"), "{reason}");
+    }
+}
+
+#[test]
+fn a_healed_majority_that_makes_no_progress_is_reported() {
+    let reason = violation_after(|world, _| {
+        world.on_phase_limit(Phase::Chaos);
+        assert_eq!(world.isolated, [2]);
+        world.cut(world.links_of(0, 2), u64::MAX);
+        world.run_until(u64::MAX);
+    });
+    assert!(Defect::NoProgress.describes(&reason), "{reason}");
 }

@@ -1,0 +1,58 @@
+//! Healing only a majority of the voters at first, which must be enough for progress.
+
+use super::{World, servers::Server, tasks::Duty};
+use crate::{
+    oracle::{Defect, Phase},
+    runtime::Application,
+    units::Ns,
+};
+
+impl<A: Application> World<'_, A> {
+    /// Returns whether the schedule's majority is certain to be a quorum that needs no other server.
+    fn is_majority_enough(&self) -> bool {
+        let (plan, voters) = (&self.schedule.plan, self.schedule.plan.voters as usize);
+        let is_initial_voter = |server: &Server| {
+            let configuration = server.node().map(|node| node.configuration_in_force_ref());
+            let is_bootstrapped = configuration.is_some_and(|it| it.voters().len() == voters);
+            is_bootstrapped && server.damage.is_none() && self.has_first_disk(server.id)
+        };
+        // Skipping a command needs the consent of all members.
+        plan.heal_quorum_only
+            && !plan.members_change()
+            && self.ledger.lock().poisoned.is_empty()
+            && 2 * self.schedule.core.iter().filter(|id| **id <= voters as u64).count() > voters
+            && self.servers[..voters].iter().all(is_initial_voter)
+    }
+
+    /// Partitions the servers outside the schedule's majority from all hosts, if that is harmless.
+    pub(super) fn isolate_minority(&mut self) {
+        if !self.is_majority_enough() {
+            return;
+        }
+        for host in 0..self.servers.len() {
+            let id = self.servers[host].id;
+            if !self.schedule.core.contains(&id.0) {
+                self.note(|| format!("{id} stays partitioned"));
+                self.isolated.push(host);
+                self.cut(self.links_of(host, self.hosts.len()), Ns::MAX);
+            }
+        }
+    }
+
+    /// Heals the minority too, once all processes on the majority's side have made progress.
+    pub(super) fn check_majority(&mut self) {
+        if !self.has_tasks(Duty::Progress) {
+            self.begin_event("operator", self.operator());
+            self.note(|| "the remaining servers are reconnected".to_owned());
+            self.cuts.clear();
+            self.net.heal(self.watch.now);
+            core::mem::take(&mut self.isolated).into_iter().for_each(|it| self.demand_progress(it));
+            self.set_limit(Phase::Settle);
+        }
+    }
+
+    /// Reports that the majority has not made progress in time.
+    pub(super) fn report_stalled_majority(&mut self) {
+        self.check(Defect::NoProgress, None, Some(self.describe()));
+    }
+}

@@ -1,0 +1,67 @@
+//! Rehearses restarts on copies of a disk, while its server keeps running.
+//!
+//! A missing sync shows only if the power fails in the short time before the next sync. Real
+//! crashes are too rare for that, because each one interrupts the run.
+
+use raft_runtime::{Error, store::Storage};
+
+use super::{World, choose, servers::Tape};
+use crate::{
+    oracle::Defect,
+    runtime::{Application, fs::Disk},
+    tape,
+};
+
+/// One in this many disk jobs is followed by a rehearsal, if it changes the disk.
+const ONE_IN: u64 = 12;
+
+impl<A: Application> World<'_, A> {
+    /// Decides whether to copy the disk on `host` during its job number `job`.
+    pub(super) fn prepare_rehearsal(&self, host: usize, job: u64) -> Option<u64> {
+        let server = self.servers.get(host).filter(|server| server.damage.is_none())?;
+        let key = job << 24 | self.hosts[host].boots << 8 | host as u64;
+        let word = self.fates.choose(choose::REHEARSAL, key, u64::MAX);
+        word.is_multiple_of(ONE_IN).then(|| {
+            server.disk.copy_after([0, 0, 1, 1, 2, 3, 4, 6][(word >> 8) as usize % 8]);
+            word
+        })
+    }
+
+    /// Checks that the server on `host` could start if it had crashed where its disk was copied.
+    pub(super) fn rehearse(&mut self, host: usize, word: u64) {
+        let server = &self.servers[host];
+        let Some(disk) = server.disk.take_copy() else { return };
+        let (id, possible) = (server.id, server.possible_disks());
+        // A server acts on what it has recovered from the page cache, so that must be durable too.
+        let (when, result) = if (word >> 16).is_multiple_of(4) {
+            disk.crash();
+            let recovered = self.start_copy(host, &disk, &possible);
+            disk.power_loss(word);
+            let again = recovered.and_then(|kept| self.start_copy(host, &disk, &[kept]));
+            ("were restarted now, and then lost power", again)
+        } else {
+            disk.power_loss(word);
+            ("lost power now", self.start_copy(host, &disk, &possible))
+        };
+        let problem = result.err().map(|why| format!("if {id} {when}: {why}"));
+        self.check(Defect::DurableWriteLost, Some(id), problem);
+    }
+
+    /// Starts a server from `disk`, and returns which of the `possible` contents it has found.
+    fn start_copy(
+        &self,
+        host: usize,
+        disk: &Disk,
+        possible: &[tape::Disk],
+    ) -> Result<tape::Disk, String> {
+        let (id, tape) = (self.servers[host].id, Tape::default());
+        let storage = Storage::open(disk.mount(), None, self.sizes.storage).map_err(Error::from);
+        let started = storage.and_then(|storage| self.open_server(host, storage, &tape));
+        let _engine = started.map_err(|error| error.to_string())?;
+        let (node, log) = tape.take_boot().ok_or("it would consider its files damaged")?;
+        if self.servers[host].incarnation != Some(log.hard_state().incarnation) {
+            return Err(format!("{id} would start with a new incarnation"));
+        }
+        self.identify_disk(&node, &log, possible)
+    }
+}

@@ -1,0 +1,81 @@
+//! Compares what servers and their handles claim with the state of the nodes.
+
+use raft_core::{Configuration, LogIndex, LogPosition, Role, Term};
+use raft_runtime::engine::Start;
+
+use super::{World, servers::Server};
+use crate::{
+    oracle::{Defect, Phase},
+    runtime::Application,
+};
+
+impl<A: Application> World<'_, A> {
+    /// Passes the configurations that the node on `host` has newly committed to the ledger.
+    pub(super) fn report_configurations(&mut self, host: usize) {
+        // One step may commit a configuration and append the next.
+        let previous = self.servers[host].uncommitted.take();
+        let Some(node) = self.servers[host].node() else { return };
+        if let Some((at, configuration)) = &previous
+            && at.index <= node.commit()
+            && node.term_at(at.index) == Some(at.term)
+        {
+            self.report_committed(at.index, configuration);
+        }
+        let (index, active) = (node.configuration_index(), node.configuration_in_force_ref());
+        if index <= node.commit() {
+            return self.report_committed(index, active);
+        }
+        let at = node.term_at(index).map(|term| LogPosition::new(term, index));
+        self.servers[host].uncommitted = at.map(|at| (at, active.clone()));
+    }
+
+    fn report_committed(&self, index: LogIndex, configuration: &Configuration) {
+        let mut ledger = self.ledger.lock();
+        if ledger.is_newer_configuration(index) && !configuration.is_blank() {
+            ledger.on_configuration((index, configuration), |id| {
+                let asks = |it: &Server| it.start == Start::Join || it.damage.is_some();
+                self.servers.iter().any(|it| it.id == id && asks(it)) || !self.has_first_disk(id)
+            });
+        }
+    }
+
+    /// Checks that the leader on `host` counts on no entry that a follower does not have on disk.
+    pub(super) fn check_match_indexes(&mut self, host: usize) {
+        let Some(leader) = self.servers[host].node().filter(|it| it.role() == Role::Leader) else {
+            return;
+        };
+        let (id, term) = (leader.id(), leader.term());
+        let problem = leader.peers().find_map(|peer| {
+            let server = self.servers.get(peer.peer.0 as usize - 1)?;
+            let (disk, matched) = (server.durable_disk()?, peer.matched);
+            // A later leader may truncate the log.
+            let is_short = disk.last() < matched.0 && disk.hard.term <= term;
+            (is_short && server.damage.is_none() && self.has_first_disk(server.id)).then(|| {
+                let (peer, last) = (server.id, disk.last());
+                format!("{id} has the match index {matched} for {peer}, whose disk ends at {last}")
+            })
+        });
+        self.check(Defect::MatchBeyondLog, Some(id), problem);
+    }
+
+    /// Checks that the handle on `host` holds a `Leadership` exactly while its node leads and has
+    /// applied all entries of earlier terms.
+    pub(super) fn check_leadership(&mut self, host: usize) {
+        let Some(process) = &self.hosts[host].process else { return };
+        let Some(node) = process.engine.node() else { return };
+        let (id, held) = (node.id(), process.caller.leadership.get());
+        let is_leader = node.role() == Role::Leader && node.halted().is_none();
+        let term = is_leader.then(|| node.term());
+        let expected = term.filter(|_| node.term_at(node.applied()) == term);
+        // A server that is stopping takes no more requests.
+        let is_stopping = held.is_none() && self.servers[host].restart.is_some();
+        // The last phase has cancelled all tasks.
+        if held != expected && !is_stopping && self.phase != Some(Phase::Quiesce) {
+            let text =
+                |it: Option<Term>| it.map_or("no term".to_owned(), |it| format!("term {it}"));
+            let (held, expected) = (text(held), text(expected));
+            let problem = format!("{id} leads in {expected}, but its handle reports {held}");
+            self.check(Defect::FalseStatus, Some(id), Some(problem));
+        }
+    }
+}
