@@ -345,6 +345,11 @@ impl<'a, A: Application> World<'a, A> {
     /// Ends all processes, and compares their state machines with a fresh one.
     fn end_processes(&mut self) {
         (0..self.hosts.len()).for_each(|host| self.drop_process(host));
+        self.check_replay();
+    }
+
+    /// Compares what the state machines have done so far with a fresh one.
+    fn check_replay(&mut self) {
         self.sync_ledger();
         if self.watch.violation.is_some() || self.options.oracles == OracleLevel::None {
             return;

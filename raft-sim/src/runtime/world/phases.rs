@@ -56,6 +56,8 @@ impl<A: Application> World<'_, A> {
             return;
         }
         self.begin_event("given-up", self.operator());
+        // A faulty state machine would be the better explanation.
+        self.check_replay();
         if !self.isolated.is_empty() {
             self.report_stalled_majority();
         } else if phase == Phase::FinalReads && self.has_converged() {
