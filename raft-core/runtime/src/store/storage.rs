@@ -231,6 +231,13 @@ impl Storage {
             return repair::check_present(&self.home);
         }
         self.write(|store| store.scrub())?;
+        if let Ok(Some(Found::Invalid | Found::Old(_) | Found::Newer(_))) =
+            Found::read(&self.dir, FORMAT_FILE)
+        {
+            return Err(self
+                .dir
+                .corrupt(FORMAT_FILE, "it has changed while the server was running"));
+        }
         self.update_copy();
         Ok(())
     }

@@ -129,8 +129,8 @@ impl Cluster {
         &self.servers[&id]
     }
 
-    pub(crate) fn health(&self, id: u64) -> Option<Health> {
-        self.server(id).health().timeout(Duration::from_secs(1)).wait().ok()
+    pub(crate) fn health(&self, id: u64) -> Health {
+        self.server(id).health().wait().unwrap()
     }
 
     pub(crate) fn status(&self, id: u64) -> Option<NodeStatus> {
@@ -159,7 +159,7 @@ impl Cluster {
                 let read = server.read(()).level(ReadLevel::Local).timeout(ELECTION_TIMEOUT).wait();
                 let list = read.unwrap_or_default();
                 assert!(self.expected().starts_with(&list), "n{id} has {list:?}");
-                list == self.expected() && self.health(*id) == Some(Health::Ready)
+                list == self.expected() && self.health(*id) == Health::Ready
             });
         }
     }

@@ -11,9 +11,9 @@ use raft_runtime::{Error, Health, store::StoreError};
 
 use crate::cluster::{Cluster, ELECTION_TIMEOUT, KINDS, Kind, wait_until};
 
-/// Overwrites a few bytes of a file in place.
+/// Overwrites a few bytes of a file in place, unless the server has removed the file.
 fn overwrite(file: &Path, offset: u64) {
-    let mut file = OpenOptions::new().write(true).open(file).unwrap();
+    let Ok(mut file) = OpenOptions::new().write(true).open(file) else { return };
     file.seek(SeekFrom::Start(offset)).and_then(|_| file.write_all(b"rot")).unwrap();
 }
 
@@ -50,16 +50,30 @@ fn rot_under_a_running_leader_is_repaired_without_a_restart() {
 
 #[test]
 fn a_follower_replaces_a_corrupt_snapshot_in_an_idle_cluster() {
-    let cluster = Cluster::running(Kind::Files, 1);
-    // A backup takes a snapshot at the last entry, so a newer snapshot needs a new entry.
-    cluster.server(1).admin().backup_to(std::io::sink()).wait().unwrap();
+    let mut cluster = Cluster::new(Kind::Files);
+    // The snapshot covers the last entry, so a newer one needs an entry from the leader.
+    cluster.snapshot_entries = 1;
+    cluster.start(&[1, 2, 3]);
+    cluster.wait_until_healed();
+    let id = cluster.server(1).admin().members().wait().unwrap()[1].0;
     let snapshots = |id| cluster.contents(id).into_keys().filter(|it| it.starts_with("snapshot"));
-    let id = (1..=3).find(|id| snapshots(*id).count() > 0).unwrap();
-    cluster.server(id).admin().transfer_to(id % 3 + 1).wait().unwrap();
+    wait_until("there was a snapshot", || snapshots(id).count() > 0);
     let corrupt: Vec<_> = snapshots(id).collect();
     corrupt.iter().for_each(|name| overwrite(&cluster.directory(id).join(name), 5));
     wait_until("there was a new snapshot", || snapshots(id).any(|it| !corrupt.contains(&it)));
     assert!(!cluster.was_rebuilt(id));
+}
+
+#[test]
+fn the_scrub_finds_rot_in_the_small_files() {
+    for name in ["FORMAT", "MANIFEST"] {
+        let cluster = Cluster::running(Kind::Files, 0);
+        // A server rewrites its manifest with every save.
+        wait_until("the rot was found", || {
+            overwrite(&cluster.directory(2).join(name), 20);
+            cluster.health(2) == Health::Damaged || cluster.was_rebuilt(2)
+        });
+    }
 }
 
 #[test]
@@ -88,7 +102,7 @@ fn a_directory_that_went_back_loses_its_vote_and_is_rebuilt() {
     // Nodes 2 and 3 both lack the last writes, and only a marker in the directory still knows that.
     cluster.stop(&[1, 2]);
     cluster.start(&[2, 3]);
-    assert_eq!(cluster.health(2), Some(Health::Damaged));
+    assert_eq!(cluster.health(2), Health::Damaged);
     assert!(cluster.server(3).read(()).timeout(5 * ELECTION_TIMEOUT).wait().is_err());
     cluster.start(&[1]);
     assert_votes(&mut cluster, 2);

@@ -163,7 +163,7 @@ impl Case<'_> {
         (1..).zip(&nodes).for_each(|(id, files)| cluster.set_contents(id, files));
 
         cluster.start(&[2, 3]);
-        let is_stopped = [2, 3].iter().any(|id| cluster.health(*id) == Some(Health::Damaged));
+        let is_stopped = [2, 3].iter().any(|id| cluster.health(*id) == Health::Damaged);
         if is_stopped {
             let read = cluster.server(3).read(()).timeout(5 * ELECTION_TIMEOUT).wait();
             assert!(read.is_err(), "a damaged node has voted");

@@ -4,7 +4,7 @@
 //! goals of the run only if it heals by itself. Without such a quorum, a run is excused only by the
 //! damage that servers have reported together with the name of their directory.
 
-use raft_core::{Configuration, LogIndex};
+use raft_core::{Configuration, LogIndex, Node};
 
 use super::{World, servers::Server, tasks::Duty};
 use crate::{
@@ -111,6 +111,23 @@ impl<A: Application> World<'_, A> {
             is_early.then(|| format!("nothing was committed since {id} found its damage"));
         self.check(Defect::PrematureRepair, Some(id), problem);
         self.forget_disk(host);
+    }
+
+    /// Returns `false` if `configuration` has lost a disk, and its witnesses cannot make up for that.
+    /// They help only if a data voter has all their entries, and with the option
+    /// `witness_after_data_copy` only if there are two data voters.
+    pub(super) fn has_enough_data(&self, configuration: &Configuration) -> bool {
+        [configuration.voters(), configuration.outgoing()].into_iter().all(|voters| {
+            let intact = voters.iter().filter(|it| self.is_intact(configuration, **it));
+            let nodes = intact.filter_map(|it| self.servers[it.0 as usize - 1].node());
+            let (witnesses, data): (Vec<&Node>, Vec<&Node>) =
+                nodes.partition(|node| configuration.is_witness(node.id()));
+            let newest = |nodes: &[&Node]| nodes.iter().map(|node| node.last()).max();
+            let needs_two = data.iter().any(|node| node.options().witness_after_data_copy);
+            witnesses.is_empty()
+                || witnesses.len() + data.len() == voters.len()
+                || newest(&data) >= newest(&witnesses) && data.len() > usize::from(needs_two)
+        })
     }
 
     /// Puts the intact files of a damaged server back, if the cluster has no quorum without them.

@@ -114,7 +114,9 @@ impl<A: Application> World<'_, A> {
                 let intact = voters.iter().filter(|it| self.is_intact(configuration, **it));
                 voters.is_empty() || 2 * intact.count() > voters.len()
             };
-            has_majority(configuration.voters()) && has_majority(configuration.outgoing())
+            has_majority(configuration.voters())
+                && has_majority(configuration.outgoing())
+                && self.has_enough_data(configuration)
         })
     }
 
