@@ -87,7 +87,7 @@ impl Storage {
     /// Closes the store without a further write, and continues with an empty one in memory.
     pub fn stand_in(&mut self, damage: Arc<StoreError>) -> Result<(), StoreError> {
         (self.dir, self.store) = in_memory(self.options)?;
-        self.host_record = read_copy(&self.home).ok().flatten();
+        self.host_record = read_copy(&self.home)?;
         (self.damage, self.has_ended) = (Some(damage), false);
         Ok(())
     }

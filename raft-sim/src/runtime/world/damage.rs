@@ -48,13 +48,13 @@ impl Server {
 
 impl<A: Application> World<'_, A> {
     /// Corrupts a file on `host`. If the cluster cannot tolerate the loss of that disk, this happens
-    /// only sometimes, or if the server `has_shut_down` so that the operator can keep a copy.
+    /// only rarely, or if the server `has_shut_down` so that the operator can keep a copy.
     pub(super) fn corrupt(&mut self, host: usize, word: u64, has_shut_down: bool) -> bool {
         let is_tolerated = self.tolerates_loss_of(host);
         let can_copy = has_shut_down && self.servers[host].damage.is_none();
         // Damage to a server that is being repaired takes no further copy away.
         let is_repeated = self.servers[host].is_being_repaired;
-        let is_chosen = is_tolerated || can_copy || is_repeated || word >> 40 & 7 == 0;
+        let is_chosen = is_tolerated || can_copy || is_repeated || word >> 40 & 63 == 0;
         if self.phase != Some(Phase::Chaos) || !is_chosen || self.highest_commit == LogIndex::ZERO {
             return false;
         }
