@@ -17,7 +17,7 @@ use raft_runtime::{
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(60);
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(200);
 /// The time after which a test gives up. Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -100,7 +100,6 @@ impl Cluster {
             .data(self.directory(id))
             .transport(self.network.clone())
             .election_timeout(ELECTION_TIMEOUT)
-            .link_timeout(Duration::from_secs(1))
             .call_timeout(TIMEOUT)
             .apply_inline(true)
             .storage_options(|options| {

@@ -200,7 +200,7 @@ fn run(cases: &[Case<'_>]) -> BTreeMap<(Kind, Damage), (usize, usize)> {
             (*all, *rebuilt) = (*all + 1, *rebuilt + usize::from(was_rebuilt));
         }
     };
-    thread::scope(|scope| (0..6).for_each(|_| _ = scope.spawn(work)));
+    thread::scope(|scope| (0..16).for_each(|_| _ = scope.spawn(work)));
     counts.into_inner().unwrap()
 }
 
