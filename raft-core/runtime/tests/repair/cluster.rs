@@ -17,7 +17,7 @@ use raft_runtime::{
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(200);
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(120);
 /// The time after which a test gives up. Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
