@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use raft_core::{Instant, rsm::Serde};
+use raft_core::{
+    Instant, NodeId,
+    rsm::{Format, Serde},
+};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -13,7 +16,7 @@ use super::{
     host::{Groups, NewReplica},
 };
 use crate::{
-    Error, GroupStatus, Handle, Result, Runtime,
+    Error, GroupStatus, Handle, Replicated, Result, Runtime,
     handle::{
         call::{Reply, complete},
         mailbox::Mailbox,
@@ -43,34 +46,65 @@ impl Engine {
     /// Returns an error if the settings are invalid or the data directory cannot be used.
     pub fn runtime(
         settings: Settings,
-        mut server: ServerSettings,
-        mut storage: Storage,
+        server: ServerSettings,
+        storage: Storage,
         entropy: Entropy,
     ) -> Result<(Self, Runtime)> {
-        // A repair replaces only the unnamed group, so a damaged host of named groups stops.
-        server.repairs = false;
+        let started = Self::server_with_groups(settings, server, storage, Serde(Hosts), entropy);
+        started.map(|(engine, _, runtime): (_, Handle<Hosts>, _)| (engine, runtime))
+    }
+
+    /// Creates a host like [`Engine::runtime`], whose group of all hosts replicates `machine`.
+    ///
+    /// # Errors
+    /// Returns an error in the same cases as [`Engine::runtime`].
+    pub fn server_with_groups<M, F>(
+        settings: Settings,
+        server: ServerSettings,
+        mut storage: Storage,
+        machine: F,
+        entropy: Entropy,
+    ) -> Result<(Self, Handle<M>, Runtime)>
+    where
+        M: Replicated,
+        F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>,
+        F: Send + 'static,
+    {
         let mut random = ChaCha8Rng::from_seed(entropy.seed);
         let seed = random.random();
         let groups = Groups::new((&settings, &server), &mut storage, (random, entropy.unix_ms))?;
         let (settings, entropy) = (with_groups(settings), Entropy { seed, ..entropy });
-        let (mut engine, hosts) = Self::server(settings, server, storage, Serde(Hosts), entropy)?;
+        let (mut engine, hosts) = Self::server(settings, server, storage, machine, entropy)?;
         if let Some(host) = &mut engine.host {
             host.run_groups(groups);
         }
         Ok(engine.with_runtime(hosts))
     }
 
-    /// Creates a client of hosts with named groups, and its handle.
+    /// Creates a client of hosts with named groups, and its handle for the group of all hosts.
     #[must_use]
-    pub fn runtime_client(settings: Settings, entropy: Entropy) -> (Self, Runtime) {
+    pub fn client_with_groups<M: Replicated>(
+        settings: Settings,
+        entropy: Entropy,
+    ) -> (Self, Handle<M>, Runtime) {
         let (engine, hosts) = Self::client(with_groups(settings), entropy);
         engine.with_runtime(hosts)
     }
 
-    fn with_runtime(mut self, hosts: Handle<Hosts>) -> (Self, Runtime) {
+    fn with_runtime<M: Replicated>(mut self, hosts: Handle<M>) -> (Self, Handle<M>, Runtime) {
         let requests = Arc::new(Mailbox::new(Arc::clone(&self.doorbell)));
         self.runtime = Some(Arc::clone(&requests));
-        (self, Runtime::new(hosts, requests))
+        // A `Runtime` only administers the group of all hosts, so nothing reads this mailbox.
+        let unused = Arc::new(Mailbox::new(Arc::default()));
+        let server = hosts.node().zip(hosts.address().map(String::from));
+        let runtime = Runtime::new(Handle::new(unused, hosts.port().clone(), server), requests);
+        (self, hosts, runtime)
+    }
+
+    /// Returns whether the named groups of this host count the host `node` as running.
+    #[must_use]
+    pub fn is_host_alive(&self, node: NodeId) -> bool {
+        self.host.as_ref().and_then(|host| host.groups()).is_some_and(|it| it.is_alive(node))
     }
 
     /// Returns the Raft node of the running replica of the group `name`, and whether it is idle.

@@ -125,7 +125,7 @@ impl Storage {
     }
 
     pub(crate) fn group_directory(&self) -> GroupDirectory {
-        GroupDirectory { fs: Arc::clone(&self.dir.0), options: self.options }
+        GroupDirectory { fs: Arc::clone(&self.home.0), options: self.options }
     }
 }
 

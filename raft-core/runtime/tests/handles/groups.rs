@@ -187,9 +187,8 @@ fn a_replica_moves_to_another_host() {
     let (first, second) = (hosts.ledger(1, pair.clone()), hosts.ledger(2, pair));
     (0..12).for_each(|_| _ = add(&first, 1));
     let third = hosts.ledger(3, "moving");
-    hosts.until(|| local_total(&third) == Some(12));
-    second.admin().promote(3).wait().ok();
-    second.admin().remove(1).wait().unwrap();
+    hosts.until(|| local_total(&third) == Some(12) && second.admin().transfer_to(3).wait().is_ok());
+    hosts.until(|| second.admin().remove(1).wait().is_ok());
     hosts.until(|| hosts.files(1, "group-") > 0);
     hosts.host(1).delete("moving").wait().unwrap();
     assert_eq!((hosts.groups(1), hosts.files(1, "group-")), (vec![], 0));
@@ -197,8 +196,35 @@ fn a_replica_moves_to_another_host() {
     assert_eq!((members(&third), add(&third, 1)), (vec![2, 3], 13));
 
     let learner = hosts.ledger(1, GroupConfig::new("moving").wait_until_added());
-    third.admin().add_learner(1).wait().unwrap();
+    hosts.until(|| third.admin().add_learner(1).wait().is_ok());
     hosts.until(|| local_total(&learner) == Some(13));
+}
+
+#[test]
+fn a_host_with_a_corrupt_log_gets_all_its_groups_back() {
+    let mut hosts = Hosts::start(3, with_snapshots);
+    let all = ["a", "b"].map(|name| hosts.ledgers(name));
+    for ledgers in &all {
+        (0..6).for_each(|_| _ = add(&ledgers[0], 1));
+        hosts.until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(6)));
+    }
+    hosts.stop(3);
+    std::fs::write(hosts.data(3).join("MANIFEST"), "corrupt").unwrap();
+    hosts.run(3);
+    for ledger in ["a", "b"].map(|name| hosts.ledger(3, name)) {
+        hosts.until(|| {
+            local_total(&ledger) == Some(6) && ledger.admin().transfer_to(3).wait().is_ok()
+        });
+    }
+}
+
+#[test]
+fn a_corrupt_host_that_is_the_only_voter_of_a_group_does_not_start() {
+    let mut hosts = Hosts::start(3, |config| config);
+    add(&hosts.ledger(3, GroupConfig::new("only here").members([3])), 1);
+    hosts.stop(3);
+    std::fs::write(hosts.data(3).join("MANIFEST"), "corrupt").unwrap();
+    assert!(matches!(Runtime::start(hosts.config(3)), Err(Error::Store(it)) if it.is_corruption()));
 }
 
 #[test]
@@ -332,7 +358,7 @@ fn idle_groups_wake_for_requests_and_for_a_lost_or_returning_host() {
     let returned = hosts.ledger(lost, "a");
     hosts.until(|| hosts.is_idle());
     assert_eq!(local_total(&returned), Some(2));
-    ledgers[other].admin().transfer_to(NodeId(lost)).wait().unwrap();
+    hosts.until(|| ledgers[other].admin().transfer_to(NodeId(lost)).wait().is_ok());
 }
 
 #[test]

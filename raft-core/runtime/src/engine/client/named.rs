@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::BytesMut;
-use raft_core::{GroupId, Incarnation, Instant, NodeId, Term};
+use raft_core::{GroupId, Instant, NodeId, Term};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
@@ -24,7 +24,6 @@ use crate::{
     Error, Handle, Replicated, Result,
     engine::{
         Settings,
-        join::Join,
         loopback::Loopback,
         network::{Failure, Network, routed::Route},
     },
@@ -32,7 +31,6 @@ use crate::{
         call::Reply,
         feed::{End, EndSender, feed},
         mailbox::{Doorbell, Mailbox},
-        port::Port,
         request::EngineRequest,
         runtime::Hosts,
     },
@@ -53,8 +51,7 @@ pub(crate) struct NewChannel {
 struct Shared {
     requests: Arc<Mailbox<EngineRequest>>,
     doorbell: Arc<Doorbell>,
-    /// The port for joining the group. `None` if the handle has no replica on this host.
-    own_port: Option<Port>,
+    has_replica: bool,
     end: EndSender,
 }
 
@@ -76,7 +73,6 @@ impl NewChannel {
         let mailbox = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
         // A replica serves other hosts and clients, so it outlives its handle.
         let port = hosts.port().for_group(Arc::clone(&requests), stopped, !has_replica);
-        let own_port = has_replica.then(|| port.detached());
         let server = hosts.node().zip(hosts.address().map(String::from)).filter(|_| has_replica);
         let handle = Handle::new(Arc::clone(&mailbox), port, server);
         let loopback = Loopback::<M>::default();
@@ -86,7 +82,7 @@ impl NewChannel {
             let replica = links.local().filter(|_| has_replica);
             Box::new(TypedCalls::new(mailbox, (loopback, replica), links, sessions))
         });
-        let shared = Shared { requests, doorbell, own_port, end };
+        let shared = Shared { requests, doorbell, has_replica, end };
         (Self { group: group_id(name), calls, shared }, handle, loopback)
     }
 }
@@ -97,8 +93,6 @@ pub(in crate::engine) enum ReplicaRequest {
     Serve,
     Lead(Reply<(Term, End)>),
     Close,
-    /// Log this reason why the replica has not joined its group.
-    Warn(String),
 }
 
 /// Something that a replica reports to its handle.
@@ -107,8 +101,6 @@ pub(in crate::engine) enum ReplicaNews {
     Answers,
     /// The replica has recognized a leader. The first field is the previous one.
     Leader(Option<NodeId>, NodeId),
-    /// The replica with this incarnation needs to be added to its group, or no longer does.
-    Joining(Option<Incarnation>),
     Closed(Result<()>),
 }
 
@@ -130,7 +122,6 @@ struct Entry {
     channel: Channel,
     group: GroupId,
     waker: Waker,
-    join: Option<Join>,
     /// The value of [`Named::servers_changes`] when the channel last learned the servers.
     servers_changes: u64,
     /// The time under which the channel is listed in the timers.
@@ -235,7 +226,7 @@ impl Named {
                     .map(|at| self.timers.remove(&(at, channel)));
                 self.timers.extend(deadline.map(|at| (at, channel)));
             }
-            if has_stopped && entry.shared.own_port.is_none() {
+            if has_stopped && !entry.shared.has_replica {
                 self.entries.remove(&channel);
             } else if has_stopped && !is_stopping {
                 self.for_replicas.push((group, ReplicaRequest::Close));
@@ -256,25 +247,21 @@ impl Entry {
         (links, network): (&mut Links, &mut Network),
         mut ask_replica: impl FnMut(ReplicaRequest),
     ) {
-        let Shared { requests: mailbox, doorbell, own_port, .. } = &self.shared;
+        let Shared { requests: mailbox, doorbell, has_replica, .. } = &self.shared;
         doorbell.register(&self.waker);
         let mut requests = Vec::new();
         mailbox.take(&mut requests);
         for request in requests {
             match request {
-                EngineRequest::Lead(reply) if own_port.is_some() => {
+                EngineRequest::Lead(reply) if *has_replica => {
                     ask_replica(ReplicaRequest::Lead(reply));
                 }
                 request => self.channel.on_request(now, (links, network), request),
             }
         }
         self.channel.turn(now, (links, network));
-        if own_port.is_some() && self.channel.calls.has_local_requests() {
+        if *has_replica && self.channel.calls.has_local_requests() {
             ask_replica(ReplicaRequest::Serve);
-        }
-        if let Some(join) = &mut self.join {
-            let problem = join.poll(&Waker::from(Arc::clone(doorbell)));
-            problem.map(ReplicaRequest::Warn).into_iter().for_each(ask_replica);
         }
     }
 }
@@ -295,7 +282,6 @@ impl Client {
             channel: Channel::new((&named.settings, &self.links), route, calls, random),
             group,
             waker: Arc::new(ring).into(),
-            join: None,
             servers_changes: named.servers_changes,
             timer: None,
             shared,
@@ -326,11 +312,6 @@ impl Client {
             ReplicaNews::Answers => {}
             ReplicaNews::Leader(old, new) => {
                 entry.channel.on_local_leader(now, self.links.local(), (old, new));
-            }
-            ReplicaNews::Joining(incarnation) => {
-                let me = self.links.local().zip(incarnation);
-                let joiner = entry.shared.own_port.clone().zip(me);
-                entry.join = joiner.map(|(port, (node, disk))| Join::new(port, node, disk));
             }
             ReplicaNews::Closed(result) => {
                 entry.timer.map(|at| named.timers.remove(&(at, number)));

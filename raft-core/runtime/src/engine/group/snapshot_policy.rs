@@ -2,8 +2,12 @@
 
 use raft_core::{Instant, LogIndex, Node};
 
+use crate::store::is_named;
+
 /// The size of the log below which a snapshot is not worth its syncs, in bytes.
 const LOG_BYTES_MIN: u64 = 16 << 20;
+/// The same for a named group, of which a host may have thousands.
+const NAMED_LOG_BYTES_MIN: u64 = 512 << 10;
 /// The approximate size of a stored entry without its payload, in bytes.
 const ENTRY_BYTES: u64 = 32;
 /// The pause after a request, which grows by one second per 10 MB of the previous snapshot.
@@ -16,6 +20,7 @@ const PAUSE_NS_PER_BYTE: u64 = 100;
 #[derive(Default)]
 pub(super) struct SnapshotPolicy {
     pub(super) is_out_of_space: bool,
+    is_named: bool,
     /// The snapshot index at the latest request, and the end of the pause after that request.
     requested: Option<(LogIndex, Instant)>,
 }
@@ -30,6 +35,7 @@ impl SnapshotPolicy {
         let entries = node.applied().since(newest.index());
         let log_bytes =
             node.bytes_since_snapshot().saturating_add(entries.saturating_mul(ENTRY_BYTES));
+        self.is_named = is_named(node.origin().group);
         !has_other_rule
             && entries > 0
             && self.decide(now, (newest.index(), newest.size_bytes), log_bytes)
@@ -42,7 +48,8 @@ impl SnapshotPolicy {
         (newest, size_bytes): (LogIndex, u64),
         log_bytes: u64,
     ) -> bool {
-        let has_grown = log_bytes > size_bytes.max(LOG_BYTES_MIN);
+        let bytes_min = if self.is_named { NAMED_LOG_BYTES_MIN } else { LOG_BYTES_MIN };
+        let has_grown = log_bytes > size_bytes.max(bytes_min);
         // Deleted data keeps its disk space until a snapshot replaces the files that hold it.
         let is_due = match self.requested {
             Some((index, until)) if now < until => has_grown && index != newest,

@@ -36,6 +36,8 @@ pub(super) struct HostRecord {
     pub(super) repair: Option<RepairRecord>,
     /// The clusters from which this one was recovered, oldest first.
     pub(super) replaced: Vec<Replaced>,
+    /// Whether this host has ever been the only voter of a named group.
+    pub(super) has_sole_voter: bool,
 }
 
 impl HostRecord {

@@ -81,7 +81,7 @@ pub(super) struct Repair {
     is_enabled: bool,
     options: Options,
     /// The state machine's state before the first command.
-    initial: Option<Bytes>,
+    pub(super) initial: Option<Bytes>,
     /// Whether the host can learn of members from addresses that are not in its address book.
     has_seeds: bool,
     random: ChaCha8Rng,
@@ -137,7 +137,9 @@ impl Host {
         let has_second = others.any(|node| node != me && Some(node) != first);
         let can_search = self.repair.has_seeds && record.addresses.is_empty();
         let is_learner = !record.is_voter && !record.addresses.is_empty();
-        self.repair.is_enabled && (has_second || first.is_some() && is_learner || can_search)
+        // An empty replica would create its group again if no other member could object.
+        let is_enabled = self.repair.is_enabled && !record.has_sole_voter;
+        is_enabled && (has_second || first.is_some() && is_learner || can_search)
     }
 
     pub(in crate::engine) const fn is_repairing(&self) -> bool {

@@ -63,6 +63,8 @@ pub(in crate::engine) enum GroupSignal {
     Absent(u64),
     /// The sender is awake, and the receiver must not rely on an earlier offer or acceptance.
     Wake,
+    /// The sender's replica, which has this incarnation, asks the leader to make it a voter.
+    Join(Incarnation),
 }
 
 /// What a host has of a group.

@@ -12,12 +12,11 @@ use raft_core::{
     Bootstrap, BootstrapError, Configuration, Incarnation, Input, Instant, Node, NodeId, Term,
 };
 
-use super::{Io, member::Member};
+use super::{Io, joining::Joining, member::Member};
 use crate::{
     Error, GroupConfig, Result,
     engine::{
         Level, Start,
-        client::ReplicaNews,
         network::routed::{GroupSignal, Report},
     },
 };
@@ -31,8 +30,7 @@ pub(super) enum Entrance {
     /// The replica is a member, or waits until an operator adds it.
     Done,
     Inquiring(Inquiry),
-    /// The replica needs to be added. The flag is set once its handle has been told to ask for that.
-    Joining(bool),
+    Joining(Joining),
 }
 
 /// The question to all other hosts whether the group exists.
@@ -65,7 +63,7 @@ impl Entrance {
         let is_blank = node.configuration_in_force_ref().is_blank();
         match config.start {
             Start::Wait => Self::Done,
-            _ if is_joining => Self::Joining(false),
+            _ if is_joining => Self::Joining(Joining::default()),
             _ if is_blank => Self::Inquiring(Inquiry::default()),
             _ => Self::Done,
         }
@@ -74,7 +72,8 @@ impl Entrance {
     pub(super) const fn deadline(&self) -> Option<Instant> {
         match self {
             Self::Inquiring(inquiry) => Some(inquiry.next_round_at),
-            _ => None,
+            Self::Joining(joining) => Some(joining.ask_at),
+            Self::Done => None,
         }
     }
 }
@@ -138,30 +137,15 @@ impl Member {
     }
 
     pub(super) fn advance_entrance(&mut self, io: &mut Io<'_>) -> Result<()> {
-        let (me, configuration) = (io.hosts.id(), self.group.node().configuration_in_force_ref());
-        match &mut self.entrance {
+        let is_blank = self.group.node().configuration_in_force_ref().is_blank();
+        match self.entrance {
             Entrance::Done => {}
             Entrance::Inquiring(_) if self.config.start == Start::Join => {
-                self.entrance = Entrance::Joining(false);
+                self.entrance = Entrance::Joining(Joining::default());
             }
-            Entrance::Inquiring(_) if !configuration.is_blank() => self.entrance = Entrance::Done,
-            Entrance::Inquiring(_) => return self.inquire(io),
-            // While the node catches up, it passes configurations in which a lost replica had its id.
-            Entrance::Joining(_)
-                if configuration.is_voter(me)
-                    && configuration.incarnation(me) == self.group.incarnation() =>
-            {
-                self.entrance = Entrance::Done;
-                io.shared.news.push((self.channel, ReplicaNews::Joining(None)));
-            }
-            // A host that only claims the id of another must not take its place in any group.
-            Entrance::Joining(is_asking @ false) => {
-                *is_asking =
-                    io.hosts.configuration_in_force_ref().incarnation(me) == io.incarnation;
-                let news = ReplicaNews::Joining(Some(self.group.incarnation()));
-                io.shared.news.extend(is_asking.then_some((self.channel, news)));
-            }
-            Entrance::Joining(true) => {}
+            Entrance::Inquiring(_) if is_blank => return self.inquire(io),
+            Entrance::Inquiring(_) => self.entrance = Entrance::Done,
+            Entrance::Joining(_) => self.advance_joining(io),
         }
         Ok(())
     }
@@ -179,7 +163,7 @@ impl Member {
         };
         match decision {
             Decision::Create(members) => return self.create(members, io),
-            Decision::Join => self.entrance = Entrance::Joining(false),
+            Decision::Join => self.entrance = Entrance::Joining(Joining::default()),
             Decision::Wait(node, why) if inquiry.next_round_at <= io.now => {
                 let backoff = 1 << inquiry.rounds.min(BACKOFF_ROUNDS_MAX);
                 let pause_ns = io.hosts.options().election_min_ns.saturating_mul(backoff);

@@ -26,7 +26,12 @@ fn no_route() -> Failure {
 }
 
 impl Host {
-    pub(in crate::engine) fn run_groups(&mut self, groups: Groups) {
+    pub(in crate::engine) fn run_groups(&mut self, mut groups: Groups) {
+        if self.repair.is_stand_in {
+            groups.table.stored.clear();
+        }
+        // The state machines of named groups cannot be reset, so only a start begins a repair.
+        self.repair.initial = None;
         self.named = Some(Box::new(groups));
     }
 
@@ -54,6 +59,7 @@ impl Host {
             hosts: self.group.node(),
             incarnation: self.incarnation,
             is_disk_low: self.is_disk_low,
+            is_stand_in: self.repair.is_stand_in,
             network,
             peers: &self.peers,
             messages: &mut self.messages,
@@ -67,6 +73,9 @@ impl Host {
 
     pub(in crate::engine::host) fn turn_groups(&mut self, now: Instant, network: &mut Network) {
         self.with_groups(now, network, Table::turn);
+        if self.groups().is_some_and(|groups| groups.shared.has_sole_voter) {
+            self.is_stale |= !std::mem::replace(&mut self.record.has_sole_voter, true);
+        }
     }
 
     pub(in crate::engine::host) fn end_groups(&mut self, now: Instant, network: &mut Network) {
@@ -233,6 +242,7 @@ impl Table {
             GroupSignal::Asleep(offer) => member.on_response(sender, offer, true),
             GroupSignal::Absent(offer) => member.on_response(sender, offer, false),
             GroupSignal::Wake => member.on_wake(from, io),
+            GroupSignal::Join(incarnation) => member.on_join(from, incarnation, io),
         }
     }
 

@@ -125,7 +125,6 @@ pub(super) struct Entry {
     pub(super) timer: Option<Instant>,
     /// Whether the handle has put requests into the loopback.
     pub(super) has_requests: bool,
-    pub(super) warning: Option<String>,
     pub(super) leadership: LeadershipEvents,
     pub(super) must_close: bool,
     deletions: Vec<Reply<()>>,
@@ -143,7 +142,6 @@ impl Entry {
             is_ready: false,
             timer: None,
             has_requests: false,
-            warning: None,
             leadership: LeadershipEvents::default(),
             must_close: false,
             deletions: Vec::new(),
@@ -164,9 +162,6 @@ impl Entry {
         stored: &mut BTreeMap<GroupId, Stored>,
         io: &mut Io<'_>,
     ) -> Option<Result<()>> {
-        if let Some(line) = self.warning.take() {
-            io.log(Level::Warn, &self.config.name, &line);
-        }
         loop {
             self.stage = match mem::replace(&mut self.stage, Stage::Loading(None)) {
                 Stage::Running(mut member) => match self.run(&mut member, stored, io) {
@@ -312,7 +307,10 @@ impl Table {
     }
 
     pub(super) fn start_loading(&mut self, io: &mut Io<'_>) {
-        while !self.to_load.is_empty() && self.loading + LOAD_GROUPS_MAX <= LOADING_MAX {
+        while !io.is_stand_in
+            && !self.to_load.is_empty()
+            && self.loading + LOAD_GROUPS_MAX <= LOADING_MAX
+        {
             let count = self.to_load.len().min(LOAD_GROUPS_MAX);
             let unix_ms = io.shared.unix_ms + io.now.0 / 1_000_000;
             let blank = |id| {

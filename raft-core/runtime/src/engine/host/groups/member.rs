@@ -21,7 +21,7 @@ pub(super) struct Member {
     pub(super) id: GroupId,
     pub(super) config: GroupConfig,
     /// The channel of the replica's handle.
-    pub(super) channel: u64,
+    channel: u64,
     pub(super) group: Box<dyn Group>,
     /// The engine's time at which the node's clock was 0. The node counts the vote promise of its
     /// previous boot from there.
@@ -87,6 +87,8 @@ impl Member {
         }
         self.advance_idling(io);
         self.notify_handle(io);
+        let node = self.group.node();
+        io.shared.has_sole_voter |= node.configuration_in_force_ref().voters() == [node.id()];
         Ok(())
     }
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `table`, `lifecycle` | all replicas, from their opening to their deletion |
 //! | `member` | one running replica |
-//! | `creation` | how an empty replica creates or joins its group |
+//! | `creation`, `joining` | how an empty replica creates its group, or is added to it |
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
 //! | `log` | the work on the shared log |
 //! | `frames` | the entry points for the host |
@@ -14,6 +14,7 @@
 mod creation;
 mod frames;
 mod idle;
+mod joining;
 mod lifecycle;
 mod liveness;
 mod log;
@@ -63,6 +64,8 @@ struct Shared {
     /// The news for the replicas' handles, by channel.
     news: Vec<(u64, ReplicaNews)>,
     idle_count: u64,
+    /// Whether this host has been the only voter of a group since its start.
+    has_sole_voter: bool,
     directory: GroupDirectory,
     options: Options,
     frame_bytes_max: u32,
@@ -80,6 +83,8 @@ struct Io<'a> {
     hosts: &'a Node,
     incarnation: Incarnation,
     is_disk_low: bool,
+    /// Whether the data directory is corrupt, and has not been replaced by an empty one yet.
+    is_stand_in: bool,
     network: &'a mut Network,
     peers: &'a Peers,
     messages: &'a mut Messages,
@@ -130,7 +135,10 @@ impl Io<'_> {
         liveness.expire(self.now, options.election_min_ns, wakes);
         if liveness.take_pulse(self.now, options.heartbeat_ns) {
             liveness.forget_unused(|node| peers.greeting(node).is_some());
-            peers.connected().for_each(|(node, _)| self.send_signal(node, &Signal::Pulse));
+            // A stand-in ignores all offers, so it would keep the groups of other hosts awake.
+            if !self.is_stand_in {
+                peers.connected().for_each(|(node, _)| self.send_signal(node, &Signal::Pulse));
+            }
         }
     }
 }
@@ -159,6 +167,7 @@ impl Groups {
             wakes: Wakes::default(),
             news: Vec::new(),
             idle_count: 0,
+            has_sole_voter: false,
             directory: storage.group_directory(),
             options: for_many(server.options.clone()),
             frame_bytes_max: settings.frame_bytes_max,
@@ -187,6 +196,10 @@ impl Groups {
     /// Returns the node of a running replica, and whether it is idle.
     pub(in crate::engine) fn node(&self, name: &str) -> Option<(&Node, bool)> {
         self.table.member(group_id(name)).map(|member| (member.group.node(), member.is_idle()))
+    }
+
+    pub(in crate::engine) fn is_alive(&self, node: NodeId) -> bool {
+        self.shared.liveness.epoch(node).is_some()
     }
 
     pub(in crate::engine) fn on_request(&mut self, group: GroupId, request: ReplicaRequest) {

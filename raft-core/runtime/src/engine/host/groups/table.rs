@@ -15,7 +15,7 @@ use super::{
 use crate::{
     GroupStatus, Result,
     engine::client::{ReplicaNews, ReplicaRequest},
-    store::Storage,
+    store::{Storage, StoreError},
     util::earliest,
 };
 
@@ -55,7 +55,12 @@ impl Retirement {
 
 impl Table {
     pub(super) fn new(storage: &mut Storage) -> Result<Self> {
-        let stored = storage.named_groups()?.into_iter();
+        let stored = match storage.named_groups() {
+            Err(damage @ StoreError::Corrupt { .. }) => {
+                return Ok(storage.stand_in(damage.into()).map(|()| Self::default())?);
+            }
+            stored => stored?.into_iter(),
+        };
         let stored = stored.map(|(id, it)| Ok((id, Stored::decode(it.record, it.files)?)));
         Ok(Self { stored: stored.collect::<Result<_>>()?, ..Self::default() })
     }
@@ -103,7 +108,6 @@ impl Table {
             ReplicaRequest::Serve => entry.has_requests = true,
             ReplicaRequest::Lead(reply) => entry.leadership.wait(reply),
             ReplicaRequest::Close => entry.must_close = true,
-            ReplicaRequest::Warn(line) => entry.warning = Some(line),
         }
     }
 
