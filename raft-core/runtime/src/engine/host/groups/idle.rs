@@ -129,6 +129,9 @@ impl Member {
         io.shared.idle_count -= u64::from(self.is_idle());
         self.idling.state = state;
         io.shared.idle_count += u64::from(self.is_idle());
+        if self.is_idle() {
+            io.shared.wakes.on_idle(io.now, self.id);
+        }
         let liveness = &mut io.shared.liveness;
         match state {
             State::Following { leader, .. } => liveness.add_dependent(leader, self.id),
@@ -144,10 +147,7 @@ impl Member {
             return self.enter(state, io);
         }
         self.on_activity(io);
-        if state != State::Leading {
-            let until = io.now.plus(self.group.node().options().election_max_ns);
-            io.shared.wakes.on_woken(self.id, until);
-        }
+        io.shared.wakes.on_woken(io.now, self.id, self.group.node().options());
     }
 
     /// Wakes the replica for a request, and keeps it awake for a while.

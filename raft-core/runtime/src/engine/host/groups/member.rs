@@ -130,7 +130,6 @@ impl Member {
         {
             let news = ReplicaNews::Leader(self.leader.0.replace(leader), leader);
             io.shared.news.push((self.channel, news));
-            io.shared.wakes.on_elected(self.id);
         }
         if self.group.has_local_answers() {
             io.shared.news.push((self.channel, ReplicaNews::Answers));

@@ -143,7 +143,7 @@ impl Io<'_> {
     }
 }
 
-/// Lowers the limits whose defaults assume that a group has a host to itself.
+/// Changes the options whose defaults assume that a group has a host to itself.
 fn for_many(mut options: Options) -> Options {
     let default = Options::default();
     if options.tail_entries_max == default.tail_entries_max {
@@ -151,6 +151,10 @@ fn for_many(mut options: Options) -> Options {
     }
     if options.tail_bytes_max == default.tail_bytes_max {
         options.tail_bytes_max = options.entry_bytes_max.max(1 << 20);
+    }
+    // In a group with few writes, a message for each commit would double the traffic.
+    if options.commit_notice_ns == default.commit_notice_ns {
+        options.commit_notice_ns = options.heartbeat_ns;
     }
     options
 }
@@ -164,7 +168,7 @@ impl Groups {
         let shared = Shared {
             log: SharedLog::default(),
             liveness: Liveness::new(random.random()),
-            wakes: Wakes::default(),
+            wakes: Wakes::new(),
             news: Vec::new(),
             idle_count: 0,
             has_sole_voter: false,

@@ -123,6 +123,9 @@ impl Table {
 
     pub(super) fn turn(&mut self, io: &mut Io<'_>) {
         io.watch_hosts();
+        if let Some((due, _)) = self.timers.first() {
+            io.shared.wakes.on_timer(io.now, *due, io.hosts.options());
+        }
         // Until the hosts have formed their cluster, no group can reach its members.
         let may_wake = !io.hosts.configuration_in_force_ref().is_blank();
         for id in io.shared.wakes.step(io.now, io.hosts.options(), may_wake) {
