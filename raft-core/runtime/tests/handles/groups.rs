@@ -205,7 +205,7 @@ fn a_host_with_a_corrupt_log_gets_all_its_groups_back() {
     let mut hosts = Hosts::start(3, with_snapshots);
     let all = ["a", "b"].map(|name| hosts.ledgers(name));
     for ledgers in &all {
-        (0..6).for_each(|_| _ = add(&ledgers[0], 1));
+        (0..3).for_each(|_| _ = write_and_close(&ledgers[0], Command::Add(2)));
         hosts.until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(6)));
     }
     hosts.stop(3);

@@ -1,0 +1,254 @@
+//! Measures many groups on three hosts, each in a process of its own, with fsync on.
+
+use std::{
+    fmt, fs,
+    io::{Read, Write},
+    net::{TcpListener, TcpStream},
+    process::{Child, Command, Stdio},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use raft_runtime::{ClientConfig, Runtime};
+use tempfile::TempDir;
+use tokio::{task::JoinSet, time::sleep};
+
+use crate::{
+    LAYOUT, Result, TIMEOUT, for_each,
+    table::{Layout, Table},
+};
+
+/// The time to live of the client's sessions in the two measurements. A session is closed after a
+/// quarter of it without a write, and its group can then go idle.
+const IDLING_TTL: Duration = Duration::from_secs(4);
+const THROUGHPUT_TTL: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const VALUE_BYTES: usize = 64;
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// The numbers of groups for which to measure idling, start-up and failover.
+    #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "1000,10000")]
+    groups: Vec<u64>,
+    /// The numbers of concurrent writers with which to compare 1 group and 1,000 groups.
+    #[arg(long, value_delimiter = ',', num_args = 0.., default_value = "16,256,4096")]
+    writers: Vec<u64>,
+    /// The duration of each measurement of idling or throughput, in seconds.
+    #[arg(long, default_value_t = 10)]
+    seconds: u64,
+}
+
+/// Three hosts that serve tables with the given numbers of partitions.
+struct Hosts {
+    addresses: Vec<String>,
+    children: Vec<Option<Child>>,
+    tables: Vec<u64>,
+    directory: TempDir,
+}
+
+/// The wall time of a step, and the processor time of the busiest host.
+struct Cost(Duration, Duration);
+
+impl fmt::Display for Cost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:.2} s (processor: {:.2} s)", self.0.as_secs_f64(), self.1.as_secs_f64())
+    }
+}
+
+impl Hosts {
+    fn new(tables: &[u64]) -> Result<Self> {
+        let listeners: Vec<_> =
+            (0..LAYOUT.hosts).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
+        let addresses = listeners.into_iter().map(|it| Ok(it?.local_addr()?.to_string()));
+        let addresses = addresses.collect::<Result<Vec<_>>>()?;
+        let children = addresses.iter().map(|_| None).collect();
+        Ok(Self { addresses, children, tables: tables.into(), directory: TempDir::new()? })
+    }
+
+    /// Starts the hosts that are down.
+    fn start(&mut self) -> Result<()> {
+        let peers: Vec<_> =
+            (1..).zip(&self.addresses).map(|(id, at)| format!("{id}={at}")).collect();
+        for (id, child) in (1..).zip(&mut self.children).filter(|(_, child)| child.is_none()) {
+            let mut command = Command::new(std::env::current_exe()?);
+            command.args(["host", "--id", &id.to_string(), "--peers", &peers.join(",")]);
+            command.arg("--data").arg(self.directory.path().join(format!("n{id}")));
+            command.args(self.tables.iter().map(|partitions| format!("--partitions={partitions}")));
+            *child = Some(command.stderr(Stdio::null()).spawn()?);
+        }
+        Ok(())
+    }
+
+    fn kill(&mut self, host: usize) {
+        if let Some(mut child) = self.children[host].take() {
+            let _already_gone = child.kill().and_then(|()| child.wait());
+        }
+    }
+
+    fn kill_all(&mut self) {
+        (0..self.children.len()).for_each(|host| self.kill(host));
+    }
+
+    fn table(&self, partitions: u64, session_ttl: Duration) -> Result<Arc<Table>> {
+        let config = ClientConfig::new(&self.addresses).call_timeout(TIMEOUT);
+        let client = Runtime::connect_with(config.session_ttl(session_ttl))?;
+        Ok(Arc::new(Table::new(&client, Layout { partitions, ..LAYOUT })?))
+    }
+
+    /// Returns the processor time of each host, which is 0 while the host is down.
+    fn processor_times(&self) -> Vec<Duration> {
+        let of_thread = |thread: fs::DirEntry| {
+            let text = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            text.split(' ').next()?.parse().ok().map(Duration::from_nanos)
+        };
+        let of_host = |child: &Child| {
+            let threads = fs::read_dir(format!("/proc/{}/task", child.id())).into_iter().flatten();
+            threads.flatten().filter_map(of_thread).sum()
+        };
+        self.children.iter().map(|child| child.as_ref().map(of_host).unwrap_or_default()).collect()
+    }
+
+    /// Returns the resident memory of the largest host, in KiB.
+    fn memory(&self) -> Result<u64> {
+        let of_host = |child: &Child| {
+            let status = fs::read_to_string(format!("/proc/{}/status", child.id())).ok()?;
+            status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse().ok()
+        };
+        Ok(self.children.iter().flatten().filter_map(of_host).max().ok_or("cannot read /proc")?)
+    }
+
+    async fn measure(&self, step: impl Future<Output = Result<()>>) -> Result<Cost> {
+        let (began, before) = (Instant::now(), self.processor_times());
+        step.await?;
+        let used = self.processor_times().into_iter().zip(before).map(|(a, b)| a.saturating_sub(b));
+        Ok(Cost(began.elapsed(), used.max().unwrap_or_default()))
+    }
+
+    /// Waits until the result of "all groups on the running hosts are idle" is `expected`.
+    async fn until_idle(&self, expected: bool) -> Result<()> {
+        let (began, total) = (Instant::now(), self.tables.iter().sum());
+        let running = || self.addresses.iter().zip(&self.children).filter(|(_, it)| it.is_some());
+        while running().all(|(address, _)| idle_groups(address) == Some(total)) != expected {
+            if began.elapsed() > TIMEOUT {
+                let counts: Vec<_> = running().map(|(address, _)| idle_groups(address)).collect();
+                return Err(
+                    format!("after {TIMEOUT:?}, {counts:?} of {total} groups are idle").into()
+                );
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Hosts {
+    fn drop(&mut self) {
+        self.kill_all();
+    }
+}
+
+fn idle_groups(address: &str) -> Option<u64> {
+    let (mut stream, mut page) = (TcpStream::connect(address).ok()?, String::new());
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
+    stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").ok()?;
+    stream.read_to_string(&mut page).ok()?;
+    page.lines().find_map(|line| line.strip_prefix("raft_idle_groups ")?.parse().ok())
+}
+
+async fn write_to_all(table: &Arc<Table>) -> Result<()> {
+    for_each(table, table.partitions.len() as u64, |table, partition| {
+        table.partitions[partition as usize].write(("key".into(), "value".into()))
+    })
+    .await
+}
+
+pub async fn run(options: Options) -> Result<()> {
+    let period = Duration::from_secs(options.seconds);
+    for groups in options.groups.into_iter().filter(|groups| *groups > 0) {
+        measure_idling(groups, period).await?;
+    }
+    if !options.writers.is_empty() {
+        measure_throughput(&options.writers, period).await?;
+    }
+    Ok(())
+}
+
+async fn measure_idling(groups: u64, period: Duration) -> Result<()> {
+    let mut empty = Hosts::new(&[])?;
+    empty.start()?;
+    empty.until_idle(true).await?;
+    let base_memory = empty.memory()?;
+    drop(empty);
+
+    println!("{groups} groups on each of three hosts");
+    let mut hosts = Hosts::new(&[groups])?;
+    hosts.start()?;
+    println!("  created and idle:                {}", hosts.measure(hosts.until_idle(true)).await?);
+    let table = hosts.table(groups, IDLING_TTL)?;
+    println!("  one write to each idle group:    {}", hosts.measure(write_to_all(&table)).await?);
+    hosts.until_idle(true).await?;
+    let Cost(wall, used) = hosts.measure(async { Ok(sleep(period).await) }).await?;
+    println!(
+        "  idle, per host:                  {:.2} % of a core",
+        100.0 * used.div_duration_f64(wall)
+    );
+    let memory = hosts.memory()?.saturating_sub(base_memory) as f64 / groups as f64;
+    println!("  memory per group and host:       {memory:.1} KiB");
+
+    hosts.kill_all();
+    hosts.start()?;
+    println!("  all restarted, elected and idle: {}", hosts.measure(hosts.until_idle(true)).await?);
+    hosts.kill(0);
+    let elections = async { hosts.until_idle(false).await.and(hosts.until_idle(true).await) };
+    println!("  one killed, elected and idle:    {}", hosts.measure(elections).await?);
+    hosts.start()?;
+    hosts.until_idle(true).await?;
+    for_each(&table, groups, Table::rebalance).await?;
+    hosts.until_idle(true).await?;
+    hosts.kill(0);
+    println!("  one killed, a write to each:     {}", hosts.measure(write_to_all(&table)).await?);
+    Ok(())
+}
+
+async fn measure_throughput(writers: &[u64], period: Duration) -> Result<()> {
+    let mut hosts = Hosts::new(&[1, LAYOUT.partitions])?;
+    hosts.start()?;
+    println!(
+        "writes of {VALUE_BYTES} bytes per second (processor time per write on the busiest host)"
+    );
+    for &writers in writers {
+        let mut rates = Vec::new();
+        print!("  {writers:>5} writers:");
+        for groups in [1, LAYOUT.partitions] {
+            hosts.until_idle(true).await?;
+            let (table, mut writes) = (hosts.table(groups, THROUGHPUT_TTL)?, 0);
+            write_to_all(&table).await?;
+            write_for(&table, writers, period / 5).await?;
+            let load = async { write_for(&table, writers, period).await.map(|it| writes = it) };
+            let Cost(wall, used) = hosts.measure(load).await?;
+            let (rate, each) = (writes as f64 / wall.as_secs_f64(), used / writes.max(1));
+            print!("  {groups} groups {rate:.0} ({each:.1?})");
+            rates.push(rate);
+        }
+        println!("  ratio {:.2}", rates[1] / rates[0]);
+    }
+    Ok(())
+}
+
+/// Lets each of `writers` tasks make one write after another. Returns the number of writes.
+async fn write_for(table: &Arc<Table>, writers: u64, period: Duration) -> Result<u32> {
+    let (until, mut tasks) = (Instant::now() + period, JoinSet::new());
+    for writer in 0..writers {
+        let table = Arc::clone(table);
+        tasks.spawn(async move {
+            let mut writes = 0;
+            while Instant::now() < until {
+                let key = (writer * 7_919 + u64::from(writes)) % 100_000;
+                table.put(format!("key {key}"), "v".repeat(VALUE_BYTES)).await?;
+                writes += 1;
+            }
+            Ok(writes)
+        });
+    }
+    tasks.join_all().await.into_iter().sum()
+}
