@@ -672,7 +672,7 @@ impl Journal {
     }
 
     /// Returns the number of unpublished snapshot files that were discarded since the node started.
-    pub(super) const fn discards(&self) -> u64 {
+    pub(crate) const fn discards(&self) -> u64 {
         self.discards
     }
 

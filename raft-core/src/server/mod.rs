@@ -138,6 +138,8 @@ pub struct Server<M: Format, C> {
     loading: Option<Box<SnapshotMeta>>,
     /// The index of a corrupt snapshot that this node is about to replace.
     corrupt_snapshot: Option<LogIndex>,
+    /// The journal's count of discarded snapshot files when garbage was last removed.
+    discards: u64,
     todo: VecDeque<Todo<M, C>>,
     counters: Counters,
     /// The maximum size of a piece of a backup, which must fit into a frame.
@@ -263,6 +265,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             bootstrap: None,
             loading: None,
             corrupt_snapshot: None,
+            discards: 0,
             todo,
             counters: Counters::default(),
             piece_bytes_max: operate::PIECE_BYTES_MAX.min(frame_bytes_max / 2).max(1),
@@ -374,9 +377,7 @@ impl<M: Format, C: Clone> Server<M, C> {
                 for report in self.journal.synced(*batch)? {
                     self.step_or_ignore(now, report);
                 }
-                let garbage = self.downloads.release(now, self.journal.take_garbage());
-                let garbage = garbage.into_iter().map(|file| file.to_string());
-                self.todo.extend(garbage.map(|name| Todo::File(FileTask::Remove(name))));
+                self.remove_garbage(now);
             }
             Fact::Machine(events, report) => {
                 if let Some(report) = report {
@@ -462,6 +463,9 @@ impl<M: Format, C: Clone> Server<M, C> {
                 return Ok(Some(Todo::Answer(to, Frame::Answer(tag, Box::new(answer)))));
             } else if let Some(output) = self.transfers.poll(now, position, &mut self.journal) {
                 self.transfer(now, output);
+            } else if self.discards != self.journal.discards() {
+                // A node that waits for a snapshot writes no batch, and may need the space now.
+                self.remove_garbage(now);
             } else if self.exports.is_some() && self.advance_exports(now) {
                 continue;
             } else if self.is_hello_stale || self.hello.term != position.1 {
@@ -475,6 +479,13 @@ impl<M: Format, C: Clone> Server<M, C> {
                 return Ok(self.journal.next_batch().map(|batch| Todo::Write(Box::new(batch))));
             }
         }
+    }
+
+    fn remove_garbage(&mut self, now: Instant) {
+        self.discards = self.journal.discards();
+        let garbage = self.downloads.release(now, self.journal.take_garbage());
+        let garbage = garbage.into_iter().map(|file| file.to_string());
+        self.todo.extend(garbage.map(|name| Todo::File(FileTask::Remove(name))));
     }
 
     /// Shuts the node down, and returns a final response for each client that is still waiting.

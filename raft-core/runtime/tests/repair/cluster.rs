@@ -91,13 +91,16 @@ impl Cluster {
     }
 
     pub(crate) fn config(&self, id: u64) -> Config {
+        self.config_without_directory(id).data(self.directory(id))
+    }
+
+    pub(crate) fn config_without_directory(&self, id: u64) -> Config {
         let config = Config::new().id(id).peers([(1, "a"), (2, "b"), (3, "c")]);
         let config = match self.kind {
             Kind::Files => config.store(Files),
             Kind::Redb => config.store(Redb),
         };
         config
-            .data(self.directory(id))
             .transport(self.network.clone())
             .election_timeout(ELECTION_TIMEOUT)
             .call_timeout(TIMEOUT)

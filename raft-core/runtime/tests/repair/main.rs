@@ -5,4 +5,5 @@
 mod cluster;
 mod mistakes;
 mod scenarios;
+mod space;
 mod sweep;
