@@ -56,8 +56,6 @@ impl<A: Application> World<'_, A> {
             return;
         }
         self.begin_event("given-up", self.operator());
-        // A faulty state machine would be the better explanation.
-        self.check_replay();
         if !self.isolated.is_empty() {
             self.report_stalled_majority();
         } else if phase == Phase::FinalReads && self.has_converged() {
@@ -170,6 +168,8 @@ impl<A: Application> World<'_, A> {
             Phase::Chaos | Phase::Settle => self.heal(),
             Phase::Drain => self.schedule_upkeep(),
             Phase::FinalReads => {
+                // The watches of a faulty state machine may never catch up.
+                self.check_replay();
                 for host in 0..self.hosts.len() {
                     self.spawn(host, Duty::Watch, |it| async move { it.catch_up_watches().await });
                 }
