@@ -231,7 +231,10 @@ impl<M: Format, C: Clone> Server<M, C> {
             let _no_reports_yet = journal.synced(batch)?;
         }
         let (boot, stages) = (journal.boot()?, journal.new_stages()?);
-        let me = (journal.log().hard_state().node, boot.boot_id);
+        // A new disk counts its boots from the start again. A sender that took its transfers for
+        // those of the lost disk would never send it the first chunks.
+        let hard = journal.log().hard_state();
+        let me = (hard.node, crate::BootId(boot.boot_id.0 ^ hard.incarnation.0.rotate_left(32)));
         let default = ChunkOptions::default();
         let chunk_bytes = default.chunk_bytes.min((frame_bytes_max / 4).max(1));
         let chunks = ChunkOptions { chunk_bytes, ..default };
