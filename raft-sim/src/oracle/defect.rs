@@ -136,6 +136,9 @@ defects! {
     SessionNeverEnds, Sessions, "session outlives its client";
     WatchWrong, Watches, "watch returned a wrong answer";
     WatchBehind, Watches, "watch missed the latest answer";
+    IdleWhileLagging, Converges, "group went idle with a lagging member";
+    GroupNeverRests, Converges, "group does not converge and go idle";
+    IdleGroupSlow, Live, "idle group slower than an active one";
     CallOverdue, RequestDeadline, "call overdue";
     FalseStatus, StatusAccuracy, "handle reported something untrue";
     DurableWriteLost, StoreDurable, "durable write lost";

@@ -13,6 +13,7 @@ pub(crate) mod fs;
 mod ledger;
 mod probe;
 mod sample;
+mod stored;
 pub(crate) mod stream;
 mod world;
 

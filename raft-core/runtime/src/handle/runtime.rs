@@ -196,7 +196,7 @@ impl Runtime {
     where
         M: Replicated + Serialize + DeserializeOwned + Send,
     {
-        self.open(group.into(), Serde(machine))
+        self.group_as(group.into(), Serde(machine))
     }
 
     /// Opens a replica like [`Runtime::group`], for a state machine that implements [`Format`].
@@ -211,7 +211,7 @@ impl Runtime {
     where
         M: Replicated + Format + Send,
     {
-        self.open(group.into(), machine)
+        self.group_as(group.into(), machine)
     }
 
     /// Opens a replica like [`Runtime::group`], for a state machine that keeps its state in a
@@ -225,10 +225,12 @@ impl Runtime {
         group: impl Into<GroupConfig>,
         machine: M,
     ) -> Result<Handle<OnDisk<M>>> {
-        self.open(group.into(), OnDisk::new(machine))
+        self.group_as(group.into(), OnDisk::new(machine))
     }
 
-    fn open<M, F>(&self, config: GroupConfig, machine: F) -> Result<Handle<M>>
+    /// Opens a replica whose handle has another type than its state machine, for the simulator.
+    #[doc(hidden)]
+    pub fn group_as<M, F>(&self, config: GroupConfig, machine: F) -> Result<Handle<M>>
     where
         M: Replicated,
         F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>,

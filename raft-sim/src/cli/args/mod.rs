@@ -81,7 +81,7 @@ pub struct PlanArgs {
     #[arg(long, env = "RAFT_SIM_SYSTEM", value_name = "NAME")]
     pub system: Option<String>,
     /// Fault profile, which determines the length of runs and the mix of faults: smoke, calm,
-    /// default, harsh, deep, soak, runtime or corruption (default: `harsh` for raft-core, `runtime`
+    /// default, harsh, deep, soak, runtime, corruption or groups (default: `harsh` for raft-core, `runtime`
     /// for the runtime, `default` for other systems).
     #[arg(long, env = "RAFT_SIM_PROFILE", value_name = "NAME")]
     pub profile: Option<String>,

@@ -153,7 +153,11 @@ impl<'a, A: Application> Caller<'a, A> {
         }
     }
 
-    async fn perform(self: Rc<Self>, op: &ClientOp, session: Option<Rc<HeldSession<A>>>) {
+    pub(super) async fn perform(
+        self: Rc<Self>,
+        op: &ClientOp,
+        session: Option<Rc<HeldSession<A>>>,
+    ) {
         let (Sizes { round_ns, session_ttl_ns, .. }, word) = (self.sizes, self.word(op, 4));
         let timeout_ns = match word % 16 {
             _ if self.sizes.is_calm => None,

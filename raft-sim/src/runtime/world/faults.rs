@@ -288,6 +288,7 @@ impl<A: Application> World<'_, A> {
             None => {
                 self.net.pause(host as u64);
                 self.ledger.lock().excuse(host);
+                self.groups.excuse(host);
                 process.paused_at.get_or_insert(self.watch.now);
                 &mut process.paused_until
             }

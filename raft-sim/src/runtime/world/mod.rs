@@ -8,6 +8,7 @@ mod clients;
 mod damage;
 mod faults;
 mod goals;
+mod groups;
 mod operator;
 mod phases;
 mod process;
@@ -27,8 +28,8 @@ use raft_core::{LogIndex, NodeId};
 use raft_runtime::engine::Queue as WorkQueue;
 
 use self::{
-    clients::Script, faults::Trigger, operator::BackupFile, process::Host, servers::Server,
-    settings::Sizes,
+    clients::Script, faults::Trigger, groups::Groups, operator::BackupFile, process::Host,
+    servers::Server, settings::Sizes,
 };
 use super::{Application, ledger::SharedLedger, stream::Net};
 use crate::{
@@ -114,6 +115,7 @@ struct World<'a, A: Application> {
     hosts: Vec<Host<'a, A>>,
     /// The servers, which have the same indexes as their hosts.
     servers: Vec<Server>,
+    groups: Groups,
     triggers: Vec<Trigger>,
     backup: Rc<RefCell<Option<BackupFile>>>,
     /// Whether an operator has asked to raise the version, which forbids downgrades.
@@ -214,6 +216,7 @@ impl<'a, A: Application> World<'a, A> {
             cuts: BTreeMap::new(),
             hosts: hosts(schedule, &fates),
             servers: nodes.map(|id| Server::new(schedule, &fates, NodeId(id))).collect(),
+            groups: Groups::new::<A>(schedule, &fates, options.trace),
             triggers: Vec::new(),
             backup: Rc::default(),
             is_version_raised: false,
@@ -254,6 +257,7 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Exchanges the time, the notes and the results of checks with the ledger.
     fn sync_ledger(&mut self) {
+        self.sync_group_ledgers();
         let mut ledger = self.ledger.lock();
         ledger.clock = (self.watch.events.saturating_sub(1), self.watch.now);
         if let Some(notes) = &mut ledger.notes {
@@ -327,6 +331,7 @@ impl<'a, A: Application> World<'a, A> {
                 self.ledger.lock().check_pending();
                 self.put_files_back();
                 self.repair();
+                self.look_at_groups();
                 if self.phase != Some(Phase::Chaos) {
                     self.restart_stranded_clients();
                 }
@@ -354,6 +359,7 @@ impl<'a, A: Application> World<'a, A> {
         if self.watch.violation.is_some() || self.options.oracles == OracleLevel::None {
             return;
         }
+        self.replay_groups();
         let replayed = self.ledger.lock().replay(self.application);
         let Err((origin, defect, details)) = replayed else {
             return self.check(Defect::SnapshotsDiffer, None, None);

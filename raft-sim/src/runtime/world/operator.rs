@@ -87,6 +87,7 @@ impl<'a, A: Application> World<'a, A> {
         configuration.is_member(id)
             && configuration.outgoing().is_empty()
             && !is_changing
+            && self.groups_tolerate_loss_of(host)
             && 2 * voters.iter().filter(can_vote).count() > voters.len()
     }
 
@@ -234,7 +235,9 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Replaces all processes and disks by a new cluster that starts from the last backup.
     pub(super) fn restore(&mut self) -> bool {
-        let Some(backup) = self.backup.take() else { return false };
+        let Some(backup) = self.backup.take().filter(|_| self.groups.is_empty()) else {
+            return false;
+        };
         for host in 0..self.hosts.len() {
             self.crash(host, true, self.sizes.round_ns / 8);
         }

@@ -44,7 +44,11 @@ impl<A: Application> World<'_, A> {
                 self.upkeep_left == 0 && self.servers.iter().all(|it| it.restart.is_none())
             }
             Phase::FinalReads => !self.has_tasks(Duty::Watch) && self.unreported().is_none(),
-            Phase::Quiesce => self.has_converged() && self.ledger.lock().open_session().is_none(),
+            Phase::Quiesce => {
+                self.have_groups_passed()
+                    && self.has_converged()
+                    && self.ledger.lock().open_session().is_none()
+            }
         };
         if is_reached {
             self.end_phase(phase, true);
@@ -68,6 +72,7 @@ impl<A: Application> World<'_, A> {
                 host.map(|it| format!("a watch of {} still differs from a read", it.name));
             self.check(Defect::WatchBehind, None, problem);
         } else if phase == Phase::Quiesce && self.has_converged() {
+            self.report_groups();
             let session = self.ledger.lock().open_session();
             self.check(
                 Defect::SessionNeverEnds,
@@ -90,7 +95,7 @@ impl<A: Application> World<'_, A> {
         members.filter(|it| !configuration.is_witness(*it)).map(|it| it.0 as usize - 1).collect()
     }
 
-    fn has_converged(&self) -> bool {
+    pub(super) fn has_converged(&self) -> bool {
         let Some(leader) = self.leader().and_then(|host| self.node(host)) else { return false };
         let last = leader.last();
         let is_current = |node: &Node| node.last() == last && node.applied() == last.index;
@@ -269,6 +274,7 @@ impl<A: Application> World<'_, A> {
         for host in 0..self.hosts.len() {
             self.caller(host).inspect(|caller| caller.tasks.cancel());
             self.ledger.lock().excuse(host);
+            self.groups.excuse(host);
             if host > self.operator() {
                 self.spawn(host, Duty::Background, |caller| caller.handle.shutdown());
             }

@@ -11,19 +11,20 @@ use std::{
 
 use raft_core::Instant;
 use raft_runtime::{
-    Handle,
+    Handle, Runtime,
     engine::{Action, Engine, Entropy, Event as EngineEvent, Level, Queue as WorkQueue, Work},
 };
 
 use super::{
     Event, World,
     clients::{Caller, Machine, Script},
+    groups::GroupClients,
     tasks::{Duty, Tasks},
 };
 use crate::{
     oracle::{Defect, Phase},
     random::prf::Prf,
-    runtime::Application,
+    runtime::{Application, ledger::SharedLedger},
     schedule::{DiskOpId, check::TIME_MAX_NS, plan::AxisId},
     units::Ns,
     world::clock::Clock,
@@ -35,6 +36,9 @@ const SPINS_MAX: usize = 10_000;
 const IMMEDIATE_NS: Ns = 1_000;
 /// The number of jobs in one work queue that counts as unbounded growth.
 const WORK_MAX: usize = 1_000;
+
+/// An engine with its handle, and with a `Runtime` if the run has named groups.
+pub(super) type Started<A> = (Engine, Handle<Machine<A>>, Option<Runtime>);
 
 /// A computer that runs one process at a time.
 pub(super) struct Host<'a, A: Application> {
@@ -52,6 +56,7 @@ pub(super) struct Host<'a, A: Application> {
 pub(super) struct Process<'a, A: Application> {
     pub(super) engine: Engine,
     pub(super) caller: Rc<Caller<'a, A>>,
+    pub(super) groups: Option<GroupClients<'a, A>>,
     /// Declared after the engine, so that it is dropped later.
     _tasks: OwnedTasks<'a>,
     /// The reading of the host's clock at which the engine's clock was 0.
@@ -133,28 +138,45 @@ impl<'a, A: Application> World<'a, A> {
             return self.start_server(host);
         }
         let settings = self.sizes.engine(self.hosts[host].seeds.clone());
-        self.launch(host, Engine::client(settings, self.entropy(host)));
+        if self.groups.is_empty() {
+            let (engine, handle) = Engine::client(settings, self.entropy(host));
+            self.launch(host, (engine, handle, None));
+        } else {
+            let (engine, handle, runtime) =
+                Engine::client_with_groups(settings, self.entropy(host));
+            self.launch(host, (engine, handle, Some(runtime)));
+        }
         if host == self.operator() {
             self.limit_sessions();
         }
     }
 
-    /// Makes `engine` the process on `host`, and starts its clients.
-    pub(super) fn launch(&mut self, host: usize, (engine, handle): (Engine, Handle<Machine<A>>)) {
-        let Host { name, clock, scripts, .. } = &self.hosts[host];
-        let caller = Rc::new(Caller {
+    pub(super) fn new_caller(
+        &self,
+        host: usize,
+        handle: Handle<Machine<A>>,
+        ledger: SharedLedger,
+        tasks: Tasks<'a>,
+    ) -> Rc<Caller<'a, A>> {
+        Rc::new(Caller {
             application: self.application,
             handle,
-            ledger: self.ledger.clone(),
-            tasks: Tasks::default(),
+            ledger,
+            tasks,
             sizes: self.sizes,
             random: Prf::new(self.schedule.key),
             process: host,
-            name: name.clone(),
+            name: self.hosts[host].name.clone(),
             drift_ppm: self.schedule.plan.knobs.clock_error().into(),
             watches: Default::default(),
             leadership: Default::default(),
-        });
+        })
+    }
+
+    /// Makes `engine` the process on `host`, and starts its clients.
+    pub(super) fn launch(&mut self, host: usize, (engine, handle, runtime): Started<A>) {
+        let Host { clock, scripts, .. } = &self.hosts[host];
+        let caller = self.new_caller(host, handle, self.ledger.clone(), Tasks::default());
         for script in scripts {
             let client = Rc::clone(&caller).follow(Rc::clone(script));
             caller.tasks.spawn(Duty::Background, async move { drop(client.await) });
@@ -168,6 +190,7 @@ impl<'a, A: Application> World<'a, A> {
             engine,
             _tasks: OwnedTasks(caller.tasks.clone()),
             caller,
+            groups: None,
             started_at: clock.local(self.watch.now),
             timer: None,
             spins: 0,
@@ -179,12 +202,14 @@ impl<'a, A: Application> World<'a, A> {
             machine_hangs_until: 0,
             stalled: Vec::new(),
         });
+        runtime.into_iter().for_each(|runtime| self.open_groups(host, runtime));
         self.drive(host);
     }
 
     /// Drops the process on `host` without notifying the network or the disk.
     pub(super) fn drop_process(&mut self, host: usize) {
         self.ledger.lock().excuse(host);
+        self.groups.forget(host);
         self.hosts[host].process = None;
     }
 
@@ -256,6 +281,7 @@ impl<'a, A: Application> World<'a, A> {
         let trigger = self.report_steps(host);
         self.sync_ledger();
         self.check_leadership(host);
+        self.observe_groups(host);
         let carried_out = trigger.map_or(usize::MAX, |trigger| trigger.actions_before());
         actions.into_iter().take(carried_out).for_each(|action| self.carry_out(host, action));
         if let Some(trigger) = trigger {

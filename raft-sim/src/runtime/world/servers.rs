@@ -6,23 +6,29 @@ use std::sync::{Arc, Mutex, PoisonError};
 use raft_core::{
     Configuration, Incarnation, Instant, Lifecycle, LogPosition, Node, NodeId, Output,
     driver::{Happened, MemoryLog, SnapshotFile},
+    rsm::Format,
 };
 use raft_runtime::{
-    Error, Handle, Identity, Result,
-    engine::{Engine, Observer, Queue as WorkQueue, ServerSettings, Start},
+    Error, Identity, Result,
+    engine::{Engine, Entropy, Observer, Queue as WorkQueue, ServerSettings, Settings, Start},
     store::Storage,
 };
 
 use super::{
     Event, World, choose,
-    clients::Machine,
     damage::{Damage, Role},
     faults::Trigger,
+    process::Started,
 };
 use crate::{
     fault::fates::Fates,
     oracle::{Defect, Observation},
-    runtime::{Application, fs::Disk, probe::Probe},
+    runtime::{
+        Application,
+        application::{AnswerOf, CommandOf, QueryOf, ReplyOf},
+        fs::Disk,
+        probe::Probe,
+    },
     schedule::{Fault, Incident, Schedule, strike::Moment},
     tape::{self, Replica},
     units::Ns,
@@ -170,6 +176,24 @@ pub(super) fn blank_disk(schedule: &Schedule, id: NodeId, word: u64) -> Disk {
     disk
 }
 
+fn start_engine<A: Application, F>(
+    has_groups: bool,
+    (settings, own): (Settings, ServerSettings),
+    storage: Storage,
+    machine: Probe<F>,
+    entropy: Entropy,
+) -> Result<Started<A>>
+where
+    F: Format<Command = CommandOf<A>, Reply = ReplyOf<A>, Query = QueryOf<A>, Answer = AnswerOf<A>>,
+    F: Send + 'static,
+{
+    if has_groups {
+        let started = Engine::server_with_groups(settings, own, storage, machine, entropy);
+        return started.map(|(engine, handle, runtime)| (engine, handle, Some(runtime)));
+    }
+    Engine::server(settings, own, storage, machine, entropy).map(|(engine, it)| (engine, it, None))
+}
+
 impl<A: Application> World<'_, A> {
     pub(super) fn start_server(&mut self, host: usize) {
         if self.servers[host].is_held {
@@ -212,7 +236,7 @@ impl<A: Application> World<'_, A> {
         host: usize,
         storage: Storage,
         tape: &Tape,
-    ) -> Result<(Engine, Handle<Machine<A>>)> {
+    ) -> Result<Started<A>> {
         let server = &self.servers[host];
         let mut own = ServerSettings::new(server.id, server.address());
         let is_initial = server.start == Start::Bootstrap
@@ -228,12 +252,13 @@ impl<A: Application> World<'_, A> {
         seeds.remove(host);
         let (settings, entropy) = (self.sizes.engine(seeds), self.entropy(host));
         let (id, ledger) = (server.id, self.ledger.clone());
+        let has_groups = !self.groups.is_empty();
         if server.is_upgraded {
             let machine = Probe::new(self.application.machine(), id, ledger);
-            Engine::server(settings, own, storage, machine, entropy)
+            start_engine::<A, _>(has_groups, (settings, own), storage, machine, entropy)
         } else {
             let machine = Probe::new(self.application.old_machine(), id, ledger);
-            Engine::server(settings, own, storage, machine, entropy)
+            start_engine::<A, _>(has_groups, (settings, own), storage, machine, entropy)
         }
     }
 
@@ -476,9 +501,10 @@ impl<A: Application> World<'_, A> {
     pub(super) fn check_files(&mut self, host: usize) {
         let server = &self.servers[host];
         let Some(node) = server.node() else { return };
-        let entries = node.last().index.since(node.log_base().index);
+        let entries = node.last().index.since(node.log_base().index) + self.group_entries(host);
         let (id, mut names) = (server.id, server.disk.fork().mount().list().unwrap_or_default());
         names.retain(|name| !name.starts_with("damaged."));
+        let names: Vec<_> = names.into_iter().filter(|it| !it.starts_with("group-")).collect();
         let snapshots = names.iter().filter(|name| name.parse::<SnapshotFile>().is_ok()).count();
         let is_excessive = snapshots > SNAPSHOTS_MAX || names.len() as u64 > FILES_MAX + entries;
         let problem = is_excessive.then(|| {

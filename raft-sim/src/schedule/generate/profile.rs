@@ -24,6 +24,8 @@ pub enum ProfileId {
     Runtime,
     /// Runs like those of `runtime`, in which files are also corrupted.
     Corruption,
+    /// Runs like those of `runtime`, with several named groups on each host.
+    Groups,
 }
 
 impl ProfileId {
@@ -37,6 +39,7 @@ impl ProfileId {
         Self::Harsh,
         Self::Runtime,
         Self::Corruption,
+        Self::Groups,
     ];
 
     /// Returns the name and the run length of this profile.
@@ -57,14 +60,16 @@ impl ProfileId {
         match self {
             // Seed tokens of these profiles are in circulation, so this list stays empty.
             Self::Smoke | Self::Default | Self::Deep | Self::Soak | Self::Calm | Self::Harsh => &[],
-            Self::Runtime => &[AxisId::Connections, AxisId::ClientFaults, AxisId::Operations],
+            Self::Runtime | Self::Groups => {
+                &[AxisId::Connections, AxisId::ClientFaults, AxisId::Operations]
+            }
             Self::Corruption => &[AxisId::Connections, AxisId::Operations, AxisId::Corruption],
         }
     }
 
     /// Returns whether this profile is for the system `runtime`.
     pub(super) const fn is_for_runtime(self) -> bool {
-        matches!(self, Self::Runtime | Self::Corruption)
+        matches!(self, Self::Runtime | Self::Corruption | Self::Groups)
     }
 
     /// Returns whether this profile has all faults of the `harsh` profile.
@@ -165,6 +170,14 @@ pub const PROFILES: &[Profile] = &[
         ops: 80,
         chaos_elections: 80,
         events_max: 300_000,
+        calm: false,
+    },
+    Profile {
+        name: "groups",
+        about: "like runtime, with named groups on each host that go idle",
+        ops: 60,
+        chaos_elections: 100,
+        events_max: 600_000,
         calm: false,
     },
 ];

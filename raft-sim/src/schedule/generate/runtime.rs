@@ -1,4 +1,4 @@
-//! The profiles `runtime` and `corruption`, which extend `harsh` by the faults of a whole server.
+//! The profiles `runtime`, `corruption` and `groups`, which extend `harsh` by the faults of a whole server.
 
 use crate::{
     random::stream::{Purpose, Stream},
@@ -44,11 +44,16 @@ const INCIDENTS: [(Incident, u64, u64); 13] = [
 
 /// Drops the kinds of fault that do not apply to the runtime, and makes those more frequent that
 /// concern its files.
-pub(super) fn adjust_axes(axes: &mut Vec<Axis>, seed: u64) {
+pub(super) fn adjust_axes(axes: &mut Vec<Axis>, profile: ProfileId, seed: u64) {
     let mut s = Stream::new(seed, Purpose::RUNTIME_AXES);
     let frequent = [(Axis::Snapshots, 6), (Axis::StorePressure, 1), (Axis::MixedVersions, 1)];
     axes.extend(frequent.into_iter().filter(|(_, times)| s.one_in(*times, 8)).map(|it| it.0));
     axes.retain(|axis| !INAPPLICABLE.contains(axis));
+    if profile == ProfileId::Groups {
+        // The named groups need all hosts, and have only one version of their state machine.
+        let fixed = [Axis::Membership, Axis::ConditionalChanges, Axis::MixedVersions];
+        axes.retain(|axis| !fixed.contains(axis));
+    }
 }
 
 /// Generates the incidents and the triggered faults of the runtime. Returns none for the profiles

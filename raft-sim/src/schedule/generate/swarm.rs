@@ -120,7 +120,7 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
         focus.narrow(&mut drawn_axes, s);
     }
     if id.is_for_runtime() {
-        runtime::adjust_axes(&mut drawn_axes, seed);
+        runtime::adjust_axes(&mut drawn_axes, id, seed);
     }
     // Drop kinds of fault that are incompatible with each other. The `harsh` profile allows disk
     // replacement together with membership changes.
@@ -394,7 +394,7 @@ mod tests {
         assert_eq!(
             plan("defualt", 1).unwrap_err().to_string(),
             "unknown profile \"defualt\"; use one of: smoke, default, deep, soak, calm, harsh, runtime, \
-             corruption"
+             corruption, groups"
         );
     }
 

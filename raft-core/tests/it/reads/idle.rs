@@ -1,0 +1,52 @@
+//! Tests of a node from which the driver has withheld ticks.
+
+use raft_core::{Input, Instant, NoLease, Role};
+
+use crate::rig::*;
+
+const IDLE_NS: u64 = 60_000 * MS;
+
+/// Returns a group with leases that n1 leads, and that has been idle for a minute.
+fn idle() -> Rig {
+    let mut rig = Rig::with(3, with(|o| (o.lease, o.check_quorum) = (true, true)));
+    rig.elect(1);
+    rig.propose(1, "a");
+    assert!(!rig.node(1).is_quiescent());
+    rig.deliver_all();
+    rig.run(120 * MS);
+    assert!((1..=3).all(|id| rig.node(id).is_quiescent()) && rig.node(1).lease().is_ok());
+    rig.pass(IDLE_NS);
+    rig
+}
+
+#[test]
+fn a_resumed_leader_keeps_its_role_and_counts_the_time_but_has_no_lease() {
+    let mut rig = idle();
+    let (now, stamp) = (rig.now, rig.node(1).status().stamp);
+    rig.step(1, Input::Resume(now)).unwrap();
+    rig.step(1, Input::Tick).unwrap();
+    assert!(matches!(rig.node(1).lease(), Err(NoLease::Expired { .. })));
+    rig.propose(1, "b");
+    let counted = rig.node(1).status().stamp - stamp;
+    assert!((IDLE_NS..=now.0).contains(&counted), "{counted}");
+    rig.deliver_all();
+    assert!(rig.node(1).lease().is_ok());
+}
+
+#[test]
+fn a_leader_whose_quorum_was_lost_long_ago_steps_down() {
+    let mut rig = idle();
+    let lost_at = Instant(rig.now.0 - IDLE_NS / 2);
+    rig.step(1, Input::Resume(lost_at)).unwrap();
+    rig.step(1, Input::Tick).unwrap();
+    assert_eq!(rig.node(1).role(), Role::Follower);
+}
+
+#[test]
+fn a_resumed_follower_counts_its_timeout_from_when_the_leader_was_last_alive() {
+    let mut rig = idle();
+    let alive_at = Instant(rig.now.0 - 100 * MS);
+    rig.step(2, Input::Resume(alive_at)).unwrap();
+    let (wait, options) = (rig.node(2).deadline().unwrap().since(alive_at), rig.node(2).options());
+    assert!((options.election_min_ns..=options.election_max_ns).contains(&wait), "{wait}");
+}

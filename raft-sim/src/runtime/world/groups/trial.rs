@@ -1,0 +1,149 @@
+//! The end of a run with named groups, which shows that an idle group is as available as an active one.
+//!
+//! 1. All groups must go idle by themselves, with all members up to date.
+//! 2. Each group must process a write and a read, and go idle again.
+//! 3. The host of one idle leader usually fails, and a client writes to that group. A follower must
+//!    give up the leader within one election timeout, as it would after missing heartbeats, and the
+//!    write may take only as long as the elections and the client's own timeouts explain.
+//! 4. The host returns, and all groups must go idle once more.
+
+use raft_core::{NodeId, Term};
+
+use super::{super::World, CHOOSE_TRIAL, Duty, GROUPS};
+use crate::{
+    oracle::{Defect, Phase},
+    runtime::Application,
+    units::{Ns, time},
+};
+
+/// The time for a write in addition to its elections, in rounds of an election. It covers opening a
+/// session, the client's pauses between attempts, and the read that follows.
+const WRITE_ROUNDS: u64 = 4;
+
+#[derive(Clone, Copy, Default)]
+pub(super) enum Trial {
+    #[default]
+    Settling,
+    Used,
+    Running(Experiment),
+    Recovering,
+    Passed,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Experiment {
+    group: usize,
+    /// The idle leader's host and term.
+    leader: (usize, Term),
+    has_failed: bool,
+    began_at: Ns,
+    /// When the write is to start, and whether it has.
+    write: (Ns, bool),
+}
+
+impl<A: Application> World<'_, A> {
+    pub(in crate::runtime::world) fn have_groups_passed(&self) -> bool {
+        self.groups.is_empty() || matches!(self.groups.trial, Trial::Passed)
+    }
+
+    /// Reports the groups if they have not passed their trial in time.
+    pub(in crate::runtime::world) fn report_groups(&mut self) {
+        let groups: Vec<_> = (0..self.groups.all.len()).map(|it| self.describe_group(it)).collect();
+        let problem = (!self.have_groups_passed()).then(|| groups.join(". "));
+        self.check(Defect::GroupNeverRests, None, problem);
+    }
+
+    pub(super) fn advance_trial(&mut self) {
+        let is_at_rest = !self.has_tasks(Duty::Progress) && self.are_groups_at_rest();
+        self.groups.trial = match self.groups.trial {
+            Trial::Running(experiment) => match self.run_experiment(experiment) {
+                Some(experiment) => return self.groups.trial = Trial::Running(experiment),
+                None => Trial::Recovering,
+            },
+            _ if !is_at_rest || !self.has_converged() => return,
+            Trial::Settling => {
+                (0..self.groups.all.len()).for_each(|group| self.use_group(group, self.operator()));
+                Trial::Used
+            }
+            Trial::Used => self.begin_experiment().map_or(Trial::Used, Trial::Running),
+            Trial::Recovering | Trial::Passed => return self.groups.trial = Trial::Passed,
+        };
+        self.set_limit(Phase::Quiesce);
+    }
+
+    fn use_group(&mut self, group: usize, host: usize) {
+        if let Some(caller) = self.group_caller(group, host) {
+            self.spawn(host, Duty::Progress, |_| async move { caller.write_and_read().await });
+        }
+    }
+
+    fn begin_experiment(&mut self) -> Option<Experiment> {
+        let word = self.fates.choose(CHOOSE_TRIAL, 0, u64::MAX);
+        let group = (word % GROUPS) as usize;
+        let (host, leader) = self.group_leader(group)?;
+        let (id, term, name) = (leader.id(), leader.term(), self.groups.all[group].name.clone());
+        let kind = if self.groups.all[group].members.len() < 3 { 0 } else { (word >> 8) % 4 };
+        self.begin_event("operator", host);
+        let what = ["stays up", "is killed", "loses power", "is partitioned"][kind as usize];
+        self.note(|| format!("{id}, which leads the idle group {name}, {what}"));
+        match kind {
+            0 => {}
+            1 | 2 => _ = self.crash(host, kind == 2, Ns::MAX),
+            _ => _ = self.cut(self.links_of(host, self.hosts.len()), Ns::MAX),
+        }
+        let write = (self.now() + (word >> 16) % (3 * self.sizes.round_ns), false);
+        Some(Experiment {
+            group,
+            leader: (host, term),
+            has_failed: kind > 0,
+            began_at: self.now(),
+            write,
+        })
+    }
+
+    /// Checks the experiment, and returns it unless it has ended.
+    fn run_experiment(&mut self, mut experiment: Experiment) -> Option<Experiment> {
+        let Experiment { group, leader: (leader, _), write: (write_at, has_written), .. } =
+            experiment;
+        let problem = self.delay_of(experiment);
+        let problem = problem.map(|delay| format!("{delay}; {}", self.describe_group(group)));
+        self.check(Defect::IdleGroupSlow, None, problem);
+        if !has_written && write_at <= self.now() {
+            let member = self.groups.all[group].members.iter().copied().find(|it| *it != leader);
+            self.use_group(group, member.filter(|_| write_at % 2 == 0).unwrap_or(self.operator()));
+            experiment.write = (self.now(), true);
+        } else if has_written && !self.has_tasks(Duty::Progress) {
+            self.cuts.clear();
+            self.net.heal(self.watch.now);
+            self.start(leader);
+            return None;
+        }
+        Some(experiment)
+    }
+
+    /// Describes how the group is slower than an active group could be, if it is.
+    fn delay_of(&self, experiment: Experiment) -> Option<String> {
+        let Experiment { group, leader: (leader, term), has_failed, began_at, write } = experiment;
+        let members = self.groups.all[group].members.iter().filter(|it| **it != leader);
+        let others: Vec<_> = members.filter_map(|it| Some(self.replica(group, *it)?.0)).collect();
+        let (id, options) = (NodeId(leader as u64 + 1), others.first()?.options());
+        let terms = others.iter().map(|node| node.term().0 - term.0).max()?;
+        let (silence, waited) = (self.now() - began_at, self.now().saturating_sub(write.0));
+
+        // The allowance is for the last pulse in flight, for the queue of wakes and for clock drift.
+        let timeout = options.election_max_ns + options.election_max_ns / 8 + options.heartbeat_ns;
+        let still_follows =
+            others.iter().any(|it| it.leader_hint() == Some(id) && it.term() == term);
+        let round = options.election_max_ns + 4 * self.sizes.write_ns;
+        // A client may first try each server over a connection that has died without notice.
+        let allowed = (terms + u64::from(has_failed) + WRITE_ROUNDS) * round
+            + self.servers.len() as u64 * self.sizes.link_timeout_ns;
+        if has_failed && still_follows && silence > timeout {
+            Some(format!("a member still follows {id}, which failed {} ago", time(silence)))
+        } else if write.1 && waited > allowed && self.has_tasks(Duty::Progress) {
+            Some(format!("a write has waited for {}, with {terms} elections", time(waited)))
+        } else {
+            (!has_failed && terms > 0).then(|| "a write has caused an election".to_owned())
+        }
+    }
+}
