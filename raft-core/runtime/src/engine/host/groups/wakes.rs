@@ -16,7 +16,8 @@ const STEPS_PER_HEARTBEAT: u64 = 10;
 const STEP_GROUPS_MAX: usize = 64;
 const WINDOW_MIN: usize = 64;
 const WINDOW_INITIAL: usize = 256;
-const WINDOW_MAX: usize = 2_048;
+/// Overload shows only an election timeout later, when a larger window may already have overshot.
+const WINDOW_MAX: usize = 512;
 
 pub(super) struct Wakes {
     waiting: BTreeSet<GroupId>,
