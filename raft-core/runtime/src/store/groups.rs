@@ -129,6 +129,9 @@ impl Storage {
     }
 }
 
+/// A started server, its state machine, and the update that records its boot.
+type Started<F, C> = (Server<F, C>, MachineHalf<F>, Update);
+
 /// Access to the files of named groups, which needs no lock on the log.
 #[derive(Clone)]
 pub(crate) struct GroupDirectory {
@@ -153,7 +156,7 @@ impl GroupDirectory {
         options: Options,
         frame_bytes_max: u32,
         machine: F,
-    ) -> Result<(Server<F, C>, MachineHalf<F>, Update), StoreError> {
+    ) -> Result<Started<F, C>, StoreError> {
         let id = journal.log().hard_state().group;
         let newest = journal.snapshot().and_then(|newest| newest.file());
         let mut folder = Starting { dir: self.dir(id), names, boot: Update::new(id) };

@@ -169,7 +169,9 @@ impl Named {
     /// Changes the channels that have calls or sessions, and arranges for their turns.
     pub(super) fn touch_busy(&mut self, mut change: impl FnMut(&mut Channel)) {
         for (_, channel) in &self.timers {
-            self.entries.get_mut(channel).map(|entry| change(&mut entry.channel));
+            if let Some(entry) = self.entries.get_mut(channel) {
+                change(&mut entry.channel);
+            }
             self.ready.insert(*channel);
         }
     }

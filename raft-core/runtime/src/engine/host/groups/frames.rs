@@ -131,7 +131,9 @@ impl Host {
     ) -> Result<(), Failure> {
         let deliver = |table: &mut Table, io: &mut Io<'_>| {
             if let (Some(kind::SIGNAL), body) = frame::split(&frame) {
-                Signal::decode(body).map(|(epoch, it)| table.on_signal((from, epoch), it, io));
+                if let Some((epoch, signal)) = Signal::decode(body) {
+                    table.on_signal((from, epoch), signal, io);
+                }
                 return Ok(());
             }
             let route = Route::take(&mut frame).ok_or_else(no_route)?;
