@@ -45,7 +45,7 @@ mod imp {
         cli::{print, resolve, run::exit_of},
         files,
         oracle::OracleLevel,
-        recording::{Imported, import, import_without_rules},
+        recording::{Imported, Replayed, import, import_without_rules, verify},
         story::{self, Detail},
         trace::write::write_trace,
     };
@@ -56,12 +56,22 @@ mod imp {
         let mut exit = Exit::Clean;
         let mut all = Vec::new();
         for path in &args.files {
-            let imported = import(std::slice::from_ref(path), &[], OracleLevel::None)?;
-            exit = exit.worse(exit_of_all(&imported));
+            let paths = std::slice::from_ref(path);
+            let imported = import(paths, &[], OracleLevel::None);
+            // If only the log index is too high for an explanation, the digests are still compared.
+            let (replayed, verdict) = match &imported {
+                Ok(imported) => (imported.nodes.clone(), exit_of(&imported.outcome.verdict)),
+                Err(_) => (verify(paths)?, Exit::Clean),
+            };
+            exit = exit.worse(verdict).worse(exit_of_digests(&replayed));
             if args.output.json {
-                all.extend(nodes(&imported));
+                all.extend(nodes(&replayed));
             } else if !args.output.quiet || exit != Exit::Clean {
-                print_results(&imported)?;
+                print_nodes(&replayed)?;
+                match &imported {
+                    Ok(imported) => print_explanation(imported)?,
+                    Err(why) => print::result(&format!("\nThere is no explanation: {why}"))?,
+                }
             }
         }
         if args.output.json {
@@ -76,32 +86,33 @@ mod imp {
         let imported = import_without_rules(&args.recordings, &without, OracleLevel::Safety)?;
         let out = files::in_folder(&args.out, "trace.jsonl");
         files::write(&out, write_trace(&imported.trace()).as_bytes())?;
-        let exit = exit_of_all(&imported);
+        let exit = exit_of(&imported.outcome.verdict).worse(exit_of_digests(&imported.nodes));
         if args.output.json {
             let value = json!({
                 "trace": out,
                 "events": imported.outcome.stats.events,
-                "nodes": nodes(&imported),
+                "nodes": nodes(&imported.nodes),
                 "told": story::verdict(&imported.outcome.verdict),
                 "exit": exit_json(exit),
             });
             print::result(&format!("{value:#}"))?;
         } else if !args.output.quiet || exit != Exit::Clean {
-            print_results(&imported)?;
+            print_nodes(&imported.nodes)?;
+            print_explanation(&imported)?;
         }
         Ok(exit)
     }
 
-    fn exit_of_all(imported: &Imported) -> Exit {
-        let astray = imported.nodes.iter().any(|node| node.astray.is_some());
-        let exit = exit_of(&imported.outcome.verdict);
-        if astray { exit.worse(Exit::Nondeterminism) } else { exit }
+    fn exit_of_digests(nodes: &[Replayed]) -> Exit {
+        let has_diverged = nodes.iter().any(|node| node.astray.is_some());
+        if has_diverged { Exit::Nondeterminism } else { Exit::Clean }
     }
 
-    fn print_results(imported: &Imported) -> Result<(), CliError> {
-        for node in &imported.nodes {
-            print::result(&node.to_string())?;
-        }
+    fn print_nodes(nodes: &[Replayed]) -> Result<(), CliError> {
+        nodes.iter().try_for_each(|node| print::result(&node.to_string()))
+    }
+
+    fn print_explanation(imported: &Imported) -> Result<(), CliError> {
         for node in &imported.missing {
             print::result(&format!(
                 "{node}: no recording, so the rules that need every voter are not \
@@ -116,8 +127,8 @@ mod imp {
         json!({ "code": exit.code(), "name": exit.name() })
     }
 
-    fn nodes(imported: &Imported) -> Vec<serde_json::Value> {
-        let nodes = imported.nodes.iter().map(|node| {
+    fn nodes(replayed: &[Replayed]) -> Vec<serde_json::Value> {
+        let nodes = replayed.iter().map(|node| {
             json!({
                 "node": node.node.0,
                 "inputs": node.steps,

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use raft_core::{
-    Input, Instant, NodeId,
+    Input, Instant, LogIndex, NodeId,
     driver::{
-        Happened,
+        Happened, MemoryLog,
         recording::{Beginning, Checkpoint, Part, Recorded},
     },
 };
@@ -19,6 +19,9 @@ use crate::{
     tape::{Disk, Replica, Step, unknown},
     units::Ns,
 };
+
+/// The highest log index that the oracles support, because they keep a record for each index.
+const INDEX_MAX: LogIndex = LogIndex(u32::MAX as u64);
 
 /// The next item in a recording.
 #[derive(Debug)]
@@ -48,11 +51,8 @@ pub(super) struct ReplayNode {
 }
 
 impl ReplayNode {
-    /// Opens the newest part that starts at or before Unix time `from`, and replays the node up to
-    /// that time.
-    pub(super) fn open(recording: NodeRecording, from: u64) -> Result<Self, CliError> {
-        let later = recording.parts.partition_point(|part| part.unix_ns <= from);
-        let at = later.saturating_sub(1);
+    /// Opens the part at index `at`, and also returns the log of its checkpoint.
+    fn at_checkpoint(recording: NodeRecording, at: usize) -> Result<(Self, MemoryLog), CliError> {
         let path = &recording.parts[at].path;
         let Some((checkpoint, part)) = open(path)? else {
             return Err(malformed(
@@ -62,9 +62,8 @@ impl ReplayNode {
         };
         let node = recording.node;
         let replayed = Replayed { node, steps: 0, starts: 0, digests: 0, digest: 0, astray: None };
-        let disk = Disk::of(&checkpoint.disk, unknown(checkpoint.disk.first().prev()));
-        let mut actor = Self {
-            replica: Replica::new(checkpoint.node, disk),
+        let actor = Self {
+            replica: Replica::new(checkpoint.node, Disk::default()),
             recording,
             at,
             part,
@@ -74,6 +73,34 @@ impl ReplayNode {
             latest: checkpoint.now,
             replayed,
         };
+        Ok((actor, checkpoint.disk))
+    }
+
+    /// Replays a whole recording and only compares its digests, which works at any log index.
+    pub(super) fn verify(recording: NodeRecording) -> Result<Replayed, CliError> {
+        let (mut actor, _) = Self::at_checkpoint(recording, 0)?;
+        actor.replayed.starts = 1;
+        loop {
+            actor.read_next()?;
+            match actor.take() {
+                Some(NextStep::Turn(now, input, polls)) => _ = actor.step(now, input, polls),
+                Some(NextStep::End(checkpoint)) => actor.await_start(checkpoint),
+                Some(NextStep::Start(checkpoint)) => {
+                    actor.replica.node = checkpoint.node;
+                    actor.replayed.starts += 1;
+                }
+                None => return Ok(actor.replayed),
+            }
+        }
+    }
+
+    /// Opens the newest part that starts at or before Unix time `from`, and replays the node up to
+    /// that time.
+    pub(super) fn open(recording: NodeRecording, from: u64) -> Result<Self, CliError> {
+        let later = recording.parts.partition_point(|part| part.unix_ns <= from);
+        let (mut actor, log) = Self::at_checkpoint(recording, later.saturating_sub(1))?;
+        actor.check_index(log.last().index)?;
+        actor.replica.disk = Disk::of(&log, unknown(log.first().prev()));
         actor.advance()?;
         while actor.peek().is_some_and(|(at, _)| at < from) {
             match actor.take() {
@@ -142,6 +169,27 @@ impl ReplayNode {
     /// Reads ahead to the next item. Call this only after executing the previous one, because
     /// recorded digests are compared with the node's current state.
     pub(super) fn advance(&mut self) -> Result<(), CliError> {
+        self.read_next()?;
+        self.check_index(match &self.next {
+            Some(NextStep::Turn(_, Some(Input::Bootstrap(it)), _)) => it.position.index,
+            Some(NextStep::Turn(_, Some(Input::SnapshotReceived(it)), _)) => it.meta.index(),
+            Some(NextStep::End(checkpoint)) => checkpoint.disk.last().index,
+            _ => LogIndex::ZERO,
+        })
+    }
+
+    fn check_index(&self, index: LogIndex) -> Result<(), CliError> {
+        if index <= INDEX_MAX {
+            return Ok(());
+        }
+        let why = format!(
+            "the log reaches index {index}, but a run can be checked and explained only up to index \
+             {INDEX_MAX}; restore a cluster with a smaller --gap if you need that"
+        );
+        Err(malformed(&self.recording.parts[self.at].path, &why))
+    }
+
+    fn read_next(&mut self) -> Result<(), CliError> {
         while self.next.is_none() {
             match self.read.pop_front() {
                 Some(Happened::Step(now, input)) => {

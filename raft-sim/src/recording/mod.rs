@@ -99,6 +99,12 @@ pub fn import_without_rules(
     cluster::join(paths, RuleSet::default().with(without), oracles)
 }
 
+/// Replays each node's recording and only compares the digests. Unlike [`import`], this needs no
+/// memory for each log index.
+pub(crate) fn verify(paths: &[PathBuf]) -> Result<Vec<Replayed>, CliError> {
+    files::find(paths)?.into_iter().map(actor::ReplayNode::verify).collect()
+}
+
 impl Imported {
     /// Returns the run as a trace of scope `cluster`.
     #[must_use]

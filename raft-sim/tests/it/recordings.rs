@@ -33,3 +33,19 @@ fn import_accepts_and_records_the_id_of_any_rule() {
     let header = trace.lines().next().unwrap();
     assert!(header.contains(r#""role-order""#) && header.contains(r#""monotone""#), "{header}");
 }
+
+/// The recording is of one server that was restored with the default gap of 10^12 indexes.
+#[test]
+fn a_restored_cluster_is_replayed_without_memory_for_its_gap() {
+    let folder = tempfile::tempdir().unwrap();
+    let recording = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/recordings/restored");
+    let run =
+        |command| Ran::of(&program(folder.path()).arg(command).arg(&recording).output().unwrap());
+    let replay = run("replay");
+    assert_eq!(replay.code, Some(0), "{replay:?}");
+    assert!(replay.out.contains("recorded digests match"), "{replay:?}");
+    assert!(!replay.out.contains("all 0 recorded"), "{replay:?}");
+    let import = run("import");
+    assert_eq!(import.code, Some(2), "{import:?}");
+    assert!(import.err.contains("smaller --gap"), "{import:?}");
+}
