@@ -236,7 +236,7 @@ impl<M: Format> State<M> {
         }
         let mut out: Vec<u8> = MAGIC.iter().copied().chain(once(FORMAT)).collect();
         owner.write(&mut out);
-        Bytes::from(meta.clone().into_checkpoint().encode()).write(&mut out);
+        meta.clone().into_checkpoint().encode().write(&mut out);
         // Recording the group's version instead of the code's allows a rollback until it is raised.
         Prefix::of(self, meta.machine_id, self.version).write(&mut out);
         out.extend_from_slice(&SnapshotDigest::of(&out).to_le_bytes());
