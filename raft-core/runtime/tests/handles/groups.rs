@@ -285,6 +285,7 @@ impl Machine for Slow {
 }
 
 #[test]
+#[allow(clippy::disallowed_methods, reason = "blocked calls need threads of their own")]
 fn a_slow_or_failed_group_does_not_stall_the_others() {
     let hosts = Hosts::start(1, |config| config);
     let barrier = Arc::new(Barrier::new(2));

@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn a_failed_snapshot_is_repeated_only_after_a_pause() {
         for (is_out_of_space, log_bytes) in [(false, 1 << 30), (true, 1)] {
-            let mut policy = SnapshotPolicy { is_out_of_space, requested: None };
+            let mut policy = SnapshotPolicy { is_out_of_space, ..SnapshotPolicy::default() };
             let due = [0, 19, 20].map(|seconds| {
                 policy.decide(
                     Instant(seconds * 1_000_000_000),

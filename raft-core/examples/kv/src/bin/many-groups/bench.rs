@@ -187,7 +187,12 @@ async fn measure_idling(groups: u64, period: Duration) -> Result<()> {
     let table = hosts.table(groups, IDLING_TTL)?;
     println!("  one write to each idle group:    {}", hosts.measure(write_to_all(&table)).await?);
     hosts.until_idle(true).await?;
-    let Cost(wall, used) = hosts.measure(async { Ok(sleep(period).await) }).await?;
+    let Cost(wall, used) = hosts
+        .measure(async {
+            sleep(period).await;
+            Ok(())
+        })
+        .await?;
     println!(
         "  idle, per host:                  {:.2} % of a core",
         100.0 * used.div_duration_f64(wall)
