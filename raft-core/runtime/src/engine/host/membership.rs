@@ -147,7 +147,11 @@ impl Host {
         for (node, _) in self.peers.connected() {
             self.peers.update(now, network, node, &greeting);
         }
+        // A client ranks books by their configuration index, so it needs a new index even if the book
+        // is unchanged. For example, a server is already listed as a visitor before it is added.
+        let index = |it: &Greeting| it.extension.as_ref().map(|it| it.configuration_index);
         if greeting.hello.book != self.greeting.hello.book
+            || index(&greeting) != index(&self.greeting)
             || greeting.cluster_id() != self.greeting.cluster_id()
         {
             let frame = Control::Greeting(greeting.clone().into()).encode();
