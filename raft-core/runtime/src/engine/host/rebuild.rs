@@ -34,8 +34,8 @@ pub(super) struct DamagedPeers {
 struct DamagedPeer {
     incarnation: Incarnation,
     damage: Damage,
-    /// An entry that this node has proposed after the peer's report. Its commit shows that the other
-    /// members have a quorum, and so hold every committed entry.
+    /// The position of an entry that this node appends after the peer's report. Its commit shows that
+    /// the other members have a quorum, and so hold every committed entry.
     probe: Option<LogPosition>,
     probe_not_before: Instant,
 }
@@ -136,9 +136,13 @@ impl Host {
             peer.probe_not_before = now.plus(leader.options().election_max_ns);
             return true;
         }
-        let before = leader.last();
-        if peer.probe.is_none() && peer.probe_not_before <= now && self.group.propose_empty(now) {
-            peer.probe = Some(self.group.node().last()).filter(|last| *last != before);
+        if peer.probe_not_before <= now {
+            // Any new entry will do, because a busy leader defers or rejects the proposal.
+            let next = LogPosition::new(leader.term(), leader.last().index.next());
+            let retry_at = now.plus(leader.options().election_max_ns);
+            if *peer.probe.get_or_insert(next) == next && self.group.propose_empty(now) {
+                peer.probe_not_before = retry_at;
+            }
         }
         false
     }
