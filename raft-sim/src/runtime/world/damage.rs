@@ -18,8 +18,8 @@ use crate::{
 /// The corruption of one incarnation of a data directory.
 #[derive(Default)]
 pub(super) struct Damage {
-    /// Whether the damage may have rolled the newest saves back, and whether a power loss has since
-    /// made that impossible to detect.
+    /// Whether the damage may have rolled the newest saves back, and whether a power loss, later or
+    /// just before, has made that impossible to detect.
     pub(super) rollback: Option<bool>,
     /// A copy of the stopped server's disk from before it was corrupted, until a node boots from it.
     pub(super) original: Option<Disk>,
@@ -71,7 +71,7 @@ impl<A: Application> World<'_, A> {
         server.role = server.role.or(role.filter(|_| !server.is_lost));
         let damage = server.damage.get_or_insert(Damage { original, ..Damage::default() });
         if matches!(kind, Corruption::LostWrite | Corruption::Older) {
-            damage.rollback.get_or_insert(false);
+            *damage.rollback.get_or_insert(false) |= server.has_lost_power;
         }
         self.note(|| description);
         true
@@ -128,6 +128,16 @@ impl<A: Application> World<'_, A> {
                 || witnesses.len() + data.len() == voters.len()
                 || newest(&data) >= newest(&witnesses) && data.len() > usize::from(needs_two)
         })
+    }
+
+    /// Returns whether the server on `host` takes itself for one of only two voters, although the other
+    /// has a quorum alone by now. It does not wait for a repair, so the operator must replace its disk.
+    pub(super) fn has_missed_its_demotion(&self, host: usize) -> bool {
+        let server = &self.servers[host];
+        let votes = |configuration: &Configuration| configuration.is_voter(server.id);
+        self.servers.len() == 2
+            && server.node().is_some_and(|node| votes(node.configuration_in_force_ref()))
+            && self.settled_configuration().is_some_and(|it| !it.is_joint() && !votes(it))
     }
 
     /// Puts the intact files of a damaged server back, if the cluster has no quorum without them.

@@ -115,12 +115,20 @@ impl<A: Application> World<'_, A> {
             let configuration = node.configuration_in_force_ref();
             let has_majority = |voters: &[NodeId]| {
                 let intact = voters.iter().filter(|it| self.is_intact(configuration, **it));
-                voters.is_empty() || 2 * intact.count() > voters.len()
+                // A voter that has not caught up yet cannot stand in for a lost one.
+                let able = intact.clone().filter(|it| !self.needs_leader_to_vote(**it));
+                intact.count() == voters.len() || 2 * able.count() > voters.len()
             };
             has_majority(configuration.voters())
                 && has_majority(configuration.outgoing())
                 && self.has_enough_data(configuration)
         })
+    }
+
+    /// Returns whether `voter` cannot vote before it has caught up with a leader, and there is none.
+    fn needs_leader_to_vote(&self, voter: NodeId) -> bool {
+        let node = self.node(voter.0 as usize - 1);
+        self.leader().is_none() && node.is_some_and(|it| it.halted().is_none() && !it.can_vote())
     }
 
     /// Describes what is still pending, and the state of each server.

@@ -58,6 +58,8 @@ pub(super) struct Server {
     pub(super) role: Option<Role>,
     /// Whether the server's process has a node that the oracles know as running.
     is_up: bool,
+    /// Whether the host has lost power since a node last started from its disk.
+    pub(super) has_lost_power: bool,
     /// Whether the server has been made a witness, which is quarantined while it waits for data.
     pub(super) was_witness: bool,
     /// Whether the operator keeps the server down.
@@ -134,6 +136,7 @@ impl Server {
             is_being_repaired: false,
             role: None,
             is_up: false,
+            has_lost_power: false,
             was_witness: false,
             is_held: false,
             is_lost: false,
@@ -289,7 +292,7 @@ impl<A: Application> World<'_, A> {
             self.begin_event("start-failed", host);
             if self.servers[host].damage.as_ref().is_some_and(|it| it.rollback == Some(true)) {
                 self.excused =
-                    Some(format!("a rollback before a power loss is undetectable: {loss}"));
+                    Some(format!("a rollback together with a power loss is undetectable: {loss}"));
                 self.phase = None;
                 return;
             }
@@ -298,7 +301,7 @@ impl<A: Application> World<'_, A> {
         self.reporter.boot(&mut self.watch, &mut replica);
         let server = &mut self.servers[host];
         (server.incarnation, server.replica) = (Some(incarnation), Some(replica));
-        server.is_up = true;
+        (server.is_up, server.has_lost_power) = (true, false);
         server.damage.iter_mut().for_each(|it| (it.original, it.is_reported) = (None, false));
         let is_false = is_quarantined && server.damage.is_none() && !server.was_witness;
         self.check(
@@ -417,6 +420,7 @@ impl<A: Application> World<'_, A> {
         let (now, was_running) = (self.now(), self.hosts[host].process.is_some());
         if let Some(server) = self.servers.get_mut(host) {
             server.restart = None;
+            server.has_lost_power |= is_power_loss && was_running;
             let rollback = server.damage.as_mut().and_then(|damage| damage.rollback.as_mut());
             rollback.into_iter().for_each(|is_hidden| *is_hidden |= is_power_loss);
             let key = (host as u64) << 32 | self.hosts[host].boots;
@@ -481,6 +485,9 @@ impl<A: Application> World<'_, A> {
             Err(Error::Store(error)) if error.is_corruption() => {
                 self.on_damage_noticed(host, || error.to_string());
                 self.read_log(host, &error.to_string());
+                if self.has_missed_its_demotion(host) {
+                    return self.replace_disk(host);
+                }
             }
             Err(Error::Store(_)) if has_disk_failed => {}
             Err(Error::Halted(_)) if has_failed_machine => {}
