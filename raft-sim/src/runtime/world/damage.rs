@@ -140,6 +140,14 @@ impl<A: Application> World<'_, A> {
             && self.settled_configuration().is_some_and(|it| !it.is_joint() && !votes(it))
     }
 
+    /// Returns whether the directory on `host` has lost both its log and its list of members, while the
+    /// others have a quorum. Its server may take it for another program's, and then repairs nothing.
+    pub(super) fn is_unrecognizable(&self, host: usize) -> bool {
+        let names = self.servers[host].disk.fork().mount().list().unwrap_or_default();
+        !names.iter().any(|name| name.starts_with("journal") || name == "MEMBERS")
+            && self.tolerates_loss_of(host)
+    }
+
     /// Puts the intact files of a damaged server back, if the cluster has no quorum without them.
     pub(super) fn put_files_back(&mut self) {
         for host in 0..self.servers.len() {

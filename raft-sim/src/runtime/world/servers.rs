@@ -485,7 +485,7 @@ impl<A: Application> World<'_, A> {
             Err(Error::Store(error)) if error.is_corruption() => {
                 self.on_damage_noticed(host, || error.to_string());
                 self.read_log(host, &error.to_string());
-                if self.has_missed_its_demotion(host) {
+                if self.has_missed_its_demotion(host) || self.is_unrecognizable(host) {
                     return self.replace_disk(host);
                 }
             }
