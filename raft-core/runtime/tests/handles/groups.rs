@@ -311,6 +311,7 @@ impl Drop for Slow {
 }
 
 #[test]
+#[allow(clippy::disallowed_methods, reason = "blocked calls need threads of their own")]
 fn a_state_machine_that_is_slow_to_drop_does_not_stall_the_others() {
     let hosts = Hosts::start(1, |config| config);
     let barrier = Arc::new(Barrier::new(2));

@@ -6,7 +6,7 @@ use crate::store::is_named;
 
 /// The size of the log below which a snapshot is not worth its syncs, in bytes.
 const LOG_BYTES_MIN: u64 = 16 << 20;
-/// The same for a named group, of which a host may have thousands.
+/// The lower limit for a named group, because a host may have thousands of them.
 const NAMED_LOG_BYTES_MIN: u64 = 512 << 10;
 /// The approximate size of a stored entry without its payload, in bytes.
 const ENTRY_BYTES: u64 = 32;

@@ -84,7 +84,7 @@ pub(super) struct Host {
     has_warned_of_disk: bool,
     repair: Repair,
     damaged: DamagedPeers,
-    /// What each follower has acknowledged while this node was the leader.
+    /// The progress that each follower has acknowledged while this node was the leader.
     acknowledged: BTreeMap<NodeId, Acknowledged>,
     /// The commit index at which `acknowledged` was last updated.
     noted_commit: LogIndex,

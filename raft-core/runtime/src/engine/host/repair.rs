@@ -34,7 +34,7 @@ use crate::{
 /// The number of random bits in an incarnation, below those of its creation time.
 const RANDOM_BITS: u32 = 20;
 
-/// What an operator can do while a damaged server waits.
+/// The options of an operator while a damaged server waits.
 pub(super) const OPTIONS: &str = "The repair starts by itself once the other members have a quorum, \
     so start those that are down. If too many are damaged, put back exactly what one of their disks \
     held, recover the cluster from the intact members, or restore a backup; docs/OPERATIONS.md has \
@@ -76,7 +76,7 @@ enum Step {
     SetAside,
 }
 
-/// What a host needs to replace its node.
+/// The state that a host needs to replace its node.
 pub(super) struct Repair {
     is_enabled: bool,
     options: Options,

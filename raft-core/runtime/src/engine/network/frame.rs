@@ -86,7 +86,7 @@ pub(in crate::engine) struct Seat {
     pub(in crate::engine) is_witness: bool,
 }
 
-/// What one disk has acknowledged as durable to the leader of `term`.
+/// The log that one disk has acknowledged as durable to the leader of `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Acknowledged {
     pub(in crate::engine) group: GroupId,

@@ -67,7 +67,7 @@ pub(in crate::engine) enum GroupSignal {
     Join(Incarnation),
 }
 
-/// What a host has of a group.
+/// The state of a host's replica of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) enum Report {
     Nothing,
