@@ -19,7 +19,7 @@ use raft_runtime::engine::{Action, ConnectionId, Event, Identity};
 use self::pipe::{Packet, Pipe};
 use crate::random::stream::{Purpose, Stream};
 
-/// Identifies a server or a client. Hosts are numbered from 0.
+/// Identifies a server or a client.
 pub(crate) type HostId = u64;
 
 /// The quality of the path from one host to another.
@@ -120,7 +120,7 @@ pub(crate) struct Net {
     link: Link,
     links: BTreeMap<(HostId, HostId), Link>,
     blocked: BTreeSet<(HostId, HostId)>,
-    hosts: Vec<Host>,
+    hosts: BTreeMap<HostId, Host>,
     connections: Connections,
     /// The ends that are not closed, by the ids that their engines use.
     sides: BTreeMap<(HostId, ConnectionId), Side>,
@@ -140,7 +140,7 @@ impl Net {
             link,
             links: BTreeMap::new(),
             blocked: BTreeSet::new(),
-            hosts: Vec::new(),
+            hosts: BTreeMap::new(),
             connections: Connections::default(),
             sides: BTreeMap::new(),
             arrivals: BinaryHeap::new(),
@@ -151,17 +151,13 @@ impl Net {
     }
 
     fn host(&mut self, host: HostId) -> &mut Host {
-        let index = host as usize;
-        if self.hosts.len() <= index {
-            self.hosts.resize_with(index + 1, Host::default);
-        }
-        &mut self.hosts[index]
+        self.hosts.entry(host).or_default()
     }
 
     /// Lets `host` accept connections at `address`, which it takes from any other host. Dials to
     /// its previous address get no reply.
     pub(crate) fn listen(&mut self, host: HostId, address: &str) {
-        for other in &mut self.hosts {
+        for other in self.hosts.values_mut() {
             other.address.take_if(|taken| taken == address);
         }
         let state = self.host(host);
@@ -245,8 +241,8 @@ impl Net {
 
     fn dial(&mut self, from: HostId, id: ConnectionId, address: String) {
         self.plug_in(from);
-        let owner = self.hosts.iter().position(|host| host.address.as_ref() == Some(&address));
-        let Some(to) = owner.map(|index| index as HostId) else { return };
+        let owner = self.hosts.iter().find(|(_, host)| host.address.as_ref() == Some(&address));
+        let Some((&to, _)) = owner else { return };
         let number = self.connections.next_number();
         let end = |host, id| End { host, id, phase: Phase::Opening, pipe: Pipe::default() };
         let ends = [end(from, id), end(to, ConnectionId::Accepted(number))];
@@ -274,7 +270,7 @@ impl Net {
         }
         let Some(connection) = self.connections.get_mut(side.0) else { return };
         let end = &mut connection.ends[side.1];
-        if self.hosts.get(end.host as usize).is_some_and(|it| it.is_paused) {
+        if self.hosts.get(&end.host).is_some_and(|it| it.is_paused) {
             return;
         }
         let bytes = end.pipe.fill(self.now, &link, &mut self.random);
@@ -310,7 +306,7 @@ impl Net {
     fn arrive(&mut self, side: Side) -> Option<()> {
         let (from, to) = self.route(side)?;
         let is_held = self.blocked.contains(&(from, to))
-            || self.hosts.get(to as usize).is_some_and(|host| host.is_paused || host.is_unplugged);
+            || self.hosts.get(&to).is_some_and(|host| host.is_paused || host.is_unplugged);
         let connection = self.connections.get_mut(side.0)?;
         let pipe = &mut connection.ends[side.1].pipe;
         pipe.is_scheduled = false;
