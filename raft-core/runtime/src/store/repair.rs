@@ -206,14 +206,20 @@ fn is_data_directory(dir: &Dir) -> bool {
 
 /// Returns the kind of the directory's store, if that is one whose files are all in the directory.
 fn repairable_kind(dir: &Dir, wanted: Option<&dyn OpenStore>) -> Option<&'static dyn OpenStore> {
-    let has_database = || dir.list().is_ok_and(|it| it.iter().any(|name| name == REDB_FILE));
     let name = match (wanted, Found::read(dir, FORMAT_FILE)) {
         (Some(wanted), _) => wanted.name().into(),
         (_, Ok(Some(Found::Current(format)))) => format.store,
-        _ if has_database() => "Redb".into(),
+        _ if has_database(dir) => "Redb".into(),
         _ => Files.name().to_owned(),
     };
     kind_of(dir, &name, None).ok().filter(|_| is_data_directory(dir))
+}
+
+/// Returns whether the directory has the file of `Redb`, or an interrupted repair has just moved it.
+fn has_database(dir: &Dir) -> bool {
+    let names = dir.list().unwrap_or_default();
+    let has = |wanted: &str| names.iter().any(|name| name == wanted);
+    has(REDB_FILE) || has(MOVING_FILE) && has(&format!("{ASIDE_PREFIX}{REDB_FILE}"))
 }
 
 fn write_marker(dir: &Dir, marker: &str, damage: &StoreError) -> Result<(), StoreError> {
