@@ -145,7 +145,8 @@ impl<A: Application> World<'_, A> {
     pub(super) fn is_unrecognizable(&self, host: usize) -> bool {
         let names = self.servers[host].disk.fork().mount().list().unwrap_or_default();
         !names.iter().any(|name| name.starts_with("journal") || name == "MEMBERS")
-            && self.tolerates_loss_of(host)
+            && self.settled_configuration().is_some()
+            && self.is_recoverable()
     }
 
     /// Puts the intact files of a damaged server back, if the cluster has no quorum without them.
