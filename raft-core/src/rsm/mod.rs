@@ -130,6 +130,7 @@ pub use limits::{Limits, LimitsError};
 pub use machine::{Applying, HostFailure, Machine, SessionId};
 pub use machine_half::{Job, MachineHalf, Report};
 pub use offline::{Renumbering, Replay};
+pub use pages::Pages;
 pub use pieces::Pieces;
 pub use protocol_half::{ProtocolHalf, Work, WriteError};
 pub use ran::Ran;

@@ -30,10 +30,13 @@ fn insert_sparingly<T>(page: &mut Vec<T>, place: usize, entry: T) {
     page.insert(place, entry);
 }
 
-/// A sorted map stored in shared, non-empty pages.
+/// A sorted map that is cheap to clone, for the large parts of a state machine.
+///
+/// A clone shares its pages with the original, and a page is copied only when it is modified.
+/// [`Format::capture`](super::Format::capture) can therefore keep a copy without delaying commands.
 #[derive(Clone, Debug)]
-pub(super) struct Pages<K, V> {
-    /// The pages in key order, each with its first key.
+pub struct Pages<K, V> {
+    /// The non-empty pages in key order, each with its first key.
     pages: Vec<(K, Page<K, V>)>,
     len: u64,
 }
@@ -45,8 +48,16 @@ impl<K, V> Default for Pages<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> Pages<K, V> {
-    pub(super) const fn len(&self) -> u64 {
+    /// Returns the number of entries.
+    #[must_use]
+    pub const fn len(&self) -> u64 {
         self.len
+    }
+
+    /// Returns whether the map has no entries.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.len == 0
     }
 
     /// Returns the index of the page where `key` belongs, and the result of a binary search within
@@ -60,7 +71,8 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         (page, place)
     }
 
-    pub(super) fn get(&self, key: &K) -> Option<&V> {
+    /// Returns the value of `key`.
+    pub fn get(&self, key: &K) -> Option<&V> {
         let (page, place) = self.find(key);
         self.pages.get(page)?.1.get(place.ok()?).map(|(_, value)| value)
     }
@@ -73,7 +85,8 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         Arc::make_mut(entries).get_mut(place).map(|(_, value)| value)
     }
 
-    pub(super) fn insert(&mut self, key: K, value: V) {
+    /// Sets the value of `key`.
+    pub fn insert(&mut self, key: K, value: V) {
         self.replace(key, |_| value);
     }
 
@@ -124,7 +137,8 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
         None
     }
 
-    pub(super) fn remove(&mut self, key: &K) -> Option<V> {
+    /// Removes `key`, and returns its value.
+    pub fn remove(&mut self, key: &K) -> Option<V> {
         let (at, place) = self.find(key);
         let place = place.ok()?;
         let (first, page) = self.pages.get_mut(at)?;
@@ -172,7 +186,7 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
     }
 
     /// Iterates over all entries in ascending order of key.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.pages.iter().flat_map(|(_, page)| page.iter()).map(|(key, value)| (key, value))
     }
 }
@@ -180,13 +194,23 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
 impl<K: Codec + Ord + Clone, V: Codec + Clone> Pages<K, V> {
     /// Captures the map's current contents, to be serialized after the prefix `head` while the map
     /// keeps changing.
-    pub(super) fn capture(&self, mut head: Vec<u8>) -> Captured<K, V> {
+    #[must_use]
+    pub fn capture(&self, mut head: Vec<u8>) -> Captured<K, V> {
         self.len.write(&mut head);
         Captured { head, pages: self.pages.clone().into_iter(), written: 0 }
     }
 
     /// Decodes a captured map from the rest of the input. The caller must have consumed the prefix.
     pub(super) fn read(from: &mut Pieces<'_>) -> Result<Self, FormatError> {
+        let map = Self::read_next(from)?;
+        if from.next_piece()?.is_none() { Ok(map) } else { Err(CursorError::Trailing.into()) }
+    }
+
+    /// Decodes a map that [`Pages::capture`] has written. The caller must have consumed the prefix.
+    ///
+    /// # Errors
+    /// Returns a [`FormatError`] if the data is corrupt, or if its keys are not in ascending order.
+    pub fn read_next(from: &mut Pieces<'_>) -> Result<Self, FormatError> {
         let mut map = Self::default();
         for _ in 0..from.read::<u64>()? {
             let (key, value) = (from.read()?, from.read()?);
@@ -196,7 +220,7 @@ impl<K: Codec + Ord + Clone, V: Codec + Clone> Pages<K, V> {
             }
             map.insert(key, value);
         }
-        if from.next_piece()?.is_none() { Ok(map) } else { Err(CursorError::Trailing.into()) }
+        Ok(map)
     }
 }
 

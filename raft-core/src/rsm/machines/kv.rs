@@ -1,6 +1,10 @@
 //! A replicated key-value store with versioned values.
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
 
 use bytes::Bytes;
 
@@ -35,6 +39,8 @@ pub struct Kv {
     /// An index of the ephemeral keys by owning session, derived from `items`.
     owned: BTreeSet<(SessionId, Bytes)>,
     limits: KvLimits,
+    /// The result of [`Kv::data_bytes`], derived from `items`.
+    data_bytes: u64,
 }
 
 /// Returns which of `shards` groups stores `key`: its 64-bit FNV-1a hash modulo `shards`. The
@@ -47,16 +53,68 @@ pub fn shard(key: &[u8], shards: core::num::NonZeroU64) -> u64 {
     hash % shards
 }
 
+/// Returns the size of a value together with its attributes.
+fn value_bytes(value: &Bytes, meta: &BTreeMap<String, String>) -> u64 {
+    let meta = meta.iter().map(|(name, value)| name.len().saturating_add(value.len()));
+    meta.fold(value.len(), usize::saturating_add) as u64
+}
+
+fn item_bytes(key_bytes: usize, item: &Item) -> u64 {
+    value_bytes(&item.value, &item.meta).saturating_add(key_bytes as u64)
+}
+
+/// Direct access for a state machine that wraps this one.
+impl Kv {
+    /// Returns the item of `key`.
+    #[must_use]
+    pub fn get(&self, key: &Bytes) -> Option<&Item> {
+        self.items.get(key)
+    }
+
+    /// Iterates over the keys from `from` onwards, in ascending order.
+    pub fn iter_from(&self, from: &Bytes) -> impl Iterator<Item = (&Bytes, &Item)> {
+        self.items.range_from(from)
+    }
+
+    /// Iterates over the ephemeral keys of `session`, in ascending order.
+    pub fn keys_owned_by(&self, session: SessionId) -> impl Iterator<Item = &Bytes> {
+        let from = self.owned.range((session, Bytes::new())..);
+        from.take_while(move |(owner, _)| *owner == session).map(|(_, key)| key)
+    }
+
+    /// Returns the number of keys.
+    #[must_use]
+    pub const fn key_count(&self) -> u64 {
+        self.items.len()
+    }
+
+    /// Returns the total size of all keys, values and attributes.
+    #[must_use]
+    pub const fn data_bytes(&self) -> u64 {
+        self.data_bytes
+    }
+
+    /// Returns the current size limits.
+    #[must_use]
+    pub const fn limits(&self) -> KvLimits {
+        self.limits
+    }
+}
+
 impl Kv {
     fn decode(from: &mut Pieces<'_>) -> Result<Self, FormatError> {
         let limits = from.read()?;
         let items: Pages<Bytes, Item> = Pages::read(from)?;
         let owner = |(key, item): (&Bytes, &Item)| Some((item.owner?, key.clone()));
         let owned = items.iter().filter_map(owner).collect();
-        Ok(Self { items, owned, limits })
+        let sizes = items.iter().map(|(key, item)| item_bytes(key.len(), item));
+        let data_bytes = sizes.fold(0, u64::saturating_add);
+        Ok(Self { items, owned, limits, data_bytes })
     }
 
-    fn holds(&self, key: &Bytes, expect: &Expect) -> bool {
+    /// Returns whether `key` satisfies `expect`.
+    #[must_use]
+    pub fn holds(&self, key: &Bytes, expect: &Expect) -> bool {
         let item = self.items.get(key);
         match expect {
             Expect::Absent => item.is_none(),
@@ -70,10 +128,7 @@ impl Kv {
     /// Validates one change. A command applies none of its changes unless all are valid.
     fn validate(&self, at: &Applying, change: &Change) -> Result<(), KvRefusal> {
         let (value_bytes, ephemeral) = match change {
-            Change::Put { value, meta, ephemeral, .. } => {
-                let meta = meta.iter().map(|(name, value)| name.len().saturating_add(value.len()));
-                (meta.fold(value.len(), usize::saturating_add) as u64, *ephemeral)
-            }
+            Change::Put { value, meta, ephemeral, .. } => (value_bytes(value, meta), *ephemeral),
             Change::Delete(_) => (0, false),
         };
         if change.key().len() as u64 > self.limits.key_bytes_max
@@ -92,6 +147,8 @@ impl Kv {
                 let index = at.index;
                 // Cloning the key may allocate, so do it only if ownership may need updating.
                 let name = (owner.is_some() || !self.owned.is_empty()).then(|| key.clone());
+                let key_bytes = key.len();
+                let added = value_bytes(&value, &meta).saturating_add(key_bytes as u64);
                 let old = self.items.replace(key, |old| Item {
                     value,
                     meta,
@@ -100,6 +157,8 @@ impl Kv {
                     version: old.map_or(0, |old| old.version).saturating_add(1),
                     owner,
                 });
+                let freed = old.as_ref().map_or(0, |old| item_bytes(key_bytes, old));
+                self.data_bytes = self.data_bytes.saturating_add(added).saturating_sub(freed);
                 if let Some(name) = name {
                     self.own(&name, old.as_ref().and_then(|old| old.owner), owner);
                 }
@@ -108,7 +167,7 @@ impl Kv {
                 Changed::Put { previous, version, modified: index }
             }
             Change::Delete(key) => {
-                let old = self.items.remove(&key);
+                let old = self.remove(&key);
                 if let Some(old) = &old {
                     at.removed(&key);
                     self.own(&key, old.owner, None);
@@ -116,6 +175,12 @@ impl Kv {
                 Changed::Deleted { previous: old.map(|old| old.version) }
             }
         }
+    }
+
+    fn remove(&mut self, key: &Bytes) -> Option<Item> {
+        let old = self.items.remove(key)?;
+        self.data_bytes = self.data_bytes.saturating_sub(item_bytes(key.len(), &old));
+        Some(old)
     }
 
     fn own(&mut self, key: &Bytes, former: Option<SessionId>, owner: Option<SessionId>) {
@@ -214,7 +279,7 @@ impl Machine for Kv {
             && owner == session
         {
             at.removed(&key);
-            self.items.remove(&key);
+            self.remove(&key);
             self.owned.remove(&(owner, key));
         }
         at.unchanged();

@@ -243,7 +243,7 @@ impl fmt::Display for KvReply {
                 write!(f, "{side}, {} keys changed", changed.len())
             }
             Self::LimitsSet => f.write_str("the key-value store's limits were updated"),
-            Self::Refused(why) => write!(f, "refused: {why:?}"),
+            Self::Refused(why) => write!(f, "refused: {why}"),
         }
     }
 }
@@ -261,6 +261,16 @@ pub enum KvRefusal {
 }
 
 codec!(enum KvRefusal { 0 NeedsSession {}, 1 TooLarge {}, 2 TooMany {} });
+
+impl fmt::Display for KvRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NeedsSession => "an ephemeral key needs a session",
+            Self::TooLarge => "a key or a value is too large, or the store is full",
+            Self::TooMany => "the transaction has too many conditions and changes; split it",
+        })
+    }
+}
 
 /// The size limits of the key-value store. They are replicated because they affect the results of
 /// commands.
