@@ -60,7 +60,7 @@ pub mod transport;
 mod util;
 
 #[cfg(feature = "io")]
-pub use config::{ClientConfig, Config};
+pub use config::{ClientConfig, Config, RecoverArgs, RestoreArgs};
 pub use engine::{Identity, Observer};
 pub use error::{Error, Result};
 pub use handle::{

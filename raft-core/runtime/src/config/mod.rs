@@ -9,6 +9,7 @@ use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 pub use client::ClientConfig;
 use raft_core::{NodeId, Options};
+pub use tasks::{RecoverArgs, RestoreArgs};
 use tokio::runtime;
 
 use crate::{
@@ -164,6 +165,14 @@ impl Config {
     /// nodes create a new, empty cluster.
     pub const fn no_bootstrap(mut self) -> Self {
         self.may_bootstrap = false;
+        self
+    }
+
+    /// Makes a new or restored cluster start at this code's [`Machine::VERSION`](crate::Machine::VERSION)
+    /// instead of version 1. All initial members must then run code of that version. An existing
+    /// cluster still needs [`Admin::raise_version`](crate::Admin::raise_version).
+    pub const fn start_at_newest_version(mut self) -> Self {
+        self.server.starts_at_newest_version = true;
         self
     }
 

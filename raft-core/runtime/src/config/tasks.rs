@@ -14,24 +14,35 @@ pub(crate) enum Task {
     /// Check a backup without restoring it
     Verify { file: PathBuf },
     /// Prepare the empty directory in --data, so that its server bootstraps a cluster from a backup
-    Restore {
-        file: PathBuf,
-        /// How far to advance the log index, so that fencing tokens keep increasing
-        #[arg(long, default_value_t = DEFAULT_GAP)]
-        gap: u64,
-    },
+    Restore(RestoreArgs),
     /// Turn the stopped survivors of a lost majority into a new cluster; this may lose writes
-    Recover {
-        /// The data directories of the survivors
-        #[arg(required = true)]
-        directories: Vec<PathBuf>,
-        /// How far to advance the log index, so that fencing tokens keep increasing
-        #[arg(long, default_value_t = DEFAULT_GAP)]
-        gap: u64,
-        /// Print what would be kept and lost, and change nothing
-        #[arg(long)]
-        dry_run: bool,
-    },
+    Recover(RecoverArgs),
+}
+
+/// The arguments of [`Maintenance::restore`], for a program with its own command line.
+#[derive(Clone, Debug, clap::Args)]
+#[non_exhaustive]
+pub struct RestoreArgs {
+    /// The backup
+    pub file: PathBuf,
+    /// How far to advance the log index, so that fencing tokens keep increasing
+    #[arg(long, default_value_t = DEFAULT_GAP)]
+    pub gap: u64,
+}
+
+/// The arguments of [`Maintenance::recover`], for a program with its own command line.
+#[derive(Clone, Debug, clap::Args)]
+#[non_exhaustive]
+pub struct RecoverArgs {
+    /// The data directories of the survivors
+    #[arg(required = true)]
+    pub directories: Vec<PathBuf>,
+    /// How far to advance the log index, so that fencing tokens keep increasing
+    #[arg(long, default_value_t = DEFAULT_GAP)]
+    pub gap: u64,
+    /// Print what would be kept and lost, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 impl Task {
@@ -49,11 +60,13 @@ impl Task {
             Self::Verify { file } => {
                 format!("{} is intact: {}", file.display(), maintenance.verify(&file)?)
             }
-            Self::Restore { file, gap } => maintenance.gap(gap).restore(file, dir)?.to_string(),
-            Self::Recover { directories, gap, dry_run: true } => {
+            Self::Restore(RestoreArgs { file, gap }) => {
+                maintenance.gap(gap).restore(file, dir)?.to_string()
+            }
+            Self::Recover(RecoverArgs { directories, gap, dry_run: true }) => {
                 maintenance.gap(gap).plan_recovery(&directories)?.to_string()
             }
-            Self::Recover { directories, gap, dry_run: false } => {
+            Self::Recover(RecoverArgs { directories, gap, dry_run: false }) => {
                 maintenance.gap(gap).recover(&directories, machine)?.to_string()
             }
         };

@@ -79,6 +79,8 @@ pub struct ServerSettings {
     pub apply_inline: bool,
     /// Whether a node with corrupt data is rebuilt from its peers. Otherwise it stops.
     pub repairs: bool,
+    /// Whether the first leader of a new cluster raises the application version to its own.
+    pub starts_at_newest_version: bool,
     /// The prefix of the metric names on the `/metrics` page.
     pub metrics_prefix: String,
     /// Receives every step of the Raft node.
@@ -106,6 +108,7 @@ impl ServerSettings {
             clients_max: 16_384,
             apply_inline: false,
             repairs: true,
+            starts_at_newest_version: false,
             metrics_prefix: "raft".into(),
             observer: None,
         }

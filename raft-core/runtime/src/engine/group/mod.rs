@@ -106,6 +106,10 @@ pub(super) trait Group: Send {
 
     fn bootstrap(&mut self, now: Instant, bootstrap: Bootstrap) -> Result<(), BootstrapError>;
 
+    /// Proposes to raise the application version to that of this code, and returns whether the node
+    /// has accepted the proposal.
+    fn propose_version(&mut self, now: Instant) -> bool;
+
     /// Proposes a new replicated address book. The proposal may be lost.
     fn propose_addresses(&mut self, now: Instant, book: Book);
 

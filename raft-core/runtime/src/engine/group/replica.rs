@@ -419,6 +419,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         Ok(())
     }
 
+    fn propose_version(&mut self, now: Instant) -> bool {
+        self.server.replica_mut().write(now, &Write::RaiseVersion(F::VERSION)).is_ok()
+    }
+
     fn propose_addresses(&mut self, now: Instant, book: Book) {
         let _retried_later = self.server.replica_mut().write(now, &Write::SetAddresses(book));
     }

@@ -172,7 +172,11 @@ impl Host {
         } else if self.refresh_at.is_none_or(|at| at <= now) {
             // The next refresh repeats the proposal if it was lost.
             self.refresh_at = Some(now.plus(self.node().options().election_max_ns));
-            self.group.propose_addresses(now, self.record.addresses.clone());
+            // Only a new cluster has no book yet, so a committed book proves the raise before it.
+            let must_raise = self.starts_at_newest_version && replicated.is_empty();
+            if !must_raise || self.group.propose_version(now) {
+                self.group.propose_addresses(now, self.record.addresses.clone());
+            }
         }
     }
 

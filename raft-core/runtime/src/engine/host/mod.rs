@@ -77,6 +77,7 @@ pub(super) struct Host {
     /// Whether something has happened that [`Host::refresh`] must consider.
     is_stale: bool,
     refresh_at: Option<Instant>,
+    starts_at_newest_version: bool,
     addresses: Addresses,
     record: HostRecord,
     saved_record: HostRecord,

@@ -98,6 +98,7 @@ impl Host {
             has_new_greeting: false,
             is_stale: true,
             refresh_at: None,
+            starts_at_newest_version: own.starts_at_newest_version,
             addresses: Addresses::new(own.peers, saved_record.addresses.clone()),
             record: HostRecord { is_joining, ..saved_record.clone() },
             saved_record,
