@@ -61,7 +61,7 @@ mod util;
 
 #[cfg(feature = "io")]
 pub use config::{ClientConfig, Config, RecoverArgs, RestoreArgs};
-pub use engine::{Identity, Observer};
+pub use engine::{Access, Identity, Observer};
 pub use error::{Error, Result};
 pub use handle::{
     Admin, Applied, AppliedCommands, Backup, Call, FailedEntry, GroupConfig, GroupStatus, Handle,
@@ -82,5 +82,6 @@ pub use raft_core::{
 pub use recorder::Recorder;
 #[cfg(feature = "io")]
 pub use shell::{
-    UntilSignal, connect, connect_with, log_to_stderr, start, start_on_disk, start_with_format,
+    LogLevel, UntilSignal, connect, connect_with, log_to_stderr, log_to_stderr_at, start,
+    start_on_disk, start_with_format,
 };

@@ -117,6 +117,8 @@ pub enum Never {
     OutOfSpace,
     /// The leader cannot decode the command or query, for example because it runs older code.
     Unreadable,
+    /// The request is administrative, and the caller is not authorized for administration.
+    Forbidden,
 }
 
 impl fmt::Display for Never {
@@ -147,6 +149,10 @@ impl fmt::Display for Never {
             Self::Unreadable => f.write_str(
                 "the leader cannot decode the request; check that it runs the same state machine \
                  and has been upgraded, and check the serde attributes of the request",
+            ),
+            Self::Forbidden => f.write_str(
+                "this certificate may not administer the cluster; use one that was issued for \
+                 administration, such as admin.pem",
             ),
         }
     }

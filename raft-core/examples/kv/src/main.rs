@@ -117,12 +117,7 @@ enum Command {
         dry_run: bool,
     },
     /// Create certificates, which servers need to accept connections from other hosts
-    Certs {
-        /// The directory for the files; existing files are kept
-        dir: PathBuf,
-        /// The ids of the nodes
-        nodes: Vec<u64>,
-    },
+    Certs(tls::Certs),
     /// Start three servers, write, kill the leader, read everything back
     Demo,
     /// Inject faults into a cluster, and record the history of its clients
@@ -169,7 +164,7 @@ fn run(command: Command, group: &Group) -> Result<ExitCode, Trouble> {
         Command::Verify { file } => backup::verify(&file),
         Command::Restore { file, data, gap } => backup::restore_with_gap(&file, &data, gap),
         Command::Recover { directories, gap, dry_run } => group.recover(&directories, gap, dry_run),
-        Command::Certs { dir, nodes } => tls::make(&dir, &nodes),
+        Command::Certs(certs) => certs.run(),
         Command::Demo => children::demo(),
         Command::Torture(plan) => torture::torture(&plan),
         Command::Footprint(plan) => footprint::footprint(&plan),

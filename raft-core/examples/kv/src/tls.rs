@@ -1,16 +1,17 @@
 //! Certificates for servers and clients.
 
-use std::{path::Path, process::ExitCode, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::{Duration, SystemTime},
+};
 
 use raft_core::NodeId;
-use raft_runtime::transport::{self, Tls, Transport, create_certificates};
+use raft_runtime::transport::{self, Certificates, Tls, Transport};
 
 use crate::commands::{Trouble, print};
 #[expect(deprecated, reason = "keeps the old path")]
 pub use crate::legacy::tls::Channel;
-
-/// The lifetime of a new certificate: ten years.
-const LIFETIME: Duration = Duration::from_secs(3_650 * 86_400);
 
 /// A private key, its certificate and the trusted authority.
 #[derive(Clone, Debug)]
@@ -19,7 +20,8 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Reads an identity file, such as one that `kv certs` has created.
+    /// Reads an identity file, such as one that `kv certs` has created, or several files that are separated
+    /// by commas. The identity follows later changes of the files.
     pub fn read(path: &Path) -> Result<Self, Trouble> {
         Ok(Self { transport: Tls::from_file(path)? })
     }
@@ -31,16 +33,62 @@ impl Identity {
     }
 }
 
-/// Creates an authority, a client identity and an identity for each of `nodes` in `dir`. Existing
-/// files are kept.
-pub fn make(dir: &Path, nodes: &[u64]) -> Result<ExitCode, Trouble> {
-    let created = create_certificates(dir, nodes.iter().copied(), LIFETIME)?;
-    for name in nodes.iter().map(|id| format!("n{id}.pem")).chain(["client.pem".into()]) {
-        let path = dir.join(name);
-        let remark = if created.contains(&path) { "" } else { " is there already" };
-        print(format!("{}{remark}", path.display()))?;
+/// The flags of `kv certs`.
+#[derive(clap::Args)]
+pub struct Certs {
+    /// The directory for the files; existing files are kept
+    dir: PathBuf,
+    /// The ids of the nodes
+    nodes: Vec<u64>,
+    /// A host name or IP address of these nodes, for curl and other HTTPS clients; localhost and
+    /// the loopback addresses are always included
+    #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
+    hosts: Vec<String>,
+    /// The lifetime of new certificates, such as 90d or 2y [default: 365d]
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    valid_for: Option<Duration>,
+    /// Replace the files of these nodes or, without ids, all identities in the directory
+    #[arg(long)]
+    renew: bool,
+}
+
+impl Certs {
+    /// Creates or renews the files, and lists all identities in the directory.
+    pub fn run(&self) -> Result<ExitCode, Trouble> {
+        let mut certificates = Certificates::new(&self.dir).hosts(&self.hosts);
+        if let Some(lifetime) = self.valid_for {
+            certificates = certificates.valid_for(lifetime);
+        }
+        if self.renew {
+            certificates = certificates.renew();
+        }
+        let written = certificates.create(self.nodes.iter().copied())?;
+        for (path, expiry) in certificates.list()? {
+            let remark = if written.contains(&path) { "" } else { " is there already and" };
+            let expiry = match expiry.map(|at| (at, humantime::format_rfc3339_seconds(at))) {
+                Some((at, date)) if at < SystemTime::now() => format!("expired at {date}"),
+                Some((_, date)) => format!("expires at {date}"),
+                None => "cannot be read".into(),
+            };
+            print(format!("{}{remark} {expiry}", path.display()))?;
+        }
+        let is_kept = |id| !written.contains(&self.dir.join(format!("n{id}.pem")));
+        if self.nodes.iter().any(is_kept) {
+            print("to replace the certificate of a node, add --renew")?;
+        }
+        let [authority, ca] = ["authority.pem", "ca.pem"].map(|file| self.dir.join(file));
+        print(format!("{} verifies the servers, as in curl --cacert", ca.display()))?;
+        print(format!(
+            "keep {} secret, because it can sign more certificates",
+            authority.display()
+        ))?;
+        Ok(ExitCode::SUCCESS)
     }
-    let authority = dir.join("authority.pem");
-    print(format!("keep {} secret, because it can sign more certificates", authority.display()))?;
-    Ok(ExitCode::SUCCESS)
+}
+
+/// Creates an authority, the identities of clients and an identity for each of `nodes` in `dir`.
+/// Existing files are kept.
+pub fn make(dir: &Path, nodes: &[u64]) -> Result<ExitCode, Trouble> {
+    let (dir, nodes) = (dir.into(), nodes.into());
+    Certs { dir, nodes, hosts: Vec::new(), valid_for: None, renew: false }.run()
 }

@@ -6,7 +6,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand, error::ErrorKi
 use humantime::parse_duration;
 
 use super::{Config, tasks::Task};
-use crate::{Error, Result, store::Files};
+use crate::{Error, LogLevel, Result, store::Files};
 
 #[derive(Args)]
 struct RaftFlags {
@@ -40,7 +40,7 @@ struct RaftFlags {
     /// The name of the cluster [default: raft]
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
-    /// Use mutual TLS with this identity file
+    /// Use mutual TLS with this identity file, or with several files separated by commas
     #[arg(long, value_name = "FILE", hide = cfg!(not(feature = "tls")))]
     certs: Option<PathBuf>,
     /// Allow other hosts to connect without TLS
@@ -61,6 +61,9 @@ struct RaftFlags {
     /// The maximum number of client connections [default: 16384]
     #[arg(long, value_name = "NUMBER")]
     clients_max: Option<usize>,
+    /// The least severe lines to log [default: from RUST_LOG, or info]
+    #[arg(long, value_name = "LEVEL")]
+    log_level: Option<LogLevel>,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -88,7 +91,7 @@ impl RaftFlags {
             )*};
         }
         set!(id, data, listen, advertise, cluster);
-        set!(election_timeout, heartbeat, link_timeout, clients_max);
+        set!(election_timeout, heartbeat, link_timeout, clients_max, log_level);
         if !self.peers.is_empty() {
             config = config.peers(self.peers);
         }

@@ -13,6 +13,7 @@ pub use tasks::{RecoverArgs, RestoreArgs};
 use tokio::runtime;
 
 use crate::{
+    LogLevel,
     engine::{Observer, ServerSettings, Settings},
     store::{Fs, Memory, MemoryFs, OpenStore, StorageOptions},
     transport::{Listener, Tcp, Transport},
@@ -58,6 +59,7 @@ pub struct Config {
     pub(crate) store: Option<Box<dyn OpenStore>>,
     pub(crate) storage: StorageOptions,
     pub(crate) logs_to_stderr: bool,
+    pub(crate) log_level: Option<LogLevel>,
     pub(crate) machine_threads: Option<usize>,
     /// The subcommand that runs instead of a server.
     pub(crate) task: Option<tasks::Task>,
@@ -89,6 +91,7 @@ impl Default for Config {
             store: None,
             storage: StorageOptions::default(),
             logs_to_stderr: false,
+            log_level: None,
             machine_threads: None,
             task: None,
         }
@@ -324,6 +327,13 @@ impl Config {
     /// its groups, from 1 to 1,024. The default is the number of processors, but at least 4.
     pub const fn machine_threads(mut self, threads: usize) -> Self {
         self.machine_threads = Some(threads);
+        self
+    }
+
+    /// Makes the server call [`log_to_stderr_at`](crate::log_to_stderr_at) when it starts. That has
+    /// no effect if the process already has a `tracing` subscriber.
+    pub const fn log_level(mut self, level: LogLevel) -> Self {
+        self.log_level = Some(level);
         self
     }
 

@@ -26,6 +26,31 @@ pub enum Identity {
     Client,
 }
 
+/// The requests that the other end of a connection may make, as stated by its certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Access {
+    /// All requests. This applies without TLS, and to certificates that name no role.
+    Full,
+    /// Reads, writes, sessions, watches and status requests, but no administration.
+    Client,
+    /// All requests until the certificate's node is removed from the cluster, and none after that.
+    Member {
+        /// When the certificate was issued, in milliseconds since 1970. A removal does not revoke
+        /// the certificates that are issued after it.
+        issued_unix_ms: u64,
+    },
+}
+
+impl Access {
+    /// Returns whether the holder may change the membership, the leader and the settings, and may
+    /// take backups.
+    #[must_use]
+    pub const fn may_administer(self) -> bool {
+        !matches!(self, Self::Client)
+    }
+}
+
 /// Something that happened outside the engine.
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Event {
@@ -35,6 +60,9 @@ pub enum Event {
     NotAccepted { from: String, error: io::Error },
     /// The connection of an [`Action::Dial`] is established.
     Connected { connection: ConnectionId, identity: Identity },
+    /// The other end of a connection has less than [`Access::Full`]. This event directly follows
+    /// the connection's `Accepted` or `Connected`.
+    Restricted { connection: ConnectionId, access: Access },
     /// Bytes have arrived on a connection.
     Received { connection: ConnectionId, bytes: Bytes },
     /// The transport has taken this many bytes of earlier [`Action::Send`]s.

@@ -15,6 +15,7 @@ mod group;
 mod host;
 mod join;
 mod loopback;
+mod metrics;
 mod network;
 mod runtime;
 mod settings;
@@ -22,7 +23,7 @@ mod simulated;
 
 use std::{mem, sync::Arc, task::Waker};
 
-use raft_core::{Instant, Node, NodeId, driver::Figure, rsm::Format};
+use raft_core::{Instant, Node, NodeId, rsm::Format};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
@@ -40,7 +41,8 @@ pub(crate) use self::{
     runtime::RuntimeRequest,
 };
 pub use self::{
-    event::{Action, Completion, ConnectionId, Event, Identity, Level, Queue, Work},
+    event::{Access, Action, Completion, ConnectionId, Event, Identity, Level, Queue, Work},
+    metrics::{Metric, MetricKind, Sample},
     settings::{Entropy, Observer, ServerSettings, Settings, Start},
     simulated::SimulatedThread,
 };
@@ -49,6 +51,7 @@ pub(crate) use self::{host::Replaced, settings::group_of};
 use crate::{
     Error, Handle, Replicated, Result,
     handle::{
+        call::complete,
         feed::{EndSender, feed},
         mailbox::{Doorbell, Mailbox},
         port::Port,
@@ -169,8 +172,15 @@ impl Engine {
 
     /// Returns the server's metrics. A client has none.
     #[must_use]
-    pub fn figures(&self) -> Vec<Figure> {
-        self.host.as_ref().map(Host::figures).unwrap_or_default()
+    pub fn metrics(&self, now: Instant) -> Vec<Metric> {
+        self.host.as_ref().map(|host| host.metrics(now)).unwrap_or_default()
+    }
+
+    /// Sets when the server's certificate expires, in seconds since 1970, for its metrics.
+    pub fn set_certificate_expiry(&mut self, unix_seconds: Option<u64>) {
+        if let Some(host) = &mut self.host {
+            host.certificate_expiry = unix_seconds;
+        }
     }
 
     /// Sets the waker that is woken when a handle has a request. Call [`Engine::poll`] afterwards.
@@ -214,6 +224,7 @@ impl Engine {
                     _ => self.client.on_connected(now, network, connection),
                 }
             }
+            Event::Restricted { connection, access } => network.restrict(connection, access),
             Event::Received { connection, bytes } => {
                 let owner = network.owner(connection);
                 network.receive(now, connection, bytes);
@@ -302,6 +313,12 @@ impl Engine {
         for request in requests {
             match (request, &mut self.host) {
                 (EngineRequest::Lead(reply), Some(host)) => host.wait_for_leadership(reply),
+                (EngineRequest::Metrics(reply), Some(host)) => {
+                    complete(reply, Ok(host.metrics_page(now, false)));
+                }
+                (EngineRequest::IsRevoked(identity, access, reply), Some(host)) => {
+                    complete(reply, Ok(host.check_certificate(identity, access).is_err()));
+                }
                 (request, _) => self.client.on_request(now, &mut self.network, request),
             }
         }

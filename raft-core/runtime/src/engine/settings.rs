@@ -81,6 +81,8 @@ pub struct ServerSettings {
     pub repairs: bool,
     /// Whether the first leader of a new cluster raises the application version to its own.
     pub starts_at_newest_version: bool,
+    /// Whether the transport authenticates nodes, so that the removal of a node must be remembered.
+    pub has_certificate: bool,
     /// The prefix of the metric names on the `/metrics` page.
     pub metrics_prefix: String,
     /// Receives every step of the Raft node.
@@ -109,6 +111,7 @@ impl ServerSettings {
             apply_inline: false,
             repairs: true,
             starts_at_newest_version: false,
+            has_certificate: false,
             metrics_prefix: "raft".into(),
             observer: None,
         }

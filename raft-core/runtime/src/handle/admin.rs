@@ -94,6 +94,9 @@ impl Admin {
     }
 
     /// Removes `node` from the cluster. If it is the leader, it transfers leadership first.
+    ///
+    /// With TLS, this also revokes the node's certificates that have [`Access::Member`](crate::Access),
+    /// even if the node is not a member.
     pub fn remove(&self, node: impl Into<NodeId>) -> Call<()> {
         let node = node.into();
         self.call(move |admin, deadline| async move {

@@ -17,7 +17,7 @@ use super::{
     leadership::Applied,
 };
 use crate::{
-    Result,
+    Access, Identity, Result,
     engine::{Command, CommandReply},
 };
 
@@ -82,6 +82,10 @@ pub(crate) enum EngineRequest {
     Operate(Timeout, NodeId, Operation, Reply<OperationReply>),
     /// Returns the term and the end of this node's leadership, once it leads.
     Lead(Reply<(Term, End)>),
+    /// Returns this server's metrics in the text format of Prometheus.
+    Metrics(Reply<String>),
+    /// Returns whether the removal of a node has revoked this certificate.
+    IsRevoked(Identity, Access, Reply<bool>),
     Shutdown,
 }
 

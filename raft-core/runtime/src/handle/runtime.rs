@@ -325,6 +325,16 @@ impl Runtime {
         self.hosts.health()
     }
 
+    /// Returns the metrics of this host, like [`Handle::metrics`].
+    pub fn metrics(&self) -> Call<String> {
+        self.hosts.metrics()
+    }
+
+    /// Returns whether a certificate belongs to a removed host, like [`Handle::is_revoked`].
+    pub fn is_revoked(&self, identity: crate::Identity, access: crate::Access) -> Call<bool> {
+        self.hosts.is_revoked(identity, access)
+    }
+
     /// Shuts down the host or client with all its groups, like [`Handle::shutdown`].
     pub fn shutdown(&self) -> Call<()> {
         self.hosts.shutdown()

@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 use super::{
     Admin, Call, Handle, Replicated,
     admin::unexpected_reply,
-    call::{Pending, Timeout},
+    call::{Effect, Pending, Timeout},
     port::Port,
-    request::{Operation, OperationReply},
+    request::{EngineRequest, Operation, OperationReply},
 };
 use crate::{
-    Error, Result,
+    Access, Error, Identity, Result,
     engine::{Command, CommandReply},
 };
 
@@ -40,6 +40,23 @@ pub enum Health {
     Damaged,
     /// The server has set its corrupt data aside, and is being rebuilt from its peers.
     Repairing,
+    /// The server's disk or state machine has stopped making progress.
+    Stalled,
+}
+
+impl Health {
+    /// Returns whether a readiness probe passes, which means that the server can serve requests.
+    #[must_use]
+    pub const fn is_ready(self) -> bool {
+        matches!(self, Self::Ready)
+    }
+
+    /// Returns whether a liveness probe passes. It fails only for a fault of the server itself that
+    /// a restart may fix, and so not for a lost quorum or during a repair.
+    #[must_use]
+    pub const fn is_live(self) -> bool {
+        !matches!(self, Self::Failed | Self::Stalled)
+    }
 }
 
 impl fmt::Display for Health {
@@ -53,6 +70,7 @@ impl fmt::Display for Health {
             Self::Failed => "failed; the server's log has the cause",
             Self::Damaged => "damaged; waiting for a quorum of the other members",
             Self::Repairing => "being rebuilt from its peers",
+            Self::Stalled => "the disk or the state machine has stalled",
         })
     }
 }
@@ -117,6 +135,25 @@ impl<M: Replicated> Handle<M> {
             };
             let status = StatusRequest::send(&admin.port, timeout, node).receive().await?;
             status.health.ok_or_else(unexpected_reply)
+        })
+    }
+
+    /// Returns the metrics of the server in this process, in the text format of Prometheus. For a
+    /// named group, use [`Runtime::metrics`](super::Runtime::metrics).
+    pub fn metrics(&self) -> Call<String> {
+        let port = self.0.port.clone();
+        Call::steps(|_| async move { port.submit(Effect::None, EngineRequest::Metrics).await })
+    }
+
+    /// Returns whether a certificate belongs to a node that has been removed from the cluster.
+    ///
+    /// The server checks this for its own connections. If you use its certificates on another port,
+    /// call this before each request.
+    pub fn is_revoked(&self, identity: Identity, access: Access) -> Call<bool> {
+        let port = self.0.port.clone();
+        Call::steps(move |_| async move {
+            let Access::Member { .. } = access else { return Ok(false) };
+            port.submit(Effect::None, |it| EngineRequest::IsRevoked(identity, access, it)).await
         })
     }
 }

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{acceptor::Acceptor, clock::Clock, log, network::Network, workers::Workers};
-use crate::engine::{Action, Engine, Event, Level, Work};
+use crate::engine::{Action, Engine, Event, Level, Metric, MetricKind, Sample, Work};
 
 /// The interval at which metrics are published. It is also the longest sleep, because tokio's
 /// timers stop while the host is suspended and the engine's clock does not.
@@ -73,6 +73,7 @@ impl Driver {
 
     /// Runs the engine until it stops.
     pub(super) async fn run(mut self) {
+        self.engine.set_certificate_expiry(self.network.certificate_expiry());
         let mut timer = pin!(time::sleep(Duration::ZERO));
         // Each turn bounds its own work. Tokio's budget would end it after 128 reads, before any
         // reply has been written.
@@ -208,18 +209,25 @@ impl Driver {
         }
     }
 
-    fn publish_metrics(&self) {
+    /// Publishes each sample of a histogram as a series of its own, because the facade accepts only
+    /// single observations.
+    fn publish_metrics(&mut self) {
         let Some(server) = &self.server else { return };
-        let labels = [("cluster", server.cluster.clone()), ("node", server.id.0.to_string())];
-        for figure in self.engine.figures() {
-            let name = format!("{}_{}", server.metrics_prefix, figure.name);
-            // The application may install its recorder at any time, so nothing is cached.
-            if figure.grows {
-                metrics::describe_counter!(name.clone(), figure.help);
-                metrics::counter!(name, &labels).absolute(figure.value);
-            } else {
-                metrics::describe_gauge!(name.clone(), figure.help);
-                metrics::gauge!(name, &labels).set(figure.value as f64);
+        self.engine.set_certificate_expiry(self.network.certificate_expiry());
+        let own = [("cluster", server.cluster.clone()), ("node", server.id.0.to_string())];
+        for Metric { name, help, kind, samples } in self.engine.metrics(self.clock.now()) {
+            for Sample { suffix, label, value, is_ns } in samples {
+                let name = format!("{}_{name}{suffix}", server.metrics_prefix);
+                let labels: Vec<_> = own.iter().cloned().chain(label).collect();
+                // The application may install its recorder at any time, so nothing is cached.
+                if kind == MetricKind::Gauge || is_ns {
+                    let seconds = Duration::from_nanos(value).as_secs_f64();
+                    metrics::describe_gauge!(name.clone(), help);
+                    metrics::gauge!(name, &labels).set(if is_ns { seconds } else { value as f64 });
+                } else {
+                    metrics::describe_counter!(name.clone(), help);
+                    metrics::counter!(name, &labels).absolute(value);
+                }
             }
         }
     }

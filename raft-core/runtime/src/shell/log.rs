@@ -30,6 +30,21 @@ enum Item {
     Flush(oneshot::Sender<()>),
 }
 
+/// The least severe kind of line that a log contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[non_exhaustive]
+pub enum LogLevel {
+    /// Problems that need an operator
+    Error,
+    /// Also failures from which the process can recover
+    #[value(alias = "warning")]
+    Warn,
+    /// Also ordinary changes, such as elections
+    Info,
+    /// Also the ordinary changes in each named group
+    Debug,
+}
+
 /// Installs a `tracing` subscriber that writes timestamped lines to standard error. It does nothing
 /// if the process already has a global subscriber.
 ///
@@ -40,6 +55,27 @@ enum Item {
 /// # Errors
 /// Returns an error if the thread that writes the lines cannot be started.
 pub fn log_to_stderr() -> Result<()> {
+    let filter = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
+    let filter: Targets = filter.and_then(|text| text.parse().ok()).unwrap_or_default();
+    // A misspelled level parses as the name of a module, and must not switch the log off.
+    let level = filter.default_level().unwrap_or(LevelFilter::INFO);
+    install(filter.with_default(level))
+}
+
+/// Installs a subscriber like [`log_to_stderr`], which uses `level` instead of `RUST_LOG`.
+///
+/// # Errors
+/// Returns an error in the same case as [`log_to_stderr`].
+pub fn log_to_stderr_at(level: LogLevel) -> Result<()> {
+    install(Targets::new().with_default(match level {
+        LogLevel::Error => LevelFilter::ERROR,
+        LogLevel::Warn => LevelFilter::WARN,
+        LogLevel::Info => LevelFilter::INFO,
+        LogLevel::Debug => LevelFilter::DEBUG,
+    }))
+}
+
+fn install(filter: Targets) -> Result<()> {
     if QUEUE.get().is_some() {
         return Ok(());
     }
@@ -48,9 +84,6 @@ pub fn log_to_stderr() -> Result<()> {
     let spawned = thread.spawn(move || write_lines(&items, io::stderr()));
     spawned.map_err(|error| Error::io("start the thread that writes to standard error", error))?;
 
-    let filter = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
-    let filter = filter.and_then(|text| text.parse().ok());
-    let filter = filter.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
     let writer = queue.clone();
     let lines = tracing_subscriber::fmt::layer()
         .with_target(false)

@@ -21,7 +21,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-pub use log::log_to_stderr;
+pub use log::{LogLevel, log_to_stderr, log_to_stderr_at};
 use raft_core::rsm::{Format, Serde};
 use serde::{Serialize, de::DeserializeOwned};
 pub use signal::UntilSignal;
@@ -36,7 +36,7 @@ use self::{
     workers::Workers,
 };
 use crate::{
-    ClientConfig, Config, DiskMachine, Error, Handle, OnDisk, Replicated, Result,
+    ClientConfig, Config, DiskMachine, Error, Handle, Identity, OnDisk, Replicated, Result,
     engine::{Engine, Entropy, ServerSettings, Settings},
     store::{OsFs, Storage},
 };
@@ -108,9 +108,12 @@ fn launch<H: Send>(
         return Err(Error::Config(why.into()));
     }
     config.settle()?;
-    if config.logs_to_stderr {
-        log_to_stderr()?;
+    match config.log_level {
+        Some(level) => log_to_stderr_at(level)?,
+        None if config.logs_to_stderr => log_to_stderr()?,
+        None => {}
     }
+    config.server.has_certificate = config.common.transport.identity() != Identity::Unverified;
     let limits = Limits::new(raise_descriptor_limit(), config.server.clients_max)?;
     let executor = Executor::new(config.common.executor.take())?;
     let workers = Workers::start(machine_threads)?;

@@ -7,7 +7,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use bytes::{Bytes, BytesMut};
@@ -20,7 +20,7 @@ use super::{
     socket::{ReadEnd, Socket},
 };
 use crate::{
-    engine::{ConnectionId, Event},
+    engine::{Access, ConnectionId, Event},
     transport::{Connecting, Connection, Transport},
 };
 
@@ -78,6 +78,11 @@ impl Network {
             unwritten: Vec::new(),
             buffer: BytesMut::new(),
         }
+    }
+
+    /// Returns when this process's certificate expires, in seconds since 1970.
+    pub(super) fn certificate_expiry(&self) -> Option<u64> {
+        Some(self.transport.expires_at()?.duration_since(UNIX_EPOCH).ok()?.as_secs())
     }
 
     pub(super) fn dial(&mut self, connection: ConnectionId, address: &str, node: Option<NodeId>) {
@@ -218,13 +223,16 @@ impl Network {
                 let from = from.take();
                 self.handshakes.remove(&connection);
                 match result {
-                    Ok(Connection { stream, identity }) => {
+                    Ok(Connection { stream, identity, access }) => {
                         entry.state = State::Open(Socket::new(stream));
                         entry.readiness.enqueue();
                         report(match from {
                             Some(from) => Event::Accepted { connection, identity, from },
                             None => Event::Connected { connection, identity },
                         });
+                        if access != Access::Full {
+                            report(Event::Restricted { connection, access });
+                        }
                     }
                     Err(error) => {
                         self.entries.remove(&connection);

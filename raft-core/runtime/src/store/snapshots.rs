@@ -154,6 +154,11 @@ impl Snapshots {
         self.dir.remove(RESTORED_FILE)
     }
 
+    /// Returns the size of all files in the data directory, if the file system can measure it.
+    pub(crate) fn used_bytes(&self) -> Option<u64> {
+        self.dir.0.used_bytes()
+    }
+
     /// Returns whether the disk has more free space than the reserve, or an error if the directory
     /// was deleted or replaced.
     pub fn has_room(&mut self) -> Result<bool, StoreError> {

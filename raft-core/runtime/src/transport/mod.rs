@@ -31,10 +31,10 @@ pub use in_process::InProcess;
 use raft_core::NodeId;
 pub use tcp::Tcp;
 #[cfg(feature = "tls")]
-pub use tls::{Tls, create_certificates};
+pub use tls::{Certificates, Tls, create_certificates};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use crate::engine::Identity;
+pub use crate::engine::{Access, Identity};
 
 /// A way to reach other processes.
 ///
@@ -61,6 +61,13 @@ pub trait Transport: Send + Sync + 'static {
     /// [`Identity::Unverified`].
     fn identity(&self) -> Identity {
         Identity::Unverified
+    }
+
+    /// Returns when the proof of [`Transport::identity`] expires, for the server's metrics. The
+    /// default is `None`.
+    #[allow(clippy::disallowed_types, reason = "certificates use the wall clock")]
+    fn expires_at(&self) -> Option<std::time::SystemTime> {
+        None
     }
 
     /// Checks that `address` has a form to which this transport can connect, without using the
@@ -112,12 +119,14 @@ pub struct Connection {
     pub stream: Box<dyn Stream>,
     /// The identity that the other end has proven.
     pub identity: Identity,
+    /// The requests that the other end may make.
+    pub access: Access,
 }
 
 impl Connection {
-    /// Creates a connection whose other end has proven `identity`.
+    /// Creates a connection whose other end has proven `identity`, with [`Access::Full`].
     pub fn new(stream: impl Stream, identity: Identity) -> Self {
-        Self { stream: Box::new(stream), identity }
+        Self { stream: Box::new(stream), identity, access: Access::Full }
     }
 }
 

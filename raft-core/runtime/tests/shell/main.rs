@@ -2,12 +2,17 @@
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
 
+#[cfg(feature = "tls")]
+mod access;
 mod config;
 #[cfg(unix)]
 mod jobs;
 mod metrics;
+mod probes;
 #[cfg(unix)]
 mod processes;
+#[cfg(feature = "tls")]
+mod renewal;
 mod servers;
 #[cfg(feature = "tls")]
 mod tls;
@@ -49,6 +54,20 @@ fn enqueue(item: &str) -> Command {
 /// A cluster of one, in memory and at a free port.
 fn single() -> Config {
     Config::new().in_memory().listen("127.0.0.1:0")
+}
+
+#[track_caller]
+fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let start = std::time::Instant::now();
+    while !condition() {
+        assert!(start.elapsed().as_secs() < 60, "timed out waiting until {what}");
+        std::thread::sleep(std::time::Duration::from_millis(10));
+    }
+}
+
+/// Returns the value of the sample `name` on a page of metrics.
+fn sample(page: &str, name: &str) -> Option<u64> {
+    page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
 /// Returns the error message with which a server fails to start.

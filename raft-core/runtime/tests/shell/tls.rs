@@ -16,7 +16,7 @@ const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
 fn certificates() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
-    assert_eq!(create_certificates(&directory, [1, 2], YEAR).unwrap().len(), 4);
+    assert_eq!(create_certificates(&directory, [1, 2], YEAR).unwrap().len(), 6);
     directory
 }
 
@@ -40,8 +40,24 @@ fn an_identity_is_read_in_any_layout() {
         format!("{own}{authority}{key}").replace('\n', "\r\n"),
         format!("subject=n2\n{}{}{}", own.trim(), key.trim(), authority.trim()),
         format!("{own}{authority}{key}").replace('\n', " \n  "),
+        format!("# from -----BEGIN on\n{own}\n\n{authority}# the key\n{key}").replace('\n', "\r"),
     ] {
         assert_eq!(Tls::from_pem(&pem).unwrap().identity(), Identity::Node(NodeId(2)));
+    }
+}
+
+#[test]
+fn an_identity_is_read_from_separate_files() {
+    let directory = certificates();
+    let path = |name| directory.path().join(name).to_str().unwrap().to_owned();
+    let [own, _, key] = sections(path("n2.pem").as_ref());
+    let utf16 = format!("\u{feff}{own}");
+    fs::write(path("crt"), utf16.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
+        .unwrap();
+    fs::write(path("key"), key.trim()).unwrap();
+    for files in [["key", "crt", "ca.pem"], ["authority.pem", "crt", "key"]] {
+        let tls = Tls::from_file(files.map(path).join(",")).unwrap();
+        assert_eq!(tls.identity(), Identity::Node(NodeId(2)));
     }
 }
 
@@ -53,7 +69,7 @@ fn an_incomplete_identity_is_explained() {
         (format!("{own}{authority}"), "no unencrypted private key"),
         (format!("{own}{key}"), "no certificate of an authority"),
         (format!("{own}{authority}{other_key}"), "none of its certificates belongs"),
-        (format!("{own}{other_authority}{key}"), "invalid peer certificate"),
+        (format!("{own}{other_authority}{key}"), "not signed by a trusted authority"),
     ] {
         let message = Tls::from_pem(pem).unwrap_err().to_string();
         assert!(message.contains(expected), "{message}");
@@ -138,10 +154,12 @@ fn an_earlier_authority_and_its_identities_keep_working() {
     for name in ["authority.pem", "n1.pem"] {
         fs::copy(earlier.join(name), directory.path().join(name)).unwrap();
     }
-    assert_eq!(create_certificates(&directory, [1], YEAR).unwrap().len(), 1);
+    assert_eq!(create_certificates(&directory, [1], YEAR).unwrap().len(), 3);
     let server = start(single().transport(tls(&directory, "n1.pem")), Queue::default()).unwrap();
-    for name in ["client.pem", "n1.pem"] {
+    for (name, is_admin) in [("client.pem", false), ("n1.pem", true)] {
         let config = ClientConfig::new(server.address()).transport(tls(&directory, name));
-        connect_with::<Queue>(config).unwrap().write(enqueue("a")).wait().unwrap();
+        let client = connect_with::<Queue>(config).unwrap();
+        client.write(enqueue("a")).wait().unwrap();
+        assert_eq!(client.admin().backup_to(Vec::new()).wait().is_ok(), is_admin);
     }
 }

@@ -114,6 +114,8 @@ impl Channel {
                 self.operator.operate(&mut context, (node, deadline), operation, reply);
             }
             EngineRequest::Lead(reply) => complete(reply, Err(Error::NotAServer)),
+            EngineRequest::Metrics(reply) => complete(reply, Err(Error::NotAServer)),
+            EngineRequest::IsRevoked(.., reply) => complete(reply, Err(Error::NotAServer)),
             EngineRequest::Shutdown => self.shut_down(now),
         }
     }

@@ -3,12 +3,15 @@
 use bytes::BytesMut;
 use raft_core::{
     Input, Instant, NodeId,
-    client::protocol::{Frame, Stranger},
+    client::{
+        Never,
+        protocol::{Frame, Stranger},
+    },
 };
 
 use super::Host;
 use crate::engine::{
-    Command, CommandReply, ConnectionId, Identity, Level,
+    Access, Command, CommandReply, ConnectionId, Identity, Level,
     group::Caller,
     network::{
         Closed, Failure, FailureKind, Incoming, Network, Watchdog,
@@ -60,6 +63,12 @@ impl Host {
                 self.peers.on_frame(network, node);
                 self.on_peer_frame(now, network, node, frame)
             }
+            (Incoming::Frame(frame), None)
+                if network.access(connection) == Some(Access::Client)
+                    && !self.is_for_all(&frame) =>
+            {
+                self.forbid(now, network, connection, frame)
+            }
             (Incoming::Frame(frame), None) if self.is_routed(&frame) => {
                 self.on_routed_request(now, network, Some(connection), frame)
             }
@@ -68,7 +77,7 @@ impl Host {
                     Some(true) => Caller::Remote(connection),
                     _ => Caller::Legacy(connection),
                 };
-                self.group.on_request(now, caller, frame)
+                self.on_request(now, network, caller, frame)
             }
             (Incoming::Handshake(greeting), dialed) => {
                 self.on_handshake(now, network, connection, dialed, *greeting)
@@ -80,8 +89,14 @@ impl Host {
                 })
             }
             (Incoming::Control(Control::Command(number, command)), None) => {
-                let reply = Control::Reply(number, self.on_command(now, &command));
-                network.respond(now, connection, &reply.encode());
+                let reply = match (&command, network.access(connection)) {
+                    (Command::Status, _) => self.on_command(now, &command),
+                    (_, Some(Access::Client)) => {
+                        CommandReply::Declined(Never::Forbidden.to_string())
+                    }
+                    _ => self.on_command(now, &command),
+                };
+                network.respond(now, connection, &Control::Reply(number, reply).encode());
                 Ok(())
             }
             (Incoming::Control(control), Some(node)) => {
@@ -90,8 +105,10 @@ impl Host {
             }
             (Incoming::Control(_), None) => Ok(()),
             (Incoming::Http(path), _) => {
-                network.send(now, connection, self.http_response(&path).as_bytes());
-                Err(Failure::new(FailureKind::Ended, "the page was served"))
+                self.check_connection(network, connection).and_then(|()| {
+                    network.send(now, connection, self.http_response(now, &path).as_bytes());
+                    Err(Failure::new(FailureKind::Ended, "the page was served"))
+                })
             }
         };
         if let Err(failure) = result {
@@ -103,6 +120,7 @@ impl Host {
         match *control {
             Control::Acknowledged(reminder) => self.on_reminder(from, reminder),
             Control::Rebuild(incarnation, seat) => self.on_rebuild(incarnation, seat),
+            Control::Removed(ref removals) => self.on_removals(from, removals),
             Control::NeedsEntryAfter(index) if self.node().last().index <= index => {
                 self.group.propose_empty(now);
             }
@@ -127,13 +145,13 @@ impl Host {
                     self.local_responses.push(reply.encode());
                 }
             }
-            _ => _ = self.group.on_request(now, Caller::Admin, frame.into()),
+            _ => _ = self.on_request(now, network, Caller::Admin, frame.into()),
         }
     }
 
     fn on_command(&mut self, now: Instant, command: &Command) -> CommandReply {
         match command {
-            Command::Status => CommandReply::Status(self.status()),
+            Command::Status => CommandReply::Status(self.status(now)),
             Command::Skip { index, digest } => self
                 .group
                 .skip(now, *index, *digest)
@@ -151,16 +169,17 @@ impl Host {
         theirs: Greeting,
     ) -> Result<(), Failure> {
         self.handshakes.remove(&connection);
-        if dialed.is_none() {
-            if let Some(why) = self.limit_reached(theirs.hello.node) {
+        if dialed.is_some() {
+            self.check_connection(network, connection)?;
+        } else {
+            let excess = self.limit_reached(theirs.hello.node);
+            let excess = excess.map(|why| Failure::new(FailureKind::Excess, why));
+            if let Some(failure) = self.check_connection(network, connection).err().or(excess) {
                 if theirs.extension.is_some() {
-                    network.send(
-                        now,
-                        connection,
-                        &[PREFACE, &Control::Rejected(why.clone()).encode()[..]].concat(),
-                    );
+                    let rejection = Control::Rejected(failure.to_string()).encode();
+                    network.send(now, connection, &[PREFACE, &rejection[..]].concat());
                 }
-                return Err(Failure::new(FailureKind::Excess, why));
+                return Err(failure);
             }
             // The greeting also shows a stranger why it is rejected.
             network.greet(now, connection, &self.greeting);
@@ -185,6 +204,7 @@ impl Host {
         self.peers.on_open(now, network, connection, (node, theirs));
         self.on_link_changed(node);
         self.remind(now, network, (node, connection));
+        self.send_removals(now, network, node, connection);
         if dialed.is_some() {
             // This server's greeting may have changed since it dialed.
             self.peers.update(now, network, node, &self.greeting);

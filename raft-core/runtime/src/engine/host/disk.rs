@@ -12,13 +12,15 @@ use raft_core::{
 };
 
 use crate::{
-    engine::{Queue, Work, group::Group},
+    engine::{Queue, Work, group::Group, metrics::Histogram},
     store::{SnapshotScrub, Snapshots, Storage, StoreError},
     util::lock,
 };
 
 /// The interval between checks of the free space, and between steps of the scrub.
 const CHECK_INTERVAL_NS: u64 = 1_000_000_000;
+/// The interval between measurements of the data directory, which may have thousands of files.
+const MEASURE_INTERVAL_NS: u64 = 5 * CHECK_INTERVAL_NS;
 
 /// The result of work that [`Disk`] has created.
 pub(super) type DiskResult = Result<DiskDone, StoreError>;
@@ -27,8 +29,9 @@ pub(super) enum DiskDone {
     Saved(Vec<(GroupId, Box<Batch>)>),
     Read(Input),
     Scrubbed,
-    /// Whether the disk has room, and the progress in the newest snapshot or its corrupt file.
-    Checked(bool, Option<Result<SnapshotScrub, SnapshotFile>>),
+    /// Whether the disk has room, the progress in the newest snapshot or its corrupt file, and the
+    /// size of the data directory if it was measured.
+    Checked(bool, Option<Result<SnapshotScrub, SnapshotFile>>, Option<u64>),
     /// The replica that replaces the ended one during a repair.
     Replaced(crate::Result<Box<dyn Group>>),
     /// The work needs no reaction.
@@ -49,8 +52,9 @@ pub(super) struct Disk {
     scrub_at: Option<Instant>,
     check_at: Option<Instant>,
     snapshot_scrub: Option<SnapshotScrub>,
-    pub(super) saves: u64,
-    pub(super) save_time_ns: u64,
+    measure_at: Instant,
+    pub(super) used_bytes: Option<u64>,
+    pub(super) saves: Histogram,
 }
 
 impl Disk {
@@ -66,8 +70,9 @@ impl Disk {
             scrub_at: Some(Instant(CHECK_INTERVAL_NS)),
             check_at: Some(Instant(0)),
             snapshot_scrub: None,
-            saves: 0,
-            save_time_ns: 0,
+            measure_at: Instant(0),
+            used_bytes: None,
+            saves: Histogram::default(),
         }
     }
 
@@ -136,6 +141,11 @@ impl Disk {
         self.on_log(|storage| storage.close().map(|()| DiskDone::Other))
     }
 
+    /// Returns how long the save in flight has taken so far.
+    pub(super) fn saving_ns(&self, now: Instant) -> u64 {
+        self.saving_since.map_or(0, |since| now.since(since))
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.scrub_at.into_iter().chain(self.check_at).min()
     }
@@ -152,8 +162,14 @@ impl Disk {
             Some(self.on_log(|storage| storage.scrub().map(|()| DiskDone::Scrubbed)))
         } else if self.check_at.take_if(|at| *at <= now).is_some() {
             let scrub = snapshot.and_then(|it| SnapshotScrub::of(it, self.snapshot_scrub.take()));
-            Some(self.on_files(|files| {
-                Ok(DiskDone::Checked(files.has_room()?, scrub.map(|scrub| files.scrub(scrub))))
+            let measures = self.measure_at <= now;
+            Some(self.on_files(move |files| {
+                let (has_room, scrub) = (files.has_room()?, scrub.map(|scrub| files.scrub(scrub)));
+                Ok(DiskDone::Checked(
+                    has_room,
+                    scrub,
+                    measures.then(|| files.used_bytes()).flatten(),
+                ))
             }))
         } else {
             None
@@ -163,11 +179,15 @@ impl Disk {
     pub(super) fn on_done(&mut self, now: Instant, done: &DiskDone) {
         match done {
             DiskDone::Saved(_) => {
-                self.saves += 1;
-                self.save_time_ns += self.saving_since.take().map_or(0, |since| now.since(since));
+                let took_ns = self.saving_since.take().map_or(0, |since| now.since(since));
+                self.saves.observe(took_ns, 1);
             }
             DiskDone::Scrubbed => self.scrub_at = Some(now.plus(CHECK_INTERVAL_NS)),
-            DiskDone::Checked(_, scrub) => {
+            DiskDone::Checked(_, scrub, used_bytes) => {
+                if used_bytes.is_some() {
+                    (self.used_bytes, self.measure_at) =
+                        (*used_bytes, now.plus(MEASURE_INTERVAL_NS));
+                }
                 self.check_at = Some(now.plus(CHECK_INTERVAL_NS));
                 self.snapshot_scrub = scrub.clone().and_then(Result::ok);
             }

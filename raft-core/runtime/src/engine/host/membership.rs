@@ -16,7 +16,7 @@ use crate::{
         Level,
         network::{
             Network,
-            frame::{Control, Extension, Greeting},
+            frame::{Control, Extension, Greeting, Removal},
         },
     },
 };
@@ -38,11 +38,16 @@ pub(super) struct HostRecord {
     pub(super) replaced: Vec<Replaced>,
     /// Whether this host has ever been the only voter of a named group.
     pub(super) has_sole_voter: bool,
+    /// The latest removal of each node that operators have removed, oldest first.
+    pub(super) removals: Vec<Removal>,
 }
 
 impl HostRecord {
     pub(super) fn encode(&self) -> Bytes {
-        postcard::to_allocvec(self).unwrap_or_default().into()
+        let mut bytes = postcard::to_allocvec(self).unwrap_or_default();
+        // An empty list is left out, so that a cluster without certificates stores nothing for them.
+        bytes.pop_if(|_| self.removals.is_empty());
+        bytes.into()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
@@ -67,6 +72,7 @@ impl Host {
         self.advance_bootstrap(now)?;
         self.advance_repairs(now, network);
         self.learn_of_recoveries();
+        self.exchange_removals(now, network);
         let (me, configuration) =
             (self.node().id(), self.node().configuration_in_force_ref().clone());
         let members: BTreeSet<NodeId> = configuration.members().into_iter().collect();

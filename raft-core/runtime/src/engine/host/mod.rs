@@ -1,5 +1,6 @@
 //! The server side of an engine: a group, its data directory, and its peers and clients.
 
+mod access;
 mod addresses;
 mod bootstrap;
 mod connections;
@@ -8,8 +9,10 @@ mod groups;
 mod leadership;
 mod membership;
 mod messages;
+mod metrics;
 mod peers;
 mod rebuild;
+mod removals;
 mod repair;
 mod replaced;
 mod report;
@@ -36,10 +39,11 @@ use self::{
     leadership::LeadershipEvents,
     membership::HostRecord,
     messages::Messages,
+    metrics::{Counters, Latencies},
     peers::{Lane, Peers},
     rebuild::DamagedPeers,
+    removals::Removals,
     repair::Repair,
-    report::Counters,
 };
 use super::{
     Action, Completion, ConnectionId, Level, Observer, Work,
@@ -85,6 +89,7 @@ pub(super) struct Host {
     has_warned_of_disk: bool,
     repair: Repair,
     damaged: DamagedPeers,
+    removals: Removals,
     /// The progress that each follower has acknowledged while this node was the leader.
     acknowledged: BTreeMap<NodeId, Acknowledged>,
     /// The commit index at which `acknowledged` was last updated.
@@ -107,7 +112,10 @@ pub(super) struct Host {
     leadership: LeadershipEvents,
     observer: Option<Box<dyn Observer>>,
     counters: Counters,
+    latencies: Latencies,
     metrics_prefix: String,
+    /// When this server's certificate expires, in seconds since 1970.
+    pub(super) certificate_expiry: Option<u64>,
     phase: Phase,
     failure: Option<Error>,
     work_in_flight: usize,
@@ -201,6 +209,9 @@ impl Host {
         if mem::replace(&mut self.noted_commit, self.group.node().commit()) != self.noted_commit {
             self.note_acknowledged();
         }
+        self.latencies.update(now, self.group.node());
+        self.counters.note_leader(self.group.node());
+        self.close_revoked(now, network);
         self.peers.dial(now, network, &self.addresses);
         self.turn_groups(now, network);
         while let Some(work) = self.disk.poll(now, self.group.newest_snapshot()) {
@@ -293,7 +304,7 @@ impl Host {
                 batches.into_iter().for_each(|(_, batch)| self.group.on_saved(now, batch))
             }
             DiskDone::Read(input) => _ = self.group.step(now, input),
-            DiskDone::Checked(has_room, scrub) => {
+            DiskDone::Checked(has_room, scrub, _) => {
                 self.corrupt_snapshot = scrub.and_then(Result::err);
                 self.on_disk_checked(now, !has_room);
             }

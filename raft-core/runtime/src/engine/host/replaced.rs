@@ -46,8 +46,9 @@ impl Replaced {
         members: &raft_core::Configuration,
     ) -> bytes::Bytes {
         let record = record.and_then(super::HostRecord::decode);
-        let super::HostRecord { mut addresses, replicates_addresses, mut replaced, .. } =
-            record.unwrap_or_default();
+        let super::HostRecord {
+            mut addresses, replicates_addresses, mut replaced, removals, ..
+        } = record.unwrap_or_default();
         addresses.retain(|node, _| members.is_member(*node));
         replaced.retain(|it| it.cluster != self.cluster);
         replaced.push(self.clone());
@@ -57,6 +58,7 @@ impl Replaced {
             replicates_addresses,
             is_voter: true,
             replaced,
+            removals,
             ..Default::default()
         };
         record.encode()

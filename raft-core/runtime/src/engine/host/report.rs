@@ -1,55 +1,32 @@
-//! A server's health, status and metrics, and the HTTP pages for them.
+//! A server's health and status, and its HTTP pages.
 
-use std::fmt::Write;
-
-use raft_core::{Lifecycle, Membership, Node, driver::Figure};
+use raft_core::{Instant, Lifecycle, Membership, Node, Role, Stall};
 
 use super::{Host, repair::OPTIONS};
-use crate::{
-    FailedEntry, Health, NodeStatus,
-    engine::{group::Group, network::FailureKind},
-};
+use crate::{FailedEntry, Health, NodeStatus, engine::group::Group};
 
-/// The counts of events that the core's `Server` does not see.
-#[derive(Default)]
-pub(super) struct Counters {
-    pub(super) invalid_frames: u64,
-    pub(super) rejected_messages: u64,
-    garbage: u64,
-    slow: u64,
-    unauthenticated: u64,
-    foreign: u64,
-    excess: u64,
-}
-
-impl Counters {
-    /// Counts a failed connection, and returns whether it deserves a log line. The first failures of
-    /// each kind do, and ever fewer after that.
-    pub(super) fn count_failure(&mut self, kind: FailureKind) -> bool {
-        let count = match kind {
-            FailureKind::Ended => return false,
-            FailureKind::Garbage => &mut self.garbage,
-            FailureKind::Slow => &mut self.slow,
-            FailureKind::Unauthenticated => &mut self.unauthenticated,
-            FailureKind::Foreign => &mut self.foreign,
-            FailureKind::Excess => &mut self.excess,
-        };
-        *count += 1;
-        *count <= 4 || count.is_power_of_two()
-    }
-}
+/// The number of maximum election timeouts after which a pending write counts as a stalled disk.
+const WRITE_TIMEOUTS: u64 = 3;
+/// The number of maximum election timeouts after which a follower counts as cut off. The core's own
+/// limit is far longer, because it is meant for stale reads.
+const CONTACT_TIMEOUTS: u64 = 2;
 
 fn health_of(node: &Node, is_disk_low: bool) -> Health {
-    let health = node.status().health();
+    let status = node.status();
+    let (health, is_installing) = (status.health(), status.installing_since.is_some());
     if node.lifecycle() != Lifecycle::Running || node.apply_halted().is_some() {
         Health::Failed
     } else if !node.configuration_in_force_ref().is_member(node.id())
         || node.membership() == Membership::Removed
     {
         Health::NotMember
-    } else if !health.live {
+    } else if status.stall == Some(Stall::Disk)
+        || status.stall == Some(Stall::Machine) && !is_installing
+    {
+        Health::Stalled
+    } else if health.stale || status.leader.is_none() {
         Health::NoLeader
-    } else if health.lagging {
+    } else if health.lagging || is_installing {
         Health::CatchingUp
     } else if is_disk_low {
         Health::DiskLow
@@ -77,7 +54,7 @@ pub(super) fn status_of(group: &dyn Group, is_disk_low: bool) -> NodeStatus {
 }
 
 impl Host {
-    fn health(&self) -> Health {
+    pub(super) fn health(&self, now: Instant) -> Health {
         if self.repair.is_stand_in || self.repair.has_next_step() {
             Health::Damaged
         } else if self.is_repairing() {
@@ -85,8 +62,27 @@ impl Host {
         } else if self.is_other_disk_member() {
             Health::NotMember
         } else {
-            health_of(self.node(), self.is_disk_low)
+            match health_of(self.node(), self.is_disk_low) {
+                health @ (Health::Failed | Health::NotMember | Health::Stalled) => health,
+                _ if self.disk.saving_ns(now) > self.timeouts_ns(WRITE_TIMEOUTS) => Health::Stalled,
+                _ if !self.has_leader(now) => Health::NoLeader,
+                health => health,
+            }
         }
+    }
+
+    /// Returns whether this node is in contact with a leader or, as the leader, with a majority.
+    pub(super) fn has_leader(&self, now: Instant) -> bool {
+        let status = self.node().status();
+        let is_recent = |at| now.since(at) <= self.timeouts_ns(CONTACT_TIMEOUTS);
+        match status.role {
+            Role::Leader => !status.health().stale,
+            _ => status.leader.is_some() && status.contact.is_some_and(is_recent),
+        }
+    }
+
+    fn timeouts_ns(&self, count: u64) -> u64 {
+        self.node().options().election_max_ns.saturating_mul(count)
     }
 
     /// Describes the damage of this server and of its peers, with the options while a repair waits.
@@ -101,104 +97,29 @@ impl Host {
         (!lines.is_empty()).then(|| lines.join("; ") + &options)
     }
 
-    pub(super) fn status(&self) -> NodeStatus {
+    pub(super) fn status(&self, now: Instant) -> NodeStatus {
         let (mut status, damage) =
             (status_of(self.group.as_ref(), self.is_disk_low), self.damage_report());
         status.summary.extend(damage.as_ref().map(|damage| format!("; {damage}")));
-        NodeStatus { health: Some(self.health()), damage, ..status }
+        NodeStatus { health: Some(self.health(now)), damage, ..status }
     }
 
-    pub(in crate::engine) fn figures(&self) -> Vec<Figure> {
-        let counters = &self.counters;
-        let mut figures = self.group.figures();
-        for figure in &mut figures {
-            match figure.name {
-                "refused_frames" => figure.value += counters.invalid_frames,
-                "refused_messages" => figure.value += counters.rejected_messages,
-                "disk_low" => figure.value = self.is_disk_low.into(),
-                _ => {}
+    /// Returns the HTTP response for a probe or for the metrics.
+    pub(super) fn http_response(&self, now: Instant, path: &str) -> String {
+        let probe = |passes: fn(Health) -> bool| match self.health(now) {
+            health if passes(health) => ("200 OK", format!("{health}\n")),
+            health => {
+                let damage = self.damage_report().map_or_else(String::new, |damage| damage + "\n");
+                ("503 Service Unavailable", format!("{health}\n{damage}"))
             }
-        }
-        let gauge = |name, help, value| Figure { name, help, grows: false, value };
-        let counter = |name, help, value| Figure { name, help, grows: true, value };
-        let connections =
-            self.clients.len() + self.handshakes.len() + self.peers.visitors().count();
-        figures.extend([
-            gauge(
-                "ready",
-                "1 while this node can serve requests.",
-                (self.health() == Health::Ready).into(),
-            ),
-            gauge(
-                "damaged",
-                "1 from the discovery of corrupt data until its repair is complete.",
-                self.is_repairing().into(),
-            ),
-            gauge(
-                "connections",
-                "Connections that others have open to this node.",
-                connections as u64,
-            ),
-            counter("batches", "Writes to the log, each with one sync.", self.disk.saves),
-            counter(
-                "disk_microseconds",
-                "Time spent on writes to the log.",
-                self.disk.save_time_ns / 1_000,
-            ),
-            counter(
-                "dropped_frames",
-                "Messages to other nodes that no connection could take.",
-                self.messages.dropped,
-            ),
-            counter(
-                "garbage_connections",
-                "Connections that did not follow the protocol.",
-                counters.garbage,
-            ),
-            counter(
-                "slow_connections",
-                "Connections that stopped sending or reading.",
-                counters.slow,
-            ),
-            counter(
-                "stranger_connections",
-                "Connections without a valid certificate.",
-                counters.unauthenticated,
-            ),
-            counter(
-                "foreign_connections",
-                "Connections with another cluster or node.",
-                counters.foreign,
-            ),
-            counter(
-                "excess_connections",
-                "Connections that were rejected at a limit.",
-                counters.excess,
-            ),
-        ]);
-        figures.extend(self.groups().into_iter().flat_map(|groups| groups.figures()));
-        figures
-    }
-
-    /// Returns the HTTP response for `/health`, or the metrics in the text format of Prometheus for
-    /// any other path.
-    pub(super) fn http_response(&self, path: &str) -> String {
-        let (mut status, mut body) = ("200 OK", String::new());
-        if path == "/health" {
-            let health = self.health();
-            body = format!("{health}\n");
-            if health != Health::Ready {
-                status = "503 Service Unavailable";
-                body.extend(self.damage_report().map(|damage| damage + "\n"));
-            }
-        } else {
-            for Figure { name, help, grows, value } in self.figures() {
-                let name = format!("{}_{name}", self.metrics_prefix);
-                let kind = if grows { "counter" } else { "gauge" };
-                let _infallible =
-                    writeln!(body, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}");
-            }
-        }
+        };
+        let (status, body) = match path {
+            "/livez" => probe(Health::is_live),
+            "/readyz" | "/health" => probe(Health::is_ready),
+            "/metrics" | "/" => ("200 OK", self.metrics_page(now, true)),
+            // A probe with a mistyped path must not pass.
+            _ => ("404 Not Found", "this port serves /livez, /readyz and /metrics\n".into()),
+        };
         format!(
             "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4\r\n\
              Content-Length: {}\r\nConnection: close\r\n\r\n{body}",

@@ -8,7 +8,7 @@ use raft_core::{
 use rand::Rng;
 
 use super::{
-    Addresses, Disk, Host, HostRecord, Messages, PendingBootstrap, Phase, Repair,
+    Addresses, Disk, Host, HostRecord, Messages, PendingBootstrap, Phase, Removals, Repair,
     repair::blank_disk,
 };
 use crate::{
@@ -106,6 +106,7 @@ impl Host {
             has_warned_of_disk: false,
             repair,
             damaged: Default::default(),
+            removals: Removals::new(own.has_certificate.then_some(unix_ms)),
             acknowledged: Default::default(),
             noted_commit: Default::default(),
             corrupt_snapshot: None,
@@ -120,6 +121,8 @@ impl Host {
             leadership: Default::default(),
             observer: own.observer,
             counters: Default::default(),
+            latencies: Default::default(),
+            certificate_expiry: None,
             metrics_prefix: own.metrics_prefix,
             phase: Phase::Running,
             failure: None,

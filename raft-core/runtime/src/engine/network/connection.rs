@@ -9,7 +9,10 @@ use super::{
     frame::{self, Control, Greeting, HEADER_BYTES, PREFACE, kind},
     routed::ROUTE_BYTES,
 };
-use crate::{engine::Identity, util::earliest};
+use crate::{
+    engine::{Access, Identity},
+    util::earliest,
+};
 
 const SECOND_NS: u64 = 1_000_000_000;
 /// The time for an accepted connection's handshake, and the longest pause inside a frame.
@@ -122,6 +125,7 @@ pub(super) struct Connection {
     pub(super) owner: Owner,
     pub(super) address: String,
     pub(super) identity: Identity,
+    pub(super) access: Access,
     pub(super) watchdog: Watchdog,
     /// The bytes that the engine has not emitted yet.
     pub(super) output: Vec<u8>,
@@ -149,6 +153,7 @@ impl Connection {
             owner,
             address,
             identity: Identity::Unverified,
+            access: Access::Full,
             watchdog: Watchdog::default(),
             output: Vec::new(),
             unsent_bytes: 0,

@@ -127,6 +127,17 @@ pub(in crate::engine) enum Control {
     Rebuild(Incarnation, Option<Seat>),
     /// Asks the leader for an entry after this index, at which the sender can take a snapshot.
     NeedsEntryAfter(LogIndex),
+    /// Lists some of the nodes that operators have removed.
+    Removed(Vec<Removal>),
+}
+
+/// An operator's removal of a node, which revokes the certificates that the node had until then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Removal {
+    pub(in crate::engine) node: NodeId,
+    /// The removed disk. The removal has no effect while a configuration still lists that disk.
+    pub(in crate::engine) incarnation: Incarnation,
+    pub(in crate::engine) unix_ms: u64,
 }
 
 /// An administrative request for which the core's protocol has no frame.

@@ -17,7 +17,7 @@ use self::{
     connection::Connection,
     frame::{Greeting, PREFACE},
 };
-use super::{Action, ConnectionId, Identity, Settings};
+use super::{Access, Action, ConnectionId, Identity, Settings};
 use crate::util::nanos;
 
 /// The maximum number of frames of the largest size that may wait on one connection.
@@ -86,6 +86,16 @@ impl Network {
 
     pub(super) fn identity(&self, id: ConnectionId) -> Option<Identity> {
         self.connections.get(&id).map(|connection| connection.identity)
+    }
+
+    pub(super) fn access(&self, id: ConnectionId) -> Option<Access> {
+        self.connections.get(&id).map(|connection| connection.access)
+    }
+
+    pub(super) fn restrict(&mut self, id: ConnectionId, access: Access) {
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.access = access;
+        }
     }
 
     pub(super) fn dial(

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::frame::{self, HEADER_BYTES, kind, write_frame};
 
 /// The number of bytes by which a [`Route`] lengthens the body of a frame.
-pub(super) const ROUTE_BYTES: usize = 16 + HEADER_BYTES;
+pub(in crate::engine) const ROUTE_BYTES: usize = 16 + HEADER_BYTES;
 
 /// The address of a frame that belongs to a named group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

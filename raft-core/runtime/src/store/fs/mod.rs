@@ -50,6 +50,11 @@ pub trait Fs: Debug + Send + Sync {
     /// Returns the number of bytes that can still be written.
     fn free_bytes(&self) -> io::Result<u64>;
 
+    /// Returns the total size of the files, for the server's metrics. The default is `None`.
+    fn used_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Locks the directory. Fails with [`io::ErrorKind::WouldBlock`] if it is locked already.
     fn lock(&self) -> io::Result<FsLock>;
 

@@ -106,6 +106,11 @@ impl Fs for OsFs {
         fs4::available_space(&self.dir)
     }
 
+    fn used_bytes(&self) -> Option<u64> {
+        let files = fs::read_dir(&self.dir).ok()?.filter_map(|file| file.ok()?.metadata().ok());
+        Some(files.filter(fs::Metadata::is_file).map(|file| file.len()).sum())
+    }
+
     fn lock(&self) -> io::Result<FsLock> {
         let mut files = Vec::new();
         if cfg!(unix) {

@@ -1,71 +1,107 @@
 //! Mutual TLS over TCP.
 
+#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "this is never simulated")]
+
 mod create;
+mod keys;
 mod pem;
+mod reload;
+mod x509;
 
 use std::{
-    fmt, fs,
+    fmt,
     io::{self, ErrorKind, IoSlice},
-    path::Path,
+    path::{Path, PathBuf},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::SystemTime,
 };
 
-pub use create::create_certificates;
+pub use create::{Certificates, create_certificates};
 use raft_core::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{
     TlsAcceptor, TlsConnector, TlsStream,
     rustls::{
-        self, ClientConfig, RootCertStore, ServerConfig,
+        self, AlertDescription, ClientConfig, ServerConfig,
         crypto::CryptoProvider,
-        pki_types::{CertificateDer, ServerName, UnixTime},
-        server::WebPkiClientVerifier,
+        pki_types::{CertificateDer, ServerName},
     },
 };
-use webpki::EndEntityCert;
 
-use super::{Connecting, Connection, Identity, Listener, Stream, Tcp, Transport};
+use self::{keys::Keys, reload::Current};
+use super::{Access, Connecting, Connection, Identity, Listener, Stream, Tcp, Transport};
 use crate::{Error, Result};
-
-/// The name that all nodes have, for clients that do not know which node they are calling.
-const SERVER_NAME: &str = "server.kv";
 
 /// Mutual TLS 1.3 over TCP.
 ///
-/// Each process has an identity file in PEM format, with its private key, its certificate and the
-/// certificates of the authority, in any order. [`create_certificates`] creates such files.
+/// Each process has an identity in PEM format: its private key, its certificate and the
+/// certificates of the authority, in any order and in one file or several. [`Certificates`] creates
+/// such files.
 ///
 /// Every certificate that the authority has signed admits a client. The certificate of node 1 must
-/// have the DNS names `n1.kv` and `server.kv`; host names are not checked. The file's self-signed
-/// certificates are the trusted authorities. To trust only an intermediate authority, leave its
-/// root out of the file.
+/// have the DNS names `n1.kv` and `server.kv`; host names are not checked. Further names can limit
+/// its [`Access`]. The self-signed certificates of an identity are the trusted authorities. To trust
+/// only an intermediate authority, leave its root out. `docs/OPERATIONS.md` has the details.
 #[derive(Clone)]
-pub struct Tls {
-    identity: Identity,
-    connector: TlsConnector,
-    acceptor: TlsAcceptor,
-}
+pub struct Tls(Arc<Current>);
 
 impl Tls {
-    /// Reads an identity file.
+    /// Reads an identity file, and reloads it like [`Tls::from_files`]. If no file has the name
+    /// `path`, it is taken as a list of files that are separated by commas.
     ///
     /// # Errors
     /// Returns an error if the file cannot be read, is incomplete, or has a certificate that its
     /// own authority would reject, for example an expired one.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self> {
-        let name = format!("the identity file {}", path.as_ref().display());
-        let pem = fs::read(path).map_err(|error| Error::io(format!("read {name}"), error))?;
-        Self::parse(&pem).map_err(|why| unusable(&name, &why))
+        let path = path.as_ref();
+        match path.to_str().filter(|_| !path.exists()) {
+            Some(list) => Self::from_files(list.split(',')),
+            None => Self::from_files([path]),
+        }
     }
 
-    /// Parses the contents of an identity file.
+    /// Reads an identity from several files, such as a key, a certificate and an authority.
+    ///
+    /// A thread reloads the files within about a second of a change, and the transport then closes
+    /// the connections whose other end is no longer trusted. If the new files cannot be used, the
+    /// thread logs the reason and the earlier identity stays. It also logs a warning every hour
+    /// during the last 30 days of the certificate.
+    ///
+    /// # Errors
+    /// Returns an error in the same cases as [`Tls::from_file`].
+    pub fn from_files(paths: impl IntoIterator<Item = impl Into<PathBuf>>) -> Result<Self> {
+        let paths: Vec<PathBuf> = paths.into_iter().map(Into::into).collect();
+        let names: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
+        let (name, text) =
+            (format!("the identity file {}", names.join(",")), reload::read(&paths)?);
+        let tls = Self::parse(&name, &text)?;
+        reload::follow(&tls.0, name, paths, text).map(|()| tls)
+    }
+
+    /// Parses the contents of an identity file. Such an identity is never reloaded.
     ///
     /// # Errors
     /// Returns an error in the same cases as [`Tls::from_file`].
     pub fn from_pem(pem: impl AsRef<[u8]>) -> Result<Self> {
-        Self::parse(pem.as_ref()).map_err(|why| unusable("the identity", &why))
+        Self::parse("the identity", &pem::decode(pem.as_ref()))
+    }
+
+    /// Returns the current configuration of `rustls`, for serving another protocol such as HTTPS.
+    /// It requires a client certificate. Call this for each connection, so that reloads take effect.
+    ///
+    /// [`Transport::handshake`] is simpler if you need no access to `rustls`.
+    #[must_use]
+    pub fn server_config(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.0.keys().server)
+    }
+
+    /// Returns the identity and the access that a peer's certificate states, given its DER encoding.
+    /// A handshake must have verified the certificate.
+    #[must_use]
+    pub fn peer(certificate: &[u8]) -> (Identity, Access) {
+        x509::holder(&CertificateDer::from(certificate))
     }
 
     /// Returns the configurations of `rustls`, for the blocking sockets of `raft-kv`. This method is
@@ -73,45 +109,23 @@ impl Tls {
     #[doc(hidden)]
     #[must_use]
     pub fn rustls_configs(&self) -> (Arc<ClientConfig>, Arc<ServerConfig>) {
-        (Arc::clone(self.connector.config()), Arc::clone(self.acceptor.config()))
+        (Arc::clone(&self.0.keys().client), self.server_config())
     }
 
-    fn parse(pem: &[u8]) -> Result<Self, Problem> {
-        let pem::Contents { key, own, others } = pem::parse(pem)?;
-        if others.is_empty() {
-            return Err("it has no certificate of an authority besides its own".into());
-        }
-        let (mut trusted, mut chain): (Vec<_>, Vec<_>) =
-            others.into_iter().partition(is_self_issued);
-        if trusted.is_empty() {
-            trusted = chain.clone();
-        }
-        let mut roots = RootCertStore::empty();
-        trusted.into_iter().try_for_each(|root| roots.add(root))?;
-        let (roots, provider) = (Arc::new(roots), Arc::new(provider()));
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
-        verifier.verify_client_cert(&own, &chain, UnixTime::now())?;
-        let identity = identity_of(&own);
-        chain.insert(0, own);
+    fn parse(name: &str, text: &str) -> Result<Self> {
+        Ok(Self(Current::new(Keys::parse(text).map_err(|why| unusable(name, &why))?)))
+    }
 
-        let mut server = ServerConfig::builder_with_provider(provider.clone())
-            .with_safe_default_protocol_versions()?
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(chain.clone(), key.clone_key())?;
-        // Connections are long-lived, so resumption is not worth its state.
-        server.send_tls13_tickets = 0;
-        let client = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_client_auth_cert(chain, key)?;
-        Ok(Self { identity, connector: Arc::new(client).into(), acceptor: Arc::new(server).into() })
+    /// Returns the keys for a handshake, and the means to check its peer again after a reload.
+    fn begin(&self, name: Option<ServerName<'static>>) -> (Arc<Keys>, Trust) {
+        let trust = Trust { current: Arc::clone(&self.0), generation: self.0.generation(), name };
+        (self.0.keys(), trust)
     }
 }
 
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tls").field("identity", &self.identity).finish_non_exhaustive()
+        f.debug_struct("Tls").field("identity", &self.identity()).finish_non_exhaustive()
     }
 }
 
@@ -121,21 +135,28 @@ impl Transport for Tls {
     }
 
     fn connect(&self, address: &str, node: Option<NodeId>) -> Connecting {
-        let (connector, connecting) = (self.connector.clone(), Tcp.connect(address, node));
-        let name = ServerName::try_from(node.map_or_else(|| SERVER_NAME.into(), name_of));
+        let (tls, connecting) = (self.clone(), Tcp.connect(address, node));
+        let name = node.map_or_else(|| x509::SERVER_NAME.into(), x509::name_of);
         Box::pin(async move {
-            let (name, plain) = (name.map_err(io::Error::other)?, connecting.await?);
-            secured(connector.connect(name, plain.stream).await.map_err(explain)?.into())
+            let name = ServerName::try_from(name).map_err(io::Error::other)?;
+            let (plain, (keys, trust)) = (connecting.await?, tls.begin(Some(name.clone())));
+            let stream = TlsConnector::from(Arc::clone(&keys.client)).connect(name, plain.stream);
+            secured(stream.await.map_err(explain)?.into(), trust)
         })
     }
 
     fn handshake(&self, plain: Connection) -> Connecting {
-        let accepting = self.acceptor.accept(plain.stream);
-        Box::pin(async move { secured(accepting.await.map_err(explain)?.into()) })
+        let (keys, trust) = self.begin(None);
+        let accepting = TlsAcceptor::from(Arc::clone(&keys.server)).accept(plain.stream);
+        Box::pin(async move { secured(accepting.await.map_err(explain)?.into(), trust) })
     }
 
     fn identity(&self) -> Identity {
-        self.identity
+        self.0.keys().identity
+    }
+
+    fn expires_at(&self) -> Option<SystemTime> {
+        Some(self.0.keys().expires_at)
     }
 
     fn check_address(&self, address: &str) -> io::Result<()> {
@@ -158,48 +179,61 @@ fn provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 
-fn is_self_issued(certificate: &CertificateDer<'_>) -> bool {
-    EndEntityCert::try_from(certificate).is_ok_and(|parsed| parsed.issuer() == parsed.subject())
-}
-
-fn name_of(node: NodeId) -> String {
-    format!("n{}.kv", node.0)
-}
-
-/// Returns the identity that a verified certificate proves.
-fn identity_of(certificate: &CertificateDer<'_>) -> Identity {
-    let node_of = |name: &str| {
-        let node = NodeId(name.get(1..)?.split_once('.')?.0.parse().ok()?);
-        name.eq_ignore_ascii_case(&name_of(node)).then_some(node)
-    };
-    let parsed = EndEntityCert::try_from(certificate).ok();
-    let node = parsed.and_then(|parsed| parsed.valid_dns_names().find_map(node_of));
-    node.map_or(Identity::Client, Identity::Node)
-}
-
-fn secured(stream: TlsStream<Box<dyn Stream>>) -> io::Result<Connection> {
+fn secured(stream: TlsStream<Box<dyn Stream>>, trust: Trust) -> io::Result<Connection> {
     let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() else {
         return Err(io::Error::new(ErrorKind::PermissionDenied, "the peer has no certificate"));
     };
-    let identity = identity_of(certificate);
-    Ok(Connection::new(Secured(stream), identity))
+    let (identity, access) = x509::holder(certificate);
+    Ok(Connection { access, ..Connection::new(Secured(stream, trust), identity) })
 }
 
 /// Turns an error of the TLS protocol into `PermissionDenied` with the next step.
 fn explain(error: io::Error) -> io::Error {
-    let Some(cause) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>())
-    else {
-        return error;
+    let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()).cloned();
+    cause.map_or(error, denied)
+}
+
+fn denied(cause: rustls::Error) -> io::Error {
+    let cause = match cause {
+        rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => {
+            "the other end reports that the certificate of this process has expired".into()
+        }
+        rustls::Error::AlertReceived(_) => "the other end has rejected the handshake".into(),
+        rustls::Error::InvalidMessage(_) => "the other end does not use TLS".into(),
+        cause => keys::explain(cause),
     };
     let why = format!(
-        "TLS failed: {cause}. Check that both ends use certificates of the same authority (--certs)"
+        "TLS failed: {cause}. Check that both ends use valid certificates of the same authority \
+         (--certs)"
     );
     io::Error::new(ErrorKind::PermissionDenied, why)
 }
 
+/// The generation of the keys under which the peer of a connection was last verified.
+struct Trust {
+    current: Arc<Current>,
+    generation: u64,
+    /// The name of the peer, if it is the server.
+    name: Option<ServerName<'static>>,
+}
+
 /// A TLS stream that explains its errors. In TLS 1.3, a client learns only from its first read that
 /// the server has rejected its certificate.
-struct Secured(TlsStream<Box<dyn Stream>>);
+struct Secured(TlsStream<Box<dyn Stream>>, Trust);
+
+impl Secured {
+    /// Fails if a reload has withdrawn the trust in the peer.
+    fn check_trust(&mut self) -> io::Result<()> {
+        let Self(stream, Trust { current, generation, name }) = self;
+        let newest = current.generation();
+        if *generation != newest {
+            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+            current.keys().verify(chain, name.as_ref()).map_err(denied)?;
+            *generation = newest;
+        }
+        Ok(())
+    }
+}
 
 impl AsyncRead for Secured {
     fn poll_read(
@@ -207,6 +241,7 @@ impl AsyncRead for Secured {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.check_trust()?;
         Pin::new(&mut self.0).poll_read(context, buffer).map(|result| match result {
             // Frames carry their length, so an end without a TLS notification truncates nothing
             // unnoticed.
@@ -222,6 +257,7 @@ impl AsyncWrite for Secured {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.check_trust()?;
         Pin::new(&mut self.0).poll_write(context, bytes)
     }
 
@@ -230,6 +266,7 @@ impl AsyncWrite for Secured {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_trust()?;
         Pin::new(&mut self.0).poll_write_vectored(context, slices)
     }
 

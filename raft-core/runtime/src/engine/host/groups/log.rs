@@ -113,9 +113,8 @@ impl Io<'_> {
         let log = &mut self.shared.log;
         match done {
             Done::Saved(..) => {
-                self.disk.saves += 1;
-                self.disk.save_time_ns +=
-                    log.saving_since.take().map_or(0, |at| self.now.since(at));
+                let took_ns = log.saving_since.take().map_or(0, |at| self.now.since(at));
+                self.disk.saves.observe(took_ns, 1);
             }
             Done::Cleared(_) => log.is_clearing = false,
             Done::Loaded(_) | Done::Started(..) | Done::Read(..) | Done::Dropped(_) => {}

@@ -1,0 +1,127 @@
+//! Keeps a client with [`Access::Client`](crate::Access) from administering the cluster.
+
+use bytes::BytesMut;
+use raft_core::{
+    Instant,
+    client::{
+        Answer, Never, Tag,
+        protocol::{Frame, Operate, Operated},
+    },
+};
+
+use super::Host;
+use crate::engine::{
+    Command, CommandReply, ConnectionId, Level,
+    network::{
+        Failure, Network,
+        frame::{self, Control, UntypedFrame, kind},
+        routed::{ROUTE_BYTES, Route},
+    },
+};
+
+/// The variant numbers of `Request` and `Write` in `docs/WIRE.md`.
+mod variant {
+    pub(super) const WRITE: u32 = 0;
+    pub(super) const CHANGE: u32 = 4;
+    /// `Read`, `Watch`, `Unwatch`, `CheckWatches` and `Members`.
+    pub(super) const READS: [u32; 5] = [1, 2, 3, 5, 6];
+    /// The last of the writes `Run`, `InSession`, `Open`, `KeepAlive` and `Close`.
+    pub(super) const CLOSE: u32 = 4;
+}
+
+/// Returns the variant number of the request in an `Ask` frame, and the bytes after it.
+fn request_head(frame: &[u8]) -> Option<(u32, &[u8])> {
+    let (Some(kind::ASK), body) = frame::split(frame) else { return None };
+    let ((_, variant), rest): ((Tag, u32), _) = postcard::take_from_bytes(body).ok()?;
+    Some((variant, rest))
+}
+
+/// Returns whether `frame` asks for a change of membership or settings.
+pub(super) fn is_change(frame: &[u8]) -> bool {
+    matches!(request_head(frame), Some((variant::CHANGE, _)))
+}
+
+/// Lists the requests that are allowed, so that any new kind is administrative by default.
+fn is_for_all(frame: &[u8]) -> bool {
+    match (frame::split(frame), request_head(frame)) {
+        (_, Some((variant::WRITE, write))) => {
+            postcard::from_bytes(write).is_ok_and(|write: u32| write <= variant::CLOSE)
+        }
+        (_, Some((request, _))) => variant::READS.contains(&request),
+        ((Some(kind::OPERATE), body), _) => {
+            let operation = postcard::from_bytes::<(u64, Operate)>(body);
+            matches!(operation, Ok((_, Operate::Status | Operate::Disk(_))))
+        }
+        ((Some(kind::CONTROL), body), _) => {
+            matches!(Control::decode(body), Some(Control::Command(_, Command::Status)))
+        }
+        _ => false,
+    }
+}
+
+/// Returns the response that rejects the request `frame`, or `None` if it is not a request.
+fn rejection(frame: &[u8], never: Never) -> Option<Vec<u8>> {
+    let why = || Never::Forbidden.to_string();
+    let response: UntypedFrame = match frame::split(frame) {
+        (Some(kind::CONTROL), body) => {
+            let Control::Command(number, _) = Control::decode(body)? else { return None };
+            return Some(Control::Reply(number, CommandReply::Declined(why())).encode());
+        }
+        (Some(kind::OPERATE), body) => {
+            Frame::Operated(postcard::from_bytes(body).ok()?, Operated::Refused(why()).into())
+        }
+        _ => Frame::Answer(frame::tag(frame, kind::ASK)?, Answer::Never(never).into()),
+    };
+    response.encode(usize::MAX).ok()
+}
+
+impl Host {
+    /// Returns whether every client may send `frame`.
+    pub(super) fn is_for_all(&self, frame: &[u8]) -> bool {
+        let start = if self.is_routed(frame) { ROUTE_BYTES } else { 0 };
+        frame.get(start..).is_some_and(is_for_all)
+    }
+
+    /// Responds to an administrative request from a client that may not make it.
+    pub(super) fn forbid(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        mut frame: BytesMut,
+    ) -> Result<(), Failure> {
+        // A client that predates the runtime could not decode the reason, and would keep retrying.
+        let is_extended = self.clients.get(&connection) == Some(&true);
+        let never = if is_extended { Never::Forbidden } else { Never::Unwritable };
+        let route = Route::take(&mut frame);
+        let response = rejection(&frame, never)
+            .ok_or_else(|| Failure::garbage("a client sent a frame that is not a request"))?;
+        network.respond(now, connection, &route.map(|it| it.wrap(&response)).unwrap_or(response));
+        self.counters.forbidden += 1;
+        if self.counters.forbidden <= 4 || self.counters.forbidden.is_power_of_two() {
+            let line = "rejected an administrative request, because the client's certificate was \
+                        not issued for administration";
+            self.log(Level::Warn, line.into());
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::client::{CallId, Request};
+
+    use super::*;
+
+    #[test]
+    fn an_unusual_encoding_does_not_hide_a_change() {
+        let tag = Tag { call: CallId(1), attempt: 1 };
+        let members = UntypedFrame::Ask(tag, Request::Members.into()).encode(99).unwrap();
+        assert!(is_for_all(&members));
+        let (_, head) = members.split_last().unwrap();
+        // A varint may have needless bytes, in the variant of a request or a write, or in the kind.
+        assert!(!is_for_all(&[head, &[0x84, 0]].concat()));
+        assert!(!is_for_all(&[head, &[0x80, 0, 0x85, 0]].concat()));
+        assert!(!is_for_all(&[&[0x84], &members[1..]].concat()));
+    }
+}

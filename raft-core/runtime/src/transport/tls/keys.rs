@@ -1,0 +1,131 @@
+//! The verified contents of an identity file.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use tokio_rustls::rustls::{
+    self, CertificateError, ClientConfig, RootCertStore, ServerConfig,
+    client::{WebPkiServerVerifier, danger::ServerCertVerifier},
+    pki_types::{CertificateDer, ServerName, UnixTime},
+    server::{WebPkiClientVerifier, danger::ClientCertVerifier},
+};
+
+use super::{Problem, pem, provider, x509};
+use crate::Identity;
+
+pub(super) struct Keys {
+    pub(super) identity: Identity,
+    /// When the certificate or one of its issuers expires.
+    pub(super) expires_at: SystemTime,
+    pub(super) client: Arc<ClientConfig>,
+    pub(super) server: Arc<ServerConfig>,
+    /// The own certificate, followed by those of intermediate authorities.
+    pub(super) chain: Vec<CertificateDer<'static>>,
+    verifiers: (Arc<dyn ClientCertVerifier>, Arc<WebPkiServerVerifier>),
+}
+
+impl Keys {
+    pub(super) fn parse(text: &str) -> Result<Self, Problem> {
+        let pem::Contents { key, own, others } = pem::parse(text)?;
+        if others.is_empty() {
+            return Err("it has no certificate of an authority besides its own".into());
+        }
+        let (mut trusted, mut chain): (Vec<_>, Vec<_>) =
+            others.iter().cloned().partition(x509::is_self_issued);
+        if trusted.is_empty() {
+            trusted = chain.clone();
+        }
+        let mut roots = RootCertStore::empty();
+        trusted.into_iter().try_for_each(|root| roots.add(root))?;
+        let (roots, provider) = (Arc::new(roots), Arc::new(provider()));
+        let of_clients =
+            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
+        let of_servers =
+            WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build()?;
+        of_clients.verify_client_cert(&own, &chain, UnixTime::now()).map_err(explain)?;
+        let (identity, expires_at) = (x509::holder(&own).0, expiry(&own, &others));
+        chain.insert(0, own);
+
+        let mut server = ServerConfig::builder_with_provider(provider.clone())
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(of_clients.clone())
+            .with_single_cert(chain.clone(), key.clone_key())?;
+        // Connections are long-lived, so resumption is not worth its state.
+        server.send_tls13_tickets = 0;
+        let client = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_webpki_verifier(of_servers.clone())
+            .with_client_auth_cert(chain.clone(), key)?;
+        let (client, server) = (Arc::new(client), Arc::new(server));
+        Ok(Self {
+            identity,
+            expires_at,
+            client,
+            server,
+            chain,
+            verifiers: (of_clients, of_servers),
+        })
+    }
+
+    /// Checks the chain of a client or, with its `name`, of a server.
+    pub(super) fn verify(
+        &self,
+        chain: &[CertificateDer<'_>],
+        name: Option<&ServerName<'_>>,
+    ) -> Result<(), rustls::Error> {
+        let (own, issuers) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
+        let ((of_clients, of_servers), now) = (&self.verifiers, UnixTime::now());
+        match name {
+            Some(name) => of_servers.verify_server_cert(own, issuers, name, &[], now).map(drop),
+            None => of_clients.verify_client_cert(own, issuers, now).map(drop),
+        }
+    }
+}
+
+/// Returns the earliest end of validity along the chain of `own`. If several certificates have an
+/// issuer's name, as during a rotation, the one that lasts longest counts.
+fn expiry(own: &CertificateDer<'_>, others: &[CertificateDer<'static>]) -> SystemTime {
+    let issuer_of = |certificate: &CertificateDer<'_>| {
+        let issuers = others.iter().filter(|issuer| x509::is_issued_by(certificate, issuer));
+        issuers.max_by_key(|issuer| x509::expiry(issuer))
+    };
+    let issuers = std::iter::successors(issuer_of(own), |it| issuer_of(it)).take(others.len());
+    let ends = issuers.filter_map(|issuer| x509::expiry(issuer)).chain(x509::expiry(own));
+    SystemTime::UNIX_EPOCH + ends.min().unwrap_or_default()
+}
+
+pub(super) fn date(time: SystemTime) -> impl std::fmt::Display {
+    humantime::format_rfc3339_seconds(time)
+}
+
+/// Describes why a certificate was rejected, because rustls prints many causes as debug text.
+pub(super) fn explain(error: rustls::Error) -> String {
+    use CertificateError as Cause;
+
+    let date = |at: &UnixTime| date(SystemTime::UNIX_EPOCH + Duration::from_secs(at.as_secs()));
+    let rustls::Error::InvalidCertificate(cause) = &error else { return error.to_string() };
+    match cause {
+        Cause::ExpiredContext { not_after, .. } => {
+            format!("the certificate expired at {}", date(not_after))
+        }
+        Cause::NotValidYetContext { not_before, .. } => {
+            format!("the certificate is not valid before {}; check the clock", date(not_before))
+        }
+        Cause::UnknownIssuer | Cause::BadSignature => {
+            "the certificate is not signed by a trusted authority, or an intermediate certificate \
+             is missing"
+                .into()
+        }
+        Cause::InvalidPurposeContext { .. } => {
+            "the certificate lacks an extended key usage: every certificate needs clientAuth, and \
+             that of a node also serverAuth"
+                .into()
+        }
+        Cause::NotValidForNameContext { expected, .. } => {
+            format!("the certificate lacks the name {}", expected.to_str())
+        }
+        _ => error.to_string(),
+    }
+}

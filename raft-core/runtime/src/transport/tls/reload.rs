@@ -1,0 +1,153 @@
+//! Follows the changes of identity files, and warns before their certificate expires.
+
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
+    thread,
+    time::{Duration, SystemTime},
+};
+
+use super::{
+    Problem,
+    keys::{Keys, date},
+    pem,
+};
+use crate::{Error, Result, util::lock};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The remaining lifetime below which a certificate gets warnings, and the time between them.
+const WARNING_PERIOD: Duration = Duration::from_secs(30 * 86_400);
+const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// The keys that a transport and its connections share.
+pub(super) struct Current {
+    keys: Mutex<Arc<Keys>>,
+    /// The number of reloads, which a connection can check without a lock.
+    generation: AtomicU64,
+}
+
+impl Current {
+    pub(super) fn new(keys: Keys) -> Arc<Self> {
+        Arc::new(Self { keys: Mutex::new(Arc::new(keys)), generation: AtomicU64::new(0) })
+    }
+
+    pub(super) fn keys(&self) -> Arc<Keys> {
+        Arc::clone(&lock(&self.keys))
+    }
+
+    pub(super) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    /// Switches to the keys in `text`, unless they would cut this process off from its cluster.
+    fn replace(&self, text: &str) -> Result<(), Problem> {
+        let (old, new) = (self.keys(), Keys::parse(text)?);
+        if new.identity != old.identity {
+            return Err("its certificate is for another node or client".into());
+        } else if new.verify(&old.chain, None).is_err() && old.verify(&new.chain, None).is_err() {
+            return Err(
+                "it is from another authority; docs/OPERATIONS.md has the steps to rotate \
+                        the authority"
+                    .into(),
+            );
+        }
+        *lock(&self.keys) = Arc::new(new);
+        self.generation.fetch_add(1, Ordering::Release);
+        Ok(())
+    }
+}
+
+/// Returns the joined text of the files.
+pub(super) fn read(paths: &[PathBuf]) -> Result<String> {
+    let read_one = |path: &Path| {
+        let mut bytes = Vec::new();
+        match File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 {
+            ..=FILE_BYTES_MAX => Ok(pem::decode(&bytes) + "\n"),
+            _ => Err(io::Error::other("it is larger than 1 MiB")),
+        }
+    };
+    let failed =
+        |path: &Path, why| Error::io(format!("read the identity file {}", path.display()), why);
+    paths.iter().map(|path| read_one(path).map_err(|why| failed(path, why))).collect()
+}
+
+/// Starts a thread that reloads `paths`, which now contain `text`, for as long as `current` is used.
+pub(super) fn follow(
+    current: &Arc<Current>,
+    name: String,
+    paths: Vec<PathBuf>,
+    text: String,
+) -> Result<()> {
+    // A pipe can be read only once, and the process may change its working directory.
+    let absolute = |path: &PathBuf| std::path::absolute(path).ok().filter(|it| it.is_file());
+    let paths = paths.iter().map(absolute).collect();
+    let (current, warn_at) = (Arc::downgrade(current), SystemTime::UNIX_EPOCH);
+    let follower =
+        Follower { name, paths, previous: text.clone(), loaded: text, problem: None, warn_at };
+    let thread = thread::Builder::new().name("raft-certs".into());
+    let spawned = thread.spawn(move || follower.run(&current));
+    spawned.map(drop).map_err(|why| Error::io("start the thread that reloads certificates", why))
+}
+
+struct Follower {
+    name: String,
+    paths: Option<Vec<PathBuf>>,
+    loaded: String,
+    /// The text at the previous poll.
+    previous: String,
+    /// The problem that was logged last.
+    problem: Option<String>,
+    warn_at: SystemTime,
+}
+
+impl Follower {
+    fn run(mut self, current: &Weak<Current>) {
+        loop {
+            thread::sleep(POLL_INTERVAL);
+            let Some(current) = current.upgrade() else { return };
+            let problem = self.reload(&current).err().map(|why| why.to_string());
+            if let Some(why) = problem.as_ref().filter(|_| problem != self.problem) {
+                let name = &self.name;
+                tracing::error!("cannot reload {name}, so the earlier certificate stays: {why}");
+            }
+            self.problem = problem;
+            self.warn(current.keys().expires_at);
+        }
+    }
+
+    fn reload(&mut self, current: &Current) -> Result<(), Problem> {
+        let Some(paths) = &self.paths else { return Ok(()) };
+        let text = read(paths)?;
+        // Files that are still being written differ from one poll to the next.
+        let is_settled = std::mem::replace(&mut self.previous, text.clone()) == text;
+        if is_settled && text != self.loaded {
+            current.replace(&text)?;
+            (self.loaded, self.warn_at) = (text, SystemTime::UNIX_EPOCH);
+            let expiry = date(current.keys().expires_at);
+            tracing::info!("reloaded {}; its certificate expires at {expiry}", self.name);
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, expires_at: SystemTime) {
+        let (now, name, expiry) = (SystemTime::now(), &self.name, date(expires_at));
+        if now < self.warn_at || now + WARNING_PERIOD < expires_at {
+            return;
+        }
+        self.warn_at = now + WARNING_INTERVAL;
+        if now < expires_at {
+            self.warn_at = self.warn_at.min(expires_at);
+            tracing::warn!("the certificate in {name} expires at {expiry}; renew it");
+        } else {
+            tracing::error!(
+                "the certificate in {name} expired at {expiry}, so new connections fail; renew it"
+            );
+        }
+    }
+}
