@@ -169,7 +169,7 @@ fn member_commands_report_their_results() {
     check(group.kv(&["member", "remove", "4"]), 0, &["n4 is out"]);
     group.servers.kill(four).unwrap();
     let (_, status) = group.kv(&["status"]);
-    assert_eq!(status.lines().take_while(|line| *line != "no members:").count(), 3, "{status}");
+    assert_eq!(status.lines().take_while(|line| line.starts_with("127.")).count(), 3, "{status}");
 }
 
 #[test]
