@@ -168,7 +168,12 @@ fn the_certificate_of_a_removed_node_is_revoked_everywhere() {
     cluster.stop(3);
     admin.transfer_to(4).wait().unwrap();
     admin.remove(4).wait().unwrap();
+    let stays = |peer: &str| cluster.servers[&1].metrics().wait().unwrap().contains(peer);
     wait_until("n4 knows", || cluster.servers[&4].health().wait().unwrap() == Health::NotMember);
+    wait_until("n4 is disconnected", || {
+        let servers = cluster.servers[&1].admin().status().wait().unwrap();
+        servers.iter().all(|server| server.id != NodeId(4)) && !stays("peer=\"4\"")
+    });
     cluster.await_rejection(1, &old);
     cluster.await_rejection(2, &old);
     assert!(connected.read(()).timeout(Duration::from_millis(300)).wait().is_err());

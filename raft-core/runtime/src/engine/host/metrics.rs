@@ -140,6 +140,8 @@ impl Host {
         let leader = node.leader_hint().filter(|_| self.has_leader(now));
         let others = node.configuration_in_force_ref().members();
         let others = others.into_iter().filter(|member| *member != node.id());
+        let followers =
+            node.peers().filter(|it| node.configuration_in_force_ref().is_member(it.peer));
         let is_connected = |peer: NodeId| self.peers.greeting(peer).is_some();
         [
             Metric::gauge(
@@ -171,7 +173,7 @@ impl Host {
             Metric::per_peer(
                 "peer_lag_entries",
                 "On the leader, the entries that the member has not acknowledged.",
-                node.peers().map(|peer| (peer.peer, node.last().index.since(peer.matched))),
+                followers.map(|peer| (peer.peer, node.last().index.since(peer.matched))),
             ),
         ]
     }

@@ -161,6 +161,7 @@ impl Host {
             self.disk.deadline(),
             self.peers.deadline(),
             self.next_refresh(),
+            self.removals.close_peers_at,
             self.groups().and_then(Groups::deadline),
         ])
     }

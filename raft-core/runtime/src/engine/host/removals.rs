@@ -36,6 +36,8 @@ pub(super) struct Removals {
     has_news: bool,
     /// The indexes of the newest and the committed configuration at the last check of connections.
     checked_at: Option<[LogIndex; 2]>,
+    /// When to close the connections with revoked peers.
+    pub(super) close_peers_at: Option<Instant>,
 }
 
 impl Removals {
@@ -188,14 +190,21 @@ impl Host {
     /// Closes the connections whose certificates have been revoked since the last call.
     pub(super) fn close_revoked(&mut self, now: Instant, network: &mut Network) {
         if self.record.removals.is_empty() {
+            self.removals.close_peers_at = None;
             return;
         }
         let levels = [ConfigLevel::InForce, ConfigLevel::Committed];
         let indexes = levels.map(|level| self.node().configuration(level).1);
-        if self.removals.checked_at.replace(indexes) == Some(indexes) {
-            return;
+        let has_changed = self.removals.checked_at.replace(indexes) != Some(indexes);
+        let is_due = self.removals.close_peers_at.take_if(|at| *at <= now).is_some();
+        if has_changed {
+            // A removed node needs its connections for a moment, to learn that it is out.
+            let at = now.plus(self.node().options().election_max_ns);
+            self.removals.close_peers_at.get_or_insert(at);
         }
-        for connection in self.clients.keys().copied().chain(self.peers.connections()) {
+        let clients = has_changed.then(|| self.clients.keys().copied());
+        let peers = is_due.then(|| self.peers.connections());
+        for connection in clients.into_iter().flatten().chain(peers.into_iter().flatten()) {
             if let Err(failure) = self.check_connection(network, connection) {
                 network.finish(now, connection, failure);
             }

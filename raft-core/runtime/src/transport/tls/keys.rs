@@ -126,6 +126,12 @@ pub(super) fn explain(error: rustls::Error) -> String {
         Cause::NotValidForNameContext { expected, .. } => {
             format!("the certificate lacks the name {}", expected.to_str())
         }
+        Cause::Other(other)
+            if other.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity) =>
+        {
+            "the certificate is that of an authority (CA:TRUE), so it cannot be an identity".into()
+        }
+        Cause::Other(other) => format!("the certificate is invalid ({})", other.0),
         _ => error.to_string(),
     }
 }
