@@ -15,7 +15,7 @@ use crate::{
     rsm::{Format, Job, Save},
 };
 
-/// The time for which an unused export is kept, so that an interrupted transfer can resume.
+/// The time for which an export is kept while a backup or a lagging peer may resume its transfer.
 const IDLE_NS: u64 = 30_000_000_000;
 /// The maximum number of exports on disk.
 const FILES_MAX: usize = 4;
@@ -24,6 +24,8 @@ struct Export {
     file: SnapshotFile,
     meta: SnapshotMeta,
     is_downloading: bool,
+    /// Whether a backup may still request a piece again.
+    was_offered: bool,
     expires_at: Instant,
 }
 
@@ -60,7 +62,8 @@ impl Exports {
     /// Offers an export that includes `index` for download, if there is one.
     pub(super) fn offer(&mut self, now: Instant, index: LogIndex) -> Option<Operated> {
         let export = self.files.last_mut().filter(|it| it.meta.index() >= index)?;
-        (export.is_downloading, export.expires_at) = (true, now.plus(IDLE_NS));
+        (export.is_downloading, export.was_offered) = (true, true);
+        export.expires_at = now.plus(IDLE_NS);
         Some(Operated::Snapshot(export.file.0, export.meta.encode()))
     }
 
@@ -89,7 +92,12 @@ impl<M: Format, C: Clone> Server<M, C> {
         for export in exports.files.iter_mut().filter(|it| self.transfers.is_reading(it.file)) {
             export.expires_at = now.plus(IDLE_NS);
         }
-        self.remove_exports(&mut exports, |export| export.expires_at <= now);
+        let received = self.replica.node().peers().map(|peer| peer.matched).min();
+        self.remove_exports(&mut exports, |export| {
+            let is_for_backup = export.is_downloading || export.was_offered;
+            let is_for_peer = received.is_some_and(|index| index < export.meta.index());
+            export.expires_at <= now || !(is_for_backup || is_for_peer)
+        });
         self.begin_export(&mut exports);
         self.exports = Some(exports);
         has_dispatched || !self.todo.is_empty()
@@ -146,7 +154,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         let meta = SnapshotMeta { digest: taken.digest, size_bytes: taken.size_bytes, ..save.meta };
         // The flag keeps the file until the operator's next request has found it.
         let is_downloading = exports.backup.take_if(|index| *index <= meta.index()).is_some();
-        exports.files.push(Export { file, meta, is_downloading, expires_at: now.plus(IDLE_NS) });
+        let expires_at = now.plus(IDLE_NS);
+        exports.files.push(Export { file, meta, is_downloading, was_offered: false, expires_at });
         exports.is_exporting = false;
     }
 
