@@ -52,7 +52,7 @@ struct Shared {
     requests: Arc<Mailbox<EngineRequest>>,
     doorbell: Arc<Doorbell>,
     has_replica: bool,
-    end: EndSender,
+    end: Arc<EndSender>,
 }
 
 impl Drop for Shared {
@@ -82,7 +82,7 @@ impl NewChannel {
             let replica = links.local().filter(|_| has_replica);
             Box::new(TypedCalls::new(mailbox, (loopback, replica), links, sessions))
         });
-        let shared = Shared { requests, doorbell, has_replica, end };
+        let shared = Shared { requests, doorbell, has_replica, end: Arc::new(end) };
         (Self { group: group_id(name), calls, shared }, handle, loopback)
     }
 }
@@ -131,6 +131,8 @@ struct Entry {
 
 pub(super) struct Named {
     entries: BTreeMap<u64, Box<Entry>>,
+    /// The channels that have stopped, and whose replica has not been closed yet.
+    closing: BTreeMap<u64, Arc<EndSender>>,
     last_channel: u64,
     rung: Arc<Mutex<Vec<u64>>>,
     ready: BTreeSet<u64>,
@@ -147,6 +149,7 @@ impl Named {
     pub(super) fn new(settings: &Settings, random: ChaCha8Rng) -> Self {
         Self {
             entries: BTreeMap::new(),
+            closing: BTreeMap::new(),
             last_channel: 0,
             rung: Arc::default(),
             ready: BTreeSet::new(),
@@ -228,17 +231,28 @@ impl Named {
                     .map(|at| self.timers.remove(&(at, channel)));
                 self.timers.extend(deadline.map(|at| (at, channel)));
             }
-            if has_stopped && !entry.shared.has_replica {
-                self.entries.remove(&channel);
-            } else if has_stopped && !is_stopping {
-                self.for_replicas.push((group, ReplicaRequest::Close));
+            if has_stopped {
+                self.close(channel, is_stopping);
             }
+        }
+    }
+
+    /// Ends the remaining calls of a stopped channel. They must not wait for its replica, which
+    /// closes only when its state machine has returned.
+    fn close(&mut self, channel: u64, is_stopping: bool) {
+        let Some(entry) = self.entries.remove(&channel).filter(|it| it.shared.has_replica) else {
+            return;
+        };
+        self.closing.insert(channel, Arc::clone(&entry.shared.end));
+        if !is_stopping {
+            self.for_replicas.push((entry.group, ReplicaRequest::Close));
         }
     }
 
     /// Makes `error` the result of all handles.
     pub(super) fn end_all(&self, error: &Error) {
-        self.entries.values().for_each(|entry| entry.shared.end.end(error.clone()));
+        let open = self.entries.values().map(|entry| &entry.shared.end);
+        open.chain(self.closing.values()).for_each(|end| end.end(error.clone()));
     }
 }
 
@@ -308,6 +322,11 @@ impl Client {
         news: ReplicaNews,
     ) {
         let named = &mut self.named;
+        if let ReplicaNews::Closed(result) = &news
+            && let Some(end) = named.closing.remove(&number)
+        {
+            return end.end(result.clone().err().unwrap_or(Error::Stopped));
+        }
         let Some(entry) = named.entries.get_mut(&number) else { return };
         named.ready.insert(number);
         match news {
