@@ -14,7 +14,7 @@ use core::{
 };
 use std::rc::Rc;
 
-use raft_core::{Incarnation, Node, NodeId, Role};
+use raft_core::{ConfigAction, Incarnation, Node, NodeId, Role};
 use raft_runtime::{DatabaseError, Error, GroupConfig, Result, Runtime};
 
 use self::{idling::Observed, trial::Trial};
@@ -96,6 +96,16 @@ impl Groups {
 
     pub(super) const fn is_empty(&self) -> bool {
         self.all.is_empty()
+    }
+
+    /// Returns whether `action` would remove a host that has replicas, which the manual forbids.
+    pub(super) fn lose_a_host_by(&self, action: &ConfigAction) -> bool {
+        let hosts = self.all.iter().flat_map(|group| &group.members);
+        hosts.map(|host| NodeId(*host as u64 + 1)).any(|host| match action {
+            ConfigAction::Remove { node } => *node == host,
+            ConfigAction::ReplaceVoters { voters, .. } => !voters.contains(&host),
+            _ => false,
+        })
     }
 
     /// Releases the process on `host` from the deadlines of its calls.

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raft_core::{
-    Bootstrap, BootstrapError, Configuration, Incarnation, Input, Instant, Node, NodeId, Term,
+    Bootstrap, BootstrapError, Configuration, Incarnation, Input, Instant, Lifecycle, Node, NodeId,
+    Term,
 };
 
 use super::{Io, joining::Joining, member::Member};
@@ -65,6 +66,8 @@ impl Entrance {
             Start::Wait => Self::Done,
             _ if is_joining => Self::Joining(Joining::default()),
             _ if is_blank => Self::Inquiring(Inquiry::default()),
+            // The replica may have received its predecessor's data before it has asked to join.
+            _ if node.lifecycle() == Lifecycle::Quarantined => Self::Joining(Joining::default()),
             _ => Self::Done,
         }
     }
@@ -140,11 +143,11 @@ impl Member {
         let is_blank = self.group.node().configuration_in_force_ref().is_blank();
         match self.entrance {
             Entrance::Done => {}
-            Entrance::Inquiring(_) if self.config.start == Start::Join => {
-                self.entrance = Entrance::Joining(Joining::default());
+            Entrance::Inquiring(_) if is_blank && self.config.start != Start::Join => {
+                return self.inquire(io);
             }
-            Entrance::Inquiring(_) if is_blank => return self.inquire(io),
-            Entrance::Inquiring(_) => self.entrance = Entrance::Done,
+            // A leader also sends data to a replica that it takes for its lost predecessor.
+            Entrance::Inquiring(_) => self.entrance = Entrance::Joining(Joining::default()),
             Entrance::Joining(_) => self.advance_joining(io),
         }
         Ok(())
@@ -166,7 +169,7 @@ impl Member {
             Decision::Join => self.entrance = Entrance::Joining(Joining::default()),
             Decision::Wait(node, why) if inquiry.next_round_at <= io.now => {
                 let backoff = 1 << inquiry.rounds.min(BACKOFF_ROUNDS_MAX);
-                let pause_ns = io.hosts.options().election_min_ns.saturating_mul(backoff);
+                let pause_ns = io.shared.options.election_min_ns.saturating_mul(backoff);
                 inquiry.next_round_at = io.now.plus(pause_ns);
                 inquiry.rounds = inquiry.rounds.saturating_add(1);
                 inquiry.reports.clear();

@@ -33,18 +33,16 @@ impl Member {
         }
         let pause = PAUSE_HEARTBEATS_MAX.min(joining.requests + 1);
         joining.ask_at = io.now.plus(node.options().heartbeat_ns.saturating_mul(pause));
-        // A host that only claims the id of another must not take its place in any group.
-        if io.hosts.configuration_in_force_ref().incarnation(me) != io.incarnation {
-            return;
-        }
         joining.requests += 1;
-        let peers = io.peers;
-        peers
-            .connected()
-            .for_each(|(to, _)| io.signal(to, self.id, GroupSignal::Join(incarnation)));
+        // A host that only claims the id of another must not take its place in any group.
+        if io.hosts.configuration_in_force_ref().incarnation(me) == io.incarnation {
+            for (to, _) in io.peers.connected() {
+                io.signal(to, self.id, GroupSignal::Join(incarnation));
+            }
+        }
         if joining.requests == PAUSE_HEARTBEATS_MAX {
-            let line =
-                "this replica is not a voter yet; check that the group exists and has a leader";
+            let line = "this replica is not a voter yet; check that the group exists and has a \
+                        leader, and that this host is in the cluster of hosts";
             io.log(Level::Warn, &self.config.name, line);
         }
     }

@@ -130,8 +130,8 @@ impl Io<'_> {
 
     /// Sends the pulses that are due, and queues the idle groups that depend on a lost host.
     fn watch_hosts(&mut self) {
-        let (options, peers) = (self.hosts.options(), self.peers);
-        let Shared { liveness, wakes, .. } = self.shared;
+        // The timeouts of the named groups apply, because an operator can change those of the hosts.
+        let (Shared { liveness, wakes, options, .. }, peers) = (&mut *self.shared, self.peers);
         liveness.expire(self.now, options.election_min_ns, wakes);
         if liveness.take_pulse(self.now, options.heartbeat_ns) {
             liveness.forget_unused(|node| peers.greeting(node).is_some());

@@ -124,11 +124,11 @@ impl Table {
     pub(super) fn turn(&mut self, io: &mut Io<'_>) {
         io.watch_hosts();
         if let Some((due, _)) = self.timers.first() {
-            io.shared.wakes.on_timer(io.now, *due, io.hosts.options());
+            io.shared.wakes.on_timer(io.now, *due, &io.shared.options);
         }
         // Until the hosts have formed their cluster, no group can reach its members.
         let may_wake = !io.hosts.configuration_in_force_ref().is_blank();
-        for id in io.shared.wakes.step(io.now, io.hosts.options(), may_wake) {
+        for id in io.shared.wakes.step(io.now, &io.shared.options, may_wake) {
             self.touch_member(id).into_iter().for_each(|member| member.examine(io));
         }
         while let Some(&(at, id)) = self.timers.first().filter(|(at, _)| *at <= io.now) {
