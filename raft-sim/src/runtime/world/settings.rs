@@ -14,7 +14,7 @@ use crate::{
 };
 
 const SECOND_NS: Ns = 1_000_000_000;
-/// The typical size of an entry.
+/// The typical size of an entry without its padding.
 const ENTRY_BYTES: u64 = 64;
 /// The key domain of the random sizes and timeouts.
 const CHOOSE_SETTING: u64 = 0x40;
@@ -51,7 +51,8 @@ impl Sizes {
         let write_ns = slow.max().unwrap_or(0);
         // Timeouts must allow for one entry of each process, or keep-alives alone overload the log.
         let Knobs { append_entries, append_bytes, inflight_messages, .. } = plan.knobs;
-        let per_append = u64::from(append_entries).min(append_bytes / ENTRY_BYTES).max(1);
+        let entry_bytes = ENTRY_BYTES + u64::from(plan.work.padding) / 2;
+        let per_append = u64::from(append_entries).min(append_bytes / entry_bytes).max(1);
         let processes = u64::from(plan.work.clients) + u64::from(plan.nodes());
         let appends = processes.div_ceil(per_append * u64::from(inflight_messages.clamp(1, 4)));
         let round_ns = plan.knobs.election_ns.saturating_add(write_ns.saturating_mul(2 * appends));

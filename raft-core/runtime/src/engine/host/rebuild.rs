@@ -34,6 +34,9 @@ pub(super) struct DamagedPeers {
 struct DamagedPeer {
     incarnation: Incarnation,
     damage: Damage,
+    /// The role that the peer has reported during this repair. It may lose its own record of that
+    /// role if it is damaged again.
+    seat: Option<Seat>,
     /// The position of an entry that this node appends after the peer's report. Its commit shows that
     /// the other members have a quorum, and so hold every committed entry.
     probe: Option<LogPosition>,
@@ -65,10 +68,12 @@ impl Host {
             self.log(Level::Warn, line);
         }
         let incarnation = greeting.hello.disks.get(&node).copied().unwrap_or_default();
+        let reported = if let RepairStage::Rebuilding(seat) = damage.stage { seat } else { None };
+        let seat = reported.or(earlier.as_ref().and_then(|earlier| earlier.seat));
         let earlier = earlier.filter(|earlier| earlier.incarnation == incarnation);
         let (probe, probe_not_before) =
             earlier.map_or((None, Instant(0)), |it| (it.probe, it.probe_not_before));
-        let peer = DamagedPeer { incarnation, damage, probe, probe_not_before };
+        let peer = DamagedPeer { incarnation, damage, seat, probe, probe_not_before };
         self.damaged.peers.insert(node, peer);
     }
 
@@ -100,6 +105,7 @@ impl Host {
         }
         let (listed, is_added) =
             (Seat::of(node, configuration), configuration.incarnation(node) == incarnation);
+        let former = peer.seat.or(listed);
         let action = match (peer.damage.stage, listed) {
             (RepairStage::Stopping, _) | (RepairStage::Rebuilding(None), None) => return,
             (RepairStage::Rebuilding(seat), Some(listed)) if is_added => {
@@ -116,7 +122,7 @@ impl Host {
             // The peer must know its role before the configuration forgets it.
             (RepairStage::Waiting | RepairStage::Rebuilding(None), _) => {
                 if let Some(connection) = self.peers.connection(node, Lane::Urgent) {
-                    network.send(now, connection, &Control::Rebuild(incarnation, listed).encode());
+                    network.send(now, connection, &Control::Rebuild(incarnation, former).encode());
                 }
                 return;
             }

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     Error, Replicated, Result,
     engine::{
-        ServerSettings, Settings, Start,
+        Level, ServerSettings, Settings, Start,
         group::{Caller, Group, Replica, capture_initial},
         loopback::Loopback,
         network::frame::Greeting,
@@ -67,15 +67,24 @@ impl Host {
         let seat = saved_record.repair.as_ref().map(|repair| repair.seat);
         let is_new = is_blank && damage.is_none() && seat.flatten().is_none();
         let is_joining = own.start == Start::Join && (is_new || saved_record.is_joining);
-        let mut bootstrap = None;
+        let (mut bootstrap, mut corrupt_backup) = (None, None);
         if !is_blank {
             let _retried_at_the_next_start = storage.files(id).remove_backup();
         } else if own.start == Start::Bootstrap && is_new && seat.is_none() {
             let members: BTreeSet<_> = own.peers.keys().copied().chain([own.id]).collect();
-            let (arguments, me) = (initial_state(&mut server, &storage)?, (own.id, incarnation));
-            let members = members.into_iter().collect();
-            bootstrap =
-                Some(PendingBootstrap::new(arguments, members, &own.options.settings(), me));
+            match initial_state(&mut server, &storage) {
+                // The others can bootstrap from their copies, and then send this node a snapshot.
+                Err(Error::Store(error))
+                    if matches!(*error, StoreError::Backup { .. }) && members.len() > 1 =>
+                {
+                    corrupt_backup = Some(error);
+                }
+                arguments => {
+                    let (members, me) = (members.into_iter().collect(), (own.id, incarnation));
+                    let settings = own.options.settings();
+                    bootstrap = Some(PendingBootstrap::new(arguments?, members, &settings, me));
+                }
+            }
         }
 
         let mut group = Replica::new(
@@ -133,6 +142,13 @@ impl Host {
             Some(damage) if host.can_repair() => host.begin_waiting(&damage),
             Some(damage) => return Err(Error::Store(damage)),
             None => {}
+        }
+        if let Some(error) = corrupt_backup {
+            let line = format!(
+                "{error}. This node waits for the data of the other members. If their copies are \
+                 corrupt too, empty the directories and restore the backup again"
+            );
+            host.log(Level::Error, line);
         }
         Ok(host)
     }
