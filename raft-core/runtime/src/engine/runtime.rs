@@ -20,7 +20,7 @@ use crate::{
     handle::{
         call::{Reply, complete},
         mailbox::Mailbox,
-        runtime::Hosts,
+        runtime::Stateless,
     },
     store::Storage,
 };
@@ -50,8 +50,9 @@ impl Engine {
         storage: Storage,
         entropy: Entropy,
     ) -> Result<(Self, Runtime)> {
-        let started = Self::server_with_groups(settings, server, storage, Serde(Hosts), entropy);
-        started.map(|(engine, _, runtime): (_, Handle<Hosts>, _)| (engine, runtime))
+        let started =
+            Self::server_with_groups(settings, server, storage, Serde(Stateless), entropy);
+        started.map(|(engine, _, runtime): (_, Handle<Stateless>, _)| (engine, runtime))
     }
 
     /// Creates a host like [`Engine::runtime`], whose group of all hosts replicates `machine`.

@@ -30,11 +30,12 @@ const GROUPS_MAX: usize = 65_536;
 /// The maximum number of initial members of a group.
 const MEMBERS_MAX: usize = 9;
 
-/// The state machine of the group that all hosts form. That group only has a membership.
+/// The state machine of the group that all hosts form, which only has a membership. It also stands in
+/// for any state machine in requests that carry none of its values.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Hosts;
+pub(crate) struct Stateless;
 
-impl Machine for Hosts {
+impl Machine for Stateless {
     type Command = ();
     type Reply = ();
     type Query = ();
@@ -171,13 +172,13 @@ impl Drop for NameGuard {
 /// handle from it have been dropped.
 #[derive(Clone)]
 pub struct Runtime {
-    pub(crate) hosts: Handle<Hosts>,
+    pub(crate) hosts: Handle<Stateless>,
     requests: Arc<Mailbox<RuntimeRequest>>,
     open: Names,
 }
 
 impl Runtime {
-    pub(crate) fn new(hosts: Handle<Hosts>, requests: Arc<Mailbox<RuntimeRequest>>) -> Self {
+    pub(crate) fn new(hosts: Handle<Stateless>, requests: Arc<Mailbox<RuntimeRequest>>) -> Self {
         Self { hosts, requests, open: Names::default() }
     }
 

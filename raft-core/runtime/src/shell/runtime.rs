@@ -3,7 +3,7 @@
 use std::{num::NonZero, thread::available_parallelism};
 
 use super::{UntilSignal, launch, launch_client};
-use crate::{ClientConfig, Config, Result, Runtime, engine::Engine, handle::runtime::Hosts};
+use crate::{ClientConfig, Config, Result, Runtime, engine::Engine, handle::runtime::Stateless};
 
 /// The default size of the pool on a small host, where a few slow groups must not occupy all threads.
 const MACHINE_THREADS_MIN: usize = 4;
@@ -37,7 +37,7 @@ impl Runtime {
     /// Returns an error in the same cases as [`connect_with`](crate::connect_with).
     pub fn connect_with(config: ClientConfig) -> Result<Self> {
         launch_client(config, |settings, entropy| {
-            let (engine, _, runtime) = Engine::client_with_groups::<Hosts>(settings, entropy);
+            let (engine, _, runtime) = Engine::client_with_groups::<Stateless>(settings, entropy);
             (engine, runtime)
         })
     }

@@ -32,7 +32,7 @@ use crate::{
         feed::{End, EndSender, feed},
         mailbox::{Doorbell, Mailbox},
         request::EngineRequest,
-        runtime::Hosts,
+        runtime::Stateless,
     },
     store::group_id,
     util::lock,
@@ -64,7 +64,7 @@ impl Drop for Shared {
 impl NewChannel {
     /// Creates a handle for the group `name`, and the loopback for its replica if it has one.
     pub(crate) fn new<M: Replicated>(
-        hosts: &Handle<Hosts>,
+        hosts: &Handle<Stateless>,
         name: &str,
         has_replica: bool,
     ) -> (Self, Handle<M>, Loopback<M>) {

@@ -8,7 +8,6 @@ use raft_core::{
         Answer, Request,
         protocol::{Book, Operated},
     },
-    rsm::{Applying, Machine},
 };
 
 use super::{
@@ -26,6 +25,7 @@ use crate::{
     handle::{
         call::{Effect, Reply, complete},
         request::{Operation, OperationReply},
+        runtime::Stateless,
     },
     util::earliest,
 };
@@ -34,20 +34,6 @@ use crate::{
 const OPERATIONS_MAX: usize = 1_024;
 /// The bit by which a server recognizes a request number as unique among all clients.
 const RANDOM_NUMBER: u64 = 1 << 63;
-
-/// Stands in for the state machine in requests that carry none of its values.
-pub(super) struct AnyMachine;
-
-impl Machine for AnyMachine {
-    type Command = ();
-    type Reply = ();
-    type Query = ();
-    type Answer = ();
-
-    fn apply(&mut self, _: &Applying, (): ()) {}
-
-    fn query(&self, (): ()) {}
-}
 
 struct PendingOperation {
     node: NodeId,
@@ -69,7 +55,7 @@ impl PendingOperation {
 }
 
 pub(super) struct Operator {
-    pub(super) asks: Asks<AnyMachine, Answer<(), ()>>,
+    pub(super) asks: Asks<Stateless, Answer<(), ()>>,
     operations: BTreeMap<u64, PendingOperation>,
     last_number: u64,
     /// The callers that wait for the first connection, and whether each gives up early.
