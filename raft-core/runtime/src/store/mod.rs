@@ -35,6 +35,8 @@ use bytes::Bytes;
 use raft_core::{Entries, GroupId, LogIndex};
 
 #[cfg(feature = "redb")]
+pub(crate) use self::redb::Backend;
+#[cfg(feature = "redb")]
 pub use self::redb::Redb;
 #[cfg(feature = "io")]
 pub use backup::restore;

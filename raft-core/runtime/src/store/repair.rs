@@ -193,7 +193,13 @@ fn is_data(name: &str) -> bool {
 }
 
 fn is_log(name: &str) -> bool {
-    name == REDB_FILE || SegmentName::parse(name).is_some()
+    name == REDB_FILE || is_redb_part(name) || SegmentName::parse(name).is_some()
+}
+
+/// Returns whether a file continues [`REDB_FILE`].
+pub(super) fn is_redb_part(name: &str) -> bool {
+    let number = name.strip_prefix(REDB_FILE).and_then(|rest| rest.strip_prefix('.'));
+    number.is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
 /// Returns whether the directory has a file that only a server can have written. A name such as

@@ -5,49 +5,21 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-use redb::{
-    BackendError, Database, ReadTransaction, ReadableDatabase, StorageBackend, WriteTransaction,
-};
+use redb::{Database, ReadTransaction, ReadableDatabase, WriteTransaction};
 
 use super::tables::{self, Tables};
 use crate::{
     DiskResult,
-    store::{Fs, FsFile, FsLock},
+    store::{Backend, Fs, FsFile, FsLock},
 };
 
 const FILE: &str = "state.redb";
 const NEW_FILE: &str = "state.redb.new";
-const PAGE_BYTES: u64 = 4 << 10;
 
 pub(super) struct File {
     /// The open transaction and its database. `None` after a failed commit.
     open: Option<(WriteTransaction, Database)>,
     _lock: FsLock,
-}
-
-#[derive(Debug)]
-struct Backend(Box<dyn FsFile>);
-
-impl StorageBackend for Backend {
-    fn len(&self) -> Result<u64, BackendError> {
-        self.0.size().map_err(BackendError::Io)
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        self.0.read_at(offset, out).map_err(BackendError::Io)
-    }
-
-    fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        self.0.set_len(len).map_err(BackendError::Io)
-    }
-
-    fn sync_data(&self) -> Result<(), BackendError> {
-        self.0.sync().map_err(BackendError::Io)
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        self.0.write_at(offset, data).map_err(BackendError::Io)
-    }
 }
 
 /// Turns a panic into an error, because redb may panic on a corrupt page.
@@ -57,12 +29,9 @@ fn guard<T>(call: impl FnOnce() -> DiskResult<T>) -> DiskResult<T> {
 }
 
 fn open_database(file: Box<dyn FsFile>, cache_bytes: usize) -> DiskResult<Database> {
-    // A crash while the file grows can leave part of a page, which redb would reject.
-    let size = file.size()?;
-    if !size.is_multiple_of(PAGE_BYTES) {
-        file.set_len(size.next_multiple_of(PAGE_BYTES))?;
-    }
-    Ok(Database::builder().set_cache_size(cache_bytes).create_with_backend(Backend(file))?)
+    Ok(Database::builder()
+        .set_cache_size(cache_bytes)
+        .create_with_backend(Backend::direct(file)?)?)
 }
 
 fn begin(database: Database) -> DiskResult<(WriteTransaction, Database)> {

@@ -1,16 +1,16 @@
 //! The file of a redb database.
 //!
-//! redb writes to its file when it opens it. The backend holds those writes back until the first
-//! save, so that a start that fails leaves the file as it was.
+//! redb writes to its file when it opens it. The backend of a log holds those writes back until the
+//! first save, so that a start that fails leaves the file as it was.
 
 use std::{
     io::{self, ErrorKind},
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use redb::{BackendError, StorageBackend};
 
-use super::pages::Pages;
+use super::{PAGE_BYTES, pages::Pages};
 use crate::store::{FsFile, memory::locked};
 
 #[derive(Debug)]
@@ -21,28 +21,48 @@ enum Operation {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Backend {
+pub(crate) struct Backend {
     file: Arc<dyn FsFile>,
     /// The operations that are held back, or `None` once they have been released.
     held: Arc<Mutex<Option<Vec<Operation>>>>,
-    pages: Arc<Mutex<Pages>>,
+    pages: Option<Arc<Mutex<Pages>>>,
 }
 
 impl Backend {
-    pub(super) fn new(file: Box<dyn FsFile>) -> Self {
+    /// Creates the backend of a log, which holds back writes and remembers each page's checksum.
+    pub(super) fn guarded(file: Box<dyn FsFile>) -> Result<Self, BackendError> {
         let held = Arc::new(Mutex::new(Some(Vec::new())));
-        Self { file: file.into(), held, pages: Arc::default() }
+        Self { file: file.into(), held, pages: Some(Arc::default()) }.with_whole_pages()
+    }
+
+    /// Creates a backend that writes immediately, and whose memory does not grow with the file.
+    pub(crate) fn direct(file: Box<dyn FsFile>) -> Result<Self, BackendError> {
+        Self { file: file.into(), held: Arc::default(), pages: None }.with_whole_pages()
+    }
+
+    /// A crash while the file grows can leave part of a page, which redb would reject. If data is
+    /// missing instead, the checksums show that.
+    fn with_whole_pages(self) -> Result<Self, BackendError> {
+        let size = self.len()?;
+        if !size.is_multiple_of(PAGE_BYTES) {
+            self.set_len(size.next_multiple_of(PAGE_BYTES))?;
+        }
+        Ok(self)
+    }
+
+    fn pages(&self) -> Option<MutexGuard<'_, Pages>> {
+        self.pages.as_deref().map(locked)
     }
 
     /// Returns the number of bytes that can be verified, which is 0 while writes are held back.
     pub(super) fn known_bytes(&self) -> u64 {
         let is_held = locked(&self.held).is_some();
-        if is_held { 0 } else { locked(&self.pages).known_bytes() }
+        self.pages().filter(|_| !is_held).map_or(0, |pages| pages.known_bytes())
     }
 
     /// Checks that `bytes`, which were read at `offset`, are what was written or read before.
     pub(super) fn verify(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        locked(&self.pages).verify(offset, bytes)
+        self.pages().map_or(Ok(()), |mut pages| pages.verify(offset, bytes))
     }
 
     /// Performs the operations that were held back, and all later ones immediately.
@@ -114,7 +134,7 @@ impl StorageBackend for Backend {
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        locked(&self.pages).on_set_len(len);
+        self.pages().into_iter().for_each(|mut pages| pages.on_set_len(len));
         if self.hold(|| Operation::SetLen(len)) {
             return Ok(());
         }
@@ -129,7 +149,7 @@ impl StorageBackend for Backend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        locked(&self.pages).on_write(offset, data);
+        self.pages().into_iter().for_each(|mut pages| pages.on_write(offset, data));
         if self.hold(|| Operation::Write(offset, data.to_vec())) {
             return Ok(());
         }

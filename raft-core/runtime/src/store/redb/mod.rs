@@ -2,6 +2,7 @@
 
 mod backend;
 mod pages;
+mod parts;
 mod reserve;
 
 use std::{
@@ -15,17 +16,18 @@ use raft_core::{
     wire::{decode_entries, encode_entries},
 };
 use redb::{
-    Database, Error, ReadableDatabase, ReadableTable, StorageBackend, Table, TableDefinition,
-    TableError, WriteTransaction,
+    Database, Error, ReadableDatabase, ReadableTable, Table, TableDefinition, TableError,
+    WriteTransaction,
 };
 
 use super::{
-    OpenStore, Opening, Store, StoreError, Update,
+    FsFile, OpenStore, Opening, Store, StoreError, Update,
     dir::{Dir, File, unless_busy},
     entries::{Reading, pieces},
     manifest::{Extent, MANIFEST_FILE, Manifest},
 };
-use backend::Backend;
+pub(crate) use backend::Backend;
+use parts::Parts;
 use reserve::WithReserve;
 
 const FILE: &str = super::repair::REDB_FILE;
@@ -58,7 +60,7 @@ impl OpenStore for Redb {
         let (dir, id) = (Dir(opening.fs.clone()), opening.id);
         let (database, manifest) = if opening.is_new {
             let file =
-                if opening.is_migrated { dir.open_or_create(FILE) } else { dir.create(FILE) };
+                if opening.is_migrated { dir.open_or_create(FILE) } else { Parts::create(&dir) };
             let database = Guarded::open(&dir, file?)?;
             database.write(|transaction| {
                 transaction.delete_table(STATES)?;
@@ -145,12 +147,8 @@ fn guard<T>(path: &str, call: impl FnOnce() -> Result<T, Error>) -> Result<T, St
 impl Guarded {
     fn open(dir: &Dir, file: File) -> Result<Self, StoreError> {
         let path = file.path.clone();
-        let (size, backend) = (file.size()?, Backend::new(Box::new(WithReserve::new(dir, file))));
-        if size % PAGE_BYTES != 0 {
-            // A crash while the file grows can leave part of a page, which redb would reject. If
-            // data is missing instead, the checksums show that.
-            guard(&path, || Ok(backend.set_len(size.next_multiple_of(PAGE_BYTES))?))?;
-        }
+        let file = WithReserve::new(dir, Box::new(Parts::open(dir, file)?));
+        let backend = guard(&path, || Ok(Backend::guarded(Box::new(file))?))?;
         let mut builder = Database::builder();
         builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
         let database = guard(&path, || Ok(builder.create_with_backend(backend.clone())?))?;
@@ -335,13 +333,17 @@ impl Store for Open {
     fn scrub(&mut self) -> Result<(), StoreError> {
         self.manifest.scrub(&self.dir)?;
         let _tried_again_by_the_next_scrub = reserve::refill(&self.dir, self.reserve_bytes);
-        // Open the file by its name, so that a deleted or replaced file is noticed.
-        let Some(file) = unless_busy(self.dir.open(FILE))? else { return Ok(()) };
-        let backend = &self.database.backend;
+        // Open the files by their names, so that a deleted or replaced file is noticed.
+        let parts = self.dir.open(FILE).and_then(|first| Parts::open(&self.dir, first));
+        let Some(parts) = unless_busy(parts)? else { return Ok(()) };
+        let Guarded { backend, path, .. } = &self.database;
         self.scrubbed = match backend.known_bytes() {
             size if self.scrubbed < size => {
-                let bytes = file.read(self.scrubbed, SCRUB_BYTES.min(size - self.scrubbed))?;
-                guard(&file.path, || Ok(backend.verify(self.scrubbed, &bytes)?))?;
+                let mut bytes = vec![0; SCRUB_BYTES.min(size - self.scrubbed) as usize];
+                guard(path, || {
+                    parts.read_at(self.scrubbed, &mut bytes)?;
+                    Ok(backend.verify(self.scrubbed, &bytes)?)
+                })?;
                 (self.scrubbed + SCRUB_BYTES).min(size) % size
             }
             _ => 0,

@@ -5,11 +5,7 @@
 
 use std::io;
 
-use crate::store::{
-    FsFile, StoreError,
-    dir::{Dir, File},
-    error::is_full,
-};
+use crate::store::{FsFile, StoreError, dir::Dir, error::is_full};
 
 const RESERVE_FILE: &str = "RESERVE";
 /// The amount by which the reserve grows or shrinks in one step, in bytes.
@@ -40,8 +36,8 @@ pub(super) struct WithReserve {
 }
 
 impl WithReserve {
-    pub(super) fn new(dir: &Dir, file: File) -> Self {
-        Self { file: file.into_inner(), dir: dir.clone() }
+    pub(super) fn new(dir: &Dir, file: Box<dyn FsFile>) -> Self {
+        Self { file, dir: dir.clone() }
     }
 
     fn retry(&self, change: impl Fn() -> io::Result<()>) -> io::Result<()> {
