@@ -129,7 +129,7 @@ pub use image::Image;
 pub use limits::{Limits, LimitsError};
 pub use machine::{Applying, HostFailure, Machine, SessionId};
 pub use machine_half::{Job, MachineHalf, Report};
-pub use offline::{Renumbering, Replay};
+pub use offline::{Renumbering, Replay, first_undecodable};
 pub use pages::Pages;
 pub use pieces::Pieces;
 pub use protocol_half::{ProtocolHalf, Work, WriteError};

@@ -1,4 +1,5 @@
-//! Building snapshot data without a running node, for backups and disaster recovery.
+//! Reading a log and building snapshot data without a running node, for backups and disaster
+//! recovery.
 
 use alloc::vec::Vec;
 
@@ -10,11 +11,14 @@ use super::{
     format::{Format, FormatError},
     image::{Image, Incoming, Preamble},
     pieces::SUM_BYTES,
+    response::Refusal,
     state::State,
+    write::{Record, Write},
 };
 use crate::{
-    Boot, Entries, EntryKind, LogIndex, Settings, SnapshotMeta, chunk::SnapshotDigest,
-    log::skips::decode_skip,
+    Boot, Entries, EntryKind, LogIndex, Settings, SnapshotMeta,
+    chunk::SnapshotDigest,
+    log::{EntryRef, skips::decode_skip},
 };
 
 /// Applies the log of a stopped node to its snapshot.
@@ -84,6 +88,28 @@ impl<M: Format> Replay<M> {
         let image = Image::of(&self.state, self.meta.machine_id)?;
         Ok((self.meta, image))
     }
+}
+
+/// Returns the index of the first command in `log` that `M` cannot decode, and that the group has
+/// not decided to skip. Such a command suggests that another state machine has written the log.
+pub fn first_undecodable<M: Format>(log: impl IntoIterator<Item = Entries>) -> Option<LogIndex> {
+    let is_undecodable = |payload: &Bytes| match Record::read(payload) {
+        Ok(Record::Write(Write::Run(command) | Write::InSession { command, .. })) => {
+            matches!(command.decode::<M>(M::VERSION), Err(Refusal::Malformed))
+        }
+        _ => false,
+    };
+    let (mut undecodable, mut skipped) = (Vec::new(), Vec::new());
+    for entries in log {
+        for EntryRef { position, entry } in entries.iter() {
+            if entry.kind == EntryKind::SKIP {
+                skipped.extend(decode_skip(entry.payload.clone()).map(|(index, _)| index));
+            } else if entry.kind == EntryKind::COMMAND && is_undecodable(&entry.payload) {
+                undecodable.push(position.index);
+            }
+        }
+    }
+    undecodable.into_iter().find(|index| !skipped.contains(index))
 }
 
 /// Converts snapshot data so that it belongs to another log index, without decoding the state.

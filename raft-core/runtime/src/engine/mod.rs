@@ -47,7 +47,10 @@ pub use self::{
     simulated::SimulatedThread,
 };
 #[cfg(feature = "io")]
-pub(crate) use self::{host::Replaced, settings::group_of};
+pub(crate) use self::{
+    host::{Replaced, machine_type},
+    settings::group_of,
+};
 use crate::{
     Error, Handle, Replicated, Result,
     handle::{

@@ -140,6 +140,15 @@ impl<R: Read> Iterator for Backup<R> {
     }
 }
 
+/// Returns the error for a directory without a log, in which no node may be created.
+pub(super) fn no_cluster(dir: &Dir) -> StoreError {
+    match dir.find(RESTORED_FILE) {
+        Ok(Some(_)) => StoreError::NotBootstrapped { dir: dir.0.path() },
+        Ok(None) => StoreError::NoData { dir: dir.0.path() },
+        Err(error) => error,
+    }
+}
+
 /// Opens the backup that a restore has left in `dir`, if there is one.
 pub(super) fn restored(dir: &Dir) -> Result<Option<Backup<impl Read>>, StoreError> {
     let reader = dir.find(RESTORED_FILE)?.map(File::into_reader).transpose()?;

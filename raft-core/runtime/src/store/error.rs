@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt::Display, io};
 
-use raft_core::NodeId;
+use raft_core::{LogIndex, NodeId};
 
 /// The error returned when storage fails or a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -40,6 +40,16 @@ pub enum StoreError {
     )]
     #[non_exhaustive]
     NoData {
+        /// The path of the directory.
+        dir: String,
+    },
+    /// The directory holds a restored backup, and bootstrapping a cluster was not allowed.
+    #[error(
+        "{dir} holds a restored backup, but no cluster yet. Start each restored node with --new \
+         and the same --peers, so that they bootstrap a cluster with its data"
+    )]
+    #[non_exhaustive]
+    NotBootstrapped {
         /// The path of the directory.
         dir: String,
     },
@@ -82,6 +92,21 @@ pub enum StoreError {
         dir: String,
         /// The node that the directory belongs to.
         node: NodeId,
+    },
+    /// The log was written by another type of state machine, and this one would lose its commands.
+    #[error(
+        "the log in {dir} belongs to another state machine: `{machine}` cannot decode the command \
+         at index {index}. Use the state machine that wrote the log, or check --data and the \
+         group's name"
+    )]
+    #[non_exhaustive]
+    OtherMachine {
+        /// The path of the directory.
+        dir: String,
+        /// The name of the type that was given.
+        machine: &'static str,
+        /// The first command that this type cannot decode.
+        index: LogIndex,
     },
     /// Another process has locked the directory.
     #[error("another server runs on {dir}; stop it, or name another directory with --data")]

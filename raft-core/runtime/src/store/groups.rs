@@ -144,6 +144,10 @@ impl GroupDirectory {
         Dir(Arc::new(GroupFs { fs: Arc::clone(&self.fs), id }))
     }
 
+    pub(crate) fn path(&self) -> String {
+        self.fs.path()
+    }
+
     pub(crate) fn files(&self, id: GroupId) -> Snapshots {
         Snapshots::new(self.dir(id), self.options)
     }

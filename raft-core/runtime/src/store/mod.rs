@@ -17,6 +17,7 @@ mod files;
 mod format;
 mod fs;
 mod groups;
+mod machine_type;
 mod manifest;
 mod memory;
 mod migrate;
@@ -47,6 +48,7 @@ pub use files::Files;
 pub use fs::OsFs;
 pub use fs::{Fs, FsFile, FsLock, MemoryFs};
 pub(crate) use groups::{GroupDirectory, group_id, is_named};
+pub(crate) use machine_type::MachineType;
 pub use memory::Memory;
 pub use storage::StorageOptions;
 #[cfg(feature = "io")]

@@ -20,6 +20,7 @@ use super::{
     migrate, repair,
     storage::{self, HOST, is_snapshot},
 };
+use crate::engine::machine_type;
 
 /// The locked data directory of a node that belongs to a cluster.
 pub(crate) struct Stopped<'a> {
@@ -112,6 +113,9 @@ impl<'a> Stopped<'a> {
     /// Loads the snapshot into `machine`, and applies the whole log after it.
     pub(crate) fn replay<F: rsm::Format>(&mut self, machine: F) -> Result<Replay<F>, StoreError> {
         let (snapshot, dir) = (self.snapshot()?, self.path());
+        let read = |group, first| self.store.read(group, first, LogIndex(u64::MAX), PIECE_BYTES);
+        let recorded = machine_type(self.host_record.as_deref());
+        recorded.check::<F>((dir.clone(), &self.journal), read)?;
         let failed = |cause: String| {
             StoreError::other(format!(
                 "cannot rebuild the state of {dir}: {cause}; use the program that ran the node, \

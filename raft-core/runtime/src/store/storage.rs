@@ -13,7 +13,7 @@ use raft_core::{
 
 use super::{
     Files, Fs, FsLock, OpenStore, Opening, Snapshots, Store, StoreError, Update,
-    backup::{RESTORED_FILE, RESTORING_FILE},
+    backup::{RESTORED_FILE, RESTORING_FILE, no_cluster},
     dir::{Dir, PIECE_BYTES},
     format::{self, FORMAT_FILE, Format, Found, NEXT_FORMAT_FILE},
     groups::is_unnamed,
@@ -153,7 +153,7 @@ impl Storage {
         }
         // Only a repair writes the host record before the journal.
         if !self.options.may_create && self.damage.is_none() && self.host_record.is_none() {
-            return Err(StoreError::NoData { dir: self.dir.0.path() });
+            return Err(no_cluster(&self.dir));
         }
         let journal = Journal::new(hard_state, Configuration::default(), secret);
         Ok(journal.in_database(self.cache_bytes()))
@@ -360,7 +360,7 @@ pub(super) fn open_store(
         found => {
             check_empty(dir, found.is_some())?;
             if !options.may_create {
-                return Err(StoreError::NoData { dir: dir.0.path() });
+                return Err(no_cluster(dir));
             }
             return create_store(dir, wanted.unwrap_or(&Files), options);
         }

@@ -4,6 +4,7 @@ mod admin;
 mod calls;
 mod cluster;
 mod groups;
+mod machine_types;
 mod recovery;
 mod sessions;
 mod timers;

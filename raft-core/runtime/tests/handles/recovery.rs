@@ -1,9 +1,12 @@
 //! Backups of stopped servers, restores, and recovery from a lost majority.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
 
 use raft_core::rsm::Serde;
-use raft_runtime::{Admin, Config, Health, Maintenance, NodeId, store::DEFAULT_GAP};
+use raft_runtime::{
+    Admin, Config, Health, Maintenance, NodeId,
+    store::{DEFAULT_GAP, OsFs, Storage, StorageOptions, StoreError},
+};
 
 use crate::cluster::{Cluster, Command, Ledger, MOMENT, Query};
 
@@ -81,6 +84,9 @@ fn the_backup_of_a_directory_has_its_log_and_needs_equal_gaps() {
     assert!(restore(cluster.data(1), u64::MAX).is_err() && !cluster.data(1).exists());
     restore(cluster.data(1), 500).unwrap();
     restore(cluster.data(2), 501).unwrap();
+    let options = StorageOptions::default();
+    let unstarted = Storage::open(Arc::new(OsFs::new(cluster.data(1)).unwrap()), None, options);
+    assert!(matches!(unstarted, Err(StoreError::NotBootstrapped { .. })));
     (1..=2).for_each(|id| cluster.run(id));
     assert!(cluster.server(1).write(Command::Add(1)).timeout(MOMENT).wait().is_err());
     assert_eq!(cluster.server(1).health().wait().unwrap(), Health::NotMember);

@@ -19,6 +19,7 @@ use crate::{
             frame::{Control, Extension, Greeting, Removal},
         },
     },
+    store::MachineType,
 };
 
 /// The part of a host's durable state that is not specific to a group. New fields may only be appended.
@@ -40,20 +41,24 @@ pub(super) struct HostRecord {
     pub(super) has_sole_voter: bool,
     /// The latest removal of each node that operators have removed, oldest first.
     pub(super) removals: Vec<Removal>,
+    pub(super) machine: MachineType,
 }
 
 impl HostRecord {
     pub(super) fn encode(&self) -> Bytes {
-        let mut bytes = postcard::to_allocvec(self).unwrap_or_default();
-        // An empty list is left out, so that a cluster without certificates stores nothing for them.
-        bytes.pop_if(|_| self.removals.is_empty());
-        bytes.into()
+        postcard::to_allocvec(self).unwrap_or_default().into()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         // The zeros stand for the fields that were appended after the record was written.
-        postcard::from_bytes(&[bytes, &[0; 8]].concat()).ok()
+        postcard::from_bytes(&[bytes, &[0; 16]].concat()).ok()
     }
+}
+
+/// Returns the type of the state machine that has last run with this host record.
+#[cfg(feature = "io")]
+pub(crate) fn machine_type(record: Option<&[u8]>) -> MachineType {
+    record.and_then(HostRecord::decode).unwrap_or_default().machine
 }
 
 impl Host {

@@ -31,6 +31,8 @@ use raft_core::{
 
 pub(super) use self::groups::Groups;
 pub(crate) use self::groups::NewReplica;
+#[cfg(feature = "io")]
+pub(crate) use self::membership::machine_type;
 pub(crate) use self::replaced::Replaced;
 use self::{
     addresses::Addresses,

@@ -20,7 +20,7 @@ use crate::{
         network::frame::Greeting,
         settings::group_of,
     },
-    store::{Storage, StoreError},
+    store::{MachineType, Storage, StoreError},
 };
 
 impl Host {
@@ -63,7 +63,13 @@ impl Host {
 
         let incarnation = server.journal().log().hard_state().incarnation;
         let is_blank = server.node().configuration_in_force_ref().is_blank();
-        let saved_record = read_record(&storage)?;
+        let mut saved_record = read_record(&storage)?;
+        let log = (storage.path(), server.journal());
+        saved_record.machine.check::<F>(log, |group, first| storage.read_from(group, first))?;
+        let machine_type = MachineType::of::<F>();
+        if is_blank {
+            saved_record.machine = machine_type; // It is saved together with the first membership.
+        }
         let seat = saved_record.repair.as_ref().map(|repair| repair.seat);
         let is_new = is_blank && damage.is_none() && seat.flatten().is_none();
         let is_joining = own.start == Start::Join && (is_new || saved_record.is_joining);
@@ -109,7 +115,7 @@ impl Host {
             refresh_at: None,
             starts_at_newest_version: own.starts_at_newest_version,
             addresses: Addresses::new(own.peers, saved_record.addresses.clone()),
-            record: HostRecord { is_joining, ..saved_record.clone() },
+            record: HostRecord { is_joining, machine: machine_type, ..saved_record.clone() },
             saved_record,
             bootstrap,
             has_warned_of_disk: false,

@@ -7,6 +7,7 @@ use std::{
     collections::BTreeMap,
     mem,
     panic::{AssertUnwindSafe, catch_unwind},
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
@@ -27,7 +28,8 @@ use crate::{
         call::{Reply, complete},
         runtime::NameGuard,
     },
-    store::{GroupDirectory, Update, group_id},
+    store::{GroupDirectory, MachineType, Storage, Update, group_id},
+    util::lock,
 };
 
 /// The most journals that one job reads, so that the saves of running groups are not delayed.
@@ -43,6 +45,7 @@ pub(super) struct Record {
     pub(super) name: String,
     /// Whether the replica has asked to join, and is not a voter yet.
     is_joining: bool,
+    machine: MachineType,
 }
 
 /// A replica in the data directory.
@@ -55,12 +58,11 @@ pub(super) struct Stored {
 
 impl Stored {
     pub(super) fn decode(record: Option<Bytes>, files: Vec<String>) -> Result<Self> {
-        let record =
-            record.map(|bytes| postcard::from_bytes(&bytes)).transpose().map_err(|_| {
-                Error::Halted(
-                    "a group's record has an unknown format; start a newer release".into(),
-                )
-            })?;
+        // The zero stands for the field that was appended after the record was written.
+        let decode = |bytes: Bytes| postcard::from_bytes(&[&bytes[..], &[0]].concat());
+        let record = record.map(decode).transpose().map_err(|_| {
+            Error::Halted("a group's record has an unknown format; start a newer release".into())
+        })?;
         Ok(Self { record, files: Some(files) })
     }
 }
@@ -68,6 +70,8 @@ impl Stored {
 /// The arguments for starting a replica.
 pub(super) struct Starting {
     journal: (Journal, Option<Vec<String>>),
+    /// The type that has last opened the replica, and the log that another type must decode.
+    previous: (MachineType, Arc<Mutex<Storage>>),
     directory: GroupDirectory,
     options: Options,
     frame_bytes_max: u32,
@@ -80,7 +84,7 @@ type Start = Box<dyn FnOnce(Starting) -> Result<(Box<dyn Group>, Update)> + Send
 pub(crate) struct NewReplica {
     config: GroupConfig,
     guard: NameGuard,
-    start: Start,
+    start: (MachineType, Start),
 }
 
 impl NewReplica {
@@ -91,14 +95,18 @@ impl NewReplica {
         loopback: Loopback<F>,
     ) -> Self {
         let start: Start = Box::new(move |starting| {
-            let Starting { journal, directory, options, frame_bytes_max, apply_inline } = starting;
+            let Starting { journal, previous, directory, options, frame_bytes_max, apply_inline } =
+                starting;
             let (server, machine, boot) =
                 directory.start_server(journal, options, frame_bytes_max, machine)?;
+            let (previous, storage) = previous;
+            let read = |group, first| lock(&storage).read_from(group, first);
+            previous.check::<F>((directory.path(), server.journal()), read)?;
             let (halves, files) = ((server, machine), |id| directory.files(id));
             let replica = Replica::new(halves, files, loopback, frame_bytes_max, apply_inline);
             Ok((Box::new(replica), boot))
         });
-        Self { config, guard, start }
+        Self { config, guard, start: (MachineType::of::<F>(), start) }
     }
 }
 
@@ -118,6 +126,7 @@ pub(super) struct Entry {
     /// The channel of the replica's handle. `None` if the entry exists only for a deletion.
     pub(super) channel: Option<u64>,
     guard: Option<NameGuard>,
+    machine: MachineType,
     pub(super) stage: Stage,
     /// The number of saves and other jobs of this replica that have not finished.
     pub(super) in_flight: usize,
@@ -137,6 +146,7 @@ impl Entry {
             config,
             channel,
             guard,
+            machine: MachineType::default(),
             stage,
             in_flight: 0,
             is_ready: false,
@@ -219,8 +229,7 @@ impl Entry {
         }
         self.leadership.update(member.group.node());
         if member.is_joining() != was_joining {
-            let (name, is_joining) = (self.config.name.clone(), member.is_joining());
-            self.save_record(member.id, Record { name, is_joining }, stored, io.shared);
+            self.save_record(member.id, member.is_joining(), stored, io.shared);
         }
         (self.must_close && member.has_retired(io.now)).then_some(Ok(()))
     }
@@ -250,10 +259,11 @@ impl Entry {
     fn save_record(
         &mut self,
         id: GroupId,
-        record: Record,
+        is_joining: bool,
         stored: &mut BTreeMap<GroupId, Stored>,
         shared: &mut Shared,
     ) {
+        let record = Record { name: self.config.name.clone(), is_joining, machine: self.machine };
         let bytes = postcard::to_allocvec(&record).unwrap_or_default().into();
         self.update(id, [Update::of_record(id, bytes)], shared);
         stored.insert(id, Stored { record: Some(record), files: None });
@@ -276,7 +286,7 @@ impl Table {
     }
 
     pub(super) fn open(&mut self, replica: NewReplica, channel: u64) -> Result<()> {
-        let NewReplica { config, guard, start } = replica;
+        let NewReplica { config, guard, start: (machine, start) } = replica;
         let (name, id) = (&config.name, group_id(&config.name));
         if let Some(other) = self.namesake(name) {
             let why = format!("the groups `{name}` and `{other}` have the same id; rename one");
@@ -285,7 +295,8 @@ impl Table {
             let why = format!("the group `{name}` is being deleted; open it when that has ended");
             return Err(Error::Config(why));
         }
-        let entry = Entry::new(config, Some((channel, guard)), Stage::Loading(Some(start)));
+        let mut entry = Entry::new(config, Some((channel, guard)), Stage::Loading(Some(start)));
+        entry.machine = machine;
         self.entries.insert(id, entry);
         self.to_load.push_back(id);
         Ok(())
@@ -360,8 +371,10 @@ impl Table {
         };
         let Some(start) = start.take() else { return };
         let files = self.stored.get_mut(&id).map_or(Some(Vec::new()), |it| it.files.take());
+        let machine = self.stored.get(&id).and_then(|it| Some(it.record.as_ref()?.machine));
         let starting = Starting {
             journal: (journal, files),
+            previous: (machine.unwrap_or_default(), Arc::clone(&io.disk.storage)),
             directory: io.shared.directory.clone(),
             options: io.shared.options.clone(),
             frame_bytes_max: io.shared.frame_bytes_max,
@@ -387,9 +400,10 @@ impl Table {
         entry.stage = match started {
             Ok((group, boot)) => {
                 entry.update(id, [boot], io.shared);
-                if self.stored.get(&id).is_none_or(|stored| stored.record.is_none()) {
-                    let record = Record { name: entry.config.name.clone(), is_joining: false };
-                    entry.save_record(id, record, &mut self.stored, io.shared);
+                let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
+                if record.is_none_or(|record| record.machine != entry.machine) {
+                    let is_joining = record.is_some_and(|record| record.is_joining);
+                    entry.save_record(id, is_joining, &mut self.stored, io.shared);
                 }
                 Stage::Booting(group)
             }

@@ -1,0 +1,105 @@
+//! Starting a stored replica with another type of state machine.
+
+use std::path::Path;
+
+use raft_core::rsm::Serde;
+use raft_runtime::{
+    Applying, Config, Error, Machine, Maintenance, Result, Runtime, store::StoreError,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::{Command, Ledger, PATIENCE, Query};
+
+/// A [`Ledger`] under another name.
+#[derive(Default, Serialize, Deserialize)]
+struct Wrapper(Ledger);
+
+impl Machine for Wrapper {
+    type Command = Command;
+    type Reply = u64;
+    type Query = Query;
+    type Answer = u64;
+
+    fn apply(&mut self, at: &Applying, command: Command) -> u64 {
+        self.0.apply(at, command)
+    }
+
+    fn query(&self, query: Query) -> u64 {
+        self.0.query(query)
+    }
+}
+
+/// A command that postcard can encode, but cannot decode.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Untagged {
+    Number(u64),
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Other;
+
+impl Machine for Other {
+    type Command = Untagged;
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &Applying, _: Untagged) {}
+
+    fn query(&self, (): ()) {}
+}
+
+fn config(dir: &Path) -> Config {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let peers = [(1, listener.local_addr().unwrap().to_string())];
+    Config::new().id(1).data(dir).peers(peers).listener(listener).call_timeout(PATIENCE)
+}
+
+fn assert_rejected<T>(result: Result<T>) {
+    let Err(Error::Store(error)) = result else { panic!("the type was accepted") };
+    assert!(matches!(*error, StoreError::OtherMachine { .. }), "{error}");
+}
+
+#[test]
+fn a_server_accepts_another_type_only_if_it_decodes_the_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path().join("n1");
+    let ledger = raft_runtime::start(config(&dir), Ledger::default()).unwrap();
+    ledger.write(Command::Add(5)).wait().unwrap();
+    ledger.shutdown().wait().unwrap();
+
+    assert_rejected(raft_runtime::start(config(&dir), Other));
+    assert_rejected(Maintenance::new().backup(&dir, directory.path().join("saved"), Serde(Other)));
+    let wrapper = raft_runtime::start(config(&dir), Wrapper::default()).unwrap();
+    assert_eq!(wrapper.write(Command::Add(1)).wait().unwrap(), 6);
+    wrapper.shutdown().wait().unwrap();
+}
+
+#[test]
+fn a_named_replica_accepts_another_type_only_if_it_decodes_the_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let host = Runtime::start(config(directory.path())).unwrap();
+    let ledger = host.group("a", Ledger::default()).unwrap();
+    ledger.write(Command::Add(5)).wait().unwrap();
+    ledger.shutdown().wait().unwrap();
+
+    assert_rejected(host.group("a", Other).unwrap().stopped().wait());
+    let wrapper = host.group("a", Wrapper::default()).unwrap();
+    assert_eq!(wrapper.write(Command::Add(1)).wait().unwrap(), 6);
+    host.shutdown().wait().unwrap();
+}
+
+#[test]
+fn a_command_that_its_own_type_cannot_decode_does_not_prevent_a_restart() {
+    let (single, named) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    for _ in 0..2 {
+        let server = raft_runtime::start(config(single.path()), Other).unwrap();
+        let host = Runtime::start(config(named.path())).unwrap();
+        for handle in [&server, &host.group("a", Other).unwrap()] {
+            assert!(matches!(handle.write(Untagged::Number(1)).wait(), Err(Error::Refused(_))));
+        }
+        server.shutdown().wait().unwrap();
+        host.shutdown().wait().unwrap();
+    }
+}
