@@ -13,11 +13,18 @@ pub(crate) struct Queues<C, Q, R, A> {
     pub(super) requests: Vec<(Tag, Box<Request<C, Q>>)>,
     pub(super) answers: Vec<(Tag, Box<Answer<R, A>>)>,
     pub(super) subscribers: Vec<FeedSender<Applied<C, R>>>,
+    /// Whether the replica has started, and therefore takes the requests in each turn.
+    pub(super) is_served: bool,
 }
 
 impl<C, Q, R, A> Default for Queues<C, Q, R, A> {
     fn default() -> Self {
-        Self { requests: Vec::new(), answers: Vec::new(), subscribers: Vec::new() }
+        Self {
+            requests: Vec::new(),
+            answers: Vec::new(),
+            subscribers: Vec::new(),
+            is_served: false,
+        }
     }
 }
 

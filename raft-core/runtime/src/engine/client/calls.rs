@@ -34,6 +34,9 @@ use crate::{
     util::{earliest, lock},
 };
 
+/// The most requests, including retries, that wait for a named replica while it is being loaded.
+const LOADING_REQUESTS_MAX: usize = 256;
+
 /// The interface of [`TypedCalls`] without the state machine's types.
 pub(super) trait Calls: Send {
     /// Takes new requests and the local server's responses, and sends what is due.
@@ -194,7 +197,9 @@ impl<M: Replicated> Calls for TypedCalls<M> {
         let mut queues = lock(&self.loopback);
         let mut send =
             |context: &mut Context<'_>, to, tag, request: RequestOf<M>| -> Result<(), Never> {
-                if self.replica != Some(to) {
+                // A host declines the requests for a replica that it is still loading.
+                let is_full = !queues.is_served && queues.requests.len() >= LOADING_REQUESTS_MAX;
+                if self.replica != Some(to) || is_full && context.route.is_some() {
                     return context.send(to, tag, request);
                 }
                 queues.requests.push((tag, Box::new(request)));

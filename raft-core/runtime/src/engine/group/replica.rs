@@ -358,6 +358,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn begin_turn(&mut self, now: Instant) {
         let mut queues = lock(&self.loopback);
+        queues.is_served = true;
         let mut requests = mem::take(&mut self.requests);
         mem::swap(&mut requests, &mut queues.requests);
         let subscribers = mem::take(&mut queues.subscribers);
