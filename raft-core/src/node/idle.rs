@@ -7,7 +7,7 @@
 
 use crate::{
     node::Node,
-    peer::Moment,
+    peer::{Moment, Peer, progress::ProgressState},
     role::state::RoleState,
     types::{Instant, Lifecycle, Role},
 };
@@ -35,6 +35,34 @@ impl Node {
             && self.snapshots.taking.is_none()
             && self.snapshot_deadline().is_none()
             && self.may_go_fast()
+    }
+
+    /// Returns [`Node::deadline`] without the heartbeats and commit notifications of a leader in
+    /// steady-state replication. For any other node, the two deadlines are equal.
+    ///
+    /// A driver with many groups may delay ticks up to this time in order to send fewer heartbeats,
+    /// as long as the followers' election timers allow that.
+    #[must_use]
+    pub fn deadline_without_heartbeats(&self) -> Option<Instant> {
+        let streams = |peer: &Peer| {
+            peer.progress.state == ProgressState::Replicate
+                || peer.silence.is_silent()
+                || !peer.is_replicated_to()
+        };
+        match &self.role {
+            RoleState::Leader(leader) if self.fast && self.peers.iter().all(streams) => {
+                let silent_at = leader.silent_at(self.options.quorum_period());
+                let own = [
+                    self.options.check_quorum.then_some(silent_at),
+                    self.machine.fetch.deadline(),
+                    self.requests.tickets.deadline(),
+                    self.snapshot_deadline(),
+                ];
+                let fetches = self.peers.iter().map(|peer| peer.progress.fetch.deadline());
+                own.into_iter().chain(fetches).flatten().min()
+            }
+            _ => self.deadline(),
+        }
     }
 
     pub(crate) fn on_resume(&mut self, alive_at: Instant) {

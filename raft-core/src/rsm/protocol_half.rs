@@ -214,8 +214,12 @@ impl<M: Format> ProtocolHalf<M> {
     /// Returns when to send the next `Input::Tick`.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
-        let clock_at = self.clock_at.filter(|_| self.node.role() == Role::Leader);
-        self.node.deadline().into_iter().chain(clock_at).min()
+        self.node.deadline().into_iter().chain(self.clock_deadline()).min()
+    }
+
+    /// Returns when a session or the state machine's timer needs a tick.
+    pub(crate) fn clock_deadline(&self) -> Option<Instant> {
+        self.clock_at.filter(|_| self.node.role() == Role::Leader)
     }
 
     /// Returns whether the node is quiescent, no query is running, and no session or timer can expire.

@@ -338,9 +338,20 @@ impl<M: Format, C: Clone> Server<M, C> {
 
     /// Returns when to next pass [`Input::Tick`] to [`Server::step`] and poll.
     pub fn deadline(&self) -> Option<Instant> {
+        self.deadline_with(self.node().deadline())
+    }
+
+    /// Returns the latest time up to which ticks may be delayed in order to send fewer heartbeats;
+    /// see [`Node::deadline_without_heartbeats`].
+    pub fn deadline_without_heartbeats(&self) -> Option<Instant> {
+        self.deadline_with(self.node().deadline_without_heartbeats())
+    }
+
+    fn deadline_with(&self, node: Option<Instant>) -> Option<Instant> {
         let bootstrap = self.bootstrap.iter().map(|bootstrap| bootstrap.report_at);
-        let due = self.replica.deadline().into_iter().chain(self.transfers.deadline());
-        let due = due.chain(bootstrap).chain(self.retires_by).min();
+        let due = node.into_iter().chain(self.replica.clock_deadline());
+        let due =
+            due.chain(self.transfers.deadline()).chain(bootstrap).chain(self.retires_by).min();
         let Some(exports) = &self.exports else { return due };
         due.into_iter().chain(exports.deadline()).min()
     }

@@ -77,6 +77,8 @@ pub struct ServerSettings {
     pub clients_max: usize,
     /// Whether the state machine runs on the engine's own thread.
     pub apply_inline: bool,
+    /// The number of awake named groups above which the hosts send fewer heartbeats.
+    pub crowded_above: u64,
     /// Whether a node with corrupt data is rebuilt from its peers. Otherwise it stops.
     pub repairs: bool,
     /// Whether the first leader of a new cluster raises the application version to its own.
@@ -109,6 +111,7 @@ impl ServerSettings {
             options,
             clients_max: 16_384,
             apply_inline: false,
+            crowded_above: 64,
             repairs: true,
             starts_at_newest_version: false,
             has_certificate: false,

@@ -3,6 +3,7 @@
 mod admin;
 mod calls;
 mod cluster;
+mod crowding;
 mod groups;
 mod machine_types;
 mod recovery;

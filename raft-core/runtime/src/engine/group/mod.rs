@@ -84,7 +84,11 @@ pub(super) trait Group: Send {
     /// Handles the result of a [`GroupOutput::Run`].
     fn on_finished(&mut self, now: Instant, result: Box<dyn Any + Send>);
 
-    /// Handles the timers and the requests of the local handle. Call this before polling.
+    /// Handles the timers that have expired.
+    fn tick(&mut self, now: Instant);
+
+    /// Handles the requests of the local handle, and requests a snapshot if one is due. Call this
+    /// before polling.
     fn begin_turn(&mut self, now: Instant);
 
     /// Returns the next output.
@@ -94,6 +98,9 @@ pub(super) trait Group: Send {
     fn poll(&mut self, now: Instant) -> Result<Option<GroupOutput>>;
 
     fn deadline(&self) -> Option<Instant>;
+
+    /// Returns the time up to which ticks may be withheld in order to send fewer heartbeats.
+    fn deadline_without_heartbeats(&self) -> Option<Instant>;
 
     /// Returns whether only heartbeats are left to do.
     fn is_quiescent(&self) -> bool;

@@ -356,6 +356,12 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         }
     }
 
+    fn tick(&mut self, now: Instant) {
+        if self.server.deadline().is_some_and(|deadline| deadline <= now) {
+            let _halted = self.server.step(now, Input::Tick);
+        }
+    }
+
     fn begin_turn(&mut self, now: Instant) {
         let mut queues = lock(&self.loopback);
         queues.is_served = true;
@@ -370,9 +376,6 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             let all = self.subscribers.get_or_insert_default();
             all.retain(FeedSender::has_receiver);
             all.extend(subscribers);
-        }
-        if self.server.deadline().is_some_and(|deadline| deadline <= now) {
-            let _halted = self.server.step(now, Input::Tick);
         }
         if self.snapshots.take_due(now, self.server.node()) {
             let _requested_again_later = self.server.step(now, Input::TakeSnapshot);
@@ -400,6 +403,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn deadline(&self) -> Option<Instant> {
         self.server.deadline()
+    }
+
+    fn deadline_without_heartbeats(&self) -> Option<Instant> {
+        self.server.deadline_without_heartbeats()
     }
 
     fn is_quiescent(&self) -> bool {

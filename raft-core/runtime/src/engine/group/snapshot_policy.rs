@@ -8,6 +8,8 @@ use crate::store::is_named;
 const LOG_BYTES_MIN: u64 = 16 << 20;
 /// The lower limit for a named group, because a host may have thousands of them.
 const NAMED_LOG_BYTES_MIN: u64 = 512 << 10;
+/// How often a named group is examined. With many groups, the figures are rarely in a cache.
+const NAMED_INTERVAL_NS: u64 = 1_000_000_000;
 /// The approximate size of a stored entry without its payload, in bytes.
 const ENTRY_BYTES: u64 = 32;
 /// The pause after a request, which grows by one second per 10 MB of the previous snapshot.
@@ -21,6 +23,8 @@ const PAUSE_NS_PER_BYTE: u64 = 100;
 pub(super) struct SnapshotPolicy {
     pub(super) is_out_of_space: bool,
     is_named: bool,
+    /// The time before which a named group is not examined again.
+    examine_at: Instant,
     /// The snapshot index at the latest request, and the end of the pause after that request.
     requested: Option<(LogIndex, Instant)>,
 }
@@ -28,6 +32,13 @@ pub(super) struct SnapshotPolicy {
 impl SnapshotPolicy {
     /// Returns whether to request a snapshot now.
     pub(super) fn take_due(&mut self, now: Instant, node: &Node) -> bool {
+        if now < self.examine_at {
+            return false;
+        }
+        self.is_named = is_named(node.origin().group);
+        if self.is_named {
+            self.examine_at = now.plus(NAMED_INTERVAL_NS);
+        }
         let (Some(newest), options) = (node.snapshot(), node.options()) else { return false };
         let has_other_rule = options.snapshot_entries > 0
             || options.snapshot_bytes > 0
@@ -35,7 +46,6 @@ impl SnapshotPolicy {
         let entries = node.applied().since(newest.index());
         let log_bytes =
             node.bytes_since_snapshot().saturating_add(entries.saturating_mul(ENTRY_BYTES));
-        self.is_named = is_named(node.origin().group);
         !has_other_rule
             && entries > 0
             && self.decide(now, (newest.index(), newest.size_bytes), log_bytes)

@@ -103,6 +103,24 @@ impl Messages {
         self.send_on(now, network, peers, lane, envelope);
     }
 
+    /// Sends a message of a named group on a crowded host, or drops it.
+    ///
+    /// Pulses then protect the groups from late heartbeats. Appends and replies therefore share one
+    /// connection and one system call, and do not delay the pulses on the other connection.
+    pub(super) fn send_crowded(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        peers: &Peers,
+        envelope: &Envelope,
+    ) {
+        let lane = match envelope.message {
+            Message::AppendEntries(_) | Message::AppendReply(_) => Lane::Bulk,
+            _ => Lane::Urgent,
+        };
+        self.send_on(now, network, peers, lane, envelope);
+    }
+
     fn is_heartbeat_due(&mut self, now: Instant, peers: &Peers, node: &Node, to: NodeId) -> bool {
         if self.heartbeat_at.get(&to).is_some_and(|at| now < *at)
             || peers.connection(to, Lane::Urgent) == peers.connection(to, Lane::Bulk)

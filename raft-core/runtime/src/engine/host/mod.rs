@@ -195,6 +195,7 @@ impl Host {
     }
 
     fn advance(&mut self, now: Instant, network: &mut Network) -> Result<()> {
+        self.group.tick(now);
         self.group.begin_turn(now);
         if let Some(file) = self.corrupt_snapshot.take() {
             self.replace_snapshot(now, network, file);

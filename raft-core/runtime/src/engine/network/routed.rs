@@ -47,6 +47,8 @@ pub(in crate::engine) enum Signal {
     Pulse,
     /// A signal about one group.
     Group(GroupId, GroupSignal),
+    /// Replaces the pulse while the sender has many groups awake.
+    CrowdedPulse,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -140,10 +140,10 @@ impl Member {
     }
 
     pub(super) fn advance_entrance(&mut self, io: &mut Io<'_>) -> Result<()> {
-        let is_blank = self.group.node().configuration_in_force_ref().is_blank();
+        let is_blank = || self.group.node().configuration_in_force_ref().is_blank();
         match self.entrance {
             Entrance::Done => {}
-            Entrance::Inquiring(_) if is_blank && self.config.start != Start::Join => {
+            Entrance::Inquiring(_) if is_blank() && self.config.start != Start::Join => {
                 return self.inquire(io);
             }
             // A leader also sends data to a replica that it takes for its lost predecessor.

@@ -233,7 +233,9 @@ impl Table {
     fn on_signal(&mut self, sender: (NodeId, u64), signal: Signal, io: &mut Io<'_>) {
         let (from, epoch) = sender;
         io.shared.liveness.on_signal(io.now, from, epoch, &mut io.shared.wakes);
-        let Signal::Group(id, signal) = signal else { return };
+        let Signal::Group(id, signal) = signal else {
+            return io.shared.liveness.set_crowded(from, signal == Signal::CrowdedPulse);
+        };
         let Some(member) = self.touch_member(id) else {
             return self.respond_without_replica(from, id, &signal, io);
         };

@@ -55,8 +55,8 @@ pub(super) struct Idling {
     /// The number of the current offer, and the end of the log for which it was made.
     offer: (u64, Option<LogPosition>),
     responses: Vec<Response>,
-    /// Whether followers may rely on this leader to wake them.
-    has_offered: bool,
+    /// Whether followers may rely on a `Wake` when this replica stops leading.
+    has_led: bool,
 }
 
 impl Idling {
@@ -67,7 +67,7 @@ impl Idling {
             quiet_since: io.now,
             offer: (io.shared.random.random::<u32>().into(), None),
             responses: Vec::new(),
-            has_offered: false,
+            has_led: false,
         }
     }
 
@@ -225,7 +225,12 @@ impl Member {
             }
             _ => self.wake(Some(from), io),
         }
-        self.step(io.now, Input::Receive(Box::new(envelope)))
+        let is_append = matches!(envelope.message, Message::AppendEntries(_));
+        let is_accepted = self.step(io.now, Input::Receive(Box::new(envelope)));
+        if is_accepted && is_append && self.group.node().leader_hint() == Some(from) {
+            self.pace.heard_at = io.now;
+        }
+        is_accepted
     }
 
     /// Handles the offer of the leader `from`, whose log ends at `last`.
@@ -248,6 +253,11 @@ impl Member {
         self.config.idles && matches!(self.entrance, Entrance::Done)
     }
 
+    /// Returns whether this leader only needs a quiet period before its first offer.
+    pub(super) fn is_about_to_offer(&self) -> bool {
+        self.may_idle() && self.idling.offer.1.is_none() && self.group.is_quiescent()
+    }
+
     /// Records a member's response to an offer.
     pub(super) fn on_response(
         &mut self,
@@ -265,6 +275,9 @@ impl Member {
 
     pub(super) fn on_wake(&mut self, from: NodeId, io: &mut Io<'_>) {
         let node = self.group.node();
+        if node.leader_hint() == Some(from) {
+            self.pace.abandoned = node.term();
+        }
         if node.role() == Role::Leader || node.leader_hint() == Some(from) {
             self.wake(Some(from), io);
         }
@@ -284,9 +297,10 @@ impl Member {
     pub(super) fn advance_idling(&mut self, io: &mut Io<'_>) {
         let node = self.group.node();
         if node.role() == Role::Leader {
+            self.idling.has_led = true;
             return self.advance_offer(io);
         }
-        if mem::take(&mut self.idling.has_offered) {
+        if mem::take(&mut self.idling.has_led) {
             self.idling.withdraw_offer();
             self.wake_others(io);
         }
@@ -314,7 +328,7 @@ impl Member {
             return self.idling.withdraw_offer();
         }
         if is_due {
-            (self.idling.offer.1, self.idling.has_offered) = (Some(last), true);
+            self.idling.offer.1 = Some(last);
             self.idling.quiet_since = io.now;
             for to in self.others() {
                 if io.shared.liveness.epoch(to).is_some() && self.idling.response(to, io).is_none()
@@ -331,7 +345,7 @@ impl Member {
     /// Tells the members that rely on this replica that it is about to end.
     pub(super) fn end_idling(&mut self, io: &mut Io<'_>) {
         self.on_activity(io);
-        if self.idling.has_offered {
+        if self.idling.has_led {
             self.wake_others(io);
         }
     }

@@ -15,6 +15,10 @@ struct Host {
     own_epoch: Option<u64>,
     epoch: Option<u64>,
     is_alive: bool,
+    /// Whether the host's latest pulse reported many groups awake.
+    is_crowded: bool,
+    /// When the first signal of the current epoch arrived.
+    epoch_since: Instant,
     heard_at: Instant,
     /// When the last signal of the previous epoch arrived.
     heard_before_at: Instant,
@@ -64,11 +68,27 @@ impl Liveness {
         let host = self.hosts.entry(from).or_default();
         if host.epoch != Some(epoch) {
             (host.epoch, host.heard_before_at, host.is_alive) = (Some(epoch), host.heard_at, false);
+            host.epoch_since = now;
         }
         if !host.is_alive {
             wakes.add_all(&mut host.dependents);
         }
         (host.heard_at, host.is_alive) = (now, true);
+    }
+
+    pub(super) fn set_crowded(&mut self, node: NodeId, is_crowded: bool) {
+        self.hosts.entry(node).or_default().is_crowded = is_crowded;
+    }
+
+    pub(super) fn has_crowded_host(&self) -> bool {
+        self.hosts.values().any(|host| host.is_alive && host.is_crowded)
+    }
+
+    /// Returns the time of the latest signal from `node`, if that host is alive and has not changed
+    /// its epoch after `since`.
+    pub(super) fn heard_in_epoch_of(&self, node: NodeId, since: Instant) -> Option<Instant> {
+        let host = self.hosts.get(&node)?;
+        (host.is_alive && host.epoch_since <= since).then_some(host.heard_at)
     }
 
     /// Counts the hosts as lost that have been silent for `timeout_ns`.

@@ -4,7 +4,7 @@ use std::mem;
 
 use raft_core::{GroupId, Input, Instant, Lifecycle, NodeId};
 
-use super::{Io, creation::Entrance, idle::Idling};
+use super::{Io, creation::Entrance, crowding::Pace, idle::Idling};
 use crate::{
     GroupConfig, Result,
     engine::{
@@ -28,6 +28,7 @@ pub(super) struct Member {
     opened_at: Instant,
     pub(super) entrance: Entrance,
     pub(super) idling: Idling,
+    pub(super) pace: Pace,
     /// The latest leader that the handle was told about, and the node's current belief.
     leader: (Option<NodeId>, Option<NodeId>),
     is_retiring: bool,
@@ -45,6 +46,7 @@ impl Member {
             id,
             entrance: Entrance::new(group.node(), &config, is_joining),
             idling: Idling::new(id, io),
+            pace: Pace::default(),
             config,
             channel,
             group,
@@ -64,9 +66,12 @@ impl Member {
         self.group.step(self.clock(now), input).is_ok()
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        let node = self.group.deadline().map(|at| self.opened_at.plus(at.0));
-        earliest([node, self.entrance.deadline()]).filter(|_| self.is_awake())
+    pub(super) fn deadline(&self, io: &Io<'_>) -> Option<Instant> {
+        if !self.is_awake() {
+            return None;
+        }
+        let node = self.tick_at(io).map(|at| self.opened_at.plus(at.0));
+        earliest([node, self.entrance.deadline()])
     }
 
     /// Handles the timers and the outputs. Each job that it starts is counted in `in_flight`.
@@ -76,6 +81,7 @@ impl Member {
         loop {
             if self.is_awake() {
                 self.advance_entrance(io)?;
+                self.tick_if_due(io);
                 self.group.begin_turn(now);
             }
             while let Some(output) = self.group.poll(now)? {
@@ -87,17 +93,15 @@ impl Member {
         }
         self.advance_idling(io);
         self.notify_handle(io);
-        let node = self.group.node();
-        io.shared.has_sole_voter |= node.configuration_in_force_ref().voters() == [node.id()];
         Ok(())
     }
 
     fn on_output(&mut self, output: GroupOutput, io: &mut Io<'_>, in_flight: &mut usize) {
-        let is_job =
-            matches!(output, GroupOutput::Save(_) | GroupOutput::Read(_) | GroupOutput::Run(_));
-        *in_flight += usize::from(is_job);
         let node = self.group.node();
         match output {
+            GroupOutput::Message(envelope) if io.shared.is_crowded => {
+                io.messages.send_crowded(io.now, io.network, io.peers, &envelope);
+            }
             GroupOutput::Message(envelope) => {
                 let times = (io.now, self.clock(io.now));
                 io.messages.send_named(times, io.network, io.peers, node, &envelope);
@@ -109,9 +113,22 @@ impl Member {
                 io.messages.dropped += u64::from(!is_sent);
             }
             GroupOutput::Response(to, frame) => io.respond(self.id, to, &frame),
-            GroupOutput::Save(batch) => io.shared.log.save(self.id, batch),
-            GroupOutput::Read(ask) => io.read(self.id, ask),
-            GroupOutput::Run(work) => io.run(work),
+            GroupOutput::Save(batch) => {
+                *in_flight += 1;
+                io.shared.log.save(self.id, batch);
+            }
+            GroupOutput::Read(ask) => {
+                *in_flight += 1;
+                io.read(self.id, ask);
+            }
+            // After the turns of all other groups, this replica would no longer be in the cache.
+            GroupOutput::Run(work) if work.is_quick() => {
+                self.group.on_finished(self.clock(io.now), work.run().result);
+            }
+            GroupOutput::Run(work) => {
+                *in_flight += 1;
+                io.run(work);
+            }
             GroupOutput::Log(level, line) => {
                 // The elections of thousands of groups would hide everything else.
                 let is_sound =
@@ -119,7 +136,11 @@ impl Member {
                 let level = if level == Level::Info && is_sound { Level::Debug } else { level };
                 io.log(level, &self.config.name, &line);
             }
-            GroupOutput::Addresses(_) | GroupOutput::Changed | GroupOutput::Bootstrapped => {}
+            GroupOutput::Changed => {
+                let voters = node.configuration_in_force_ref().voters();
+                io.shared.has_sole_voter |= voters == [node.id()];
+            }
+            GroupOutput::Addresses(_) | GroupOutput::Bootstrapped => {}
         }
     }
 

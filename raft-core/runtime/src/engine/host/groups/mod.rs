@@ -6,12 +6,14 @@
 //! | `member` | one running replica |
 //! | `creation`, `joining` | how an empty replica creates its group, or is added to it |
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
+//! | `crowding` | sending and expecting fewer heartbeats while many groups are awake |
 //! | `log` | the work on the shared log |
 //! | `frames` | the entry points for the host |
 //!
 //! A turn visits only the replicas that have an event or an expired timer.
 
 mod creation;
+mod crowding;
 mod frames;
 mod idle;
 mod joining;
@@ -64,6 +66,9 @@ struct Shared {
     /// The news for the replicas' handles, by channel.
     news: Vec<(u64, ReplicaNews)>,
     idle_count: u64,
+    crowded_above: u64,
+    /// Whether this host or another live one has more than `crowded_above` groups awake.
+    is_crowded: bool,
     /// Whether this host has been the only voter of a group since its start.
     has_sole_voter: bool,
     directory: GroupDirectory,
@@ -129,15 +134,20 @@ impl Io<'_> {
     }
 
     /// Sends the pulses that are due, and queues the idle groups that depend on a lost host.
-    fn watch_hosts(&mut self) {
+    fn watch_hosts(&mut self, replicas: u64) {
         // The timeouts of the named groups apply, because an operator can change those of the hosts.
-        let (Shared { liveness, wakes, options, .. }, peers) = (&mut *self.shared, self.peers);
+        let Shared { liveness, wakes, options, idle_count, crowded_above, is_crowded, .. } =
+            self.shared;
+        let peers = self.peers;
         liveness.expire(self.now, options.election_min_ns, wakes);
+        let has_many_awake = replicas.saturating_sub(*idle_count) > *crowded_above;
+        *is_crowded = has_many_awake || liveness.has_crowded_host();
         if liveness.take_pulse(self.now, options.heartbeat_ns) {
             liveness.forget_unused(|node| peers.greeting(node).is_some());
             // A stand-in ignores all offers, so it would keep the groups of other hosts awake.
             if !self.is_stand_in {
-                peers.connected().for_each(|(node, _)| self.send_signal(node, &Signal::Pulse));
+                let pulse = if has_many_awake { Signal::CrowdedPulse } else { Signal::Pulse };
+                peers.connected().for_each(|(node, _)| self.send_signal(node, &pulse));
             }
         }
     }
@@ -171,6 +181,8 @@ impl Groups {
             wakes: Wakes::new(),
             news: Vec::new(),
             idle_count: 0,
+            crowded_above: server.crowded_above,
+            is_crowded: false,
             has_sole_voter: false,
             directory: storage.group_directory(),
             options: for_many(server.options.clone()),

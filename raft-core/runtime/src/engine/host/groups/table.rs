@@ -122,7 +122,7 @@ impl Table {
     }
 
     pub(super) fn turn(&mut self, io: &mut Io<'_>) {
-        io.watch_hosts();
+        io.watch_hosts(self.len() as u64);
         if let Some((due, _)) = self.timers.first() {
             io.shared.wakes.on_timer(io.now, *due, &io.shared.options);
         }
@@ -146,7 +146,7 @@ impl Table {
         let (Some(entry), stored) = (self.entries.get_mut(&id), &mut self.stored) else { return };
         entry.is_ready = false;
         let outcome = entry.advance(id, stored, io);
-        let deadline = entry.member_mut().and_then(|member| member.deadline());
+        let deadline = entry.member_mut().and_then(|member| member.deadline(io));
         // A timer that fires too early is harmless, so ordinary traffic rarely moves it.
         if entry.timer.zip(deadline).is_none_or(|(timer, deadline)| deadline < timer) {
             mem::replace(&mut entry.timer, deadline).map(|at| self.timers.remove(&(at, id)));
