@@ -173,7 +173,8 @@ impl Config {
 
     /// Makes a new or restored cluster start at this code's [`Machine::VERSION`](crate::Machine::VERSION)
     /// instead of version 1. All initial members must then run code of that version. An existing
-    /// cluster still needs [`Admin::raise_version`](crate::Admin::raise_version).
+    /// cluster still needs [`Admin::raise_version`](crate::Admin::raise_version), and so does a new
+    /// one whose first leader was restarted between the bootstrap and its election.
     pub const fn start_at_newest_version(mut self) -> Self {
         self.server.starts_at_newest_version = true;
         self

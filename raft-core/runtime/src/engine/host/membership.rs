@@ -183,8 +183,10 @@ impl Host {
         } else if self.refresh_at.is_none_or(|at| at <= now) {
             // The next refresh repeats the proposal if it was lost.
             self.refresh_at = Some(now.plus(self.node().options().election_max_ns));
-            // Only a new cluster has no book yet, so a committed book proves the raise before it.
-            let must_raise = self.starts_at_newest_version && replicated.is_empty();
+            // The raise precedes the first book in the log. An empty book alone does not show that
+            // the cluster is new, because a restarted server may not have applied its log yet.
+            let must_raise =
+                self.starts_at_newest_version && self.has_bootstrapped && replicated.is_empty();
             if !must_raise || self.group.propose_version(now) {
                 self.group.propose_addresses(now, self.record.addresses.clone());
             }
@@ -209,6 +211,7 @@ impl Host {
                 ),
             ),
             Decision::Bootstrap(arguments, are_all_extended) => {
+                self.has_bootstrapped = true;
                 match self.group.bootstrap(now, arguments) {
                     Ok(()) => self.record.replicates_addresses |= are_all_extended,
                     // A leader has contacted this node first, and will send it the initial state.

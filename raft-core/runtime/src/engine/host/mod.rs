@@ -84,6 +84,8 @@ pub(super) struct Host {
     is_stale: bool,
     refresh_at: Option<Instant>,
     starts_at_newest_version: bool,
+    /// Whether this process has taken part in the bootstrap of the cluster.
+    has_bootstrapped: bool,
     addresses: Addresses,
     record: HostRecord,
     saved_record: HostRecord,

@@ -114,6 +114,7 @@ impl Host {
             is_stale: true,
             refresh_at: None,
             starts_at_newest_version: own.starts_at_newest_version,
+            has_bootstrapped: false,
             addresses: Addresses::new(own.peers, saved_record.addresses.clone()),
             record: HostRecord { is_joining, machine: machine_type, ..saved_record.clone() },
             saved_record,
