@@ -5,12 +5,14 @@ use std::{
     process::ExitCode,
 };
 
-use raft_core::rsm::machines::Kv;
 use raft_runtime::{Backup, Error, Maintenance, store};
 
-use crate::commands::{Group, Trouble, print, text};
 #[expect(deprecated, reason = "keeps the old path")]
 pub use crate::legacy::commands::take;
+use crate::{
+    commands::{Group, Trouble, print, text},
+    machine::Keyspace,
+};
 
 /// The first bytes of a backup.
 pub const MAGIC: &[u8] = store::BACKUP_MAGIC;
@@ -32,7 +34,8 @@ impl Group {
 
     /// Writes a verified backup of the stopped server in the directory `data` to `file`.
     pub fn backup_stopped(&self, data: &Path, file: &Path) -> Result<ExitCode, Trouble> {
-        let backup = Maintenance::new().cluster(&self.cluster).backup(data, file, Kv::default())?;
+        let backup =
+            Maintenance::new().cluster(&self.cluster).backup(data, file, Keyspace::default())?;
         done(format!(
             "{} bytes in {}, up to entry {}; writes that had not reached {} are missing",
             backup.size_bytes,
@@ -47,7 +50,7 @@ impl Group {
         let maintenance = Maintenance::new().cluster(&self.cluster).gap(gap);
         let recovery = match dry_run {
             true => maintenance.plan_recovery(dirs)?,
-            false => maintenance.recover(dirs, Kv::default())?,
+            false => maintenance.recover(dirs, Keyspace::default())?,
         };
         done(recovery.to_string())
     }

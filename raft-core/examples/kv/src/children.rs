@@ -39,6 +39,19 @@ pub fn die_with(parent: u32) -> io::Result<()> {
     if is_alive() { Ok(()) } else { Err(io::Error::other("the parent process has already exited")) }
 }
 
+/// Returns `count` different addresses on loopback that are free now, and are not in `taken`.
+pub fn free_addresses<'a>(
+    count: usize,
+    taken: impl IntoIterator<Item = &'a String>,
+) -> io::Result<Vec<String>> {
+    let taken: Vec<&String> = taken.into_iter().collect();
+    // All ports stay bound until the last is chosen, so that they differ.
+    let listeners = (0..count + taken.len()).map(|_| TcpListener::bind("127.0.0.1:0"));
+    let listeners: Vec<_> = listeners.collect::<io::Result<_>>()?;
+    let addresses = listeners.iter().map(|listener| Ok(listener.local_addr()?.to_string()));
+    addresses.filter(|it| !it.as_ref().is_ok_and(|it| taken.contains(&it))).take(count).collect()
+}
+
 /// The servers of one cluster, which are killed when this value is dropped.
 pub struct Children {
     program: PathBuf,
@@ -54,11 +67,7 @@ pub struct Children {
 impl Children {
     /// Chooses free ports for `count` servers, and starts none. `program` is the path of `kv`.
     pub fn new(program: PathBuf, dir: &Path, count: u64) -> io::Result<Self> {
-        // All ports stay bound until the last is chosen, so that they differ.
-        let listeners: Vec<_> =
-            (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<_>>()?;
-        let address = |(id, at): (_, &TcpListener)| Ok((id, at.local_addr()?.to_string()));
-        let book = (1..).map(NodeId).zip(&listeners).map(address).collect::<io::Result<_>>()?;
+        let book = (1..).map(NodeId).zip(free_addresses(count as usize, [])?).collect();
         Ok(Self { program, dir: dir.into(), book, identity: None, running: Vec::new() })
     }
 
@@ -81,6 +90,12 @@ impl Children {
             .args(["--parent", &std::process::id().to_string(), "--data"])
             .arg(self.data(id))
             .args(more)
+            // The settings of the user's own server must not reach these.
+            .env_clear()
+            .envs(
+                std::env::vars_os()
+                    .filter(|(name, _)| !name.as_encoded_bytes().starts_with(b"KV_")),
+            )
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log)
@@ -167,7 +182,7 @@ pub fn demo() -> Result<ExitCode, Trouble> {
         let found = kv.read(KvQuery::get(format!("key {number}"))).wait()?;
         let is_right = |item: &Item| item.value == format!("value {number}") && item.version == 1;
         if !matches!(&found, KvAnswer::Item(Some(item)) if is_right(item)) {
-            return Err(format!("key {number} was lost, or not written once: {found:?}").into());
+            return Err(format!("key {number} was lost, or not written once").into());
         }
     }
     print("nothing is lost, and nothing was written twice")?;

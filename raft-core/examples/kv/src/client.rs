@@ -6,7 +6,7 @@ use std::{
 };
 
 use raft_core::rsm::machines::Kv;
-use raft_runtime::{ClientConfig, Handle};
+use raft_runtime::{ClientConfig, Handle, Replicated};
 
 #[expect(deprecated, reason = "keeps the old paths")]
 pub use crate::legacy::client::{Client, Wires, connect};
@@ -20,6 +20,17 @@ pub fn open(
     identity: Option<Identity>,
     timeout: Duration,
 ) -> Result<Handle<Kv>, Trouble> {
+    open_as(cluster, servers, identity, timeout)
+}
+
+/// Does the same as [`open`] for another state machine, such as
+/// [`Keyspace`](crate::machine::Keyspace).
+pub fn open_as<M: Replicated>(
+    cluster: &str,
+    servers: &[String],
+    identity: Option<Identity>,
+    timeout: Duration,
+) -> Result<Handle<M>, Trouble> {
     let mut config = ClientConfig::new(servers).cluster(cluster).call_timeout(timeout);
     if let Some(identity) = identity {
         config = config.transport(identity.transport);

@@ -1,22 +1,37 @@
 //! The client commands. They are methods of [`Group`], and each prints its result and returns the exit code.
 
 mod admin;
+mod keys;
 mod lock;
+mod watch;
 
 use std::{
-    io::{self, Write},
+    borrow::Cow,
+    ffi::OsString,
+    fmt,
+    io::{self, IsTerminal, Write},
     path::PathBuf,
     process::ExitCode,
+    sync::LazyLock,
     time::Duration,
 };
 
 pub use admin::Change;
-use raft_core::rsm::machines::{Changed, Item, Kv, KvAnswer, KvCommand, KvQuery, KvReply};
+use bytes::Bytes;
+pub use keys::KeyCommand;
+pub(crate) use lock::Lock;
+use raft_core::rsm::machines::{Changed, Kv, KvCommand, KvReply};
 use raft_runtime::{Error, Handle};
 
+use self::keys::Run;
 #[expect(deprecated, reason = "keeps the old paths")]
 pub use crate::legacy::commands::{get, lock, member, status, transfer, watch, write};
-use crate::{client, tls::Identity};
+use crate::{
+    api::{Api, unexpected},
+    client,
+    machine::{Extended::Base, Keys},
+    tls::Identity,
+};
 
 /// The reason why a command has failed.
 pub type Trouble = Box<dyn std::error::Error>;
@@ -29,8 +44,42 @@ fn exit(yes: bool) -> ExitCode {
 /// Converts `bytes` to text in which control characters are escaped, so that it is safe to print.
 #[must_use]
 pub fn text(bytes: &[u8]) -> String {
-    let escaped = String::from_utf8_lossy(bytes).escape_debug().to_string();
+    let mut escaped = String::new();
+    for chunk in bytes.utf8_chunks() {
+        escaped.extend(chunk.valid().escape_debug());
+        escaped.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
     escaped.replace("\\'", "'").replace("\\\"", "\"") // Quotes are harmless.
+}
+
+/// Returns a key or value as it is printed: escaped for a terminal, and unchanged otherwise.
+fn shown(bytes: &[u8]) -> Cow<'_, [u8]> {
+    static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+    if *IS_TERMINAL { text(bytes).into_bytes().into() } else { bytes.into() }
+}
+
+fn bytes_of(argument: OsString) -> Bytes {
+    argument.into_encoded_bytes().into()
+}
+
+/// The error when the reader of a long output has gone, as `head` does. It needs no message.
+#[derive(Debug)]
+pub struct ReaderGone;
+
+impl fmt::Display for ReaderGone {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("cannot write to standard output, because its reader has closed it")
+    }
+}
+
+impl std::error::Error for ReaderGone {}
+
+/// Prints a part of a long output.
+fn stream(bytes: &[u8]) -> Result<(), Trouble> {
+    output(bytes).map_err(|error| match &error {
+        Error::Io { source, .. } if source.kind() == io::ErrorKind::BrokenPipe => ReaderGone.into(),
+        _ => error.into(),
+    })
 }
 
 fn output(bytes: &[u8]) -> Result<(), Error> {
@@ -66,7 +115,7 @@ pub struct Group {
     #[arg(long, global = true, env = "KV_CERTS")]
     pub certs: Option<PathBuf>,
     /// The timeout of a request, in seconds
-    #[arg(long, global = true, default_value_t = 10, help_heading = CLIENTS)]
+    #[arg(long, global = true, env = "KV_TIMEOUT", default_value_t = 10, help_heading = CLIENTS)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
 }
@@ -88,14 +137,13 @@ impl Group {
         client::open(&self.cluster, &self.servers, self.identity()?, self.patience())
     }
 
-    /// Runs `command` with a handle, and closes the handle's sessions before the process can exit.
-    fn with_sessions<T>(
-        &self,
-        command: impl FnOnce(&Handle<Kv>) -> Result<T, Trouble>,
-    ) -> Result<T, Trouble> {
-        let kv = self.connect()?;
-        let result = command(&kv);
-        let _sessions_expire_otherwise = kv.shutdown().wait();
+    /// Runs `command` with a connection, and closes its sessions before the process can exit.
+    fn with_api<T>(&self, command: impl FnOnce(&Api) -> Result<T, Trouble>) -> Result<T, Trouble> {
+        let handle =
+            client::open_as(&self.cluster, &self.servers, self.identity()?, self.patience())?;
+        let api = Api::new(handle);
+        let result = command(&api);
+        let _sessions_expire_otherwise = api.handle.shutdown().wait();
         result
     }
 }
@@ -103,7 +151,9 @@ impl Group {
 impl Group {
     /// Changes a key. The exit code is 1 if the key was not as expected.
     pub fn write(&self, command: KvCommand) -> Result<ExitCode, Trouble> {
-        let reply = self.with_sessions(|kv| Ok(kv.write(command).wait()?))?;
+        let Base(reply) = self.with_api(|api| Ok(api.handle.write(Base(command)).wait()?))? else {
+            return Err(unexpected().into());
+        };
         let done = match &reply {
             KvReply::Refused(_) => return Err(reply.to_string().into()),
             KvReply::Done(changed) => !matches!(changed, Changed::Deleted { previous: None }),
@@ -113,32 +163,15 @@ impl Group {
         Ok(exit(done))
     }
 
-    /// Prints the value of a key. With `raw`, control characters are not escaped.
+    /// Prints the value of a key and a newline. On a terminal, control characters are escaped. With
+    /// `raw`, prints exactly the value.
     pub fn get(&self, key: String, raw: bool) -> Result<ExitCode, Trouble> {
-        let KvAnswer::Item(Some(item)) = self.connect()?.read(KvQuery::get(key)).wait()? else {
-            let _exit_code_suffices = writeln!(io::stderr(), "kv: there is no such key");
-            return Ok(exit(false));
-        };
-        if raw { output(&item.value) } else { print(text(&item.value)) }?;
-        Ok(exit(true))
+        Run { group: self, json: false }.get(key.into(), raw)
     }
 
-    /// Prints the value of a key, and then its latest value after each change, `count` times in all.
+    /// Prints the value of a key, and then every change, `count` lines in all.
     pub fn watch(&self, key: &str, count: Option<u64>) -> Result<ExitCode, Trouble> {
-        self.with_sessions(|kv| {
-            let mut watch = kv.watch(KvQuery::get(key.to_owned()));
-            for printed in 0..count.unwrap_or(u64::MAX) {
-                let next = watch.next();
-                let next = if printed == 0 { next.timeout(self.patience()) } else { next };
-                match next.wait()? {
-                    KvAnswer::Item(Some(Item { value, version, .. })) => {
-                        print(format!("{version}: {}", text(&value)))?;
-                    }
-                    _ => print("it is not there")?,
-                }
-            }
-            Ok(exit(true))
-        })
+        Run { group: self, json: false }.watch(&Keys::One(key.to_owned().into()), None, count)
     }
 }
 

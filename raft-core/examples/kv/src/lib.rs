@@ -1,14 +1,21 @@
 //! A replicated key-value server, built on `raft-runtime`. `docs/SERVER.md` is its manual.
 
+mod api;
 pub mod backup;
 pub mod children;
 pub mod client;
 pub mod commands;
 pub mod footprint;
+mod http;
+mod http_client;
+mod json;
 #[deprecated(note = "use raft-runtime, which provides the server, the stores and the client")]
 pub mod legacy;
+pub mod machine;
 pub mod recorder;
 pub mod server;
+pub mod settings;
+pub mod soak;
 pub mod store;
 pub mod tls;
 pub mod torture;

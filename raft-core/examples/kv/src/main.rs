@@ -1,24 +1,22 @@
 //! The command line of the server and its clients.
 
 use std::{
+    ffi::OsString,
     io::{self, Write},
     path::PathBuf,
     process::ExitCode,
 };
 
-use clap::{ArgGroup, Parser};
-use raft_core::{
-    NodeId,
-    rsm::machines::{Change, Expect, KvCommand},
-};
+use clap::{CommandFactory, Parser};
+use raft_core::NodeId;
 use raft_kv::{
     backup, children,
-    commands::{self, Group, Trouble},
+    commands::{self, Group, KeyCommand, ReaderGone, Trouble},
     footprint,
     server::{Serve, serve},
-    tls, torture,
+    settings, soak, tls, torture,
 };
-use raft_runtime::{Error, store::DEFAULT_GAP};
+use raft_runtime::{Error, RecoverArgs, RestoreArgs};
 
 /// A replicated key-value store.
 #[derive(Parser)]
@@ -26,55 +24,30 @@ use raft_runtime::{Error, store::DEFAULT_GAP};
 struct Arguments {
     #[command(subcommand)]
     command: Command,
+    /// A TOML file of settings, with the names of flags; flags and the environment override it
+    #[arg(long, global = true, env = "KV_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Print each result as a line of JSON
+    #[arg(long, global = true)]
+    json: bool,
     #[command(flatten)]
     group: Group,
 }
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// Run a server
+    /// Run a server; without arguments, a cluster of one
     Serve(Serve),
-    /// Write a key
-    Put { key: String, value: String },
-    /// Read a key
-    Get {
-        key: String,
-        /// Print the value unchanged, without escapes or a newline
-        #[arg(long)]
-        raw: bool,
-    },
-    /// Delete a key
-    Delete { key: String },
-    /// Write a key if it is as expected; exit code 1 if it is not
-    #[command(group = ArgGroup::new("expect").required(true))]
-    Cas {
-        key: String,
-        value: String,
-        /// Expect this value
-        #[arg(long, group = "expect")]
-        value_is: Option<String>,
-        /// Expect this version, which counts the writes since the key was created
-        #[arg(long, group = "expect")]
-        version_is: Option<u64>,
-        /// Expect that the key does not exist
-        #[arg(long, group = "expect")]
-        absent: bool,
-    },
-    /// Print the value of a key, and its latest value after each change
-    Watch {
-        key: String,
-        /// Exit after this number of lines
-        #[arg(long)]
-        count: Option<u64>,
-    },
+    #[command(flatten)]
+    Keys(KeyCommand),
     /// Run a command while holding a lock
     ///
     /// The command receives a fencing token in KV_LOCK_TOKEN. The token increases with each grant, so
     /// the protected resource should reject a token that is lower than one it has seen.
     Lock {
-        name: String,
+        name: OsString,
         #[arg(last = true, required = true)]
-        command: Vec<String>,
+        command: Vec<OsString>,
     },
     /// Print the status of all servers
     Status,
@@ -95,40 +68,34 @@ enum Command {
     Verify { file: PathBuf },
     /// Prepare an empty directory, so that its server bootstraps a cluster from a backup
     Restore {
-        /// The backup
-        file: PathBuf,
+        #[command(flatten)]
+        what: RestoreArgs,
         /// The data directory
         #[arg(long)]
         data: PathBuf,
-        /// How far to advance the log index, so that lock tokens keep increasing
-        #[arg(long, default_value_t = DEFAULT_GAP)]
-        gap: u64,
     },
     /// Turn the stopped survivors of a lost majority into a new cluster; this may lose writes
-    Recover {
-        /// The data directories of the survivors
-        #[arg(required = true)]
-        directories: Vec<PathBuf>,
-        /// How far to advance the log index, so that lock tokens keep increasing
-        #[arg(long, default_value_t = DEFAULT_GAP)]
-        gap: u64,
-        /// Print what would be kept and lost, and change nothing
-        #[arg(long)]
-        dry_run: bool,
-    },
+    Recover(RecoverArgs),
     /// Create certificates, which servers need to accept connections from other hosts
     Certs(tls::Certs),
     /// Start three servers, write, kill the leader, read everything back
     Demo,
-    /// Inject faults into a cluster, and record the history of its clients
+    /// Inject faults into a cluster, and check what its clients see
     Torture(torture::Plan),
     /// Measure the memory, bytes written and restart time of a server with a large state
     Footprint(footprint::Plan),
+    /// Follow the memory of three servers under many writes and watchers
+    Soak(soak::Plan),
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, group } = Arguments::parse();
-    run(command, &group).unwrap_or_else(|trouble| {
+    parse().and_then(run).unwrap_or_else(|trouble| {
+        if let Some(usage) = trouble.downcast_ref::<clap::Error>() {
+            let is_printed = usage.print().and_then(|()| io::stdout().flush()).is_ok();
+            return ExitCode::from(if is_printed && !usage.use_stderr() { 0 } else { 2 });
+        } else if trouble.is::<ReaderGone>() {
+            return ExitCode::from(2);
+        }
         let error = trouble.downcast_ref::<Error>();
         let hint = match error {
             Some(Error::TimedOut(_) | Error::SessionEnded(_)) => {
@@ -142,19 +109,29 @@ fn main() -> ExitCode {
     })
 }
 
-fn run(command: Command, group: &Group) -> Result<ExitCode, Trouble> {
+/// Parses the command line, the environment and the file of settings.
+fn parse() -> Result<Arguments, Trouble> {
+    let given: Vec<OsString> = std::env::args_os().collect();
+    let arguments = Arguments::try_parse_from(&given)?;
+    let Some(file) = &arguments.config else { return Ok(arguments) };
+    let matches = Arguments::command().try_get_matches_from(&given)?;
+    let all = settings::add_from_file(file, (&Arguments::command(), &matches), given)?;
+    Arguments::try_parse_from(all).map_err(|error| {
+        let message = error.to_string();
+        let cause = message.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
+        format!("{}: {cause}", file.display()).into()
+    })
+}
+
+fn run(Arguments { command, json, group, .. }: Arguments) -> Result<ExitCode, Trouble> {
     match command {
-        Command::Serve(it) => serve(it, group).map(|()| ExitCode::SUCCESS),
-        Command::Put { key, value } => group.write(KvCommand::put(key, value)),
-        Command::Get { key, raw } => group.get(key, raw),
-        Command::Delete { key } => group.write(KvCommand::delete(key)),
-        Command::Cas { key, value, value_is, version_is, absent: _ } => {
-            let value_is = value_is.map(|value| Expect::Value(value.into()));
-            let expect = value_is.or(version_is.map(Expect::Version)).unwrap_or(Expect::Absent);
-            group.write(KvCommand::cas(expect, Change::put(key, value)))
-        }
-        Command::Watch { key, count } => group.watch(&key, count),
-        Command::Lock { name, command } => group.lock(&name, &command),
+        Command::Keys(command) => command.run(&group, json),
+        Command::Status if json => group.status_as_json(),
+        _ if json => Err("--json works with put, get, delete, cas, list, txn, watch, quota and \
+                          status; leave it out"
+            .into()),
+        Command::Serve(it) => serve(it, &group).map(|()| ExitCode::SUCCESS),
+        Command::Lock { name, command } => group.lock_os(&name, &command),
         Command::Status => group.status(),
         Command::Member { what, id } => group.member(what, NodeId(id)),
         Command::Transfer { to } => group.transfer(to.map(NodeId)),
@@ -162,11 +139,12 @@ fn run(command: Command, group: &Group) -> Result<ExitCode, Trouble> {
         Command::Backup { file, data: None } => group.backup(&file),
         Command::Backup { file, data: Some(data) } => group.backup_stopped(&data, &file),
         Command::Verify { file } => backup::verify(&file),
-        Command::Restore { file, data, gap } => backup::restore_with_gap(&file, &data, gap),
-        Command::Recover { directories, gap, dry_run } => group.recover(&directories, gap, dry_run),
+        Command::Restore { what, data } => backup::restore_with_gap(&what.file, &data, what.gap),
+        Command::Recover(it) => group.recover(&it.directories, it.gap, it.dry_run),
         Command::Certs(certs) => certs.run(),
         Command::Demo => children::demo(),
         Command::Torture(plan) => torture::torture(&plan),
         Command::Footprint(plan) => footprint::footprint(&plan),
+        Command::Soak(plan) => soak::soak(&plan),
     }
 }

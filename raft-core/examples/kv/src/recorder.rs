@@ -9,10 +9,10 @@ pub use crate::legacy::recorder::Recorder;
 #[derive(Clone, Debug, clap::Args)]
 pub struct Record {
     /// Record the node's inputs in this directory, for `raft-sim replay` and `raft-sim import`
-    #[arg(long = "record", value_name = "DIR")]
+    #[arg(long = "record", env = "KV_RECORD", value_name = "DIR")]
     dir: Option<PathBuf>,
     /// The megabytes of recordings to keep
-    #[arg(long, value_name = "MB", default_value_t = 256, requires = "dir",
+    #[arg(long, env = "KV_RECORD_LIMIT", value_name = "MB", default_value_t = 256, requires = "dir",
           value_parser = clap::value_parser!(u64).range(8..=1 << 20))]
     record_limit: u64,
 }

@@ -4,55 +4,82 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     path::PathBuf,
     thread,
+    time::Duration,
 };
 
-use raft_core::{NodeId, Options, client::protocol::Book, rsm::machines::Kv};
+use clap::builder::BoolishValueParser;
+use raft_core::{NodeId, Options, client::protocol::Book};
 use raft_runtime::{
-    Config,
+    Config, Error, LogLevel,
     store::{Files, Redb},
     transport::{Tcp, Transport},
 };
+use rustix::process::{Resource, getrlimit};
 use signal_hook::{consts::TERM_SIGNALS, iterator::Signals};
 
 use crate::{
+    api::{Api, Failure},
     children,
     commands::{Group, Trouble},
+    http,
+    machine::Keyspace,
     recorder::Record,
+    settings::parse_size,
     store::{self, Faults, Kind},
+    tls::Identity,
 };
+
+/// The addresses of a server that is given none.
+const DEFAULT_ADDRESS: &str = "127.0.0.1:7001";
+const DEFAULT_HTTP_ADDRESS: &str = "127.0.0.1:8001";
+const CLIENTS_MAX: u64 = 16_384;
+const HTTP_THREADS_MAX: usize = 4;
 
 /// The flags of a server.
 #[derive(clap::Args)]
 pub struct Serve {
-    /// The id of this node, which no other node has ever had
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
-    id: u64,
+    /// The id of this node, which no other node has ever had [default: 1, as a cluster of one]
+    #[arg(long, env = "KV_ID", value_parser = clap::value_parser!(u64).range(1..))]
+    id: Option<u64>,
     /// The address of each node, including this one: 1=127.0.0.1:7001,2=127.0.0.1:7002
-    #[arg(long, value_parser = parse_peers, required_unless_present_any = ["listen", "advertise"])]
+    #[arg(long, env = "KV_PEERS", value_parser = parse_peers)]
     peers: Option<Book>,
-    /// The data directory
-    #[arg(long)]
-    data: PathBuf,
-    /// The address to listen at [default: the advertised address]
-    #[arg(long, value_name = "ADDRESS")]
+    /// The data directory [default: kv-nID]
+    #[arg(long, env = "KV_DATA")]
+    data: Option<PathBuf>,
+    /// The address to listen at [default: the advertised address, or 127.0.0.1:7001]
+    #[arg(long, env = "KV_LISTEN", value_name = "ADDRESS")]
     listen: Option<String>,
     /// The address at which other processes reach this node [default: from --peers or --listen]
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, env = "KV_ADVERTISE", value_name = "ADDRESS")]
     advertise: Option<String>,
+    /// The address of the HTTP API, or `off` [default: 127.0.0.1:8001 if no other address is set]
+    #[arg(long, env = "KV_HTTP", value_name = "ADDRESS")]
+    http: Option<String>,
+    /// The maximum number of HTTP connections, of which three quarters may watch
+    #[arg(long, env = "KV_HTTP_CONNECTIONS", value_name = "NUMBER", default_value_t = 8_192,
+          value_parser = clap::value_parser!(u32).range(2..=1_000_000))]
+    http_connections: u32,
     /// If the directory is empty, bootstrap a cluster of all peers
-    #[arg(long, conflicts_with = "join")]
+    #[arg(long, env = "KV_NEW", value_parser = BoolishValueParser::new())]
     new: bool,
     /// If the directory is empty, join the cluster at ADDRESS, or else wait for `kv member add`
-    #[arg(long, value_name = "ADDRESS", num_args = 0..=1, value_delimiter = ',')]
+    #[arg(long, env = "KV_JOIN", value_name = "ADDRESS", num_args = 0..=1, value_delimiter = ',')]
     join: Option<Vec<String>>,
+    /// Set the cluster's quota, such as 8GiB, whenever this server becomes the leader
+    #[arg(long, env = "KV_QUOTA", value_name = "SIZE", value_parser = parse_size)]
+    quota: Option<u64>,
     /// Stop if the data is corrupt, instead of rebuilding it from the other members
-    #[arg(long)]
+    #[arg(long, env = "KV_NO_REPAIR", value_parser = BoolishValueParser::new())]
     no_repair: bool,
     /// The log store of a new directory [default: file]
-    #[arg(long)]
+    #[arg(long, env = "KV_STORE")]
     store: Option<Kind>,
+    /// The least severe lines to log [default: RUST_LOG, or info]
+    #[arg(long, env = "KV_LOG_LEVEL", value_name = "LEVEL", ignore_case = true)]
+    log_level: Option<LogLevel>,
     /// The highest protocol level to use, for older releases in the cluster
-    #[arg(long, default_value_t = Options::LEVEL_MAX,
+    #[arg(long, env = "KV_LEVEL", default_value_t = Options::LEVEL_MAX,
           value_parser = clap::value_parser!(u8).range(..=i64::from(Options::LEVEL_MAX)))]
     level: u8,
     #[command(flatten)]
@@ -69,7 +96,7 @@ fn parse_peers(text: &str) -> Result<Book, String> {
     let mut peers = Book::new();
     for peer in text.split(',') {
         let (id, address) =
-            peer.split_once('=').ok_or("write ID=ADDRESS, as in 1=127.0.0.1:7001")?;
+            peer.trim().split_once('=').ok_or("write ID=ADDRESS, as in 1=127.0.0.1:7001")?;
         let number = id.parse().ok().filter(|id| *id > 0);
         let node = NodeId(number.ok_or(format!("{id} is not an id: use a number above 0"))?);
         if peers.contains_key(&node) || peers.values().any(|other| other == address) {
@@ -83,29 +110,95 @@ fn parse_peers(text: &str) -> Result<Book, String> {
 /// Runs a server until it receives SIGTERM, SIGINT or SIGQUIT, or fails.
 pub fn serve(serve: Serve, group: &Group) -> Result<(), Trouble> {
     serve.parent.map(children::die_with).transpose()?;
-    raft_runtime::log_to_stderr()?;
-    let kv = raft_runtime::start_with_format(serve.config(group)?, Kv::default())?;
-    let (mut signals, server) = (Signals::new(TERM_SIGNALS)?, kv.clone());
+    serve.log_level.map_or_else(raft_runtime::log_to_stderr, raft_runtime::log_to_stderr_at)?;
+    let (identity, mut signals) = (group.identity()?, Signals::new(TERM_SIGNALS)?);
+    let (config, port) = serve.with_http(serve.config(group, identity.clone())?, identity)?;
+    let keyspace = Keyspace::default();
+    let subscribers = keyspace.subscribers();
+    let kv = raft_runtime::start_with_format(config, keyspace)?;
+    let (api, server) = (Api::new(kv.clone()), kv.clone());
     thread::Builder::new()
         .spawn(move || signals.forever().for_each(|_| _ = server.shutdown().wait()))?;
-    Ok(kv.stopped().wait()?)
+    if let Some(bytes) = serve.quota {
+        let api = api.clone();
+        thread::Builder::new().spawn(move || set_quota_as_leader(&api, bytes))?;
+    }
+    let Some(port) = port else { return Ok(kv.stopped().wait()?) };
+
+    let threads = thread::available_parallelism().map_or(1, usize::from).min(HTTP_THREADS_MAX);
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
+    let http = port.serve(&runtime, (api, subscribers), group.patience())?;
+    let stopped = kv.stopped().wait();
+    runtime.block_on(http.close());
+    Ok(stopped?)
+}
+
+/// Writes the quota in each of this server's terms as leader, because it is replicated state.
+fn set_quota_as_leader(api: &Api, bytes: u64) -> Result<(), Error> {
+    loop {
+        let leadership = api.handle.leadership().wait()?;
+        match pollster::block_on(api.set_quota(bytes)) {
+            Ok(()) => _ = leadership.lost().wait(),
+            Err(Failure::Cluster(_)) => thread::sleep(Duration::from_secs(1)),
+            Err(failure) => {
+                tracing::warn!("--quota has no effect yet: {failure}");
+                thread::sleep(Duration::from_secs(30));
+            }
+        }
+    }
 }
 
 impl Serve {
-    fn config(&self, group: &Group) -> Result<Config, Trouble> {
+    fn id(&self) -> u64 {
+        self.id.unwrap_or(1)
+    }
+
+    fn has_address(&self) -> bool {
+        self.peers.is_some() || self.listen.is_some() || self.advertise.is_some()
+    }
+
+    /// Binds the HTTP port, if there is one, and divides the file descriptors between the two ports.
+    fn with_http(
+        &self,
+        config: Config,
+        identity: Option<Identity>,
+    ) -> Result<(Config, Option<http::Port>), Trouble> {
+        let address =
+            self.http.as_deref().or((!self.has_address()).then_some(DEFAULT_HTTP_ADDRESS));
+        let Some(address) = address.filter(|address| *address != "off") else {
+            return Ok((config, None));
+        };
+        // The runtime raises the limit to this maximum. A quarter remains for files and peers.
+        let descriptors = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
+        let connections = u64::from(self.http_connections).min(descriptors / 2);
+        let clients = CLIENTS_MAX.min((descriptors / 4 * 3).saturating_sub(connections));
+        let port = http::Port::bind(address, identity.map(|it| it.transport), connections as u32)?;
+        Ok((config.clients_max(clients as usize), Some(port)))
+    }
+
+    fn config(&self, group: &Group, identity: Option<Identity>) -> Result<Config, Trouble> {
+        if self.id.is_none() && (self.peers.is_some() || self.join.is_some()) {
+            return Err("--peers and --join need --id, a number that no other node has".into());
+        }
         let mut config = Config::new()
-            .id(self.id)
+            .id(self.id())
             .cluster(&group.cluster)
+            .call_timeout(group.patience())
+            .start_at_newest_version()
             .metrics_prefix("kv")
             .apply_inline(true)
             .options(|options| options.level = self.level);
-        let identity = group.identity()?;
         config = self.with_addresses(config, identity.is_some())?;
         if let Some(identity) = identity {
             config = config.transport(identity.transport);
         }
         config = match self.join.as_deref() {
-            None if self.new => config,
+            Some(_) if self.new => return Err("--new cannot be used with --join; keep one".into()),
+            Some(_) if !self.has_address() => {
+                return Err("--join needs an address for this node: set --listen".into());
+            }
+            None if self.new || self.id.is_none() => config,
             None => config.no_bootstrap(),
             Some([]) if self.peers.is_none() => {
                 return Err("--join needs the address of a member, or --peers".into());
@@ -121,9 +214,10 @@ impl Serve {
             Some(Kind::File) => config.store(Files),
             Some(Kind::Redb) => config.store(Redb),
         };
+        let data = self.data.clone().unwrap_or_else(|| format!("kv-n{}", self.id()).into());
         config = match self.faults {
-            None => config.data(&self.data),
-            Some(faults) => config.fs(store::directory(&self.data, Some(faults))?),
+            None => config.data(data),
+            Some(faults) => config.fs(store::directory(&data, Some(faults))?),
         };
         Ok(match self.record.recorder()? {
             None => config,
@@ -133,9 +227,10 @@ impl Serve {
 
     /// Starts to listen, and sets the peers and the advertised address.
     fn with_addresses(&self, mut config: Config, has_tls: bool) -> Result<Config, Trouble> {
-        let (id, mut peers) = (NodeId(self.id), self.peers.clone().unwrap_or_default());
+        let (id, mut peers) = (NodeId(self.id()), self.peers.clone().unwrap_or_default());
         let address = self.listen.as_ref().or(peers.get(&id)).or(self.advertise.as_ref());
-        let address = address.ok_or_else(|| {
+        let default = (!self.has_address()).then(|| DEFAULT_ADDRESS.to_owned());
+        let address = address.or(default.as_ref()).ok_or_else(|| {
             format!("{id} has no address to listen at: add it to --peers, or set --listen")
         })?;
         let listener =

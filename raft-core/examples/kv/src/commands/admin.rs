@@ -183,7 +183,7 @@ impl Group {
 
     /// Completes a rolling upgrade. Fails unless every member is running and has been upgraded.
     pub fn raise_version(&self) -> Result<ExitCode, Trouble> {
-        self.connect()?.admin().raise_version().wait()?;
+        self.with_api(|api| Ok(api.handle.admin().raise_version().wait()?))?;
         print_change(
             "the version is raised; servers of older releases can no longer follow".into(),
         )?;

@@ -13,7 +13,8 @@ use std::{
 use raft_core::rsm::machines::{Change, Expect, Kv, KvAnswer, KvCommand, KvQuery, KvReply};
 use raft_runtime::{Error, Handle};
 
-use super::Rng;
+use super::{CALL_TIMEOUT, Rng};
+use crate::http_client::HttpClient;
 
 /// The number of keys in use at a time.
 const KEYS: u64 = 5;
@@ -37,6 +38,14 @@ pub struct History {
     pub unknown: AtomicU64,
     /// Whether the clients should stop.
     pub over: AtomicBool,
+}
+
+/// The protocol that one client uses.
+pub enum Client {
+    /// The native protocol with the commands of version 1.
+    Native(Handle<Kv>),
+    /// The HTTP API, with retries under an idempotency key.
+    Http(HttpClient),
 }
 
 enum Operation {
@@ -88,7 +97,7 @@ impl History {
     }
 
     /// Runs one client until [`History::over`] is set.
-    pub fn run(&self, kv: &Handle<Kv>, mut rng: Rng) -> io::Result<()> {
+    pub fn run(&self, mut client: Client, mut rng: Rng) -> io::Result<()> {
         let mut process = self.processes.fetch_add(1, Ordering::Relaxed);
         let mut seen = [0; KEYS as usize];
         while !self.over.load(Ordering::Relaxed) {
@@ -101,7 +110,7 @@ impl History {
                 4..8 => Operation::Write(value),
                 _ => Operation::Cas(*last, value),
             };
-            match self.record(process, kv, key, &what)? {
+            match self.record(process, &mut client, key, &what)? {
                 Outcome::Ok(Some(value)) => *last = value,
                 Outcome::Info => process = self.processes.fetch_add(1, Ordering::Relaxed),
                 _ => {}
@@ -114,15 +123,18 @@ impl History {
     fn record(
         &self,
         process: u64,
-        kv: &Handle<Kv>,
+        client: &mut Client,
         key: u64,
         what: &Operation,
     ) -> io::Result<Outcome> {
         self.note(process, "invoke", key, what, None)?;
-        let outcome = operate(kv, key, what).unwrap_or_else(|error| match error {
-            Error::Unknown(_) | Error::ReplyLost => Outcome::Info,
-            _ => Outcome::Fail,
-        });
+        let outcome = match client {
+            Client::Http(http) => operate_over_http(http, key, what),
+            Client::Native(kv) => operate(kv, key, what).unwrap_or_else(|error| match error {
+                Error::Unknown(_) | Error::ReplyLost => Outcome::Info,
+                _ => Outcome::Fail,
+            }),
+        };
         let (count, kind, answer) = match outcome {
             Outcome::Ok(answer) => (&self.acknowledged, "ok", answer),
             Outcome::Fail => (&self.refused, "fail", None),
@@ -134,11 +146,12 @@ impl History {
     }
 
     /// Reads every key that was ever used, so that the history shows every lost write.
-    pub fn finish(&self, kv: &Handle<Kv>) -> io::Result<()> {
+    pub fn finish(&self, kv: Handle<Kv>) -> io::Result<()> {
+        let client = &mut Client::Native(kv);
         let process = self.processes.fetch_add(1, Ordering::Relaxed);
         let keys = (self.begun.load(Ordering::Relaxed) / OPERATIONS_OF_KEYS + 1) * KEYS;
         for key in 0..keys {
-            if !matches!(self.record(process, kv, key, &Operation::Read)?, Outcome::Ok(_)) {
+            if !matches!(self.record(process, client, key, &Operation::Read)?, Outcome::Ok(_)) {
                 let why = format!("the cluster does not respond: {key} of {keys} keys were read");
                 return Err(io::Error::new(io::ErrorKind::TimedOut, why));
             }
@@ -149,6 +162,25 @@ impl History {
     /// Writes the buffered lines.
     pub fn flush(&self) -> io::Result<()> {
         self.out.lock().unwrap_or_else(PoisonError::into_inner).flush()
+    }
+}
+
+fn operate_over_http(http: &mut HttpClient, key: u64, what: &Operation) -> Outcome {
+    let (method, query, value) = match what {
+        Operation::Read => ("GET", String::new(), None),
+        Operation::Write(value) => ("PUT", String::new(), Some(*value)),
+        Operation::Cas(from, to) => ("PUT", format!("?value_is={from}"), Some(*to)),
+    };
+    let (path, body) = (format!("/v1/keys/k{key}{query}"), value.map(|it| it.to_string()));
+    // Every written value is unique, so it also serves as the idempotency key.
+    let body = body.unwrap_or_default();
+    match (http.call((method, &path, &body), &body, CALL_TIMEOUT), value) {
+        (Some((200, _)), Some(value)) => Outcome::Ok(Some(value)),
+        (Some((200 | 404, found)), None) => {
+            Outcome::Ok(found["value"].as_str().and_then(|text| text.parse().ok()))
+        }
+        (None, Some(_)) => Outcome::Info,
+        _ => Outcome::Fail,
     }
 }
 

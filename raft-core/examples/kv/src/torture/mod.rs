@@ -1,13 +1,15 @@
-//! Kills, pauses and partitions real servers and breaks their disks, while clients record a history.
+//! Kills, pauses and partitions real servers and breaks their disks, and checks what clients see.
 
+mod actors;
+mod checks;
 mod history;
 mod proxy;
+mod workload;
 
 use std::{
     fs,
     path::PathBuf,
     process::ExitCode,
-    sync::{Arc, atomic::Ordering},
     thread,
     time::{Duration, Instant},
 };
@@ -16,13 +18,11 @@ use raft_core::NodeId;
 use rustix::process::Signal;
 
 use crate::{
-    children::Children,
-    client,
+    children::{Children, free_addresses},
     commands::{Trouble, print},
     store::Kind,
 };
-use history::History;
-use proxy::{Link, Proxy};
+use proxy::{CLIENTS, Link, Proxy};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,7 +35,7 @@ pub struct Plan {
     /// The duration of the run
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// The number of clients, each with one request at a time
+    /// The number of clients, each with one request at a time; every other one uses HTTP
     #[arg(long, default_value_t = 8)]
     clients: u64,
     /// The number of servers
@@ -74,14 +74,16 @@ impl Rng {
     }
 }
 
-/// The number of faults of each kind.
+/// The duration of the faults, and their number by kind.
 #[derive(Debug, Default)]
 struct Tally {
+    seconds: u64,
     kills: u64,
     leaders_killed: u64,
     majorities_killed: u64,
     stops: u64,
     cuts: u64,
+    silent_drops: u64,
     disks: u64,
     ends: u64,
 }
@@ -89,77 +91,84 @@ struct Tally {
 struct Nemesis {
     servers: Children,
     proxy: Proxy,
+    /// The HTTP address of each server, in the order of their ids.
+    http: Vec<String>,
+    http_proxies: Vec<String>,
     rng: Rng,
     tally: Tally,
     faults: &'static str,
 }
 
-/// Runs the torture, writes the history and prints a summary.
+/// Runs the torture, writes the history and prints a summary. The exit code is 1 if a check has
+/// found a violation.
 pub fn torture(plan: &Plan) -> Result<ExitCode, Trouble> {
     let dir = tempfile::Builder::new().prefix("kv-torture-").tempdir()?;
     let servers = Children::new(std::env::current_exe()?, dir.path(), plan.count)?;
-    let (book, proxy) = (servers.book.clone(), Proxy::start(&servers.book)?);
+    let (book, http) =
+        (servers.book.clone(), free_addresses(servers.book.len(), servers.book.values())?);
+    let proxy = Proxy::start(&book, &http)?;
+    let http_proxies = book.keys().zip(&http).map(|(id, it)| proxy.add_http(*id, it.clone()));
+    let http_proxies = http_proxies.collect::<Result<_, _>>()?;
     let faults = if plan.no_fsync { "no-sync" } else { "lossy" };
     let (rng, tally) = (Rng(plan.seed), Tally::default());
-    let mut nemesis = Nemesis { servers, proxy, rng, tally, faults };
-    let store = format!("{:?}", plan.store).to_lowercase();
+    let mut nemesis = Nemesis { servers, proxy, http, http_proxies, rng, tally, faults };
     for id in book.keys() {
-        nemesis.start(*id, &["--new", "--store", &store])?;
+        nemesis.start(*id, &["--new", "--store", &plan.store_name()])?;
     }
     nemesis.servers.connect(TIMEOUT)?;
 
-    let history = Arc::new(History::create(&plan.history)?);
-    let mut clients = Vec::new();
-    for number in 0..plan.clients {
-        let kv = client::open("kv", &nemesis.servers.addresses(), None, CALL_TIMEOUT)?;
-        let (history, rng) = (Arc::clone(&history), Rng(plan.seed << 32 | number));
-        clients.push(thread::Builder::new().spawn(move || history.run(&kv, rng))?);
+    let result = workload::run(plan, &mut nemesis);
+    if result.as_ref().is_ok_and(Vec::is_empty) {
+        print(
+            "nothing is lost, no lock had two holders, no watch missed a change unannounced, and \
+             the history is linearizable",
+        )?;
+        print(format!("to check them: raft-sim check {}", plan.history.display()))?;
+        return Ok(ExitCode::SUCCESS);
     }
-    let began = Instant::now();
-    thread::sleep(QUIET);
-    let mut result = Ok(());
-    while result.is_ok() && began.elapsed() < Duration::from_secs(plan.seconds) {
-        result = nemesis.inject_fault();
-    }
-    history.over.store(true, Ordering::Relaxed);
-    for client in clients {
-        client.join().map_err(|_| "a client has panicked")??;
-    }
-    // After a failure too, because the remaining servers show what was lost.
-    let read = nemesis.servers.connect(TIMEOUT).and_then(|(_, kv)| Ok(history.finish(&kv)?));
-    history.flush()?;
-    if let Err(trouble) = result.and(read) {
-        print(format!("the history is in {}", plan.history.display()))?;
-        print(format!("the servers' directories and logs are in {}", dir.keep().display()))?;
-        return Err(trouble);
-    }
+    print(format!("the history is in {}", plan.history.display()))?;
+    print(format!("the servers' directories and logs are in {}", dir.keep().display()))?;
+    result?.iter().try_for_each(|violation| print(format!("BROKEN: {violation}")))?;
+    Ok(ExitCode::FAILURE)
+}
 
-    let Tally { kills, leaders_killed, majorities_killed, stops, cuts, disks, ends } =
-        nemesis.tally;
-    print(format!("{} s, seed {}, store {store}", began.elapsed().as_secs(), plan.seed))?;
-    print(format!(
-        "{kills} kills: {leaders_killed} of the leader, {majorities_killed} of a majority at once"
-    ))?;
-    print(format!(
-        "{stops} stops, {cuts} cuts of the network, {disks} disks full or broken, {ends} graceful shutdowns"
-    ))?;
-    let count = |it: &std::sync::atomic::AtomicU64| it.load(Ordering::Relaxed);
-    let (sure, refused, unknown) =
-        (count(&history.acknowledged), count(&history.refused), count(&history.unknown));
-    print(format!(
-        "{} clients: {sure} operations acknowledged, {refused} refused, {unknown} unknown",
-        plan.clients
-    ))?;
-    print(format!("to check them: raft-sim check {}", plan.history.display()))?;
-    Ok(ExitCode::SUCCESS)
+impl Plan {
+    fn store_name(&self) -> String {
+        let value = clap::ValueEnum::to_possible_value(&self.store);
+        value.map(|value| value.get_name().into()).unwrap_or_default()
+    }
 }
 
 impl Nemesis {
     fn start(&mut self, id: NodeId, more: &[&str]) -> Result<(), Trouble> {
         // Each node advertises its proxy, because a node's own address would bypass the partitions.
-        let listen = self.servers.book[&id].clone();
-        let more = [more, &["--listen", &listen, "--faults", self.faults]].concat();
+        let (listen, http) = (self.servers.book[&id].clone(), &self.http[id.0 as usize - 1]);
+        let more = [more, &["--listen", &listen, "--http", http, "--faults", self.faults]].concat();
         Ok(self.servers.start(id, self.proxy.book(), &more)?)
+    }
+
+    fn inject_faults(&mut self, duration: Duration) -> Result<(), Trouble> {
+        let began = Instant::now();
+        thread::sleep(QUIET);
+        while began.elapsed() < duration {
+            self.inject_fault()?;
+        }
+        self.tally.seconds = began.elapsed().as_secs();
+        Ok(())
+    }
+
+    fn print_tally(&self, plan: &Plan) -> Result<(), Trouble> {
+        let Tally { seconds, kills, leaders_killed, majorities_killed, .. } = self.tally;
+        let Tally { stops, cuts, silent_drops, disks, ends, .. } = self.tally;
+        Ok(print(format!(
+            "{seconds} s, seed {}, store {}\n\
+             {kills} kills: {leaders_killed} of the leader, {majorities_killed} of a majority at once\n\
+             {stops} stops, {cuts} cuts of the network, {disks} disks full or broken, {ends} \
+             graceful shutdowns\n\
+             {silent_drops} of the cuts dropped packets silently",
+            plan.seed,
+            plan.store_name()
+        ))?)
     }
 
     fn any(&mut self) -> NodeId {
@@ -171,7 +180,7 @@ impl Nemesis {
         let (leader, _) = self.servers.connect(TIMEOUT)?;
         let other = self.any();
         let one = if self.rng.below(2) == 0 { leader } else { other };
-        match self.rng.below(20) {
+        match self.rng.below(25) {
             0..8 => self.kill(&[leader], leader)?,
             8..10 => self.kill(&[other], leader)?,
             10..12 => {
@@ -190,8 +199,9 @@ impl Nemesis {
                 thread::sleep(self.rng.time(100, 3_000));
                 self.servers.signal(one, Signal::CONT)?;
             }
-            15..18 => self.cut(one),
-            18 => {
+            15..21 => self.cut(one),
+            21..23 => self.cut(CLIENTS),
+            23 => {
                 let name = if self.rng.below(2) == 0 { "disk-full" } else { "disk-broken" };
                 let fault = self.servers.data(one).join(name);
                 self.tally.disks += 1;
@@ -225,13 +235,20 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Partitions a server from the others in one or both directions, and heals the network.
+    /// Partitions a server, or the clients, from the others in one or both directions, and heals the network.
     fn cut(&mut self, id: NodeId) {
         self.tally.cuts += 1;
-        let link = if self.rng.below(2) == 0 { Link::Silent } else { Link::Closed };
+        let links = [Link::Silent, Link::Closed, Link::Dropping, Link::Dropping];
+        let link = links[self.rng.below(4) as usize];
+        self.tally.silent_drops += u64::from(link == Link::Dropping);
+        // A server that keeps its clients can give them stale answers, so most cuts spare those.
+        let spares_clients = id != CLIENTS && self.rng.below(3) > 0;
         let way = self.rng.below(3);
-        self.proxy.set(link, |from, to| way != 0 && from == id || way != 1 && to == id);
-        thread::sleep(self.rng.time(100, 4_000));
+        self.proxy.set(link, |from, to| {
+            let is_spared = spares_clients && [from, to].contains(&CLIENTS);
+            !is_spared && (way != 0 && from == id || way != 1 && to == id)
+        });
+        thread::sleep(self.rng.time(100, 6_000));
         self.proxy.set(Link::Open, |_, _| true);
     }
 

@@ -1,7 +1,7 @@
 //! A network that can be partitioned, made of one proxy in front of each server.
 //!
-//! A proxy learns from the first frame of a connection which node has dialed it. The connections of
-//! clients are never disturbed.
+//! A proxy learns from the first frame of a connection which node has dialed it. All clients count
+//! as the one node [`CLIENTS`].
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,7 @@ use std::{
     net::{Shutdown, TcpListener, TcpStream},
     sync::{Arc, Mutex, PoisonError},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::BytesMut;
@@ -22,7 +22,12 @@ use raft_core::{
 const PREFACE_BYTES: usize = 8;
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The state of the link from one server to another.
+/// The time after which a connection that drops its bytes is closed, so that its thread ends.
+const DROPPING_TIME: Duration = Duration::from_secs(60);
+/// The end of the links to and from clients. No server has this id.
+pub const CLIENTS: NodeId = NodeId(0);
+
+/// The state of the link from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
     /// Bytes pass.
@@ -31,16 +36,18 @@ pub enum Link {
     Silent,
     /// Every connection between the two servers is closed.
     Closed,
+    /// Bytes are dropped, and neither side is notified. A connection that has lost bytes never
+    /// passes any again, and does not pass on that it was closed.
+    Dropping,
 }
 
 #[derive(Clone)]
 struct Links(Arc<Mutex<BTreeMap<(NodeId, NodeId), Link>>>);
 
 impl Links {
-    /// Returns the state of a link. A client has no node id.
-    fn get(&self, from: Option<NodeId>, to: Option<NodeId>) -> Link {
+    fn get(&self, from: NodeId, to: NodeId) -> Link {
         let links = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        from.zip(to).and_then(|link| links.get(&link).copied()).unwrap_or(Link::Open)
+        links.get(&(from, to)).copied().unwrap_or(Link::Open)
     }
 }
 
@@ -48,33 +55,46 @@ impl Links {
 pub struct Proxy {
     links: Links,
     book: Book,
+    taken: Vec<String>,
 }
 
 impl Proxy {
-    /// Starts a proxy for each of `servers`.
-    pub fn start(servers: &Book) -> io::Result<Self> {
-        let pairs = servers.keys().flat_map(|from| servers.keys().map(move |to| (*from, *to)));
-        let links = Links(Arc::new(Mutex::new(pairs.map(|pair| (pair, Link::Open)).collect())));
-        let mut book = Book::new();
-        for (id, address) in servers.clone() {
-            let listener = loop {
-                // The ports of the servers are free until the servers start.
-                let listener = TcpListener::bind("127.0.0.1:0")?;
-                let own = listener.local_addr()?.to_string();
-                if servers.values().all(|address| *address != own) {
-                    book.insert(id, own);
-                    break listener;
-                }
-            };
-            let links = links.clone();
-            thread::spawn(move || {
-                for caller in listener.incoming().flatten() {
-                    let (address, links) = (address.clone(), links.clone());
-                    thread::spawn(move || relay(&caller, id, &address, &links));
-                }
-            });
+    /// Starts a proxy for each of `servers`. The proxies leave the addresses in `taken` free.
+    pub fn start(servers: &Book, taken: &[String]) -> io::Result<Self> {
+        let nodes = || servers.keys().copied().chain([CLIENTS]);
+        let pairs = nodes().flat_map(|from| nodes().map(move |to| ((from, to), Link::Open)));
+        let taken = servers.values().chain(taken).cloned().collect();
+        let mut proxy =
+            Self { links: Links(Arc::new(Mutex::new(pairs.collect()))), book: Book::new(), taken };
+        for (id, address) in servers {
+            let own = proxy.listen(*id, address.clone(), true)?;
+            proxy.book.insert(*id, own);
         }
-        Ok(Self { links, book })
+        Ok(proxy)
+    }
+
+    /// Starts a proxy for the HTTP port of the server `id`, and returns the proxy's address.
+    pub fn add_http(&self, id: NodeId, address: String) -> io::Result<String> {
+        self.listen(id, address, false)
+    }
+
+    fn listen(&self, id: NodeId, address: String, is_native: bool) -> io::Result<String> {
+        let (listener, own) = loop {
+            // The ports of the servers are free until the servers start.
+            let listener = TcpListener::bind("127.0.0.1:0")?;
+            let own = listener.local_addr()?.to_string();
+            if !self.taken.contains(&own) {
+                break (listener, own);
+            }
+        };
+        let links = self.links.clone();
+        thread::spawn(move || {
+            for caller in listener.incoming().flatten() {
+                let (address, links) = (address.clone(), links.clone());
+                thread::spawn(move || relay(&caller, (id, &address), is_native, &links));
+            }
+        });
+        Ok(own)
     }
 
     /// Returns the address of each server's proxy.
@@ -91,16 +111,29 @@ impl Proxy {
 }
 
 /// Connects `caller` with the server `id`, which listens at `address`, until either side closes.
-fn relay(caller: &TcpStream, id: NodeId, address: &str, links: &Links) -> io::Result<()> {
-    let (node, handshake) = read_handshake(caller)?;
-    let server = TcpStream::connect(address)?;
+fn relay(
+    caller: &TcpStream,
+    (id, address): (NodeId, &str),
+    is_native: bool,
+    links: &Links,
+) -> io::Result<()> {
+    let (node, handshake) = if is_native { read_handshake(caller)? } else { (None, Vec::new()) };
+    let (node, server) = (node.unwrap_or(CLIENTS), TcpStream::connect(address)?);
     let forward = |first: &[u8], from: &TcpStream, to: &TcpStream, link: &dyn Fn() -> Link| {
-        let _closed = copy(first, from, to, link);
+        if copy(first, from, to, link).is_ok_and(|link| link == Link::Dropping) {
+            let mut rest = from;
+            let until = Instant::now() + DROPPING_TIME;
+            while Instant::now() < until {
+                if !matches!(rest.read(&mut [0; 4_096]), Ok(1..)) {
+                    thread::sleep(Duration::from_millis(200));
+                }
+            }
+        }
         let _both = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
     };
     thread::scope(|scope| {
-        scope.spawn(|| forward(&[], &server, caller, &|| links.get(Some(id), node)));
-        forward(&handshake, caller, &server, &|| links.get(node, Some(id)));
+        scope.spawn(|| forward(&[], &server, caller, &|| links.get(id, node)));
+        forward(&handshake, caller, &server, &|| links.get(node, id));
     });
     Ok(())
 }
@@ -123,12 +156,13 @@ fn read_handshake(mut caller: &TcpStream) -> io::Result<(Option<NodeId>, Vec<u8>
 }
 
 /// Writes `first` and then everything that arrives on `from` to `to`, as far as `link` allows.
+/// Returns the state that has ended the copying.
 fn copy(
     first: &[u8],
     mut from: &TcpStream,
     mut to: &TcpStream,
     link: &dyn Fn() -> Link,
-) -> io::Result<()> {
+) -> io::Result<Link> {
     from.set_read_timeout(Some(Duration::from_millis(50)))?;
     to.set_nodelay(true)?;
     let (mut buffer, mut len) = (first.to_vec(), first.len());
@@ -137,12 +171,14 @@ fn copy(
         while link() == Link::Silent {
             thread::sleep(Duration::from_millis(5));
         }
-        if link() == Link::Closed {
-            return Ok(());
+        match link() {
+            Link::Closed => return Ok(Link::Closed),
+            Link::Dropping if len > 0 => return Ok(Link::Dropping),
+            _ => {}
         }
         to.write_all(&buffer[..len])?;
         len = match from.read(&mut buffer) {
-            Ok(0) => return Ok(()),
+            Ok(0) => return Ok(link()),
             Ok(read) => read,
             Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
             Err(error) => return Err(error),
@@ -159,11 +195,26 @@ mod tests {
     use crate::client::retry;
 
     #[test]
+    fn dropped_bytes_never_arrive_and_the_connection_stays_open() {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (id, address) = (NodeId(1), server.local_addr().unwrap().to_string());
+        let proxy = Proxy::start(&Book::from([(id, address.clone())]), &[]).unwrap();
+        proxy.set(Link::Dropping, |from, _| from == CLIENTS);
+        let mut client = TcpStream::connect(proxy.add_http(id, address).unwrap()).unwrap();
+        client.write_all(b"lost").unwrap();
+        let mut accepted = server.accept().unwrap().0;
+        accepted.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
+        assert_eq!(accepted.read(&mut [0; 4]).unwrap_err().kind(), ErrorKind::WouldBlock);
+        accepted.write_all(b"back").unwrap();
+        client.read_exact(&mut [0; 4]).unwrap();
+    }
+
+    #[test]
     fn the_servers_cannot_bypass_a_partition() {
         let listeners = [1, 2, 3].map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
         let address = |listener: &TcpListener| listener.local_addr().unwrap().to_string();
         let book = listeners.iter().map(|(id, it)| (NodeId(*id), address(it))).collect();
-        let proxy = Proxy::start(&book).unwrap();
+        let proxy = Proxy::start(&book, &[]).unwrap();
         let servers = listeners.map(|(id, listener)| {
             let peers = proxy.book().iter().map(|(id, address)| (id.0, address));
             let config = Config::new().in_memory().id(id).peers(peers).listener(listener);

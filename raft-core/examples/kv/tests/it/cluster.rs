@@ -62,7 +62,7 @@ fn every_command_works() {
     let group = Group::start(&[]);
     let kv = |arguments: &[&str]| group.kv(arguments);
     assert_eq!(kv(&["put", "a", "one\u{1b}[2J"]), (0, "written, version 1\n".into()));
-    assert_eq!(kv(&["get", "a"]), (0, "one\\u{1b}[2J\n".into()));
+    assert_eq!(kv(&["get", "a"]), (0, "one\u{1b}[2J\n".into()));
     assert_eq!(kv(&["get", "a", "--raw"]), (0, "one\u{1b}[2J".into()));
     assert_eq!(kv(&["cas", "a", "two", "--absent"]).0, 1);
     assert_eq!(kv(&["cas", "a", "two", "--version-is", "1"]), (0, "written, version 2\n".into()));

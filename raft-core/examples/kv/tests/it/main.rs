@@ -4,12 +4,15 @@ mod cluster;
 mod commands;
 mod connections;
 mod disks;
+mod http;
+mod keys;
 #[expect(deprecated, reason = "these tests cover the deprecated items")]
 mod legacy {
     mod client;
     mod conform;
     mod frames;
 }
+mod manual;
 mod recorder;
 mod upgrade;
 

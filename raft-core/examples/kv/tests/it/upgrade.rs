@@ -103,6 +103,8 @@ fn upgrade(old_kv: &OsStr, store: &str) {
             // The backup makes the old server write a snapshot, which its successor must read.
             lead(id);
             assert_eq!(kv(&backup).0, 0);
+            assert_eq!(kv(&["lock", "a", "--", "true"]).0, 0);
+            assert_eq!(kv(&["watch", "new client", "--count", "2"]).0, 0);
             let (code, text) = kv(&["raise-version"]);
             assert!(code == 2 && text.contains("older release"), "{code}: {text}");
             stop(&mut old, id);
@@ -110,8 +112,14 @@ fn upgrade(old_kv: &OsStr, store: &str) {
             new.start(id, &book, &[]).unwrap();
             lead(id);
         }
+        let (code, text) = kv(&["put", "brief", "x", "--ttl", "5"]);
+        assert!(code == 2 && text.contains("kv raise-version"), "{code}: {text}");
         let (code, text) = kv(&["raise-version"]);
         assert_eq!(code, 0, "{text}");
+        assert_eq!(kv(&["put", "brief", "x", "--ttl", "5"]).0, 0);
+        let nested =
+            ["lock", "a", "--", KV, "--servers", &servers, "cas", "lock/a", "x", "--absent"];
+        assert_eq!(run(old_kv, &servers, &nested).0, 1);
         await_writes();
         assert_eq!(run(old_kv, &servers, &backup).0, 0);
     });

@@ -6,6 +6,7 @@
 mod processes;
 
 use std::{
+    ffi::OsString,
     fs::{self, File},
     io::{self, Write},
     os::unix::process::CommandExt,
@@ -43,7 +44,7 @@ const RESUME_PERIOD: Duration = Duration::from_secs(2);
 ///
 /// `is_lost` waits at most the given time, and returns the reason once the lock is no longer held.
 pub(super) fn run(
-    command: &[String],
+    command: &[OsString],
     token: LogIndex,
     mut is_lost: impl FnMut(Duration) -> Option<String>,
 ) -> Result<ExitStatus, Trouble> {
@@ -53,7 +54,7 @@ pub(super) fn run(
     let mut signals = Signals::catch()?;
     // With a terminal, the command must stay in the job's process group to be able to use it.
     let family = Family::spawn(&mut command, signals.terminal.is_none());
-    let mut family = family.map_err(|error| format!("{program}: {error}"))?;
+    let mut family = family.map_err(|error| format!("{}: {error}", program.display()))?;
     let mut deadman = Deadman::start(&mut family);
     let (mut polled_at, mut kill_at) = (uptime(), None);
     loop {

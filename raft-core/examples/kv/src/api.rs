@@ -1,0 +1,306 @@
+//! The operations that the command line and the HTTP API share, on a cluster of either version.
+//!
+//! A server of version 1 cannot decode the requests of version 2, so they are sent only after the
+//! cluster has shown its version.
+
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use raft_core::rsm::{
+    Refusal,
+    machines::{KvAnswer, KvQuery, KvReply},
+};
+use raft_runtime::{Error, Handle, Never};
+
+use crate::{
+    commands::Trouble,
+    machine::{
+        Answer, Changes, Entry,
+        Extended::{Added, Base},
+        Found, Gap, Keys, Keyspace, Listing, Lookup, Operation, Outcome, Page, Position, Rejection,
+        Reply, Request, Response, Transaction, Usage, usage_query,
+    },
+};
+
+/// The largest value that fits into a command together with the largest key.
+pub(crate) const VALUE_BYTES_MAX: usize = 500 << 10;
+pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
+const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+const TTL_MAX: Duration = Duration::from_secs(3_650 * 86_400);
+/// How often an idle watch advances its position, so that changes of other keys cannot push that
+/// position out of the history.
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The reason why an operation has failed.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    Cluster(Error),
+    Rejected(Rejection),
+    /// The request is malformed, for the given reason.
+    Invalid(String),
+    /// The named feature needs version 2.
+    NeedsUpgrade(&'static str),
+    Gap(Gap),
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cluster(error) => error.fmt(f),
+            Self::Rejected(why) => why.fmt(f),
+            Self::Invalid(why) => f.write_str(why),
+            Self::NeedsUpgrade(feature) => write!(
+                f,
+                "{feature} needs version 2, and the cluster runs version 1; upgrade all servers, \
+                 then run `kv raise-version`"
+            ),
+            Self::Gap(gap) => gap.fmt(f),
+        }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Cluster(error)
+    }
+}
+
+/// Keeps an error of the runtime as it is, because it determines the exit code.
+impl From<Failure> for Trouble {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Cluster(error) => error.into(),
+            failure => failure.to_string().into(),
+        }
+    }
+}
+
+pub(crate) fn unexpected() -> Failure {
+    Error::Unknown("the server sent a reply of the wrong kind".into()).into()
+}
+
+/// Parses a time to live, such as `30` (seconds), `30s` or `5m`, and returns its milliseconds.
+pub(crate) fn parse_ttl(text: &str) -> Result<u64, String> {
+    let seconds = text.parse().map(Duration::from_secs).ok();
+    match seconds.or_else(|| humantime::parse_duration(text).ok()) {
+        Some(ttl) if (Duration::from_millis(1)..=TTL_MAX).contains(&ttl) => {
+            Ok(ttl.as_millis() as u64)
+        }
+        _ => {
+            Err("use a number of seconds, or a time such as 90s or 2h, above zero and up to 3650 \
+                  days"
+                .into())
+        }
+    }
+}
+
+/// A connection to a cluster.
+#[derive(Clone)]
+pub(crate) struct Api {
+    pub(crate) handle: Handle<Keyspace>,
+    /// Whether the cluster is known to be at version 2, which it then never leaves.
+    is_upgraded: Arc<AtomicBool>,
+}
+
+impl Api {
+    pub(crate) fn new(handle: Handle<Keyspace>) -> Self {
+        Self { handle, is_upgraded: Arc::default() }
+    }
+
+    /// Returns the size of the store, or `None` if the leader has the code of version 1.
+    async fn probe(&self) -> Result<Option<Usage>, Failure> {
+        let Added(Found::Usage(usage)) = self.handle.read(Base(usage_query())).await? else {
+            return Ok(None);
+        };
+        self.is_upgraded.fetch_or(usage.revision.is_some(), Relaxed);
+        Ok(Some(usage))
+    }
+
+    /// Returns whether the cluster has applied a command at version 2.
+    async fn has_history(&self) -> Result<bool, Failure> {
+        if !self.is_upgraded.load(Relaxed) {
+            self.probe().await?;
+        }
+        Ok(self.is_upgraded.load(Relaxed))
+    }
+
+    /// Returns whether the cluster is at version 2. The state machine learns its version only from
+    /// a command, so this writes one if there has been none.
+    pub(crate) async fn is_upgraded(&self) -> Result<bool, Failure> {
+        let is_new_code = self.is_upgraded.load(Relaxed) || self.probe().await?.is_some();
+        if is_new_code && !self.is_upgraded.load(Relaxed) {
+            match self.handle.write(Added(Request::Activate)).await {
+                Ok(_) => self.is_upgraded.store(true, Relaxed),
+                Err(Error::Rejected(Never::Version { .. } | Never::Unreadable))
+                | Err(Error::Refused(Refusal::NeedsVersion { .. } | Refusal::Malformed)) => {}
+                // The caller's own request has not been sent.
+                Err(Error::Unknown(why)) => return Err(Error::TimedOut(why).into()),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(self.is_upgraded.load(Relaxed))
+    }
+
+    /// Fails unless the cluster is at version 2, which `feature` needs.
+    pub(crate) async fn require(&self, feature: &'static str) -> Result<(), Failure> {
+        self.is_upgraded().await?.then_some(()).ok_or(Failure::NeedsUpgrade(feature))
+    }
+
+    pub(crate) async fn usage(&self) -> Result<Usage, Failure> {
+        self.require("the quota").await?;
+        self.probe().await?.ok_or_else(unexpected)
+    }
+
+    pub(crate) async fn set_quota(&self, bytes: u64) -> Result<(), Failure> {
+        self.require("the quota").await?;
+        response(self.handle.write(Added(Request::SetQuota(bytes))).await?).map(drop)
+    }
+
+    /// Returns the position of the latest change.
+    pub(crate) async fn head(&self) -> Result<Position, Failure> {
+        self.usage().await?.revision.map(Position::end_of).ok_or_else(unexpected)
+    }
+
+    /// Returns a page with the key's entry, or with none.
+    pub(crate) async fn get(&self, key: Bytes) -> Result<Page, Failure> {
+        check_key(&key)?;
+        let query = match self.has_history().await? {
+            true => Added(Lookup::Get(key)),
+            false => Base(KvQuery::GetMany(vec![key])),
+        };
+        page(self.handle.read(query).await?)
+    }
+
+    pub(crate) async fn list(&self, listing: Listing) -> Result<Page, Failure> {
+        if self.has_history().await? {
+            return page(self.handle.read(Added(Lookup::List(listing))).await?);
+        }
+        // Version 1 limits a page by its number of keys, and not by its size.
+        let Listing { from, to, mut limit, .. } = listing;
+        loop {
+            let range = KvQuery::Range { from: from.clone(), to: to.clone(), limit };
+            match self.handle.read(Base(range)).await {
+                Err(Error::Rejected(_)) if limit > 1 => limit = limit.min(1_000) / 2,
+                answer => return page(answer?),
+            }
+        }
+    }
+
+    pub(crate) async fn transact(&self, transaction: Transaction) -> Result<Outcome, Failure> {
+        check_sizes(&transaction)?;
+        if transaction.idempotency_key.is_some() {
+            self.require("an idempotency key").await?;
+        } else if transaction.operations().any(|operation| operation.ttl_ms().is_some()) {
+            self.require("a time to live").await?;
+        }
+        let command = match self.has_history().await? {
+            true => Added(Request::Transact(transaction)),
+            false => Base(transaction.into_base()),
+        };
+        let (succeeded, changed, current) = match self.handle.write(command).await? {
+            Base(KvReply::Done(changed)) => (true, vec![changed], None),
+            Base(KvReply::Mismatch { current }) => (false, Vec::new(), current),
+            Base(KvReply::Transacted { held, changed }) => (held, changed, None),
+            Base(KvReply::Refused(why)) => return Err(Failure::Invalid(why.to_string())),
+            reply => {
+                let Response::Transacted(outcome) = response(reply)? else {
+                    return Err(unexpected());
+                };
+                return Ok(outcome);
+            }
+        };
+        Ok(Outcome { succeeded, changed, current, ..Outcome::default() })
+    }
+
+    /// Reads the first changes of `keys` after a position. The cluster must be at version 2.
+    pub(crate) async fn changes(&self, keys: &Keys, after: Position) -> Result<Changes, Failure> {
+        changes(self.handle.read(Added(Lookup::Changes(keys.clone(), after))).await?)
+    }
+
+    /// Does the same as [`Api::changes`], but waits up to [`PROGRESS_INTERVAL`] for a change if there
+    /// is none.
+    pub(crate) async fn await_changes(
+        &self,
+        keys: &Keys,
+        after: Position,
+    ) -> Result<Changes, Failure> {
+        let mut watch = self.handle.watch(Added(Lookup::Changes(keys.clone(), after)));
+        let first = match watch.next().timeout(PROGRESS_INTERVAL).await {
+            // Unlike a watch, a read reports why the cluster does not respond.
+            Err(Error::TimedOut(_)) => return self.changes(keys, after).await,
+            answer => changes(answer?)?,
+        };
+        if !first.events.is_empty() {
+            return Ok(first);
+        }
+        match watch.next().timeout(PROGRESS_INTERVAL).await {
+            // A gap after `after` need not be a gap after `first.until`.
+            Ok(answer) => Ok(changes(answer).unwrap_or(first)),
+            Err(Error::TimedOut(_)) => Ok(first),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Returns the response of version 2, and turns a rejection into an error.
+pub(crate) fn response(reply: Reply) -> Result<Response, Failure> {
+    match reply {
+        Added(Response::Rejected(why)) => Err(Failure::Rejected(why)),
+        Added(response) => Ok(response),
+        Base(_) => Err(unexpected()),
+    }
+}
+
+fn page(answer: Answer) -> Result<Page, Failure> {
+    match answer {
+        Added(Found::Page(page)) => Ok(page),
+        Base(KvAnswer::Items { items, more }) => {
+            let next =
+                items.last().filter(|_| more).map(|(key, _)| [key, &[0][..]].concat().into());
+            let entries =
+                items.into_iter().map(|(key, item)| Entry { key, item, ttl_seconds: None });
+            Ok(Page { entries: entries.collect(), next, revision: None })
+        }
+        _ => Err(unexpected()),
+    }
+}
+
+fn changes(answer: Answer) -> Result<Changes, Failure> {
+    let Added(Found::Changes(changes)) = answer else { return Err(unexpected()) };
+    changes.map_err(Failure::Gap)
+}
+
+pub(crate) fn check_key(key: &[u8]) -> Result<(), Failure> {
+    let (bytes, bytes_max) = (key.len() as u64, KEY_BYTES_MAX as u64);
+    if bytes > bytes_max {
+        return Err(Failure::Rejected(Rejection::KeyTooLarge { bytes, bytes_max }));
+    }
+    Ok(())
+}
+
+/// Rejects an oversized request before it is sent, so that the error needs no leader.
+fn check_sizes(transaction: &Transaction) -> Result<(), Failure> {
+    if let Some(key) = &transaction.idempotency_key
+        && !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len())
+    {
+        return Err(Failure::Invalid(format!(
+            "the idempotency key has {} bytes; use 1 to {IDEMPOTENCY_KEY_BYTES_MAX}",
+            key.len()
+        )));
+    }
+    transaction.guards.iter().try_for_each(|guard| check_key(&guard.key))?;
+    transaction.operations().try_for_each(|operation| match operation {
+        Operation::Put { value, .. } if value.len() > VALUE_BYTES_MAX => {
+            let (bytes, bytes_max) = (value.len() as u64, VALUE_BYTES_MAX as u64);
+            Err(Failure::Rejected(Rejection::ValueTooLarge { bytes, bytes_max }))
+        }
+        _ => check_key(operation.key()),
+    })
+}

@@ -1,0 +1,341 @@
+//! The commands that read and write keys.
+
+use std::{
+    ffi::OsString,
+    fs::File,
+    io::{self, IsTerminal, Read, Write},
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use bytes::Bytes;
+use clap::{ArgGroup, Args};
+use pollster::block_on;
+use raft_core::rsm::machines::{Changed, KvReply};
+
+use super::{Group, Trouble, bytes_of, exit, output, print, print_change, shown, stream};
+use crate::{
+    api::{Api, VALUE_BYTES_MAX, parse_ttl},
+    json::{self, Conditions},
+    machine::{Keys, Listing, Operation, Outcome, Position, Transaction},
+    settings::parse_size,
+};
+
+/// The subcommands that use the key space.
+#[derive(clap::Subcommand)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the subcommand's description covers its key")]
+pub enum KeyCommand {
+    /// Write a key
+    Put(Put),
+    /// Read a key; exit code 1 if it does not exist
+    Get {
+        key: OsString,
+        /// Print exactly the value, without a newline, and without escapes on a terminal
+        #[arg(long)]
+        raw: bool,
+    },
+    /// Delete a key; exit code 1 if it does not exist or is not as expected
+    Delete {
+        key: OsString,
+        #[command(flatten)]
+        expect: Expectation,
+        #[command(flatten)]
+        retry: Retry,
+    },
+    /// Write a key if it is as expected; exit code 1 if it is not
+    #[command(group = ArgGroup::new("expect").required(true).multiple(true)
+        .args(["value_is", "version_is", "modified_is", "absent", "present"]))]
+    Cas {
+        #[command(flatten)]
+        put: Put,
+        #[command(flatten)]
+        expect: Expectation,
+        /// Expect that the key does not exist
+        #[arg(long, conflicts_with_all = ["value_is", "version_is", "modified_is", "present"])]
+        absent: bool,
+        /// Expect that the key exists
+        #[arg(long)]
+        present: bool,
+    },
+    /// Print the keys with a prefix in order, each with a tab and its value
+    List(List),
+    /// Apply a transaction, given as JSON; exit code 1 if a condition has failed
+    ///
+    /// For example: {"if": [{"key": "a", "version_is": 3}], "then": [{"op": "put", "key": "a",
+    /// "value": "x"}], "else": [{"op": "delete", "key": "b"}]}
+    Txn {
+        /// The transaction [default: standard input]
+        #[arg(value_name = "JSON")]
+        transaction: Option<OsString>,
+        /// Read the transaction from this file
+        #[arg(long, conflicts_with = "transaction")]
+        file: Option<PathBuf>,
+        #[command(flatten)]
+        retry: Retry,
+    },
+    /// Print the value of a key and then every change, or every change of the keys with a prefix
+    Watch {
+        key: OsString,
+        /// Watch all keys that start with KEY
+        #[arg(long)]
+        prefix: bool,
+        /// Start with the first change after this revision or event id
+        #[arg(long, value_name = "ID")]
+        after: Option<Position>,
+        /// Exit after this number of values and changes
+        #[arg(long)]
+        count: Option<u64>,
+    },
+    /// Print the size of the data and its quota, or set the quota
+    Quota {
+        /// The new quota, such as 500MB or 8GiB
+        #[arg(value_parser = parse_size)]
+        size: Option<u64>,
+    },
+}
+
+/// The arguments of a write.
+#[derive(Args)]
+pub struct Put {
+    key: OsString,
+    /// The value [default: standard input]
+    #[arg(allow_negative_numbers = true)]
+    value: Option<OsString>,
+    /// Read the value from this file, or with `-` from standard input
+    #[arg(long, conflicts_with = "value")]
+    file: Option<PathBuf>,
+    /// Delete the key after this time, such as 30s or 2h, unless it is written again
+    #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
+    ttl: Option<u64>,
+    #[command(flatten)]
+    retry: Retry,
+}
+
+/// The conditions of a write or delete.
+#[derive(Args, Default)]
+pub struct Expectation {
+    /// Expect this value
+    #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
+    value_is: Option<OsString>,
+    /// Expect this version, which counts the writes since the key was created
+    #[arg(long, value_name = "VERSION")]
+    version_is: Option<u64>,
+    /// Expect that the key was last written at this revision
+    #[arg(long, value_name = "REVISION")]
+    modified_is: Option<u64>,
+}
+
+/// The flag that makes a command safe to repeat.
+#[derive(Args)]
+pub struct Retry {
+    /// Apply the command once, however often it is run with this key within 10 minutes
+    #[arg(long, value_name = "TEXT")]
+    idempotency_key: Option<OsString>,
+}
+
+/// The arguments of `kv list`.
+#[derive(Args)]
+pub struct List {
+    /// The prefix [default: all keys]
+    prefix: Option<OsString>,
+    /// Start at this key
+    #[arg(long, value_name = "KEY")]
+    from: Option<OsString>,
+    /// Stop before this key
+    #[arg(long, value_name = "KEY")]
+    to: Option<OsString>,
+    /// Print at most this number of keys
+    #[arg(long)]
+    limit: Option<u64>,
+    /// Leave the values out
+    #[arg(long)]
+    keys_only: bool,
+}
+
+impl KeyCommand {
+    /// Runs the command, and prints its result as text or as lines of JSON.
+    pub fn run(self, group: &Group, json: bool) -> Result<ExitCode, Trouble> {
+        let run = Run { group, json };
+        match self {
+            Self::Put(put) => run.put(put, Expectation::default(), None),
+            Self::Cas { put, expect, absent, present } => {
+                run.put(put, expect, (absent || present).then_some(present))
+            }
+            Self::Delete { key, expect, retry } => {
+                run.write(Operation::Delete(bytes_of(key)), expect, None, retry)
+            }
+            Self::Get { raw: true, .. } if json => Err("pass --raw or --json, not both".into()),
+            Self::Get { key, raw } => run.get(bytes_of(key), raw),
+            Self::List(list) => run.list(list),
+            Self::Txn { transaction, file, retry } => {
+                let text = input("transaction", transaction, file, json::TEXT_BYTES_MAX)?;
+                run.transact(json::parse_transaction(&text)?, retry)
+            }
+            Self::Watch { key, prefix, after, count } => {
+                let keys = if prefix { Keys::Prefix } else { Keys::One };
+                run.watch(&keys(bytes_of(key)), after, count)
+            }
+            Self::Quota { size } => run.quota(size),
+        }
+    }
+}
+
+/// Returns `argument`, or else the contents of `file` or of standard input.
+fn input(
+    name: &str,
+    argument: Option<OsString>,
+    file: Option<PathBuf>,
+    bytes_max: usize,
+) -> Result<Bytes, Trouble> {
+    let missing =
+        || format!("no {name} was given: pass it as an argument, with --file or in a pipe");
+    let (mut bytes, limit) = (Vec::new(), bytes_max as u64 + 1);
+    match (argument, &file) {
+        (Some(argument), _) => return Ok(bytes_of(argument)),
+        (None, None) if io::stdin().is_terminal() => return Err(missing().into()),
+        (None, Some(path)) if path != Path::new("-") => File::open(path)
+            .and_then(|file| file.take(limit).read_to_end(&mut bytes))
+            .map_err(|error| format!("cannot read {}: {error}", path.display())),
+        (None, _) => (io::stdin().take(limit).read_to_end(&mut bytes))
+            .map_err(|error| format!("cannot read standard input: {error}")),
+    }?;
+    if bytes.is_empty() && file.is_none() {
+        // The usual cause is an unquoted, empty variable in a script.
+        return Err(format!("{}; to accept empty input, use --file -", missing()).into());
+    } else if bytes.len() > bytes_max {
+        return Err(
+            format!("the {name} is larger than the limit of {bytes_max} bytes; split it").into()
+        );
+    }
+    Ok(bytes.into())
+}
+
+/// The context of one command.
+pub(super) struct Run<'a> {
+    pub(super) group: &'a Group,
+    pub(super) json: bool,
+}
+
+impl Run<'_> {
+    pub(super) fn connected<T>(
+        &self,
+        command: impl FnOnce(&Api) -> Result<T, Trouble>,
+    ) -> Result<T, Trouble> {
+        self.group.with_api(|api| {
+            if self.json {
+                // A new cluster reports revisions only after its first command.
+                block_on(api.is_upgraded())?;
+            }
+            command(api)
+        })
+    }
+
+    fn put(
+        &self,
+        put: Put,
+        expect: Expectation,
+        exists: Option<bool>,
+    ) -> Result<ExitCode, Trouble> {
+        let Put { key, value, file, ttl: ttl_ms, retry } = put;
+        let value = input("value", value, file, VALUE_BYTES_MAX)?;
+        self.write(Operation::Put { key: bytes_of(key), value, ttl_ms }, expect, exists, retry)
+    }
+
+    fn apply(&self, transaction: Transaction, retry: Retry) -> Result<Outcome, Trouble> {
+        let idempotency_key = retry.idempotency_key.map(bytes_of);
+        let transaction = Transaction { idempotency_key, ..transaction };
+        self.connected(|api| Ok(block_on(api.transact(transaction))?))
+    }
+
+    fn write(
+        &self,
+        operation: Operation,
+        Expectation { value_is, version_is, modified_is }: Expectation,
+        exists: Option<bool>,
+        retry: Retry,
+    ) -> Result<ExitCode, Trouble> {
+        let conditions =
+            Conditions { exists, version_is, modified_is, value_is: value_is.map(bytes_of) };
+        let outcome =
+            self.apply(Transaction::of(conditions.on(operation.key()), operation), retry)?;
+        let changed = outcome.changed.first();
+        print_change(match changed {
+            _ if self.json => json::write_outcome(&outcome).to_string(),
+            Some(changed) => changed.to_string(),
+            None => KvReply::Mismatch { current: outcome.current }.to_string(),
+        })?;
+        Ok(exit(!matches!(changed, None | Some(Changed::Deleted { previous: None }))))
+    }
+
+    fn transact(&self, transaction: Transaction, retry: Retry) -> Result<ExitCode, Trouble> {
+        let outcome = self.apply(transaction, retry)?;
+        let verdict = if outcome.succeeded { "succeeded" } else { "a condition has failed" };
+        let results = outcome.changed.iter().map(|changed| format!("\n{changed}"));
+        print_change(match self.json {
+            true => json::transaction_outcome(&outcome).to_string(),
+            false => verdict.to_owned() + &results.collect::<String>(),
+        })?;
+        Ok(exit(outcome.succeeded))
+    }
+
+    pub(super) fn get(&self, key: Bytes, raw: bool) -> Result<ExitCode, Trouble> {
+        let page = self.connected(|api| Ok(block_on(api.get(key))?))?;
+        match page.entries.first() {
+            None if self.json => print(json::not_found(page.revision).to_string())?,
+            None => _ = writeln!(io::stderr(), "kv: there is no such key"),
+            Some(entry) if self.json => {
+                print(json::with_revision(json::entry(entry, false), page.revision).to_string())?;
+            }
+            Some(entry) if raw => output(&entry.item.value)?,
+            Some(entry) => output(&[&shown(&entry.item.value)[..], b"\n"].concat())?,
+        }
+        Ok(exit(!page.entries.is_empty()))
+    }
+
+    fn list(&self, List { prefix, from, to, limit, keys_only }: List) -> Result<ExitCode, Trouble> {
+        let prefix = prefix.map(bytes_of).unwrap_or_default();
+        let range = Listing::new(prefix, from.map(bytes_of), to.map(bytes_of));
+        let mut listing = Listing { limit: limit.unwrap_or(u64::MAX), keys_only, ..range };
+        self.connected(|api| {
+            while listing.limit > 0 {
+                let (page, mut lines) = (block_on(api.list(listing.clone()))?, Vec::new());
+                for entry in &page.entries {
+                    if self.json {
+                        let object =
+                            json::with_revision(json::entry(entry, keys_only), page.revision);
+                        lines.extend(object.to_string().bytes());
+                    } else {
+                        lines.extend_from_slice(&shown(&entry.key));
+                        if !keys_only {
+                            lines.push(b'\t');
+                            lines.extend_from_slice(&shown(&entry.item.value));
+                        }
+                    }
+                    lines.push(b'\n');
+                }
+                stream(&lines)?;
+                let Some(next) = page.next else { break };
+                (listing.from, listing.limit) = (next, listing.limit - page.entries.len() as u64);
+            }
+            Ok(exit(true))
+        })
+    }
+
+    fn quota(&self, size: Option<u64>) -> Result<ExitCode, Trouble> {
+        self.connected(|api| {
+            let mut usage = block_on(api.usage())?;
+            if let Some(size) = size {
+                block_on(api.set_quota(size))?;
+                usage.quota_bytes = size;
+            }
+            let (keys, used, quota) = (usage.keys, usage.used_bytes, usage.quota_bytes);
+            let line = match self.json {
+                true => json::usage(&usage).to_string(),
+                false => format!("{keys} keys use {used} bytes of a quota of {quota} bytes"),
+            };
+            if size.is_some() { print_change(line) } else { print(line) }?;
+            Ok(exit(true))
+        })
+    }
+}

@@ -1,0 +1,109 @@
+//! Accepts connections, and limits their number, their memory and their silence.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use axum::{Router, http::StatusCode};
+use hyper::server::conn::http1;
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    service::TowerToHyperService,
+};
+use raft_runtime::transport::{Connection, Identity, Stream, Tls, Transport};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+
+use super::{Shared, error::Problem, routes, stall::WriteTimeout};
+
+/// The time for which a client may send no complete request, or read nothing of a response.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// The time for the handshake of TLS, and for the whole life of a connection beyond the limit.
+const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+/// How often an open connection is checked for the certificate of a removed node.
+const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum size of a request's line and headers, and of a connection's buffers.
+const HEAD_BYTES_MAX: usize = 64 << 10;
+/// The size of the kernel's buffer for a client that reads slowly.
+const SEND_BUFFER_BYTES: usize = 256 << 10;
+/// The connections beyond the limit, which get the probes or the reason for their rejection.
+const SPARE_CONNECTIONS: usize = 16;
+
+pub(super) async fn accept(listener: TcpListener, tls: Option<Tls>, shared: Arc<Shared>) {
+    let (routes, spare) = (routes::all(&shared), Arc::new(Semaphore::new(SPARE_CONNECTIONS)));
+    let why = format!(
+        "this server has its maximum of {} HTTP connections; reuse connections, or try another \
+         server",
+        shared.connections_max
+    );
+    let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too_many_connections", why);
+    let rejection = routes::only_probes(&shared, problem);
+    loop {
+        let Ok((socket, _)) = listener.accept().await else {
+            // For example, the process has no free file descriptor.
+            sleep(Duration::from_millis(50)).await;
+            continue;
+        };
+        let regular = Arc::clone(&shared.connections).try_acquire_owned();
+        let (is_regular, tls, shared) = (regular.is_ok(), tls.clone(), Arc::clone(&shared));
+        let Ok(permit) = regular.or_else(|_| Arc::clone(&spare).try_acquire_owned()) else {
+            continue;
+        };
+        let routes = if is_regular { routes.clone() } else { rejection.clone() };
+        tokio::spawn(async move {
+            let lifetime = if is_regular { Duration::MAX } else { HANDSHAKE_TIME };
+            let _timed_out =
+                timeout(lifetime, open(socket, tls, routes, is_regular, &shared)).await;
+            drop(permit);
+        });
+    }
+}
+
+async fn open(socket: TcpStream, tls: Option<Tls>, routes: Router, keep: bool, shared: &Shared) {
+    let _optional = socket.set_nodelay(true);
+    let _optional = rustix::net::sockopt::set_socket_send_buffer_size(&socket, SEND_BUFFER_BYTES);
+    let socket = WriteTimeout::new(socket, SILENCE_MAX);
+    let Some(tls) = tls else { return serve(Box::new(socket), routes, keep, shared).await };
+    let handshake = tls.handshake(Connection::new(socket, Identity::Unverified));
+    let Ok(Ok(Connection { stream, identity, access, .. })) =
+        timeout(HANDSHAKE_TIME, handshake).await
+    else {
+        return;
+    };
+    let is_revoked =
+        || async { shared.api.handle.is_revoked(identity, access).await.unwrap_or(false) };
+    if is_revoked().await {
+        let why =
+            "the certificate belongs to a node that has been removed; use a client certificate";
+        let problem = Problem::new(StatusCode::FORBIDDEN, "forbidden", why);
+        let routes = Router::new().fallback(move || std::future::ready(problem.clone()));
+        return serve(stream, routes, false, shared).await;
+    }
+    let revocation = async {
+        while !is_revoked().await {
+            sleep(REVOCATION_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = serve(stream, routes, keep, shared) => {}
+        () = revocation => {}
+    }
+}
+
+async fn serve(stream: Box<dyn Stream>, routes: Router, keep_alive: bool, shared: &Shared) {
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(SILENCE_MAX)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .keep_alive(keep_alive)
+        // Otherwise hyper copies a body, which would end its reservation before it is sent.
+        .writev(true)
+        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
+    let mut connection = pin!(connection);
+    tokio::select! {
+        _ = connection.as_mut() => return,
+        () = shared.closing() => connection.as_mut().graceful_shutdown(),
+    }
+    let _client_has_failed = connection.await;
+}

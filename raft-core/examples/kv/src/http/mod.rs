@@ -1,0 +1,209 @@
+//! The HTTP API. `openapi.json` describes it.
+
+mod connections;
+mod error;
+mod request;
+mod routes;
+mod stall;
+mod watch;
+
+use std::{
+    io,
+    net::TcpListener,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use raft_runtime::{Health, ReadLevel, transport::Tls};
+use tokio::{
+    runtime::Runtime,
+    sync::{OwnedSemaphorePermit, Semaphore},
+};
+
+use crate::{
+    api::Api,
+    commands::Trouble,
+    machine::{Extended, Found, subscribers::Subscribers, usage_query},
+};
+
+/// The memory for all request bodies together, and likewise for all unsent responses.
+const BUFFER_BYTES: usize = 128 << 20;
+/// The size up to which a body is covered by the limit on connections instead.
+const SMALL_BYTES: usize = 16 << 10;
+/// The number of reads that wait for the cluster at a time, each of which may return a full page.
+const READS_MAX: usize = 256;
+/// The time that responses in progress get at a shutdown.
+const SHUTDOWN_TIME: Duration = Duration::from_secs(1);
+/// The time after which the metrics leave out the size of the data.
+const METRICS_TIME: Duration = Duration::from_millis(250);
+/// The number of seconds without contact with a leader after which watchers are notified.
+const STALL_SECONDS: u32 = 5;
+
+/// A bound port that does not serve yet.
+pub(crate) struct Port {
+    listener: TcpListener,
+    /// The host in the configured address.
+    host: String,
+    tls: Option<Tls>,
+    connections_max: u32,
+}
+
+/// The state that all requests share.
+struct Shared {
+    api: Api,
+    subscribers: Arc<Subscribers>,
+    /// The name, other than those of loopback, by which clients may call a port without TLS. With
+    /// TLS this is `None`, and every name is accepted.
+    plain_host: Option<String>,
+    timeout: Duration,
+    connections_max: u32,
+    connections: Arc<Semaphore>,
+    watchers: Arc<Semaphore>,
+    reads: Semaphore,
+    request_bytes: Arc<Semaphore>,
+    response_bytes: Arc<Semaphore>,
+    seconds_without_leader: AtomicU32,
+    is_closing: tokio::sync::watch::Sender<bool>,
+}
+
+/// A port that serves.
+pub(crate) struct Server(Arc<Shared>);
+
+impl Port {
+    pub(crate) fn bind(
+        address: &str,
+        tls: Option<Tls>,
+        connections_max: u32,
+    ) -> Result<Self, Trouble> {
+        let listener = TcpListener::bind(address).map_err(|error| {
+            format!("cannot listen at {address}: {error}; set another HOST:PORT with --http")
+        })?;
+        let bound = listener.local_addr()?;
+        if !bound.ip().to_canonical().is_loopback() && tls.is_none() {
+            return Err(format!(
+                "{bound} (--http) can be reached from other hosts, and nothing authenticates them: \
+                 listen at 127.0.0.1, or create certificates with `kv certs` and pass them with \
+                 --certs"
+            )
+            .into());
+        }
+        Ok(Self { listener, host: request::host_of(address).into(), tls, connections_max })
+    }
+
+    /// Starts to serve. `timeout` limits the wait of a request for the cluster.
+    pub(crate) fn serve(
+        self,
+        runtime: &Runtime,
+        (api, subscribers): (Api, Arc<Subscribers>),
+        timeout: Duration,
+    ) -> io::Result<Server> {
+        let Self { listener, host, tls, connections_max } = self;
+        let permits = |count: usize| Arc::new(Semaphore::new(count));
+        let shared = Arc::new(Shared {
+            api,
+            subscribers,
+            plain_host: tls.is_none().then_some(host),
+            timeout,
+            connections_max,
+            connections: permits(connections_max as usize),
+            watchers: permits(watchers_max(connections_max)),
+            reads: Semaphore::new(READS_MAX),
+            request_bytes: permits(BUFFER_BYTES),
+            response_bytes: permits(BUFFER_BYTES),
+            seconds_without_leader: AtomicU32::new(0),
+            is_closing: tokio::sync::watch::Sender::new(false),
+        });
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        tracing::info!("the HTTP API is at {scheme}://{}", listener.local_addr()?);
+        let _context = runtime.enter();
+        listener.set_nonblocking(true)?;
+        runtime.spawn(connections::accept(listener.try_into()?, tls, Arc::clone(&shared)));
+        runtime.spawn(Arc::clone(&shared).follow_health());
+        Ok(Server(shared))
+    }
+}
+
+/// Watchers may take three quarters of the connections, so that they cannot lock other clients out.
+const fn watchers_max(connections_max: u32) -> usize {
+    connections_max as usize * 3 / 4
+}
+
+impl Server {
+    /// Ends all watches, and waits briefly for the responses in progress.
+    pub(crate) async fn close(self) {
+        self.0.is_closing.send_replace(true);
+        let all_closed = self.0.connections.acquire_many(self.0.connections_max);
+        let _closed_by_force = tokio::time::timeout(SHUTDOWN_TIME, all_closed).await;
+    }
+}
+
+impl Shared {
+    async fn closing(&self) {
+        let mut is_closing = self.is_closing.subscribe();
+        let _sender_is_in_self = is_closing.wait_for(|it| *it).await.is_ok();
+    }
+
+    async fn follow_health(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            match self.api.handle.health().await {
+                Ok(Health::Ready | Health::DiskLow) => {
+                    self.seconds_without_leader.store(0, Relaxed)
+                }
+                _ => _ = self.seconds_without_leader.fetch_add(1, Relaxed),
+            }
+        }
+    }
+
+    /// Returns the metrics that the runtime does not know, in the text format of Prometheus.
+    async fn metrics(&self) -> String {
+        let connections = self.connections_max as usize - self.connections.available_permits();
+        let watchers = watchers_max(self.connections_max) - self.watchers.available_permits();
+        let mut gauges = vec![
+            ("http_connections", "Open HTTP connections.", connections as u64),
+            ("http_watchers", "Open watches over HTTP.", watchers as u64),
+        ];
+        let local = self.api.handle.read(Extended::Base(usage_query())).level(ReadLevel::Local);
+        if let Ok(Extended::Added(Found::Usage(usage))) = local.timeout(METRICS_TIME).await {
+            gauges.extend([
+                ("keys", "Keys on this server.", usage.keys),
+                ("quota_used_bytes", "Bytes that count towards the quota.", usage.used_bytes),
+                ("quota_bytes", "The quota.", usage.quota_bytes),
+            ]);
+        }
+        let lines = gauges.iter().map(|(name, help, value)| {
+            format!("# HELP kv_{name} {help}\n# TYPE kv_{name} gauge\nkv_{name} {value}\n")
+        });
+        lines.collect()
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.seconds_without_leader.load(Relaxed) >= STALL_SECONDS
+    }
+
+    /// Counts `body` against the memory for responses until it has been sent. Returns `None` if
+    /// that memory is used up, which happens when many clients do not read.
+    fn reserve(&self, body: Bytes) -> Option<Bytes> {
+        if body.len() <= SMALL_BYTES {
+            return Some(body);
+        }
+        let bytes = u32::try_from(body.len()).ok()?;
+        let _permit = Arc::clone(&self.response_bytes).try_acquire_many_owned(bytes).ok()?;
+        Some(Bytes::from_owner(Reserved { body, _permit }))
+    }
+}
+
+struct Reserved {
+    body: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Reserved {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}

@@ -1,0 +1,182 @@
+//! Reads the parts of a request: its origin, its parameters and its body.
+
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+
+use axum::{
+    extract::{Request, State},
+    http::{HeaderMap, StatusCode, Uri, header},
+    middleware::Next,
+    response::{IntoResponse, Response},
+};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use percent_encoding::percent_decode_str;
+use tokio::{sync::OwnedSemaphorePermit, time::timeout};
+
+use super::{SMALL_BYTES, Shared, error::Problem};
+use crate::commands::text;
+
+const BODY_TIME: Duration = Duration::from_secs(30);
+/// The size up to which a rejected body is read anyway. Many clients cannot receive a response
+/// until they have sent the whole request.
+const DISCARD_BYTES_MAX: usize = 16 << 20;
+
+/// Returns the host in `HOST` or `HOST:PORT`, without the brackets of IPv6.
+pub(super) fn host_of(address: &str) -> &str {
+    match address.strip_prefix('[') {
+        Some(rest) => rest.split(']').next(),
+        None => address.split(':').next(),
+    }
+    .unwrap_or_default()
+}
+
+/// Rejects the requests of web pages, which can reach loopback and use a browser's certificates.
+///
+/// A browser names the page in `Origin` whenever it writes. A page that has pointed its own domain
+/// at loopback is recognized by that domain in `Host`.
+pub(super) async fn reject_web_pages(
+    State(shared): State<Arc<Shared>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let headers = request.headers();
+    let host = headers.get(header::HOST).map(|it| host_of(it.to_str().unwrap_or_default()));
+    let is_foreign = host.zip(shared.plain_host.as_deref()).is_some_and(|(host, own)| {
+        let is_named = [own, "localhost"].iter().any(|name| host.eq_ignore_ascii_case(name));
+        !is_named && host.parse::<IpAddr>().is_err()
+    });
+    let is_embedded = headers.get("sec-fetch-site").is_some_and(|site| site != "none");
+    let why = if headers.contains_key(header::ORIGIN) || is_embedded {
+        "web pages may not use this API; send the request without the headers Origin and \
+         Sec-Fetch-Site"
+    } else if is_foreign {
+        "the header Host has an unknown name; call this server as localhost or by its IP address"
+    } else {
+        return next.run(request).await;
+    };
+    Problem::new(StatusCode::FORBIDDEN, "forbidden", why).into_response()
+}
+
+pub(super) fn decode(encoded: &str) -> Bytes {
+    percent_decode_str(encoded).collect()
+}
+
+/// The parameters in a URL. Their values are bytes, because keys need not be text.
+pub(super) struct Parameters(BTreeMap<&'static str, Bytes>);
+
+impl Parameters {
+    /// Rejects an unknown name, because a misspelt condition must not become an unconditional write.
+    pub(super) fn parse(uri: &Uri, names: &[&'static str]) -> Result<Self, Problem> {
+        let (query, mut found) =
+            (uri.query().unwrap_or_default().replace('+', " "), BTreeMap::new());
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let name = decode(name);
+            let Some(name) = names.iter().find(|known| name == **known) else {
+                let known = if names.is_empty() { "none".into() } else { names.join(", ") };
+                return Err(Problem::bad_request(format!(
+                    "the parameter `{:.100}` is unknown; this request accepts {known}",
+                    text(&name)
+                )));
+            };
+            if found.insert(*name, decode(value)).is_some() {
+                let why = format!("the parameter `{name}` is repeated; pass it once");
+                return Err(Problem::bad_request(why));
+            }
+        }
+        Ok(Self(found))
+    }
+
+    pub(super) fn bytes(&self, name: &str) -> Option<Bytes> {
+        self.0.get(name).cloned()
+    }
+
+    /// Converts a parameter. The error of `parse` is the advice in the response.
+    pub(super) fn parsed<T, E: AsRef<str>>(
+        &self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<Option<T>, Problem> {
+        let Some(value) = self.0.get(name) else { return Ok(None) };
+        parse(&String::from_utf8_lossy(value)).map(Some).map_err(|advice| {
+            let (value, advice) = (text(value), advice.as_ref());
+            Problem::bad_request(format!("the parameter `{name}` is `{value:.100}`; {advice}"))
+        })
+    }
+
+    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, Problem> {
+        self.parsed(name, |text| text.parse().map_err(|_| "use a whole number"))
+    }
+
+    pub(super) fn boolean(&self, name: &str) -> Result<Option<bool>, Problem> {
+        self.parsed(name, |text| text.parse().map_err(|_| "use true or false"))
+    }
+
+    /// Returns whether an option is on, for which its name alone is enough.
+    pub(super) fn flag(&self, name: &str) -> Result<bool, Problem> {
+        Ok(self.0.get(name).is_some_and(Bytes::is_empty) || self.boolean(name)? == Some(true))
+    }
+}
+
+pub(super) fn idempotency_key(headers: &HeaderMap) -> Option<Bytes> {
+    headers.get("idempotency-key").map(|key| Bytes::copy_from_slice(key.as_bytes()))
+}
+
+/// Reads a body of at most `bytes_max` bytes. It counts against the memory for requests until the
+/// permit is dropped.
+pub(super) async fn read_body(
+    shared: &Shared,
+    request: Request,
+    bytes_max: usize,
+) -> Result<(Bytes, Option<OwnedSemaphorePermit>), Problem> {
+    let too_large = || {
+        let why = format!("the body is larger than the limit of {bytes_max} bytes; split it");
+        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", why)
+    };
+    let length = request.headers().get(header::CONTENT_LENGTH);
+    let length = length.and_then(|it| it.to_str().ok()?.parse::<usize>().ok()).unwrap_or(0);
+    let waits_for_consent = request.headers().contains_key(header::EXPECT);
+    if length > if waits_for_consent { bytes_max } else { DISCARD_BYTES_MAX } {
+        return Err(too_large());
+    }
+    let mut chunks = request.into_body().into_data_stream();
+    let read = async {
+        let (mut body, mut permit) = (Vec::new(), None::<OwnedSemaphorePermit>);
+        while let Some(chunk) = chunks.next().await {
+            let chunk = chunk.map_err(|error| {
+                Problem::bad_request(format!("cannot read the body: {error}; send it again"))
+            })?;
+            if length.max(body.len() + chunk.len()) > bytes_max {
+                return Err(too_large());
+            }
+            body.extend_from_slice(&chunk);
+            // Only bytes that have arrived count, so a client cannot reserve memory by announcing it.
+            if body.len() > SMALL_BYTES {
+                let more =
+                    Arc::clone(&shared.request_bytes).try_acquire_many_owned(chunk.len() as u32);
+                let more = more.map_err(|_| Problem::overloaded())?;
+                match &mut permit {
+                    Some(permit) => permit.merge(more),
+                    None => permit = Some(more),
+                }
+            }
+        }
+        Ok((body.into(), permit))
+    };
+    let result = timeout(BODY_TIME, read).await.map_err(|_| {
+        let why = format!("the body did not arrive in {} s; send it again", BODY_TIME.as_secs());
+        Problem::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", why)
+    })?;
+    if result.is_err() {
+        let discard = async {
+            let mut bytes = 0;
+            while bytes < DISCARD_BYTES_MAX
+                && let Some(Ok(chunk)) = chunks.next().await
+            {
+                bytes += chunk.len();
+            }
+        };
+        let _too_slow = timeout(Duration::from_secs(2), discard).await;
+    }
+    result
+}

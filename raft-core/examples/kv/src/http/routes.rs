@@ -1,0 +1,239 @@
+//! The routes, and the handlers of all requests except watches.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    http::{HeaderValue, Method, StatusCode, Uri, header},
+    middleware::from_fn_with_state,
+    response::{IntoResponse, Response},
+    routing::{get, post},
+};
+use base64::{
+    Engine, alphabet,
+    engine::{GeneralPurpose, general_purpose::NO_PAD},
+};
+use bytes::Bytes;
+use raft_runtime::Error;
+use serde_json::{Value, json};
+
+use super::{
+    Shared,
+    error::{JSON, Problem, line, respond},
+    request::{Parameters, decode, idempotency_key, read_body, reject_web_pages},
+    watch::watch,
+};
+use crate::{
+    api::{Api, Failure, VALUE_BYTES_MAX, parse_ttl},
+    json::{self, Conditions},
+    machine::{Listing, Operation, Outcome, Transaction},
+};
+
+type Context = State<Arc<Shared>>;
+type Reply = Result<Response, Problem>;
+
+const KEYS_PATH: &str = "/v1/keys/";
+const PAGE_TOKENS: GeneralPurpose =
+    GeneralPurpose::new(&alphabet::URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
+const PROBE_TIME: Duration = Duration::from_secs(5);
+const PROBES: [&str; 4] = ["/health", "/livez", "/readyz", "/metrics"];
+
+fn probes() -> Router<Arc<Shared>> {
+    PROBES.into_iter().fold(Router::new(), |router, path| router.route(path, get(probe)))
+}
+
+pub(super) fn all(shared: &Arc<Shared>) -> Router {
+    let description = || async { ([(header::CONTENT_TYPE, JSON)], include_str!("openapi.json")) };
+    probes()
+        .route("/v1/keys", get(list))
+        .route("/v1/keys/{*key}", get(read).put(put).delete(delete))
+        .route("/v1/txn", post(transact))
+        .route("/v1/watch", get(watch))
+        .route("/v1/usage", get(usage))
+        .route("/openapi.json", get(description))
+        .method_not_allowed_fallback(|method: Method| async move {
+            let why =
+                format!("this path does not accept {method}; the header Allow lists the methods");
+            Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", why)
+        })
+        .fallback(|| async {
+            let why = "there is no such path; use /v1/keys/KEY, /v1/keys, /v1/txn, /v1/watch or \
+                       /v1/usage, which /openapi.json describes";
+            Problem::new(StatusCode::NOT_FOUND, "unknown_path", why)
+        })
+        .layer(from_fn_with_state(Arc::clone(shared), reject_web_pages))
+        .with_state(Arc::clone(shared))
+}
+
+/// Returns routes that serve the probes, and respond to everything else with `problem`.
+pub(super) fn only_probes(shared: &Arc<Shared>, problem: Problem) -> Router {
+    probes()
+        .fallback(move || std::future::ready(problem.clone()))
+        .layer(from_fn_with_state(Arc::clone(shared), reject_web_pages))
+        .with_state(Arc::clone(shared))
+}
+
+impl Shared {
+    async fn require_upgrade(&self) -> Result<(), Failure> {
+        self.api.require("the HTTP API").await
+    }
+
+    /// Runs a read as soon as fewer than the maximum number are in progress.
+    pub(super) async fn read<'a, T, F>(
+        &'a self,
+        read: impl FnOnce(&'a Api) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        let turn = tokio::time::timeout(self.timeout, self.reads.acquire()).await;
+        let _turn = turn.map_err(|_| Error::Overloaded)?;
+        self.require_upgrade().await?;
+        read(&self.api).await
+    }
+
+    /// Responds with the result of a read, which may be large.
+    fn send(&self, content_type: &'static str, body: impl Into<Bytes>) -> Reply {
+        let body = self.reserve(body.into()).ok_or_else(Problem::overloaded)?;
+        let headers = [
+            (header::CONTENT_TYPE, content_type),
+            // A browser must not run a stored value as a page, and a proxy must not cache it.
+            (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+            (header::CACHE_CONTROL, "no-store"),
+        ];
+        Ok((headers, body).into_response())
+    }
+
+    /// Applies a transaction, and responds with the result of `describe`.
+    async fn write(
+        &self,
+        transaction: Transaction,
+        describe: fn(&Outcome) -> (StatusCode, Value),
+    ) -> Reply {
+        self.require_upgrade().await?;
+        let outcome = self.api.transact(transaction).await?;
+        let (status, body) = describe(&outcome);
+        let mut response = respond(status, &body);
+        if outcome.is_replayed {
+            response.headers_mut().insert("idempotent-replayed", HeaderValue::from_static("true"));
+        }
+        Ok(response)
+    }
+}
+
+fn key_of(uri: &Uri) -> Bytes {
+    decode(uri.path().strip_prefix(KEYS_PATH).unwrap_or_default())
+}
+
+async fn read(State(shared): Context, uri: Uri) -> Reply {
+    let is_raw = Parameters::parse(&uri, &["raw"])?.flag("raw")?;
+    let page = shared.read(|api| api.get(key_of(&uri))).await?;
+    match page.entries.first() {
+        None => Ok(respond(StatusCode::NOT_FOUND, &json::not_found(page.revision))),
+        Some(entry) if is_raw => shared.send("application/octet-stream", entry.item.value.clone()),
+        Some(entry) => {
+            shared.send(JSON, line(&json::with_revision(json::entry(entry, false), page.revision)))
+        }
+    }
+}
+
+async fn list(State(shared): Context, uri: Uri) -> Reply {
+    let given = Parameters::parse(&uri, &["prefix", "from", "to", "limit", "keys_only", "page"])?;
+    let page = given.parsed("page", |token| {
+        PAGE_TOKENS.decode(token).map_err(|_| "use the field `next_page` of the previous response")
+    })?;
+    let limit = given.parsed("limit", |text| {
+        text.parse().ok().filter(|limit| *limit > 0).ok_or("use a whole number above 0")
+    })?;
+    let (from, keys_only) =
+        (given.bytes("from").max(page.map(Bytes::from)), given.flag("keys_only")?);
+    let range = Listing::new(given.bytes("prefix").unwrap_or_default(), from, given.bytes("to"));
+    let listing = Listing { limit: limit.unwrap_or(u64::MAX), keys_only, ..range };
+    let page = shared.read(|api| api.list(listing)).await?;
+    let items: Vec<Value> = page.entries.iter().map(|it| json::entry(it, keys_only)).collect();
+    let mut body = json::with_revision(json!({ "items": items }), page.revision);
+    if let Some(next) = page.next {
+        body["next_page"] = PAGE_TOKENS.encode(next).into();
+    }
+    shared.send(JSON, line(&body))
+}
+
+const PUT_PARAMETERS: &[&str] = &["ttl", "exists", "version_is", "modified_is", "value_is"];
+
+/// Returns a transaction with the conditions and the idempotency key of a put or delete.
+fn conditional(request: &Request, given: &Parameters) -> Result<Transaction, Problem> {
+    // Clients that rely on these headers must not get an unconditional write.
+    if [header::IF_MATCH, header::IF_NONE_MATCH].iter().any(|it| request.headers().contains_key(it))
+    {
+        return Err(Problem::bad_request(
+            "the headers If-Match and If-None-Match are not supported; use the parameter \
+             `version_is` or `exists`",
+        ));
+    }
+    let conditions = Conditions {
+        exists: given.boolean("exists")?,
+        version_is: given.number("version_is")?,
+        modified_is: given.number("modified_is")?,
+        value_is: given.bytes("value_is"),
+    };
+    let guards = conditions.on(&key_of(request.uri()));
+    let idempotency_key = idempotency_key(request.headers());
+    Ok(Transaction { guards, idempotency_key, ..Transaction::default() })
+}
+
+fn describe_write(outcome: &Outcome) -> (StatusCode, Value) {
+    let status = if outcome.succeeded { StatusCode::OK } else { StatusCode::PRECONDITION_FAILED };
+    (status, json::write_outcome(outcome))
+}
+
+async fn put(State(shared): Context, request: Request) -> Reply {
+    let given = Parameters::parse(request.uri(), PUT_PARAMETERS)?;
+    let (key, ttl_ms) = (key_of(request.uri()), given.parsed("ttl", parse_ttl)?);
+    let mut transaction = conditional(&request, &given)?;
+    let (value, _memory) = read_body(&shared, request, VALUE_BYTES_MAX).await?;
+    transaction.then.push(Operation::Put { key, value, ttl_ms });
+    shared.write(transaction, describe_write).await
+}
+
+async fn delete(State(shared): Context, request: Request) -> Reply {
+    let given = Parameters::parse(request.uri(), &PUT_PARAMETERS[1..])?;
+    let mut transaction = conditional(&request, &given)?;
+    transaction.then.push(Operation::Delete(key_of(request.uri())));
+    shared.write(transaction, describe_write).await
+}
+
+async fn transact(State(shared): Context, request: Request) -> Reply {
+    Parameters::parse(request.uri(), &[])?;
+    let idempotency_key = idempotency_key(request.headers());
+    let (text, _memory) = read_body(&shared, request, json::TEXT_BYTES_MAX).await?;
+    let transaction = json::parse_transaction(&text).map_err(Problem::bad_request)?;
+    drop(text);
+    let describe = |outcome: &Outcome| (StatusCode::OK, json::transaction_outcome(outcome));
+    shared.write(Transaction { idempotency_key, ..transaction }, describe).await
+}
+
+async fn usage(State(shared): Context, uri: Uri) -> Reply {
+    Parameters::parse(&uri, &[])?;
+    shared.send(JSON, line(&json::usage(&shared.read(Api::usage).await?)))
+}
+
+/// Serves a probe or the metrics, as the native port does.
+async fn probe(State(shared): Context, uri: Uri) -> Response {
+    let handle = &shared.api.handle;
+    let check = async {
+        if uri.path() == "/metrics" {
+            return Ok((true, handle.metrics().await? + &shared.metrics().await));
+        }
+        let health = handle.health().await?;
+        let passes = if uri.path() == "/livez" { health.is_live() } else { health.is_ready() };
+        Ok::<_, Error>((passes, format!("{health}\n")))
+    };
+    // A state machine that hangs also stops the runtime's own timeouts.
+    let (passes, body) = match tokio::time::timeout(PROBE_TIME, check).await {
+        Ok(result) => result.unwrap_or_else(|error| (false, format!("{error}\n"))),
+        Err(_) => (false, "the server does not respond\n".into()),
+    };
+    let status = if passes { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, [(header::CONTENT_TYPE, "text/plain; version=0.0.4")], body).into_response()
+}

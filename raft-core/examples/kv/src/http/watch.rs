@@ -1,0 +1,214 @@
+//! Watches as server-sent events.
+//!
+//! A watcher normally gets its changes from the local replica. When it starts, and whenever it has
+//! missed some of those, it reads the leader's history until it has caught up.
+
+use std::{collections::VecDeque, convert::Infallible, fmt::Write, sync::Arc, time::Duration};
+
+use axum::{
+    body::Body,
+    extract::State,
+    http::{HeaderMap, StatusCode, Uri, header},
+    response::{IntoResponse, Response},
+};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use serde_json::{Value, json};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{SMALL_BYTES, Shared, error::Problem, request::Parameters, watchers_max};
+use crate::{
+    api::{Api, Failure, PROGRESS_INTERVAL, check_key},
+    json,
+    machine::{
+        Event, Keys, Position,
+        subscribers::{Delivery, Subscription},
+    },
+};
+
+/// The interval between comments on a silent stream, which reveal a dead connection to both sides.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) async fn watch(
+    State(shared): State<Arc<Shared>>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let given = Parameters::parse(&uri, &["key", "prefix", "after"])?;
+    let keys = match (given.bytes("key"), given.bytes("prefix")) {
+        (Some(_), Some(_)) => return Err(Problem::bad_request("pass `key` or `prefix`, not both")),
+        (Some(key), None) => Keys::One(key),
+        (None, prefix) => Keys::Prefix(prefix.unwrap_or_default()),
+    };
+    check_key(keys.start())?;
+    // A client that reconnects repeats its URL, so the header takes precedence.
+    let resumed = headers.get("last-event-id").map(|id| id.to_str().unwrap_or_default().parse());
+    let resumed = resumed.transpose().map_err(|advice| {
+        Problem::bad_request(format!("the header Last-Event-ID is invalid; {advice}"))
+    })?;
+    let after = resumed.or(given.parsed("after", str::parse::<Position>)?);
+    let _permit = Arc::clone(&shared.watchers).try_acquire_owned().map_err(|_| {
+        let most = watchers_max(shared.connections_max);
+        let why = format!(
+            "this server has its maximum of {most} watchers; watch a common prefix, or try another \
+             server"
+        );
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too_many_watchers", why)
+    })?;
+
+    // Subscribe before the read, so that no change falls between the two.
+    let subscription = shared.subscribers.subscribe(keys.clone());
+    let cursor = match after {
+        Some(after) => shared.read(|api| api.changes(&keys, after)).await.map(|_| after)?,
+        None => shared.read(Api::head).await?,
+    };
+    let ready = format!("id: {cursor}\n{}", notice("ready", &json!({ "id": cursor.to_string() })));
+    let watcher = Watcher {
+        shared,
+        keys,
+        subscription,
+        cursor,
+        backlog: VecDeque::new(),
+        is_behind: after.is_some(),
+        sent: (cursor, Instant::now()),
+        has_reported_stall: false,
+        _permit,
+    };
+    let rest = stream::unfold(Some(watcher), |watcher| async {
+        let mut watcher = watcher?;
+        let shared = Arc::clone(&watcher.shared);
+        let next = tokio::select! {
+            next = watcher.next() => next,
+            () = shared.closing() => Err(Problem::shutting_down()),
+        };
+        Some(match next {
+            Ok(chunk) => (chunk, Some(watcher)),
+            Err(problem) => (notice("error", &problem.body).into(), None),
+        })
+    });
+    let chunks = stream::iter([Bytes::from(ready)]).chain(rest).map(Ok::<_, Infallible>);
+    let headers =
+        [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store")];
+    Ok((headers, Body::from_stream(chunks)).into_response())
+}
+
+fn notice(name: &str, data: &Value) -> String {
+    format!("event: {name}\ndata: {data}\n\n")
+}
+
+fn write_event(event: &Event, out: &mut String) {
+    let _infallible = write!(out, "id: {}\ndata: {}\n\n", event.position, json::event(event));
+}
+
+struct Watcher {
+    shared: Arc<Shared>,
+    keys: Keys,
+    subscription: Subscription,
+    /// All changes up to this position have been sent.
+    cursor: Position,
+    /// The changes from the local replica that have not been sent yet.
+    backlog: VecDeque<std::sync::Weak<Event>>,
+    /// Whether the changes after the backlog must be read from the history.
+    is_behind: bool,
+    /// The latest id that the client has received, and the time of the latest chunk.
+    sent: (Position, Instant),
+    has_reported_stall: bool,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Watcher {
+    /// Waits for the next chunk of the stream. An error ends the stream.
+    async fn next(&mut self) -> Result<Bytes, Problem> {
+        loop {
+            let (text, until) = if !self.backlog.is_empty() {
+                self.drain_backlog()
+            } else if self.is_behind {
+                self.catch_up().await?
+            } else {
+                self.await_delivery().await
+            };
+            if text.is_empty() {
+                self.cursor = until;
+                match self.idle_chunk() {
+                    Some(chunk) => return Ok(chunk.into()),
+                    None => continue,
+                }
+            } else if let Some(chunk) = self.shared.reserve(text.into()) {
+                (self.cursor, self.sent) = (until, (until, Instant::now()));
+                return Ok(chunk);
+            }
+            // There is no memory for the chunk now, so its changes are read again later.
+            (self.backlog, self.is_behind) = (VecDeque::new(), true);
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Returns the text of the next changes, and the position up to which it is complete.
+    fn drain_backlog(&mut self) -> (String, Position) {
+        let (mut text, mut until) = (String::new(), self.cursor);
+        while text.len() < SMALL_BYTES / 2
+            && let Some(event) = self.backlog.pop_front()
+        {
+            match event.upgrade() {
+                Some(event) if event.position <= until => {}
+                Some(event) => {
+                    write_event(&event, &mut text);
+                    until = event.position;
+                }
+                None => (self.backlog, self.is_behind) = (VecDeque::new(), true),
+            }
+        }
+        (text, until)
+    }
+
+    async fn catch_up(&mut self) -> Result<(String, Position), Problem> {
+        // The read will cover everything that the local replica has published so far.
+        self.subscription.take();
+        let mut text = String::new();
+        match self.shared.read(|api| api.changes(&self.keys, self.cursor)).await {
+            Ok(changes) => {
+                changes.events.iter().for_each(|event| write_event(event, &mut text));
+                self.is_behind = changes.has_more;
+                Ok((text, changes.until))
+            }
+            Err(Failure::Cluster(_)) => {
+                sleep(RETRY_PAUSE).await;
+                Ok((text, self.cursor))
+            }
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    async fn await_delivery(&mut self) -> (String, Position) {
+        let _idle = timeout(PROGRESS_INTERVAL, self.subscription.arrival()).await;
+        let (Delivery { events, has_missed }, head) = self.subscription.take();
+        (self.backlog, self.is_behind) = (events, has_missed);
+        let is_idle = self.backlog.is_empty() && !has_missed;
+        (String::new(), if is_idle { self.cursor.max(head) } else { self.cursor })
+    }
+
+    /// Returns what is due on a stream without changes: a newer id, a warning or a sign of life.
+    fn idle_chunk(&mut self) -> Option<String> {
+        let (is_stalled, silence) = (self.shared.is_stalled(), self.sent.1.elapsed());
+        let was_stalled = std::mem::replace(&mut self.has_reported_stall, is_stalled);
+        let chunk = if is_stalled && !was_stalled {
+            let why = "this server has no contact with a leader, so changes are delayed; wait, or \
+                       resume at another server with Last-Event-ID";
+            format!("id: {}\n{}", self.cursor, notice("stalled", &json::error("stalled", why)))
+        } else if !self.backlog.is_empty() {
+            return None;
+        } else if self.cursor > self.sent.0 && silence >= PROGRESS_INTERVAL {
+            format!("id: {}\n\n", self.cursor)
+        } else if silence >= KEEP_ALIVE_INTERVAL {
+            ":\n\n".into()
+        } else {
+            return None;
+        };
+        self.sent = (self.cursor, Instant::now());
+        Some(chunk)
+    }
+}

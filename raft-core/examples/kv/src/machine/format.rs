@@ -1,0 +1,152 @@
+//! The encoding of commands, replies and snapshots. `docs/FORMATS.md` specifies it.
+
+use std::{iter, sync::Arc};
+
+use bytes::Bytes;
+use raft_core::{
+    rsm::{Codec, Format, FormatError, Pages, Pieces, Reader},
+    wire::CursorError,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::{
+    Command, Event, Extended, Keyspace, PAGE_BYTES, Reply,
+    expiries::Expiries,
+    extended::ADDED_TAG,
+    history::{Bounds, History},
+    idempotency::Outcomes,
+    locks::Waiters,
+};
+
+/// The first part of a snapshot of version 2.
+#[derive(Serialize, Deserialize)]
+struct Head {
+    now_ns: u64,
+    quota_bytes: u64,
+    waiters: Waiters,
+    /// The bounds of the history and its number of changes, once it has started.
+    history: Option<(Bounds, u64)>,
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+    // Postcard fails only for sequences of unknown length, which these types do not have.
+    postcard::to_allocvec(value).unwrap_or_default()
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
+    match postcard::take_from_bytes(bytes) {
+        Ok((value, [])) => Ok(value),
+        _ => Err(CursorError::Value.into()),
+    }
+}
+
+/// Appends `value` with its length in front.
+fn write_part(value: &impl Serialize, out: &mut Vec<u8>) {
+    Bytes::from(encode(value)).write(out);
+}
+
+fn read_part<T: DeserializeOwned>(from: &mut Pieces<'_>) -> Result<T, FormatError> {
+    decode(&from.read::<Bytes>()?)
+}
+
+fn write<B: Codec, A: Serialize>(value: &Extended<B, A>, out: &mut Vec<u8>) {
+    match value {
+        Extended::Base(base) => base.write(out),
+        Extended::Added(added) => {
+            out.push(ADDED_TAG);
+            out.extend(encode(added));
+        }
+    }
+}
+
+fn read<B: Codec, A: DeserializeOwned>(
+    from: &mut Reader<'_>,
+) -> Result<Extended<B, A>, FormatError> {
+    match from.as_slice() {
+        [ADDED_TAG, added @ ..] => decode(added).map(Extended::Added),
+        _ => Ok(Extended::Base(from.last()?)),
+    }
+}
+
+impl Format for Keyspace {
+    type Capture = Box<dyn Iterator<Item = Bytes> + Send>;
+
+    fn write_command(command: &Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        write(command, out);
+        Ok(())
+    }
+
+    fn read_command(from: &mut Reader<'_>) -> Result<Command, FormatError> {
+        read(from)
+    }
+
+    fn write_reply(reply: &Reply, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        write(reply, out);
+        Ok(())
+    }
+
+    fn read_reply(from: &mut Reader<'_>) -> Result<Reply, FormatError> {
+        read(from)
+    }
+
+    fn capture(&self) -> Result<Self::Capture, FormatError> {
+        let (history, mut head) = (self.history.as_ref(), Vec::new());
+        let fields = Head {
+            now_ns: self.now_ns,
+            quota_bytes: self.quota_bytes,
+            waiters: self.waiters.clone(),
+            history: history.map(|it| (it.bounds, it.events.len() as u64)),
+        };
+        write_part(&fields, &mut head);
+        let mut events = history.map(|it| it.events.clone()).unwrap_or_default().into_iter();
+        let events = iter::from_fn(move || {
+            let mut piece = Vec::new();
+            while (piece.len() as u64) < PAGE_BYTES
+                && let Some(event) = events.next()
+            {
+                write_part(&event, &mut piece);
+            }
+            (!piece.is_empty()).then(|| piece.into())
+        });
+        let pieces = iter::once(head.into())
+            .chain(events)
+            .chain(self.expiries.by_key.capture(Vec::new()))
+            .chain(self.outcomes.by_key.capture(Vec::new()))
+            .chain(self.kv.capture()?);
+        Ok(Box::new(pieces))
+    }
+
+    /// At version 1, the state is that of `Kv` alone, so servers with the old code can load it.
+    fn capture_as(&self, _version: u32) -> Option<Self::Capture> {
+        Some(Box::new(self.kv.capture().ok()?))
+    }
+
+    fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError> {
+        self.restore_from_pieces(version, &mut state.into())
+    }
+
+    fn restore_from_pieces(
+        &mut self,
+        version: u32,
+        state: &mut Pieces<'_>,
+    ) -> Result<(), FormatError> {
+        // Drop the old state first, so that two states are never in memory together.
+        *self = Self { subscribers: Arc::clone(&self.subscribers), ..Self::default() };
+        self.subscribers.interrupt();
+        if version >= 2 {
+            let Head { now_ns, quota_bytes, waiters, history } = read_part(state)?;
+            (self.now_ns, self.quota_bytes, self.waiters) = (now_ns, quota_bytes, waiters);
+            if let Some((bounds, count)) = history {
+                let history = self.history.insert(History::with(bounds));
+                for _ in 0..count {
+                    let (time_ns, event): (u64, Arc<Event>) = read_part(state)?;
+                    history.push(time_ns, event);
+                }
+            }
+            self.expiries = Expiries::new(Pages::read_next(state)?);
+            self.outcomes = Outcomes::new(Pages::read_next(state)?);
+        }
+        self.kv.restore_from_pieces(1, state)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,171 @@
+//! The recent changes, from which watches read.
+
+use std::{
+    cell::RefCell,
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use raft_core::rsm::Applying;
+use serde::{Deserialize, Serialize};
+
+use super::{Changes, Event, Gap, Keys, PAGE_BYTES, Position, SECOND_NS};
+
+/// The size of the history that is always kept.
+pub(super) const BYTES_MIN: u64 = 16 << 20;
+/// The size up to which changes are also kept for being recent, so that a burst of writes does not
+/// overtake a watcher that is reconnecting.
+pub(super) const BYTES_MAX: u64 = 64 << 20;
+const RECENT_NS: u64 = 10 * SECOND_NS;
+/// The memory of an event apart from its key and value.
+const EVENT_BYTES: u64 = 160;
+/// The number of changes that a query scans without consulting the index.
+const SCAN_MAX: usize = 256;
+/// The least distance between two commands that is taken for the gap of a restore or recovery.
+const JUMP_MIN: u64 = 1 << 24;
+
+/// The part of a history that has a fixed size.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Bounds {
+    /// The history has all changes after this position.
+    floor: Position,
+    /// The position of the latest change.
+    head: Position,
+    /// The revisions strictly between these two were skipped by a restore. A watcher at one of them
+    /// has seen changes that this cluster has lost.
+    skipped: (u64, u64),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct History {
+    pub(super) bounds: Bounds,
+    /// The changes with their replicated times, oldest first.
+    pub(super) events: VecDeque<(u64, Arc<Event>)>,
+    bytes: u64,
+    /// The number of changes that this replica has evicted, which is the serial number of the first.
+    evicted: u64,
+    index: RefCell<Index>,
+}
+
+/// The serial numbers of the changes by key. Queries extend it, so writes do not pay for it while
+/// nobody watches, and pay once however many do.
+#[derive(Debug, Default)]
+struct Index {
+    by_key: BTreeSet<(Bytes, u64)>,
+    /// The serial number of the first change that is not indexed yet.
+    end: u64,
+}
+
+fn size_of(event: &Event) -> u64 {
+    let value = event.written.as_ref().map_or(0, |(_, value)| value.len());
+    (event.key.len() + value) as u64 + EVENT_BYTES
+}
+
+impl History {
+    /// Creates a history whose first changes will be those of the entry `at`.
+    pub(super) fn starting_at(at: &Applying) -> Self {
+        let start = Position::end_of(at.index.0.saturating_sub(1));
+        Self::with(Bounds { floor: start, head: start, skipped: (0, 0) })
+    }
+
+    pub(super) fn with(bounds: Bounds) -> Self {
+        Self { bounds, ..Self::default() }
+    }
+
+    pub(super) const fn revision(&self) -> u64 {
+        self.bounds.head.revision
+    }
+
+    /// Appends a change, and evicts the oldest ones beyond the bounds.
+    pub(super) fn record(
+        &mut self,
+        at: &Applying,
+        key: Bytes,
+        written: Option<(u64, Bytes)>,
+    ) -> Arc<Event> {
+        let (bounds, revision) = (&mut self.bounds, at.index.0);
+        let distance = revision.saturating_sub(bounds.head.revision);
+        if distance >= JUMP_MIN {
+            // Only one gap is remembered, so no watch may start before the previous one.
+            bounds.floor = bounds.floor.max(Position::end_of(bounds.skipped.1));
+            bounds.skipped = (bounds.head.revision, revision - distance / 2);
+        }
+        let number = if distance == 0 { bounds.head.number.saturating_add(1) } else { 0 };
+        bounds.head = Position { revision, number };
+        let event = Arc::new(Event { position: bounds.head, key, written });
+        self.push(at.now_ns, Arc::clone(&event));
+        self.evict(at.now_ns);
+        event
+    }
+
+    pub(super) fn push(&mut self, time_ns: u64, event: Arc<Event>) {
+        self.bytes += size_of(&event);
+        self.events.push_back((time_ns, event));
+    }
+
+    fn evict(&mut self, now_ns: u64) {
+        while let Some((time_ns, oldest)) = self.events.front() {
+            let is_recent = now_ns.saturating_sub(*time_ns) < RECENT_NS;
+            if self.bytes <= if is_recent { BYTES_MAX } else { BYTES_MIN } {
+                return;
+            }
+            let index = self.index.get_mut();
+            if self.evicted < index.end {
+                index.by_key.remove(&(oldest.key.clone(), self.evicted));
+            }
+            self.bounds.floor = self.bounds.floor.max(oldest.position);
+            self.bytes -= size_of(oldest);
+            self.evicted += 1;
+            self.events.pop_front();
+        }
+    }
+
+    /// Returns a page of the changes of `keys` after the position `after`.
+    pub(super) fn changes(&self, keys: &Keys, after: Position) -> Result<Changes, Gap> {
+        let Bounds { floor, head, skipped } = self.bounds;
+        if after.revision > head.revision || (skipped.0 + 1..skipped.1).contains(&after.revision) {
+            return Err(Gap::UnknownPosition);
+        } else if after < floor {
+            return Err(Gap::Behind(floor));
+        }
+        let first = self.events.partition_point(|(_, event)| event.position <= after);
+        let places: Box<dyn Iterator<Item = usize>> = match self.look_up(keys, first) {
+            Some(places) => Box::new(places.into_iter()),
+            None => Box::new(first..self.events.len()),
+        };
+        let candidates = places.map(|place| &self.events[place].1);
+        let (mut events, mut bytes) = (Vec::<Arc<Event>>::new(), 0);
+        for event in candidates.filter(|event| keys.contains(&event.key)) {
+            bytes += size_of(event);
+            if let Some(last) = events.last().filter(|_| bytes > PAGE_BYTES) {
+                return Ok(Changes { until: last.position, events, has_more: true });
+            }
+            events.push(Arc::clone(event));
+        }
+        Ok(Changes { events, until: head.max(after), has_more: false })
+    }
+
+    /// Returns the places of the changes of `keys` from the place `first` on, in order. Returns
+    /// `None` if a scan from `first` is cheaper.
+    fn look_up(&self, keys: &Keys, first: usize) -> Option<Vec<usize>> {
+        let scan_length = self.events.len() - first;
+        if scan_length <= SCAN_MAX {
+            return None;
+        }
+        let (mut index, end) = (self.index.borrow_mut(), self.evicted + self.events.len() as u64);
+        let place_of = |serial: u64| (serial - self.evicted) as usize;
+        for serial in index.end.max(self.evicted)..end {
+            index.by_key.insert((self.events[place_of(serial)].1.key.clone(), serial));
+        }
+        index.end = end;
+        let from_start = index.by_key.range((keys.start().clone(), self.evicted + first as u64)..);
+        let mut related = from_start.take_while(|(key, _)| keys.contains(key));
+        let places = related.by_ref().take(scan_length).map(|(_, serial)| place_of(*serial));
+        let mut places: Vec<usize> = places.filter(|place| *place >= first).collect();
+        related.next().is_none().then(|| {
+            places.sort_unstable();
+            places
+        })
+    }
+}

@@ -1,0 +1,105 @@
+//! The queues of sessions that wait for locks.
+//!
+//! A lock is held by the session that owns its ephemeral key. That also excludes clients of
+//! version 1, which create the same key with a compare-and-set.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raft_core::rsm::{
+    Applying, SessionId,
+    machines::{Change, KvCommand},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{Keyspace, LockState, Rejection};
+
+const WAITERS_MAX: usize = 16_384;
+const HOLDER_BYTES_MAX: u64 = 256;
+/// How far locks may exceed the quota, so that a job that frees space can still run under a lock.
+const QUOTA_SLACK_BYTES: u64 = 16 << 20;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Waiters {
+    /// The session and its description, by the lock's key and the log index of the request.
+    queues: BTreeMap<(Bytes, u64), (SessionId, Bytes)>,
+    /// The log index of each request, by session and key.
+    requests: BTreeMap<(SessionId, Bytes), u64>,
+}
+
+impl Waiters {
+    fn pop(&mut self, key: &Bytes) -> Option<(SessionId, Bytes)> {
+        let mut queue = self.queues.range((key.clone(), 0)..=(key.clone(), u64::MAX));
+        let first = queue.next()?.0.clone();
+        let (session, holder) = self.queues.remove(&first)?;
+        self.requests.remove(&(session, first.0));
+        Some((session, holder))
+    }
+
+    /// Removes all requests of `session`.
+    pub(super) fn cancel(&mut self, at: &Applying, session: SessionId) {
+        while let Some((request, index)) = self.requests.range((session, Bytes::new())..).next()
+            && request.0 == session
+        {
+            let (request, index) = (request.clone(), *index);
+            self.requests.remove(&request);
+            self.queues.remove(&(request.1, index));
+            at.wrote(&wake_key(session));
+        }
+    }
+}
+
+/// Returns the name under which a session's waiting is watched, so that a grant wakes only its
+/// recipient. No such key is stored.
+pub(super) fn wake_key(session: SessionId) -> Bytes {
+    [b"\xffwaiter", &session.0.to_be_bytes()[..]].concat().into()
+}
+
+impl Keyspace {
+    pub(super) fn request_lock(
+        &mut self,
+        at: &Applying,
+        key: Bytes,
+        holder: Bytes,
+    ) -> Result<(), Rejection> {
+        let session = at.session.ok_or(Rejection::NeedsSession)?;
+        self.check_sizes(&key, 0)?;
+        if holder.len() as u64 > HOLDER_BYTES_MAX {
+            let (bytes, bytes_max) = (holder.len() as u64, HOLDER_BYTES_MAX);
+            return Err(Rejection::ValueTooLarge { bytes, bytes_max });
+        } else if self.lock_state(&key, session) != LockState::Absent {
+            return Ok(());
+        } else if self.waiters.queues.len() >= WAITERS_MAX {
+            return Err(Rejection::TooManyWaiters);
+        } else if self.used_bytes() > self.quota_bytes.saturating_add(QUOTA_SLACK_BYTES) {
+            return Err(self.quota_exceeded());
+        }
+        self.waiters.queues.insert((key.clone(), at.index.0), (session, holder));
+        self.waiters.requests.insert((session, key.clone()), at.index.0);
+        at.wrote(&wake_key(session));
+        self.grant(at, &key);
+        Ok(())
+    }
+
+    /// Gives the lock with this key to its first waiter, if the key does not exist.
+    pub(super) fn grant(&mut self, at: &Applying, key: &Bytes) {
+        while !self.waiters.queues.is_empty()
+            && self.kv.get(key).is_none()
+            && let Some((session, holder)) = self.waiters.pop(key)
+        {
+            let acquire = KvCommand::Set(Change::put_ephemeral(key.clone(), holder));
+            self.write(&at.clone().by(session), acquire, &[]);
+            // The write has reported its key only to the copy of `at`.
+            at.wrote(key);
+            at.wrote(&wake_key(session));
+        }
+    }
+
+    pub(super) fn lock_state(&self, key: &Bytes, session: SessionId) -> LockState {
+        match self.kv.get(key) {
+            Some(item) if item.owner == Some(session) => LockState::Held(item.modified),
+            _ if self.waiters.requests.contains_key(&(session, key.clone())) => LockState::Waiting,
+            _ => LockState::Absent,
+        }
+    }
+}

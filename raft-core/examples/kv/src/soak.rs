@@ -1,0 +1,212 @@
+//! The benchmark `kv soak`, which follows the memory of three servers under many writes and watchers.
+//! It reads `/proc`, so it needs Linux.
+
+use std::{
+    fs,
+    path::PathBuf,
+    process::ExitCode,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    thread,
+    time::{Duration, Instant},
+};
+
+use clap::value_parser;
+use futures_util::future::try_join_all;
+use pollster::block_on;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::{
+    api::{Api, Failure},
+    children::{Children, free_addresses},
+    client::{self, retry},
+    commands::{Trouble, print},
+    http_client::{HttpClient, Notice},
+    machine::{Operation, Transaction},
+};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// The number of lines after the keys have been created.
+const LINES: u64 = 20;
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The flags of `kv soak`.
+#[derive(clap::Args)]
+pub struct Plan {
+    /// The number of keys, which are created first
+    #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u64).range(1..=1 << 32))]
+    keys: u64,
+    /// The number of writes after that
+    #[arg(long, default_value_t = 10_000_000, value_parser = value_parser!(u64).range(LINES..=1 << 40))]
+    writes: u64,
+    /// The number of HTTP watchers, each of its own share of the keys, spread over the servers
+    #[arg(long, default_value_t = 1_000, value_parser = value_parser!(u64).range(0..=10_000))]
+    watchers: u64,
+    /// The number of writes in a transaction
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(1..=1_000))]
+    batch: u64,
+    /// The number of transactions in flight
+    #[arg(long, default_value_t = 256, value_parser = value_parser!(u64).range(1..=4_096))]
+    in_flight: u64,
+    /// The size of a value
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u64).range(..=100_000))]
+    value_bytes: u64,
+    /// Where to create the temporary data directories
+    #[arg(long, default_value = ".")]
+    dir: PathBuf,
+}
+
+/// The sums over all watchers.
+#[derive(Default)]
+struct Watched {
+    started: AtomicU64,
+    changes: AtomicU64,
+    gaps: AtomicU64,
+    is_over: AtomicBool,
+}
+
+/// Prints the peak memory of each server in each part of the run. The exit code is 1 if the memory
+/// of a server keeps growing, or if a watcher has not received all its changes.
+pub fn soak(plan: &Plan) -> Result<ExitCode, Trouble> {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _may_suffice_anyway = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    let dir = tempfile::Builder::new().prefix("kv-soak-").tempdir_in(&plan.dir)?;
+    let mut servers = Children::new(std::env::current_exe()?, dir.path(), 3)?;
+    let (book, http) = (servers.book.clone(), free_addresses(3, servers.book.values())?);
+    for (id, address) in book.keys().zip(&http) {
+        servers.start(*id, &book, &["--new", "--http", address])?;
+    }
+    let (leader, _) = servers.connect(TIMEOUT)?;
+    let api = Api::new(client::open_as("kv", &servers.addresses(), None, TIMEOUT)?);
+    block_on(api.set_quota(u64::MAX))?;
+
+    let watched = Arc::<Watched>::default();
+    for number in 0..plan.watchers {
+        let (client, watched) =
+            (HttpClient::new(http.clone(), number as usize, TIMEOUT), watched.clone());
+        thread::Builder::new().spawn(move || watch(client, number, &watched))?;
+    }
+    let await_count = |count: &AtomicU64, goal: u64| {
+        retry(TIMEOUT, || match count.load(Relaxed) {
+            count if count < goal && watched.gaps.load(Relaxed) == 0 => {
+                Err(format!("the watchers have reached {count} of {goal}").into())
+            }
+            _ => Ok(()),
+        })
+    };
+    await_count(&watched.started, plan.watchers)?;
+
+    print(format!(
+        "{leader} leads; the memory is the peak resident size since the previous line\n"
+    ))?;
+    print("| writes | seconds | changes watched | n1 | n2 | n3 |\n|--:|--:|--:|--:|--:|--:|")?;
+    let (began, mut from, mut peaks) = (Instant::now(), 0, Vec::new());
+    for line in 0..=LINES {
+        let until = plan.keys + plan.writes * line / LINES;
+        let peak = measure(&servers, || block_on(write(&api, plan, from, until)))?;
+        let [n1, n2, n3] = peak.map(|bytes| bytes / 1_000_000);
+        let (seconds, changes) = (began.elapsed().as_secs(), watched.changes.load(Relaxed));
+        print(format!("| {until} | {seconds} | {changes} | {n1} MB | {n2} MB | {n3} MB |"))?;
+        peaks.push(peak);
+        from = until;
+    }
+    let expected = if plan.watchers == 0 { 0 } else { from };
+    await_count(&watched.changes, expected)?;
+    watched.is_over.store(true, Relaxed);
+
+    let (changes, gaps) = (watched.changes.load(Relaxed), watched.gaps.load(Relaxed));
+    let is_level = (0..3).all(|at| is_level(&peaks.iter().map(|it| it[at]).collect::<Vec<_>>()));
+    print(format!(
+        "\nthe watchers have received {changes} of {expected} changes, with {gaps} gaps"
+    ))?;
+    print(if is_level {
+        "the memory is level"
+    } else {
+        "the memory has grown in the second half"
+    })?;
+    Ok(ExitCode::from(u8::from(!is_level || changes != expected)))
+}
+
+/// Returns whether the peak of the second half exceeds that of the first by at most a tenth.
+fn is_level(peaks: &[u64]) -> bool {
+    let (first, second) = peaks.split_at(peaks.len().div_ceil(2));
+    let peak = |half: &[u64]| half.iter().copied().max().unwrap_or(0);
+    peak(second) <= peak(first) + peak(first) / 10
+}
+
+fn watch(mut client: HttpClient, number: u64, watched: &Watched) {
+    let (mut cursor, mut has_started) = (None, false);
+    while !watched.is_over.load(Relaxed) {
+        client.watch(&format!("{number:05}/"), cursor, |notice| {
+            watched
+                .started
+                .fetch_add(u64::from(!std::mem::replace(&mut has_started, true)), Relaxed);
+            watched.changes.fetch_add(u64::from(matches!(notice, Notice::Change(..))), Relaxed);
+            watched.gaps.fetch_add(u64::from(matches!(notice, Notice::Gap)), Relaxed);
+            cursor = if let Notice::Change(at, _) | Notice::Progress(at) = notice {
+                Some(at)
+            } else {
+                None
+            };
+            true
+        });
+    }
+}
+
+/// Carries out the writes with the numbers `from..until`, which go through the keys in turn.
+async fn write(api: &Api, plan: &Plan, from: u64, until: u64) -> Result<(), Failure> {
+    let (next, value) = (AtomicU64::new(from), vec![b'x'; plan.value_bytes as usize]);
+    let put = |number: u64| {
+        let number = number % plan.keys;
+        let key = format!("{:05}/{number:010}", number % plan.watchers.max(1));
+        Operation::Put { key: key.into(), value: value.clone().into(), ttl_ms: None }
+    };
+    let writer = |_| async {
+        loop {
+            let first = next.fetch_add(plan.batch, Relaxed);
+            if first >= until {
+                return Ok(());
+            }
+            let then = (first..until.min(first + plan.batch)).map(put).collect();
+            api.transact(Transaction { then, ..Transaction::default() }).await?;
+        }
+    };
+    try_join_all((0..plan.in_flight).map(writer)).await.map(drop)
+}
+
+/// Returns the peak memory of each server while `work` runs.
+fn measure(
+    servers: &Children,
+    work: impl FnOnce() -> Result<(), Failure> + Send,
+) -> Result<[u64; 3], Trouble> {
+    thread::scope(|scope| {
+        let (work, mut peaks) = (scope.spawn(work), [0; 3]);
+        loop {
+            let is_finished = work.is_finished();
+            for (peak, (id, child)) in peaks.iter_mut().zip(&servers.running) {
+                let status = fs::read_to_string(format!("/proc/{}/status", child.id()));
+                let status =
+                    status.map_err(|error| format!("{error}; this benchmark needs Linux"))?;
+                let size = status.split_whitespace().skip_while(|word| *word != "VmRSS:").nth(1);
+                *peak =
+                    (size.ok_or(format!("{id} has exited"))?.parse::<u64>()? * 1_024).max(*peak);
+            }
+            if is_finished {
+                work.join().map_err(|_| "a writer has panicked")??;
+                return Ok(peaks);
+            }
+            thread::sleep(SAMPLE_INTERVAL);
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn steady_growth_is_not_level() {
+        assert!(super::is_level(&[50, 100, 90, 105, 95]));
+        assert!(!super::is_level(&[90, 100, 110, 120, 130]));
+    }
+}

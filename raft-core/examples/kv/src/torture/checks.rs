@@ -1,0 +1,160 @@
+//! The checks of the torture. Each returns a description of the violation that it has found.
+
+use std::{collections::BTreeMap, time::Instant};
+
+use bytes::Bytes;
+use raft_lin::{FileOptions, Verdict, check_file};
+
+use crate::{commands::text, machine::Position};
+
+/// Checks that a history in the format of `raft-sim check` is linearizable.
+pub(super) fn check_history(history: &[u8]) -> Result<(), String> {
+    let file = check_file(history, &FileOptions::default(), &mut || false);
+    match file.map_err(|error| format!("the history cannot be read: {error}"))?.report.verdict {
+        Verdict::Ok { .. } => Ok(()),
+        Verdict::Illegal(it) => {
+            Err(format!("the history of the key {} is not linearizable", it.key))
+        }
+        Verdict::Unknown { key, .. } => {
+            Err(format!("the history of the key {key} is too hard to check; use fewer clients"))
+        }
+    }
+}
+
+/// Checks that the version of a key equals the number of writes to it that were acknowledged.
+pub(super) fn check_count(key: &str, acknowledged: u64, version: u64) -> Result<(), String> {
+    let fault = if version < acknowledged { "lost" } else { "applied twice" };
+    (version == acknowledged).then_some(()).ok_or_else(|| {
+        format!("a write was {fault}: {key} has version {version} after {acknowledged} writes")
+    })
+}
+
+/// A time during which a client was sure that it held the lock.
+#[derive(Clone, Copy)]
+pub(super) struct Grant {
+    pub(super) token: u64,
+    pub(super) from: Instant,
+    pub(super) until: Instant,
+}
+
+/// Checks that no two grants overlap, and that their tokens increase.
+pub(super) fn check_grants(grants: &mut [Grant]) -> Result<(), String> {
+    grants.sort_by_key(|grant| grant.from);
+    grants.windows(2).try_for_each(|pair| {
+        let (first, second) = (pair[0].token, pair[1].token);
+        if pair[1].from < pair[0].until {
+            Err(format!("the lock had two holders, with the tokens {first} and {second}"))
+        } else if second <= first {
+            Err(format!("the lock's token went from {first} to {second}, and must increase"))
+        } else {
+            Ok(())
+        }
+    })
+}
+
+/// The versions of all keys, as a watcher has learned them since the store was empty.
+#[derive(Default)]
+pub(super) struct Mirror {
+    /// The version of each key, which is 0 after a deletion.
+    versions: BTreeMap<Bytes, u64>,
+    /// The position of the latest change.
+    latest: Position,
+    pub(super) changes: u64,
+    /// The number of gaps that the server has announced.
+    pub(super) gaps: u64,
+}
+
+impl Mirror {
+    /// Returns the version of `key`, or `None` if a gap has made it unknown.
+    fn version(&self, key: &Bytes) -> Option<u64> {
+        self.versions.get(key).copied().or((self.gaps == 0).then_some(0))
+    }
+
+    /// Checks that a change is the next one of its key. `version` is 0 for a deletion.
+    pub(super) fn see(&mut self, at: Position, key: Bytes, version: u64) -> Result<(), String> {
+        if at <= self.latest {
+            return Err(format!("a watch delivered the change {at} after {}", self.latest));
+        }
+        let is_next = |old: &u64| if version == 0 { *old > 0 } else { version == old + 1 };
+        if let Some(old) = self.version(&key).filter(|old| !is_next(old)) {
+            let key = text(&key);
+            return Err(format!(
+                "a watch missed a change: {key} went from version {old} to {version}"
+            ));
+        }
+        self.versions.insert(key, version);
+        (self.latest, self.changes) = (at, self.changes + 1);
+        Ok(())
+    }
+
+    pub(super) fn announce_gap(&mut self) {
+        *self = Self { changes: self.changes, gaps: self.gaps + 1, ..Self::default() };
+    }
+
+    /// Checks that the watcher has seen `version` of a key that is never deleted.
+    pub(super) fn check_reached(&self, key: &Bytes, version: u64) -> Result<(), String> {
+        self.version(key).filter(|seen| *seen < version).map_or(Ok(()), |seen| {
+            Err(format!("a watch ended at version {seen} of {}, which has {version}", text(key)))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_stale_read_is_found() {
+        let history = |read: u64| {
+            let steps = [("write", 1), ("write", 2), ("read", read)].map(|(f, value)| {
+                let line = |kind| {
+                    format!(
+                        r#"{{"process":0,"type":"{kind}","f":"{f}","key":"k0","value":{value}}}"#
+                    )
+                };
+                format!("{}\n{}\n", line("invoke"), line("ok"))
+            });
+            check_history(steps.concat().as_bytes())
+        };
+        assert_eq!(history(2), Ok(()));
+        assert!(history(1).unwrap_err().contains("not linearizable"));
+    }
+
+    #[test]
+    fn a_lost_or_repeated_write_is_found() {
+        assert_eq!(check_count("a", 5, 5), Ok(()));
+        assert!(check_count("a", 5, 4).unwrap_err().contains("lost"));
+        assert!(check_count("a", 5, 6).unwrap_err().contains("twice"));
+    }
+
+    #[test]
+    fn two_holders_and_a_falling_token_are_found() {
+        let start = Instant::now();
+        let check = |grants: [(u64, u64, u64); 2]| {
+            let at = |seconds| start + Duration::from_secs(seconds);
+            check_grants(&mut grants.map(|(token, a, b)| Grant {
+                token,
+                from: at(a),
+                until: at(b),
+            }))
+        };
+        assert_eq!(check([(9, 3, 4), (7, 0, 2)]), Ok(()));
+        assert!(check([(7, 0, 5), (9, 3, 4)]).unwrap_err().contains("two holders"));
+        assert!(check([(9, 0, 2), (9, 3, 4)]).unwrap_err().contains("must increase"));
+    }
+
+    #[test]
+    fn a_missed_change_is_found_unless_it_was_announced() {
+        let (mut mirror, key, at) = (Mirror::default(), Bytes::from("a"), Position::end_of);
+        assert!(mirror.see(at(1), key.clone(), 0).unwrap_err().contains("missed"));
+        assert_eq!(mirror.see(at(1), key.clone(), 1), Ok(()));
+        assert!(mirror.see(at(1), key.clone(), 2).unwrap_err().contains("after"));
+        assert!(mirror.see(at(2), key.clone(), 3).unwrap_err().contains("missed"));
+        assert!(mirror.check_reached(&key, 2).unwrap_err().contains("ended at version 1"));
+        mirror.announce_gap();
+        assert_eq!(mirror.see(at(2), key.clone(), 3), Ok(()));
+        assert!(mirror.see(at(3), key, 5).is_err());
+    }
+}

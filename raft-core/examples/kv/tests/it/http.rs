@@ -1,0 +1,175 @@
+//! The HTTP API of real servers.
+
+use std::{
+    io::{BufRead, BufReader, Read, Write},
+    net::TcpStream,
+};
+
+use raft_core::NodeId;
+use raft_kv::children::{Children, free_addresses};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::{KV, TIMEOUT, wait_for};
+
+struct Cluster {
+    servers: Children,
+    http: Vec<String>,
+    _dir: TempDir,
+}
+
+impl Cluster {
+    fn start(count: usize, more: &[&str]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let servers = Children::new(KV.into(), dir.path(), count as u64).unwrap();
+        let http = free_addresses(count, servers.book.values()).unwrap();
+        let mut cluster = Self { servers, http, _dir: dir };
+        (0..count).for_each(|at| cluster.start_server(at, &[&["--new"], more].concat()));
+        cluster.servers.connect(TIMEOUT).unwrap();
+        cluster
+    }
+
+    fn start_server(&mut self, at: usize, more: &[&str]) {
+        let (book, more) =
+            (self.servers.book.clone(), [more, &["--http", &self.http[at]]].concat());
+        self.servers.start(NodeId(at as u64 + 1), &book, &more).unwrap();
+        wait_for("the port", || TcpStream::connect(&self.http[at]).is_ok());
+    }
+
+    /// Sends a request in HTTP/1.0, whose response ends with its connection.
+    fn send(&self, at: usize, request: &str, headers: &str, body: &[u8]) -> BufReader<TcpStream> {
+        let mut socket = TcpStream::connect(&self.http[at]).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let head = format!("{request} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n", body.len());
+        socket.write_all(&[head.as_bytes(), body].concat()).unwrap();
+        BufReader::new(socket)
+    }
+
+    fn call(&self, at: usize, request: &str, headers: &str, body: &[u8]) -> (u16, Value) {
+        let mut response = String::new();
+        self.send(at, request, headers, body).read_to_string(&mut response).unwrap();
+        let body = response.split_once("\r\n\r\n").unwrap().1;
+        (response[9..12].parse().unwrap(), serde_json::from_str(body).unwrap_or(body.into()))
+    }
+
+    fn ok(&self, at: usize, request: &str, body: &[u8]) -> Value {
+        let (status, body) = self.call(at, request, "", body);
+        assert_eq!(status, 200, "{request}: {body}");
+        body
+    }
+
+    /// Starts a watch, and waits until it is ready.
+    fn watch(&self, at: usize, query: &str, headers: &str) -> impl Iterator<Item = Value> + use<> {
+        let lines = self.send(at, &format!("GET /v1/watch?{query}"), headers, b"").lines();
+        let data = |line: String| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok();
+        let mut events = lines.map(Result::unwrap).filter_map(data);
+        assert!(events.next().unwrap()["id"].is_string());
+        events.filter(|event| event["error"] != "stalled")
+    }
+}
+
+#[test]
+fn mistakes_get_an_error_with_a_code_and_change_nothing() {
+    let cluster = Cluster::start(1, &["--quota", "1MB"]);
+    wait_for("the quota", || cluster.ok(0, "GET /v1/usage", b"")["quota_bytes"] == 1_000_000);
+    let (long_key, value) = (format!("PUT /v1/keys/{}", "k".repeat(4_097)), vec![0; 512_001]);
+    let many = json!({ "then": vec![json!({ "op": "delete", "key": "a" }); 1_001] }).to_string();
+    assert_eq!(cluster.call(0, "PUT /v1/keys/big", "Idempotency-Key: 1\r\n", &value[1..]).0, 200);
+    let cases: [(&str, &str, &[u8], u16, &str); 16] = [
+        ("GET /v1/keys/a", "", b"", 404, "not_found"),
+        ("GET /v2", "", b"", 404, "unknown_path"),
+        ("POST /v1/keys/a", "", b"", 405, "method_not_allowed"),
+        ("PUT /v1/keys/a?version=1", "", b"", 400, "bad_request"),
+        ("PUT /v1/keys/a?ttl=0", "", b"", 400, "bad_request"),
+        ("PUT /v1/keys/a?exists=true", "", b"", 412, "condition_failed"),
+        ("PUT /v1/keys/a", "Idempotency-Key: 1\r\n", b"", 422, "idempotency_key_reused"),
+        ("PUT /v1/keys/a", "Origin: http://page.test\r\n", b"", 403, "forbidden"),
+        ("GET /v1/keys/big", "Host: page.test:80\r\n", b"", 403, "forbidden"),
+        (&long_key, "", b"", 413, "too_large"),
+        ("PUT /v1/keys/a", "", &value, 413, "too_large"),
+        ("PUT /v1/keys/a", "", &value[1..], 507, "quota_exceeded"),
+        ("POST /v1/txn", "", many.as_bytes(), 413, "too_large"),
+        ("POST /v1/txn", "", br#"{"iff": []}"#, 400, "bad_request"),
+        ("GET /v1/watch?after=99999", "", b"", 410, "unknown_position"),
+        ("GET /v1/watch", "Last-Event-ID: x\r\n", b"", 400, "bad_request"),
+    ];
+    for (request, headers, body, status, code) in cases {
+        let (found, body) = cluster.call(0, request, headers, body);
+        assert_eq!((found, body["error"].as_str()), (status, Some(code)), "{request:.40}: {body}");
+    }
+    assert_eq!(cluster.ok(0, "DELETE /v1/keys/big", b"")["deleted"], true);
+    assert_eq!(cluster.ok(0, "GET /v1/usage", b"")["keys"], 0);
+}
+
+#[test]
+fn pages_of_large_values_cover_the_prefix() {
+    let cluster = Cluster::start(1, &[]);
+    for key in ["a", "p/1", "p/2", "p/%FF", "q"] {
+        cluster.ok(0, &format!("PUT /v1/keys/{key}"), &[b'x'; 400_000]);
+    }
+    let (mut keys, mut token) = (Vec::new(), Some(String::new()));
+    while let Some(page) = token {
+        let page = cluster.ok(0, &format!("GET /v1/keys?prefix=p/&page={page}"), b"");
+        let items = page["items"].as_array().unwrap().iter();
+        keys.extend(items.map(|it| it.get("key").unwrap_or(&it["key_base64"]).clone()));
+        token = page["next_page"].as_str().map(String::from);
+    }
+    assert_eq!(keys, ["p/1", "p/2", "cC//"]);
+}
+
+#[test]
+fn a_watch_resumes_inside_a_transaction_after_its_leader_is_killed() {
+    let cluster = &mut Cluster::start(3, &[]);
+    let leader = cluster.servers.connect(TIMEOUT).unwrap().0;
+    let (first, other) = (leader.0 as usize - 1, leader.0 as usize % 3);
+    let (mut doomed, lasting) =
+        (cluster.watch(first, "prefix=a", ""), cluster.watch(other, "key=a2", ""));
+    let puts = ["a1", "b", "a2"].map(|key| json!({ "op": "put", "key": key, "value": "" }));
+    cluster.ok(other, "POST /v1/txn", json!({ "then": puts }).to_string().as_bytes());
+    let id = format!("Last-Event-ID: {}\r\n", doomed.next().unwrap()["id"].as_str().unwrap());
+    cluster.servers.kill(leader).unwrap();
+    wait_for("a write", || {
+        cluster.call(other, "PUT /v1/keys/a2?ttl=1", "Idempotency-Key: 1\r\n", b"").0 == 200
+    });
+    cluster.start_server(first, &[]);
+    let summary = |event: Value| json!([event["type"], event["key"], event["version"]]);
+    let expected =
+        [json!(["put", "a2", 1]), json!(["put", "a2", 2]), json!(["delete", "a2", null])];
+    assert_eq!(
+        cluster.watch(first, "prefix=a", &id).take(3).map(summary).collect::<Vec<_>>(),
+        expected
+    );
+    assert_eq!(lasting.take(3).map(summary).collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn a_watcher_that_does_not_read_is_told_that_it_is_behind() {
+    let cluster = Cluster::start(1, &[]);
+    let (stalled, mut idle) = (cluster.watch(0, "key=a", ""), cluster.watch(0, "key=b", ""));
+    (0..150).for_each(|_| _ = cluster.ok(0, "PUT /v1/keys/a", &[b'x'; 512_000]));
+    let events: Vec<Value> = stalled.collect();
+    let (last, changes) = events.split_last().unwrap();
+    assert!(changes.iter().zip(1..).all(|(change, version)| change["version"] == version));
+    assert_eq!(last["error"], "too_far_behind");
+    cluster.ok(0, "PUT /v1/keys/b", b"");
+    assert_eq!(idle.next().unwrap()["key"], "b");
+}
+
+#[test]
+fn watchers_and_connections_are_limited_and_the_probes_go_on() {
+    let cluster = Cluster::start(1, &["--http-connections", "8"]);
+    let code = |request| cluster.call(0, request, "", b"").1["error"].clone();
+    let watchers = [(); 6].map(|()| cluster.watch(0, "", ""));
+    wait_for("the limit on watchers", || code("GET /v1/watch") == "too_many_watchers");
+    let mut silent = Vec::new();
+    wait_for("the limit on connections", || {
+        silent.push(TcpStream::connect(&cluster.http[0]).unwrap());
+        code("GET /v1/keys/a") == "too_many_connections"
+    });
+    assert_eq!(cluster.ok(0, "GET /livez", b""), "ready\n");
+    assert!(
+        cluster.ok(0, "GET /metrics", b"").as_str().unwrap().contains("\nkv_http_watchers 6\n")
+    );
+    drop((watchers, silent));
+    wait_for("a free connection", || code("GET /v1/keys/a") == "not_found");
+}

@@ -1,0 +1,111 @@
+//! The commands that use keys, and the settings of a server.
+
+use std::{
+    ffi::OsStr,
+    fs,
+    io::{BufRead, BufReader, Write},
+    os::unix::ffi::OsStrExt,
+    process::{Child, Command, Stdio},
+};
+
+use raft_core::NodeId;
+use raft_kv::children::Children;
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use crate::{KV, TIMEOUT, result_of, wait_for};
+
+struct Server {
+    servers: Children,
+    dir: TempDir,
+}
+
+impl Server {
+    fn start() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let mut servers = Children::new(KV.into(), dir.path(), 1).unwrap();
+        servers.start(NodeId(1), &servers.book.clone(), &["--new"]).unwrap();
+        servers.connect(TIMEOUT).unwrap();
+        Self { servers, dir }
+    }
+
+    /// Starts a command whose arguments are separated by spaces.
+    fn spawn(&self, line: impl AsRef<[u8]>) -> Child {
+        let mut command = Command::new(KV);
+        command.args(line.as_ref().split(|byte| *byte == b' ').map(OsStr::from_bytes));
+        command.current_dir(&self.dir).env("KV_SERVERS", &self.servers.book[&NodeId(1)]);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+    }
+
+    fn kv(&self, line: impl AsRef<[u8]>) -> (i32, String) {
+        result_of(&self.spawn(line).wait_with_output().unwrap())
+    }
+}
+
+#[test]
+fn any_bytes_pass_through_unchanged() {
+    let (server, value) = (Server::start(), b"C:\\x\t\xff\0\n");
+    let mut put = server.spawn(b"put k\xfe");
+    put.stdin.take().unwrap().write_all(value).unwrap();
+    assert!(put.wait().unwrap().success());
+    let printed = |line: &[u8]| server.spawn(line).wait_with_output().unwrap().stdout;
+    assert_eq!(printed(b"get k\xfe --raw"), value);
+    assert_eq!(printed(b"get k\xfe"), [value, &b"\n"[..]].concat());
+    assert_eq!(printed(b"list k"), [&b"k\xfe\t"[..], value, b"\n"].concat());
+    assert_eq!(printed(b"watch k\xfe --count 1"), [&b"1: "[..], value, b"\n"].concat());
+    assert_eq!(printed(b"lock \xfd -- echo \xfc"), b"\xfc\n");
+    assert!(server.kv("list --json").1.starts_with(r#"{"key_base64":"a/4=","value_base64":"#));
+    assert_eq!(server.kv("put empty").0, 2);
+    assert_eq!(server.kv("put empty --file -").0, 0);
+}
+
+#[test]
+fn a_paused_watcher_prints_every_change_after_a_restart_of_the_server() {
+    let mut server = Server::start();
+    let mut watcher = server.spawn("watch a --count 4");
+    let mut lines = BufReader::new(watcher.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "it is not there");
+    kill_process(Pid::from_child(&watcher), Signal::STOP).unwrap();
+    let codes = ["put a 1", "delete a", "put a 2", "backup file"].map(|line| server.kv(line).0);
+    server.servers.kill(NodeId(1)).unwrap();
+    kill_process(Pid::from_child(&watcher), Signal::CONT).unwrap();
+    server.servers.start(NodeId(1), &server.servers.book.clone(), &[]).unwrap();
+    assert_eq!(codes, [0; 4]);
+    assert_eq!(lines.collect::<Vec<_>>(), ["1: 1", "it is not there", "1: 2"]);
+    assert!(watcher.wait().unwrap().success());
+}
+
+#[test]
+fn a_holder_ends_when_its_key_is_deleted() {
+    let server = Server::start();
+    let holder = server.spawn("lock door -- sleep 60");
+    wait_for("the lock", || server.kv("get lock/door").0 == 0);
+    assert_eq!(server.kv("delete lock/door").0, 0);
+    let (code, text) = result_of(&holder.wait_with_output().unwrap());
+    assert!(code == 2 && text.contains("deleted"), "{code}: {text}");
+}
+
+#[test]
+fn settings_come_from_flags_then_the_environment_then_the_file() {
+    let server = Server::start();
+    let address = &server.servers.book[&NodeId(1)];
+    let run = |settings: &str, cluster: Option<&str>, arguments: &[&str]| {
+        fs::write(server.dir.path().join("kv.toml"), settings).unwrap();
+        let mut command = Command::new(KV);
+        command.current_dir(&server.dir).env("KV_CONFIG", "kv.toml").args(arguments);
+        result_of(&command.envs(cluster.map(|name| ("KV_CLUSTER", name))).output().unwrap())
+    };
+    let other = format!("\u{feff}servers = [\"{address}\"]\r\ncluster = \"other\"\r\nid = 1\r\n");
+    assert_eq!(run(&other, None, &["get", "a"]).0, 2);
+    assert_eq!(run(&other, Some("kv"), &["get", "a"]).0, 1);
+    assert_eq!(run(&other, Some("third"), &["get", "a", "--cluster", "kv"]).0, 1);
+    for (settings, words) in [
+        ("lisen = 'x'", "kv.toml: `lisen` is not a setting"),
+        ("id = 0", "kv.toml: invalid value '0'"),
+        ("new = 'yes'", "must be true or false"),
+        (&format!("id = 2\npeers = {{ 2 = '{address}' }}"), &format!("cannot listen at {address}")),
+    ] {
+        let (code, text) = run(settings, None, &["serve"]);
+        assert!(code == 2 && text.contains(words), "{code}: {text}");
+    }
+}
