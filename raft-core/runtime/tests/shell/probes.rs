@@ -1,13 +1,16 @@
 //! The probes and the page of metrics.
 
 use std::{
-    io::{Read, Write},
+    io::{self, Read, Write},
     net::{TcpListener, TcpStream},
-    sync::Mutex,
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use raft_runtime::{Applying, Config, Handle, Health, Machine, Replicated, start};
+use raft_runtime::{
+    Applying, Config, Handle, Health, Machine, Replicated, start,
+    store::{Fs, FsFile, FsLock, MemoryFs},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{Queue, enqueue, sample, single, wait_until};
@@ -48,8 +51,9 @@ fn a_server_without_a_quorum_is_live_but_not_ready() {
 
 static GATE: Mutex<()> = Mutex::new(());
 
+/// A state machine whose commands wait for `GATE` if its flag is set.
 #[derive(Serialize, Deserialize)]
-struct Gated;
+struct Gated(bool);
 
 impl Machine for Gated {
     type Command = ();
@@ -58,7 +62,7 @@ impl Machine for Gated {
     type Answer = ();
 
     fn apply(&mut self, _: &Applying, (): ()) {
-        drop(GATE.lock());
+        drop(self.0.then(|| GATE.lock()));
     }
 
     fn query(&self, (): ()) {}
@@ -66,9 +70,14 @@ impl Machine for Gated {
 
 #[test]
 fn a_stalled_state_machine_fails_both_probes_until_it_continues() {
-    let server = start(single().election_timeout(Duration::from_millis(30)), Gated).unwrap();
+    assert_stalls(single(), &GATE, true);
+}
+
+fn assert_stalls(config: Config, gate: &Mutex<()>, is_gated: bool) {
+    let server =
+        start(config.election_timeout(Duration::from_millis(30)), Gated(is_gated)).unwrap();
     server.write(()).wait().unwrap();
-    let (gate, writer) = (GATE.lock(), server.clone());
+    let (gate, writer) = (gate.lock(), server.clone());
     let write =
         std::thread::spawn(move || writer.write(()).timeout(Duration::from_secs(60)).wait());
     wait_until("it has stalled", || server.health().wait().unwrap() == Health::Stalled);
@@ -76,6 +85,65 @@ fn a_stalled_state_machine_fails_both_probes_until_it_continues() {
     drop(gate);
     write.join().unwrap().unwrap();
     wait_until("it is ready", || get(&server, "/readyz").0 == 200);
+}
+
+static SYNCS: Mutex<()> = Mutex::new(());
+
+/// A directory or a file whose syncs wait for `SYNCS`.
+#[derive(Debug)]
+struct Slow<T>(T);
+
+macro_rules! delegate {
+    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        fn $name(&self, $($argument: $type),*) -> $result {
+            self.0.$name($($argument),*)
+        }
+    )*};
+}
+
+impl Fs for Slow<MemoryFs> {
+    delegate! {
+        fn path() -> String;
+        fn rename(from: &str, to: &str) -> io::Result<()>;
+        fn remove(name: &str) -> io::Result<()>;
+        fn list() -> io::Result<Vec<String>>;
+        fn sync_dir() -> io::Result<()>;
+        fn free_bytes() -> io::Result<u64>;
+        fn lock() -> io::Result<FsLock>;
+        fn exists() -> io::Result<bool>;
+        fn random() -> u64;
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
+        Ok(Box::new(Slow(self.0.open(name)?)))
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
+        Ok(Box::new(Slow(self.0.create(name)?)))
+    }
+}
+
+impl FsFile for Slow<Box<dyn FsFile>> {
+    delegate! {
+        fn size() -> io::Result<u64>;
+        fn read_at(offset: u64, out: &mut [u8]) -> io::Result<()>;
+        fn write_at(offset: u64, bytes: &[u8]) -> io::Result<()>;
+        fn set_len(len: u64) -> io::Result<()>;
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        drop(SYNCS.lock());
+        self.0.sync()
+    }
+}
+
+#[test]
+fn a_stalled_disk_fails_both_probes_until_it_continues() {
+    assert_stalls(
+        Config::new().listen("127.0.0.1:0").fs(Arc::new(Slow(MemoryFs::new()))),
+        &SYNCS,
+        false,
+    );
 }
 
 #[test]

@@ -14,6 +14,8 @@ mod legacy {
 }
 mod manual;
 mod recorder;
+#[cfg(target_os = "linux")]
+mod supervise;
 mod upgrade;
 
 use std::{
