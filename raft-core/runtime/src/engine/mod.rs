@@ -227,7 +227,16 @@ impl Engine {
                     _ => self.client.on_connected(now, network, connection),
                 }
             }
-            Event::Restricted { connection, access } => network.restrict(connection, access),
+            Event::Restricted { connection, access } => {
+                network.restrict(connection, access);
+                // The host checks its own connections at their handshake, where it can give a reason.
+                let host =
+                    self.host.as_ref().filter(|_| network.owner(connection) == Some(Owner::Client));
+                if let Some(Err(failure)) = host.map(|it| it.check_connection(network, connection))
+                {
+                    network.close(connection, failure);
+                }
+            }
             Event::Received { connection, bytes } => {
                 let owner = network.owner(connection);
                 network.receive(now, connection, bytes);

@@ -36,7 +36,7 @@ pub(super) struct Removals {
     has_news: bool,
     /// The indexes of the newest and the committed configuration at the last check of connections.
     checked_at: Option<[LogIndex; 2]>,
-    /// When to close the connections with revoked peers.
+    /// When to close the connections with revoked peers, including those of this server's handle.
     pub(super) close_peers_at: Option<Instant>,
 }
 
@@ -178,7 +178,7 @@ impl Host {
         Err(Failure::new(FailureKind::Unauthenticated, why))
     }
 
-    pub(super) fn check_connection(
+    pub(in crate::engine) fn check_connection(
         &self,
         network: &Network,
         connection: ConnectionId,
@@ -202,9 +202,12 @@ impl Host {
             let at = now.plus(self.node().options().election_max_ns);
             self.removals.close_peers_at.get_or_insert(at);
         }
-        let clients = has_changed.then(|| self.clients.keys().copied());
-        let peers = is_due.then(|| self.peers.connections());
-        for connection in clients.into_iter().flatten().chain(peers.into_iter().flatten()) {
+        let connections: Vec<_> = match (is_due, has_changed) {
+            (true, _) => network.connections().collect(),
+            (false, true) => self.clients.keys().copied().collect(),
+            (false, false) => return,
+        };
+        for connection in connections {
             if let Err(failure) = self.check_connection(network, connection) {
                 network.finish(now, connection, failure);
             }

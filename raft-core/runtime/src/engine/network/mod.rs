@@ -80,6 +80,10 @@ impl Network {
         self.frame_bytes_max
     }
 
+    pub(super) fn connections(&self) -> impl Iterator<Item = ConnectionId> {
+        self.connections.keys().copied()
+    }
+
     pub(super) fn owner(&self, id: ConnectionId) -> Option<Owner> {
         self.connections.get(&id).map(|connection| connection.owner)
     }
