@@ -155,6 +155,11 @@ pub(super) fn open_checked(
     check_markers(dir)?;
     let mut store = open_store(dir, wanted, options)?;
     let record = store.state(HOST)?;
+    // The copy is written only after the record is durable in the log.
+    if record.is_none() && read_copy(dir)?.is_some_and(|copy| !copy.is_empty()) {
+        let cause = format!("its log is empty, although {MEMBERS_FILE} shows that it had data");
+        return Err(StoreError::corrupt(dir.0.path(), cause));
+    }
     Ok((store, record))
 }
 

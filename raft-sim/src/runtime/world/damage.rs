@@ -18,9 +18,11 @@ use crate::{
 /// The corruption of one incarnation of a data directory.
 #[derive(Default)]
 pub(super) struct Damage {
-    /// Whether the damage may have rolled the newest saves back, and whether a power loss, later or
-    /// just before, has made that impossible to detect.
+    /// Whether the damage may have rolled the newest saves back, and whether that is impossible to
+    /// detect, because of a power loss or because `MANIFEST` and the log have gone back together.
     pub(super) rollback: Option<bool>,
+    has_older_manifest: bool,
+    has_damaged_log: bool,
     /// A copy of the stopped server's disk from before it was corrupted, until a node boots from it.
     pub(super) original: Option<Disk>,
     /// Whether the server has named its directory as damaged, in its log or in its exit status.
@@ -70,8 +72,14 @@ impl<A: Application> World<'_, A> {
         let Some(description) = server.disk.corrupt(kind, word) else { return false };
         server.role = server.role.or(role.filter(|_| !server.is_lost));
         let damage = server.damage.get_or_insert(Damage { original, ..Damage::default() });
-        if matches!(kind, Corruption::LostWrite | Corruption::Older) {
+        let is_rollback = matches!(kind, Corruption::LostWrite | Corruption::Older);
+        if is_rollback {
             *damage.rollback.get_or_insert(false) |= server.has_lost_power;
+        }
+        damage.has_damaged_log |= description.contains("journal");
+        damage.has_older_manifest |= is_rollback && description.contains("MANIFEST");
+        if damage.has_damaged_log && damage.has_older_manifest {
+            damage.rollback = Some(true);
         }
         self.note(|| description);
         true
@@ -81,7 +89,8 @@ impl<A: Application> World<'_, A> {
     pub(super) fn read_log(&mut self, host: usize, line: &str) {
         let Some(server) = self.servers.get_mut(host) else { return };
         if let Some(damage) = &mut server.damage
-            && let Some((file, _)) = line.split_once(" is damaged: ")
+            && let Some((file, _)) =
+                line.split_once(" is damaged: ").or(line.split_once("founding: the backup "))
         {
             damage.is_reported |= file.split('/').nth(1) == Some(&server.id.to_string())
                 && !file.starts_with("the vote of");
@@ -156,6 +165,7 @@ impl<A: Application> World<'_, A> {
                 self.node(host).is_some_and(|node| node.can_vote() && node.commit().0 > 0);
             let server = &mut self.servers[host];
             server.is_being_repaired &= !is_ready;
+            server.damage.iter_mut().for_each(|damage| damage.is_reported &= !is_ready);
             let has_copy =
                 server.damage.as_ref().is_some_and(|it| it.is_reported && it.original.is_some());
             if !has_copy || self.is_recoverable() {
@@ -166,6 +176,8 @@ impl<A: Application> World<'_, A> {
             let server = &mut self.servers[host];
             let id = server.id;
             if let Some(original) = server.damage.take().and_then(|damage| damage.original) {
+                original.fail(None);
+                original.set_free_bytes(None);
                 server.disk = original;
             }
             self.note(|| format!("the operator puts the intact files of {id} back"));

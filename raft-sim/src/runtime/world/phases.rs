@@ -127,8 +127,9 @@ impl<A: Application> World<'_, A> {
 
     /// Returns whether `voter` cannot vote before it has caught up with a leader, and there is none.
     fn needs_leader_to_vote(&self, voter: NodeId) -> bool {
-        let node = self.node(voter.0 as usize - 1);
-        self.leader().is_none() && node.is_some_and(|it| it.halted().is_none() && !it.can_vote())
+        let node = self.node(voter.0 as usize - 1).filter(|it| it.halted().is_none());
+        let is_new = |it: &Node| !it.can_vote() || it.configuration_in_force_ref().is_blank();
+        self.leader().is_none() && node.is_some_and(is_new)
     }
 
     /// Describes what is still pending, and the state of each server.

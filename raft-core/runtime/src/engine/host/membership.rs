@@ -1,6 +1,6 @@
 //! How a server keeps up with the membership: its greeting, its address book and its bootstrap.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raft_core::{
@@ -16,7 +16,7 @@ use crate::{
         Level,
         network::{
             Network,
-            frame::{Control, Extension, Greeting, Removal},
+            frame::{Control, Extension, Greeting, Removal, Seat},
         },
     },
     store::MachineType,
@@ -42,6 +42,9 @@ pub(super) struct HostRecord {
     /// The latest removal of each node that operators have removed, oldest first.
     pub(super) removals: Vec<Removal>,
     pub(super) machine: MachineType,
+    /// The roles that peers have reported during their repairs. A peer may lose its own record if it
+    /// is damaged again.
+    pub(super) seats: BTreeMap<NodeId, Seat>,
 }
 
 impl HostRecord {

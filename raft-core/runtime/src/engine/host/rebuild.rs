@@ -5,7 +5,7 @@
 //! promotes it once it has caught up. Each step follows from the configuration and the greeting
 //! alone, so any later leader continues the repair.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, mem};
 
 use raft_core::{
     ConfigAction, ConfigChange, Incarnation, Input, Instant, LogPosition, NodeId, Role,
@@ -22,6 +22,8 @@ use crate::engine::{
 
 /// The maximum length of a peer's description of its damage, in characters.
 const DESCRIPTION_CHARS_MAX: usize = 1_000;
+/// The most peers whose role a host remembers.
+const SEATS_MAX: usize = 64;
 
 /// The peers whose latest greeting has reported damage.
 #[derive(Default)]
@@ -34,9 +36,8 @@ pub(super) struct DamagedPeers {
 struct DamagedPeer {
     incarnation: Incarnation,
     damage: Damage,
-    /// The role that the peer has reported during this repair. It may lose its own record of that
-    /// role if it is damaged again.
-    seat: Option<Seat>,
+    /// The latest reason why the leader could not take the next step.
+    obstacle: Option<String>,
     /// The position of an entry that this node appends after the peer's report. Its commit shows that
     /// the other members have a quorum, and so hold every committed entry.
     probe: Option<LogPosition>,
@@ -54,6 +55,7 @@ impl Host {
     pub(super) fn note_damage(&mut self, node: NodeId, greeting: &Greeting) {
         let earlier = self.damaged.peers.remove(&node);
         let Some(mut damage) = greeting.extension.as_ref().and_then(|it| it.damage.clone()) else {
+            self.record.seats.remove(&node);
             if earlier.is_some() {
                 self.log(Level::Info, format!("{node} is no longer damaged"));
             }
@@ -68,12 +70,15 @@ impl Host {
             self.log(Level::Warn, line);
         }
         let incarnation = greeting.hello.disks.get(&node).copied().unwrap_or_default();
-        let reported = if let RepairStage::Rebuilding(seat) = damage.stage { seat } else { None };
-        let seat = reported.or(earlier.as_ref().and_then(|earlier| earlier.seat));
+        if let RepairStage::Rebuilding(Some(seat)) = damage.stage
+            && self.record.seats.len() < SEATS_MAX
+        {
+            self.record.seats.insert(node, seat);
+        }
         let earlier = earlier.filter(|earlier| earlier.incarnation == incarnation);
         let (probe, probe_not_before) =
             earlier.map_or((None, Instant(0)), |it| (it.probe, it.probe_not_before));
-        let peer = DamagedPeer { incarnation, damage, seat, probe, probe_not_before };
+        let peer = DamagedPeer { incarnation, damage, obstacle: None, probe, probe_not_before };
         self.damaged.peers.insert(node, peer);
     }
 
@@ -105,7 +110,7 @@ impl Host {
         }
         let (listed, is_added) =
             (Seat::of(node, configuration), configuration.incarnation(node) == incarnation);
-        let former = peer.seat.or(listed);
+        let former = self.record.seats.get(&node).copied().or(listed);
         let action = match (peer.damage.stage, listed) {
             (RepairStage::Stopping, _) | (RepairStage::Rebuilding(None), None) => return,
             (RepairStage::Rebuilding(seat), Some(listed)) if is_added => {
@@ -128,7 +133,14 @@ impl Host {
             }
         };
         let change = ConfigChange { expect: None, action, force: false };
-        let _repeated_later = self.group.step(now, Input::ChangeConfig(change.into()));
+        let result = self.group.step(now, Input::ChangeConfig(change.into()));
+        let obstacle = result.err().map(|why| why.to_string());
+        if let Some(peer) = self.damaged.peers.get_mut(&node)
+            && mem::replace(&mut peer.obstacle, obstacle.clone()) != obstacle
+            && let Some(why) = obstacle
+        {
+            self.log(Level::Info, format!("the repair of {node} waits, because {why}"));
+        }
     }
 
     /// Returns whether the probe for `node` has just been committed. Proposes one if there is none.
