@@ -250,6 +250,7 @@ impl<A: Application> World<'_, A> {
         own.start = server.start;
         own.options = self.sizes.node(self.schedule, server.id.0);
         own.apply_inline = self.schedule.key.k0 >> 8 & 3 == 0;
+        own.crowded_above = [0, 1, 64, 64][self.schedule.key.k0 as usize >> 20 & 3];
         own.observer = Some(Box::new(tape.clone()));
         let mut seeds = self.hosts[host].seeds.clone();
         seeds.remove(host);

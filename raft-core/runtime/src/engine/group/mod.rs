@@ -13,7 +13,8 @@ use std::{any::Any, sync::Arc};
 
 use bytes::BytesMut;
 use raft_core::{
-    Bootstrap, BootstrapError, Envelope, Input, Instant, Node, NodeId, ReadEntries,
+    Bootstrap, BootstrapError, ChangeError, ConfigChange, Envelope, Input, Instant, Node, NodeId,
+    ReadEntries,
     client::protocol::Book,
     driver::{Batch, Figure, SnapshotFile, StoredSnapshot},
 };
@@ -116,6 +117,9 @@ pub(super) trait Group: Send {
     /// Proposes to raise the application version to that of this code, and returns whether the node
     /// has accepted the proposal.
     fn propose_version(&mut self, now: Instant) -> bool;
+
+    /// Begins a change of the membership, or returns the reason why that is impossible.
+    fn change(&mut self, now: Instant, change: ConfigChange) -> Result<(), ChangeError>;
 
     /// Proposes a new replicated address book. The proposal may be lost.
     fn propose_addresses(&mut self, now: Instant, book: Book);

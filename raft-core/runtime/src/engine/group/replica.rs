@@ -9,8 +9,8 @@ use std::{
 
 use bytes::BytesMut;
 use raft_core::{
-    Bootstrap, BootstrapError, GroupId, HaltReason, Input, Instant, LogIndex, LogPosition, Node,
-    NodeId, OperationTicket, Output, ReadLevel, Rejected, Role,
+    Bootstrap, BootstrapError, ChangeError, ConfigChange, GroupId, HaltReason, Input, Instant,
+    LogIndex, LogPosition, Node, NodeId, OperationTicket, Output, ReadLevel, Rejected, Role,
     client::{
         Answer, Never, Request, Tag,
         protocol::{Book, Frame, FrameOf},
@@ -429,6 +429,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn propose_version(&mut self, now: Instant) -> bool {
         self.server.replica_mut().write(now, &Write::RaiseVersion(F::VERSION)).is_ok()
+    }
+
+    fn change(&mut self, now: Instant, change: ConfigChange) -> Result<(), ChangeError> {
+        self.server.replica_mut().change(now, change).map(drop)
     }
 
     fn propose_addresses(&mut self, now: Instant, book: Book) {

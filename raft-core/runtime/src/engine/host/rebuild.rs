@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, mem};
 
 use raft_core::{
-    ConfigAction, ConfigChange, Incarnation, Input, Instant, LogPosition, NodeId, Role,
+    ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogPosition, NodeId, Role,
 };
 
 use super::{Host, peers::Lane, repair::OPTIONS};
@@ -37,7 +37,7 @@ struct DamagedPeer {
     incarnation: Incarnation,
     damage: Damage,
     /// The latest reason why the leader could not take the next step.
-    obstacle: Option<String>,
+    obstacle: Option<ChangeError>,
     /// The position of an entry that this node appends after the peer's report. Its commit shows that
     /// the other members have a quorum, and so hold every committed entry.
     probe: Option<LogPosition>,
@@ -132,14 +132,16 @@ impl Host {
                 return;
             }
         };
-        let change = ConfigChange { expect: None, action, force: false };
-        let result = self.group.step(now, Input::ChangeConfig(change.into()));
-        let obstacle = result.err().map(|why| why.to_string());
+        // The old incarnation is gone for good, so its removal cannot cost a vote or a copy. The
+        // core's check would make two damaged data voters in a group with witnesses wait for each other.
+        let force = matches!(action, ConfigAction::Remove { .. });
+        let result = self.group.change(now, ConfigChange { expect: None, action, force });
+        let obstacle = result.err().filter(|why| !matches!(why, ChangeError::NotReady(_)));
         if let Some(peer) = self.damaged.peers.get_mut(&node)
             && mem::replace(&mut peer.obstacle, obstacle.clone()) != obstacle
             && let Some(why) = obstacle
         {
-            self.log(Level::Info, format!("the repair of {node} waits, because {why}"));
+            self.log(Level::Info, format!("the repair of {node} waits: {why}"));
         }
     }
 
