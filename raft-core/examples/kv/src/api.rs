@@ -33,6 +33,7 @@ use crate::{
 pub(crate) const VALUE_BYTES_MAX: usize = 500 << 10;
 pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const TTL_MAX: Duration = Duration::from_secs(3_650 * 86_400);
 /// How often an idle watch advances its position, so that changes of other keys cannot push that
 /// position out of the history.
@@ -114,7 +115,7 @@ impl Api {
         Self { handle, is_upgraded: Arc::default() }
     }
 
-    /// Returns the size of the store, or `None` if the leader has the code of version 1.
+    /// Returns the size of the store, or `None` if the responding server has the code of version 1.
     async fn probe(&self) -> Result<Option<Usage>, Failure> {
         let Added(Found::Usage(usage)) = self.handle.read(Base(usage_query())).await? else {
             return Ok(None);
@@ -135,7 +136,7 @@ impl Api {
     /// a command, so this writes one if there has been none.
     pub(crate) async fn is_upgraded(&self) -> Result<bool, Failure> {
         let is_new_code = self.is_upgraded.load(Relaxed) || self.probe().await?.is_some();
-        if is_new_code && !self.is_upgraded.load(Relaxed) {
+        if is_new_code && !self.is_upgraded.load(Relaxed) && !self.has_old_member().await? {
             match self.handle.write(Added(Request::Activate)).await {
                 Ok(_) => self.is_upgraded.store(true, Relaxed),
                 Err(Error::Rejected(Never::Version { .. } | Never::Unreadable))
@@ -146,6 +147,16 @@ impl Api {
             }
         }
         Ok(self.is_upgraded.load(Relaxed))
+    }
+
+    /// Returns whether a member reports the code of version 1. As the leader, it would close the
+    /// connection at a command of version 2. A read does not show that, because followers serve reads.
+    async fn has_old_member(&self) -> Result<bool, Error> {
+        let admin = self.handle.admin();
+        let members = admin.members().await?;
+        let servers = admin.status().timeout(STATUS_TIMEOUT).await?;
+        let statuses = servers.into_iter().filter(|server| members.contains(&server.id));
+        Ok(statuses.filter_map(|server| server.status.ok()).any(|it| it.version < Some(2)))
     }
 
     /// Fails unless the cluster is at version 2, which `feature` needs.

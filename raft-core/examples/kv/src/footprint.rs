@@ -101,7 +101,7 @@ fn measure(plan: &Plan, store: &str, megabytes: u64) -> Result<String, Trouble> 
     let dir = tempfile::Builder::new().prefix("kv-footprint-").tempdir_in(&plan.dir)?;
     let mut servers = Children::new(std::env::current_exe()?, dir.path(), 1)?;
     let (book, items) = (servers.book.clone(), megabytes * 1_000_000 / plan.item_bytes);
-    servers.start(NODE, &book, &["--new", "--store", store])?;
+    servers.start(NODE, &book, &["--new", "--store", store, "--quota", "10000GB"])?;
     let (_, kv) = servers.connect(TIMEOUT)?;
     let began = Instant::now();
     fill(&kv, items, plan.item_bytes)?;

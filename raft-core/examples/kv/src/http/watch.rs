@@ -1,7 +1,7 @@
 //! Watches as server-sent events.
 //!
 //! A watcher normally gets its changes from the local replica. When it starts, and whenever it has
-//! missed some of those, it reads the leader's history until it has caught up.
+//! missed some of those, it reads the history linearizably until it has caught up.
 
 use std::{collections::VecDeque, convert::Infallible, fmt::Write, sync::Arc, time::Duration};
 

@@ -49,7 +49,7 @@ pub(super) struct History {
 }
 
 /// The serial numbers of the changes by key. Queries extend it, so writes do not pay for it while
-/// nobody watches, and pay once however many do.
+/// there are no watchers, and pay once for any number of them.
 #[derive(Debug, Default)]
 struct Index {
     by_key: BTreeSet<(Bytes, u64)>,
@@ -63,10 +63,12 @@ fn size_of(event: &Event) -> u64 {
 }
 
 impl History {
-    /// Creates a history whose first changes will be those of the entry `at`.
-    pub(super) fn starting_at(at: &Applying) -> Self {
+    /// Creates a history whose first changes will be those of the entry `at`. If the store is empty
+    /// then, a watch may start at any earlier position too.
+    pub(super) fn starting_at(at: &Applying, is_store_empty: bool) -> Self {
         let start = Position::end_of(at.index.0.saturating_sub(1));
-        Self::with(Bounds { floor: start, head: start, skipped: (0, 0) })
+        let floor = if is_store_empty { Position::default() } else { start };
+        Self::with(Bounds { floor, head: start, skipped: (0, 0) })
     }
 
     pub(super) fn with(bounds: Bounds) -> Self {

@@ -95,7 +95,7 @@ impl Keyspace {
     fn begin(&mut self, at: &Applying) -> bool {
         if at.version >= 2 {
             self.now_ns = at.now_ns;
-            self.history.get_or_insert_with(|| History::starting_at(at));
+            self.history.get_or_insert_with(|| History::starting_at(at, self.kv.key_count() == 0));
         }
         self.history.is_some()
     }
