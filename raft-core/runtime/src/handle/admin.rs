@@ -155,6 +155,9 @@ impl Admin {
     }
 
     /// Replaces the limits on sessions, such as their number and their time to live.
+    ///
+    /// [`Limits::ttl_min_ns`] must exceed the leader's longest election timeout. If that field has its
+    /// default value, the leader raises it as far as necessary.
     pub fn set_limits(&self, limits: Limits) -> Call<()> {
         self.call(move |admin, deadline| async move {
             admin.write(Write::SetLimits(limits), deadline).await

@@ -18,7 +18,7 @@ use raft_core::{
     driver::{
         Batch, Fact, Figure, Halted, MachineTask, Server, SnapshotFile, StoredSnapshot, Todo, Who,
     },
-    rsm::{Event, Format, Machine, MachineHalf, Ran, Reader, Write},
+    rsm::{Event, Format, Limits, Machine, MachineHalf, Ran, Reader, Write},
 };
 
 use super::{
@@ -137,6 +137,14 @@ impl<F: Format + Replicated + Send> Replica<F> {
             && self.server.node().lease().is_err()
         {
             how.level = ReadLevel::Linearizable;
+        }
+        // The core rejects a minimum that an election may outlast, and the default is such a minimum.
+        if let Frame::Ask(_, request) = &mut frame
+            && let Request::Write(Write::SetLimits(limits)) = &mut **request
+            && limits.ttl_min_ns == Limits::default().ttl_min_ns
+        {
+            let election_ns = self.server.node().options().election_max_ns;
+            limits.ttl_min_ns = limits.ttl_min_ns.max(election_ns.saturating_add(1));
         }
         self.take(now, Fact::Said(Who::Client(from), frame));
     }
