@@ -22,7 +22,7 @@ use crate::{
     children,
     commands::{Group, Trouble},
     http,
-    machine::Keyspace,
+    machine::{self, Keyspace},
     recorder::Record,
     settings::parse_size,
     store::{self, Faults, Kind},
@@ -186,6 +186,7 @@ impl Serve {
             .cluster(&group.cluster)
             .call_timeout(group.patience())
             .start_at_newest_version()
+            .administrative::<Keyspace>(machine::changes_limits)
             .metrics_prefix("kv")
             .apply_inline(true)
             .options(|options| options.level = self.level);

@@ -8,12 +8,18 @@ mod tasks;
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 pub use client::ClientConfig;
-use raft_core::{NodeId, Options};
+use raft_core::{
+    NodeId, Options,
+    client::{
+        Request,
+        protocol::{Frame, FrameOf},
+    },
+};
 pub use tasks::{RecoverArgs, RestoreArgs};
 use tokio::runtime;
 
 use crate::{
-    LogLevel,
+    LogLevel, Replicated,
     engine::{Observer, ServerSettings, Settings},
     store::{Fs, Memory, MemoryFs, OpenStore, StorageOptions},
     transport::{Listener, Tcp, Transport},
@@ -173,8 +179,7 @@ impl Config {
 
     /// Makes a new or restored cluster start at this code's [`Machine::VERSION`](crate::Machine::VERSION)
     /// instead of version 1. All initial members must then run code of that version. An existing
-    /// cluster still needs [`Admin::raise_version`](crate::Admin::raise_version), and so does a new
-    /// one whose first leader was restarted between the bootstrap and its election.
+    /// cluster still needs [`Admin::raise_version`](crate::Admin::raise_version).
     pub const fn start_at_newest_version(mut self) -> Self {
         self.server.starts_at_newest_version = true;
         self
@@ -183,6 +188,23 @@ impl Config {
     /// Sets the transport. The default is [`Tcp`].
     pub fn transport(mut self, transport: impl Transport) -> Self {
         self.common.transport = Arc::new(transport);
+        self
+    }
+
+    /// Reserves some commands for administrators, for example those that change a limit. A client
+    /// with [`Access::Client`](crate::Access) gets [`Never::Forbidden`](crate::Never) for a command
+    /// that passes `test`.
+    ///
+    /// `M` must be the type of the server's state machine. Named groups are not covered.
+    pub fn administrative<M: Replicated>(mut self, test: fn(&M::Command) -> bool) -> Self {
+        self.server.is_administrative = Some(Box::new(move |frame| {
+            // The server rejects a frame that cannot be decoded when it decodes the frame again.
+            let Ok(Some(Frame::Ask(_, request))) = FrameOf::<M>::cut(&mut frame.into(), usize::MAX)
+            else {
+                return false;
+            };
+            matches!(&*request, Request::Write(write) if write.command().is_some_and(test))
+        }));
         self
     }
 

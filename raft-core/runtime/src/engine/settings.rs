@@ -11,6 +11,8 @@ use raft_core::{
 
 const MILLISECOND_NS: u64 = 1_000_000;
 
+pub(crate) type FrameTest = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
+
 /// The settings that servers and clients have in common.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -85,6 +87,8 @@ pub struct ServerSettings {
     pub starts_at_newest_version: bool,
     /// Whether the transport authenticates nodes, so that the removal of a node must be remembered.
     pub has_certificate: bool,
+    /// Recognizes the frames with a command that only administrators may write.
+    pub(crate) is_administrative: Option<FrameTest>,
     /// The prefix of the metric names on the `/metrics` page.
     pub metrics_prefix: String,
     /// Receives every step of the Raft node.
@@ -115,6 +119,7 @@ impl ServerSettings {
             repairs: true,
             starts_at_newest_version: false,
             has_certificate: false,
+            is_administrative: None,
             metrics_prefix: "raft".into(),
             observer: None,
         }

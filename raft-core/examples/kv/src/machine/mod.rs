@@ -55,6 +55,11 @@ const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 /// The size at which a result with several keys or changes is cut short, so that it fits a frame.
 const PAGE_BYTES: u64 = 256 << 10;
 
+/// Returns whether `command` changes a limit that protects the cluster from its clients.
+pub(crate) const fn changes_limits(command: &Command) -> bool {
+    matches!(command, Base(KvCommand::SetLimits(_)) | Added(Request::SetQuota(_)))
+}
+
 /// The replicated state of a cluster.
 #[derive(Debug)]
 pub struct Keyspace {

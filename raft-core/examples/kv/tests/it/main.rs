@@ -1,5 +1,6 @@
 //! Tests of the `kv` program with real processes on loopback.
 
+mod bootstrap;
 mod cluster;
 mod commands;
 mod connections;

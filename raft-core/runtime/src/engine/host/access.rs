@@ -78,8 +78,10 @@ fn rejection(frame: &[u8], never: Never) -> Option<Vec<u8>> {
 impl Host {
     /// Returns whether every client may send `frame`.
     pub(super) fn is_for_all(&self, frame: &[u8]) -> bool {
-        let start = if self.is_routed(frame) { ROUTE_BYTES } else { 0 };
-        frame.get(start..).is_some_and(is_for_all)
+        if self.is_routed(frame) {
+            return frame.get(ROUTE_BYTES..).is_some_and(is_for_all);
+        }
+        is_for_all(frame) && !self.is_administrative.as_ref().is_some_and(|test| test(frame))
     }
 
     /// Responds to an administrative request from a client that may not make it.

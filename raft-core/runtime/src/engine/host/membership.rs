@@ -186,11 +186,14 @@ impl Host {
         } else if self.refresh_at.is_none_or(|at| at <= now) {
             // The next refresh repeats the proposal if it was lost.
             self.refresh_at = Some(now.plus(self.node().options().election_max_ns));
-            // The raise precedes the first book in the log. An empty book alone does not show that
-            // the cluster is new, because a restarted server may not have applied its log yet.
-            let must_raise =
-                self.starts_at_newest_version && self.has_bootstrapped && replicated.is_empty();
-            if !must_raise || self.group.propose_version(now) {
+            // The raise precedes the first book in the log, so only a new cluster has no book. A
+            // restarted server knows whether there is one only when it has applied its log.
+            let must_raise = self.starts_at_newest_version && replicated.is_empty();
+            let node = self.group.node();
+            let has_applied_log = node.term_at(node.applied()) == Some(node.term());
+            if must_raise && !self.has_bootstrapped && !has_applied_log {
+                self.refresh_at = Some(now.plus(node.options().heartbeat_ns));
+            } else if !must_raise || self.group.propose_version(now) {
                 self.group.propose_addresses(now, self.record.addresses.clone());
             }
         }

@@ -86,6 +86,7 @@ pub(super) struct Host {
     starts_at_newest_version: bool,
     /// Whether this process has taken part in the bootstrap of the cluster.
     has_bootstrapped: bool,
+    is_administrative: Option<super::settings::FrameTest>,
     addresses: Addresses,
     record: HostRecord,
     saved_record: HostRecord,

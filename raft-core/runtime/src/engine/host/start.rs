@@ -115,6 +115,7 @@ impl Host {
             refresh_at: None,
             starts_at_newest_version: own.starts_at_newest_version,
             has_bootstrapped: false,
+            is_administrative: own.is_administrative,
             addresses: Addresses::new(own.peers, saved_record.addresses.clone()),
             record: HostRecord { is_joining, machine: machine_type, ..saved_record.clone() },
             saved_record,
