@@ -91,7 +91,8 @@ impl History {
         if distance >= JUMP_MIN {
             // Only one gap is remembered, so no watch may start before the previous one.
             bounds.floor = bounds.floor.max(Position::end_of(bounds.skipped.1));
-            bounds.skipped = (bounds.head.revision, revision - distance / 2);
+            // The gap ends a little earlier, so that a watch may start just before this change.
+            bounds.skipped = (bounds.head.revision, revision - JUMP_MIN / 2);
         }
         let number = if distance == 0 { bounds.head.number.saturating_add(1) } else { 0 };
         bounds.head = Position { revision, number };

@@ -237,10 +237,16 @@ fn a_watcher_of_changes_that_a_restore_has_lost_is_told() {
     replica.write([put("a", "backed up", None)]).unwrap();
     let lost = Position::end_of(50);
     assert_eq!(replica.changes(all(), lost), Err(Gap::UnknownPosition));
-    replica.index += raft_runtime::store::DEFAULT_GAP;
+    // An earlier restore of the same backup has used the revisions after the default gap.
+    let gap = raft_runtime::store::DEFAULT_GAP;
+    replica.index += 2 * gap;
     replica.write([put("a", "after the restore", None)]).unwrap();
-    assert_eq!(replica.changes(all(), lost), Err(Gap::UnknownPosition));
-    assert_eq!(replica.changes(all(), Position::end_of(1)).unwrap().events.len(), 1);
+    for lost in [lost, Position::end_of(gap + 50)] {
+        assert_eq!(replica.changes(all(), lost), Err(Gap::UnknownPosition));
+    }
+    for kept in [1, replica.index - 1] {
+        assert_eq!(replica.changes(all(), Position::end_of(kept)).unwrap().events.len(), 1);
+    }
 }
 
 #[test]
