@@ -8,7 +8,10 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
-use raft_runtime::transport::{Connection, Identity, Stream, Tls, Transport};
+use raft_runtime::{
+    Error,
+    transport::{Connection, Identity, Stream, Tls, Transport},
+};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::Semaphore,
@@ -66,28 +69,38 @@ async fn open(socket: TcpStream, tls: Option<Tls>, routes: Router, keep: bool, s
     let socket = WriteTimeout::new(socket, SILENCE_MAX);
     let Some(tls) = tls else { return serve(Box::new(socket), routes, keep, shared).await };
     let handshake = tls.handshake(Connection::new(socket, Identity::Unverified));
-    let Ok(Ok(Connection { stream, identity, access, .. })) =
-        timeout(HANDSHAKE_TIME, handshake).await
-    else {
-        return;
+    let Connection { stream, identity, access, .. } = match timeout(HANDSHAKE_TIME, handshake).await
+    {
+        Ok(Ok(connection)) => connection,
+        Ok(Err(error)) => return tracing::debug!("rejected an HTTPS connection: {error}"),
+        Err(_) => return,
     };
-    let is_revoked =
-        || async { shared.api.handle.is_revoked(identity, access).await.unwrap_or(false) };
-    if is_revoked().await {
-        let why =
-            "the certificate belongs to a node that has been removed; use a client certificate";
-        let problem = Problem::new(StatusCode::FORBIDDEN, "forbidden", why);
+    let check = || check_certificate(shared.api.handle.is_revoked(identity, access));
+    if let Err(problem) = check().await {
         let routes = Router::new().fallback(move || std::future::ready(problem.clone()));
         return serve(stream, routes, false, shared).await;
     }
     let revocation = async {
-        while !is_revoked().await {
+        while check().await.is_ok() {
             sleep(REVOCATION_INTERVAL).await;
         }
     };
     tokio::select! {
         () = serve(stream, routes, keep, shared) => {}
         () = revocation => {}
+    }
+}
+
+/// Admits a certificate only if the server confirms that no removal has revoked it.
+async fn check_certificate(
+    is_revoked: impl IntoFuture<Output = Result<bool, Error>>,
+) -> Result<(), Problem> {
+    let why = "the certificate belongs to a node that has been removed; use a client certificate";
+    match timeout(HANDSHAKE_TIME, is_revoked).await {
+        Ok(Ok(false)) => Ok(()),
+        Ok(Ok(true)) => Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", why)),
+        Ok(Err(error)) => Err((&error).into()),
+        Err(_) => Err(Problem::overloaded()),
     }
 }
 
@@ -106,4 +119,15 @@ async fn serve(stream: Box<dyn Stream>, routes: Router, keep_alive: bool, shared
         () = shared.closing() => connection.as_mut().graceful_shutdown(),
     }
     let _client_has_failed = connection.await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_certificate_that_cannot_be_checked_is_not_admitted() {
+        let problem = check_certificate(async { Err(Error::Overloaded) }).await.unwrap_err();
+        assert_eq!(problem.body["error"], "overloaded");
+    }
 }

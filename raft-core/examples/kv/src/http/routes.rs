@@ -48,6 +48,7 @@ pub(super) fn all(shared: &Arc<Shared>) -> Router {
     probes()
         .route("/v1/keys", get(list))
         .route("/v1/keys/{*key}", get(read).put(put).delete(delete))
+        .route(KEYS_PATH, get(no_key).put(no_key).delete(no_key))
         .route("/v1/txn", post(transact))
         .route("/v1/watch", get(watch))
         .route("/v1/usage", get(usage))
@@ -120,6 +121,14 @@ impl Shared {
         }
         Ok(response)
     }
+}
+
+/// Rejects a path without a key, whose usual cause is an empty variable in a script.
+async fn no_key() -> Problem {
+    Problem::bad_request(
+        "the path has no key; add one, or use /v1/keys to list keys and /v1/txn to change the \
+         empty key",
+    )
 }
 
 fn key_of(uri: &Uri) -> Bytes {

@@ -45,8 +45,10 @@ pub(super) async fn watch(
         (None, prefix) => Keys::Prefix(prefix.unwrap_or_default()),
     };
     check_key(keys.start())?;
-    // A client that reconnects repeats its URL, so the header takes precedence.
-    let resumed = headers.get("last-event-id").map(|id| id.to_str().unwrap_or_default().parse());
+    // A client that reconnects repeats its URL, so the header takes precedence. In server-sent
+    // events, an empty id stands for none.
+    let resumed = headers.get("last-event-id").filter(|id| !id.is_empty());
+    let resumed = resumed.map(|id| id.to_str().unwrap_or_default().parse());
     let resumed = resumed.transpose().map_err(|advice| {
         Problem::bad_request(format!("the header Last-Event-ID is invalid; {advice}"))
     })?;

@@ -75,9 +75,10 @@ fn mistakes_get_an_error_with_a_code_and_change_nothing() {
     let (long_key, value) = (format!("PUT /v1/keys/{}", "k".repeat(4_097)), vec![0; 512_001]);
     let many = json!({ "then": vec![json!({ "op": "delete", "key": "a" }); 1_001] }).to_string();
     assert_eq!(cluster.call(0, "PUT /v1/keys/big", "Idempotency-Key: 1\r\n", &value[1..]).0, 200);
-    let cases: [(&str, &str, &[u8], u16, &str); 16] = [
+    let cases: [(&str, &str, &[u8], u16, &str); 17] = [
         ("GET /v1/keys/a", "", b"", 404, "not_found"),
         ("GET /v2", "", b"", 404, "unknown_path"),
+        ("PUT /v1/keys/", "", b"", 400, "bad_request"),
         ("POST /v1/keys/a", "", b"", 405, "method_not_allowed"),
         ("PUT /v1/keys/a?version=1", "", b"", 400, "bad_request"),
         ("PUT /v1/keys/a?ttl=0", "", b"", 400, "bad_request"),
@@ -122,8 +123,10 @@ fn a_watch_resumes_inside_a_transaction_after_its_leader_is_killed() {
     let cluster = &mut Cluster::start(3, &[]);
     let leader = cluster.servers.connect(TIMEOUT).unwrap().0;
     let (first, other) = (leader.0 as usize - 1, leader.0 as usize % 3);
-    let (mut doomed, lasting) =
-        (cluster.watch(first, "prefix=a", ""), cluster.watch(other, "key=a2", ""));
+    let (mut doomed, lasting) = (
+        cluster.watch(first, "prefix=a", ""),
+        cluster.watch(other, "key=a2", "Last-Event-ID:\r\n"),
+    );
     let puts = ["a1", "b", "a2"].map(|key| json!({ "op": "put", "key": key, "value": "" }));
     cluster.ok(other, "POST /v1/txn", json!({ "then": puts }).to_string().as_bytes());
     let id = format!("Last-Event-ID: {}\r\n", doomed.next().unwrap()["id"].as_str().unwrap());
