@@ -10,7 +10,7 @@ use raft_runtime::{Backup, Error, Maintenance, store};
 #[expect(deprecated, reason = "keeps the old path")]
 pub use crate::legacy::commands::take;
 use crate::{
-    commands::{Group, Trouble, print, text},
+    commands::{Group, Trouble, print, print_change, text},
     machine::Keyspace,
 };
 
@@ -48,11 +48,11 @@ impl Group {
     /// Turns the stopped survivors in `dirs` into a new cluster, or with `dry_run` only describes it.
     pub fn recover(&self, dirs: &[PathBuf], gap: u64, dry_run: bool) -> Result<ExitCode, Trouble> {
         let maintenance = Maintenance::new().cluster(&self.cluster).gap(gap);
-        let recovery = match dry_run {
-            true => maintenance.plan_recovery(dirs)?,
-            false => maintenance.recover(dirs, Keyspace::default())?,
-        };
-        done(recovery.to_string())
+        if dry_run {
+            return done(maintenance.plan_recovery(dirs)?.to_string());
+        }
+        print_change(maintenance.recover(dirs, Keyspace::default())?.to_string())?;
+        Ok(ExitCode::SUCCESS)
     }
 }
 
@@ -69,7 +69,8 @@ pub fn restore(file: &Path, data: &Path) -> Result<ExitCode, Trouble> {
 /// Does the same as [`restore`], and advances the log index by `gap`.
 pub fn restore_with_gap(file: &Path, data: &Path, gap: u64) -> Result<ExitCode, Trouble> {
     let restored = Maintenance::new().gap(gap).restore(file, data)?;
-    done(format!("{restored}, then start them with --new"))
+    print_change(format!("{restored}, then start them with --new"))?;
+    Ok(ExitCode::SUCCESS)
 }
 
 fn name(path: &Path) -> String {

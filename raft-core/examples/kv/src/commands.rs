@@ -95,7 +95,7 @@ pub(crate) fn print(line: impl Into<String>) -> Result<(), Error> {
 
 /// Prints the result of a change. If that fails, the caller does not learn the outcome, so the exit
 /// code must not claim that the command had no effect.
-fn print_change(line: String) -> Result<(), Error> {
+pub(crate) fn print_change(line: String) -> Result<(), Error> {
     print(line).map_err(|error| Error::Unknown(error.to_string()))
 }
 

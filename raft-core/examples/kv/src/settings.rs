@@ -81,14 +81,19 @@ fn argument(flag: &Arg, name: &str, value: Value) -> Result<Option<String>, Stri
     let scalar = |value: Value| match value {
         Value::String(text) => Ok(text),
         Value::Integer(number) => Ok(number.to_string()),
-        other => Err(format!("`{name}` is a {}; use a string or a whole number", other.type_str())),
+        other => Err(format!(
+            "`{name}` has the type {}; use a string or a whole number",
+            other.type_str()
+        )),
     };
     let takes_value = flag.get_action().takes_values();
     let may_be_bare = !takes_value || flag.get_num_args().is_some_and(|it| it.min_values() == 0);
     let parts: Result<Vec<String>, String> = match value {
         Value::Boolean(is_on) if may_be_bare => return Ok(is_on.then(|| format!("--{name}"))),
         _ if !takes_value => return Err(format!("`{name}` must be true or false")),
-        Value::Array(values) if name == "peers" || flag.get_value_delimiter().is_some() => {
+        Value::Array(values)
+            if matches!(name, "peers" | "certs") || flag.get_value_delimiter().is_some() =>
+        {
             values.into_iter().map(scalar).collect()
         }
         Value::Table(peers) if name == "peers" => peers

@@ -63,14 +63,23 @@ impl Certs {
             certificates = certificates.renew();
         }
         let written = certificates.create(self.nodes.iter().copied())?;
+        let mut new_expiry = None;
         for (path, expiry) in certificates.list()? {
-            let remark = if written.contains(&path) { "" } else { " is there already and" };
             let expiry = match expiry.map(|at| (at, humantime::format_rfc3339_seconds(at))) {
                 Some((at, date)) if at < SystemTime::now() => format!("expired at {date}"),
                 Some((_, date)) => format!("expires at {date}"),
                 None => "cannot be read".into(),
             };
-            print(format!("{}{remark} {expiry}", path.display()))?;
+            if written.contains(&path) {
+                // Scripts read the path of a new file from a line of its own.
+                print(path.display().to_string())?;
+                new_expiry.get_or_insert(expiry);
+            } else {
+                print(format!("{} is there already and {expiry}", path.display()))?;
+            }
+        }
+        if let Some(expiry) = new_expiry {
+            print(format!("each new certificate {expiry}"))?;
         }
         let is_kept = |id| !written.contains(&self.dir.join(format!("n{id}.pem")));
         if self.nodes.iter().any(is_kept) {

@@ -137,14 +137,21 @@ impl Group {
                 "listens and gets the data; kv member promote lets it vote after that",
             ),
             Change::Promote => (admin.promote(node), "votes"),
-            Change::Remove if !admin.members().wait()?.contains(&node) => {
-                // The removal still revokes the node's certificate.
-                let revokes = self.certs.is_some();
-                revokes.then(|| admin.remove(node).wait()).transpose()?;
-                print(format!("{node} is no member"))?;
-                return Ok(exit(false));
-            }
-            Change::Remove => (admin.remove(node), "is out: stop it, and delete its directory"),
+            Change::Remove => match admin.members().wait()? {
+                members if members == [node] => {
+                    return Err(format!("{node} is the only member; add another one first").into());
+                }
+                members if members.contains(&node) => {
+                    (admin.remove(node), "is out: stop it, and delete its directory")
+                }
+                _ => {
+                    // The removal still revokes the node's certificate.
+                    let revokes = self.certs.is_some();
+                    revokes.then(|| admin.remove(node).wait()).transpose()?;
+                    print(format!("{node} is no member"))?;
+                    return Ok(exit(false));
+                }
+            },
         };
         call.wait().map_err(|error| match (what, error) {
             (Change::Add, Error::Unreachable(why)) => {

@@ -193,7 +193,8 @@ fn a_timeout_names_its_likely_causes() {
 fn a_client_without_a_certificate_is_told_to_pass_one() {
     let dir = tempfile::tempdir().unwrap();
     let certs = dir.path().join("certs");
-    assert!(Command::new(KV).arg("certs").arg(&certs).arg("1").status().unwrap().success());
+    let created = result_of(&Command::new(KV).arg("certs").arg(&certs).arg("1").output().unwrap());
+    check(created, 0, &["/n1.pem\n", "/client.pem\n", "expires at"]);
     let mut servers = Children::new(KV.into(), dir.path(), 1).unwrap();
     let book = servers.book.clone();
     let file = certs.join("n1.pem");
@@ -252,6 +253,31 @@ fn waiters_hold_the_lock_one_at_a_time() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_waiter_catches_the_signals_that_would_leave_it_in_the_queue() {
+    use std::os::unix::process::ExitStatusExt;
+
+    let group = Group::start(1);
+    let holder = group.lock("touch ready; while [ ! -e done ]; do sleep 0.1; done");
+    let mut waiter = group.command(&["lock", "door", "--", "true"]).spawn().unwrap();
+    // A waiter can close its session only if it catches the signal. The tests may run under nohup.
+    wait_for("the handler", || {
+        let status = fs::read_to_string(format!("/proc/{}/status", waiter.id())).unwrap();
+        let masks = ["SigCgt:", "SigIgn:"].map(|name| {
+            let mask = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+            u128::from_str_radix(mask.trim(), 16).unwrap()
+        });
+        let hangup_and_terminate = 1 | 1 << 14;
+        (masks[0] | masks[1]) & hangup_and_terminate == hangup_and_terminate
+    });
+    kill_process(Pid::from_child(&waiter), Signal::TERM).unwrap();
+    assert_eq!(waiter.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
+    fs::write(group.dir.path().join("done"), "").unwrap();
+    check(result_of(&holder.wait_with_output().unwrap()), 0, &[]);
+    check(group.kv(&["get", "lock/door"]), 1, &[]);
+}
+
+#[test]
 fn a_holder_and_a_watcher_follow_a_leader_that_joined_by_address() {
     let mut group = Group::start(1);
     let holder = group.lock("touch ready; while [ ! -e done ]; do sleep 0.1; done");
@@ -277,7 +303,12 @@ fn a_holder_and_a_watcher_follow_a_leader_that_joined_by_address() {
 #[test]
 fn lost_output_is_an_error_that_does_not_deny_the_write() {
     let group = Group::start(1);
-    for (command, code) in [(&["put", "a", "b"][..], 3), (&["get", "a", "--raw"], 2)] {
+    for (command, code) in [
+        (&["put", "a", "b"][..], 3),
+        (&["get", "a", "--raw"], 2),
+        (&["backup", "file"], 2),
+        (&["restore", "file", "--data", "restored"], 3),
+    ] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
         let output = group.command(command).stdout(writer).output().unwrap();

@@ -5,7 +5,7 @@ use std::{
     io::{Read, Write},
     net::TcpStream,
     path::Path,
-    process::Command,
+    process::{Command, Stdio},
 };
 
 use raft_core::{
@@ -17,7 +17,7 @@ use raft_core::{
     rsm::machines::{Kv, KvCommand, KvQuery},
 };
 use raft_kv::{
-    children::Children,
+    children::{Children, free_addresses},
     tls::{self, Identity},
 };
 
@@ -118,6 +118,15 @@ fn only_certificates_of_the_cluster_are_accepted() {
     assert_eq!(put(&path(&theirs, "client.pem")), 2);
     assert_eq!(put(&path(&theirs, "n1.pem")), 2);
 
+    let run = |name: &str, more: &[&str]| {
+        kv(&address, &[more, &["--certs", &path(&ours, name)]].concat())
+    };
+    assert_eq!(run("admin.pem", &["quota", "1MB"]).0, 0);
+    let (code, text) = run("client.pem", &["quota", "2MB"]);
+    assert!(code == 2 && text.contains("may not administer"), "{text}");
+    assert!(run("client.pem", &["quota"]).1.contains("quota of 1000000 bytes"));
+    assert!(run("admin.pem", &["member", "remove", "1"]).1.contains("n1 is the only member"));
+
     let serve = ["serve", "--id", "1", "--peers", "1=127.0.0.1:0", "--new", "--data"];
     let more = [path(dir.path(), "wrong"), "--certs".into(), path(&ours, "n2.pem")];
     let (code, text) = result_of(&Command::new(KV).args(serve).args(more).output().unwrap());
@@ -143,4 +152,37 @@ fn servers_with_certificates_replicate_and_survive_the_loss_of_the_leader() {
     servers.kill(leader).unwrap();
     let answer = format!("{:?}", client.read(KvQuery::get("a")).wait().unwrap());
     assert!(answer.contains("99") && answer.contains("version: 100"), "{answer}");
+}
+
+#[test]
+fn the_http_port_rejects_the_certificate_of_a_removed_node() {
+    let dir = tempfile::tempdir().unwrap();
+    tls::make(dir.path(), &[1, 2]).unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let admin = Identity::read(path("admin.pem").as_ref()).unwrap();
+    let http = free_addresses(1, []).unwrap().remove(0);
+    let (_servers, address) =
+        single(dir.path(), &["--certs", &path("n1.pem"), "--http", &http], Some(admin));
+    let curl = |identity: &str, target: &str| {
+        let mut curl = Command::new("curl");
+        curl.args([
+            "-sN",
+            "--noproxy",
+            "*",
+            "--cacert",
+            &path("ca.pem"),
+            "--cert",
+            &path(identity),
+        ]);
+        curl.arg(format!("https://{http}{target}"));
+        curl
+    };
+    let list = |identity| result_of(&curl(identity, "/v1/keys").output().unwrap()).1;
+    wait_for("the HTTP port", || list("n2.pem").contains("items"));
+    let mut watcher = curl("n2.pem", "/v1/watch").stdout(Stdio::piped()).spawn().unwrap();
+    watcher.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    assert_eq!(kv(&address, &["member", "remove", "2", "--certs", &path("admin.pem")]).0, 1);
+    wait_for("the end of the watch", || watcher.try_wait().unwrap().is_some());
+    assert!(list("n2.pem").contains("has been removed"));
+    assert!(list("client.pem").contains("items"));
 }

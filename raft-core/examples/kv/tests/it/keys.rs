@@ -101,6 +101,7 @@ fn settings_come_from_flags_then_the_environment_then_the_file() {
     assert_eq!(run(&other, Some("third"), &["get", "a", "--cluster", "kv"]).0, 1);
     for (settings, words) in [
         ("lisen = 'x'", "kv.toml: `lisen` is not a setting"),
+        ("certs = ['a.key', 'a.crt']", "the identity file a.key:"),
         ("id = 0", "kv.toml: invalid value '0'"),
         ("new = 'yes'", "must be true or false"),
         (&format!("id = 2\npeers = {{ 2 = '{address}' }}"), &format!("cannot listen at {address}")),

@@ -12,7 +12,7 @@ use std::{
 
 pub(crate) use acquire::Lock;
 use signal_hook::{
-    consts::{SIGINT, SIGTERM},
+    consts::{SIGHUP, TERM_SIGNALS},
     iterator::Signals,
     low_level::emulate_default_handler,
 };
@@ -33,7 +33,8 @@ impl Group {
         let mut signal = None;
         let status = self.with_api(|api| {
             // A waiter that just died would keep its place in the queue until its session expires.
-            let mut signals = Signals::new([SIGTERM, SIGINT])?;
+            let hangup = (!supervise::is_under_nohup()).then_some(&SIGHUP);
+            let mut signals = Signals::new(TERM_SIGNALS.iter().chain(hangup))?;
             let mut is_cancelled = || {
                 signal = signal.or_else(|| signals.pending().next());
                 signal.is_some()

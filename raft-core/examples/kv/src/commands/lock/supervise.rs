@@ -157,7 +157,7 @@ impl Signals {
 }
 
 /// Returns whether SIGHUP is ignored. Catching it would then expose the command to it.
-fn is_under_nohup() -> bool {
+pub(super) fn is_under_nohup() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
