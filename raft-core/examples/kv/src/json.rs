@@ -187,6 +187,10 @@ fn parse_condition(mut fields: Fields) -> Result<Vec<Guard>, String> {
 fn parse_operation(mut fields: Fields) -> Result<Operation, String> {
     let key = fields.required_bytes("key")?;
     match fields.map.remove("op").as_ref().and_then(Value::as_str) {
+        // No URL could read the empty key. Older commands can create it, so it can be deleted.
+        Some("put") if key.is_empty() => {
+            Err(format!("{} has an empty key; name one", fields.place))
+        }
         Some("put") => {
             let seconds = |it: Value| parse_ttl(&whole_number(it)?.to_string()).ok();
             let ttl_ms = fields.take("ttl", "a number of seconds from 1 to 315360000", seconds)?;

@@ -126,7 +126,7 @@ impl Shared {
 /// Rejects a path without a key, whose usual cause is an empty variable in a script.
 async fn no_key() -> Problem {
     Problem::bad_request(
-        "the path has no key; add one, or use /v1/keys to list keys and /v1/txn to change the \
+        "the path has no key; add one, or use /v1/keys to list keys and /v1/txn to delete the \
          empty key",
     )
 }

@@ -75,7 +75,7 @@ fn mistakes_get_an_error_with_a_code_and_change_nothing() {
     let (long_key, value) = (format!("PUT /v1/keys/{}", "k".repeat(4_097)), vec![0; 512_001]);
     let many = json!({ "then": vec![json!({ "op": "delete", "key": "a" }); 1_001] }).to_string();
     assert_eq!(cluster.call(0, "PUT /v1/keys/big", "Idempotency-Key: 1\r\n", &value[1..]).0, 200);
-    let cases: [(&str, &str, &[u8], u16, &str); 17] = [
+    let cases: [(&str, &str, &[u8], u16, &str); 18] = [
         ("GET /v1/keys/a", "", b"", 404, "not_found"),
         ("GET /v2", "", b"", 404, "unknown_path"),
         ("PUT /v1/keys/", "", b"", 400, "bad_request"),
@@ -91,6 +91,13 @@ fn mistakes_get_an_error_with_a_code_and_change_nothing() {
         ("PUT /v1/keys/a", "", &value[1..], 507, "quota_exceeded"),
         ("POST /v1/txn", "", many.as_bytes(), 413, "too_large"),
         ("POST /v1/txn", "", br#"{"iff": []}"#, 400, "bad_request"),
+        (
+            "POST /v1/txn",
+            "",
+            br#"{"then": [{"op": "put", "key": "", "value": ""}]}"#,
+            400,
+            "bad_request",
+        ),
         ("GET /v1/watch?after=99999", "", b"", 410, "unknown_position"),
         ("GET /v1/watch", "Last-Event-ID: x\r\n", b"", 400, "bad_request"),
     ];
