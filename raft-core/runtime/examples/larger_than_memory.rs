@@ -53,7 +53,15 @@ fn serve(database: &str, flags: &[String]) -> Result<()> {
     #[cfg(target_os = "linux")]
     {
         use rustix::process::{Resource, Rlimit, setrlimit};
-        setrlimit(Resource::Data, Rlimit { current: Some(MEMORY_BYTES), maximum: None })?;
+        setrlimit(
+            Resource::Data,
+            Rlimit { current: Some(MEMORY_BYTES), maximum: Some(MEMORY_BYTES) },
+        )?;
+        // Some sandboxes accept the limit without enforcing it.
+        let mut probe = Vec::<u8>::new();
+        if std::hint::black_box(&mut probe).try_reserve_exact(MEMORY_BYTES as usize).is_ok() {
+            return Err("this system does not enforce the memory limit".into());
+        }
     }
     if env::var_os("VERBOSE").is_some() {
         raft_runtime::log_to_stderr()?;
