@@ -54,7 +54,9 @@ impl Sizes {
         let entry_bytes = ENTRY_BYTES + u64::from(plan.work.padding) / 2;
         let per_append = u64::from(append_entries).min(append_bytes / entry_bytes).max(1);
         let processes = u64::from(plan.work.clients) + u64::from(plan.nodes());
-        let appends = processes.div_ceil(per_append * u64::from(inflight_messages.clamp(1, 4)));
+        let in_flight = per_append * u64::from(inflight_messages.clamp(1, 4));
+        let limits = options(plan, 0);
+        let appends = processes.div_ceil(in_flight.min(limits.proposals_max));
         let round_ns = plan.knobs.election_ns.saturating_add(write_ns.saturating_mul(2 * appends));
         let mut storage = StorageOptions::default();
         storage.may_create = true;
