@@ -118,8 +118,21 @@ impl<A: Application> World<'_, A> {
         let is_early = noticed_at.flatten().is_none_or(|index| self.highest_commit <= index);
         let problem =
             is_early.then(|| format!("nothing was committed since {id} found its damage"));
+        let problem = problem.filter(|_| !self.excuse_rollback(host, "its incarnation is gone"));
         self.check(Defect::PrematureRepair, Some(id), problem);
         self.forget_disk(host);
+    }
+
+    /// Ends the run as excused if the directory on `host` may have been rolled back without a trace,
+    /// which explains the `loss`. Returns whether it has done so.
+    pub(super) fn excuse_rollback(&mut self, host: usize, loss: &str) -> bool {
+        let Server { id, damage, .. } = &self.servers[host];
+        let is_hidden = damage.as_ref().is_some_and(|it| it.rollback == Some(true));
+        if is_hidden {
+            self.excused = Some(format!("the rollback of {id} is undetectable: {loss}"));
+            self.phase = None;
+        }
+        is_hidden
     }
 
     /// Returns `false` if `configuration` has lost a disk, and its witnesses cannot make up for that.

@@ -291,9 +291,7 @@ impl<A: Application> World<'_, A> {
         }
         if let Some(loss) = &problem {
             self.begin_event("start-failed", host);
-            if self.servers[host].damage.as_ref().is_some_and(|it| it.rollback == Some(true)) {
-                self.excused = Some(format!("this rollback is undetectable: {loss}"));
-                self.phase = None;
+            if self.excuse_rollback(host, loss) {
                 return;
             }
         }
