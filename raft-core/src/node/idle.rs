@@ -34,7 +34,7 @@ impl Node {
             && self.requests.tickets.open_count() == 0
             && self.snapshots.taking.is_none()
             && self.snapshot_deadline().is_none()
-            && self.may_go_fast()
+            && self.is_settled()
     }
 
     /// Returns [`Node::deadline`] without the heartbeats and commit notifications of a leader in

@@ -56,6 +56,14 @@ impl Node {
     #[cold]
     #[inline(never)]
     pub(crate) fn may_go_fast(&self) -> bool {
+        let has_aborted_transfer =
+            matches!(&self.role, RoleState::Leader(leader) if !leader.aborted_transfers.are_none());
+        !has_aborted_transfer && self.is_settled()
+    }
+
+    /// Returns whether nothing but ordinary replication is in progress. An aborted leadership
+    /// transfer does not count, because it is tracked until the next entry is committed.
+    pub(crate) fn is_settled(&self) -> bool {
         self.is_role_settled()
             && self.is_membership_settled()
             && self.is_disk_settled()
@@ -75,7 +83,6 @@ impl Node {
         let role = match &self.role {
             RoleState::Leader(leader) => {
                 leader.transfer.is_none()
-                    && leader.aborted_transfers.are_none()
                     && !self.must_leave()
                     && !self.leads_as_witness()
                     && !self.peers.iter().any(Peer::is_uncounted_while_replicating)

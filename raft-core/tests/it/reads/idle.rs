@@ -1,6 +1,6 @@
 //! Tests of a node from which the driver has withheld ticks.
 
-use raft_core::{Input, Instant, NoLease, Role};
+use raft_core::{Input, Instant, NoLease, NodeId, Role, TransferRequest};
 
 use crate::rig::*;
 
@@ -49,4 +49,20 @@ fn a_resumed_follower_counts_its_timeout_from_when_the_leader_was_last_alive() {
     rig.step(2, Input::Resume(alive_at)).unwrap();
     let (wait, options) = (rig.node(2).deadline().unwrap().since(alive_at), rig.node(2).options());
     assert!((options.election_min_ns..=options.election_max_ns).contains(&wait), "{wait}");
+}
+
+#[test]
+fn a_leader_whose_transfer_has_timed_out_becomes_quiescent_without_another_entry() {
+    let mut rig = Rig::with(3, with(|o| o.lease = false));
+    rig.elect(1);
+    rig.run(120 * MS);
+    let request = TransferRequest { to: Some(NodeId(2)), replace: false };
+    rig.step(1, Input::TransferLeader(request)).unwrap();
+    while rig.node(1).transfer_status().is_some() {
+        assert!(!rig.node(1).is_quiescent());
+        rig.deliver_among(&[1, 3]);
+        rig.tick(1);
+    }
+    rig.deliver_among(&[1, 3]);
+    assert!(rig.node(1).role() == Role::Leader && rig.node(1).is_quiescent());
 }
