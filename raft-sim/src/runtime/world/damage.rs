@@ -23,6 +23,7 @@ pub(super) struct Damage {
     pub(super) rollback: Option<bool>,
     has_older_manifest: bool,
     has_damaged_log: bool,
+    has_damaged_members: bool,
     /// A copy of the stopped server's disk from before it was corrupted, until a node boots from it.
     pub(super) original: Option<Disk>,
     /// Whether the server has named its directory as damaged, in its log or in its exit status.
@@ -77,6 +78,7 @@ impl<A: Application> World<'_, A> {
             *damage.rollback.get_or_insert(false) |= server.has_lost_power;
         }
         damage.has_damaged_log |= description.contains("journal");
+        damage.has_damaged_members |= description.contains("MEMBERS");
         damage.has_older_manifest |= is_rollback && description.contains("MANIFEST");
         if damage.has_damaged_log && damage.has_older_manifest {
             damage.rollback = Some(true);
@@ -165,8 +167,10 @@ impl<A: Application> World<'_, A> {
     /// Returns whether the directory on `host` has lost both its log and its list of members, while the
     /// others have a quorum. Its server may take it for another program's, and then repairs nothing.
     pub(super) fn is_unrecognizable(&self, host: usize) -> bool {
-        let names = self.servers[host].disk.fork().mount().list().unwrap_or_default();
-        !names.iter().any(|name| name.starts_with("journal") || name == "MEMBERS")
+        let Server { disk, damage, .. } = &self.servers[host];
+        let is_corrupt = damage.as_ref().is_some_and(|damage| damage.has_damaged_members);
+        let names = disk.fork().mount().list().unwrap_or_default();
+        !names.iter().any(|name| name.starts_with("journal") || name == "MEMBERS" && !is_corrupt)
             && self.settled_configuration().is_some()
             && self.is_recoverable()
     }
