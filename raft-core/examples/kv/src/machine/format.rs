@@ -13,7 +13,7 @@ use super::{
     Command, Event, Extended, Keyspace, PAGE_BYTES, Reply,
     expiries::Expiries,
     extended::ADDED_TAG,
-    history::{Bounds, History},
+    history::{Bounds, History, SHARED_BYTES_MIN},
     idempotency::Outcomes,
     locks::Waiters,
 };
@@ -68,6 +68,14 @@ fn read<B: Codec, A: DeserializeOwned>(
     }
 }
 
+impl Keyspace {
+    /// Returns whether `event` has written a large value that the store still holds under its key.
+    fn holds_value_of(&self, event: &Event) -> bool {
+        let large = event.written.as_ref().filter(|(_, value)| value.len() >= SHARED_BYTES_MIN);
+        large.is_some_and(|(_, value)| self.kv.get(&event.key).is_some_and(|it| it.value == value))
+    }
+}
+
 impl Format for Keyspace {
     type Capture = Box<dyn Iterator<Item = Bytes> + Send>;
 
@@ -98,13 +106,19 @@ impl Format for Keyspace {
             history: history.map(|it| (it.bounds, it.events.len() as u64)),
         };
         write_part(&fields, &mut head);
-        let mut events = history.map(|it| it.events.clone()).unwrap_or_default().into_iter();
+        let events = history.iter().flat_map(|it| &it.events);
+        let events = events
+            .map(|(time_ns, event)| (*time_ns, Arc::clone(event), self.holds_value_of(event)));
+        let mut events = events.collect::<Vec<_>>().into_iter();
         let events = iter::from_fn(move || {
             let mut piece = Vec::new();
             while (piece.len() as u64) < PAGE_BYTES
-                && let Some(event) = events.next()
+                && let Some((time_ns, mut event, is_shared)) = events.next()
             {
-                write_part(&event, &mut piece);
+                if is_shared && let Some((_, value)) = &mut Arc::make_mut(&mut event).written {
+                    value.clear();
+                }
+                write_part(&(time_ns, event, is_shared), &mut piece);
             }
             (!piece.is_empty()).then(|| piece.into())
         });
@@ -133,20 +147,27 @@ impl Format for Keyspace {
         // Drop the old state first, so that two states are never in memory together.
         *self = Self { subscribers: Arc::clone(&self.subscribers), ..Self::default() };
         self.subscribers.interrupt();
+        let mut events: Vec<(u64, Arc<Event>, bool)> = Vec::new();
         if version >= 2 {
             let Head { now_ns, quota_bytes, waiters, history } = read_part(state)?;
             (self.now_ns, self.quota_bytes, self.waiters) = (now_ns, quota_bytes, waiters);
             if let Some((bounds, count)) = history {
-                let history = self.history.insert(History::with(bounds));
-                for _ in 0..count {
-                    let (time_ns, event): (u64, Arc<Event>) = read_part(state)?;
-                    history.push(time_ns, event);
-                }
+                self.history = Some(History::with(bounds));
+                events = (0..count).map(|_| read_part(state)).collect::<Result<_, _>>()?;
             }
             self.expiries = Expiries::new(Pages::read_next(state)?);
             self.outcomes = Outcomes::new(Pages::read_next(state)?);
         }
         self.kv.restore_from_pieces(1, state)?;
+        let Some(history) = &mut self.history else { return Ok(()) };
+        for (time_ns, mut event, is_shared) in events {
+            if is_shared
+                && let Event { key, written: Some((_, value)), .. } = Arc::make_mut(&mut event)
+            {
+                *value = self.kv.get(key).ok_or(CursorError::Value)?.value.clone();
+            }
+            history.push(time_ns, event);
+        }
         Ok(())
     }
 }

@@ -18,6 +18,9 @@ pub(super) const BYTES_MIN: u64 = 16 << 20;
 /// overtake a watcher that is reconnecting.
 pub(super) const BYTES_MAX: u64 = 64 << 20;
 const RECENT_NS: u64 = 10 * SECOND_NS;
+/// The size from which the history shares a value with the store, in memory and in snapshots.
+/// Sharing a smaller value would leave a reference count allocated for little gain.
+pub(super) const SHARED_BYTES_MIN: usize = 256;
 /// The memory of an event apart from its key and value.
 const EVENT_BYTES: u64 = 160;
 /// The number of changes that a query scans without consulting the index.

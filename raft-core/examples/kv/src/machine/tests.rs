@@ -217,6 +217,19 @@ fn pages_of_changes_are_complete_with_and_without_the_index() {
 }
 
 #[test]
+fn a_snapshot_holds_a_large_current_value_once_and_keeps_the_earlier_ones() {
+    let mut replica = Replica::default();
+    for (key, byte) in [("a", 1), ("a", 2), ("b", 3)] {
+        replica.write([put(key, vec![byte; 10_000], None)]).unwrap();
+    }
+    replica.write([Operation::Delete("b".into())]).unwrap();
+    let before = replica.changes(all(), Position::default());
+    assert_eq!(snapshot(&replica.state).len() / 10_000, 3);
+    replica.reload();
+    assert_eq!(replica.changes(all(), Position::default()), before);
+}
+
+#[test]
 fn the_history_is_bounded_and_reports_what_it_lacks() {
     let (mut replica, value) = (Replica::default(), Bytes::from(vec![0; (1 << 20) - 161]));
     let length = |replica: &Replica| replica.state.history.as_ref().unwrap().events.len() as u64;

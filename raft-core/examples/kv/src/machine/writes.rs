@@ -8,7 +8,10 @@ use raft_core::rsm::{
     machines::{Change, Changed, KvCommand, KvReply},
 };
 
-use super::{Keyspace, Operation, Outcome, Rejection, Transaction, idempotency::Fingerprint};
+use super::{
+    Keyspace, Operation, Outcome, Rejection, Transaction, history::SHARED_BYTES_MIN,
+    idempotency::Fingerprint,
+};
 
 /// The memory of a key apart from its name and value, which counts towards the quota.
 const KEY_BYTES: u64 = 200;
@@ -133,8 +136,10 @@ impl Keyspace {
         command: KvCommand,
         ttls_ms: &[Option<u64>],
     ) -> KvReply {
-        // Sharing the bytes instead would leave a reference count allocated for every stored key.
         let copy = |change: &Change| match change {
+            Change::Put { key, value, .. } if value.len() >= SHARED_BYTES_MIN => {
+                (Bytes::copy_from_slice(key), value.clone())
+            }
             Change::Put { key, value, .. } => {
                 (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))
             }
