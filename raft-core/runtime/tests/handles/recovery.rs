@@ -105,6 +105,34 @@ fn the_backup_of_a_directory_has_its_log_and_needs_equal_gaps() {
 }
 
 #[test]
+fn a_corrupt_restored_copy_needs_a_majority_of_intact_ones() {
+    let old = stopped_cluster();
+    let file = old.data(0);
+    Maintenance::new().backup(old.data(3), &file, machine()).unwrap();
+    let restore = |cluster: &Cluster<Ledger>, id, is_corrupt: bool| {
+        let _may_be_missing = fs::remove_dir_all(cluster.data(id));
+        Maintenance::new().restore(&file, cluster.data(id)).unwrap();
+        let (name, mut bytes) = contents(&cluster.data(id)).pop_first().unwrap();
+        *bytes.last_mut().unwrap() ^= u8::from(is_corrupt);
+        fs::write(cluster.data(id).join(name), bytes).unwrap();
+    };
+    // First only n2 is restored, and then only n1 has an intact copy.
+    for copies in [&[(2, true)][..], &[(1, false), (2, true), (3, true)]] {
+        let mut cluster = Cluster::<Ledger>::stopped(3, raft_runtime::start);
+        copies.iter().for_each(|(id, is_corrupt)| restore(&cluster, *id, *is_corrupt));
+        (1..=3).for_each(|id| cluster.run(id));
+        assert!(cluster.server(1).read(Query::Total).timeout(MOMENT).wait().is_err());
+        assert_eq!(cluster.server(1).health().wait().unwrap(), Health::NotMember);
+        for id in [1, 3].into_iter().filter(|id| !copies.contains(&(*id, false))) {
+            cluster.stop(id).unwrap();
+            restore(&cluster, id, false);
+            cluster.run(id);
+        }
+        assert_eq!(cluster.server(2).read(Query::Total).wait().unwrap(), 7);
+    }
+}
+
+#[test]
 fn the_backup_of_a_directory_leaves_out_a_skipped_command() {
     let mut cluster = Cluster::ledger(1);
     let (server, file) = (cluster.server(1), cluster.data(0));

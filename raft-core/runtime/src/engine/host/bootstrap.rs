@@ -6,13 +6,18 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{Bootstrap, Configuration, Incarnation, Instant, NodeId, Settings, Term};
+use raft_core::{
+    Bootstrap, Configuration, Incarnation, Instant, LogIndex, LogPosition, NodeId, Settings, Term,
+};
 
 use super::peers::Peers;
 use crate::engine::network::frame::{Greeting, Proposal};
 
 /// The interval between log lines about a bootstrap that cannot happen yet.
 const REPORT_INTERVAL_NS: u64 = 2_000_000_000;
+
+/// The initial data in the proposal of a node whose restored backup is corrupt. No backup has it.
+const CORRUPT_BACKUP: (LogPosition, u64) = (LogPosition::new(Term::ZERO, LogIndex::ZERO), u64::MAX);
 
 type Disks = BTreeMap<NodeId, Incarnation>;
 
@@ -46,6 +51,19 @@ impl PendingBootstrap {
         Self { arguments, proposal, me, report_at: Instant(REPORT_INTERVAL_NS) }
     }
 
+    /// Creates the bootstrap of a node whose restored backup is corrupt. The node never bootstraps,
+    /// but its proposal keeps the others from doing so without a backup.
+    pub(super) fn with_corrupt_backup(
+        members: Vec<NodeId>,
+        settings: &Settings,
+        me: (NodeId, Incarnation),
+    ) -> Self {
+        let mut pending =
+            Self::new(Bootstrap::new(Configuration::default()), members, settings, me);
+        pending.proposal.data = CORRUPT_BACKUP;
+        pending
+    }
+
     /// Returns whether it is time to log why the bootstrap waits.
     pub(super) fn take_report(&mut self, now: Instant) -> bool {
         let is_due = self.report_at <= now;
@@ -57,6 +75,11 @@ impl PendingBootstrap {
 
     /// Only the greetings of connected peers count, because others may be outdated.
     pub(super) fn decide(&self, peers: &Peers) -> Decision {
+        if self.proposal.data == CORRUPT_BACKUP {
+            let why =
+                "waiting for the data of the other members, because this node's backup is corrupt";
+            return Decision::Wait(why.into());
+        }
         if let Some((node, greeting)) = peers.connected().find(|(_, it)| it.hello.term > Term::ZERO)
         {
             return match self.is_initial_configuration(greeting) {
@@ -66,6 +89,7 @@ impl PendingBootstrap {
         }
         let (mut disks, mut missing, mut are_all_extended) =
             (Disks::from([self.me]), Vec::new(), true);
+        let mut corrupt = Vec::new();
         for node in self.proposal.members.iter().filter(|node| **node != self.me.0) {
             let greeting = peers.greeting(*node);
             let Some((greeting, disk)) =
@@ -86,8 +110,19 @@ impl PendingBootstrap {
                     "the cluster is not bootstrapped, because {node} {difference}"
                 ));
             }
+            if theirs.is_some_and(|theirs| theirs.data == CORRUPT_BACKUP) {
+                corrupt.push(node.to_string());
+            }
             disks.insert(*node, *disk);
             are_all_extended &= greeting.extension.is_some();
+        }
+        // A node without data cannot vote, so the others must be able to elect a leader.
+        if 2 * corrupt.len() >= self.proposal.members.len() {
+            return Decision::Wait(format!(
+                "the cluster is not bootstrapped, because the backup is corrupt on {}; stop each of \
+                 those members, delete its directory, and restore the backup again",
+                corrupt.join(", ")
+            ));
         }
         if missing.is_empty() {
             return self.with_disks(&disks, are_all_extended);
@@ -114,11 +149,13 @@ impl PendingBootstrap {
     fn difference(&self, theirs: &Proposal) -> Option<String> {
         let start = |proposal: &Proposal| match proposal.data {
             (_, 0) => "without a backup".to_owned(),
+            CORRUPT_BACKUP => "from a corrupt backup".to_owned(),
             (at, digest) => format!("from a backup at index {} with digest {digest:x}", at.index),
         };
+        let can_supply = theirs.data == CORRUPT_BACKUP && self.proposal.data.1 != 0;
         if theirs.members != self.proposal.members {
             Some("has another list of peers; give all initial members the same list".into())
-        } else if theirs.data != self.proposal.data {
+        } else if theirs.data != self.proposal.data && !can_supply {
             Some(format!(
                 "starts from other data: it starts {}, and this node {}; restore the same backup \
                  with the same gap on all initial members, or on none. To start over on a member, \

@@ -78,19 +78,18 @@ impl Host {
             let _retried_at_the_next_start = storage.files(id).remove_backup();
         } else if own.start == Start::Bootstrap && is_new && seat.is_none() {
             let members: BTreeSet<_> = own.peers.keys().copied().chain([own.id]).collect();
-            match initial_state(&mut server, &storage) {
+            let (members, me): (Vec<_>, _) = (members.into_iter().collect(), (own.id, incarnation));
+            let settings = own.options.settings();
+            bootstrap = Some(match initial_state(&mut server, &storage) {
                 // The others can bootstrap from their copies, and then send this node a snapshot.
                 Err(Error::Store(error))
                     if matches!(*error, StoreError::Backup { .. }) && members.len() > 1 =>
                 {
                     corrupt_backup = Some(error);
+                    PendingBootstrap::with_corrupt_backup(members, &settings, me)
                 }
-                arguments => {
-                    let (members, me) = (members.into_iter().collect(), (own.id, incarnation));
-                    let settings = own.options.settings();
-                    bootstrap = Some(PendingBootstrap::new(arguments?, members, &settings, me));
-                }
-            }
+                arguments => PendingBootstrap::new(arguments?, members, &settings, me),
+            });
         }
 
         let mut group = Replica::new(
@@ -153,8 +152,8 @@ impl Host {
         }
         if let Some(error) = corrupt_backup {
             let line = format!(
-                "{error}. This node waits for the data of the other members. If their copies are \
-                 corrupt too, empty the directories and restore the backup again"
+                "{error}. This node waits for the data of the other members. Unless a majority has \
+                 an intact copy, stop this node, delete its directory and restore the backup again"
             );
             host.log(Level::Error, line);
         }
