@@ -1,12 +1,13 @@
 //! Recordings of real servers, replayed by the simulator and checked by its oracles.
 
 use std::{
+    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
 };
 
 use raft_core::{NodeId, rsm::machines::KvCommand};
-use raft_kv::children::Children;
+use raft_kv::{children::Children, client::retry};
 use raft_sim::{
     oracle::{OracleId, OracleLevel},
     outcome::Verdict,
@@ -34,6 +35,7 @@ fn recorded(tamper: impl Fn(u32, &Path)) -> Imported {
         for number in 0..100 {
             client.write(KvCommand::put("x", format!("{round} {number}"))).wait().unwrap();
         }
+        await_recorders(&recordings);
         // Pause them all first, so that none can repair another.
         book.keys().for_each(|id| servers.signal(*id, Signal::STOP).unwrap());
         book.keys().for_each(|id| servers.kill(*id).unwrap());
@@ -46,8 +48,26 @@ fn recorded(tamper: impl Fn(u32, &Path)) -> Imported {
     for number in 0..20 {
         client.write(KvCommand::put("y", format!("{number}"))).wait().unwrap();
     }
+    await_recorders(&recordings);
     drop(servers);
     import(&[recordings], &[], OracleLevel::Safety).unwrap()
+}
+
+/// Waits until the recorder of each of three servers has written several times, as heartbeats cause
+/// it to. A kill loses what a recorder has not written, and a commit would then seem to lack copies.
+fn await_recorders(recordings: &Path) {
+    let sizes = || -> BTreeMap<PathBuf, u64> {
+        let files = fs::read_dir(recordings).unwrap().map(Result::unwrap);
+        files.map(|file| (file.path(), file.metadata().unwrap().len())).collect()
+    };
+    for _ in 0..3 {
+        let before = sizes();
+        retry(TIMEOUT, || {
+            let grown = sizes().into_iter().filter(|(path, size)| before.get(path) != Some(size));
+            if grown.count() >= 3 { Ok(()) } else { Err("a recorder has stalled".into()) }
+        })
+        .unwrap();
+    }
 }
 
 #[test]
