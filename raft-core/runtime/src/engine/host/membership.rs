@@ -99,7 +99,9 @@ impl Host {
 
         // While the node catches up, it passes configurations in which a lost disk had its id.
         let is_this_disk = [0, self.incarnation.0].contains(&configuration.incarnation(me).0);
-        self.record.is_joining &= !(configuration.is_voter(me) && is_this_disk);
+        // A new leader may still truncate a promotion that is not committed.
+        let is_committed = self.node().configuration_index() <= self.node().commit();
+        self.record.is_joining &= !(configuration.is_voter(me) && is_this_disk && is_committed);
         if !members.is_empty() {
             self.record.addresses = self.book_of(members.iter().copied());
             self.record.cluster = self.node().origin().cluster;

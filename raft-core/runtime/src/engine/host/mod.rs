@@ -204,6 +204,7 @@ impl Host {
             self.replace_snapshot(now, network, file);
         }
         self.is_stale |= self.next_refresh().is_some_and(|at| at <= now);
+        self.is_stale |= self.is_joining() && self.group.node().commit() != self.noted_commit;
         loop {
             while let Some(output) = self.group.poll(now)? {
                 self.on_output(now, network, output);
