@@ -1,4 +1,4 @@
-//! What the holder of each kind of certificate may do.
+//! Tests of the rights that each kind of certificate grants.
 
 use std::{collections::BTreeMap, fs, net::TcpListener, time::Duration};
 
