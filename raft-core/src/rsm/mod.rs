@@ -114,6 +114,8 @@ mod serde;
 mod sessions;
 mod state;
 mod timer;
+#[cfg(feature = "postcard")]
+mod value_digest;
 mod watch;
 mod write;
 

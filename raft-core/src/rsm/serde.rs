@@ -62,6 +62,7 @@ fn read<T: DeserializeOwned>(bytes: &[u8], levels: u32) -> Result<T, FormatError
 /// The encoding of commands and replies that [`Serde`] uses. It is public only for `raft-runtime`.
 #[doc(hidden)]
 pub mod serde_format {
+    pub use super::super::value_digest::{is_unordered_collection, value_digest};
     use super::*;
 
     pub fn write_command(command: &impl Serialize, out: &mut Vec<u8>) -> Result<(), FormatError> {
