@@ -61,6 +61,9 @@ struct RaftFlags {
     /// The maximum number of client connections [default: 16384]
     #[arg(long, value_name = "NUMBER")]
     clients_max: Option<usize>,
+    /// The interval at which the leader checks that all replicas have the same state [default: never]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    compare_interval: Option<Duration>,
     /// The least severe lines to log [default: from RUST_LOG, or info]
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<LogLevel>,
@@ -92,6 +95,7 @@ impl RaftFlags {
         }
         set!(id, data, listen, advertise, cluster);
         set!(election_timeout, heartbeat, link_timeout, clients_max, log_level);
+        set!(compare_interval);
         if !self.peers.is_empty() {
             config = config.peers(self.peers);
         }

@@ -360,6 +360,14 @@ impl Config {
         self
     }
 
+    /// Makes this server, while it leads, compare the states of all replicas at this interval. A
+    /// replica that differs is named in the health, the log and the metrics. By default, replicas
+    /// are compared only when an operator asks.
+    pub const fn compare_interval(mut self, interval: Duration) -> Self {
+        self.server.compare_interval = Some(interval);
+        self
+    }
+
     /// Sets the prefix of all metric names. The default is `raft`.
     pub fn metrics_prefix(mut self, prefix: impl Into<String>) -> Self {
         self.server.metrics_prefix = prefix.into();

@@ -37,7 +37,7 @@ use self::{
 pub(crate) use self::{
     client::NewChannel,
     host::NewReplica,
-    network::frame::{Command, CommandReply},
+    network::command::{Command, CommandReply},
     runtime::RuntimeRequest,
 };
 pub use self::{

@@ -85,6 +85,8 @@ pub struct ServerSettings {
     pub repairs: bool,
     /// Whether the first leader of a new cluster raises the application version to its own.
     pub starts_at_newest_version: bool,
+    /// The interval at which a leader compares the states of its group's replicas, if it does.
+    pub compare_interval: Option<Duration>,
     /// Whether the transport authenticates nodes, so that the removal of a node must be remembered.
     pub has_certificate: bool,
     /// Recognizes the frames with a command that only administrators may write.
@@ -118,6 +120,7 @@ impl ServerSettings {
             crowded_above: 64,
             repairs: true,
             starts_at_newest_version: false,
+            compare_interval: None,
             has_certificate: false,
             is_administrative: None,
             metrics_prefix: "raft".into(),

@@ -149,16 +149,6 @@ impl Host {
         }
     }
 
-    fn on_command(&mut self, now: Instant, command: &Command) -> CommandReply {
-        match command {
-            Command::Status => CommandReply::Status(self.status(now)),
-            Command::Skip { index, digest } => self
-                .group
-                .skip(now, *index, *digest)
-                .map_or_else(CommandReply::Declined, |()| CommandReply::Begun),
-        }
-    }
-
     /// `dialed` is the node that this server expects, if it has dialed the connection.
     fn on_handshake(
         &mut self,

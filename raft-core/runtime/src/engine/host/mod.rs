@@ -3,6 +3,7 @@
 mod access;
 mod addresses;
 mod bootstrap;
+mod commands;
 mod connections;
 mod disk;
 mod groups;

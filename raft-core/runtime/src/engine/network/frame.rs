@@ -13,8 +13,11 @@ use raft_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Failure, FailureKind};
-use crate::{NodeStatus, engine::host::Replaced};
+use super::{
+    Failure, FailureKind,
+    command::{Command, CommandReply},
+};
+use crate::engine::host::Replaced;
 
 /// The first bytes in each direction of a connection.
 pub(in crate::engine) const PREFACE: &[u8; 8] = b"raft-kv1";
@@ -138,20 +141,6 @@ pub(in crate::engine) struct Removal {
     /// The removed disk. The removal has no effect while a configuration still lists that disk.
     pub(in crate::engine) incarnation: Incarnation,
     pub(in crate::engine) unix_ms: u64,
-}
-
-/// An administrative request for which the core's protocol has no frame.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Command {
-    Status,
-    Skip { index: LogIndex, digest: u64 },
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum CommandReply {
-    Status(NodeStatus),
-    Begun,
-    Declined(String),
 }
 
 /// Appends a frame of the given kind to `out`, unless `write_body` returns `false`.

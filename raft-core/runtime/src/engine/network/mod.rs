@@ -1,5 +1,6 @@
 //! All connections of an engine: their framing, their timers and the memory that they may use.
 
+pub(super) mod command;
 mod connection;
 pub(super) mod frame;
 pub(super) mod routed;

@@ -1,0 +1,18 @@
+//! How a server carries out administrative requests.
+
+use raft_core::Instant;
+
+use super::Host;
+use crate::engine::{Command, CommandReply};
+
+impl Host {
+    pub(super) fn on_command(&mut self, now: Instant, command: &Command) -> CommandReply {
+        match command {
+            Command::Status => CommandReply::Status(self.status(now)),
+            Command::Skip { index, digest } => self
+                .group
+                .skip(now, *index, *digest)
+                .map_or_else(CommandReply::Declined, |()| CommandReply::Begun),
+        }
+    }
+}
