@@ -618,8 +618,8 @@ pub enum ReadFailure {
     /// member has become a witness, or a snapshot without data has reset it. Retry at another
     /// member.
     ApplyHalted,
-    /// The state machine panicked while evaluating the query, and keeps running. The same query may
-    /// panic on every member.
+    /// The state machine panicked or returned an error while evaluating the query, and keeps running.
+    /// The same query may fail on every member.
     Panicked,
 }
 

@@ -6,7 +6,7 @@
 //! queue --id 4 --data n4 --listen 127.0.0.1:7004 --join 127.0.0.1:7001
 //! ```
 
-use raft_runtime::{Applying, Config, Machine};
+use raft_runtime::{Applying, Config, Encoding, Machine};
 use serde::{Deserialize, Serialize};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -14,7 +14,7 @@ struct Queue(std::collections::VecDeque<String>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Command {
-    Enqueue(String),
+    Enqueue { item: String },
     Dequeue,
 }
 
@@ -23,8 +23,9 @@ impl Machine for Queue {
     type Reply = Option<String>;
     type Query = ();
     type Answer = usize;
+    const ENCODING: Encoding = Encoding::Cbor;
     fn apply(&mut self, _: &Applying, command: Command) -> Option<String> {
-        let Command::Enqueue(item) = command else { return self.0.pop_front() };
+        let Command::Enqueue { item } = command else { return self.0.pop_front() };
         self.0.push_back(item);
         None
     }
@@ -36,7 +37,7 @@ impl Machine for Queue {
 #[tokio::main]
 async fn main() -> raft_runtime::Result<()> {
     let queue = raft_runtime::start(Config::from_args()?, Queue::default())?;
-    queue.write(Command::Enqueue("a".into())).await?; // at any node, exactly once
+    queue.write(Command::Enqueue { item: "a".into() }).await?; // at any node, exactly once
     println!("{} waiting", queue.read(()).await?); // linearizable
     queue.run_until_signal().await // transfers leadership, then exits
 }

@@ -51,8 +51,8 @@ pub enum Error {
     Unknown(String),
     /// The command was applied, but its reply could not be delivered or decoded.
     #[error(
-        "the command was applied, but its reply was too large to return or has another type; read \
-         the state"
+        "the command was applied, but its reply was too large, or could not be encoded or decoded; \
+         read the state"
     )]
     ReplyLost,
     /// The request is invalid, so a retry would fail as well.

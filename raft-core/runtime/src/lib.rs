@@ -41,6 +41,7 @@ struct Groups;
 #[doc = include_str!("../../../docs/ON-DISK.md")]
 struct OnDiskManual;
 
+mod boundary;
 #[cfg(feature = "io")]
 mod config;
 #[doc(hidden)]
@@ -52,6 +53,7 @@ mod maintenance;
 mod on_disk;
 #[cfg(feature = "io")]
 mod recorder;
+mod schema;
 #[cfg(feature = "io")]
 mod shell;
 pub mod store;
@@ -76,7 +78,10 @@ pub use on_disk::{DiskMachine, DiskResult, OnDisk};
 pub use raft_core::{
     self, ConfigAction, ConfigChange, LogIndex, NodeId, ReadLevel, Role, Term,
     client::{Never, SessionEnd},
-    rsm::{Applying, DatabaseError, Format, Limits, Machine, Plain, Scope, SessionId, machines},
+    rsm::{
+        Applying, DatabaseError, Encoding, Format, Limits, Machine, Plain, Scope, SessionId,
+        machines,
+    },
 };
 #[cfg(feature = "io")]
 pub use recorder::Recorder;

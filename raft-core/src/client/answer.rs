@@ -1,12 +1,16 @@
 //! The requests that clients send to servers, and the answers that they get back.
 
-use alloc::{boxed::Box, vec::Vec};
+use alloc::{
+    boxed::Box,
+    string::{String, ToString},
+    vec::Vec,
+};
 use core::fmt;
 
 use crate::{
     ChangeError, ConfigAction, ConfigChange, Incarnation, LogIndex, NodeId, ProposeError,
     ReadError, ReadRequest, Readiness, Term,
-    rsm::{Fired, NotArmed, Response, WatchId, Write, WriteError},
+    rsm::{Fired, NotArmed, Refusal, Response, WatchId, Write, WriteError},
 };
 
 /// A request from a client to a server. `C` and `Q` are the state machine's command and query
@@ -115,10 +119,18 @@ pub enum Never {
     /// The leader is out of storage space, and the command does not free any. The command may be
     /// submitted again as a new request once there is space.
     OutOfSpace,
-    /// The leader cannot decode the command or query, for example because it runs older code.
+    /// The leader cannot decode the command or query, for example because it runs older code. This is
+    /// also reported when the client cannot decode the result of a query.
     Unreadable,
     /// The request is administrative, and the caller is not authorized for administration.
     Forbidden,
+    /// The state machine's code has returned an error for the query, or has panicked while it
+    /// examined, encoded or decoded the request. Contains a description.
+    MachineFailed(String),
+    /// The client's types would misread the server's, or the reverse. Contains the difference.
+    Incompatible(String),
+    /// The leader has the client's types, and yet cannot decode the command.
+    Malformed,
 }
 
 impl fmt::Display for Never {
@@ -147,12 +159,22 @@ impl fmt::Display for Never {
                  delete data or enlarge the disk, then submit the command again",
             ),
             Self::Unreadable => f.write_str(
-                "the leader cannot decode the request; check that it runs the same state machine \
-                 and has been upgraded, and check the serde attributes of the request",
+                "the leader cannot decode the request, or the client cannot decode the result; \
+                 check that both run the same state machine and have been upgraded, and check the \
+                 serde attributes. `serde_json::Value`, `tag` and `untagged` need `Encoding::Cbor`",
             ),
             Self::Forbidden => f.write_str(
                 "this certificate may not administer the cluster; use one that was issued for \
                  administration, such as admin.pem",
+            ),
+            Self::MachineFailed(why) => {
+                write!(f, "the state machine could not handle the request: {why}")
+            }
+            Self::Malformed => Refusal::Malformed.fmt(f),
+            Self::Incompatible(difference) => write!(
+                f,
+                "the client and the server have incompatible types: {difference}; check that both \
+                 use the same state machine"
             ),
         }
     }
@@ -205,6 +227,7 @@ impl<R, A> Answer<R, A> {
                 Self::Never(Never::Version { needs, version })
             }
             WriteError::VersionUnknown { .. } => Self::Busy,
+            WriteError::Panicked => Self::Never(Never::MachineFailed(error.to_string())),
             WriteError::Limits(_) => Self::Never(Never::Limits),
         }
     }

@@ -3,6 +3,7 @@
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
+    string::String,
     vec::Vec,
 };
 
@@ -13,6 +14,9 @@ use crate::{
     driver::{AnyTicket, Callers, End},
     rsm::{Event, Format, Machine, ProtocolHalf, Refusal, Replica, Response, WatchId, Write},
 };
+
+/// The most characters of a failed query's description that reach its caller.
+const FAILURE_CHARS_MAX: usize = 500;
 
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
 
@@ -120,7 +124,7 @@ impl<M: Format, C: Clone> Desk<M, C> {
             Request::Write(write)
                 if self.is_out_of_space
                     && is_leader(replica.node())
-                    && write.command().is_some_and(|command| !M::command_frees_space(command)) =>
+                    && write.command().is_some_and(|command| !frees_space(replica, command)) =>
             {
                 // During a transfer, send the client to the next leader, which may have space.
                 let refusal = replica.node().refusal();
@@ -252,6 +256,18 @@ impl<M: Format, C: Clone> Desk<M, C> {
                 }
                 None => return Some(Event::NotArmed { ticket, why }),
             },
+            Event::QueryFailed { ticket, failure } => match self.callers.take(ticket) {
+                Some((caller, expectation)) => {
+                    // The state machine has cancelled the watch, also if an earlier attempt had
+                    // registered it.
+                    if let Some(watch) = self.end_arming(&expectation) {
+                        self.watchers.remove(&watch);
+                    }
+                    let never = Never::MachineFailed(shorten(failure.0));
+                    self.answers.push_back((caller, Answer::Never(never)));
+                }
+                None => return Some(Event::QueryFailed { ticket, failure }),
+            },
             Event::Fired { watch, fired } => match self.watchers.remove(&watch) {
                 Some((caller, _)) => self.answers.push_back((caller, Answer::Fired(fired))),
                 None => return Some(Event::Fired { watch, fired }),
@@ -304,6 +320,18 @@ fn reject<M: Format>(
     }
 }
 
+/// Cuts the description of a failure, so that its response fits into any frame.
+fn shorten(mut description: String) -> String {
+    if let Some((end, _)) = description.char_indices().nth(FAILURE_CHARS_MAX) {
+        description.truncate(end);
+    }
+    description
+}
+
+fn frees_space<M: Format>(replica: &ProtocolHalf<M>, command: &M::Command) -> bool {
+    replica.boundary.call(|| M::command_frees_space(command)).unwrap_or(false)
+}
+
 fn is_leader(node: &Node) -> bool {
     node.role() == Role::Leader && node.halted().is_none()
 }
@@ -328,8 +356,6 @@ fn answer<R, A>(end: End, expectation: &Expectation) -> Answer<R, A> {
         {
             Answer::Busy
         }
-        // The query is at fault, so the client must keep sending its other requests here.
-        End::Unreadable(ReadFailure::Panicked) => Answer::Busy,
         End::Unreadable(ReadFailure::Halted) => Answer::OutOfService,
         End::Done(index) => Answer::Changed { index, already: false },
         End::Failed(OperationFailure::Superseded) => Answer::NotLeader(None),

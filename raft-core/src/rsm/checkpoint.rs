@@ -37,8 +37,15 @@ pub trait Database {
     /// Makes all changes and `checkpoint` durable, atomically.
     fn commit(&mut self, checkpoint: &[u8]) -> Result<(), HostFailure>;
 
-    /// Returns the first failure of any operation. All later operations fail too.
+    /// Returns the first failure of an operation that no entry has caused. All later operations fail
+    /// too.
     fn failure(&self) -> Option<HostFailure>;
+
+    /// Returns the failure of an operation for the current entry, after which the open transaction
+    /// must not be committed.
+    fn entry_failure(&self) -> Option<HostFailure> {
+        None
+    }
 }
 
 /// The result of a job for a [`Database`].

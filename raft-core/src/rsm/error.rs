@@ -40,6 +40,15 @@ pub enum Stop {
         /// The index of the entry.
         index: LogIndex,
     },
+    /// This code cannot decode a committed command, although the leader that proposed it could.
+    /// Start the node with code that can.
+    #[non_exhaustive]
+    Undecodable {
+        /// The index of the entry.
+        index: LogIndex,
+        /// The reason why decoding failed.
+        error: FormatError,
+    },
     /// A job for the state machine was lost or reordered. Restart the node.
     Gap {
         /// The index of the next entry to apply.
@@ -73,6 +82,12 @@ impl fmt::Display for Stop {
                 f,
                 "the state machine panicked at entry {index}; fix the bug, or skip the \
                  entry with `skip_entry`"
+            ),
+            Self::Undecodable { index, error } => write!(
+                f,
+                "this code cannot decode the command in entry {index}: {error}. The log is kept; \
+                 start this node with the release that wrote the command, or with one that can \
+                 decode it"
             ),
             Self::Gap { expected, found } => {
                 write!(
@@ -153,7 +168,12 @@ impl fmt::Display for ImageError {
                  only version {known}; upgrade this node"
             ),
             Self::State(error) => {
-                write!(f, "cannot decode the state machine's state in the snapshot: {error}")
+                write!(
+                    f,
+                    "cannot decode the state machine's state in the snapshot: {error}. If the \
+                     type of the state has changed, raise `Machine::VERSION` and implement \
+                     `from_older`"
+                )
             }
             Self::NotAskedFor => f.write_str(
                 "this snapshot was not requested; call `install` only after `Event::Load`",

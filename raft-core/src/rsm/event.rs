@@ -9,7 +9,7 @@ use super::{
     error::Stop,
     format::{Format, FormatError},
     image::Image,
-    machine::SessionId,
+    machine::{HostFailure, SessionId},
     ran::Ran,
     response::Response,
     watch::{Ended, Fired, NotArmed, WatchId},
@@ -87,6 +87,17 @@ pub enum Event<M: Format> {
     Load(Box<SnapshotMeta>),
     /// The state machine has stopped applying entries. Emitted once per stop.
     Stopped(Stop),
+    /// A query has returned an error or has panicked. `Output::ReadFailed` follows for its ticket.
+    #[non_exhaustive]
+    QueryFailed {
+        /// The request handle that `read` or `watch` returned for this read.
+        ticket: ReadTicket,
+        /// The error, or the message of the panic if it is known.
+        failure: HostFailure,
+    },
+    /// The command at this index cannot be decoded, and had no effect. An earlier release has
+    /// appended it without a check, and could not decode it either.
+    NeverReadable(LogIndex),
     /// The database of a state machine on disk has finished a job.
     #[doc(hidden)]
     Database(super::DatabaseEvent),
@@ -138,6 +149,8 @@ where
             Self::Save(save) => write!(f, "Save({})", save.meta.index()),
             Self::Unwritable(error) => write!(f, "Unwritable({error:?})"),
             Self::Load(meta) => write!(f, "Load({})", meta.index()),
+            Self::QueryFailed { ticket, failure } => write!(f, "QueryFailed({ticket}: {failure})"),
+            Self::NeverReadable(index) => write!(f, "NeverReadable({index})"),
             Self::Database(event) => event.fmt(f),
             Self::Stopped(stop) => write!(f, "Stopped({stop:?})"),
         }

@@ -39,7 +39,9 @@ pub trait Format: Machine + Sized {
     /// replica.
     ///
     /// # Errors
-    /// Returns a [`FormatError`] if the input is not a valid command. The entry then has no effect.
+    /// Returns a [`FormatError`] if the input is not a valid command. A leader then rejects the
+    /// command. A replica that finds it in its log stops with
+    /// [`Stop::Undecodable`](super::Stop::Undecodable).
     fn read_command(from: &mut Reader<'_>) -> Result<Self::Command, FormatError>;
 
     /// Appends the encoding of `reply` to `out`, so that it can be cached for a client that retries
@@ -57,6 +59,9 @@ pub trait Format: Machine + Sized {
 
     /// Captures the current state for a snapshot. Commands wait for this call, but not for the
     /// iteration over its result.
+    ///
+    /// The snapshot replaces the log, so [`Format::restore`] must be able to read it. The replica
+    /// cannot check that, because it has only one state machine.
     ///
     /// # Errors
     /// Returns a [`FormatError`] if the state cannot be serialized.
@@ -95,6 +100,70 @@ pub trait Format: Machine + Sized {
         self.restore(version, state.rest()?)
     }
 
+    /// Like [`Format::write_command`], in the encoding of application `version`.
+    #[doc(hidden)]
+    #[inline]
+    fn write_command_at(
+        _version: u32,
+        command: &Self::Command,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        Self::write_command(command, out)
+    }
+
+    /// Like [`Format::read_command`], in the encoding of application `version`.
+    #[doc(hidden)]
+    #[inline]
+    fn read_command_at(_version: u32, from: &mut Reader<'_>) -> Result<Self::Command, FormatError> {
+        Self::read_command(from)
+    }
+
+    /// Like [`Format::write_reply`], in the encoding of application `version`.
+    #[doc(hidden)]
+    #[inline]
+    fn write_reply_at(
+        _version: u32,
+        reply: &Self::Reply,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        Self::write_reply(reply, out)
+    }
+
+    /// Like [`Format::read_reply`], in the encoding of application `version`.
+    #[doc(hidden)]
+    #[inline]
+    fn read_reply_at(_version: u32, from: &mut Reader<'_>) -> Result<Self::Reply, FormatError> {
+        Self::read_reply(from)
+    }
+
+    /// Checks that the replicas can decode a command that was just encoded for `version`.
+    #[doc(hidden)]
+    #[inline]
+    fn check_command_at(version: u32, from: &mut Reader<'_>) -> Result<(), FormatError> {
+        Self::read_command_at(version, from).map(drop)
+    }
+
+    /// Returns whether the code that proposed `command` may have failed to decode it too. This is
+    /// asked about an undecodable command that an earlier release has appended without a check.
+    #[doc(hidden)]
+    fn was_never_readable(_command: &[u8]) -> bool {
+        true
+    }
+
+    /// Returns the shape of the commands, if serde encodes them in the log.
+    #[cfg(feature = "postcard")]
+    #[doc(hidden)]
+    fn command_shape() -> Option<super::shape::Shape> {
+        None
+    }
+
+    /// Returns the shape of the state, if serde encodes it.
+    #[cfg(feature = "postcard")]
+    #[doc(hidden)]
+    fn state_shape() -> Option<super::shape::Shape> {
+        None
+    }
+
     /// Returns the database of a state machine on disk.
     #[doc(hidden)]
     fn on_disk_database(&mut self) -> Option<&mut dyn Database> {
@@ -118,6 +187,14 @@ pub enum FormatError {
     Unsupported,
     /// The snapshot data that the state is read from is corrupt or truncated.
     Corrupt,
+    /// The value was encoded, but its encoding does not decode to the same value.
+    Unreadable,
+    /// The bytes do not fit the type. For example, a field is missing or a variant is unknown.
+    OtherTypes,
+    /// The bytes have a field that the type would drop.
+    UnknownField,
+    /// The type expects CBOR, but the bytes have another encoding.
+    NotCbor,
 }
 
 impl From<CursorError> for FormatError {
@@ -134,6 +211,22 @@ impl fmt::Display for FormatError {
             Self::Unsupported => f.write_str(
                 "the format cannot represent this value; check its nesting depth and its \
                  serde attributes",
+            ),
+            Self::Unreadable => f.write_str(
+                "the value cannot be read back from its encoding; check its serde attributes. \
+                 Postcard does not support `serde_json::Value`, `tag`, `untagged` or \
+                 `skip_serializing_if`, which need `Encoding::Cbor`",
+            ),
+            Self::OtherTypes => f.write_str(
+                "the bytes were written for other types: a field is missing or has another type, \
+                 or a variant is unknown",
+            ),
+            Self::UnknownField => {
+                f.write_str("the bytes have a field that these types do not know and would drop")
+            }
+            Self::NotCbor => f.write_str(
+                "the bytes are not CBOR; a group that has used postcard needs `Encoding::CborSince` \
+                 with a new application version",
             ),
         }
     }
@@ -155,6 +248,7 @@ macro_rules! wrapped {
         type Answer = M::Answer;
 
         const VERSION: u32 = M::VERSION;
+        const ENCODING: $crate::rsm::Encoding = M::ENCODING;
 
         fn apply(&mut self, at: &Applying, command: Self::Command) -> Self::Reply {
             self.0.apply(at, command)
@@ -238,19 +332,29 @@ where
     }
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
-        Ok(core::iter::once(self.0.to_bytes().into()))
+        let state = Bytes::from(self.0.to_bytes());
+        Reader::copying(&state).last::<M>().map_err(|_| FormatError::Unreadable)?;
+        Ok(core::iter::once(state))
     }
 
     fn capture_as(&self, version: u32) -> Option<Self::Capture> {
-        Some(core::iter::once(self.0.to_older(version)?.into()))
+        let state = Bytes::from(self.0.to_older(version)?);
+        // This code must be able to start from the snapshot too.
+        decode_plain::<M>(version, &state).ok()?;
+        Some(core::iter::once(state))
     }
 
     fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError> {
-        let older = (version < M::VERSION).then(|| M::from_older(version, &state));
-        self.0 = match older.flatten() {
-            Some(machine) => machine,
-            None => Reader::copying(&state).last()?,
-        };
+        self.0 = decode_plain(version, &state)?;
         Ok(())
     }
+}
+
+fn decode_plain<M: Machine + Codec>(version: u32, state: &Bytes) -> Result<M, CursorError> {
+    convert(version, state).map_or_else(|| Reader::copying(state).last(), Ok)
+}
+
+/// Returns the state that the application's own code makes of an older version's snapshot.
+pub(super) fn convert<M: Machine>(version: u32, state: &[u8]) -> Option<M> {
+    if version < M::VERSION { M::from_older(version, state) } else { None }
 }

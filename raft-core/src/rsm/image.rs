@@ -208,6 +208,15 @@ impl Codec for Preamble {
     }
 }
 
+/// How a state was read from a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Provenance {
+    /// The application version in whose format the state was serialized.
+    pub written_by: u32,
+    /// Whether [`Machine::from_older`](super::Machine::from_older) has read a serde state.
+    pub is_converted: bool,
+}
+
 /// Snapshot data to load, and its expected size in bytes.
 pub(super) struct Incoming<I>(pub(super) I, pub(super) u64);
 
@@ -268,6 +277,8 @@ impl<M: Format> State<M> {
             return Err(ImageError::Damaged);
         }
         self.is_torn = false;
+        self.provenance =
+            Some(Provenance { written_by: head.written_by, is_converted: from.is_converted });
         (self.index, self.clock, self.version) = (head.index, head.clock, head.version);
         (self.limits, self.sessions) = (head.limits, sessions);
         self.addresses = Arc::new(extension.addresses);

@@ -5,7 +5,10 @@ use core::{cell::RefCell, fmt};
 
 use bytes::Bytes;
 
-use super::watch::{Cause, Scope};
+use super::{
+    encoding::Encoding,
+    watch::{Cause, Scope},
+};
 use crate::types::{LogIndex, Term};
 
 /// A deterministic state machine. Every replica applies the same commands to it in the same order.
@@ -57,6 +60,13 @@ pub trait Machine {
     /// [`Replica::raise_version`]: super::Replica::raise_version
     const VERSION: u32 = 1;
 
+    /// How serde encodes this state machine's types. Choose [`Encoding::Cbor`] for a new program.
+    ///
+    /// The default is [`Encoding::Postcard`]. A group that has data can change it only to
+    /// [`Encoding::CborSince`]. If the state machine implements [`Format`](super::Format) itself, this
+    /// applies only to the requests and results on the network.
+    const ENCODING: Encoding = Encoding::Postcard;
+
     /// Executes a committed command and returns its result. Every replica must compute the same
     /// state and reply.
     fn apply(&mut self, at: &Applying, command: Self::Command) -> Self::Reply;
@@ -89,7 +99,8 @@ pub trait Machine {
     /// `query`.
     ///
     /// # Errors
-    /// Return a [`HostFailure`] in the same cases as from [`Machine::try_apply`].
+    /// Return a [`HostFailure`] if the query cannot be evaluated. The read fails with it, and the
+    /// state machine continues.
     fn try_query(&self, query: Self::Query) -> Result<Self::Answer, HostFailure> {
         Ok(self.query(query))
     }

@@ -4,6 +4,7 @@
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, VecDeque},
+    format,
     string::String,
     sync::Arc,
 };
@@ -15,8 +16,8 @@ use super::{
     error::{ImageError, Stop},
     event::{Event, Save},
     event_queue::EventQueue,
-    format::Format,
-    image::{Image, Incoming},
+    format::{Format, FormatError},
+    image::{Image, Incoming, Provenance},
     machine::{Applying, HostFailure},
     ran::UnreportedCommands,
     response::Response,
@@ -105,8 +106,7 @@ enum Call {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Report {
     pub(super) applied: LogIndex,
-    /// The index at which the state machine has stopped, and whether it panicked, which suggests
-    /// that the entry is at fault.
+    /// The index at which the state machine has stopped, and whether the entry may be at fault.
     pub(super) failed: Option<(LogIndex, bool)>,
     pub(super) version: u32,
     /// The replicated time of the last applied entry.
@@ -128,7 +128,7 @@ pub struct Report {
 ///
 /// If the state machine panics, the caller may catch the panic and keep using this value. After a
 /// panic in a command, the state machine is not called again until a snapshot replaces it. A panic
-/// in a query produces `Output::ReadFailed`, and a snapshot that panicked is retried.
+/// or an error in a query produces `Output::ReadFailed`, and a snapshot that panicked is retried.
 pub struct MachineHalf<M: Format> {
     state: State<M>,
     machine_id: u64,
@@ -153,6 +153,8 @@ pub struct MachineHalf<M: Format> {
     has_changed: bool,
     /// A failed snapshot request that has not been reported yet.
     lost: Option<SnapshotId>,
+    /// Whether a [`HostFailure`] may have been caused by its entry.
+    suspects_entries: bool,
 }
 
 impl<M: Format> MachineHalf<M> {
@@ -175,6 +177,7 @@ impl<M: Format> MachineHalf<M> {
             reported: None,
             has_changed: true,
             lost: None,
+            suspects_entries: false,
         }
     }
 
@@ -203,7 +206,11 @@ impl<M: Format> MachineHalf<M> {
             return None;
         }
         let State { index, version, clock, .. } = &self.state;
-        let poison = matches!(self.stopped, Some(Stop::Panicked { .. }));
+        let poison = match self.stopped {
+            Some(Stop::Panicked { .. } | Stop::Undecodable { .. }) => true,
+            Some(Stop::Host { .. }) => self.suspects_entries,
+            _ => false,
+        };
         let report = Report {
             applied: *index,
             failed: self.stopped.as_ref().map(|_| (index.next(), poison)),
@@ -298,9 +305,9 @@ impl<M: Format> MachineHalf<M> {
     /// bytes, provided that the state machine serializes deterministically.
     ///
     /// # Errors
-    /// Returns a [`FormatError`](super::FormatError) if the state cannot be serialized, or if a
+    /// Returns a [`FormatError`] if the state cannot be serialized, or if a
     /// failed install has left it incomplete.
-    pub fn image(&self) -> Result<Image<M>, super::FormatError> {
+    pub fn image(&self) -> Result<Image<M>, FormatError> {
         Image::of(&self.state, self.machine_id)
     }
 
@@ -315,6 +322,29 @@ impl<M: Format> MachineHalf<M> {
     #[must_use]
     pub const fn stopped(&self) -> Option<&Stop> {
         self.stopped.as_ref()
+    }
+
+    /// Treats a [`HostFailure`] of an entry like a panic. The node then stays eligible to lead, so
+    /// that the entry can be skipped even if it has failed on every replica.
+    #[doc(hidden)]
+    pub const fn suspect_entries(&mut self) {
+        self.suspects_entries = true;
+    }
+
+    /// Recovers from a panic that the caller has caught, and passes its message to the query that
+    /// has caused it, if any.
+    #[doc(hidden)]
+    pub fn on_panic(&mut self, message: &str) {
+        if let Some(call) = self.active_call.take() {
+            self.panicked(call, &format!("it panicked: {message}"));
+        }
+    }
+
+    /// Returns how the latest snapshot was loaded, if there has been one.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn provenance(&self) -> Option<Provenance> {
+        self.state.provenance
     }
 
     /// Returns the failure of the state machine's database. Discard all events after a failure.
@@ -398,14 +428,23 @@ impl<M: Format> MachineHalf<M> {
                     Event::Answered { ticket, index: self.state.index, level, staleness_ns, answer }
                 }
                 Err(failure) => {
-                    watch.into_iter().for_each(|watch| _ = self.watches.cancel(watch.id()));
-                    self.stop_after_failure(failure);
-                    Event::Output(Output::ReadFailed { ticket, reason: ReadFailure::Halted })
+                    self.active_call = None;
+                    return self.fail_query(ticket, watch.map(WatchRequest::id), failure);
                 }
             },
         };
         self.active_call = None;
         self.events.push_back(event);
+    }
+
+    #[cold]
+    fn fail_query(&mut self, ticket: ReadTicket, watch: Option<WatchId>, failure: HostFailure) {
+        if let Some(watch) = watch {
+            self.watches.cancel(watch);
+        }
+        let reason = ReadFailure::Panicked;
+        self.events.push_back(Event::QueryFailed { ticket, failure });
+        self.events.push_back(Event::Output(Output::ReadFailed { ticket, reason }));
     }
 
     /// Registers a watch at the same index at which its query is evaluated, so that no change is
@@ -518,6 +557,9 @@ impl<M: Format> MachineHalf<M> {
                     if self.state.effects.any() {
                         self.notify_watchers(index);
                     }
+                    if core::mem::take(&mut self.state.effects.is_undecodable) {
+                        self.events.push_back(Event::NeverReadable(index));
+                    }
                     if let Some(unreported) = &mut self.unreported
                         && let Some(Response::Reply(reply)) = &response
                     {
@@ -547,13 +589,13 @@ impl<M: Format> MachineHalf<M> {
 
     fn recover(&mut self) {
         if let Some(call) = self.active_call.take() {
-            self.panicked(call);
+            self.panicked(call, "it panicked");
         }
     }
 
-    /// Cleans up after `call` panicked.
+    /// Cleans up after `call` panicked. `description` is for the caller of a query.
     #[cold]
-    fn panicked(&mut self, call: Call) {
+    fn panicked(&mut self, call: Call, description: &str) {
         self.has_changed = true;
         match call {
             Call::Apply(index) => {
@@ -562,11 +604,12 @@ impl<M: Format> MachineHalf<M> {
                 self.stop(Stop::Panicked { index });
             }
             Call::Answer(ticket, watch) => {
-                watch.into_iter().for_each(|watch| _ = self.watches.cancel(watch));
-                let reason = ReadFailure::Panicked;
-                self.events.push_back(Event::Output(Output::ReadFailed { ticket, reason }));
+                self.fail_query(ticket, watch, HostFailure(description.into()));
             }
-            Call::Capture(id) => self.lost = Some(id),
+            Call::Capture(id) => {
+                self.lost = Some(id);
+                self.events.push_back(Event::Unwritable(FormatError::Unsupported));
+            }
         }
         self.run_queued();
     }

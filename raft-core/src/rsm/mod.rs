@@ -86,8 +86,10 @@
 //! [`Machine::needs`] returns a higher one are rejected. A node whose code is older than the
 //! group's version stops its state machine with [`Stop::NewerVersion`].
 
+mod boundary;
 mod checkpoint;
 mod codec;
+mod encoding;
 mod error;
 mod event;
 mod event_queue;
@@ -112,6 +114,8 @@ mod response;
 #[cfg(feature = "postcard")]
 mod serde;
 mod sessions;
+#[cfg(feature = "postcard")]
+mod shape;
 mod state;
 mod timer;
 #[cfg(feature = "postcard")]
@@ -121,16 +125,23 @@ mod write;
 
 #[cfg(feature = "postcard")]
 pub use self::serde::{Serde, serde_format};
+#[doc(hidden)]
+pub use boundary::Boundary;
 pub(crate) use checkpoint::{Checkpoint, Owner};
 pub use checkpoint::{Database, DatabaseError, DatabaseEvent};
 pub use codec::{Codec, Reader};
+pub use encoding::Encoding;
 pub use error::{ImageError, StartError, Stop};
 pub use event::{Event, Save};
 pub use format::{Format, FormatError, Plain};
 pub use image::Image;
+#[doc(hidden)]
+pub use image::Provenance;
 pub use limits::{Limits, LimitsError};
 pub use machine::{Applying, HostFailure, Machine, SessionId};
 pub use machine_half::{Job, MachineHalf, Report};
+#[doc(hidden)]
+pub use offline::{LogSurvey, try_load};
 pub use offline::{Renumbering, Replay, first_undecodable};
 pub use pages::Pages;
 pub use pieces::Pieces;

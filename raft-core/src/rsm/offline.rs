@@ -7,16 +7,16 @@ use bytes::Bytes;
 
 use super::{
     codec::{Codec, Reader},
+    encoding::Encoding,
     error::{ImageError, Stop},
     format::{Format, FormatError},
-    image::{Image, Incoming, Preamble},
+    image::{Image, Incoming, Preamble, Provenance},
     pieces::SUM_BYTES,
-    response::Refusal,
     state::State,
-    write::{Record, Write},
+    write::{EncodedCommand, NotDecoded, Record, Write},
 };
 use crate::{
-    Boot, Entries, EntryKind, LogIndex, Settings, SnapshotMeta,
+    Boot, Entries, Entry, EntryKind, LogIndex, Settings, SnapshotMeta,
     chunk::SnapshotDigest,
     log::{EntryRef, skips::decode_skip},
 };
@@ -59,6 +59,13 @@ impl<M: Format> Replay<M> {
         self.meta.index()
     }
 
+    /// Returns how the snapshot was loaded, if it had data.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn provenance(&self) -> Option<Provenance> {
+        self.state.provenance
+    }
+
     /// Applies `entries`, which must follow the last applied entry.
     ///
     /// # Errors
@@ -93,23 +100,84 @@ impl<M: Format> Replay<M> {
 /// Returns the index of the first command in `log` that `M` cannot decode, and that the group has
 /// not decided to skip. Such a command suggests that another state machine has written the log.
 pub fn first_undecodable<M: Format>(log: impl IntoIterator<Item = Entries>) -> Option<LogIndex> {
-    let is_undecodable = |payload: &Bytes| match Record::read(payload) {
-        Ok(Record::Write(Write::Run(command) | Write::InSession { command, .. })) => {
-            matches!(command.decode::<M>(M::VERSION), Err(Refusal::Malformed))
-        }
-        _ => false,
-    };
-    let (mut undecodable, mut skipped) = (Vec::new(), Vec::new());
-    for entries in log {
-        for EntryRef { position, entry } in entries.iter() {
-            if entry.kind == EntryKind::SKIP {
-                skipped.extend(decode_skip(entry.payload.clone()).map(|(index, _)| index));
-            } else if entry.kind == EntryKind::COMMAND && is_undecodable(&entry.payload) {
-                undecodable.push(position.index);
+    LogSurvey::of::<M>(log).first_undecodable
+}
+
+/// The commands in a log, as one state machine sees them. Those that the group skips are left out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogSurvey {
+    /// The first command that serde would read as postcard.
+    pub first_in_postcard: Option<LogIndex>,
+    /// The first command that the state machine cannot decode.
+    pub first_undecodable: Option<LogIndex>,
+    /// The first undecodable command at which the state machine would stop.
+    pub first_of_other_code: Option<LogIndex>,
+}
+
+impl LogSurvey {
+    /// Decodes all commands in `log` as `M` does.
+    pub fn of<M: Format>(log: impl IntoIterator<Item = Entries>) -> Self {
+        let mut in_postcard = Vec::new();
+        let mut undecodable = Vec::new();
+        let mut of_other_code = Vec::new();
+        let mut skipped = Vec::new();
+
+        for entries in log {
+            for EntryRef { position, entry } in entries.iter() {
+                if entry.kind == EntryKind::SKIP {
+                    skipped.extend(decode_skip(entry.payload.clone()).map(|(index, _)| index));
+                }
+                let Some(command) = command_of(entry) else { continue };
+                let is_postcard = M::ENCODING.at(command.needs) == Encoding::Postcard;
+
+                match command.decode::<M>(M::VERSION) {
+                    Ok(_) => {}
+                    Err(NotDecoded::Refused(_)) => continue,
+                    Err(NotDecoded::NeverReadable) => undecodable.push(position.index),
+                    Err(NotDecoded::OtherCode(_)) => {
+                        undecodable.push(position.index);
+                        of_other_code.push(position.index);
+                    }
+                }
+                if is_postcard {
+                    in_postcard.push(position.index);
+                }
             }
         }
+
+        let first = |indexes: Vec<LogIndex>| indexes.into_iter().find(|it| !skipped.contains(it));
+        Self {
+            first_in_postcard: first(in_postcard),
+            first_undecodable: first(undecodable),
+            first_of_other_code: first(of_other_code),
+        }
     }
-    undecodable.into_iter().find(|index| !skipped.contains(index))
+}
+
+fn command_of(entry: &Entry) -> Option<EncodedCommand<'_>> {
+    if entry.kind != EntryKind::COMMAND {
+        return None;
+    }
+    match Record::read(&entry.payload) {
+        Ok(Record::Write(Write::Run(command) | Write::InSession { command, .. })) => Some(command),
+        _ => None,
+    }
+}
+
+/// Loads the snapshot data of `meta` into `machine`, as a replica would.
+///
+/// # Errors
+/// Returns an [`ImageError`] if a replica could not start from `pieces`.
+pub fn try_load<M: Format>(
+    machine: M,
+    meta: &SnapshotMeta,
+    pieces: impl IntoIterator<Item = Bytes>,
+) -> Result<(), ImageError> {
+    let mut state = State::new(machine);
+    if meta.size_bytes > 0 {
+        state.load(Incoming(pieces.into_iter(), meta.size_bytes), meta.machine_id, meta)?;
+    }
+    Ok(())
 }
 
 /// Converts snapshot data so that it belongs to another log index, without decoding the state.

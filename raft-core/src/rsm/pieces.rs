@@ -23,6 +23,9 @@ pub struct Pieces<'a> {
     /// The bytes that have arrived and are not consumed yet.
     buffer: Bytes,
     source: Source<'a>,
+    /// Whether the state was given to [`Machine::from_older`](super::Machine::from_older), which
+    /// has read it.
+    pub(super) is_converted: bool,
 }
 
 enum Source<'a> {
@@ -77,7 +80,7 @@ impl<'a> Pieces<'a> {
             Some(left) => Source::Open { pieces, left, digest: SnapshotDigest::new() },
             None => Source::Corrupt,
         };
-        Self { buffer: Bytes::new(), source }
+        Self { buffer: Bytes::new(), source, is_converted: false }
     }
 
     /// Returns the next piece, which is never empty, or `None` at the end of the state.
@@ -161,7 +164,7 @@ impl<'a> Pieces<'a> {
 
 impl From<Bytes> for Pieces<'_> {
     fn from(state: Bytes) -> Self {
-        Self { buffer: state, source: Source::Verified }
+        Self { buffer: state, source: Source::Verified, is_converted: false }
     }
 }
 

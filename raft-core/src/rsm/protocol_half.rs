@@ -10,7 +10,8 @@ use core::fmt;
 use bytes::Bytes;
 
 use super::{
-    codec::Codec,
+    boundary::Boundary,
+    codec::{Codec, Reader},
     format::{Format, FormatError},
     limits::LimitsError,
     machine::SessionId,
@@ -18,7 +19,7 @@ use super::{
     recorded_node::RecordedNode,
     state::FIRST_VERSION,
     watch::WatchId,
-    write::{ADDRESSES_BYTES_MAX, Write, clock_entry, tombstone},
+    write::{ADDRESSES_BYTES_MAX, Write, clock_entry, marker_at, tombstone},
 };
 use crate::{
     Accepted, Bootstrap, BootstrapError, Change, ChangeError, ConfigChange, Input, Instant,
@@ -64,6 +65,8 @@ pub enum WriteError {
     },
     /// The new session limits are invalid.
     Limits(LimitsError),
+    /// The state machine's code has panicked while it examined or encoded the command.
+    Panicked,
 }
 
 impl From<ProposeError> for WriteError {
@@ -90,6 +93,7 @@ impl fmt::Display for WriteError {
                  know the cluster's version yet; retry shortly"
             ),
             Self::Limits(error) => error.fmt(f),
+            Self::Panicked => f.write_str("it panicked while it examined or encoded the command"),
         }
     }
 }
@@ -132,6 +136,7 @@ pub struct ProtocolHalf<M: Format> {
     now: Instant,
     /// A reusable encoding buffer, so that each payload needs one allocation of the exact size.
     scratch: Vec<u8>,
+    pub(crate) boundary: Boundary,
 }
 
 impl<M: Format> ProtocolHalf<M> {
@@ -154,6 +159,7 @@ impl<M: Format> ProtocolHalf<M> {
             saved_can_lead: None,
             now,
             scratch: Vec::new(),
+            boundary: Boundary::OPEN,
         }
     }
 
@@ -161,6 +167,12 @@ impl<M: Format> ProtocolHalf<M> {
     #[must_use]
     pub const fn node(&self) -> &Node {
         self.node.node()
+    }
+
+    /// Makes all calls into the application's code pass through `boundary`.
+    #[doc(hidden)]
+    pub const fn set_boundary(&mut self, boundary: Boundary) {
+        self.boundary = boundary;
     }
 
     /// Starts or stops recording the node's steps and polls for replay.
@@ -464,14 +476,31 @@ impl<M: Format> ProtocolHalf<M> {
             }
             _ => {}
         }
-        match write.command().map(M::needs) {
-            Some(needs) if needs > self.version => Err(self.version_error(needs, self.version)),
-            _ => {
-                self.scratch.clear();
-                write.encode::<M>(&mut self.scratch).map_err(WriteError::Format)?;
-                Ok(SmallPayload::payload(&mut self.scratch))
-            }
+        self.scratch.clear();
+        write.encode_head(marker_at::<M>(self.version), &mut self.scratch);
+        let Some(command) = write.command() else {
+            return Ok(SmallPayload::payload(&mut self.scratch));
+        };
+
+        let boundary = self.boundary;
+        let payload = boundary.call(|| self.encode_command(command)).ok_or(WriteError::Panicked)?;
+        Ok(payload?.unwrap_or_else(|| write.undecodable()))
+    }
+
+    /// Completes the payload in `scratch`. Returns `None` if the replicas could not decode it.
+    fn encode_command(&mut self, command: &M::Command) -> Result<Option<Bytes>, WriteError> {
+        let needs = M::needs(command);
+        if needs > self.version {
+            return Err(self.version_error(needs, self.version));
         }
+
+        let start = self.scratch.len();
+        M::write_command_at(self.version, command, &mut self.scratch)
+            .map_err(WriteError::Format)?;
+        let payload = SmallPayload::payload(&mut self.scratch);
+
+        let check = M::check_command_at(self.version, &mut Reader::copying_from(&payload, start));
+        Ok(check.is_ok().then_some(payload))
     }
 
     /// Returns the error for an unsupported version. It is definite only on a leader that has

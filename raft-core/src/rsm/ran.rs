@@ -82,14 +82,14 @@ impl UnreportedCommands {
     pub(super) fn next<M: Format>(&mut self, term: Term) -> Option<Ran<M>> {
         loop {
             let AppliedCommand { index, payload, reply } = self.commands.pop_front()?;
-            let (session, mut command) = match Record::read(&payload) {
+            let (session, command) = match Record::read(&payload) {
                 Ok(Record::Write(Write::Run(command))) => (None, command),
                 Ok(Record::Write(Write::InSession { session, command, .. })) => {
                     (Some(session), command)
                 }
                 _ => continue,
             };
-            if let Ok(command) = M::read_command(&mut command.from)
+            if let Ok(command) = command.decode::<M>(M::VERSION)
                 && let Ok(reply) = M::read_reply(&mut Reader::new(&reply))
             {
                 return Some(Ran { term, index, session, command, reply });

@@ -8,6 +8,7 @@ use super::{
     codec::{Codec, Reader, codec},
     format::Format,
     response::{Refusal, Response},
+    state::FIRST_VERSION,
 };
 use crate::{snapshot::chunk::SnapshotDigest, wire::CursorError};
 
@@ -27,6 +28,8 @@ pub(super) enum CachedReply {
     Malformed,
     /// The command needed a higher application version than the group's.
     NeedsVersion { needs: u32, version: u32 },
+    /// Like `Reply`, but in the encoding to which the group has moved.
+    MovedReply(u64),
 }
 
 codec!(enum CachedReply {
@@ -35,6 +38,7 @@ codec!(enum CachedReply {
     2 Skipped {},
     3 Malformed {},
     4 NeedsVersion { needs, version },
+    5 MovedReply(len),
 });
 
 impl CachedReply {
@@ -49,7 +53,7 @@ impl CachedReply {
 
     #[inline]
     fn len(self) -> usize {
-        let Self::Reply(len) = self else { return 0 };
+        let (Self::Reply(len) | Self::MovedReply(len)) = self else { return 0 };
         usize::try_from(len).unwrap_or(usize::MAX)
     }
 }
@@ -125,11 +129,13 @@ impl Replies {
             return None;
         }
         let (cached, bytes) = self.get(serial)?;
+        let decode = |version| {
+            M::read_reply_at(version, &mut Reader::new(&Bytes::copy_from_slice(bytes)))
+                .map_or(Response::ReplyLost { digest: 0 }, Response::Replayed)
+        };
         Some(match cached {
-            CachedReply::Reply(_) => {
-                M::read_reply(&mut Reader::new(&Bytes::copy_from_slice(bytes)))
-                    .map_or(Response::ReplyLost { digest: 0 }, Response::Replayed)
-            }
+            CachedReply::Reply(_) => decode(FIRST_VERSION),
+            CachedReply::MovedReply(_) => decode(M::VERSION),
             CachedReply::Lost(digest) => Response::ReplyLost { digest },
             CachedReply::Skipped => Response::Skipped,
             CachedReply::Malformed => Response::Refused(Refusal::Malformed),
@@ -140,25 +146,28 @@ impl Replies {
     }
 
     /// Caches the reply to a new write, or only its digest if the session's replies would exceed
-    /// `bytes_max`. `scratch` is a reusable buffer.
+    /// `bytes_max`. `version` is the group's application version, and `scratch` is a reusable buffer.
     #[inline(always)]
     pub(super) fn insert_reply<M: Format>(
         &mut self,
         serial: u64,
         reply: &M::Reply,
+        version: u32,
         bytes_max: u64,
         scratch: &mut Vec<u8>,
     ) {
         let used = self.bytes.len().saturating_sub(self.start);
-        if M::write_reply(reply, scratch).is_err() {
+        let has_moved = M::ENCODING.has_moved_at(version);
+        let cached = if has_moved { CachedReply::MovedReply } else { CachedReply::Reply };
+        if M::write_reply_at(version, reply, scratch).is_err() {
             self.insert(serial, CachedReply::Lost(0), &[]);
         } else if used.saturating_add(scratch.len()) as u64 > bytes_max {
             self.insert(serial, CachedReply::Lost(SnapshotDigest::of(scratch)), &[]);
         } else if self.is_newest(serial) {
             self.bytes.extend_from_slice(scratch);
-            self.cached.push_back((serial, CachedReply::Reply(scratch.len() as u64)));
+            self.cached.push_back((serial, cached(scratch.len() as u64)));
         } else {
-            self.insert(serial, CachedReply::Reply(scratch.len() as u64), scratch);
+            self.insert(serial, cached(scratch.len() as u64), scratch);
         }
         scratch.clear();
         scratch.shrink_to(IDLE_BYTES_MAX);

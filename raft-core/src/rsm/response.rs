@@ -74,7 +74,7 @@ pub enum Refusal {
     },
     /// [`Limits::sessions_max`](super::Limits::sessions_max) sessions are already open.
     TooManySessions,
-    /// The entry could not be decoded as a command of this state machine.
+    /// The state machine cannot decode the command from its own encoding.
     Malformed,
     /// The command needs a higher application version than the group's.
     NeedsVersion {
@@ -123,7 +123,11 @@ impl fmt::Display for Refusal {
             Self::TooManySessions => f.write_str(
                 "too many sessions are open; close some, or raise `Limits::sessions_max`",
             ),
-            Self::Malformed => f.write_str("the state machine cannot decode the command"),
+            Self::Malformed => f.write_str(
+                "the state machine cannot decode the command; check its serde attributes. Postcard \
+                 does not support `serde_json::Value`, `tag`, `untagged` or `skip_serializing_if`, \
+                 which need `Encoding::Cbor`",
+            ),
             Self::NeedsVersion { needs: u32::MAX, .. } => {
                 f.write_str("the leader rejected an earlier copy of this command")
             }

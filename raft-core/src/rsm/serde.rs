@@ -1,41 +1,30 @@
-//! Serialization of state machines with serde, in the `postcard` format.
+//! Serialization of state machines with serde.
 
 use alloc::vec::Vec;
-use core::iter::Once;
+use core::iter::{Once, once};
 
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     codec::Reader,
-    format::{Format, FormatError, wrapped},
+    format::{Format, FormatError, convert, wrapped},
     machine::{Applying, HostFailure, Machine, SessionId},
-    nesting::{self, COMMAND_DEPTH_MAX, LOGGED_DEPTH_MAX, STATE_DEPTH_MAX},
+    pieces::Pieces,
+    shape::Shape,
     watch::Scope,
 };
-use crate::wire::CursorError;
 
 /// Wraps a state machine whose command, reply and state implement `Serialize` and `Deserialize`,
-/// and encodes them with postcard.
+/// and encodes them as its [`Machine::ENCODING`] specifies.
 ///
-/// The encoding stores values in order, without field names. You may therefore add variants at the
-/// end of an enum, but any other change requires a new [`Machine::VERSION`]. These serde attributes
-/// are not supported:
-///
-/// | attribute | what happens |
-/// |---|---|
-/// | `flatten` | encoding fails |
-/// | `untagged`, and `tag` with or without `content` | decoding fails |
-/// | `skip_serializing_if`, `skip_serializing` without `skip_deserializing` | **decoded incorrectly**, or decoding fails |
-/// | `skip` on a variant that is not the last | **decoded incorrectly**, because later variants shift |
-/// | `default` on a field that is missing | decoding fails |
+/// A command enters the log, and a snapshot replaces the log, only if it can be decoded again. Taking
+/// a snapshot therefore needs memory for a second copy of the state. Implement [`Format`] for a state
+/// that is too large for that.
 ///
 /// Nesting is limited, so that a recursive type cannot overflow the stack. Each enum, `Some`,
 /// sequence and map counts as one level. A command with more than 256 levels is rejected before it
 /// enters the log, and a state with more than 4,096 levels cannot be written to a snapshot.
-///
-/// Do not use hash maps in the state. Their iteration order differs between nodes, so equal states
-/// would produce different snapshots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Serde<M>(pub M);
 
@@ -43,39 +32,81 @@ impl<M: Machine> Machine for Serde<M> {
     wrapped!();
 }
 
-fn write(value: &impl Serialize, out: &mut Vec<u8>, levels: u32) -> Result<(), FormatError> {
-    let whole = nesting::to_extend(value, core::mem::take(out), levels);
-    *out = whole.map_err(|_| FormatError::Unsupported)?;
-    Ok(())
-}
-
-fn read<T: DeserializeOwned>(bytes: &[u8], levels: u32) -> Result<T, FormatError> {
-    match nesting::take_from_bytes(bytes, levels) {
-        Ok((value, [])) => Ok(value),
-        Ok(_) => Err(CursorError::Trailing.into()),
-        Err(postcard::Error::DeserializeUnexpectedEnd) => Err(CursorError::Short.into()),
-        Err(postcard::Error::WontImplement) => Err(FormatError::Unsupported),
-        Err(_) => Err(CursorError::Value.into()),
-    }
-}
-
-/// The encoding of commands and replies that [`Serde`] uses. It is public only for `raft-runtime`.
+/// The encoding of commands and replies that [`Serde`] uses. It is public only for `raft-runtime`
+/// and `raft-sim`.
 #[doc(hidden)]
 pub mod serde_format {
-    pub use super::super::value_digest::{is_unordered_collection, value_digest};
-    use super::*;
+    pub use super::super::{
+        encoding::{Role, was_never_readable},
+        shape::Shape,
+        value_digest::{is_unordered_collection, value_digest},
+    };
+    pub use crate::serde_messages as messages;
+}
 
-    pub fn write_command(command: &impl Serialize, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        write(command, out, COMMAND_DEPTH_MAX)
-    }
+/// Implements the methods of [`Format`] for commands and replies, with serde in the state machine's
+/// [`Machine::ENCODING`]. `FormatError`, `Reader` and `serde_format` must be in scope.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! serde_messages {
+    () => {
+        fn write_command(command: &Self::Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
+            Self::write_command_at(Self::VERSION, command, out)
+        }
 
-    pub fn write_reply(reply: &impl Serialize, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        write(reply, out, LOGGED_DEPTH_MAX)
-    }
+        fn read_command(from: &mut Reader<'_>) -> Result<Self::Command, FormatError> {
+            Self::read_command_at(Self::VERSION, from)
+        }
 
-    pub fn read_logged<T: DeserializeOwned>(from: &Reader<'_>) -> Result<T, FormatError> {
-        read(from.as_slice(), LOGGED_DEPTH_MAX)
-    }
+        fn write_reply(reply: &Self::Reply, out: &mut Vec<u8>) -> Result<(), FormatError> {
+            Self::write_reply_at(Self::VERSION, reply, out)
+        }
+
+        fn read_reply(from: &mut Reader<'_>) -> Result<Self::Reply, FormatError> {
+            Self::read_reply_at(Self::VERSION, from)
+        }
+
+        fn write_command_at(
+            version: u32,
+            command: &Self::Command,
+            out: &mut Vec<u8>,
+        ) -> Result<(), FormatError> {
+            Self::ENCODING.at(version).write(serde_format::Role::Proposal, command, out)
+        }
+
+        fn read_command_at(
+            version: u32,
+            from: &mut Reader<'_>,
+        ) -> Result<Self::Command, FormatError> {
+            Self::ENCODING.at(version).read(serde_format::Role::Request, from.as_slice())
+        }
+
+        fn write_reply_at(
+            version: u32,
+            reply: &Self::Reply,
+            out: &mut Vec<u8>,
+        ) -> Result<(), FormatError> {
+            Self::ENCODING.at(version).write(serde_format::Role::Result, reply, out)
+        }
+
+        fn read_reply_at(version: u32, from: &mut Reader<'_>) -> Result<Self::Reply, FormatError> {
+            Self::ENCODING.at(version).read(serde_format::Role::Result, from.as_slice())
+        }
+
+        fn check_command_at(version: u32, from: &mut Reader<'_>) -> Result<(), FormatError> {
+            Self::ENCODING.at(version).check_command::<Self::Command>(from.as_slice())
+        }
+
+        fn was_never_readable(command: &[u8]) -> bool {
+            // Earlier releases had only postcard.
+            Self::ENCODING.at(1) == $crate::rsm::Encoding::Postcard
+                && serde_format::was_never_readable::<Self::Command>(command)
+        }
+
+        fn command_shape() -> Option<serde_format::Shape> {
+            Some(serde_format::Shape::of::<Self::Command>())
+        }
+    };
 }
 
 impl<M: Machine + Serialize + DeserializeOwned> Format for Serde<M>
@@ -85,38 +116,41 @@ where
 {
     type Capture = Once<Bytes>;
 
-    fn write_command(command: &Self::Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        serde_format::write_command(command, out)
-    }
-
-    fn read_command(from: &mut Reader<'_>) -> Result<Self::Command, FormatError> {
-        serde_format::read_logged(from)
-    }
-
-    fn write_reply(reply: &Self::Reply, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        serde_format::write_reply(reply, out)
-    }
-
-    fn read_reply(from: &mut Reader<'_>) -> Result<Self::Reply, FormatError> {
-        serde_format::read_logged(from)
-    }
+    serde_format::messages!();
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
-        let mut out = Vec::new();
-        write(&self.0, &mut out, STATE_DEPTH_MAX)?;
-        Ok(core::iter::once(out.into()))
+        let encoding = M::ENCODING.at(M::VERSION);
+        let state = encoding.encode(&self.0)?;
+        encoding.check_state::<M>(&state)?;
+        Ok(once(state.into()))
     }
 
     fn capture_as(&self, version: u32) -> Option<Self::Capture> {
-        Some(core::iter::once(self.0.to_older(version)?.into()))
+        let state = self.0.to_older(version)?;
+        // This code must be able to start from the snapshot too.
+        let is_readable = convert::<M>(version, &state).is_some()
+            || M::ENCODING.at(version).decode::<M>(&state).is_ok();
+        is_readable.then(|| once(state.into()))
     }
 
     fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError> {
-        let older = (version < M::VERSION).then(|| M::from_older(version, &state));
-        self.0 = match older.flatten() {
-            Some(machine) => machine,
-            None => read(&state, STATE_DEPTH_MAX)?,
-        };
+        self.restore_from_pieces(version, &mut state.into())
+    }
+
+    fn restore_from_pieces(
+        &mut self,
+        version: u32,
+        pieces: &mut Pieces<'_>,
+    ) -> Result<(), FormatError> {
+        let state = pieces.rest()?;
+        let converted = convert(version, &state);
+        pieces.is_converted = converted.is_some();
+
+        self.0 = converted.map_or_else(|| M::ENCODING.at(version).decode(&state), Ok)?;
         Ok(())
+    }
+
+    fn state_shape() -> Option<Shape> {
+        Some(Shape::of::<M>())
     }
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::{
     error::Stop,
     format::Format,
+    image::Provenance,
     limits::Limits,
     machine::{Applying, ChangedKeys, SessionId},
     replies::CachedReply,
@@ -20,7 +21,8 @@ use super::{
     timer::{Suspension, Timer},
     watch::{Cause, Effects, Ended},
     write::{
-        EncodedCommand, Record, RecordError, Write, calls_machine, plain_command, session_command,
+        EncodedCommand, NotDecoded, Record, RecordError, Write, calls_machine, plain_command,
+        session_command,
     },
 };
 use crate::{
@@ -52,6 +54,8 @@ pub(super) struct State<M> {
     pub(super) restored_at: LogIndex,
     /// Whether a load has failed after it began to replace `machine`.
     pub(super) is_torn: bool,
+    /// How the latest snapshot was loaded, if this replica has loaded one. Not replicated.
+    pub(super) provenance: Option<Provenance>,
     /// A reusable buffer for encoding replies.
     scratch: Vec<u8>,
 }
@@ -71,6 +75,7 @@ impl<M: Format> State<M> {
             effects: Effects::default(),
             restored_at: LogIndex::ZERO,
             is_torn: false,
+            provenance: None,
             scratch: Vec::new(),
         }
     }
@@ -119,6 +124,12 @@ impl<M: Format> State<M> {
             if entry.entry.kind == EntryKind::COMMAND {
                 response = self.record(&mut at, &entry.entry.payload, skipped)?;
             }
+            if M::IS_ON_DISK
+                && let Some(failure) =
+                    self.machine.on_disk_database().and_then(|it| it.entry_failure())
+            {
+                return Err(Stop::Host { index, failure });
+            }
             self.timer.update(self.machine.replicated_deadline_ns(), self.clock);
         }
         self.index = index;
@@ -159,7 +170,13 @@ impl<M: Format> State<M> {
             if let Ok(reply) = &reply {
                 let bytes_max = self.limits.replies_bytes_max;
                 session.replies.acknowledge(acknowledged);
-                session.replies.insert_reply::<M>(serial, reply, bytes_max, &mut self.scratch);
+                session.replies.insert_reply::<M>(
+                    serial,
+                    reply,
+                    at.version,
+                    bytes_max,
+                    &mut self.scratch,
+                );
             }
             reply
         };
@@ -342,7 +359,7 @@ impl<M: Format> State<M> {
         Ok(match run(&mut self.machine, &mut self.effects, at, command)? {
             Ok(reply) => {
                 let bytes_max = self.limits.replies_bytes_max;
-                replies.insert_reply::<M>(serial, &reply, bytes_max, &mut self.scratch);
+                replies.insert_reply::<M>(serial, &reply, at.version, bytes_max, &mut self.scratch);
                 Response::Reply(reply)
             }
             // Cache the rejection, so that a duplicate of this write later in the log is not
@@ -363,7 +380,14 @@ fn run<M: Format>(
 ) -> Result<Result<M::Reply, Refusal>, Stop> {
     let command = match command.decode::<M>(at.version) {
         Ok(command) => command,
-        Err(refusal) => return Ok(Err(refusal)),
+        Err(NotDecoded::Refused(refusal)) => return Ok(Err(refusal)),
+        Err(NotDecoded::NeverReadable) => {
+            effects.is_undecodable = true;
+            return Ok(Err(Refusal::Malformed));
+        }
+        Err(NotDecoded::OtherCode(error)) => {
+            return Err(Stop::Undecodable { index: at.index, error });
+        }
     };
     effects.begin(at);
     let reply = machine.try_apply(at, command);

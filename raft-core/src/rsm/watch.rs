@@ -133,6 +133,8 @@ pub(super) struct Effects {
     /// The changes so far. `Unwatched` also means that nothing has changed.
     pub(super) touched: ChangedKeys,
     pub(super) ended: Vec<(SessionId, Ended)>,
+    /// Whether the entry's command was rejected because no code could ever decode it.
+    pub(super) is_undecodable: bool,
 }
 
 impl Effects {

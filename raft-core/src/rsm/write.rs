@@ -14,6 +14,7 @@ use super::{
     limits::Limits,
     machine::SessionId,
     response::Refusal,
+    state::FIRST_VERSION,
 };
 use crate::{Entry, EntryKind, NodeId, base::cursor::put_u64, wire::CursorError};
 
@@ -88,6 +89,11 @@ const SET_LIMITS: u8 = 7;
 const CLOCK: u8 = 8;
 const SET_ADDRESSES: u8 = 9;
 
+/// The marker of a command that its leader has decoded, in the encoding that the group started with.
+const CHECKED: u32 = 0;
+/// The marker that stands in for a command that its leader could not decode.
+const UNDECODABLE: u32 = u32::MAX - 1;
+
 impl<C> Write<C> {
     /// Returns the state machine command in this write, or `None` if the write has none.
     #[must_use]
@@ -98,12 +104,9 @@ impl<C> Write<C> {
         }
     }
 
-    /// Appends the log entry payload for this write to `out`. A command is encoded last, after the
-    /// application version that it requires.
-    pub(super) fn encode<M>(&self, out: &mut Vec<u8>) -> Result<(), FormatError>
-    where
-        M: Format<Command = C>,
-    {
+    /// Appends the log entry payload for this write to `out`, up to where its command begins.
+    /// `marker` is the result of [`marker_at`].
+    pub(super) fn encode_head(&self, marker: u32, out: &mut Vec<u8>) {
         match self {
             Self::Run(_) => out.push(RUN),
             Self::InSession { session, serial, acknowledged, .. } => {
@@ -139,12 +142,27 @@ impl<C> Write<C> {
                 addresses.write(out);
             }
         }
-        if let Some(command) = self.command() {
-            put_u64(out, u64::from(M::needs(command)));
-            M::write_command(command, out)?;
+        if self.command().is_some() {
+            put_u64(out, marker.into());
         }
-        Ok(())
     }
+
+    /// Returns the payload that takes the place of this write if its command cannot be decoded. Every
+    /// replica rejects it as malformed.
+    #[cold]
+    pub(super) fn undecodable(&self) -> Bytes {
+        let mut out = Vec::new();
+        self.encode_head(UNDECODABLE, &mut out);
+        out.into()
+    }
+}
+
+/// Returns the number that precedes a command which a leader has checked at application `version`.
+///
+/// Earlier releases put the version that the command needs there, and did not decode it. They take
+/// the marker for such a version, and the group has reached it.
+pub(super) const fn marker_at<M: Format>(version: u32) -> u32 {
+    if M::ENCODING.has_moved_at(version) { version } else { CHECKED }
 }
 
 /// The payload of a session's write that every replica rejects, because it needs a version that no
@@ -169,21 +187,48 @@ pub(super) const fn clock_entry() -> Bytes {
     Bytes::from_static(&[CLOCK])
 }
 
-/// A command in its encoded form, with the application version that it requires. Decoding is
-/// deferred, because a skipped command must not be decoded.
+/// A command in its encoded form. Decoding is deferred, because a skipped command must not be
+/// decoded.
 pub(super) struct EncodedCommand<'a> {
+    /// The application version that the command requires, or the result of [`marker_at`].
     pub(super) needs: u32,
     pub(super) from: Reader<'a>,
+}
+
+/// The reason why a command in the log is not executed.
+pub(super) enum NotDecoded {
+    /// All replicas reject the command.
+    Refused(Refusal),
+    /// An earlier release has appended the command without decoding it, and its replicas could not
+    /// decode it either.
+    NeverReadable,
+    /// Other code can decode the command, and may have applied it.
+    OtherCode(FormatError),
 }
 
 impl EncodedCommand<'_> {
     /// Decodes the command, if the group's application `version` allows it.
     #[inline(always)]
-    pub(super) fn decode<M: Format>(mut self, version: u32) -> Result<M::Command, Refusal> {
+    pub(super) fn decode<M: Format>(mut self, version: u32) -> Result<M::Command, NotDecoded> {
         if self.needs > version {
-            return Err(Refusal::NeedsVersion { needs: self.needs, version });
+            return Err(NotDecoded::Refused(match self.needs {
+                UNDECODABLE => Refusal::Malformed,
+                needs => Refusal::NeedsVersion { needs, version },
+            }));
         }
-        M::read_command(&mut self.from).map_err(|_| Refusal::Malformed)
+        let start = self.from.clone();
+        M::read_command_at(self.needs.max(FIRST_VERSION), &mut self.from)
+            .map_err(|error| Self::explain::<M>(self.needs, start.as_slice(), error))
+    }
+
+    #[cold]
+    fn explain<M: Format>(needs: u32, command: &[u8], error: FormatError) -> NotDecoded {
+        let is_checked = needs == marker_at::<M>(needs);
+        if is_checked || !M::was_never_readable(command) {
+            NotDecoded::OtherCode(error)
+        } else {
+            NotDecoded::NeverReadable
+        }
     }
 }
 

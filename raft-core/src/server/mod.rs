@@ -33,7 +33,10 @@ use crate::{
         protocol::{Book, Frame, FrameOf, Hello},
     },
     driver::{Journal, Mistake, SnapshotFile, StoredSnapshot, TransferOutput, Transfers},
-    rsm::{DatabaseEvent, Event, Format, MachineHalf, ProtocolHalf, Replica, StartError, Work},
+    rsm::{
+        DatabaseEvent, Event, Format, FormatError, MachineHalf, ProtocolHalf, Replica, StartError,
+        Work,
+    },
     wire,
 };
 use bootstrap::PendingBootstrap;
@@ -138,6 +141,8 @@ pub struct Server<M: Format, C> {
     loading: Option<Box<SnapshotMeta>>,
     /// The index of a corrupt snapshot that this node is about to replace.
     corrupt_snapshot: Option<LogIndex>,
+    /// The applied index at which a snapshot could not be serialized, and the reason, until one can.
+    unwritable: Option<(LogIndex, FormatError)>,
     /// The journal's count of discarded snapshot files when garbage was last removed.
     discards: u64,
     todo: VecDeque<Todo<M, C>>,
@@ -206,6 +211,10 @@ impl<M: Format, C: Clone> Server<M, C> {
         if M::IS_ON_DISK {
             database::adjust(&mut options);
         }
+        if M::ENCODING.has_moved_at(M::VERSION) {
+            // Later releases may be unable to read the postcard that precedes a snapshot.
+            options.snapshot_keep_entries = 0;
+        }
         let mut checkpoint;
         let snapshot_file = loop {
             checkpoint =
@@ -268,6 +277,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             bootstrap: None,
             loading: None,
             corrupt_snapshot: None,
+            unwritable: None,
             discards: 0,
             todo,
             counters: Counters::default(),
@@ -653,7 +663,10 @@ impl<M: Format, C: Clone> Server<M, C> {
     fn pass(&mut self, now: Instant, event: Event<M>) -> Result<(), Halted> {
         let todo = match self.desk.pass(event) {
             Some(Event::Output(output)) => return self.on_output(now, output),
-            Some(Event::Save(save)) => Todo::File(FileTask::Save(self.new_file()?, save)),
+            Some(Event::Save(save)) => {
+                self.unwritable = None;
+                Todo::File(FileTask::Save(self.new_file()?, save))
+            }
             Some(Event::Database(DatabaseEvent::Committed(id, meta))) => {
                 let (size_bytes, digest) = SnapshotMeta::CHECKPOINT;
                 let (unused, taken) = (self.new_file()?, SnapshotTaken { id, digest, size_bytes });
@@ -675,8 +688,16 @@ impl<M: Format, C: Clone> Server<M, C> {
                     Event::Stopped(why) => {
                         self.log(format!("the state machine has stopped: {why}"))
                     }
-                    Event::Unwritable(why) => self
-                        .log(format!("cannot serialize the state machine for a snapshot: {why}")),
+                    Event::Unwritable(why) => {
+                        self.unwritable = Some((self.node().applied(), *why));
+                        self.log(format!(
+                            "cannot serialize the state machine for a snapshot: {why}"
+                        ))
+                    }
+                    Event::NeverReadable(index) => self.log(format!(
+                        "entry {index} has no effect: an earlier release has appended a command \
+                         that its own types cannot decode"
+                    )),
                     _ => {}
                 }
                 Todo::Tell(event)

@@ -70,6 +70,9 @@ impl<M: Format, C: Clone> Server<M, C> {
             exports.on_backup(index);
             return Operated::Begun;
         }
+        if let Some((_, why)) = self.unwritable.filter(|(applied, _)| *applied >= index) {
+            return Operated::Refused(format!("the state cannot be written to a snapshot: {why}"));
+        }
         match self.replica.take_snapshot(now) {
             Err(why @ (TakeSnapshotError::NoData | TakeSnapshotError::Halted)) => {
                 Operated::Refused(why.to_string())

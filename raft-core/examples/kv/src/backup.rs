@@ -58,7 +58,8 @@ impl Group {
 
 /// Checks a backup without restoring it.
 pub fn verify(file: &Path) -> Result<ExitCode, Trouble> {
-    done(format!("{} is intact: {}", name(file), Maintenance::new().verify(file)?))
+    let backup = Maintenance::new().verify_with(file, Keyspace::default())?;
+    done(format!("{} is intact: {backup}", name(file)))
 }
 
 /// Prepares the empty directory `data`, so that its server bootstraps a cluster from a backup.

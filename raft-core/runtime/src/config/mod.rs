@@ -8,19 +8,14 @@ mod tasks;
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 pub use client::ClientConfig;
-use raft_core::{
-    NodeId, Options,
-    client::{
-        Request,
-        protocol::{Frame, FrameOf},
-    },
-};
+use raft_core::{NodeId, Options};
 pub use tasks::{RecoverArgs, RestoreArgs};
 use tokio::runtime;
 
 use crate::{
     LogLevel, Replicated,
-    engine::{Observer, ServerSettings, Settings},
+    boundary::contain,
+    engine::{Observer, ServerSettings, Settings, command_of},
     store::{Fs, Memory, MemoryFs, OpenStore, StorageOptions},
     transport::{Listener, Tcp, Transport},
 };
@@ -199,11 +194,8 @@ impl Config {
     pub fn administrative<M: Replicated>(mut self, test: fn(&M::Command) -> bool) -> Self {
         self.server.is_administrative = Some(Box::new(move |frame| {
             // The server rejects a frame that cannot be decoded when it decodes the frame again.
-            let Ok(Some(Frame::Ask(_, request))) = FrameOf::<M>::cut(&mut frame.into(), usize::MAX)
-            else {
-                return false;
-            };
-            matches!(&*request, Request::Write(write) if write.command().is_some_and(test))
+            let Some(command) = command_of::<M>(frame) else { return false };
+            contain(|| test(&command)).unwrap_or(true)
         }));
         self
     }

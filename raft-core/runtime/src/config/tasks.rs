@@ -11,7 +11,7 @@ use crate::{Error, Maintenance, Result, store::DEFAULT_GAP};
 pub(crate) enum Task {
     /// Write a backup of the stopped server in --data
     Backup { file: PathBuf },
-    /// Check a backup without restoring it
+    /// Check that a backup is intact and that this program can load it
     Verify { file: PathBuf },
     /// Prepare the empty directory in --data, so that its server bootstraps a cluster from a backup
     Restore(RestoreArgs),
@@ -58,10 +58,17 @@ impl Task {
                 format!("{}: {backup}; later writes may be missing", file.display())
             }
             Self::Verify { file } => {
-                format!("{} is intact: {}", file.display(), maintenance.verify(&file)?)
+                let backup = maintenance.verify_with(&file, machine)?;
+                let import = if F::IS_ON_DISK { "; only a restore tests the import" } else { "" };
+                format!("{} is intact: {backup}{import}", file.display())
             }
             Self::Restore(RestoreArgs { file, gap }) => {
+                maintenance.verify_with(&file, machine)?;
                 maintenance.gap(gap).restore(file, dir)?.to_string()
+            }
+            Self::Recover(_) if F::IS_ON_DISK => {
+                let why = "a state machine on disk cannot be recovered; restore a backup instead";
+                return Err(Error::Config(why.into()));
             }
             Self::Recover(RecoverArgs { directories, gap, dry_run: true }) => {
                 maintenance.gap(gap).plan_recovery(&directories)?.to_string()

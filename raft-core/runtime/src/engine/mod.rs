@@ -48,7 +48,8 @@ pub use self::{
 };
 #[cfg(feature = "io")]
 pub(crate) use self::{
-    host::{Replaced, machine_type},
+    host::{Replaced, recorded_types},
+    network::typed::command_of,
     settings::group_of,
 };
 use crate::{

@@ -11,11 +11,16 @@ use std::{
 };
 
 pub(crate) use file::BackupFile;
-use raft_core::{SnapshotMeta, chunk::SnapshotDigest, rsm::Format};
+use raft_core::{
+    LogIndex, SnapshotMeta,
+    chunk::SnapshotDigest,
+    rsm::{Format, Image},
+};
 pub use report::{Recovery, Restored, Survivor};
 
 use crate::{
     Backup, Error, Result,
+    boundary::contain,
     engine::{Settings, group_of},
     shell::with_large_stack,
     store::{self, BACKUP_MAGIC, Fs, OpenStore, OsFs, Stopped, StoreError},
@@ -78,12 +83,33 @@ impl Maintenance {
         self
     }
 
-    /// Reads a whole backup and checks its checksums.
+    /// Reads a whole backup and checks its checksums. To check that your code can also decode the
+    /// state in it, use [`Maintenance::verify_with`].
     ///
     /// # Errors
     /// Returns an error if the file cannot be read, is not a backup, or is corrupt or truncated.
     pub fn verify(&self, backup: impl AsRef<Path>) -> Result<Backup> {
         Ok(Backup::of(&store::verify(backup.as_ref())?))
+    }
+
+    /// Checks a backup like [`Maintenance::verify`], and then loads it into `machine` as a restored
+    /// server would. That needs as much memory as the state.
+    ///
+    /// # Errors
+    /// Returns an error in the same cases as `verify`, or if `machine` cannot load the state.
+    pub fn verify_with<F: Format + Send>(
+        &self,
+        backup: impl AsRef<Path>,
+        machine: F,
+    ) -> Result<Backup> {
+        let path = backup.as_ref();
+        let backup = self.verify(path)?;
+
+        // An import would overwrite the database of a state machine on disk.
+        if !F::IS_ON_DISK {
+            with_large_stack(|| store::try_backup(path, machine))??;
+        }
+        Ok(backup)
     }
 
     /// Prepares the empty directory `dir`, so that its server bootstraps a cluster from `backup`.
@@ -213,8 +239,8 @@ fn write_backup<F: Format>(
     machine: F,
     out: &mut BackupFile<'_>,
 ) -> Result<SnapshotMeta> {
-    let finished = node.replay(machine)?.finish(node.disk.last.index);
-    let (mut meta, image) = finished.map_err(|why| cannot_serialize(node, why))?;
+    let last = node.disk.last.index;
+    let (mut meta, image) = capture(node, machine, last)?;
     // The header precedes the data but contains its digest, so the data is written twice.
     let write = || {
         let mut data = tempfile::tempfile_in(BackupFile::directory(out.path))?;
@@ -232,7 +258,19 @@ fn write_backup<F: Format>(
     write().map_err(|error| BackupFile::cannot_write(out.path, error))
 }
 
-fn cannot_serialize(node: &Stopped<'_>, why: raft_core::rsm::FormatError) -> StoreError {
+/// Applies the whole log of `node`, and returns the state as a snapshot for `index`.
+fn capture<F: Format>(
+    node: &mut Stopped<'_>,
+    machine: F,
+    index: LogIndex,
+) -> Result<(SnapshotMeta, Image<F>), StoreError> {
+    let replay = node.replay(machine)?;
+    let why = match contain(|| replay.finish(index)) {
+        Ok(Ok(snapshot)) => return Ok(snapshot),
+        Ok(Err(error)) => error.to_string(),
+        Err(panic) => format!("the state machine panicked: {panic}"),
+    };
+
     let dir = node.path();
-    StoreError::other(format!("cannot serialize the state of {dir}: {why}; fix the state machine"))
+    Err(StoreError::other(format!("cannot serialize the state of {dir}: {why}")))
 }

@@ -9,7 +9,7 @@ use raft_core::{
     driver::SnapshotFile, rsm::Format,
 };
 
-use super::{Recovery, Survivor, cannot_serialize};
+use super::{Recovery, Survivor, capture};
 use crate::{
     Error, Result,
     engine::Replaced,
@@ -66,8 +66,7 @@ impl<'a> Plan<'a> {
         let mut first = self.nodes.remove(0);
         if first.disk.cluster == old {
             let start = after_gap(self.replaced.kept, self.replaced.gap)?;
-            let finished = first.replay(machine)?.finish(start.index);
-            let (last, image) = finished.map_err(|why| cannot_serialize(&first, why))?;
+            let (last, image) = capture(&mut first, machine, start.index)?;
             let data = first.stage(self.file_of(&first), image.map(Ok))?;
             let mut meta =
                 SnapshotMeta::empty(start, self.members.clone(), last.settings, last.machine_id);

@@ -2,26 +2,29 @@
 
 use std::{
     io::{self, ErrorKind, Read},
-    panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, OnceLock},
 };
 
 use bytes::{Buf, Bytes};
 use raft_core::rsm::{
-    Applying, Database, Format, FormatError, HostFailure, Machine, Pieces, Reader, Scope,
+    Applying, Database, Encoding, Format, FormatError, HostFailure, Machine, Pieces, Reader, Scope,
     SessionId, serde_format,
 };
 
 use super::{DiskMachine, DiskResult};
+use crate::boundary::contain;
 
 /// The [`Machine`] type of the handles of a [`DiskMachine`], as in `Handle<OnDisk<M>>`.
 pub struct OnDisk<M> {
     machine: M,
+    /// Blows if an operation fails that no entry has caused, which ends the replica.
     fuse: Fuse,
+    /// Blows if an entry fails. The latest commit is intact, and an import replaces the transaction.
+    entry_fuse: Fuse,
 }
 
-/// The first failure of a database. It blocks all later operations, because a transaction that
-/// lacks a change must never be committed.
+/// The first failure of some operations of a database. It blocks the later ones, because a transaction
+/// that lacks a change must never be committed.
 #[derive(Clone, Default)]
 struct Fuse(Arc<OnceLock<HostFailure>>);
 
@@ -41,8 +44,8 @@ impl Fuse {
     /// Also treats a panic as a failure. This is for the calls that no command causes, because
     /// skipping a command cannot fix them.
     fn guard<T>(&self, name: &str, call: impl FnOnce() -> DiskResult<T>) -> Result<T, HostFailure> {
-        let panicked = |_| Err("the state machine panicked".into());
-        self.run(name, || catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(panicked))
+        let panicked = |panic| Err(format!("the state machine panicked: {panic}").into());
+        self.run(name, || contain(call).unwrap_or_else(panicked))
     }
 }
 
@@ -50,7 +53,19 @@ impl<M: DiskMachine> OnDisk<M> {
     /// Wraps `machine` for an engine. This is public only for the simulator.
     #[doc(hidden)]
     pub fn new(machine: M) -> Self {
-        Self { machine, fuse: Fuse::default() }
+        Self { machine, fuse: Fuse::default(), entry_fuse: Fuse::default() }
+    }
+
+    /// Makes a change for the current entry, unless anything has failed before.
+    fn change<T>(
+        &mut self,
+        name: &str,
+        call: impl FnOnce(&mut M) -> DiskResult<T>,
+    ) -> Result<T, HostFailure> {
+        match self.fuse.failure() {
+            Some(failure) => Err(failure),
+            None => self.entry_fuse.run(name, || call(&mut self.machine)),
+        }
     }
 }
 
@@ -61,6 +76,7 @@ impl<M: DiskMachine> Machine for OnDisk<M> {
     type Answer = M::Answer;
 
     const VERSION: u32 = M::VERSION;
+    const ENCODING: Encoding = M::ENCODING;
 
     fn apply(&mut self, at: &Applying, command: M::Command) -> M::Reply {
         self.try_apply(at, command).expect("a replica calls only `try_apply`")
@@ -71,23 +87,27 @@ impl<M: DiskMachine> Machine for OnDisk<M> {
     }
 
     fn try_apply(&mut self, at: &Applying, command: M::Command) -> Result<M::Reply, HostFailure> {
-        self.fuse.run("apply", || self.machine.apply(at, command))
+        self.change("apply", |machine| machine.apply(at, command))
     }
 
     fn try_query(&self, query: M::Query) -> Result<M::Answer, HostFailure> {
-        self.fuse.run("query", || self.machine.query(query))
+        match self.fuse.failure() {
+            Some(failure) => Err(failure),
+            None => self.machine.query(query).map_err(|error| HostFailure(error.to_string())),
+        }
     }
 
     fn session_ended(&mut self, at: &Applying, session: SessionId) {
-        let _in_fuse = self.fuse.run("session_ended", || self.machine.session_ended(at, session));
+        let _in_fuse = self.change("session_ended", |machine| machine.session_ended(at, session));
     }
 
     fn replicated_deadline_ns(&self) -> Option<u64> {
-        self.fuse.0.get().map_or_else(|| self.machine.replicated_deadline_ns(), |_| None)
+        let has_failed = self.fuse.0.get().or(self.entry_fuse.0.get()).is_some();
+        if has_failed { None } else { self.machine.replicated_deadline_ns() }
     }
 
     fn replicated_tick(&mut self, at: &Applying) {
-        let _in_fuse = self.fuse.run("replicated_tick", || self.machine.replicated_tick(at));
+        let _in_fuse = self.change("replicated_tick", |machine| machine.replicated_tick(at));
     }
 
     fn needs(command: &M::Command) -> u32 {
@@ -113,7 +133,21 @@ impl<M: DiskMachine> Database for OnDisk<M> {
     }
 
     fn commit(&mut self, checkpoint: &[u8]) -> Result<(), HostFailure> {
-        self.fuse.guard("commit", || self.machine.commit(checkpoint))
+        self.fuse.guard("commit", || {
+            self.machine.commit(checkpoint)?;
+
+            // The log is compacted next, and a restart needs the checkpoint in its place.
+            if self.machine.checkpoint()?.as_deref() != Some(checkpoint) {
+                return Err(
+                    "`checkpoint` does not return the bytes that were just committed".into()
+                );
+            }
+            Ok(())
+        })
+    }
+
+    fn entry_failure(&self) -> Option<HostFailure> {
+        self.entry_fuse.failure()
     }
 
     fn failure(&self) -> Option<HostFailure> {
@@ -126,21 +160,7 @@ impl<M: DiskMachine> Format for OnDisk<M> {
 
     const IS_ON_DISK: bool = true;
 
-    fn write_command(command: &M::Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        serde_format::write_command(command, out)
-    }
-
-    fn read_command(from: &mut Reader<'_>) -> Result<M::Command, FormatError> {
-        serde_format::read_logged(from)
-    }
-
-    fn write_reply(reply: &M::Reply, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        serde_format::write_reply(reply, out)
-    }
-
-    fn read_reply(from: &mut Reader<'_>) -> Result<M::Reply, FormatError> {
-        serde_format::read_logged(from)
-    }
+    serde_format::messages!();
 
     /// Only the latest commit can be exported, which the replica does with `capture_as`.
     fn capture(&self) -> Result<Export<M>, FormatError> {
@@ -169,6 +189,7 @@ impl<M: DiskMachine> Format for OnDisk<M> {
         // The fuse is separate, because corrupt input is not the database's failure.
         let result = Fuse::default().guard("import", || self.machine.import(version, &mut reader));
         while state.next_piece()?.is_some() {}
+        self.entry_fuse = Fuse::default();
         result.map_err(|failure| {
             self.fuse.0.get_or_init(|| failure);
             FormatError::Unsupported

@@ -9,7 +9,7 @@ use std::io::Read;
 pub use adapter::OnDisk;
 #[cfg(feature = "redb")]
 pub use kv::DiskKv;
-use raft_core::rsm::{Applying, Scope, SessionId};
+use raft_core::rsm::{Applying, Encoding, Scope, SessionId};
 
 use crate::Message;
 
@@ -22,9 +22,14 @@ pub type DiskResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 /// [`commit`](Self::commit) ends**. Commands and queries see the changes so far, and a crash or a drop
 /// discards them. The server then applies the entries since the last commit again.
 ///
-/// Return an error only if the database fails, never because of a command's content. After an
-/// error the group stops with [`Error::Database`](crate::Error::Database), and the state machine is
-/// only dropped. The provided methods mean the same as those of [`Machine`](crate::Machine).
+/// Report an invalid command in its reply. The effect of an error depends on the method:
+///
+/// - From `query`, the error goes to the caller, and the replica continues.
+/// - From `apply`, `session_ended` or `replicated_tick`, it stops the state machine like a panic. The
+///   server keeps running, so that an operator can restart it or skip the entry.
+/// - From any other method, it stops the group with [`Error::Database`](crate::Error::Database).
+///
+/// The provided methods mean the same as those of [`Machine`](crate::Machine).
 ///
 /// `docs/ON-DISK.md` has an example.
 pub trait DiskMachine: Send + 'static {
@@ -41,6 +46,9 @@ pub trait DiskMachine: Send + 'static {
 
     /// The application version that this code implements.
     const VERSION: u32 = 1;
+
+    /// How serde encodes the commands, the queries and their results.
+    const ENCODING: Encoding = Encoding::Postcard;
 
     /// Executes a command in the open transaction. Every replica must compute the same state and
     /// reply.

@@ -95,9 +95,9 @@ pub enum StoreError {
     },
     /// The log was written by another type of state machine, and this one would lose its commands.
     #[error(
-        "the log in {dir} belongs to another state machine: `{machine}` cannot decode the command \
-         at index {index}. Use the state machine that wrote the log, or check --data and the \
-         group's name"
+        "the log in {dir} belongs to another state machine, or to other types: `{machine}` cannot \
+         decode the command at index {index}. Nothing was changed. Use the state machine that \
+         wrote the log, or check --data and the group's name. If this is an upgrade: {advice}"
     )]
     #[non_exhaustive]
     OtherMachine {
@@ -107,6 +107,20 @@ pub enum StoreError {
         machine: &'static str,
         /// The first command that this type cannot decode.
         index: LogIndex,
+        /// How an upgrade can keep the commands readable.
+        advice: String,
+    },
+    /// The types of the state machine have changed, so that they would misread the stored bytes.
+    #[error(
+        "the types of the state machine would misread the data in {dir}, so nothing was changed: \
+         {cause}"
+    )]
+    #[non_exhaustive]
+    OtherTypes {
+        /// The path of the directory.
+        dir: String,
+        /// The difference, and how to make the change safely.
+        cause: String,
     },
     /// Another process has locked the directory.
     #[error("another server runs on {dir}; stop it, or name another directory with --data")]

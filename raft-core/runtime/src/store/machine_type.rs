@@ -1,59 +1,197 @@
-//! Rejecting a state machine that would skip the commands of a stored log.
+//! Rejecting a state machine that would skip or misread the data that another one has stored.
 //!
-//! Neither of the two signs is enough alone. An upgrade may rename or wrap the type, and a log may
-//! hold a command that its own state machine has never been able to decode. A state machine is
-//! therefore rejected only if its type has changed and it cannot decode a command after the snapshot.
+//! Each start records the state machine's types. An upgrade may change them in many harmless ways, so
+//! a different record alone is no reason to fail. It only causes a closer look at the stored data.
 
-use std::{
-    any::type_name,
-    panic::{AssertUnwindSafe, catch_unwind},
-};
+use std::{any::type_name, collections::BTreeMap};
 
+use bytes::Bytes;
 use raft_core::{
     Entries, GroupId, LogIndex,
     chunk::SnapshotDigest,
     driver::Journal,
-    rsm::{Format, first_undecodable},
+    rsm::{Encoding, Format, LogSurvey, Provenance, serde_format::Shape},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{Storage, StoreError, dir::PIECE_BYTES};
+use crate::{
+    boundary::contain,
+    schema::{Schema, conflict},
+};
+
+/// The number of other application versions whose state's shape is remembered.
+const OTHER_STATES_MAX: usize = 4;
+
+const KEEP_COMMANDS: &str = "Keep the old variants and fields as they were, and append a variant \
+                             for the new form of the command";
+const DECODE_COMMANDS: &str = "New code must still decode every old command. With CBOR, give a new \
+                               field `#[serde(default)]`, and keep an old name as an `alias`";
+const CONVERT_STATE: &str = "Raise `Machine::VERSION`, and read the old state in `from_older`";
+const MOVE_ENCODING: &str = "Keep the encoding, or move from postcard by raising `Machine::VERSION` \
+                             and setting `Encoding::CborSince` to that version";
 
 /// A digest of the name and the application version of a state machine's type, or 0 if unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MachineType(u64);
 
 impl MachineType {
-    pub(crate) fn of<F: Format>() -> Self {
+    fn of<F: Format>() -> Self {
         let name = format!("{} {}", type_name::<F>(), F::VERSION);
         // With the highest bit set, the encoded length does not depend on the compiler's names.
         Self(SnapshotDigest::of(name.as_bytes()) | 1 << 63)
     }
+}
 
-    /// Checks that `F` may take over `journal` in `dir`, which this type has used last. `read` returns
-    /// the next entries from an index.
-    pub(crate) fn check<F: Format>(
-        self,
-        (dir, journal): (String, &Journal),
-        mut read: impl FnMut(GroupId, LogIndex) -> Result<Entries, StoreError>,
-    ) -> Result<(), StoreError> {
-        if self == Self::of::<F>() {
-            return Ok(());
+/// What a replica's record says about the state machine that has last run it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RecordedTypes {
+    pub(crate) machine: MachineType,
+    /// An encoded [`History`], or nothing if an earlier release has written the record.
+    pub(crate) history: Bytes,
+}
+
+#[derive(Serialize, Deserialize)]
+struct History {
+    /// The shapes of the state at other application versions, whose snapshots may still exist.
+    other_states: BTreeMap<u32, Shape>,
+    schema: Schema,
+}
+
+/// The data that a state machine is about to take over.
+pub(crate) struct StoredData<'a, R> {
+    pub(crate) dir: String,
+    pub(crate) journal: &'a Journal,
+    /// How the state machine has loaded the snapshot, if that has data.
+    pub(crate) snapshot: Option<Provenance>,
+    /// Returns the next entries from an index.
+    pub(crate) read: R,
+}
+
+impl RecordedTypes {
+    /// Checks that `F`, which has `schema`, may take over `data`, and returns the record that replaces this one.
+    pub(crate) fn succeed<F: Format>(
+        &self,
+        schema: &Schema,
+        mut data: StoredData<'_, impl FnMut(GroupId, LogIndex) -> Result<Entries, StoreError>>,
+    ) -> Result<Self, StoreError> {
+        let machine = MachineType::of::<F>();
+        let history: Option<History> = postcard::from_bytes(&self.history).ok();
+
+        if let Some(history) = &history {
+            history.check_snapshot(schema, data.snapshot).map_err(|it| data.other_types(it))?;
+            if machine == self.machine && history.schema == *schema {
+                return Ok(self.clone());
+            }
         }
-        let (log, machine, mut failure) = (journal.log(), type_name::<F>(), None);
-        let mut done = log.snapshot().map(|snapshot| snapshot.index()).unwrap_or_default();
+
+        let recorded = history.as_ref().map(|it| &it.schema);
+        let recorded = recorded.filter(|it| it.logs_with_serde && schema.logs_with_serde);
+        let conflict = recorded.and_then(|it| log_conflict(it, schema));
+        let is_same_machine = machine == self.machine || recorded.is_some() && conflict.is_none();
+        data.check_log::<F>(is_same_machine, conflict)?;
+
+        Ok(Self { machine, history: History::after(history, schema).encode() })
+    }
+}
+
+/// Describes how the commands that `old` has logged would be misread by `new`, and the remedy.
+fn log_conflict(old: &Schema, new: &Schema) -> Option<String> {
+    if let Some(difference) = old.encoding_conflict(new) {
+        return Some(format!("{difference}. {MOVE_ENCODING}"));
+    }
+    let difference = conflict("`Command`", &old.command, &new.command)?;
+    (new.encoding.at(1) == Encoding::Postcard).then(|| format!("{difference}. {KEEP_COMMANDS}"))
+}
+
+impl History {
+    fn after(earlier: Option<Self>, schema: &Schema) -> Self {
+        let mut other_states = BTreeMap::new();
+        if let Some(earlier) = earlier {
+            other_states = earlier.other_states;
+            other_states.insert(earlier.schema.version, earlier.schema.state);
+        }
+
+        other_states.remove(&schema.version);
+        while other_states.len() > OTHER_STATES_MAX {
+            other_states.pop_first();
+        }
+        Self { other_states, schema: schema.clone() }
+    }
+
+    fn encode(&self) -> Bytes {
+        postcard::to_allocvec(self).unwrap_or_default().into()
+    }
+
+    /// Fails if `new` has read a postcard snapshot directly, although other types have written it.
+    fn check_snapshot(&self, new: &Schema, snapshot: Option<Provenance>) -> Result<(), String> {
+        let Some(Provenance { written_by, is_converted: false }) = snapshot else { return Ok(()) };
+        let old = match self.other_states.get(&written_by) {
+            Some(old) => old,
+            None if written_by == self.schema.version => &self.schema.state,
+            None => return Ok(()),
+        };
+
+        let is_postcard = new.encoding.at(written_by) == Encoding::Postcard;
+        match conflict("the state", old, &new.state).filter(|_| is_postcard) {
+            Some(difference) => Err(format!("{difference}. {CONVERT_STATE}")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl<R: FnMut(GroupId, LogIndex) -> Result<Entries, StoreError>> StoredData<'_, R> {
+    fn other_types(&self, cause: String) -> StoreError {
+        StoreError::OtherTypes { dir: self.dir.clone(), cause }
+    }
+
+    /// Fails if `F` cannot decode a command that it has to apply, or would misread any because of
+    /// `conflict`.
+    fn check_log<F: Format>(
+        &mut self,
+        is_same_machine: bool,
+        conflict: Option<String>,
+    ) -> Result<(), StoreError> {
+        let log = self.journal.log();
+        let applied = log.snapshot().map(|snapshot| snapshot.index()).unwrap_or_default();
+
+        // An earlier release may have logged commands that its own state machine could not decode.
+        let survey = self.survey::<F>(applied.next())?;
+        let undecodable = match is_same_machine {
+            true => survey.first_of_other_code,
+            false => survey.first_undecodable,
+        };
+        if let Some(index) = undecodable {
+            let advice = conflict.unwrap_or_else(|| DECODE_COMMANDS.into());
+            let machine = type_name::<F>();
+            return Err(StoreError::OtherMachine { dir: self.dir.clone(), machine, index, advice });
+        }
+
+        // A peer that lags may also be sent the entries before the snapshot.
+        match conflict {
+            Some(conflict) if self.survey::<F>(log.first())?.first_in_postcard.is_some() => {
+                Err(self.other_types(conflict))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn survey<F: Format>(&mut self, mut next: LogIndex) -> Result<LogSurvey, StoreError> {
+        let log = self.journal.log();
+        let mut failure = None;
         let entries = std::iter::from_fn(|| {
-            let next = (done < log.last().index).then(|| done.next())?;
-            let entries =
-                read(log.hard_state().group, next).map_err(|it| failure = Some(it)).ok()?;
-            done = entries.last()?.index;
+            if next > log.last().index {
+                return None;
+            }
+            let entries = (self.read)(log.hard_state().group, next);
+            let entries = entries.map_err(|error| failure = Some(error)).ok()?;
+            next = entries.last()?.index.next();
             Some(entries)
         });
+
         // A command that panics stops the state machine when it is applied, and can be skipped then.
-        match catch_unwind(AssertUnwindSafe(|| first_undecodable::<F>(entries))) {
-            Ok(Some(index)) => Err(StoreError::OtherMachine { dir, machine, index }),
-            Ok(None) | Err(_) => failure.map_or(Ok(()), Err),
-        }
+        let survey = contain(|| LogSurvey::of::<F>(entries)).unwrap_or_default();
+        failure.map_or(Ok(survey), Err)
     }
 }
 

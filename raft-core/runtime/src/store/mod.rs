@@ -48,12 +48,12 @@ pub use files::Files;
 pub use fs::OsFs;
 pub use fs::{Fs, FsFile, FsLock, MemoryFs};
 pub(crate) use groups::{GroupDirectory, group_id, is_named};
-pub(crate) use machine_type::MachineType;
+pub(crate) use machine_type::{MachineType, RecordedTypes, StoredData};
 pub use memory::Memory;
 pub use storage::StorageOptions;
 #[cfg(feature = "io")]
 pub(crate) use {
-    backup::{after_gap, restore_file, verify},
+    backup::{after_gap, restore_file, try_backup, verify},
     stopped::Stopped,
 };
 #[doc(hidden)]

@@ -72,6 +72,12 @@ impl Storage {
         self.repairable_kind.is_some()
     }
 
+    /// Returns whether the directory has corrupt files, or files that a repair has set aside.
+    pub(crate) fn has_damaged_files(&self) -> Result<bool, StoreError> {
+        let is_aside = |name: &String| name.strip_prefix(ASIDE_PREFIX).is_some_and(is_data);
+        Ok(self.damage.is_some() || self.home.list()?.iter().any(is_aside))
+    }
+
     /// Returns the path of the data directory, even if this storage is a stand-in.
     pub fn path(&self) -> String {
         self.home.0.path()

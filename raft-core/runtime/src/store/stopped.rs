@@ -1,9 +1,6 @@
 //! The data directory of a stopped node, which is read without being changed.
 
-use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::{
@@ -14,13 +11,13 @@ use raft_core::{
 };
 
 use super::{
-    Fs, FsLock, Memory, OpenStore, Opening, StorageOptions, Store, StoreError, Update,
+    Fs, FsLock, Memory, OpenStore, Opening, StorageOptions, Store, StoreError, StoredData, Update,
     dir::{Dir, PIECE_BYTES},
     format::{self, FORMAT_FILE, Found},
     migrate, repair,
     storage::{self, HOST, is_snapshot},
 };
-use crate::engine::machine_type;
+use crate::{boundary::contain, engine::recorded_types, schema::Schema};
 
 /// The locked data directory of a node that belongs to a cluster.
 pub(crate) struct Stopped<'a> {
@@ -63,11 +60,7 @@ impl<'a> Stopped<'a> {
             return Err(unusable(&dir, "its node has not received any data from a cluster"));
         }
         if journal.snapshot().is_some_and(|snapshot| snapshot.meta.is_checkpoint()) {
-            return Err(StoreError::other(format!(
-                "cannot use {}: its state machine is on disk, which this operation does not \
-                 support; back up the running cluster, and restore such a backup to recover",
-                dir.0.path()
-            )));
+            return Err(on_disk(&dir));
         }
         let host_record = store.state(HOST)?;
         Ok(Self { dir, kind, store, journal, disk, host_record, _lock: lock })
@@ -112,10 +105,11 @@ impl<'a> Stopped<'a> {
 
     /// Loads the snapshot into `machine`, and applies the whole log after it.
     pub(crate) fn replay<F: rsm::Format>(&mut self, machine: F) -> Result<Replay<F>, StoreError> {
+        // The database holds only its latest commit, and may not even have one.
+        if F::IS_ON_DISK {
+            return Err(on_disk(&self.dir));
+        }
         let (snapshot, dir) = (self.snapshot()?, self.path());
-        let read = |group, first| self.store.read(group, first, LogIndex(u64::MAX), PIECE_BYTES);
-        let recorded = machine_type(self.host_record.as_deref());
-        recorded.check::<F>((dir.clone(), &self.journal), read)?;
         let failed = |cause: String| {
             StoreError::other(format!(
                 "cannot rebuild the state of {dir}: {cause}; use the program that ran the node, \
@@ -124,9 +118,19 @@ impl<'a> Stopped<'a> {
         };
         let boot = self.journal.log().clone().boot(BootId(1), 0);
         let pieces = self.pieces(&snapshot).map_while(Result::ok);
-        let replay = catch_unwind(AssertUnwindSafe(|| Replay::new(machine, &boot, pieces)));
+        let replay = contain(|| Replay::new(machine, &boot, pieces));
         let replay = replay.map_err(|_| failed("loading the snapshot panicked".into()))?;
         let mut replay = replay.map_err(|why| failed(why.to_string()))?;
+
+        let data = StoredData {
+            dir: dir.clone(),
+            journal: &self.journal,
+            snapshot: replay.provenance(),
+            read: |group, first| self.store.read(group, first, LogIndex(u64::MAX), PIECE_BYTES),
+        };
+        let recorded = recorded_types(self.host_record.as_deref());
+        recorded.succeed::<F>(&Schema::of::<F>(), data)?;
+
         while replay.applied() < self.disk.last.index {
             let next = replay.applied().next();
             let entries =
@@ -134,7 +138,7 @@ impl<'a> Stopped<'a> {
             if entries.is_empty() {
                 return Err(StoreError::corrupt(&dir, format!("entry {next} is missing")));
             }
-            catch_unwind(AssertUnwindSafe(|| replay.apply(&entries)))
+            contain(|| replay.apply(&entries))
                 .map_err(|_| failed(format!("entry {} panicked", replay.applied().next())))?
                 .map_err(|why| failed(why.to_string()))?;
         }
@@ -183,6 +187,14 @@ impl<'a> Stopped<'a> {
         let (store, host_record) = (in_memory(&dir)?, Some(host_record));
         Ok(Self { dir, kind, store, journal, disk, host_record, _lock })
     }
+}
+
+fn on_disk(dir: &Dir) -> StoreError {
+    StoreError::other(format!(
+        "cannot use {}: its state machine is on disk, which this operation does not support; back \
+         up the running cluster, and restore such a backup to recover",
+        dir.0.path()
+    ))
 }
 
 fn unusable(dir: &Dir, cause: &str) -> StoreError {

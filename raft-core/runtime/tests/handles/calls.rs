@@ -150,17 +150,32 @@ fn the_leader_is_told_of_its_term_and_of_applied_commands() {
 
 #[test]
 fn a_request_that_the_servers_cannot_decode_is_rejected() {
-    /// A later release of `Ledger`. 0 is `Query::Total`, and `(0, n)` is `Command::Add(n)`.
+    #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    enum NewerCommand {
+        Add(u64),
+        Enter,
+        ResetIn(u64),
+        Ignore(String),
+        Panic,
+        Added,
+    }
+    #[derive(Clone, serde::Serialize, serde::Deserialize)]
+    enum NewerQuery {
+        Total,
+        Present,
+        Added,
+    }
+    /// A later release of `Ledger`.
     struct Newer;
     impl Machine for Newer {
-        type Command = (u8, u64);
+        type Command = NewerCommand;
         type Reply = u64;
-        type Query = u8;
+        type Query = NewerQuery;
         type Answer = u64;
-        fn apply(&mut self, _: &Applying, _: (u8, u64)) -> u64 {
+        fn apply(&mut self, _: &Applying, _: NewerCommand) -> u64 {
             unreachable!("a client applies nothing")
         }
-        fn query(&self, _: u8) -> u64 {
+        fn query(&self, _: NewerQuery) -> u64 {
             unreachable!("a client evaluates nothing")
         }
     }
@@ -169,14 +184,14 @@ fn a_request_that_the_servers_cannot_decode_is_rejected() {
     let follower = cluster.leader() % 3 + 1;
     let client = raft_runtime::connect::<Newer>([cluster.address(follower)]).unwrap();
     let errors = [
-        client.read(99).wait(),
-        client.watch(99).next().timeout(20 * MOMENT).wait(),
-        client.write((99, 1)).wait(),
+        client.read(NewerQuery::Added).wait(),
+        client.watch(NewerQuery::Added).next().timeout(20 * MOMENT).wait(),
+        client.write(NewerCommand::Added).wait(),
     ];
     for error in errors.map(Result::unwrap_err) {
         assert!(matches!(error, Error::Rejected(_)), "{error}");
         assert!(error.to_string().contains("cannot decode"), "{error}");
     }
-    assert_eq!(client.write((0, 5)).wait().unwrap(), 5);
-    assert_eq!(client.read(0).wait().unwrap(), 5);
+    assert_eq!(client.write(NewerCommand::Add(5)).wait().unwrap(), 5);
+    assert_eq!(client.read(NewerQuery::Total).wait().unwrap(), 5);
 }

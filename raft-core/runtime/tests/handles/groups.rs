@@ -219,6 +219,27 @@ fn a_host_with_a_corrupt_log_gets_all_its_groups_back() {
 }
 
 #[test]
+fn a_repaired_host_creates_a_group_only_after_its_damaged_files_are_deleted() {
+    let mut hosts = Hosts::start(3, |config| config);
+    hosts.stop(3);
+    std::fs::write(hosts.data(3).join("MANIFEST"), "corrupt").unwrap();
+    hosts.run(3);
+    let group = || GroupConfig::new("a").members([3]);
+    let error = hosts.ledger(3, group()).stopped().wait().unwrap_err();
+    assert!(error.to_string().contains("this host has been repaired"), "{error}");
+
+    hosts.until(|| hosts.host(3).health().wait().is_ok_and(Health::is_ready));
+    hosts.stop(3);
+    for file in std::fs::read_dir(hosts.data(3)).unwrap().map(Result::unwrap) {
+        if file.file_name().to_string_lossy().starts_with("damaged.") {
+            std::fs::remove_file(file.path()).unwrap();
+        }
+    }
+    hosts.run(3);
+    assert_eq!(add(&hosts.ledger(3, group()), 1), 1);
+}
+
+#[test]
 fn a_corrupt_host_that_is_the_only_voter_of_a_group_does_not_start() {
     let mut hosts = Hosts::start(3, |config| config);
     add(&hosts.ledger(3, GroupConfig::new("only here").members([3])), 1);
@@ -470,8 +491,8 @@ fn a_handle_of_the_wrong_type_fails_its_calls_instead_of_the_shared_connection()
     let hosts = Hosts::start(1, |config| config);
     let ledger = hosts.ledger(1, "a");
     let wrong = hosts.client().handle::<Misread>("a").unwrap();
-    assert!(matches!(wrong.write(Command::Add(100)).wait(), Err(Error::ReplyLost)));
+    assert!(matches!(wrong.write(Command::Add(100)).wait(), Err(Error::Rejected(_))));
     assert!(matches!(wrong.read(Query::Total).wait(), Err(Error::Rejected(_))));
     assert!(matches!(wrong.watch(Query::Total).next().wait(), Err(Error::Rejected(_))));
-    assert_eq!(add(&ledger, 1), 101);
+    assert_eq!(add(&ledger, 1), 1);
 }

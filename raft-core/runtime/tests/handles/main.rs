@@ -1,6 +1,7 @@
 //! Tests of the handles, against servers on loopback sockets and real files.
 
 mod admin;
+mod callbacks;
 mod calls;
 mod cluster;
 mod crowding;
@@ -9,4 +10,5 @@ mod machine_types;
 mod recovery;
 mod sessions;
 mod timers;
+mod upgrades;
 mod walkthroughs;

@@ -61,12 +61,11 @@ impl Cluster {
         start_on_disk(self.config(id), self.disk(id).open())
     }
 
-    /// Stops a server by failing its next query. A leader's shutdown would wait for a successor.
+    /// Stops a server without a commit.
     pub(crate) fn crash(&self, server: Server) {
         let disk = self.disk(server.node().unwrap().0);
-        disk.lock().failing = "query";
-        server.read(()).level(ReadLevel::Local).wait().unwrap_err();
-        server.stopped().wait().unwrap_err();
+        disk.lock().failing = "commit";
+        let _may_report_the_failure = server.shutdown().wait();
         disk.lock().failing = "";
     }
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use raft_runtime::{DatabaseError, Error};
+use raft_runtime::{DatabaseError, Error, FailedEntry, Maintenance, Never, OnDisk};
 
-use crate::cluster::{Cluster, INTERVAL, Server};
+use crate::cluster::{Cluster, INTERVAL, Server, until};
 
-/// Checks that the operation `failing`, which `cause` causess the server and loses nothing.
+/// Checks that the operation `failing`, which `cause` triggers, stops the server and loses nothing.
 fn check(failing: &'static str, cause: impl Fn(&Server)) {
     let cluster = Cluster::new(1);
     let server = cluster.start_with(2);
@@ -24,23 +24,83 @@ fn check(failing: &'static str, cause: impl Fn(&Server)) {
 }
 
 #[test]
-fn a_failed_command_stops_the_server() {
-    check("apply", |server| assert!(server.write(0).wait().unwrap_err().is_unknown()));
+fn a_failed_query_goes_to_its_caller_once() {
+    let cluster = Cluster::new(1);
+    let server = cluster.start_with(2);
+    cluster.disk(1).lock().failing = "query";
+
+    let error = server.read(()).wait().unwrap_err();
+    assert!(
+        matches!(&error, Error::Rejected(Never::MachineFailed(why)) if why == "the disk is broken")
+    );
+    assert_eq!(cluster.disk(1).count("query"), 1);
+
+    cluster.disk(1).lock().failing = "";
+    assert_eq!(server.read(()).wait().unwrap(), 2);
+}
+
+/// Returns the entry at which the state machine of `server` has failed, once there is one.
+fn failed_entry(server: &Server) -> FailedEntry {
+    let find = || server.admin().status().wait().ok()?.pop()?.status.ok()?.failed_entry;
+    until(server, || find().is_some());
+    find().unwrap()
 }
 
 #[test]
-fn a_failed_query_stops_the_server() {
-    check("query", |server| assert!(server.read(()).wait().is_err()));
+fn a_failed_command_is_applied_after_a_restart() {
+    let cluster = Cluster::new(1);
+    let server = cluster.start_with(2);
+    cluster.disk(1).lock().failing = "apply";
+    assert!(server.write(5).timeout(Duration::from_secs(1)).wait().unwrap_err().is_unknown());
+    failed_entry(&server);
+    server.shutdown().wait().unwrap();
+    assert_eq!(cluster.disk(1).lock().calls.last(), Some(&"apply"), "a call followed the failure");
+
+    cluster.disk(1).lock().failing = "";
+    assert_eq!(cluster.start(1).unwrap().read(()).wait().unwrap(), 7);
+}
+
+#[test]
+fn the_entry_of_a_failed_end_of_a_session_can_be_skipped() {
+    let cluster = Cluster::new(1);
+    let server = cluster.start_with(2);
+    cluster.disk(1).lock().failing = "session_ended";
+    drop(server.session(Duration::from_secs(60)).wait());
+
+    let entry = failed_entry(&server);
+    let _ends_with_the_server = server.admin().skip(entry.index, entry.digest).wait();
+    server.stopped().wait().unwrap_err();
+    let calls = cluster.disk(1).count("session_ended");
+
+    let server = cluster.start(1).unwrap();
+    assert_eq!(server.read(()).wait().unwrap(), 2);
+    assert_eq!(cluster.disk(1).count("session_ended"), calls);
+}
+
+#[test]
+fn a_commit_that_drops_the_checkpoint_does_not_compact_the_log() {
+    let cluster = Cluster::new(1);
+    cluster.disk(1).lock().drops_checkpoints = true;
+    let server = cluster.start(1).unwrap();
+    (0..2 * INTERVAL).for_each(|_| drop(server.write(1).wait()));
+
+    let error = server.stopped().wait().unwrap_err().to_string();
+    assert!(error.contains("`checkpoint` does not return the bytes"), "{error}");
+}
+
+#[test]
+fn a_stopped_server_is_not_backed_up_before_its_first_commit() {
+    let cluster = Cluster::new(1);
+    cluster.start_with(1).shutdown().wait().unwrap();
+
+    let machine = OnDisk::new(cluster.disk(1).open());
+    let backup = Maintenance::new().backup(cluster.path(1), cluster.path("backup"), machine);
+    assert!(backup.unwrap_err().to_string().contains("its state machine is on disk"));
 }
 
 #[test]
 fn a_failed_commit_stops_the_server() {
     check("commit", |server| (0..INTERVAL).for_each(|_| drop(server.write(0).wait())));
-}
-
-#[test]
-fn a_failed_end_of_a_session_stops_the_server() {
-    check("session_ended", |server| drop(server.session(Duration::from_secs(60)).wait()));
 }
 
 #[test]

@@ -14,6 +14,8 @@ pub(crate) struct Contents {
     pub(crate) calls: Vec<&'static str>,
     /// The name of an operation that fails.
     pub(crate) failing: &'static str,
+    /// Whether a commit stores an empty checkpoint instead of the given one.
+    pub(crate) drops_checkpoints: bool,
     /// Delays the next export until the sender is dropped.
     pub(crate) export_gate: Option<Receiver<()>>,
 }
@@ -66,6 +68,7 @@ impl DiskMachine for Total {
 
     fn commit(&mut self, checkpoint: &[u8]) -> DiskResult<()> {
         self.disk.call("commit")?;
+        let checkpoint = if self.disk.lock().drops_checkpoints { &[] } else { checkpoint };
         self.disk.lock().committed = Some((self.total, checkpoint.into()));
         self.disk.call("sync")
     }

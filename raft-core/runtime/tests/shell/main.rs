@@ -16,8 +16,10 @@ mod renewal;
 mod servers;
 #[cfg(feature = "tls")]
 mod tls;
+#[cfg(unix)]
+mod upgrade;
 
-use raft_runtime::{Applying, Config, Machine};
+use raft_runtime::{Applying, Config, Encoding, Machine};
 use serde::{Deserialize, Serialize};
 
 /// The state machine of `examples/queue.rs`.
@@ -26,7 +28,7 @@ struct Queue(std::collections::VecDeque<String>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Command {
-    Enqueue(String),
+    Enqueue { item: String },
     Dequeue,
 }
 
@@ -35,9 +37,10 @@ impl Machine for Queue {
     type Reply = Option<String>;
     type Query = ();
     type Answer = usize;
+    const ENCODING: Encoding = Encoding::Cbor;
 
     fn apply(&mut self, _: &Applying, command: Command) -> Option<String> {
-        let Command::Enqueue(item) = command else { return self.0.pop_front() };
+        let Command::Enqueue { item } = command else { return self.0.pop_front() };
         self.0.push_back(item);
         None
     }
@@ -48,7 +51,7 @@ impl Machine for Queue {
 }
 
 fn enqueue(item: &str) -> Command {
-    Command::Enqueue(item.into())
+    Command::Enqueue { item: item.into() }
 }
 
 /// A cluster of one, in memory and at a free port.

@@ -73,12 +73,12 @@ impl Server {
     }
 
     /// Waits until the example has written and read, and returns the length that it has printed.
-    fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         let length = |line: &str| line.strip_suffix(" waiting")?.parse().ok();
         eventually("the example's output", || self.output().lines().find_map(length))
     }
 
-    fn stop(&mut self, signal: Signal) {
+    pub(crate) fn stop(&mut self, signal: Signal) {
         // The example prints its line just before it starts to handle signals.
         if cfg!(target_os = "linux") {
             eventually("the signal handlers", || self.handles(signal).then_some(()));

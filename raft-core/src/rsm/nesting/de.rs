@@ -1,21 +1,22 @@
-//! The nesting limit for deserialization.
+//! The nesting limit and the dialect for deserialization.
 
+use alloc::{string::String, vec::Vec};
 use core::fmt;
 
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
-use super::{DepthLimiter, TOO_DEEP};
+use super::{Dialect, Nested, Nesting, TOO_DEEP};
 
 type Name = &'static str;
 type Names = &'static [&'static str];
 
-fn too_deep<E: Error>() -> E {
-    E::custom(TOO_DEEP)
+fn enter<X: Dialect, E: Error>(nesting: Nesting<X>, levels: u32) -> Result<Nesting<X>, E> {
+    nesting.deeper(levels).ok_or_else(|| E::custom(TOO_DEEP))
 }
 
-/// Forwards methods whose value contains no nested value, or that postcard does not support.
+/// Forwards methods whose value contains no nested value.
 macro_rules! scalars {
     ($($method:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
@@ -28,26 +29,28 @@ macro_rules! scalars {
 /// limit.
 macro_rules! compounds {
     ($($cost:literal $method:ident($($name:ident: $type:ty),*);)*) => {$(
-        fn $method<V: Visitor<'de>>(self, $($name: $type,)* inner: V) -> Result<V::Value, D::Error> {
-            let Some(levels) = self.levels.checked_sub($cost) else { return Err(too_deep()) };
-            self.inner.$method($($name,)* DepthLimiter { inner, levels })
+        fn $method<V: Visitor<'de>>(
+            self,
+            $($name: $type,)*
+            visitor: V,
+        ) -> Result<V::Value, D::Error> {
+            let nesting = enter::<X, D::Error>(self.nesting, $cost)?;
+            self.inner.$method($($name,)* nesting.wrap(visitor))
         }
     )*};
 }
 
-impl<'de, D: Deserializer<'de>> Deserializer<'de> for DepthLimiter<D> {
+impl<'de, D: Deserializer<'de>, X: Dialect> Deserializer<'de> for Nested<D, X> {
     type Error = D::Error;
 
     scalars! {
         deserialize_bool deserialize_char deserialize_f32 deserialize_f64
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
-        deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf deserialize_unit
-        deserialize_any deserialize_identifier deserialize_ignored_any
+        deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf
     }
 
     compounds! {
-        0 deserialize_option(); // `visit_some` counts this level of nesting
         0 deserialize_newtype_struct(name: Name);
         0 deserialize_tuple(len: usize);
         0 deserialize_tuple_struct(name: Name, len: usize);
@@ -57,68 +60,129 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for DepthLimiter<D> {
         1 deserialize_enum(name: Name, variants: Names);
     }
 
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        // `visit_some` counts this level of nesting.
+        let visitor = self.nesting.wrap(visitor);
+        if self.nesting.dialect.take_some() {
+            return visitor.visit_some(self.inner);
+        }
+        self.inner.deserialize_option(visitor)
+    }
+
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        if self.nesting.dialect.take_null() {
+            return visitor.visit_unit();
+        }
+        self.inner.deserialize_unit(visitor)
+    }
+
     fn deserialize_unit_struct<V: Visitor<'de>>(
         self,
-        name: Name,
+        _: Name,
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.inner.deserialize_unit_struct(name, visitor)
+        self.deserialize_unit(visitor)
+    }
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        let dialect = self.nesting.dialect;
+        dialect.on_untyped();
+
+        if dialect.take_null() {
+            visitor.visit_unit()
+        } else if dialect.take_some() {
+            self.nesting.wrap(visitor).visit_some(self.inner)
+        } else {
+            let nesting = enter::<X, D::Error>(self.nesting, 1)?;
+            self.inner.deserialize_any(nesting.wrap(visitor))
+        }
+    }
+
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        if X::IS_LIKE_JSON {
+            // The keys of a flattened map are read as identifiers, and may be numbers.
+            return self.inner.deserialize_any(self.nesting.wrap(visitor));
+        }
+        self.inner.deserialize_identifier(visitor)
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        if self.nesting.dialect.take_null() {
+            return visitor.visit_unit();
+        }
+        self.nesting.dialect.on_ignored();
+        self.deserialize_any(visitor)
     }
 
     fn is_human_readable(&self) -> bool {
-        self.inner.is_human_readable()
+        X::IS_LIKE_JSON
     }
 }
 
-impl<'de, V: Visitor<'de>> Visitor<'de> for DepthLimiter<V> {
+/// Forwards the methods that visit a value without nested values.
+macro_rules! visits {
+    ($($method:ident($($name:ident: $type:ty)?);)*) => {$(
+        fn $method<E: Error>(self $(, $name: $type)?) -> Result<V::Value, E> {
+            self.inner.$method($($name)?)
+        }
+    )*};
+}
+
+impl<'de, V: Visitor<'de>, X: Dialect> Visitor<'de> for Nested<V, X> {
     type Value = V::Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.inner.expecting(f)
     }
 
-    fn visit_none<E: Error>(self) -> Result<V::Value, E> {
-        self.inner.visit_none()
+    visits! {
+        visit_none(); visit_unit(); visit_bool(value: bool);
+        visit_i64(value: i64); visit_i128(value: i128);
+        visit_u64(value: u64); visit_u128(value: u128);
+        visit_f32(value: f32); visit_f64(value: f64);
+        visit_str(value: &str); visit_borrowed_str(value: &'de str); visit_string(value: String);
+        visit_bytes(value: &[u8]); visit_borrowed_bytes(value: &'de [u8]);
+        visit_byte_buf(value: Vec<u8>);
     }
 
     fn visit_some<D: Deserializer<'de>>(self, inner: D) -> Result<V::Value, D::Error> {
-        let Some(levels) = self.deeper() else { return Err(too_deep()) };
-        self.inner.visit_some(DepthLimiter { inner, levels })
+        let nesting = enter::<X, D::Error>(self.nesting, 1)?;
+        self.inner.visit_some(nesting.wrap(inner))
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, inner: D) -> Result<V::Value, D::Error> {
-        self.inner.visit_newtype_struct(DepthLimiter { inner, levels: self.levels })
+        self.inner.visit_newtype_struct(self.nesting.wrap(inner))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, inner: A) -> Result<V::Value, A::Error> {
-        self.inner.visit_seq(DepthLimiter { inner, levels: self.levels })
+        self.inner.visit_seq(self.nesting.wrap(inner))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, inner: A) -> Result<V::Value, A::Error> {
-        self.inner.visit_map(DepthLimiter { inner, levels: self.levels })
+        self.inner.visit_map(self.nesting.wrap(inner))
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, inner: A) -> Result<V::Value, A::Error> {
-        self.inner.visit_enum(DepthLimiter { inner, levels: self.levels })
+        self.inner.visit_enum(self.nesting.wrap(inner))
     }
 }
 
-impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for DepthLimiter<S> {
+impl<'de, S: DeserializeSeed<'de>, X: Dialect> DeserializeSeed<'de> for Nested<S, X> {
     type Value = S::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, inner: D) -> Result<S::Value, D::Error> {
-        self.inner.deserialize(DepthLimiter { inner, levels: self.levels })
+        self.inner.deserialize(self.nesting.wrap(inner))
     }
 }
 
-impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for DepthLimiter<A> {
+impl<'de, A: SeqAccess<'de>, X: Dialect> SeqAccess<'de> for Nested<A, X> {
     type Error = A::Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(
         &mut self,
-        inner: S,
+        seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.inner.next_element_seed(DepthLimiter { inner, levels: self.levels })
+        self.inner.next_element_seed(self.nesting.wrap(seed))
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -126,18 +190,18 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for DepthLimiter<A> {
     }
 }
 
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for DepthLimiter<A> {
+impl<'de, A: MapAccess<'de>, X: Dialect> MapAccess<'de> for Nested<A, X> {
     type Error = A::Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(
         &mut self,
-        inner: S,
+        seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.inner.next_key_seed(DepthLimiter { inner, levels: self.levels })
+        self.inner.next_key_seed(self.nesting.wrap(seed))
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, inner: S) -> Result<S::Value, A::Error> {
-        self.inner.next_value_seed(DepthLimiter { inner, levels: self.levels })
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {
+        self.inner.next_value_seed(self.nesting.wrap(seed))
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -145,28 +209,29 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for DepthLimiter<A> {
     }
 }
 
-impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for DepthLimiter<A> {
+impl<'de, A: EnumAccess<'de>, X: Dialect> EnumAccess<'de> for Nested<A, X> {
     type Error = A::Error;
-    type Variant = DepthLimiter<A::Variant>;
+    type Variant = Nested<A::Variant, X>;
 
     fn variant_seed<S: DeserializeSeed<'de>>(
         self,
         seed: S,
     ) -> Result<(S::Value, Self::Variant), A::Error> {
-        let (tag, inner) = self.inner.variant_seed(seed)?;
-        Ok((tag, DepthLimiter { inner, levels: self.levels }))
+        let found = self.inner.variant_seed(seed);
+        let (tag, variant) = found.inspect_err(|_| self.nesting.dialect.on_unknown_variant())?;
+        Ok((tag, self.nesting.wrap(variant)))
     }
 }
 
-impl<'de, D: VariantAccess<'de>> VariantAccess<'de> for DepthLimiter<D> {
+impl<'de, D: VariantAccess<'de>, X: Dialect> VariantAccess<'de> for Nested<D, X> {
     type Error = D::Error;
 
     fn unit_variant(self) -> Result<(), D::Error> {
         self.inner.unit_variant()
     }
 
-    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, inner: S) -> Result<S::Value, D::Error> {
-        self.inner.newtype_variant_seed(DepthLimiter { inner, levels: self.levels })
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, D::Error> {
+        self.inner.newtype_variant_seed(self.nesting.wrap(seed))
     }
 
     compounds! {

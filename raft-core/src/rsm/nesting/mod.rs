@@ -1,8 +1,9 @@
-//! Postcard with a limit on how deeply values are nested.
+//! Adapters between serde's types and an encoding, which limit how deeply values are nested.
 //!
 //! Serde handles a recursive type by recursion, so a few kilobytes of input can overflow the stack,
 //! which aborts the process. The adapters in this module count each enum, `Some`, sequence and map
-//! as one level, because a finite value of a recursive type must pass through one of these.
+//! as one level, because a finite value of a recursive type must pass through one of these. They see
+//! every part of a value, so they also call the hooks of the encoding's [`Dialect`].
 
 use alloc::vec::Vec;
 
@@ -19,34 +20,82 @@ pub(crate) const LOGGED_DEPTH_MAX: u32 = 1_024;
 /// The nesting limit of a state machine's state, which many commands may have built up.
 pub(super) const STATE_DEPTH_MAX: u32 = 4_096;
 
-/// Wraps a part of serde's data model, and fails once the value nests more than `levels` deep.
-struct DepthLimiter<T> {
-    inner: T,
-    levels: u32,
+const TOO_DEEP: &str = "the value is nested too deeply";
+
+/// The ways in which an encoding departs from the crate that implements it, and the events that it
+/// observes. The defaults change nothing.
+pub(super) trait Dialect: Copy {
+    /// Whether the encoding treats values as JSON does: the unit is null, and types such as
+    /// addresses and UUIDs take their form for humans.
+    ///
+    /// Serde buffers flattened structs and tagged enums, and reads that buffer in the form for
+    /// humans whatever the encoding reports.
+    const IS_LIKE_JSON: bool = false;
+
+    /// Called before the content of a `Some` is written.
+    fn begin_some(self) {}
+
+    /// Consumes the marker of a `Some` whose content is null, if that comes next.
+    fn take_some(self) -> bool {
+        false
+    }
+
+    /// Consumes a null, if that comes next.
+    fn take_null(self) -> bool {
+        false
+    }
+
+    /// Called when a type reads a value without stating its form.
+    fn on_untyped(self) {}
+
+    /// Called when a type discards a value that is not null.
+    fn on_ignored(self) {}
+
+    /// Called when an enum does not know the variant that was read.
+    fn on_unknown_variant(self) {}
 }
 
-impl<T> DepthLimiter<T> {
-    /// Returns how many more levels of nesting are allowed inside an enum, `Some`, sequence or map,
-    /// or `None` if the limit is reached.
-    const fn deeper(&self) -> Option<u32> {
-        self.levels.checked_sub(1)
+/// The dialect of postcard, which needs no changes.
+impl Dialect for () {}
+
+/// The state that the adapters pass down into a value.
+#[derive(Clone, Copy)]
+pub(super) struct Nesting<X> {
+    /// The number of levels that may still be entered.
+    pub(super) levels: u32,
+    pub(super) dialect: X,
+}
+
+impl<X: Dialect> Nesting<X> {
+    /// Applies the limit and the dialect to a value, a serializer or a deserializer.
+    pub(super) const fn wrap<T>(self, inner: T) -> Nested<T, X> {
+        Nested { inner, nesting: self }
+    }
+
+    /// Returns the state inside `levels` more levels, or `None` if that exceeds the limit.
+    fn deeper(self, levels: u32) -> Option<Self> {
+        Some(Self { levels: self.levels.checked_sub(levels)?, ..self })
     }
 }
 
-const TOO_DEEP: &str = "the value is nested too deeply";
+/// Wraps a part of serde's data model, and fails once the value is nested too deeply.
+pub(super) struct Nested<T, X> {
+    inner: T,
+    nesting: Nesting<X>,
+}
 
 /// Like [`postcard::to_extend`], but fails with `SerdeSerCustom` beyond `levels` of nesting.
-pub(super) fn to_extend(
+pub(super) fn to_extend<W: Extend<u8>>(
     value: &impl Serialize,
-    out: Vec<u8>,
+    out: W,
     levels: u32,
-) -> postcard::Result<Vec<u8>> {
-    postcard::to_extend(&DepthLimiter { inner: value, levels }, out)
+) -> postcard::Result<W> {
+    postcard::to_extend(&Nesting { levels, dialect: () }.wrap(value), out)
 }
 
 /// Like [`postcard::to_allocvec`], with the limit of [`to_extend`].
 pub(crate) fn to_allocvec(value: &impl Serialize, levels: u32) -> postcard::Result<Vec<u8>> {
-    postcard::to_allocvec(&DepthLimiter { inner: value, levels })
+    postcard::to_allocvec(&Nesting { levels, dialect: () }.wrap(value))
 }
 
 /// Like [`postcard::take_from_bytes`], but fails with `SerdeDeCustom` beyond `levels` of nesting.
@@ -54,8 +103,16 @@ pub(crate) fn take_from_bytes<T: DeserializeOwned>(
     bytes: &[u8],
     levels: u32,
 ) -> postcard::Result<(T, &[u8])> {
+    take_in_dialect(bytes, Nesting { levels, dialect: () })
+}
+
+/// Like [`take_from_bytes`], but also calls the hooks of a dialect.
+pub(super) fn take_in_dialect<T: DeserializeOwned>(
+    bytes: &[u8],
+    nesting: Nesting<impl Dialect>,
+) -> postcard::Result<(T, &[u8])> {
     let mut deserializer = postcard::Deserializer::from_bytes(bytes);
-    let value = T::deserialize(DepthLimiter { inner: &mut deserializer, levels })?;
+    let value = T::deserialize(nesting.wrap(&mut deserializer))?;
     Ok((value, deserializer.finalize()?))
 }
 

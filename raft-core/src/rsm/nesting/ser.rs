@@ -1,5 +1,6 @@
-//! The nesting limit for serialization.
+//! The nesting limit and the dialect for serialization.
 
+use alloc::string::ToString;
 use core::fmt;
 
 use serde::ser::{
@@ -7,11 +8,11 @@ use serde::ser::{
     SerializeTuple, SerializeTupleStruct, SerializeTupleVariant, Serializer,
 };
 
-use super::{DepthLimiter, TOO_DEEP};
+use super::{Dialect, Nested, Nesting, TOO_DEEP};
 
-impl<T: Serialize + ?Sized> Serialize for DepthLimiter<&T> {
+impl<T: Serialize + ?Sized, X: Dialect> Serialize for Nested<&T, X> {
     fn serialize<S: Serializer>(&self, inner: S) -> Result<S::Ok, S::Error> {
-        self.inner.serialize(DepthLimiter { inner, levels: self.levels })
+        self.inner.serialize(self.nesting.wrap(inner))
     }
 }
 
@@ -28,22 +29,22 @@ macro_rules! scalars {
 /// limit.
 macro_rules! compounds {
     ($($cost:literal $method:ident($($name:ident: $type:ty),*) -> $compound:ident;)*) => {$(
-        type $compound = DepthLimiter<S::$compound>;
+        type $compound = Nested<S::$compound, X>;
 
         fn $method(self, $($name: $type),*) -> Result<Self::$compound, S::Error> {
-            let levels = self.levels.checked_sub($cost).ok_or_else(too_deep)?;
-            Ok(DepthLimiter { inner: self.inner.$method($($name),*)?, levels })
+            let nesting = enter::<X, S::Error>(self.nesting, $cost)?;
+            Ok(nesting.wrap(self.inner.$method($($name),*)?))
         }
     )*};
 }
 
 type Name = &'static str;
 
-fn too_deep<E: Error>() -> E {
-    E::custom(TOO_DEEP)
+fn enter<X: Dialect, E: Error>(nesting: Nesting<X>, levels: u32) -> Result<Nesting<X>, E> {
+    nesting.deeper(levels).ok_or_else(|| E::custom(TOO_DEEP))
 }
 
-impl<S: Serializer> Serializer for DepthLimiter<S> {
+impl<S: Serializer, X: Dialect> Serializer for Nested<S, X> {
     type Ok = S::Ok;
     type Error = S::Error;
 
@@ -55,7 +56,7 @@ impl<S: Serializer> Serializer for DepthLimiter<S> {
         serialize_u64(value: u64); serialize_u128(value: u128);
         serialize_f32(value: f32); serialize_f64(value: f64);
         serialize_str(value: &str); serialize_bytes(value: &[u8]);
-        serialize_none(); serialize_unit(); serialize_unit_struct(name: Name);
+        serialize_none();
     }
 
     compounds! {
@@ -70,9 +71,18 @@ impl<S: Serializer> Serializer for DepthLimiter<S> {
             -> SerializeStructVariant;
     }
 
+    fn serialize_unit(self) -> Result<S::Ok, S::Error> {
+        if X::IS_LIKE_JSON { self.inner.serialize_none() } else { self.inner.serialize_unit() }
+    }
+
+    fn serialize_unit_struct(self, _: Name) -> Result<S::Ok, S::Error> {
+        self.serialize_unit()
+    }
+
     fn serialize_some<T: Serialize + ?Sized>(self, inner: &T) -> Result<S::Ok, S::Error> {
-        let levels = self.deeper().ok_or_else(too_deep)?;
-        self.inner.serialize_some(&DepthLimiter { inner, levels })
+        let nesting = enter::<X, S::Error>(self.nesting, 1)?;
+        nesting.dialect.begin_some();
+        self.inner.serialize_some(&nesting.wrap(inner))
     }
 
     fn serialize_unit_variant(
@@ -81,7 +91,7 @@ impl<S: Serializer> Serializer for DepthLimiter<S> {
         index: u32,
         variant: Name,
     ) -> Result<S::Ok, S::Error> {
-        self.deeper().ok_or_else(too_deep)?;
+        enter::<X, S::Error>(self.nesting, 1)?;
         self.inner.serialize_unit_variant(name, index, variant)
     }
 
@@ -90,7 +100,7 @@ impl<S: Serializer> Serializer for DepthLimiter<S> {
         name: Name,
         inner: &T,
     ) -> Result<S::Ok, S::Error> {
-        self.inner.serialize_newtype_struct(name, &DepthLimiter { inner, levels: self.levels })
+        self.inner.serialize_newtype_struct(name, &self.nesting.wrap(inner))
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -100,23 +110,27 @@ impl<S: Serializer> Serializer for DepthLimiter<S> {
         variant: Name,
         inner: &T,
     ) -> Result<S::Ok, S::Error> {
-        let levels = self.deeper().ok_or_else(too_deep)?;
-        self.inner.serialize_newtype_variant(name, index, variant, &DepthLimiter { inner, levels })
+        let nesting = enter::<X, S::Error>(self.nesting, 1)?;
+        self.inner.serialize_newtype_variant(name, index, variant, &nesting.wrap(inner))
     }
 
     fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<S::Ok, S::Error> {
+        if X::IS_LIKE_JSON {
+            // A long text would otherwise be cut into chunks, unlike an equal `String`.
+            return self.inner.serialize_str(&value.to_string());
+        }
         self.inner.collect_str(value)
     }
 
     fn is_human_readable(&self) -> bool {
-        self.inner.is_human_readable()
+        X::IS_LIKE_JSON
     }
 }
 
 /// Implements the traits that serialize the members of a compound value.
 macro_rules! members {
     ($($compound:ident { $($method:ident($($key:ident)?)),* })*) => {$(
-        impl<S: $compound> $compound for DepthLimiter<S> {
+        impl<S: $compound, X: Dialect> $compound for Nested<S, X> {
             type Ok = S::Ok;
             type Error = S::Error;
 
@@ -125,7 +139,7 @@ macro_rules! members {
                 $($key: Name,)?
                 inner: &T,
             ) -> Result<(), S::Error> {
-                self.inner.$method($($key,)? &DepthLimiter { inner, levels: self.levels })
+                self.inner.$method($($key,)? &self.nesting.wrap(inner))
             })*
 
             fn end(self) -> Result<S::Ok, S::Error> {

@@ -9,6 +9,7 @@ use raft_core::{
 };
 
 use super::{backlog::Backlog, context::Context};
+pub(super) use crate::engine::network::typed::{AnswerOf, RequestOf};
 use crate::{
     Error, Result,
     handle::call::{Effect, Reply, complete},
@@ -17,9 +18,6 @@ use crate::{
 
 /// The maximum number of requests in flight, which is the limit of a [`LightSession`].
 const IN_FLIGHT_MAX: usize = 1_024;
-
-pub(super) type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
-pub(super) type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
 
 /// Requests whose callers wait for a `T`, which `convert` extracts from the final answer.
 pub(super) struct Asks<M: Machine, T> {

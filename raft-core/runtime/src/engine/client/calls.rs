@@ -5,16 +5,13 @@ use std::{mem, sync::Arc};
 use bytes::BytesMut;
 use raft_core::{
     Instant, NodeId, ReadLevel, ReadRequest,
-    client::{
-        self, Answer, Never, Tag,
-        protocol::{Frame, FrameOf},
-    },
-    rsm::Response,
+    client::{self, Answer, Never, Tag},
 };
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use super::{
+    agreements::Agreements,
     asks::{AnswerOf, Asks, RequestOf},
     context::Context,
     links::Links,
@@ -24,20 +21,28 @@ use crate::{
     Error, Replicated, Result,
     engine::{
         loopback::Loopback,
-        network::{Failure, frame::Typed},
+        network::{Failure, typed},
     },
     handle::{
         call::{Reply, complete},
         mailbox::Mailbox,
         request::Request,
     },
+    schema::Interface,
     util::{earliest, lock},
 };
 
 /// The most requests, including retries, that wait for a named replica while it is being loaded.
 const LOADING_REQUESTS_MAX: usize = 256;
 
-/// The interface of [`TypedCalls`] without the state machine's types.
+/// A server's response to a request that has named another interface than the server's.
+pub(super) struct StatedInterface {
+    pub(super) node: NodeId,
+    pub(super) tag: Tag,
+    pub(super) interface: Interface,
+}
+
+/// The methods of [`TypedCalls`] without the state machine's types.
 pub(super) trait Calls: Send {
     /// Takes new requests and the local server's responses, and sends what is due.
     fn turn(&mut self, context: &mut Context<'_>);
@@ -54,10 +59,15 @@ pub(super) trait Calls: Send {
     fn needs_fresh_time(&self) -> bool;
 
     /// Handles an encoded response. Returns whether it shows that its sender is the leader.
-    fn on_answer(&mut self, now: Instant, frame: BytesMut) -> Result<bool, Failure>;
+    fn on_answer(
+        &mut self,
+        now: Instant,
+        from: Option<NodeId>,
+        frame: BytesMut,
+    ) -> Result<bool, Failure>;
 
-    /// Fails the call whose response has a part of the wrong type.
-    fn on_undecodable(&mut self, now: Instant, tag: Tag, part: Typed);
+    /// Repeats a request on the terms that its server's interface allows.
+    fn on_interface(&mut self, stated: StatedInterface);
 
     fn on_not_sent(&mut self, now: Instant, tag: Tag);
 
@@ -90,6 +100,9 @@ pub(super) struct TypedCalls<M: Replicated> {
     replica: Option<NodeId>,
     /// An empty buffer that is exchanged with the loopback's.
     answers: Vec<(Tag, Box<AnswerOf<M>>)>,
+    agreements: Agreements,
+    /// The interfaces that have arrived since the last turn.
+    stated: Vec<StatedInterface>,
     writer: Writer<M>,
     reads: Asks<M, M::Answer>,
     /// The reads that the local server serves itself, if there is one.
@@ -123,6 +136,8 @@ impl<M: Replicated> TypedCalls<M> {
             loopback,
             replica,
             answers: Vec::new(),
+            agreements: Agreements::new::<M>(),
+            stated: Vec::new(),
             writer: Writer::new(ttl_ns, random),
             reads,
             local_reads,
@@ -184,6 +199,10 @@ impl<M: Replicated> Calls for TypedCalls<M> {
         mem::swap(&mut answers, &mut lock(&self.loopback).answers);
         answers.drain(..).for_each(|(tag, answer)| self.answer(context.now, tag, *answer));
         self.answers = answers;
+        for StatedInterface { node, tag, interface } in mem::take(&mut self.stated) {
+            self.agreements.learn(context, node, &interface);
+            self.answer(context.now, tag, Answer::Busy);
+        }
         if self.lease_reads_at < context.now {
             for (deadline, request, reply) in self.lease_reads.drain(..) {
                 self.reads.push(deadline, request, reply);
@@ -200,8 +219,16 @@ impl<M: Replicated> Calls for TypedCalls<M> {
                 // A host declines the requests for a replica that it is still loading.
                 let is_full = !queues.is_served && queues.requests.len() >= LOADING_REQUESTS_MAX;
                 if self.replica != Some(to) || is_full && context.route.is_some() {
-                    return context.send(to, tag, request);
+                    return self.agreements.send::<M>(context, to, tag, &request);
                 }
+                let request = match request {
+                    client::Request::Read(how, _) if how.level == ReadLevel::Local => request,
+                    client::Request::Read(..) | client::Request::Watch(..) => {
+                        Agreements::pass_query::<M>(context, tag, &request)?
+                    }
+                    // The log encodes and decodes a command anyway.
+                    _ => request,
+                };
                 queues.requests.push((tag, Box::new(request)));
                 Ok(())
             };
@@ -234,23 +261,24 @@ impl<M: Replicated> Calls for TypedCalls<M> {
         !queues.requests.is_empty() || !queues.subscribers.is_empty()
     }
 
-    fn on_answer(&mut self, now: Instant, mut frame: BytesMut) -> Result<bool, Failure> {
-        let Ok(Some(Frame::Answer(tag, answer))) = FrameOf::<M>::cut(&mut frame, usize::MAX) else {
-            return Err(Failure::garbage(
-                "a response cannot be decoded; check that the server runs the same state machine",
-            ));
-        };
-        let is_from_leader = matches!(*answer, Answer::Written(_));
-        self.answer(now, tag, *answer);
+    fn on_answer(
+        &mut self,
+        now: Instant,
+        from: Option<NodeId>,
+        frame: BytesMut,
+    ) -> Result<bool, Failure> {
+        let decoded = typed::decode_answer::<M>(frame, self.agreements.encoding(from));
+        let (tag, answer) = decoded.ok_or_else(|| {
+            Failure::garbage("a response cannot be decoded; check the release of the server")
+        })?;
+
+        let is_from_leader = matches!(answer, Answer::Written(_));
+        self.answer(now, tag, answer);
         Ok(is_from_leader)
     }
 
-    fn on_undecodable(&mut self, now: Instant, tag: Tag, part: Typed) {
-        let answer = match part {
-            Typed::Reply => Answer::Written(Response::ReplyLost { digest: 0 }),
-            Typed::Answer => Answer::Never(Never::Unreadable),
-        };
-        self.answer(now, tag, answer);
+    fn on_interface(&mut self, stated: StatedInterface) {
+        self.stated.push(stated);
     }
 
     fn on_not_sent(&mut self, now: Instant, tag: Tag) {

@@ -9,7 +9,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{
     backlog::Backlog,
-    calls::Calls,
+    calls::{Calls, StatedInterface},
     context::Context,
     links::{Links, Sender},
     operator::Operator,
@@ -20,7 +20,7 @@ use crate::{
         Settings,
         network::{
             Failure, Incoming, Network,
-            frame::{self, Control},
+            frame::{self, Control, kind},
             routed::Route,
         },
     },
@@ -28,6 +28,7 @@ use crate::{
         call::{Reply, complete},
         request::{EngineRequest, OperationReply},
     },
+    schema::Interface,
     util::{earliest, nanos},
 };
 
@@ -230,6 +231,13 @@ impl Channel {
             Incoming::Control(Control::Reply(number, reply)) => {
                 self.operator.on_reply(number, OperationReply::Command(reply));
             }
+            Incoming::Control(Control::Interface(tag, interface)) => {
+                let interface = Interface::decode(&interface);
+                let (node, interface) = from.zip(interface).ok_or_else(|| {
+                    Failure::garbage("the description of the server's types is malformed")
+                })?;
+                self.calls.on_interface(StatedInterface { node, tag, interface });
+            }
             _ => {}
         }
         Ok(())
@@ -241,17 +249,10 @@ impl Channel {
         from: Option<NodeId>,
         frame: BytesMut,
     ) -> Result<(), Failure> {
-        let head = frame::answer_head(&frame);
-        let operator = head.map(|(tag, _)| self.operator.asks.owner_of(tag));
+        let operator = frame::tag(&frame, kind::ANSWER).map(|tag| self.operator.asks.owner_of(tag));
         if let Some(None) = operator {
-            match (self.calls.on_answer(now, frame), head) {
-                (Ok(true), _) => self.leader = from.or(self.leader),
-                (Ok(false), _) => {}
-                // Closing the connection would interrupt the calls for all other groups.
-                (Err(_), Some((tag, Some(typed)))) if self.route.is_some() => {
-                    self.calls.on_undecodable(now, tag, typed);
-                }
-                (Err(failure), _) => return Err(failure),
+            if self.calls.on_answer(now, from, frame)? {
+                self.leader = from.or(self.leader);
             }
             return Ok(());
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use raft_core::{
     Instant, NodeId,
     client::{self, Never, Tag, protocol::Frame},
+    rsm::Refusal,
 };
 use serde::Serialize;
 
@@ -70,6 +71,8 @@ impl Context<'_> {
     pub(super) fn error(&self, failure: client::Failure) -> Error {
         match failure {
             client::Failure::TimedOut | client::Failure::AllFailed(_) => self.timed_out(),
+            // The leader's own handle gets this result through the log.
+            client::Failure::Never(Never::Malformed) => Error::Refused(Refusal::Malformed),
             client::Failure::Never(never) => Error::Rejected(never),
             client::Failure::QueueFull => Error::Overloaded,
             _ => Error::Unknown(self.links.diagnosis()),

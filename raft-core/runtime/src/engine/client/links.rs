@@ -152,6 +152,14 @@ impl Links {
         self.connections.get(&connection)?.as_ref().ok().copied()
     }
 
+    /// Returns the open connection with `node`, if there is one.
+    pub(super) fn connection(&self, node: NodeId) -> Option<ConnectionId> {
+        match self.links.get(&node)?.state {
+            State::Open { connection, .. } => Some(connection),
+            _ => None,
+        }
+    }
+
     pub(super) fn servers(&self) -> Vec<NodeId> {
         self.links.keys().copied().collect()
     }

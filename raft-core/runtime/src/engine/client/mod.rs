@@ -3,6 +3,7 @@
 //! A server's own handle is a client like any other, except that it reaches the local server
 //! without a connection.
 
+mod agreements;
 mod asks;
 mod backlog;
 mod calls;

@@ -8,13 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft_core::{Instant, client::Answer, rsm::NotArmed};
 
 use super::asks::AnswerOf;
+use crate::boundary::contain;
 use crate::{Error, Replicated, Result, handle::feed::FeedSender};
+use raft_core::rsm::serde_format::value_digest;
 
 struct Watch<M: Replicated> {
     query: M::Query,
     answers: FeedSender<Result<M::Answer>>,
-    /// The encoding of the latest answer that the reader was given.
-    latest: Option<Vec<u8>>,
+    /// The digest of the latest answer that the reader was given.
+    latest: Option<u64>,
     /// Whether the reader waits for another answer.
     is_wanted: bool,
     /// The session in which the watch is requested or armed, and its number there.
@@ -106,9 +108,10 @@ impl<M: Replicated> Watches<M> {
         let watch = self.watches.get_mut(&key)?;
         let error = match result {
             Ok(Answer::Read { answer, .. }) => {
-                let encoded = postcard::to_allocvec(&answer).ok();
-                if encoded.is_none() || encoded != watch.latest {
-                    (watch.latest, watch.is_wanted) = (encoded, false);
+                let digest = contain(|| value_digest(&answer).ok()).ok().flatten();
+                if digest.is_none() || digest != watch.latest {
+                    watch.latest = digest;
+                    watch.is_wanted = false;
                     watch.answers.send(Ok(answer));
                 }
                 return None;

@@ -17,6 +17,7 @@ use raft_core::{
     ReadEntries,
     client::protocol::Book,
     driver::{Batch, Figure, SnapshotFile, StoredSnapshot},
+    rsm::Encoding,
 };
 
 pub(super) use self::{
@@ -24,7 +25,7 @@ pub(super) use self::{
     restart::{Recipe, Restart, capture_initial},
 };
 use super::{ConnectionId, Level, Observer, Work, network::Failure};
-use crate::Result;
+use crate::{Result, schema::Schema};
 
 /// The sender of a request, to which the response must go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +40,15 @@ pub(super) enum Caller {
     /// A handle for a named group, by its connection and its number. Without a connection, the handle
     /// is in this process.
     Routed(Option<ConnectionId>, u64),
+}
+
+/// A caller, and the form in which it expects the response to one request.
+#[derive(Clone, Copy)]
+pub(super) struct Requester {
+    caller: Caller,
+    /// The encoding of the request. It is `None` from an older client, for a request without a command
+    /// or a query, and for a local read of this process's handle.
+    encoding: Option<Encoding>,
 }
 
 /// Something that a group needs from its host.
@@ -67,6 +77,8 @@ pub(super) trait Group: Send {
 
     /// Returns the application version of the state machine's code.
     fn version(&self) -> u32;
+
+    fn schema(&self) -> &Schema;
 
     fn figures(&self) -> Vec<Figure>;
 
@@ -142,6 +154,9 @@ pub(super) trait Group: Send {
 
     /// Sets whether only the commands that free space are accepted.
     fn set_out_of_space(&mut self, is_out_of_space: bool);
+
+    /// Makes every request for a backup fail with `reason`.
+    fn decline_backups(&mut self, reason: &'static str);
 
     /// Starts to transfer leadership before a shutdown.
     fn retire(&mut self, now: Instant);

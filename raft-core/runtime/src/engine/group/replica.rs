@@ -13,16 +13,16 @@ use raft_core::{
     LogIndex, LogPosition, Node, NodeId, OperationTicket, Output, ReadLevel, Rejected, Role,
     client::{
         Answer, Never, Request, Tag,
-        protocol::{Book, Frame, FrameOf},
+        protocol::{Book, Frame, FrameOf, Operate, Operated},
     },
     driver::{
         Batch, Fact, Figure, Halted, MachineTask, Server, SnapshotFile, StoredSnapshot, Todo, Who,
     },
-    rsm::{Event, Format, Limits, Machine, MachineHalf, Ran, Reader, Write},
+    rsm::{Encoding, Event, Format, Limits, Machine, MachineHalf, Ran, Reader, Stop, Write},
 };
 
 use super::{
-    Caller, Group, GroupOutput, Restart,
+    Caller, Group, GroupOutput, Requester, Restart,
     restart::reset,
     retries::Retries,
     snapshot_policy::SnapshotPolicy,
@@ -30,26 +30,30 @@ use super::{
 };
 use crate::{
     Applied, Error, Replicated, Result,
+    boundary::{self, contain},
     engine::{
         Level, Observer, Queue, Work,
         loopback::Loopback,
         network::{
             Failure,
-            frame::{self, kind},
+            frame::{self, Control, kind},
+            typed::{self, AnswerOf, Delivery, RequestOf, Stamp},
         },
     },
     handle::{feed::FeedSender, mailbox::CALLS_MAX},
-    store::{Snapshots, is_named},
+    schema::{Interface, Schema},
+    store::Snapshots,
     util::lock,
 };
 
-type RequestOf<F> = Request<<F as Machine>::Command, <F as Machine>::Query>;
-type AnswerOf<F> = Answer<<F as Machine>::Reply, <F as Machine>::Answer>;
 type Subscriber<F> = FeedSender<Applied<<F as Machine>::Command, <F as Machine>::Reply>>;
+
+/// The capacity that the buffer for local responses keeps after a large one.
+const SCRATCH_BYTES_MAX: usize = 1 << 10;
 
 pub(in crate::engine) struct Replica<F: Format> {
     id: GroupId,
-    server: Server<F, Caller>,
+    server: Server<F, Requester>,
     /// `None` once the state machine has been released.
     machine: Option<Arc<Mutex<MachineWorker<F>>>>,
     /// The tasks for the state machine, which are batched while it is busy.
@@ -69,6 +73,11 @@ pub(in crate::engine) struct Replica<F: Format> {
     addresses: Arc<Book>,
     bootstrap: Option<OperationTicket>,
     retries: Retries,
+    why_no_backups: Option<&'static str>,
+    schema: Arc<Schema>,
+    interface: Arc<Interface>,
+    /// A reusable buffer, through which the local handle's responses pass.
+    scratch: Vec<u8>,
     frame_bytes_max: usize,
     snapshots: SnapshotPolicy,
     outputs: VecDeque<GroupOutput>,
@@ -77,15 +86,30 @@ pub(in crate::engine) struct Replica<F: Format> {
 
 impl<F: Format + Replicated + Send> Replica<F> {
     pub(in crate::engine) fn new(
-        (mut server, machine): (Server<F, Caller>, MachineHalf<F>),
+        (mut server, mut machine): (Server<F, Requester>, MachineHalf<F>),
         files: impl Fn(GroupId) -> Snapshots,
         loopback: Loopback<F>,
         frame_bytes_max: u32,
         apply_inline: bool,
     ) -> Self {
         server.emit_messages();
+        server.replica_mut().set_boundary(boundary::FOR_CORE);
+        machine.suspect_entries();
+
         let apply_inline = apply_inline && !F::IS_ON_DISK;
         let (id, addresses) = (server.node().origin().group, Arc::clone(machine.addresses()));
+        let schema = Schema::shared::<F>();
+        let interface = Interface::of::<F>();
+
+        let mut outputs = VecDeque::from([GroupOutput::Addresses(Arc::clone(&addresses))]);
+        if let Some(name) = interface.unreadable_type(&schema.state) {
+            let line = format!(
+                "{name} has values that postcard cannot read back, such as a `serde_json::Value` or \
+                 a tagged enum. Calls and snapshots with those values will fail; use `Encoding::Cbor`"
+            );
+            outputs.push_back(GroupOutput::Log(Level::Warn, line));
+        }
+
         Self {
             id,
             log_end_at_start: server.node().last(),
@@ -99,34 +123,67 @@ impl<F: Format + Replicated + Send> Replica<F> {
             requests: Vec::new(),
             answers: Vec::new(),
             subscribers: None,
-            outputs: [GroupOutput::Addresses(Arc::clone(&addresses))].into(),
+            outputs,
             addresses,
             bootstrap: None,
             retries: Retries::default(),
+            why_no_backups: None,
+            schema,
+            interface,
+            scratch: Vec::new(),
             frame_bytes_max: frame_bytes_max as usize,
             snapshots: SnapshotPolicy::default(),
             failure: None,
         }
     }
 
-    fn take(&mut self, now: Instant, fact: Fact<F, Caller>) {
+    fn take(&mut self, now: Instant, fact: Fact<F, Requester>) {
         if let Err(halted) = self.server.take(now, fact) {
             self.failure.get_or_insert(explain(halted));
         }
     }
 
+    /// Decodes a frame that has no value of the state machine.
     fn decode(mut frame: BytesMut, from: Option<NodeId>) -> Result<FrameOf<F>, Failure> {
-        let frame = Frame::cut(&mut frame, usize::MAX).map_err(Failure::garbage)?;
-        let frame = frame.filter(|frame| frame.is_said_by(from));
-        frame.ok_or_else(|| {
-            Failure::garbage("the other side sent a frame that its role may not send")
-        })
+        let not_allowed =
+            || Failure::garbage("the other side sent a frame that its role may not send");
+        if matches!(frame.first(), Some(&(kind::ASK | kind::ANSWER))) {
+            return Err(not_allowed());
+        }
+        let frame = contain(|| Frame::cut(&mut frame, usize::MAX)).map_err(|_| not_allowed())?;
+        let frame = frame.map_err(Failure::garbage)?;
+        frame.filter(|frame| frame.is_said_by(from)).ok_or_else(not_allowed)
     }
 
-    fn on_client_frame(&mut self, now: Instant, from: Caller, mut frame: FrameOf<F>) {
+    /// Handles the body of an encoded request.
+    fn on_ask(
+        &mut self,
+        now: Instant,
+        caller: Caller,
+        tag: Tag,
+        body: &[u8],
+    ) -> Result<(), Failure> {
+        let (content, stamp) = Stamp::split(body);
+        if stamp.is_some_and(|stamp| stamp.interface != self.interface.id) {
+            let response = Control::Interface(tag, self.interface.encode(self.frame_bytes_max));
+            self.outputs.push_back(GroupOutput::Response(caller, response.encode()));
+            return Ok(());
+        }
+
+        let from = Requester { caller, encoding: stamp.map(|stamp| stamp.encoding) };
+        match typed::decode_request::<F>(content, from.encoding.unwrap_or(Encoding::Postcard)) {
+            Ok(request) => self.on_client_frame(now, from, Frame::Ask(tag, request.into())),
+            Err(never) if matches!(caller, Caller::Legacy(_)) => {
+                return Err(Failure::garbage(never));
+            }
+            Err(never) => self.reject_unreadable(from, tag, typed::blame(never, content, stamp)),
+        }
+        Ok(())
+    }
+
+    fn on_client_frame(&mut self, now: Instant, from: Requester, mut frame: FrameOf<F>) {
         if let Frame::Ask(tag, request) = &frame
-            && matches!(**request, Request::Write(_))
-            && self.retries.is_redundant(self.server.node(), from, *tag)
+            && self.retries.is_redundant(self.server.node(), from.caller, *tag, request)
         {
             return;
         }
@@ -151,13 +208,17 @@ impl<F: Format + Replicated + Send> Replica<F> {
 
     /// Responds to a request that this server's code does not know. Closing the connection instead
     /// would make the client repeat the request, and would interrupt its other calls each time.
-    fn reject_unreadable(&mut self, to: Caller, tag: Tag) {
+    fn reject_unreadable(&mut self, to: Requester, tag: Tag, never: Never) {
         let node = self.server.node();
         let answer = match node.role() {
-            Role::Leader => Answer::Never(Never::Unreadable),
+            Role::Leader => Answer::Never(never),
             _ => Answer::NotLeader(node.leader_hint().map(|leader| (leader, node.term()))),
         };
-        let response = self.respond(to, Frame::Answer(tag, answer.into()));
+        self.queue_response(to, Frame::Answer(tag, answer.into()));
+    }
+
+    fn queue_response(&mut self, to: Requester, frame: FrameOf<F>) {
+        let response = self.respond(to, frame);
         self.outputs.extend(response.map(|(to, bytes)| GroupOutput::Response(to, bytes)));
     }
 
@@ -168,28 +229,54 @@ impl<F: Format + Replicated + Send> Replica<F> {
             self.addresses = Arc::clone(&addresses);
             self.outputs.push_back(GroupOutput::Addresses(addresses));
         }
-        self.take(now, Fact::Machine(events, report));
-    }
 
-    /// Sends a response to the local handle, or returns its encoding for any other caller.
-    fn respond(&mut self, to: Caller, frame: FrameOf<F>) -> Option<(Caller, Vec<u8>)> {
-        match (to, frame) {
-            (Caller::Handle, Frame::Answer(tag, answer)) => {
-                self.answers.push((tag, answer));
-                None
-            }
-            // Such a client could not decode the reason, and would retry until its timeout.
-            (Caller::Legacy(_), Frame::Answer(tag, answer))
-                if matches!(*answer, Answer::Never(Never::OutOfSpace)) =>
-            {
-                let nothing_fits = Answer::Never(Never::TooLarge { max: 0 });
-                self.respond(to, Frame::Answer(tag, nothing_fits.into()))
-            }
-            (to, frame) => Some((to, frame.encode(self.frame_bytes_max).ok()?)),
+        let had_moved = self.has_moved_to_cbor();
+        self.take(now, Fact::Machine(events, report));
+        if !had_moved && self.has_moved_to_cbor() {
+            // The types may change freely only when no postcard is left.
+            self.snapshots.wanted_at = Some(self.server.node().last().index);
         }
     }
 
-    fn on_todo(&mut self, todo: Todo<F, Caller>) -> Option<GroupOutput> {
+    fn has_moved_to_cbor(&mut self) -> bool {
+        F::ENCODING.has_moved_at(self.server.replica_mut().version())
+    }
+
+    /// Sends a response to the local handle, or returns its encoding for any other caller.
+    fn respond(&mut self, to: Requester, frame: FrameOf<F>) -> Option<(Caller, Vec<u8>)> {
+        let Requester { caller, encoding } = to;
+        let frame_bytes_max = self.frame_bytes_max;
+        let Frame::Answer(tag, mut answer) = frame else {
+            return Some((caller, frame.encode(frame_bytes_max).ok()?));
+        };
+        let delivery =
+            Delivery { encoding: encoding.unwrap_or(Encoding::Postcard), frame_bytes_max };
+
+        if caller == Caller::Handle {
+            // Otherwise a call would succeed or fail depending on which server leads.
+            if encoding.is_some() {
+                delivery.pass_answer::<F>(tag, &mut answer, &mut self.scratch);
+                self.scratch.clear();
+                self.scratch.shrink_to(SCRATCH_BYTES_MAX);
+            }
+            self.answers.push((tag, answer));
+            return None;
+        }
+
+        // An older client could not decode these reasons, and would retry until its timeout.
+        let answer = match *answer {
+            Answer::Never(Never::OutOfSpace) if matches!(caller, Caller::Legacy(_)) => {
+                Answer::Never(Never::TooLarge { max: 0 })
+            }
+            Answer::Never(Never::MachineFailed(_)) if encoding.is_none() => {
+                Answer::Never(Never::Unwritable)
+            }
+            answer => answer,
+        };
+        Some((caller, delivery.encode_answer::<F>(tag, answer)?))
+    }
+
+    fn on_todo(&mut self, todo: Todo<F, Requester>) -> Option<GroupOutput> {
         Some(match todo {
             Todo::Greet(_) => GroupOutput::Changed,
             Todo::Send(to, frame) => {
@@ -197,7 +284,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             }
             Todo::Answer(to, frame) => {
                 if let Frame::Answer(tag, _) = &frame {
-                    self.retries.on_answer(to, *tag);
+                    self.retries.on_answer(to.caller, *tag);
                 }
                 let (to, bytes) = self.respond(to, frame)?;
                 GroupOutput::Response(to, bytes)
@@ -229,17 +316,25 @@ impl<F: Format + Replicated + Send> Replica<F> {
             {
                 Some(GroupOutput::Bootstrapped)
             }
+            Event::Stopped(Stop::Undecodable { .. } | Stop::NewerVersion { .. }) => {
+                let advice = "this server applies no more commands until it is upgraded";
+                Some(GroupOutput::Log(Level::Error, advice.into()))
+            }
             Event::Stopped(_) => {
                 let advice = "this server applies no more commands; docs/OPERATIONS.md describes \
                               how to fix or skip a command that crashes the state machine";
                 Some(GroupOutput::Log(Level::Error, advice.into()))
             }
-            Event::Unwritable(_) if is_named(self.id) => {
-                let line = "cannot serialize the state machine, so the log keeps growing";
-                Some(GroupOutput::Log(Level::Warn, line.into()))
+            Event::Unwritable(why) => {
+                let line = format!("no snapshot was taken, so the log keeps growing: {why}");
+                Some(GroupOutput::Log(Level::Error, line))
+            }
+            Event::NeverReadable(index) => {
+                let line = format!("the command in entry {index} was never applied");
+                Some(GroupOutput::Log(Level::Warn, line))
             }
             Event::Ran(ran) => {
-                self.publish(*ran);
+                let _only_subscribers_miss_it = contain(|| self.publish(*ran));
                 None
             }
             _ => None,
@@ -311,6 +406,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         F::VERSION
     }
 
+    fn schema(&self) -> &Schema {
+        &self.schema
+    }
+
     fn figures(&self) -> Vec<Figure> {
         self.server.figures().into()
     }
@@ -330,12 +429,18 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn on_request(&mut self, now: Instant, from: Caller, frame: BytesMut) -> Result<(), Failure> {
-        let tag = frame::tag(&frame, kind::ASK)
-            .filter(|_| matches!(from, Caller::Remote(_) | Caller::Routed(..)));
-        match (Self::decode(frame, None), tag) {
-            (Ok(frame), _) => self.on_client_frame(now, from, frame),
-            (Err(_), Some(tag)) => self.reject_unreadable(from, tag),
-            (Err(failure), None) => return Err(failure),
+        if let Some(tag) = frame::tag(&frame, kind::ASK) {
+            return self.on_ask(now, from, tag, frame::split(&frame).1);
+        }
+        let from = Requester { caller: from, encoding: None };
+        match (Self::decode(frame, None)?, self.why_no_backups) {
+            (Frame::Operate(number, Operate::Snapshot(_)), Some(reason)) => {
+                self.queue_response(
+                    from,
+                    Frame::Operated(number, Operated::Refused(reason.into()).into()),
+                );
+            }
+            (frame, _) => self.on_client_frame(now, from, frame),
         }
         Ok(())
     }
@@ -351,11 +456,8 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             Done::Machine(Err(error)) => _ = self.failure.get_or_insert(error),
             Done::File { fact, response, warning } => {
                 self.outputs.extend(warning.map(|line| GroupOutput::Log(Level::Warn, line)));
-                if let Some((to, number, reply)) = response
-                    && let Some((to, bytes)) =
-                        self.respond(to, Frame::Operated(number, reply.into()))
-                {
-                    self.outputs.push_back(GroupOutput::Response(to, bytes));
+                if let Some((to, number, reply)) = response {
+                    self.queue_response(to, Frame::Operated(number, reply.into()));
                 }
                 if let Some(fact) = fact {
                     self.take(now, fact);
@@ -389,7 +491,11 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             let _requested_again_later = self.server.step(now, Input::TakeSnapshot);
         }
         for (tag, request) in requests.drain(..) {
-            self.on_client_frame(now, Caller::Handle, Frame::Ask(tag, request));
+            let is_local =
+                matches!(*request, Request::Read(how, _) if how.level == ReadLevel::Local);
+            let encoding = (!is_local).then(|| F::ENCODING.at(u32::MAX));
+            let from = Requester { caller: Caller::Handle, encoding };
+            self.on_client_frame(now, from, Frame::Ask(tag, request));
         }
         self.requests = requests;
     }
@@ -483,6 +589,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     fn set_out_of_space(&mut self, is_out_of_space: bool) {
         self.snapshots.is_out_of_space = is_out_of_space;
         self.server.set_out_of_space(is_out_of_space);
+    }
+
+    fn decline_backups(&mut self, reason: &'static str) {
+        self.why_no_backups = Some(reason);
     }
 
     fn retire(&mut self, now: Instant) {

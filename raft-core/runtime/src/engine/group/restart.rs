@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use raft_core::{HardState, Options, rsm::Format};
 
-use super::{Group, work::contain};
-use crate::{Error, Result, store::Storage};
+use super::Group;
+use crate::{Error, Result, boundary::contain, store::Storage};
 
 /// Starts the new replica. This writes to the storage and calls the state machine, so it may block.
 pub(in crate::engine) type Restart =
@@ -24,13 +24,13 @@ pub(in crate::engine) struct Recipe {
 /// Serializes a state machine that has not run yet. The log may start from that state, so a replica
 /// that is rebuilt needs it again.
 pub(in crate::engine) fn capture_initial<F: Format>(machine: &F) -> Option<Bytes> {
-    contain(|| Some(machine.capture().ok()?.collect::<Vec<_>>().concat().into())).flatten()
+    contain(|| Some(machine.capture().ok()?.collect::<Vec<_>>().concat().into())).ok().flatten()
 }
 
 /// Returns `machine` to the state that [`capture_initial`] has serialized.
 pub(super) fn reset<F: Format>(machine: &mut F, initial: Bytes) -> Result<()> {
     match contain(|| machine.restore(F::VERSION, initial)) {
-        Some(Ok(())) => Ok(()),
+        Ok(Ok(())) => Ok(()),
         _ => Err(Error::Halted(
             "the data is corrupt, and the state machine cannot restore its initial state; start \
              the server again to repair it"

@@ -1,14 +1,14 @@
-//! Keeps the retries of a write from filling the log of a slow leader.
+//! Keeps the retries of a slow request from making the server slower.
 //!
-//! A client repeats a write that is not answered in time. If the leader appended every copy, the
-//! next write would wait even longer and be repeated even more often, and the overload would outlast
-//! its cause. First attempts are not tracked, so that a cluster that keeps up pays nothing.
+//! A client repeats a request that is not answered in time. If the server appended every copy of a
+//! write, or evaluated every copy of a query, the next request would wait even longer and be repeated
+//! even more often, and the overload would outlast its cause.
 
 use std::collections::BTreeMap;
 
 use raft_core::{
     Node, Role, Term,
-    client::{CallId, Tag},
+    client::{CallId, Request, Tag},
 };
 
 use super::Caller;
@@ -16,37 +16,67 @@ use super::Caller;
 /// The number of the first attempt of a request.
 const FIRST_ATTEMPT: u32 = 1;
 
-/// The retries that this node has accepted as the leader of one term, and has not answered yet.
+/// The attempts that this node has accepted and not answered yet.
 #[derive(Default)]
 pub(super) struct Retries {
     term: Term,
-    pending: BTreeMap<CallId, (Caller, u32)>,
+    /// The retries of writes in `term`. A session executes a write only once, so first attempts are not
+    /// tracked, and a cluster that keeps up pays nothing.
+    writes: Pending,
+    reads: Pending,
 }
 
+#[derive(Default)]
+struct Pending(BTreeMap<CallId, (Caller, u32)>);
+
 impl Retries {
-    /// Returns whether a write can be dropped, because the response to an earlier retry will reach
+    /// Returns whether a request can be dropped, because the response to an earlier attempt will reach
     /// the same caller. A client accepts the final response to any attempt.
-    pub(super) fn is_redundant(&mut self, node: &Node, from: Caller, tag: Tag) -> bool {
-        // The call ids of older clients are not unique.
-        let is_retry = tag.attempt > FIRST_ATTEMPT && !matches!(from, Caller::Legacy(_));
-        is_retry && node.role() == Role::Leader && self.repeats(node.term(), from, tag)
+    pub(super) fn is_redundant<C, Q>(
+        &mut self,
+        node: &Node,
+        from: Caller,
+        tag: Tag,
+        request: &Request<C, Q>,
+    ) -> bool {
+        match request {
+            // The call ids of older clients are not unique.
+            _ if matches!(from, Caller::Legacy(_)) => false,
+            Request::Write(_) if tag.attempt > FIRST_ATTEMPT && node.role() == Role::Leader => {
+                self.repeats(node.term(), from, tag)
+            }
+            Request::Read(..) | Request::Watch(..) => self.reads.repeats(from, tag),
+            _ => false,
+        }
     }
 
     fn repeats(&mut self, term: Term, from: Caller, tag: Tag) -> bool {
         if self.term != term {
-            *self = Self { term, pending: BTreeMap::new() };
+            self.term = term;
+            self.writes = Pending::default();
         }
-        let is_repeated = self.pending.get(&tag.call).is_some_and(|(caller, _)| *caller == from);
-        if !is_repeated {
-            self.pending.insert(tag.call, (from, tag.attempt));
-        }
-        is_repeated
+        self.writes.repeats(from, tag)
     }
 
     /// Records that the attempt `tag` has been answered.
     pub(super) fn on_answer(&mut self, to: Caller, tag: Tag) {
-        if self.pending.get(&tag.call) == Some(&(to, tag.attempt)) {
-            self.pending.remove(&tag.call);
+        self.writes.remove(to, tag);
+        self.reads.remove(to, tag);
+    }
+}
+
+impl Pending {
+    fn repeats(&mut self, from: Caller, tag: Tag) -> bool {
+        let is_repeated = self.0.get(&tag.call).is_some_and(|(caller, _)| *caller == from);
+        if !is_repeated {
+            self.0.insert(tag.call, (from, tag.attempt));
+        }
+        is_repeated
+    }
+
+    fn remove(&mut self, to: Caller, tag: Tag) {
+        if self.0.get(&tag.call) == Some(&(to, tag.attempt)) {
+            self.0.remove(&tag.call);
         }
     }
 }

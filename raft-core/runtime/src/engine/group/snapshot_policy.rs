@@ -27,11 +27,16 @@ pub(super) struct SnapshotPolicy {
     examine_at: Instant,
     /// The snapshot index at the latest request, and the end of the pause after that request.
     requested: Option<(LogIndex, Instant)>,
+    /// The index after which one snapshot is wanted, however short the log is.
+    pub(super) wanted_at: Option<LogIndex>,
 }
 
 impl SnapshotPolicy {
     /// Returns whether to request a snapshot now.
     pub(super) fn take_due(&mut self, now: Instant, node: &Node) -> bool {
+        if self.wanted_at.take_if(|index| *index <= node.applied()).is_some() {
+            return true;
+        }
         if now < self.examine_at {
             return false;
         }

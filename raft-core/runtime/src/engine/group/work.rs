@@ -1,10 +1,7 @@
 //! The work of a group that runs outside the engine: calls into the state machine, and operations on
 //! snapshot files.
 
-use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use raft_core::{
     LogPosition,
@@ -13,8 +10,12 @@ use raft_core::{
     rsm::{DatabaseError, Event, Format, HostFailure, MachineHalf, Report},
 };
 
-use super::Caller;
-use crate::{Error, Result, store::Snapshots};
+use super::Requester;
+use crate::{
+    Error, Result,
+    boundary::{Panic, contain, loading_panicked},
+    store::Snapshots,
+};
 
 /// The number of commands that a new leader reports again, from its time as a follower.
 const COMMANDS_REPORTED_AGAIN: usize = 1_024;
@@ -35,8 +36,8 @@ pub(super) struct MachineWorker<F: Format> {
 pub(super) enum Done<F: Format> {
     Machine(Result<Progress<F>>),
     File {
-        fact: Option<Fact<F, Caller>>,
-        response: Option<(Caller, u64, Operated)>,
+        fact: Option<Fact<F, Requester>>,
+        response: Option<(Requester, u64, Operated)>,
         warning: Option<String>,
     },
 }
@@ -45,11 +46,6 @@ pub(super) struct Progress<F: Format> {
     pub(super) events: Vec<Event<F>>,
     pub(super) report: Option<Report>,
     pub(super) addresses: Arc<Book>,
-}
-
-/// Runs `call`, and returns `None` if it panics. `MachineHalf` records which call it was.
-pub(super) fn contain<T>(call: impl FnOnce() -> T) -> Option<T> {
-    catch_unwind(AssertUnwindSafe(call)).ok()
 }
 
 const fn database_error(failure: HostFailure) -> Error {
@@ -67,13 +63,18 @@ impl<F: Format> MachineWorker<F> {
         let Self { machine, files } = self;
         for task in tasks {
             match task {
-                Task::Core(MachineTask::Run(job)) => _ = contain(|| machine.run(job)),
+                Task::Core(MachineTask::Run(job)) => {
+                    let result = contain(|| machine.run(job));
+                    recover(machine, result);
+                }
                 Task::Core(MachineTask::Install(meta, file)) => {
-                    let installed = contain(|| files.install(machine, &meta, file));
-                    // An install also runs the jobs that waited for it, and one of those may panic.
-                    if installed.transpose()?.is_none() && machine.applied() < meta.index() {
-                        let why = "the state machine panicked while it loaded a snapshot";
-                        return Err(Error::Halted(why.into()));
+                    match contain(|| files.install(machine, &meta, file)) {
+                        Ok(installed) => installed?,
+                        Err(panic) if machine.applied() < meta.index() => {
+                            return Err(loading_panicked(&panic));
+                        }
+                        // An install also runs the jobs that waited for it, and one of those may panic.
+                        Err(panic) => recover(machine, Err(panic)),
                     }
                 }
                 Task::ReportCommands(log_end) => {
@@ -81,9 +82,7 @@ impl<F: Format> MachineWorker<F> {
                 }
             }
         }
-        let mut events = Vec::new();
-        // Recovering from a panic runs the queued jobs, each of which may panic in turn.
-        while contain(|| events.extend(std::iter::from_fn(|| machine.poll()))).is_none() {}
+        let events = std::iter::from_fn(|| machine.poll()).collect();
         Ok(Progress {
             events,
             report: machine.report(),
@@ -92,9 +91,17 @@ impl<F: Format> MachineWorker<F> {
     }
 }
 
+/// Lets `machine` clean up if a job has panicked. That runs the queued jobs, each of which may panic in
+/// turn.
+fn recover<F: Format>(machine: &mut MachineHalf<F>, mut result: Result<(), Panic>) {
+    while let Err(Panic(message)) = result {
+        result = contain(|| machine.on_panic(&message));
+    }
+}
+
 pub(super) fn run_file_task<F: Format>(
     files: &mut Snapshots,
-    task: FileTask<F, Caller>,
+    task: FileTask<F, Requester>,
 ) -> Done<F> {
     let (mut fact, mut response, mut warning) = (None, None, None);
     match task {
@@ -104,7 +111,8 @@ pub(super) fn run_file_task<F: Format>(
             if let Some(failure) = save.image.failure() {
                 return Done::Machine(Err(database_error(failure)));
             }
-            match saved.unwrap_or_else(|| Err("the state machine panicked".into())) {
+            match saved.unwrap_or_else(|panic| Err(format!("the state machine panicked: {panic}")))
+            {
                 Ok(()) => fact = Some(Fact::Saved(file, save)),
                 Err(why) => {
                     warning =

@@ -183,6 +183,7 @@ impl Host {
             return Ok(());
         };
         self.check_peer(&theirs, node)?;
+        self.check_schema(&theirs)?;
         if ![Some(Identity::Unverified), Some(Identity::Node(node))]
             .contains(&network.identity(connection))
         {
@@ -236,6 +237,19 @@ impl Host {
             ))
         } else {
             Ok(())
+        }
+    }
+
+    fn check_schema(&self, theirs: &Greeting) -> Result<(), Failure> {
+        let schema = theirs.extension.as_ref().map(|extension| &extension.schema);
+        let other = schema.filter(|schema| **schema != self.encoded_schema);
+
+        match other.and_then(|other| self.group.schema().peer_conflict(other)) {
+            Some(conflict) => Err(Failure::new(
+                FailureKind::Foreign,
+                format!("its state machine has incompatible types: {conflict}"),
+            )),
+            None => Ok(()),
         }
     }
 

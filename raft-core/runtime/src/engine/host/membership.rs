@@ -19,7 +19,7 @@ use crate::{
             frame::{Control, Extension, Greeting, Removal, Seat},
         },
     },
-    store::MachineType,
+    store::{MachineType, RecordedTypes},
 };
 
 /// The part of a host's durable state that is not specific to a group. New fields may only be appended.
@@ -45,6 +45,7 @@ pub(super) struct HostRecord {
     /// The roles that peers have reported during their repairs. A peer may lose its own record if it
     /// is damaged again.
     pub(super) seats: BTreeMap<NodeId, Seat>,
+    pub(super) types: Bytes,
 }
 
 impl HostRecord {
@@ -56,12 +57,21 @@ impl HostRecord {
         // The zeros stand for the fields that were appended after the record was written.
         postcard::from_bytes(&[bytes, &[0; 16]].concat()).ok()
     }
+
+    pub(super) fn recorded_types(&self) -> RecordedTypes {
+        RecordedTypes { machine: self.machine, history: self.types.clone() }
+    }
+
+    pub(super) fn record_types(&mut self, types: RecordedTypes) {
+        self.machine = types.machine;
+        self.types = types.history;
+    }
 }
 
-/// Returns the type of the state machine that has last run with this host record.
+/// Returns the types of the state machine that has last run with this host record.
 #[cfg(feature = "io")]
-pub(crate) fn machine_type(record: Option<&[u8]>) -> MachineType {
-    record.and_then(HostRecord::decode).unwrap_or_default().machine
+pub(crate) fn recorded_types(record: Option<&[u8]>) -> RecordedTypes {
+    record.and_then(HostRecord::decode).unwrap_or_default().recorded_types()
 }
 
 impl Host {
@@ -147,6 +157,7 @@ impl Host {
             is_disk_low: self.is_disk_low,
             damage: self.damage(),
             replaced: self.record.replaced.clone(),
+            schema: self.encoded_schema.clone(),
         };
         Greeting { hello, extension: Some(extension) }
     }

@@ -33,7 +33,7 @@ use raft_core::{
 pub(super) use self::groups::Groups;
 pub(crate) use self::groups::NewReplica;
 #[cfg(feature = "io")]
-pub(crate) use self::membership::machine_type;
+pub(crate) use self::membership::recorded_types;
 pub(crate) use self::replaced::Replaced;
 use self::{
     addresses::Addresses,
@@ -79,6 +79,8 @@ pub(super) struct Host {
     incarnation: Incarnation,
     advertise: String,
     greeting: Greeting,
+    /// The schema of the state machine, as the greeting states it.
+    encoded_schema: bytes::Bytes,
     /// Whether the greeting has changed since this process's client last read it.
     has_new_greeting: bool,
     /// Whether something has happened that [`Host::refresh`] must consider.

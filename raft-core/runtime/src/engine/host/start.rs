@@ -13,14 +13,16 @@ use super::{
 };
 use crate::{
     Error, Replicated, Result,
+    boundary::{contain, loading_panicked},
     engine::{
         Level, ServerSettings, Settings, Start,
-        group::{Caller, Group, Replica, capture_initial},
+        group::{Group, Replica, Requester, capture_initial},
         loopback::Loopback,
         network::frame::Greeting,
         settings::group_of,
     },
-    store::{MachineType, Storage, StoreError},
+    schema::Schema,
+    store::{Storage, StoreError, StoredData},
 };
 
 impl Host {
@@ -49,7 +51,9 @@ impl Host {
             }
             let (options, frame_bytes_max) = (own.options.clone(), settings.frame_bytes_max);
             let take = || machine.take().expect("the loop ends once the state machine is taken");
-            match storage.start_server_lazily(blank.clone(), options, frame_bytes_max, take) {
+            let start =
+                || storage.start_server_lazily(blank.clone(), options, frame_bytes_max, take);
+            match contain(start).map_err(|panic| loading_panicked(&panic))? {
                 Err(damage @ StoreError::Corrupt { .. })
                     if machine.is_some() && storage.damage().is_none() =>
                 {
@@ -64,11 +68,16 @@ impl Host {
         let incarnation = server.journal().log().hard_state().incarnation;
         let is_blank = server.node().configuration_in_force_ref().is_blank();
         let mut saved_record = read_record(&storage)?;
-        let log = (storage.path(), server.journal());
-        saved_record.machine.check::<F>(log, |group, first| storage.read_from(group, first))?;
-        let machine_type = MachineType::of::<F>();
+        let schema = Schema::shared::<F>();
+        let data = StoredData {
+            dir: storage.path(),
+            journal: server.journal(),
+            snapshot: machine.provenance(),
+            read: |group, first| storage.read_from(group, first),
+        };
+        let types = saved_record.recorded_types().succeed::<F>(&schema, data)?;
         if is_blank {
-            saved_record.machine = machine_type; // It is saved together with the first membership.
+            saved_record.record_types(types.clone()); // It is saved with the first membership.
         }
         let seat = saved_record.repair.as_ref().map(|repair| repair.seat);
         let is_new = is_blank && damage.is_none() && seat.flatten().is_none();
@@ -92,6 +101,9 @@ impl Host {
             });
         }
 
+        let mut record = HostRecord { is_joining, ..saved_record.clone() };
+        record.record_types(types);
+
         let mut group = Replica::new(
             (server, machine),
             |id| storage.files(id),
@@ -109,6 +121,7 @@ impl Host {
             incarnation,
             advertise: own.advertise,
             greeting: Greeting { hello, extension: None },
+            encoded_schema: schema.encode(settings.frame_bytes_max as usize),
             has_new_greeting: false,
             is_stale: true,
             refresh_at: None,
@@ -117,7 +130,7 @@ impl Host {
             has_bootstrapped: false,
             is_administrative: own.is_administrative,
             addresses: Addresses::new(own.peers, saved_record.addresses.clone()),
-            record: HostRecord { is_joining, machine: machine_type, ..saved_record.clone() },
+            record,
             saved_record,
             bootstrap,
             has_warned_of_disk: false,
@@ -171,7 +184,7 @@ fn read_record(storage: &Storage) -> Result<HostRecord> {
 
 /// Returns the arguments for a bootstrap, with the backup that a restore has left, if any.
 fn initial_state<F: Format>(
-    server: &mut Server<F, Caller>,
+    server: &mut Server<F, Requester>,
     storage: &Storage,
 ) -> Result<Bootstrap> {
     let empty = Bootstrap::new(Configuration::default());

@@ -62,6 +62,8 @@ pub(in crate::engine) struct Extension {
     pub(in crate::engine) damage: Option<Damage>,
     /// The clusters from which the sender's cluster was recovered.
     pub(in crate::engine) replaced: Vec<Replaced>,
+    /// The encoded schema of a server's state machine. It is empty from a client or an older server.
+    pub(in crate::engine) schema: Bytes,
 }
 
 /// A server's report that its data was found corrupt, until its repair is complete.
@@ -132,6 +134,9 @@ pub(in crate::engine) enum Control {
     NeedsEntryAfter(LogIndex),
     /// Lists some of the nodes that operators have removed.
     Removed(Vec<Removal>),
+    /// Responds to the request with this tag, which has named another interface, with the encoded one
+    /// of the server. The request has had no effect.
+    Interface(Tag, Bytes),
 }
 
 /// An operator's removal of a node, which revokes the certificates that the node had until then.
@@ -176,25 +181,6 @@ pub(in crate::engine) fn tag(frame: &[u8], kind: u8) -> Option<Tag> {
     postcard::from_bytes(body).ok().filter(|_| found == Some(kind))
 }
 
-/// The part of a response that has one of the state machine's types.
-#[derive(Clone, Copy)]
-pub(in crate::engine) enum Typed {
-    Reply,
-    Answer,
-}
-
-/// Returns the tag of the response `frame`, and its typed part if it has one.
-pub(in crate::engine) fn answer_head(frame: &[u8]) -> Option<(Tag, Option<Typed>)> {
-    let (Some(kind::ANSWER), body) = split(frame) else { return None };
-    let (tag, answer) = postcard::take_from_bytes(body).ok()?;
-    let typed = match answer {
-        [0, 0 | 1, ..] => Some(Typed::Reply), // `Written` with `Reply` or `Replayed`
-        [1, ..] => Some(Typed::Answer),       // `Read`
-        _ => None,
-    };
-    Some((tag, typed))
-}
-
 pub(in crate::engine) fn decode_untyped(mut frame: BytesMut) -> Option<UntypedFrame> {
     UntypedFrame::cut(&mut frame, usize::MAX).ok().flatten()
 }
@@ -235,7 +221,7 @@ impl Greeting {
 
     pub(in crate::engine) fn decode(body: &[u8]) -> Option<Self> {
         // The zeros stand for the fields and the extension that older releases omit.
-        postcard::from_bytes(&[body, &[0; 3]].concat()).ok()
+        postcard::from_bytes(&[body, &[0; 16]].concat()).ok()
     }
 }
 

@@ -4,6 +4,7 @@ pub(super) mod command;
 mod connection;
 pub(super) mod frame;
 pub(super) mod routed;
+pub(super) mod typed;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -67,6 +67,8 @@ pub(in crate::engine) enum GroupSignal {
     Wake,
     /// The sender's replica, which has this incarnation, asks the leader to make it a voter.
     Join(Incarnation),
+    /// The encoded schema of the sender's replica, in response to `Inquiry` and `Join`.
+    Schema(Bytes),
 }
 
 /// The state of a host's replica of a group.

@@ -32,6 +32,8 @@ pub(super) enum Entrance {
     Done,
     Inquiring(Inquiry),
     Joining(Joining),
+    /// The replica must not become a member, and stops with this error.
+    Barred(Box<Error>),
 }
 
 /// The question to all other hosts whether the group exists.
@@ -76,12 +78,21 @@ impl Entrance {
         match self {
             Self::Inquiring(inquiry) => Some(inquiry.next_round_at),
             Self::Joining(joining) => Some(joining.ask_at),
-            Self::Done => None,
+            Self::Done | Self::Barred(_) => None,
         }
     }
 }
 
 impl Inquiry {
+    /// Returns whether all members and `hosts` have responded, and none has data of the group.
+    fn has_found_nothing(&self, intent: &Intent, hosts: impl Iterator<Item = NodeId>) -> bool {
+        let others = intent.members.iter().copied().chain(hosts).filter(|it| *it != intent.me.0);
+        let is_empty =
+            |report: &Report| matches!(report, Report::Nothing | Report::Creating { .. });
+        others.map(|node| self.reports.get(&node)).all(|report| report.is_some_and(is_empty))
+            && self.reports.values().all(is_empty)
+    }
+
     /// `hosts` are those that must respond in addition to the members.
     fn decide(&self, intent: &Intent, hosts: impl Iterator<Item = NodeId>) -> Decision {
         let (me, mut created) = (intent.me, None);
@@ -141,8 +152,9 @@ impl Member {
 
     pub(super) fn advance_entrance(&mut self, io: &mut Io<'_>) -> Result<()> {
         let is_blank = || self.group.node().configuration_in_force_ref().is_blank();
-        match self.entrance {
+        match &self.entrance {
             Entrance::Done => {}
+            Entrance::Barred(error) => return Err(Error::clone(error)),
             Entrance::Inquiring(_) if is_blank() && self.config.start != Start::Join => {
                 return self.inquire(io);
             }
@@ -158,13 +170,24 @@ impl Member {
         let Entrance::Inquiring(inquiry) = &mut self.entrance else { return Ok(()) };
         let hosts = io.hosts.configuration_in_force_ref();
         let connected = || peers.connected().map(|(it, _)| it).filter(|it| hosts.is_member(*it));
-        let running = hosts.members().into_iter().filter(|it| !peers.is_down(*it));
+        let running = || hosts.members().into_iter().filter(|it| !peers.is_down(*it));
+        let is_lost = io.shared.is_repaired
+            && hosts.is_member(intent.me.0)
+            && inquiry.has_found_nothing(&intent, running());
         let decision = match hosts.is_member(intent.me.0) {
-            true => inquiry.decide(&intent, running),
+            true => inquiry.decide(&intent, running()),
             // This host does not know all the hosts that may have the group yet.
             false => Decision::Wait(intent.me.0, "is not in the cluster of hosts"),
         };
         match decision {
+            Decision::Create(_) | Decision::Wait(..) if is_lost => {
+                return Err(Error::Declined(format!(
+                    "no other host has the group `{}`, and this host has been repaired, so its \
+                     data may be only in the `damaged.` files. To create the group empty, delete \
+                     those files from the data directory and restart the host",
+                    self.config.name
+                )));
+            }
             Decision::Create(members) => return self.create(members, io),
             Decision::Join => self.entrance = Entrance::Joining(Joining::default()),
             Decision::Wait(node, why) if inquiry.next_round_at <= io.now => {
@@ -217,6 +240,25 @@ impl Member {
         self.on_activity(io);
     }
 
+    /// Tells the empty replica on the host `to` which types this replica has.
+    pub(super) fn state_schema(&self, to: NodeId, io: &mut Io<'_>) {
+        let schema = self.group.schema().encode(io.shared.frame_bytes_max as usize);
+        io.signal(to, self.id, GroupSignal::Schema(schema));
+    }
+
+    /// Stops a replica that is not a member yet, if it would misread the replica on the host `from`.
+    pub(super) fn on_schema(&mut self, from: NodeId, theirs: &[u8]) {
+        if matches!(self.entrance, Entrance::Inquiring(_) | Entrance::Joining(_))
+            && let Some(conflict) = self.group.schema().peer_conflict(theirs)
+        {
+            self.entrance = Entrance::Barred(Box::new(Error::Config(format!(
+                "the group `{}` has incompatible types on {from}: {conflict}; open it with the \
+                 same state machine on all hosts",
+                self.config.name
+            ))));
+        }
+    }
+
     pub(super) fn on_report(&mut self, from: NodeId, asker: Incarnation, report: Report) {
         if let Entrance::Inquiring(inquiry) = &mut self.entrance
             && asker == self.group.incarnation()
@@ -232,7 +274,7 @@ impl Member {
             let Intent { me: (_, incarnation), members, settings } = self.intent(io);
             return match (&self.entrance, self.config.start) {
                 _ if node.term() > Term::ZERO => Report::Established,
-                (Entrance::Inquiring(_), Start::Bootstrap) => {
+                (Entrance::Inquiring(_), Start::Bootstrap) if !io.shared.is_repaired => {
                     Report::Creating { incarnation, members, settings }
                 }
                 _ => Report::Nothing,

@@ -30,6 +30,11 @@ impl Host {
         if self.repair.is_stand_in {
             groups.table.stored.clear();
         }
+        groups.shared.is_repaired |= self.repair.is_stand_in;
+        self.group.decline_backups(
+            "a backup of the hosts would contain none of their groups; call `backup` on the \
+             `Admin` of each group's handle",
+        );
         // The state machines of named groups cannot be reset, so only a start begins a repair.
         self.repair.initial = None;
         self.named = Some(Box::new(groups));
@@ -240,13 +245,20 @@ impl Table {
             return self.respond_without_replica(from, id, &signal, io);
         };
         match signal {
-            GroupSignal::Inquiry(theirs) => member.on_inquiry(from, theirs, io),
+            GroupSignal::Inquiry(theirs) => {
+                member.state_schema(from, io);
+                member.on_inquiry(from, theirs, io);
+            }
+            GroupSignal::Schema(theirs) => member.on_schema(from, &theirs),
             GroupSignal::Report(asker, report) => member.on_report(from, asker, report),
             GroupSignal::Sleep { offer, last } => member.on_sleep(sender, (offer, last), io),
             GroupSignal::Asleep(offer) => member.on_response(sender, offer, true),
             GroupSignal::Absent(offer) => member.on_response(sender, offer, false),
             GroupSignal::Wake => member.on_wake(from, io),
-            GroupSignal::Join(incarnation) => member.on_join(from, incarnation, io),
+            GroupSignal::Join(incarnation) => {
+                member.state_schema(from, io);
+                member.on_join(from, incarnation, io);
+            }
         }
     }
 

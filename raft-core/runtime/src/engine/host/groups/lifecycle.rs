@@ -6,7 +6,6 @@
 use std::{
     collections::BTreeMap,
     mem,
-    panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Mutex},
 };
 
@@ -18,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{Io, Shared, log::Done, member::Member, table::Table};
 use crate::{
     Error, GroupConfig, Replicated, Result,
+    boundary::{contain, loading_panicked},
     engine::{
         Level, Queue,
         group::{Group, Replica},
@@ -28,7 +28,8 @@ use crate::{
         call::{Reply, complete},
         runtime::NameGuard,
     },
-    store::{GroupDirectory, MachineType, Storage, Update, group_id},
+    schema::Schema,
+    store::{GroupDirectory, MachineType, RecordedTypes, Storage, StoredData, Update, group_id},
     util::lock,
 };
 
@@ -46,6 +47,13 @@ pub(super) struct Record {
     /// Whether the replica has asked to join, and is not a voter yet.
     is_joining: bool,
     machine: MachineType,
+    types: Bytes,
+}
+
+impl Record {
+    fn recorded_types(&self) -> RecordedTypes {
+        RecordedTypes { machine: self.machine, history: self.types.clone() }
+    }
 }
 
 /// A replica in the data directory.
@@ -58,8 +66,8 @@ pub(super) struct Stored {
 
 impl Stored {
     pub(super) fn decode(record: Option<Bytes>, files: Vec<String>) -> Result<Self> {
-        // The zero stands for the field that was appended after the record was written.
-        let decode = |bytes: Bytes| postcard::from_bytes(&[&bytes[..], &[0]].concat());
+        // The zeros stand for the fields that were appended after the record was written.
+        let decode = |bytes: Bytes| postcard::from_bytes(&[&bytes[..], &[0; 2]].concat());
         let record = record.map(decode).transpose().map_err(|_| {
             Error::Halted("a group's record has an unknown format; start a newer release".into())
         })?;
@@ -70,21 +78,31 @@ impl Stored {
 /// The arguments for starting a replica.
 pub(super) struct Starting {
     journal: (Journal, Option<Vec<String>>),
-    /// The type that has last opened the replica, and the log that another type must decode.
-    previous: (MachineType, Arc<Mutex<Storage>>),
+    /// The types that have last opened the replica.
+    previous: RecordedTypes,
+    /// The log, which other types must be able to read.
+    storage: Arc<Mutex<Storage>>,
     directory: GroupDirectory,
     options: Options,
     frame_bytes_max: u32,
     apply_inline: bool,
 }
 
-type Start = Box<dyn FnOnce(Starting) -> Result<(Box<dyn Group>, Update)> + Send>;
+/// A replica that has loaded its snapshot.
+pub(super) struct Started {
+    group: Box<dyn Group>,
+    /// The update that records the replica's boot.
+    boot: Update,
+    types: RecordedTypes,
+}
+
+type Start = Box<dyn FnOnce(Starting) -> Result<Started> + Send>;
 
 /// A replica to open, without the types of its state machine.
 pub(crate) struct NewReplica {
     config: GroupConfig,
     guard: NameGuard,
-    start: (MachineType, Start),
+    start: Start,
 }
 
 impl NewReplica {
@@ -95,18 +113,30 @@ impl NewReplica {
         loopback: Loopback<F>,
     ) -> Self {
         let start: Start = Box::new(move |starting| {
-            let Starting { journal, previous, directory, options, frame_bytes_max, apply_inline } =
-                starting;
+            let Starting {
+                journal,
+                previous,
+                storage,
+                directory,
+                options,
+                frame_bytes_max,
+                apply_inline,
+            } = starting;
             let (server, machine, boot) =
                 directory.start_server(journal, options, frame_bytes_max, machine)?;
-            let (previous, storage) = previous;
-            let read = |group, first| lock(&storage).read_from(group, first);
-            previous.check::<F>((directory.path(), server.journal()), read)?;
+            let data = StoredData {
+                dir: directory.path(),
+                journal: server.journal(),
+                snapshot: machine.provenance(),
+                read: |group, first| lock(&storage).read_from(group, first),
+            };
+            let types = previous.succeed::<F>(&Schema::shared::<F>(), data)?;
+
             let (halves, files) = ((server, machine), |id| directory.files(id));
             let replica = Replica::new(halves, files, loopback, frame_bytes_max, apply_inline);
-            Ok((Box::new(replica), boot))
+            Ok(Started { group: Box::new(replica), boot, types })
         });
-        Self { config, guard, start: (MachineType::of::<F>(), start) }
+        Self { config, guard, start }
     }
 }
 
@@ -126,7 +156,7 @@ pub(super) struct Entry {
     /// The channel of the replica's handle. `None` if the entry exists only for a deletion.
     pub(super) channel: Option<u64>,
     guard: Option<NameGuard>,
-    machine: MachineType,
+    types: RecordedTypes,
     pub(super) stage: Stage,
     /// The number of saves and other jobs of this replica that have not finished.
     pub(super) in_flight: usize,
@@ -146,7 +176,7 @@ impl Entry {
             config,
             channel,
             guard,
-            machine: MachineType::default(),
+            types: RecordedTypes::default(),
             stage,
             in_flight: 0,
             is_ready: false,
@@ -239,7 +269,7 @@ impl Entry {
     fn drop_in_pool(&mut self, id: GroupId, group: Box<dyn Group>, io: &mut Io<'_>) {
         self.in_flight += 1;
         io.run_shared((Queue::Machine(id), false), move || {
-            let _already_reported = catch_unwind(AssertUnwindSafe(|| drop(group)));
+            let _already_reported = contain(|| drop(group));
             Ok(Done::Dropped(id))
         });
     }
@@ -263,7 +293,8 @@ impl Entry {
         stored: &mut BTreeMap<GroupId, Stored>,
         shared: &mut Shared,
     ) {
-        let record = Record { name: self.config.name.clone(), is_joining, machine: self.machine };
+        let RecordedTypes { machine, history: types } = self.types.clone();
+        let record = Record { name: self.config.name.clone(), is_joining, machine, types };
         let bytes = postcard::to_allocvec(&record).unwrap_or_default().into();
         self.update(id, [Update::of_record(id, bytes)], shared);
         stored.insert(id, Stored { record: Some(record), files: None });
@@ -286,7 +317,7 @@ impl Table {
     }
 
     pub(super) fn open(&mut self, replica: NewReplica, channel: u64) -> Result<()> {
-        let NewReplica { config, guard, start: (machine, start) } = replica;
+        let NewReplica { config, guard, start } = replica;
         let (name, id) = (&config.name, group_id(&config.name));
         if let Some(other) = self.namesake(name) {
             let why = format!("the groups `{name}` and `{other}` have the same id; rename one");
@@ -295,8 +326,7 @@ impl Table {
             let why = format!("the group `{name}` is being deleted; open it when that has ended");
             return Err(Error::Config(why));
         }
-        let mut entry = Entry::new(config, Some((channel, guard)), Stage::Loading(Some(start)));
-        entry.machine = machine;
+        let entry = Entry::new(config, Some((channel, guard)), Stage::Loading(Some(start)));
         self.entries.insert(id, entry);
         self.to_load.push_back(id);
         Ok(())
@@ -371,37 +401,32 @@ impl Table {
         };
         let Some(start) = start.take() else { return };
         let files = self.stored.get_mut(&id).map_or(Some(Vec::new()), |it| it.files.take());
-        let machine = self.stored.get(&id).and_then(|it| Some(it.record.as_ref()?.machine));
+        let record = self.stored.get(&id).and_then(|it| it.record.as_ref());
         let starting = Starting {
             journal: (journal, files),
-            previous: (machine.unwrap_or_default(), Arc::clone(&io.disk.storage)),
+            previous: record.map(Record::recorded_types).unwrap_or_default(),
+            storage: Arc::clone(&io.disk.storage),
             directory: io.shared.directory.clone(),
             options: io.shared.options.clone(),
             frame_bytes_max: io.shared.frame_bytes_max,
             apply_inline: io.shared.apply_inline,
         };
         io.run_shared((Queue::Machine(id), false), move || {
-            let started = catch_unwind(AssertUnwindSafe(|| start(starting))).unwrap_or_else(|_| {
-                Err(Error::Halted("the state machine panicked while it loaded a snapshot".into()))
-            });
-            Ok(Done::Started(id, started))
+            let started = contain(|| start(starting)).map_err(|panic| loading_panicked(&panic));
+            Ok(Done::Started(id, started.and_then(|started| started)))
         });
     }
 
-    fn on_started(
-        &mut self,
-        id: GroupId,
-        started: Result<(Box<dyn Group>, Update)>,
-        io: &mut Io<'_>,
-    ) {
+    fn on_started(&mut self, id: GroupId, started: Result<Started>, io: &mut Io<'_>) {
         self.loading -= 1;
         self.touch(id);
         let Some(entry) = self.entries.get_mut(&id) else { return };
         entry.stage = match started {
-            Ok((group, boot)) => {
+            Ok(Started { group, boot, types }) => {
+                entry.types = types;
                 entry.update(id, [boot], io.shared);
                 let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
-                if record.is_none_or(|record| record.machine != entry.machine) {
+                if record.is_none_or(|record| record.recorded_types() != entry.types) {
                     let is_joining = record.is_some_and(|record| record.is_joining);
                     entry.save_record(id, is_joining, &mut self.stored, io.shared);
                 }

@@ -8,9 +8,10 @@ use raft_core::{
 };
 
 use super::Io;
+use super::lifecycle::Started;
 use crate::{
     Result,
-    engine::{Queue, Work, group::Group},
+    engine::{Queue, Work},
     store::{Storage, StoreError, Update, group_id},
     util::lock,
 };
@@ -22,7 +23,7 @@ pub(super) type Finished = Result<Done, StoreError>;
 pub(super) enum Done {
     Loaded(Vec<(GroupId, Journal)>),
     /// The replica has loaded its snapshot, and may run once the update is durable.
-    Started(GroupId, Result<(Box<dyn Group>, Update)>),
+    Started(GroupId, Result<Started>),
     /// The batches are durable, and so is one update for each of the other groups.
     Saved(Vec<(GroupId, Box<Batch>)>, Vec<GroupId>),
     Read(GroupId, Input),

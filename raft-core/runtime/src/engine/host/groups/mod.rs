@@ -71,6 +71,8 @@ struct Shared {
     is_crowded: bool,
     /// Whether this host has been the only voter of a group since its start.
     has_sole_voter: bool,
+    /// Whether this host has set corrupt data aside, which may have held the only copy of a group.
+    is_repaired: bool,
     directory: GroupDirectory,
     options: Options,
     frame_bytes_max: u32,
@@ -184,6 +186,7 @@ impl Groups {
             crowded_above: server.crowded_above,
             is_crowded: false,
             has_sole_voter: false,
+            is_repaired: storage.has_damaged_files()?,
             directory: storage.group_directory(),
             options: for_many(server.options.clone()),
             frame_bytes_max: settings.frame_bytes_max,

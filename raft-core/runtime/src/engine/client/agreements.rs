@@ -1,0 +1,114 @@
+//! What a handle has learned about the types of the servers that it uses.
+//!
+//! A request names the interface against which the client has checked its types. A server with another
+//! interface responds with that one instead, so equal programs need no extra round trip.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use raft_core::{
+    NodeId,
+    client::{Never, Request, Tag},
+    rsm::Encoding,
+};
+
+use super::{context::Context, links::Sender};
+use crate::{
+    Replicated,
+    engine::{
+        ConnectionId,
+        network::{
+            frame::HEADER_BYTES,
+            typed::{self, RequestOf, Stamp},
+        },
+    },
+    schema::{Agreement, Interface},
+};
+
+pub(super) struct Agreements {
+    own: Arc<Interface>,
+    assumed: Agreement,
+    /// The agreement with each server that has stated its interface. It holds for one connection,
+    /// because the server may restart with other code.
+    stated: BTreeMap<NodeId, (Option<ConnectionId>, Agreement)>,
+}
+
+impl Agreements {
+    pub(super) fn new<M: Replicated>() -> Self {
+        let own = Interface::of::<M>();
+        Self { assumed: own.assumed_agreement(), own, stated: BTreeMap::new() }
+    }
+
+    /// Records the interface that `node` has stated on its current connection.
+    pub(super) fn learn(&mut self, context: &Context<'_>, node: NodeId, interface: &Interface) {
+        let connection = context.links.connection(node);
+        if connection.is_some() || context.links.local() == Some(node) {
+            self.stated.insert(node, (connection, self.own.agree_with(interface)));
+        }
+        self.stated.retain(|node, (connection, _)| context.links.connection(*node) == *connection);
+    }
+
+    /// Returns the encoding of the responses from `node`.
+    pub(super) fn encoding(&self, node: Option<NodeId>) -> Encoding {
+        let stated = node.and_then(|node| self.stated.get(&node));
+        stated.map_or(self.assumed.encoding, |(_, agreement)| agreement.encoding)
+    }
+
+    /// Encodes and sends a request, or returns the reason why the server could never accept it.
+    pub(super) fn send<M: Replicated>(
+        &mut self,
+        context: &mut Context<'_>,
+        to: NodeId,
+        tag: Tag,
+        request: &RequestOf<M>,
+    ) -> Result<(), Never> {
+        if self.stated.get(&to).is_some_and(|(it, _)| *it != context.links.connection(to)) {
+            self.stated.remove(&to);
+        }
+        let agreement = self.stated.get(&to).map_or(&self.assumed, |(_, agreement)| agreement);
+        let conflict = match request {
+            Request::Write(write) => write.command().and(agreement.write_conflict.as_ref()),
+            Request::Read(..) | Request::Watch(..) => agreement.read_conflict.as_ref(),
+            _ => None,
+        };
+        if let Some(conflict) = conflict {
+            return Err(Never::Incompatible(conflict.clone()));
+        }
+
+        let mut frame = Vec::new();
+        let is_own = agreement.id == self.own.id;
+        let stamp = Stamp { interface: agreement.id, encoding: agreement.encoding, is_own };
+        match typed::encode_request(tag, request, stamp, &mut frame) {
+            // The request may need CBOR, which the server has not offered yet.
+            Err(Never::Unwritable) if agreement.id == 0 => frame = typed::interface_request(tag),
+            encoded => encoded?,
+        }
+        check_size(request, &frame, context.network.frame_bytes_max())?;
+        context.send_frame(to, Sender::Call(tag), frame);
+        Ok(())
+    }
+
+    /// Returns a query for the replica in this process as any other replica would receive it.
+    pub(super) fn pass_query<M: Replicated>(
+        context: &Context<'_>,
+        tag: Tag,
+        request: &RequestOf<M>,
+    ) -> Result<RequestOf<M>, Never> {
+        let mut frame = Vec::new();
+        let stamp = Stamp::unchecked(M::ENCODING.at(u32::MAX));
+        typed::encode_request(tag, request, stamp, &mut frame)?;
+        check_size(request, &frame, context.network.frame_bytes_max())?;
+
+        let (content, _) = Stamp::split(&frame[HEADER_BYTES..]);
+        typed::decode_request::<M>(content, stamp.encoding)
+    }
+}
+
+fn check_size<C, Q>(request: &Request<C, Q>, frame: &[u8], bytes_max: usize) -> Result<(), Never> {
+    let max = bytes_max as u64;
+    match request {
+        _ if frame.len() - HEADER_BYTES <= bytes_max => Ok(()),
+        // A command must also fit into an entry, which has half of a frame.
+        Request::Write(_) => Err(Never::TooLarge { max: max / 2 }),
+        _ => Err(Never::TooLarge { max }),
+    }
+}

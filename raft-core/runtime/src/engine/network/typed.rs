@@ -1,0 +1,356 @@
+//! The requests and responses that carry values of the state machine. `docs/WIRE.md` specifies them.
+//!
+//! All calls into the serde implementations of those values are contained here.
+
+use bytes::BytesMut;
+use raft_core::{
+    client::{
+        Answer, Never, Request, Tag,
+        protocol::{Frame, FrameOf},
+    },
+    rsm::{Encoding, FormatError, Machine, Response, Write, serde_format::Role},
+};
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::frame::{self, HEADER_BYTES, kind, write_frame};
+use crate::{Replicated, boundary::contain};
+
+pub(crate) type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
+pub(crate) type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
+
+/// The last bytes of a request that ends with a [`Stamp`].
+const STAMP_MAGIC: [u8; 7] = *b"\xffstamp\xfe";
+/// A variant of `Request` that does not exist, so that an older server rejects the request.
+const NO_REQUEST: u8 = 0x7f;
+
+/// The variant numbers that precede the value in a response.
+const REPLY: &[u8] = &[0, 0];
+const REPLAYED: &[u8] = &[0, 1];
+const READ: &[u8] = &[1];
+
+/// A client's statement of how it has encoded a request. Older servers ignore it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    /// The id of the server's interface, against which the client has checked its own types.
+    pub(crate) interface: u64,
+    pub(crate) encoding: Encoding,
+    /// Whether that interface is the client's own.
+    pub(crate) is_own: bool,
+}
+
+impl Stamp {
+    const CBOR: u8 = 1;
+    const OWN: u8 = 2;
+
+    /// Returns the stamp of a request that has not been checked against any interface.
+    pub(crate) const fn unchecked(encoding: Encoding) -> Self {
+        Self { interface: 0, encoding, is_own: false }
+    }
+
+    fn write(self, out: &mut Vec<u8>) {
+        let cbor = if self.encoding == Encoding::Postcard { 0 } else { Self::CBOR };
+        let own = if self.is_own { Self::OWN } else { 0 };
+
+        out.extend_from_slice(&self.interface.to_le_bytes());
+        out.push(cbor | own);
+        out.extend_from_slice(&STAMP_MAGIC);
+    }
+
+    /// Splits the body of a request into its content and its stamp, if it has one.
+    pub(crate) fn split(body: &[u8]) -> (&[u8], Option<Self>) {
+        let stamped = || {
+            let (flags, rest) = body.strip_suffix(&STAMP_MAGIC)?.split_last()?;
+            let (content, interface) = rest.split_last_chunk()?;
+            let stamp = Self {
+                interface: u64::from_le_bytes(*interface),
+                encoding: if flags & Self::CBOR == 0 { Encoding::Postcard } else { Encoding::Cbor },
+                is_own: flags & Self::OWN != 0,
+            };
+            Some((content, Some(stamp)))
+        };
+        stamped().unwrap_or((body, None))
+    }
+}
+
+/// Appends the frame of a request to `out`. A request with a command or a query gets `stamp`.
+pub(crate) fn encode_request<C: Serialize, Q: Serialize>(
+    tag: Tag,
+    request: &Request<C, Q>,
+    stamp: Stamp,
+    out: &mut Vec<u8>,
+) -> Result<(), Never> {
+    let mut result = Ok(());
+    write_frame(out, kind::ASK, |out| {
+        result = match *request {
+            Request::Write(Write::Run(ref command)) => {
+                write_stamped(tag, Request::Write(Write::Run(())), command, stamp, out)
+            }
+            Request::Write(Write::InSession { session, serial, acknowledged, ref command }) => {
+                let write = Write::InSession { session, serial, acknowledged, command: () };
+                write_stamped(tag, Request::Write(write), command, stamp, out)
+            }
+            Request::Read(how, ref query) => {
+                write_stamped(tag, Request::Read(how, ()), query, stamp, out)
+            }
+            Request::Watch(watch, ref query) => {
+                write_stamped(tag, Request::Watch(watch, ()), query, stamp, out)
+            }
+            _ => write_head(&(tag, request), out),
+        };
+        result.is_ok()
+    });
+    result
+}
+
+/// Returns a request without content, to which a server responds with its interface.
+pub(crate) fn interface_request(tag: Tag) -> Vec<u8> {
+    let mut out = Vec::new();
+    write_frame(&mut out, kind::ASK, |out| {
+        let is_written = write_head(&(tag, NO_REQUEST), out).is_ok();
+        Stamp::unchecked(Encoding::Postcard).write(out);
+        is_written
+    });
+    out
+}
+
+fn write_stamped(
+    tag: Tag,
+    head: Request<(), ()>,
+    value: &impl Serialize,
+    stamp: Stamp,
+    out: &mut Vec<u8>,
+) -> Result<(), Never> {
+    write_head(&(tag, head), out)?;
+    write_value(stamp.encoding, Role::Request, value, out)?;
+    stamp.write(out);
+    Ok(())
+}
+
+fn write_head(head: &impl Serialize, out: &mut Vec<u8>) -> Result<(), Never> {
+    postcard::to_extend(head, Appender(out)).map(drop).map_err(|_| Never::Unwritable)
+}
+
+/// Lets postcard extend a borrowed buffer.
+struct Appender<'a>(&'a mut Vec<u8>);
+
+impl Extend<u8> for Appender<'_> {
+    fn extend<I: IntoIterator<Item = u8>>(&mut self, bytes: I) {
+        self.0.extend(bytes);
+    }
+}
+
+fn write_value(
+    encoding: Encoding,
+    role: Role,
+    value: &impl Serialize,
+    out: &mut Vec<u8>,
+) -> Result<(), Never> {
+    contain(|| encoding.write(role, value, out))?.map_err(|_: FormatError| Never::Unwritable)
+}
+
+fn read_value<T: Serialize + DeserializeOwned>(
+    encoding: Encoding,
+    role: Role,
+    bytes: &[u8],
+) -> Result<T, Never> {
+    contain(|| encoding.read(role, bytes))?.map_err(|_| Never::Unreadable)
+}
+
+/// Decodes the content of a request, without its stamp. A command or a query must fill all of it.
+pub(crate) fn decode_request<M: Replicated>(
+    content: &[u8],
+    encoding: Encoding,
+) -> Result<RequestOf<M>, Never> {
+    let head = postcard::take_from_bytes::<(Tag, Request<(), ()>)>(content);
+    let ((_, head), value) = head.map_err(|_| Never::Unreadable)?;
+    let command = || read_value(encoding, Role::Request, value);
+    let query = || read_value(encoding, Role::Request, value);
+
+    Ok(match head {
+        Request::Write(Write::Run(())) => Request::Write(Write::Run(command()?)),
+        Request::Write(Write::InSession { session, serial, acknowledged, command: () }) => {
+            let command = command()?;
+            Request::Write(Write::InSession { session, serial, acknowledged, command })
+        }
+        Request::Read(how, ()) => Request::Read(how, query()?),
+        Request::Watch(watch, ()) => Request::Watch(watch, query()?),
+        _ => {
+            let untyped = postcard::from_bytes::<(Tag, RequestOf<M>)>(content);
+            untyped.map_err(|_| Never::Unreadable)?.1
+        }
+    })
+}
+
+/// Returns the reason for rejecting the undecodable request `content`, which has `stamp`.
+pub(crate) fn blame(never: Never, content: &[u8], stamp: Option<Stamp>) -> Never {
+    let head = postcard::from_bytes::<(Tag, Request<(), ()>)>(content);
+    let is_write = matches!(head, Ok((_, Request::Write(_))));
+    // An interface describes postcard completely, but not the tagged enums of CBOR.
+    let has_equal_types = stamp.is_some_and(|it| it.is_own && it.encoding == Encoding::Postcard);
+
+    if never == Never::Unreadable && is_write && has_equal_types { Never::Malformed } else { never }
+}
+
+/// Returns the command of the request `frame`, as a server would decode it.
+#[cfg(feature = "io")]
+pub(crate) fn command_of<M: Replicated>(frame: &[u8]) -> Option<M::Command> {
+    let (Some(kind::ASK), body) = frame::split(frame) else { return None };
+    let (content, stamp) = Stamp::split(body);
+    let encoding = stamp.map_or(Encoding::Postcard, |stamp| stamp.encoding);
+
+    match decode_request::<M>(content, encoding).ok()? {
+        Request::Write(Write::Run(command) | Write::InSession { command, .. }) => Some(command),
+        _ => None,
+    }
+}
+
+/// How responses are encoded for one caller.
+#[derive(Clone, Copy)]
+pub(crate) struct Delivery {
+    pub(crate) encoding: Encoding,
+    pub(crate) frame_bytes_max: usize,
+}
+
+impl Delivery {
+    /// Returns the frame of a response. If its value cannot be sent, the frame says so instead.
+    pub(crate) fn encode_answer<M: Replicated>(
+        self,
+        tag: Tag,
+        answer: AnswerOf<M>,
+    ) -> Option<Vec<u8>> {
+        let mut out = Vec::new();
+        let untyped = match self.write_answer::<M>(tag, &answer, &mut out) {
+            Some(Ok(_)) => return Some(out),
+            Some(Err(never)) => substitute(&answer, never),
+            None => answer,
+        };
+        FrameOf::<M>::Answer(tag, untyped.into()).encode(self.frame_bytes_max).ok()
+    }
+
+    /// Returns `answer` as a client in another process would receive it. `scratch` is a reusable buffer.
+    pub(crate) fn pass_answer<M: Replicated>(
+        self,
+        tag: Tag,
+        answer: &mut AnswerOf<M>,
+        scratch: &mut Vec<u8>,
+    ) {
+        scratch.clear();
+        let Some(written) = self.write_answer::<M>(tag, answer, scratch) else { return };
+
+        let passed = written.and_then(|place| {
+            let bytes = &scratch[place];
+            match answer {
+                Answer::Written(Response::Reply(reply) | Response::Replayed(reply)) => {
+                    *reply = read_value(self.encoding, Role::Result, bytes)?;
+                }
+                Answer::Read { answer, .. } => {
+                    *answer = read_value(self.encoding, Role::Result, bytes)?;
+                }
+                _ => {}
+            }
+            Ok(())
+        });
+        if let Err(never) = passed {
+            *answer = substitute(answer, never);
+        }
+    }
+
+    /// Writes the frame of a response that has a value, and returns the place of that value.
+    fn write_answer<M: Replicated>(
+        self,
+        tag: Tag,
+        answer: &AnswerOf<M>,
+        out: &mut Vec<u8>,
+    ) -> Option<Result<std::ops::Range<usize>, Never>> {
+        Some(match answer {
+            Answer::Written(Response::Reply(reply)) => self.write(tag, REPLY, reply, &(), out),
+            Answer::Written(Response::Replayed(reply)) => {
+                self.write(tag, REPLAYED, reply, &(), out)
+            }
+            Answer::Read { answer, index } => self.write(tag, READ, answer, index, out),
+            _ => return None,
+        })
+    }
+
+    fn write(
+        self,
+        tag: Tag,
+        variant: &[u8],
+        value: &impl Serialize,
+        tail: &impl Serialize,
+        out: &mut Vec<u8>,
+    ) -> Result<std::ops::Range<usize>, Never> {
+        out.extend_from_slice(&[kind::ANSWER, 0, 0, 0, 0]);
+        write_head(&tag, out)?;
+        out.extend_from_slice(variant);
+
+        // Postcard's values follow in place. CBOR comes after the tail, because it has no length.
+        let is_in_place = self.encoding == Encoding::Postcard;
+        if !is_in_place {
+            write_head(tail, out)?;
+        }
+        let start = out.len();
+        write_value(self.encoding, Role::Result, value, out)?;
+        let place = start..out.len();
+        if is_in_place {
+            write_head(tail, out)?;
+        }
+
+        let too_large = Never::TooLarge { max: self.frame_bytes_max as u64 };
+        let length = Some(out.len() - HEADER_BYTES).filter(|it| *it <= self.frame_bytes_max);
+        let length = length.and_then(|it| u32::try_from(it).ok()).ok_or(too_large)?;
+        out[1..HEADER_BYTES].copy_from_slice(&length.to_le_bytes());
+        Ok(place)
+    }
+}
+
+/// Returns the response that replaces `answer`, whose value cannot be delivered because of `never`.
+fn substitute<R, A, S, B>(answer: &Answer<R, A>, never: Never) -> Answer<S, B> {
+    match answer {
+        // The command has been applied, so the caller must not take it for rejected.
+        Answer::Written(_) => Answer::Written(Response::ReplyLost { digest: 0 }),
+        _ => Answer::Never(never),
+    }
+}
+
+/// Decodes the frame of a response. If only its value cannot be decoded, the result says so instead.
+pub(crate) fn decode_answer<M: Replicated>(
+    mut frame: BytesMut,
+    encoding: Encoding,
+) -> Option<(Tag, AnswerOf<M>)> {
+    let (Some(kind::ANSWER), body) = frame::split(&frame) else { return None };
+    let (tag, content) = postcard::take_from_bytes(body).ok()?;
+    let has_value = [REPLY, REPLAYED, READ].iter().any(|variant| content.starts_with(variant));
+
+    let decoded = if has_value && encoding != Encoding::Postcard {
+        decode_cbor_answer::<M>(content)
+    } else {
+        let is_read = content.starts_with(READ);
+        match contain(|| FrameOf::<M>::cut(&mut frame, usize::MAX)) {
+            Ok(Ok(Some(Frame::Answer(_, answer)))) => Ok(*answer),
+            _ if !has_value => return None,
+            Ok(_) if is_read => Err(Never::Unreadable),
+            Err(panic) if is_read => Err(panic.into()),
+            _ => Ok(Answer::Written(Response::ReplyLost { digest: 0 })),
+        }
+    };
+    Some((tag, decoded.unwrap_or_else(Answer::Never)))
+}
+
+fn decode_cbor_answer<M: Replicated>(content: &[u8]) -> Result<AnswerOf<M>, Never> {
+    let head = postcard::take_from_bytes::<Answer<(), ()>>(content);
+    let (head, value) = head.map_err(|_| Never::Unreadable)?;
+    let reply = || read_value(Encoding::Cbor, Role::Result, value);
+
+    let answer = match head {
+        Answer::Read { index, .. } => {
+            let answer = read_value(Encoding::Cbor, Role::Result, value);
+            answer.map(|answer| Answer::Read { answer, index })
+        }
+        Answer::Written(Response::Replayed(())) => {
+            reply().map(|reply| Answer::Written(Response::Replayed(reply)))
+        }
+        _ => reply().map(|reply| Answer::Written(Response::Reply(reply))),
+    };
+    Ok(answer.unwrap_or_else(|never| substitute(&head, never)))
+}

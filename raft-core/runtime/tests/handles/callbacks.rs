@@ -1,0 +1,259 @@
+//! Errors and panics in the application's code, and calls that must behave alike on every handle.
+
+#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "queries take real time")]
+
+use std::{
+    collections::HashMap,
+    sync::atomic::{AtomicU64, Ordering::SeqCst},
+    time::Duration,
+};
+
+use raft_core::rsm::{HostFailure, Refusal, Serde};
+use raft_runtime::{
+    Applying, Error, Handle, Health, Machine, Maintenance, Never, ReadLevel, Result, Scope,
+};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
+
+use crate::cluster::{Cluster, MOMENT};
+
+static SLOW_EVALUATIONS: AtomicU64 = AtomicU64::new(0);
+
+/// A value that goes wrong in the way that its variant names.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+enum Faulty {
+    Fine,
+    PanicsInNeeds,
+    PanicsInScope,
+    PanicsInQuery,
+    Fails,
+    Slow,
+    Keep(Box<Self>),
+    /// The result is the contained value.
+    Echo(Box<Self>),
+    /// The result is a text of this length.
+    Inflate(usize),
+    Text(String),
+    Map(HashMap<u8, u8>),
+    /// The results are the following three variants, which cannot be sent as requests.
+    Produce(u8),
+    Json(Value),
+    PanicsWhenEncoded(#[serde(serialize_with = "panic_in_serialize")] ()),
+    PanicsWhenDecoded(#[serde(deserialize_with = "panic_in_deserialize")] bool),
+}
+
+fn panic_in_serialize<S: Serializer>((): &(), _: S) -> Result<S::Ok, S::Error> {
+    panic!("this panic is part of the test")
+}
+
+fn panic_in_deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
+    let must_panic = bool::deserialize(from)?;
+    assert!(!must_panic, "this panic is part of the test");
+    Ok(must_panic)
+}
+
+fn unsendable(number: u8) -> Faulty {
+    match number {
+        0 => Faulty::Json(1.into()),
+        1 => Faulty::PanicsWhenEncoded(()),
+        _ => Faulty::PanicsWhenDecoded(true),
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Mirror {
+    applied: u64,
+    kept: Vec<Faulty>,
+}
+
+fn result_of(request: Faulty) -> Faulty {
+    match request {
+        Faulty::Echo(value) => *value,
+        Faulty::Inflate(length) => Faulty::Text("x".repeat(length)),
+        Faulty::Produce(number) => unsendable(number),
+        _ => Faulty::Fine,
+    }
+}
+
+impl Machine for Mirror {
+    type Command = Faulty;
+    type Reply = Faulty;
+    type Query = Faulty;
+    type Answer = Faulty;
+
+    fn apply(&mut self, _: &Applying, command: Faulty) -> Faulty {
+        self.applied += 1;
+        if let Faulty::Keep(value) = &command {
+            self.kept.push(result_of(Faulty::clone(value)));
+        }
+        result_of(command)
+    }
+
+    fn try_apply(&mut self, at: &Applying, command: Faulty) -> Result<Faulty, HostFailure> {
+        match command {
+            Faulty::Fails => Err(HostFailure("a constraint is violated".into())),
+            command => Ok(self.apply(at, command)),
+        }
+    }
+
+    fn query(&self, query: Faulty) -> Faulty {
+        assert!(query != Faulty::PanicsInQuery, "this panic is part of the test");
+        if query == Faulty::Slow {
+            SLOW_EVALUATIONS.fetch_add(1, SeqCst);
+            std::thread::sleep(Duration::from_secs(2));
+        }
+        result_of(query)
+    }
+
+    fn try_query(&self, query: Faulty) -> Result<Faulty, HostFailure> {
+        match query {
+            Faulty::Fails => Err(HostFailure("no such row".into())),
+            query => Ok(self.query(query)),
+        }
+    }
+
+    fn needs(command: &Faulty) -> u32 {
+        assert!(*command != Faulty::PanicsInNeeds, "this panic is part of the test");
+        1
+    }
+
+    fn scope(query: &Faulty) -> Scope {
+        assert!(*query != Faulty::PanicsInScope, "this panic is part of the test");
+        Scope::Everything
+    }
+}
+
+fn mirrors(size: u64) -> Cluster<Mirror> {
+    Cluster::start(size, raft_runtime::start)
+}
+
+/// Runs `check` on the handles of the leader, of a follower and of a client.
+fn on_every_handle(check: impl Fn(&Handle<Mirror>)) {
+    let cluster = mirrors(3);
+    let leader = cluster.leader();
+    for handle in [cluster.server(leader), cluster.server(leader % 3 + 1), cluster.client(1)] {
+        check(&handle);
+        assert_eq!(handle.write(Faulty::Fine).wait().unwrap(), Faulty::Fine);
+    }
+    (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
+}
+
+#[track_caller]
+fn assert_machine_failed(result: Result<Faulty>, cause: &str) {
+    let Err(Error::Rejected(Never::MachineFailed(why))) = result else { panic!("{result:?}") };
+    assert!(why.contains(cause), "{why}");
+}
+
+#[test]
+fn a_failed_query_or_callback_goes_to_its_caller() {
+    on_every_handle(|handle| {
+        assert_machine_failed(handle.read(Faulty::Fails).wait(), "no such row");
+        assert_machine_failed(handle.read(Faulty::PanicsInQuery).wait(), "part of the test");
+        assert_machine_failed(handle.watch(Faulty::Fails).next().wait(), "no such row");
+        assert_machine_failed(handle.watch(Faulty::PanicsInScope).next().wait(), "panicked");
+        assert_machine_failed(handle.write(Faulty::PanicsInNeeds).wait(), "panicked");
+    });
+}
+
+#[test]
+fn a_request_that_serde_cannot_carry_is_rejected() {
+    on_every_handle(|handle| {
+        for request in [unsendable(1), unsendable(2)] {
+            assert_machine_failed(handle.read(request.clone()).wait(), "panicked");
+            assert_machine_failed(handle.write(request).wait(), "panicked");
+        }
+
+        let read = handle.read(unsendable(0)).wait();
+        assert!(matches!(read, Err(Error::Rejected(Never::Unreadable))), "{read:?}");
+        let write = handle.write(unsendable(0)).wait();
+        assert!(matches!(write, Err(Error::Refused(Refusal::Malformed))), "{write:?}");
+    });
+}
+
+#[test]
+fn a_result_that_cannot_be_delivered_fails_alike_on_every_handle() {
+    on_every_handle(|handle| {
+        let read = |query| handle.read(query).wait();
+        let too_large = Faulty::Inflate(2 << 20);
+        assert!(matches!(read(too_large.clone()), Err(Error::Rejected(Never::TooLarge { .. }))));
+        assert!(matches!(read(Faulty::Produce(0)), Err(Error::Rejected(Never::Unreadable))));
+        assert_machine_failed(read(Faulty::Produce(1)), "panicked");
+        assert_machine_failed(read(Faulty::Produce(2)), "panicked");
+
+        for command in [too_large, Faulty::Produce(0), Faulty::Produce(2)] {
+            assert!(matches!(handle.write(command).wait(), Err(Error::ReplyLost)));
+        }
+    });
+}
+
+#[test]
+fn a_local_read_has_no_limit() {
+    let server = mirrors(1);
+    server.await_health(1, Health::Ready);
+    let read = server.server(1).read(Faulty::Inflate(2 << 20)).level(ReadLevel::Local);
+    assert!(matches!(read.wait(), Ok(Faulty::Text(text)) if text.len() == 2 << 20));
+}
+
+#[test]
+fn a_slow_query_is_evaluated_once() {
+    let cluster = mirrors(1);
+    cluster.await_health(1, Health::Ready);
+    for handle in [cluster.server(1), cluster.client(1)] {
+        handle.read(Faulty::Slow).wait().unwrap();
+        handle.write(Faulty::Fine).wait().unwrap();
+        assert_eq!(SLOW_EVALUATIONS.swap(0, SeqCst), 1);
+    }
+}
+
+#[test]
+fn a_watch_does_not_report_another_order_of_a_hash_map() {
+    let cluster = mirrors(1);
+    let client = cluster.client(1);
+    let map = Faulty::Map((0..30).map(|key| (key, key)).collect());
+    let mut watch = client.watch(Faulty::Echo(map.into()));
+    watch.next().wait().unwrap();
+
+    client.write(Faulty::Fine).wait().unwrap();
+    assert!(matches!(watch.next().timeout(MOMENT).wait(), Err(Error::TimedOut(_))));
+}
+
+#[test]
+fn a_command_that_fails_on_every_server_can_be_skipped() {
+    let mut cluster = mirrors(3);
+    let client = cluster.client(1);
+    client.write(Faulty::Fine).wait().unwrap();
+    assert!(client.write(Faulty::Fails).timeout(3 * MOMENT).wait().is_err());
+    (1..=3).for_each(|id| cluster.await_health(id, Health::Failed));
+
+    let status = client.admin().status().wait().unwrap().remove(0).status.unwrap();
+    let entry = status.failed_entry.unwrap();
+    client.admin().skip(entry.index, entry.digest).wait().unwrap();
+    for id in 1..=3 {
+        let _ends_with_the_skip = cluster.stop(id);
+        cluster.run(id);
+    }
+    assert_eq!(cluster.client(1).write(Faulty::Fine).wait().unwrap(), Faulty::Fine);
+}
+
+#[test]
+fn a_state_that_cannot_be_read_back_keeps_its_log_and_gives_no_backup() {
+    let mut cluster = Cluster::<Mirror>::stopped(1, raft_runtime::start);
+    let run = |cluster: &mut Cluster<Mirror>| {
+        cluster.run_with(1, |config| config.options(|options| options.snapshot_entries = 4));
+    };
+    run(&mut cluster);
+    let server = cluster.server(1);
+    for _ in 0..20 {
+        server.write(Faulty::Keep(Faulty::Produce(0).into())).wait().unwrap();
+    }
+
+    let error = server.admin().backup_to(Vec::new()).wait().unwrap_err();
+    assert!(error.to_string().contains("cannot be read back"), "{error}");
+    cluster.stop(1).unwrap();
+    let backup = cluster.data(2);
+    let error = Maintenance::new().backup(cluster.data(1), backup, Serde(Mirror::default()));
+    assert!(error.unwrap_err().to_string().contains("cannot be read back"));
+
+    run(&mut cluster);
+    assert_eq!(cluster.server(1).write(Faulty::Fine).wait().unwrap(), Faulty::Fine);
+}

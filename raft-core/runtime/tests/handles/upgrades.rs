@@ -1,0 +1,278 @@
+//! Releases whose types differ, in one data directory and in one cluster.
+
+use std::time::Duration;
+
+use raft_core::rsm::Serde;
+use raft_runtime::{
+    Applying, ClientConfig, Config, Encoding, Error, GroupConfig, Handle, Health, Machine,
+    Maintenance, Never, ReadLevel, Replicated, Result, Runtime, transport::InProcess,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tempfile::TempDir;
+
+use crate::cluster::{MOMENT, PATIENCE};
+
+/// The directories and the network of a cluster whose servers may run different releases.
+struct Site {
+    size: u64,
+    network: InProcess,
+    directory: TempDir,
+}
+
+impl Site {
+    fn new(size: u64) -> Self {
+        Self { size, network: InProcess::new(), directory: TempDir::new().unwrap() }
+    }
+
+    fn config(&self, id: u64) -> Config {
+        Config::new()
+            .id(id)
+            .data(self.directory.path().join(format!("n{id}")))
+            .peers((1..=self.size).map(|id| (id, format!("n{id}"))))
+            .transport(self.network.clone())
+            .election_timeout(Duration::from_millis(200))
+            .call_timeout(PATIENCE)
+    }
+
+    fn start<M>(&self, id: u64) -> Result<Handle<M>>
+    where
+        M: Replicated + Default + Serialize + DeserializeOwned + Send,
+    {
+        raft_runtime::start(self.config(id), M::default())
+    }
+
+    fn client(&self) -> ClientConfig {
+        ClientConfig::new(["n1"]).transport(self.network.clone()).call_timeout(PATIENCE)
+    }
+}
+
+fn until<M: Replicated>(timer: &Handle<M>, mut condition: impl FnMut() -> bool) {
+    let mut attempts = 0..3_000;
+    while !condition() {
+        assert!(attempts.next().is_some(), "the condition did not become true");
+        timer.sleep(PATIENCE / 3_000).wait().unwrap();
+    }
+}
+
+fn take_snapshot<M: Replicated>(server: &Handle<M>) {
+    server.admin().backup_to(Vec::new()).wait().unwrap();
+}
+
+#[track_caller]
+fn assert_error<T>(result: Result<T>, expected: &str) {
+    let Err(error) = result else { panic!("there is no error with {expected:?}") };
+    assert!(error.to_string().contains(expected), "{error}");
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Command {
+    Deposit(i64),
+    Withdraw(i64),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Appended {
+    Deposit(i64),
+    Withdraw(i64),
+    Refund { cents: i64 },
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Reordered {
+    Withdraw(i64),
+    Deposit(i64),
+}
+
+fn amount(command: Command) -> i64 {
+    match command {
+        Command::Deposit(cents) => cents,
+        Command::Withdraw(cents) => -cents,
+    }
+}
+
+fn reordered_amount(command: Reordered) -> i64 {
+    match command {
+        Reordered::Deposit(cents) => cents,
+        Reordered::Withdraw(cents) => -cents,
+    }
+}
+
+/// Defines a release of an account. The state has the given fields, which include `balance`.
+macro_rules! release {
+    ($name:ident { $($field:ident),* }, $command:ty, $amount:expr; $($item:item)*) => {
+        #[derive(Default, Serialize, Deserialize)]
+        struct $name { $($field: i64),* }
+
+        impl Machine for $name {
+            type Command = $command;
+            type Reply = i64;
+            type Query = ();
+            type Answer = i64;
+
+            fn apply(&mut self, _: &Applying, command: $command) -> i64 {
+                self.balance += $amount(command);
+                self.balance
+            }
+
+            fn query(&self, (): ()) -> i64 {
+                self.balance
+            }
+
+            $($item)*
+        }
+    };
+}
+
+release!(First { balance, limit }, Command, amount;);
+release!(SwappedFields { limit, balance }, Command, amount;);
+release!(SwappedCommands { balance, limit }, Reordered, reordered_amount;);
+release!(ForgetsNeeds { balance, limit }, Appended, |command| match command {
+    Appended::Deposit(cents) | Appended::Refund { cents } => cents,
+    Appended::Withdraw(cents) => -cents,
+};
+    const VERSION: u32 = 2;
+);
+release!(Moving { balance, limit }, Command, amount;
+    const VERSION: u32 = 2;
+    const ENCODING: Encoding = Encoding::CborSince(2);
+    fn to_older(&self, _: u32) -> Option<Vec<u8>> {
+        Encoding::Postcard.encode(self).ok()
+    }
+);
+release!(MovedAndReordered { limit, balance }, Reordered, reordered_amount;
+    const VERSION: u32 = 2;
+    const ENCODING: Encoding = Encoding::CborSince(2);
+);
+release!(Jumping { balance, limit }, Command, amount;
+    const ENCODING: Encoding = Encoding::Cbor;
+);
+
+#[test]
+fn a_start_fails_if_the_types_would_misread_the_log_or_the_snapshot() {
+    let site = Site::new(1);
+    let server = site.start::<First>(1).unwrap();
+    server.write(Command::Deposit(1_000)).wait().unwrap();
+    server.shutdown().wait().unwrap();
+
+    assert_error(site.start::<SwappedCommands>(1), "in `Command`, `Deposit` has another position");
+    assert_error(site.start::<Jumping>(1), "`Encoding::CborSince`");
+
+    let server = site.start::<First>(1).unwrap();
+    take_snapshot(&server);
+    server.shutdown().wait().unwrap();
+    assert_error(site.start::<SwappedFields>(1), "in the state, `balance` has another position");
+    assert_error(site.start::<MovedAndReordered>(1), "`from_older`");
+
+    assert_eq!(site.start::<ForgetsNeeds>(1).unwrap().read(()).wait().unwrap(), 1_000);
+}
+
+#[test]
+fn a_backup_is_verified_with_the_code_that_must_load_it() {
+    let site = Site::new(1);
+    let path = site.directory.path().join("backup");
+    let server = site.start::<First>(1).unwrap();
+    server.admin().backup(&path).wait().unwrap();
+
+    Maintenance::new().verify_with(&path, Serde(First::default())).unwrap();
+    assert_error(Maintenance::new().verify_with(&path, Serde(Jumping::default())), "not CBOR");
+}
+
+#[test]
+fn a_client_with_incompatible_types_is_rejected_and_a_compatible_one_is_served() {
+    let site = Site::new(1);
+    let server = site.start::<First>(1).unwrap();
+
+    let swapped = raft_runtime::connect_with::<SwappedCommands>(site.client()).unwrap();
+    let write = swapped.write(Reordered::Deposit(5)).wait();
+    assert!(matches!(write, Err(Error::Rejected(Never::Incompatible(_)))), "{write:?}");
+    assert_eq!(swapped.read(()).wait().unwrap(), 0, "its queries are compatible");
+    let jumping = raft_runtime::connect_with::<Jumping>(site.client()).unwrap();
+    assert_error(jumping.read(()).wait(), "`Encoding::Cbor`");
+
+    let newer = raft_runtime::connect_with::<ForgetsNeeds>(site.client()).unwrap();
+    assert_eq!(newer.write(Appended::Deposit(5)).wait().unwrap(), 5);
+    assert_eq!(server.read(()).wait().unwrap(), 5);
+}
+
+#[test]
+fn a_peer_with_incompatible_types_gets_no_entries() {
+    let site = Site::new(1);
+    let server = site.start::<First>(1).unwrap();
+    server.write(Command::Deposit(5)).wait().unwrap();
+
+    let config = Config::new().id(2).in_memory().listen("n2").join(["n1"]);
+    let config = config.transport(site.network.clone());
+    let stranger = raft_runtime::start(config, SwappedCommands::default()).unwrap();
+    stranger.sleep(4 * MOMENT).wait().unwrap();
+
+    assert_eq!(stranger.health().wait().unwrap(), Health::NotMember);
+    assert_eq!(server.write(Command::Deposit(1)).wait().unwrap(), 6);
+}
+
+#[test]
+fn a_named_replica_with_incompatible_types_does_not_join() {
+    let site = Site::new(2);
+    let hosts = [1, 2].map(|id| Runtime::start(site.config(id)).unwrap());
+    let group = hosts[0].group(GroupConfig::new("a").members([1]), First::default()).unwrap();
+    group.write(Command::Deposit(5)).wait().unwrap();
+
+    let stranger = hosts[1].group(GroupConfig::new("a").join(), SwappedCommands::default());
+    assert_error(stranger.unwrap().stopped().wait(), "has incompatible types on n1");
+    assert_error(hosts[0].admin().backup_to(Vec::new()).wait(), "none of their groups");
+}
+
+#[test]
+fn old_code_waits_at_a_command_whose_needs_was_forgotten() {
+    let site = Site::new(3);
+    let old = [2, 3].map(|id| site.start::<First>(id).unwrap());
+    let new = site.start::<ForgetsNeeds>(1).unwrap();
+    until(&new, || new.admin().transfer_to(1).wait().is_ok());
+    new.write(Appended::Refund { cents: 500 }).wait().unwrap();
+    new.write(Appended::Deposit(1)).wait().unwrap();
+
+    for (server, id) in old.iter().zip([2, 3]) {
+        until(server, || server.health().wait().unwrap() == Health::Failed);
+        server.shutdown().wait().unwrap();
+
+        let upgraded = site.start::<ForgetsNeeds>(id).unwrap();
+        let local = || upgraded.read(()).level(ReadLevel::Local).wait();
+        until(&upgraded, || local().is_ok_and(|balance| balance == 501));
+        upgraded.shutdown().wait().unwrap();
+    }
+}
+
+#[test]
+fn a_cluster_moves_from_postcard_to_cbor_in_a_rolling_upgrade() {
+    let site = Site::new(3);
+    let old = [1, 2, 3].map(|id| site.start::<First>(id).unwrap());
+    let old_client = raft_runtime::connect_with::<First>(site.client()).unwrap();
+    let new_client = raft_runtime::connect_with::<Moving>(site.client()).unwrap();
+    let mut balance = 0;
+    let mut deposit = || {
+        assert_eq!(old_client.write(Command::Deposit(1)).wait().unwrap(), balance + 1);
+        assert_eq!(new_client.write(Command::Deposit(10)).wait().unwrap(), balance + 11);
+        balance += 11;
+        balance
+    };
+
+    let new = [1, 2, 3].map(|id| {
+        deposit();
+        old[id as usize - 1].shutdown().wait().unwrap();
+        let server = site.start::<Moving>(id).unwrap();
+        until(&server, || server.admin().transfer_to(id).wait().is_ok());
+        take_snapshot(&server);
+        server
+    });
+    deposit();
+    until(&new[0], || new[0].admin().raise_version().wait().is_ok());
+    deposit();
+
+    // Each server replaces its postcard with a snapshot, after which the types may change.
+    for server in &new {
+        until(server, || server.metrics().wait().unwrap().contains("raft_snapshots_total 2"));
+    }
+    let expected = deposit();
+    new.iter().for_each(|server| server.shutdown().wait().unwrap());
+    let later = [1, 2, 3].map(|id| site.start::<MovedAndReordered>(id).unwrap());
+    assert_eq!(later[0].write(Reordered::Deposit(1)).wait().unwrap(), expected + 1);
+}

@@ -1,0 +1,128 @@
+//! Counts the values in a stream of CBOR, to notice that decoding has dropped some.
+
+use alloc::vec::Vec;
+
+// The major types, which are the three highest bits of an item's first byte.
+const NEGATIVE: u8 = 1;
+const BYTES: u8 = 2;
+const TEXT: u8 = 3;
+const ARRAY: u8 = 4;
+const MAP: u8 = 5;
+const TAG: u8 = 6;
+
+/// The five lowest bits of a container that ends with [`BREAK`] instead of stating its length.
+const INDEFINITE: u8 = 0x1f;
+const FALSE: u8 = 0xf4;
+const NULL: u8 = 0xf6;
+const BREAK: u8 = 0xff;
+
+/// The numbers of values in the bytes so far. The keys of maps are not counted.
+#[derive(Default)]
+pub(super) struct Census {
+    /// The number of values that are not null.
+    present: u64,
+    /// The number of scalars that are not zero, false or empty. A renamed field that falls back to
+    /// its default lowers this number, but not `present`.
+    filled: u64,
+    /// The containers around the current item, outermost first.
+    containers: Vec<Container>,
+    /// The first byte of the current item.
+    initial: u8,
+    /// The number or length in the head of the current item, as far as it has been read.
+    argument: u64,
+    argument_bytes_left: u8,
+    content_bytes_left: u64,
+}
+
+struct Container {
+    is_map: bool,
+    /// The number of items that have begun, including keys.
+    begun: u64,
+    /// The number of all items, or `None` if [`BREAK`] ends the container.
+    length: Option<u64>,
+}
+
+impl Census {
+    /// Returns whether these bytes can contain everything that `original` has counted.
+    pub(super) const fn covers(&self, original: &Self) -> bool {
+        self.present >= original.present && self.filled >= original.filled
+    }
+
+    fn push(&mut self, byte: u8) {
+        if let Some(left) = self.content_bytes_left.checked_sub(1) {
+            self.content_bytes_left = left;
+            return;
+        }
+
+        if let Some(left) = self.argument_bytes_left.checked_sub(1) {
+            self.argument = self.argument << 8 | u64::from(byte);
+            self.argument_bytes_left = left;
+        } else {
+            self.begin_head(byte);
+        }
+        if self.argument_bytes_left == 0 {
+            self.end_head();
+        }
+    }
+
+    fn begin_head(&mut self, initial: u8) {
+        let information = initial & 0x1f;
+        self.initial = initial;
+        self.argument = if information < 24 { information.into() } else { 0 };
+        self.argument_bytes_left = match information {
+            24 => 1,
+            25 => 2,
+            26 => 4,
+            27 => 8,
+            _ => 0,
+        };
+    }
+
+    fn end_head(&mut self) {
+        while self.containers.last().is_some_and(|it| it.length == Some(it.begun)) {
+            self.containers.pop();
+        }
+        let major = self.initial >> 5;
+        if self.initial == BREAK {
+            self.containers.pop();
+        } else if major != TAG {
+            self.count_item(major);
+            self.begin_content(major);
+        }
+    }
+
+    fn count_item(&mut self, major: u8) {
+        if let Some(container) = self.containers.last_mut() {
+            let is_key = container.is_map && container.begun.is_multiple_of(2);
+            container.begun = container.begun.saturating_add(1);
+            if is_key {
+                return;
+            }
+        }
+
+        let is_filled = match major {
+            ARRAY | MAP => false,
+            NEGATIVE => true,
+            _ => self.argument > 0 && !matches!(self.initial, FALSE | NULL),
+        };
+        self.present = self.present.saturating_add((self.initial != NULL).into());
+        self.filled = self.filled.saturating_add(is_filled.into());
+    }
+
+    fn begin_content(&mut self, major: u8) {
+        let is_map = major == MAP;
+        if matches!(major, BYTES | TEXT) {
+            self.content_bytes_left = self.argument;
+        } else if is_map || major == ARRAY {
+            let items = self.argument.saturating_mul(if is_map { 2 } else { 1 });
+            let length = (self.initial & 0x1f != INDEFINITE).then_some(items);
+            self.containers.push(Container { is_map, begun: 0, length });
+        }
+    }
+}
+
+impl Extend<u8> for Census {
+    fn extend<I: IntoIterator<Item = u8>>(&mut self, bytes: I) {
+        bytes.into_iter().for_each(|byte| self.push(byte));
+    }
+}

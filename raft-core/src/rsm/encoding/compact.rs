@@ -1,0 +1,81 @@
+//! Values in postcard, the encoding without names.
+
+use core::cell::Cell;
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::{
+    rsm::{
+        FormatError,
+        nesting::{self, Dialect, LOGGED_DEPTH_MAX, Nesting},
+    },
+    wire::CursorError,
+};
+
+/// The most fields in a row that [`was_never_readable`] assumes a writer to have left out.
+const OMITTED_FIELDS_MAX: usize = 4;
+/// The number of leading bytes in which [`was_never_readable`] looks for those fields.
+const SEARCHED_BYTES_MAX: usize = 256;
+
+#[inline]
+pub(super) fn write<W: Extend<u8>>(
+    value: &impl Serialize,
+    out: W,
+    levels: u32,
+) -> Result<W, FormatError> {
+    nesting::to_extend(value, out, levels).map_err(|_| FormatError::Unsupported)
+}
+
+#[inline]
+pub(super) fn read<T: DeserializeOwned>(bytes: &[u8], levels: u32) -> Result<T, FormatError> {
+    match nesting::take_from_bytes(bytes, levels) {
+        Ok((value, [])) => Ok(value),
+        Ok(_) => Err(CursorError::Trailing.into()),
+        Err(postcard::Error::DeserializeUnexpectedEnd) => Err(CursorError::Short.into()),
+        Err(postcard::Error::WontImplement) => Err(FormatError::Unsupported),
+        Err(_) => Err(CursorError::Value.into()),
+    }
+}
+
+/// Returns whether the type `T` itself may have written the command `bytes`, which it cannot read.
+/// Otherwise, other types have written the command, and may have applied it.
+#[must_use]
+pub fn was_never_readable<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> bool {
+    let has_unknown_variant = Cell::new(false);
+    let nesting = Nesting { levels: LOGGED_DEPTH_MAX, dialect: &has_unknown_variant };
+
+    match nesting::take_in_dialect::<T>(bytes, nesting) {
+        // The type needs an encoding that describes itself.
+        Err(postcard::Error::WontImplement) => true,
+        // The value is nested too deeply, or the type's own validation has rejected it.
+        Err(postcard::Error::SerdeDeCustom) if !has_unknown_variant.get() => true,
+        _ => is_written_with_omitted_fields::<T>(bytes),
+    }
+}
+
+/// Records whether an enum has met a variant that it does not know.
+impl Dialect for &Cell<bool> {
+    fn on_unknown_variant(self) {
+        self.set(true);
+    }
+}
+
+/// Returns whether `bytes` is a `T` from which `skip_serializing_if` has dropped fields. Such a
+/// field is `None`, zero or empty, each of which is one zero byte.
+fn is_written_with_omitted_fields<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> bool {
+    let zeros = [0; OMITTED_FIELDS_MAX];
+    let writes_as_bytes = |completed: &[u8]| {
+        let Ok((value, _)) = nesting::take_from_bytes::<T>(completed, LOGGED_DEPTH_MAX) else {
+            return false;
+        };
+        nesting::to_allocvec(&value, LOGGED_DEPTH_MAX).is_ok_and(|written| written == bytes)
+    };
+
+    (0..=bytes.len().min(SEARCHED_BYTES_MAX)).any(|position| {
+        let (head, tail) = bytes.split_at(position);
+        (0..=OMITTED_FIELDS_MAX).any(|count| {
+            let (omitted, _) = zeros.split_at(count);
+            writes_as_bytes(&[head, omitted, tail, &zeros].concat())
+        })
+    })
+}

@@ -1,0 +1,52 @@
+//! The encodings of a state machine whose types use serde.
+
+#[cfg(feature = "postcard")]
+mod cbor;
+#[cfg(feature = "postcard")]
+mod census;
+#[cfg(feature = "postcard")]
+mod compact;
+#[cfg(feature = "postcard")]
+mod values;
+
+#[cfg(feature = "postcard")]
+pub use self::{compact::was_never_readable, values::Role};
+
+/// How the serde types of a state machine become bytes: in the log, in snapshots and on the network.
+///
+/// Set it as [`Machine::ENCODING`](super::Machine::ENCODING). `docs/APPLICATIONS.md` lists the
+/// changes to types that are safe in each encoding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Encoding {
+    /// Postcard, which stores values in order and without names. It is the smallest and fastest, but
+    /// does not support `serde_json::Value`, `flatten`, `tag`, `untagged`, `skip_serializing_if` or
+    /// added fields.
+    Postcard,
+    /// CBOR with the names of fields and variants. Every type that works with JSON works with it.
+    Cbor,
+    /// Postcard until the group's application version is raised to this one, and CBOR from then on.
+    /// It moves an existing group to CBOR in a rolling upgrade.
+    CborSince(u32),
+}
+
+impl Encoding {
+    /// Returns the encoding of the values that are written at application `version`, which is either
+    /// [`Encoding::Postcard`] or [`Encoding::Cbor`].
+    #[must_use]
+    pub const fn at(self, version: u32) -> Self {
+        match self {
+            Self::CborSince(first) if first <= 1 || version >= first => Self::Cbor,
+            Self::CborSince(_) => Self::Postcard,
+            fixed => fixed,
+        }
+    }
+
+    /// Returns whether a group at application `version` has left the encoding that it started with.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_moved_at(self, version: u32) -> bool {
+        matches!(self, Self::CborSince(first) if first > 1 && version >= first)
+    }
+}

@@ -1,0 +1,153 @@
+//! Encoding and decoding one value, in either encoding.
+
+use alloc::vec::Vec;
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::{Encoding, cbor, compact};
+use crate::{
+    base::rng::mix,
+    rsm::{
+        FormatError,
+        nesting::{COMMAND_DEPTH_MAX, LOGGED_DEPTH_MAX, STATE_DEPTH_MAX},
+    },
+};
+
+/// The part that a value plays for its state machine, which sets the limits on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// A command that is about to enter the log.
+    Proposal,
+    /// A command or a query.
+    Request,
+    /// The result of a command or a query. Its reader may lack fields that its writer has.
+    Result,
+    /// The whole state.
+    State,
+}
+
+impl Role {
+    const fn levels(self) -> u32 {
+        match self {
+            Self::Proposal => COMMAND_DEPTH_MAX,
+            Self::Request | Self::Result => LOGGED_DEPTH_MAX,
+            Self::State => STATE_DEPTH_MAX,
+        }
+    }
+}
+
+impl Encoding {
+    /// Encodes a state, for [`Machine::to_older`](crate::rsm::Machine::to_older).
+    /// [`Encoding::CborSince`] writes CBOR.
+    ///
+    /// # Errors
+    /// Returns [`FormatError::Unsupported`] if this encoding cannot represent `state`.
+    pub fn encode(self, state: &impl Serialize) -> Result<Vec<u8>, FormatError> {
+        let mut bytes = Vec::new();
+        self.write(Role::State, state, &mut bytes)?;
+        Ok(bytes)
+    }
+
+    /// Decodes a state, for [`Machine::from_older`](crate::rsm::Machine::from_older).
+    /// [`Encoding::CborSince`] reads CBOR.
+    ///
+    /// # Errors
+    /// Returns a [`FormatError`] if `bytes` is not a `T` in this encoding, or has a part that a `T`
+    /// would drop.
+    pub fn decode<T: Serialize + DeserializeOwned>(self, bytes: &[u8]) -> Result<T, FormatError> {
+        self.read(Role::State, bytes)
+    }
+
+    /// Appends the encoding of `value` to `out`. After an error, the content of `out` is undefined.
+    #[doc(hidden)]
+    #[inline]
+    pub fn write(
+        self,
+        role: Role,
+        value: &impl Serialize,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        *out = self.extend(role, value, core::mem::take(out))?;
+        Ok(())
+    }
+
+    /// Decodes a value from all of `bytes`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn read<T: Serialize + DeserializeOwned>(
+        self,
+        role: Role,
+        bytes: &[u8],
+    ) -> Result<T, FormatError> {
+        match self {
+            Self::Postcard => compact::read(bytes, role.levels()),
+            _ if role == Role::Result => cbor::read_known_fields(bytes, role.levels()),
+            _ => cbor::read(bytes, role.levels()),
+        }
+    }
+
+    /// Checks that the encoded state `bytes` decodes to the state that was encoded.
+    pub(in crate::rsm) fn check_state<T: Serialize + DeserializeOwned>(
+        self,
+        bytes: &[u8],
+    ) -> Result<(), FormatError> {
+        let state: T = self.read(Role::State, bytes).map_err(|_| FormatError::Unreadable)?;
+        self.check_writes_as(Role::State, &state, bytes)
+    }
+
+    /// Checks that the encoded command `bytes` decodes, and that decoding does not keep changing it.
+    ///
+    /// A type may normalize a command when it decodes it, for example by trimming a text. A type that
+    /// changes the command again on each pass misreads its own output.
+    #[doc(hidden)]
+    pub fn check_command<T: Serialize + DeserializeOwned>(
+        self,
+        bytes: &[u8],
+    ) -> Result<(), FormatError> {
+        let command: T = self.read(Role::Request, bytes)?;
+        self.check_writes_as(Role::Request, &command, bytes).or_else(|_| {
+            let normalized = self.extend(Role::Request, &command, Vec::new())?;
+            let again: T = self.read(Role::Request, &normalized)?;
+            self.check_writes_as(Role::Request, &again, &normalized)
+        })
+    }
+
+    fn check_writes_as(
+        self,
+        role: Role,
+        value: &impl Serialize,
+        bytes: &[u8],
+    ) -> Result<(), FormatError> {
+        let mut expected = ByteSum::default();
+        expected.extend(bytes.iter().copied());
+
+        let written = self.extend(role, value, ByteSum::default())?;
+        if written == expected { Ok(()) } else { Err(FormatError::Unreadable) }
+    }
+
+    #[inline]
+    fn extend<W: Extend<u8>>(
+        self,
+        role: Role,
+        value: &impl Serialize,
+        out: W,
+    ) -> Result<W, FormatError> {
+        match self {
+            Self::Postcard => compact::write(value, out, role.levels()),
+            _ => cbor::write(value, out, role.levels()),
+        }
+    }
+}
+
+/// A checksum that ignores the order of the bytes, because a decoded hash table has another order.
+#[derive(Default, PartialEq, Eq)]
+struct ByteSum(u64);
+
+impl Extend<u8> for ByteSum {
+    #[inline]
+    fn extend<I: IntoIterator<Item = u8>>(&mut self, bytes: I) {
+        for byte in bytes {
+            self.0 = self.0.wrapping_add(mix(0, byte.into()));
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Finds a place at which two shapes give the same bytes different meanings.
+//!
+//! A shape may come from the network, so the search uses no recursion and has a bounded cost.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    format,
+    string::String,
+    vec,
+    vec::Vec,
+};
+
+use super::{Kind, Member, Node, Shape};
+
+/// The most members that one comparison looks at. Further parts count as unknown.
+const MEMBERS_MAX: usize = 100_000;
+/// The length at which the description of a place stops growing, in bytes.
+const PLACE_BYTES_MAX: usize = 200;
+
+impl Shape {
+    /// Describes a part that a type with this shape and a type with the `other` shape would misread in
+    /// each other's postcard, if there is one.
+    ///
+    /// A variant that only one type has at its end is no conflict, because it causes an error. Nor is a
+    /// new name, unless the other type has that name at another position.
+    #[must_use]
+    pub fn conflict_with(&self, other: &Self) -> Option<String> {
+        let root = || vec![Member { name: String::new(), node: Some(0) }];
+        let mut comparison = Comparison {
+            ours: self,
+            theirs: other,
+            pending: [Pair { place: String::new(), ours: root(), theirs: root() }].into(),
+            visited: BTreeSet::new(),
+            members_left: MEMBERS_MAX,
+        };
+
+        while let Some(pair) = comparison.pending.pop_front() {
+            if let Err(conflict) = comparison.compare(&pair) {
+                return Some(conflict);
+            }
+        }
+        None
+    }
+
+    fn node(&self, member: &Member) -> Option<&Node> {
+        self.nodes.get(member.node?)
+    }
+
+    /// Replaces each struct and tuple in `members` by its fields, because postcard writes nothing for
+    /// such a container itself.
+    fn flatten(&self, members: &[Member], members_left: &mut usize) -> Vec<Member> {
+        let mut flat = Vec::new();
+        let mut stack: Vec<Member> = members.iter().rev().cloned().collect();
+
+        while let Some(member) = stack.pop() {
+            let product = self.node(&member).filter(|node| node.kind == Kind::Product);
+            let fields = product.map(|node| node.members.as_slice());
+            let cost = fields.unwrap_or_default().len().max(1);
+            let Some(left) = members_left.checked_sub(cost) else {
+                flat.push(Member { node: None, ..member });
+                break;
+            };
+            *members_left = left;
+
+            match fields {
+                Some(fields) => stack.extend(fields.iter().rev().map(|field| Member {
+                    name: join(&member.name, &field.name),
+                    node: field.node,
+                })),
+                None => flat.push(member),
+            }
+        }
+        flat
+    }
+
+    /// Returns the kind of `node`, where a sequence of bytes counts as a text.
+    fn kind_of(&self, node: &Node) -> Kind {
+        let is_byte = |member| self.node(member).is_some_and(|it| it.kind == Kind::U8);
+        match node.members.as_slice() {
+            [element] if node.kind == Kind::Collection && is_byte(element) => Kind::Text,
+            _ => node.kind,
+        }
+    }
+}
+
+/// Two lists of values that must mean the same.
+struct Pair {
+    place: String,
+    ours: Vec<Member>,
+    theirs: Vec<Member>,
+}
+
+struct Comparison<'a> {
+    ours: &'a Shape,
+    theirs: &'a Shape,
+    pending: VecDeque<Pair>,
+    visited: BTreeSet<(Option<usize>, Option<usize>)>,
+    members_left: usize,
+}
+
+impl Comparison<'_> {
+    fn compare(&mut self, pair: &Pair) -> Result<(), String> {
+        let ours = self.ours.flatten(&pair.ours, &mut self.members_left);
+        let theirs = self.theirs.flatten(&pair.theirs, &mut self.members_left);
+
+        let is_known =
+            |shape: &Shape, all: &[Member]| all.iter().all(|it| shape.node(it).is_some());
+        if is_known(self.ours, &ours) && is_known(self.theirs, &theirs) {
+            check_order(&pair.place, &ours, &theirs)?;
+            check_count(&pair.place, &ours, &theirs)?;
+        }
+
+        for (our, their) in ours.iter().zip(&theirs) {
+            // An unknown member may have any number of fields, so the later ones cannot be paired.
+            let Some((our_node, their_node)) = self.ours.node(our).zip(self.theirs.node(their))
+            else {
+                break;
+            };
+            if self.visited.insert((our.node, their.node)) {
+                self.compare_nodes(join(&pair.place, &our.name), our_node, their_node)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn compare_nodes(&mut self, place: String, ours: &Node, theirs: &Node) -> Result<(), String> {
+        let kind = self.ours.kind_of(ours);
+        if kind != self.theirs.kind_of(theirs) {
+            return Err(format!(
+                "{} is {} in one type and {} in the other",
+                quote(&place),
+                ours.kind.describe(),
+                theirs.kind.describe()
+            ));
+        }
+        let cost = ours.members.len().saturating_add(theirs.members.len());
+        let Some(left) = self.members_left.checked_sub(cost) else { return Ok(()) };
+        self.members_left = left;
+
+        if kind == Kind::Enum {
+            check_order(&place, &ours.members, &theirs.members)?;
+            for (our, their) in ours.members.iter().zip(&theirs.members) {
+                let content = |it: &Member| vec![Member { name: String::new(), node: it.node }];
+                let place = join(&place, &our.name);
+                self.pending.push_back(Pair { place, ours: content(our), theirs: content(their) });
+            }
+        } else if kind != Kind::Text {
+            let ours = ours.members.clone();
+            let theirs = theirs.members.clone();
+            self.pending.push_back(Pair { place, ours, theirs });
+        }
+        Ok(())
+    }
+}
+
+/// Fails if both lists have a name, but at different positions.
+fn check_order(place: &str, ours: &[Member], theirs: &[Member]) -> Result<(), String> {
+    let theirs = first_positions(theirs);
+    let mut ours = first_positions(ours).into_iter();
+
+    match ours.find(|(name, position)| theirs.get(name).is_some_and(|other| other != position)) {
+        Some((name, _)) => Err(format!("{} has another position", quote(&join(place, name)))),
+        None => Ok(()),
+    }
+}
+
+fn first_positions(members: &[Member]) -> BTreeMap<&str, usize> {
+    let named = members.iter().enumerate().rev().filter(|(_, member)| !member.name.is_empty());
+    named.map(|(position, member)| (member.name.as_str(), position)).collect()
+}
+
+fn check_count(place: &str, ours: &[Member], theirs: &[Member]) -> Result<(), String> {
+    match ours.get(theirs.len()).or_else(|| theirs.get(ours.len())) {
+        None => Ok(()),
+        Some(extra) if extra.name.is_empty() => Err(format!(
+            "{} has {} fields in one type and {} in the other",
+            quote(place),
+            ours.len(),
+            theirs.len()
+        )),
+        Some(extra) => Err(format!("only one type has {}", quote(&join(place, &extra.name)))),
+    }
+}
+
+fn join(place: &str, name: &str) -> String {
+    if name.is_empty() || place.len() > PLACE_BYTES_MAX {
+        return place.into();
+    }
+    let name = name.get(..PLACE_BYTES_MAX).unwrap_or(name);
+    if place.is_empty() { name.into() } else { format!("{place}.{name}") }
+}
+
+fn quote(place: &str) -> String {
+    if place.is_empty() { "the value".into() } else { format!("`{}`", place.escape_debug()) }
+}
+
+impl Kind {
+    const fn describe(self) -> &'static str {
+        match self {
+            Self::Product => "a struct",
+            Self::Enum => "an enum",
+            Self::Option => "an option",
+            Self::Collection => "a collection",
+            Self::Bool => "a `bool`",
+            Self::U8 => "a `u8`",
+            Self::I8 => "an `i8`",
+            Self::Unsigned => "a wide unsigned integer",
+            Self::Signed => "a wide signed integer",
+            Self::F32 => "an `f32`",
+            Self::F64 => "an `f64`",
+            Self::Text => "a text",
+            Self::Untyped => "a value that describes itself",
+        }
+    }
+}

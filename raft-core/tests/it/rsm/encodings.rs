@@ -1,0 +1,205 @@
+//! Which serde types each encoding supports, and what a replica does with the others.
+
+#![allow(clippy::disallowed_types, reason = "the tests are about the order of hash tables")]
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    fmt::Debug,
+    net::IpAddr,
+};
+
+use raft_core::{
+    Entries, Entry, EntryKind, LogIndex, Options, Run, Term,
+    rsm::{
+        Applying, Encoding, Format, FormatError, LogSurvey, Machine, Refusal, Response, Serde,
+        Write, serde_format::value_digest,
+    },
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+
+use super::world::World;
+
+fn assert_round_trip<T: Debug + PartialEq + Serialize + DeserializeOwned>(value: T) {
+    let bytes = Encoding::Cbor.encode(&value).unwrap();
+    for end in 0..bytes.len() {
+        assert!(Encoding::Cbor.decode::<T>(&bytes[..end]).is_err(), "{value:?} cut at {end}");
+    }
+    assert_eq!(Encoding::Cbor.decode::<T>(&bytes), Ok(value));
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "op")]
+enum Tagged {
+    Ping,
+    Patch { address: IpAddr, note: Option<Option<String>>, unit: (), rest: Value },
+    Sets { names: HashSet<Option<String>>, by_number: HashMap<u64, String> },
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", content = "value")]
+enum Adjacent {
+    Nothing,
+    Pair(i8, f32),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Untagged {
+    Number(i64),
+    Text(String),
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Flattened {
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    tags: Vec<char>,
+    #[serde(flatten)]
+    rest: BTreeMap<String, Untagged>,
+}
+
+#[test]
+fn cbor_keeps_the_types_that_postcard_cannot_read() {
+    let document = json!({ "a": [null, 1, -2, 2.5, "", {}, []], "b": null, "c": u64::MAX });
+    let address = "10.0.0.1".parse().unwrap();
+
+    assert_round_trip(document.clone());
+    assert_round_trip(Tagged::Ping);
+    assert_round_trip(Tagged::Patch { address, note: Some(None), unit: (), rest: document });
+    assert_round_trip([Adjacent::Nothing, Adjacent::Pair(-1, 0.1)]);
+    assert_round_trip(Flattened {
+        tags: vec![],
+        rest: [("n".into(), Untagged::Number(-1))].into(),
+    });
+    assert_round_trip((u128::MAX, i128::MIN, bytes::Bytes::from_static(b"\xf6"), "x".repeat(300)));
+}
+
+#[test]
+fn cbor_tells_none_from_some_null() {
+    assert_round_trip([None, Some(None), Some(Some(None)), Some(Some(Some(())))]);
+    assert_round_trip([None, Some(Value::Null)]);
+}
+
+#[test]
+fn the_order_of_a_hash_table_is_not_a_dropped_field() {
+    for _ in 0..50 {
+        let names = [None, Some(String::new()), Some("a".into()), Some("b".into())].into();
+        let by_number = [(0, "a".into()), (1, String::new()), (2, "b".into())].into();
+        assert_round_trip(Tagged::Sets { names, by_number });
+    }
+}
+
+#[test]
+fn cbor_rejects_postcard_and_deep_nesting_and_survives_any_changed_byte() {
+    assert_eq!(Encoding::Cbor.decode::<i64>(&[10]), Err(FormatError::NotCbor));
+
+    let nested = [&[0xd9, 0xd9, 0xf7][..], &[0x81; 100_000], &[0]].concat();
+    let decode = move || Encoding::Cbor.decode::<Value>(&nested).is_err();
+    let thread = std::thread::Builder::new().stack_size(64 << 20).spawn(decode);
+    assert!(thread.unwrap().join().unwrap());
+
+    let intact = Encoding::Cbor.encode(&json!({ "op": "Ping", "a": [1, "b", null, 0.5] })).unwrap();
+    for position in 0..intact.len() {
+        for byte in 0..=u8::MAX {
+            let mut bytes = intact.clone();
+            bytes[position] = byte;
+            let _any_results =
+                (Encoding::Cbor.decode::<Value>(&bytes), Encoding::Cbor.decode::<Tagged>(&bytes));
+        }
+    }
+}
+
+#[test]
+fn the_digest_of_a_value_ignores_only_the_order_of_hash_tables() {
+    let map = |last| (0..20).chain([last]).map(|it| (it, it)).collect::<HashMap<u8, u8>>();
+    let set = |last| (0..20).chain([last]).collect::<HashSet<u8>>();
+
+    assert_eq!(value_digest(&(map(30), set(30))), value_digest(&(map(30), set(30))));
+    assert_ne!(value_digest(&map(30)), value_digest(&map(31)));
+    assert_ne!(value_digest(&set(30)), value_digest(&set(31)));
+    assert_ne!(value_digest(&vec![1, 2]), value_digest(&vec![2, 1]));
+    let pairs = [[(1, 2), (3, 4)], [(1, 4), (3, 2)]].map(BTreeMap::from);
+    assert_ne!(value_digest(&pairs[0]), value_digest(&pairs[1]));
+}
+
+/// Keeps all its commands, in postcard.
+#[derive(Serialize, Deserialize)]
+struct Keeper<T>(Vec<T>);
+
+impl<T> Machine for Keeper<T> {
+    type Command = T;
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &Applying, command: T) {
+        self.0.push(command);
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+/// An enum whose later variants postcard reads as their successors.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Shifted {
+    Intact,
+    #[serde(skip)]
+    _Skipped,
+    First,
+    Second,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Sparse {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    note: Option<String>,
+    amount: u64,
+}
+
+#[test]
+fn a_leader_refuses_a_command_that_would_be_misread() {
+    let mut world = World::new(3, Options::default(), || Serde(Keeper::<Shifted>(Vec::new())));
+    for command in [Shifted::First, Shifted::Second] {
+        assert_eq!(world.write(&Write::Run(command)), Response::Refused(Refusal::Malformed));
+    }
+    assert_eq!(world.write(&Write::Run(Shifted::Intact)), Response::Reply(()));
+    world.assert_equal();
+    assert_eq!(world.hosts[0].replica.machine().0.0.len(), 1);
+}
+
+#[test]
+fn a_state_is_captured_only_if_it_can_be_read_back() {
+    fn capture<T: Serialize + DeserializeOwned>(value: T) -> Result<(), FormatError> {
+        Serde(Keeper(vec![value])).capture().map(drop)
+    }
+    assert_eq!(capture(json!(1)), Err(FormatError::Unreadable));
+    assert_eq!(capture(Sparse { note: None, amount: 5 }), Err(FormatError::Unreadable));
+    assert_eq!(capture(Shifted::First), Err(FormatError::Unreadable));
+    assert_eq!(capture((0..50).collect::<HashSet<u32>>()), Ok(()));
+}
+
+/// Returns whether a replica with the command type `T` stops at an entry with `command`. Earlier
+/// releases wrote the `marker` 1, and a leader that has decoded the command writes 0.
+fn stops<T: Serialize + DeserializeOwned>(marker: u8, command: &impl Serialize) -> bool {
+    let payload = postcard::to_extend(command, vec![1, marker]).unwrap().into();
+    let entry = Entry { kind: EntryKind::COMMAND, payload, ..Entry::default() };
+    let mut log = Entries::default();
+    log.push(Run::seal(Term(1), LogIndex(1), vec![entry]).unwrap()).unwrap();
+
+    let survey = LogSurvey::of::<Serde<Keeper<T>>>([log]);
+    assert!(survey.first_undecodable.is_some());
+    survey.first_of_other_code.is_some()
+}
+
+#[test]
+fn an_undecodable_command_is_passed_only_if_its_own_types_can_have_written_it() {
+    let sparse = Sparse { note: None, amount: 5 };
+    assert!(!stops::<Untagged>(1, &Untagged::Number(1)));
+    assert!(!stops::<Sparse>(1, &sparse));
+    assert!(!stops::<std::num::NonZeroU8>(1, &0_u8));
+
+    assert!(stops::<Sparse>(0, &sparse), "the leader could decode it");
+    assert!(stops::<(u64, Option<String>)>(1, &5_u64), "a field was added");
+    assert!(stops::<u64>(1, &(5_u64, 6_u64)), "a field was removed");
+    assert!(stops::<Result<u8, u8>>(1, &(2_u8, 0_u8)), "the variant is from newer code");
+}

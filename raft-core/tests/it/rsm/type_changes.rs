@@ -1,0 +1,231 @@
+//! The table of changes to types in `docs/APPLICATIONS.md`, with one test for each row.
+
+use std::{collections::BTreeMap, fmt::Debug, num::NonZeroU32, time::Duration};
+
+use raft_core::rsm::{Encoding, serde_format::Shape};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+/// Defines types that have all the traits that the tests need.
+macro_rules! types {
+    ($($item:item)*) => {
+        $(#[derive(Debug, PartialEq, Serialize, Deserialize)] $item)*
+    };
+}
+
+types! {
+    struct Transfer { from: u32, to: u32 }
+    enum Command { Deposit(u32), Withdraw(u32) }
+    #[serde(tag = "op")]
+    enum Tagged { Transfer { from: u32, to: u32 } }
+}
+
+const TRANSFER: Transfer = Transfer { from: 1, to: 2 };
+
+/// What new code makes of a stored value in each encoding. `None` means that it rejects the value.
+#[derive(Debug, PartialEq)]
+struct Outcome<T> {
+    postcard: Option<T>,
+    cbor: Option<T>,
+}
+
+fn read<Old, New>(old: &Old) -> Outcome<New>
+where
+    Old: Serialize + DeserializeOwned,
+    New: Serialize + DeserializeOwned,
+{
+    let conflict = Shape::of::<Old>().conflict_with(&Shape::of::<New>());
+    let reverse = Shape::of::<New>().conflict_with(&Shape::of::<Old>());
+    assert_eq!(conflict.is_some(), reverse.is_some(), "both sides of a connection must agree");
+
+    let decode = |encoding: Encoding| encoding.decode(&encoding.encode(old).unwrap()).ok();
+    Outcome {
+        postcard: decode(Encoding::Postcard).filter(|_| conflict.is_none()),
+        cbor: decode(Encoding::Cbor),
+    }
+}
+
+fn in_both<T>(value: impl Fn() -> T) -> Outcome<T> {
+    Outcome { postcard: Some(value()), cbor: Some(value()) }
+}
+
+const fn in_cbor<T>(value: T) -> Outcome<T> {
+    Outcome { postcard: None, cbor: Some(value) }
+}
+
+const fn in_neither<T>() -> Outcome<T> {
+    Outcome { postcard: None, cbor: None }
+}
+
+#[test]
+fn a_type_may_be_renamed_or_wrapped_in_a_newtype() {
+    types! {
+        struct Payment { from: u32, to: u32 }
+        struct Wrapper(Transfer);
+    }
+    assert_eq!(read(&TRANSFER), in_both(|| Payment { from: 1, to: 2 }));
+    assert_eq!(read(&TRANSFER), in_both(|| Wrapper(TRANSFER)));
+}
+
+#[test]
+fn a_variant_may_be_appended() {
+    types! { enum Longer { Deposit(u32), Withdraw(u32), Close } }
+    assert_eq!(read(&Command::Withdraw(5)), in_both(|| Longer::Withdraw(5)));
+    assert_eq!(read(&Longer::Withdraw(5)), in_both(|| Command::Withdraw(5)));
+    assert_eq!(read(&Longer::Close), in_neither::<Command>());
+}
+
+#[test]
+fn an_integer_may_be_widened_but_postcard_keeps_a_byte_apart() {
+    assert_eq!(read(&70_000_u32), in_both(|| 70_000_u64));
+    assert_eq!(read(&-300_i16), in_both(|| -300_i128));
+    assert_eq!(read(&70_000_u32), in_neither::<u16>());
+    assert_eq!(read(&5_u8), in_cbor(5_u32));
+}
+
+#[test]
+fn only_cbor_allows_an_integer_to_become_signed() {
+    assert_eq!(read(&99_u64), in_cbor(99_i64));
+    assert_eq!(read(&-1_i64), in_neither::<u64>());
+}
+
+#[test]
+fn only_cbor_allows_variants_to_be_inserted_or_reordered() {
+    types! {
+        enum Inserted { Deposit(u32), Refund(u32), Withdraw(u32) }
+        enum Swapped { Withdraw(u32), Deposit(u32) }
+    }
+    assert_eq!(read(&Command::Withdraw(5)), in_cbor(Inserted::Withdraw(5)));
+    assert_eq!(read(&Command::Withdraw(5)), in_cbor(Swapped::Withdraw(5)));
+}
+
+#[test]
+fn only_cbor_allows_fields_to_be_reordered() {
+    types! { struct Swapped { to: u32, from: u32 } }
+    assert_eq!(read(&TRANSFER), in_cbor(Swapped { from: 1, to: 2 }));
+}
+
+#[test]
+fn only_cbor_allows_a_field_with_a_default_to_be_added() {
+    types! {
+        struct Noted { from: u32, to: u32, note: Option<String> }
+        struct Counted { from: u32, to: u32, #[serde(default)] fee: u32 }
+    }
+    assert_eq!(read(&TRANSFER), in_cbor(Noted { from: 1, to: 2, note: None }));
+    assert_eq!(read(&TRANSFER), in_cbor(Counted { from: 1, to: 2, fee: 0 }));
+}
+
+#[test]
+fn old_code_reads_an_added_field_only_while_it_is_none() {
+    types! {
+        struct Noted { from: u32, to: u32, note: Option<bool> }
+        #[serde(tag = "op")]
+        enum TaggedNoted { Transfer { from: u32, to: u32, note: Option<bool> } }
+    }
+    let plain = |note| read::<_, Transfer>(&Noted { from: 1, to: 2, note }).cbor;
+    let tagged = |note| read::<_, Tagged>(&TaggedNoted::Transfer { from: 1, to: 2, note }).cbor;
+
+    assert_eq!(plain(None), Some(TRANSFER));
+    assert_eq!(tagged(None), Some(Tagged::Transfer { from: 1, to: 2 }));
+    for note in [Some(true), Some(false)] {
+        assert_eq!(plain(note), None);
+        assert_eq!(tagged(note), None);
+    }
+}
+
+#[test]
+fn only_cbor_allows_a_value_to_become_optional() {
+    assert_eq!(read(&TRANSFER), in_cbor(Some(TRANSFER)));
+}
+
+#[test]
+fn cbor_needs_an_alias_for_a_renamed_field_or_variant() {
+    types! {
+        struct Renamed { #[serde(default)] source: u32, to: u32 }
+        struct Aliased { #[serde(alias = "from")] source: u32, to: u32 }
+        enum Paid { Deposit(u32), Pay(u32) }
+        enum PaidAliased { Deposit(u32), #[serde(alias = "Withdraw")] Pay(u32) }
+        #[serde(tag = "op")]
+        enum TaggedRenamed { Transfer { #[serde(default)] source: u32, to: u32 } }
+        #[serde(tag = "op")]
+        enum TaggedAliased { Transfer { #[serde(alias = "from")] source: u32, to: u32 } }
+    }
+    let renamed = Outcome { postcard: Some(Renamed { source: 1, to: 2 }), cbor: None };
+    assert_eq!(read(&TRANSFER), renamed);
+    assert_eq!(read(&Command::Withdraw(5)), Outcome { postcard: Some(Paid::Pay(5)), cbor: None });
+    assert_eq!(read(&TRANSFER), in_both(|| Aliased { source: 1, to: 2 }));
+    assert_eq!(read(&Command::Withdraw(5)), in_both(|| PaidAliased::Pay(5)));
+
+    let tagged = Tagged::Transfer { from: 1, to: 2 };
+    assert_eq!(read(&tagged), in_neither::<TaggedRenamed>());
+    assert_eq!(read(&tagged), in_cbor(TaggedAliased::Transfer { source: 1, to: 2 }));
+}
+
+#[test]
+fn no_encoding_allows_a_required_field_to_be_added() {
+    types! { struct Longer { from: u32, to: u32, fee: u32 } }
+    assert_eq!(read(&TRANSFER), in_neither::<Longer>());
+}
+
+#[test]
+fn no_encoding_allows_a_field_or_a_used_variant_to_be_removed() {
+    types! {
+        struct Shorter { from: u32 }
+        enum Fewer { Withdraw(u32) }
+    }
+    assert_eq!(read(&TRANSFER), in_neither::<Shorter>());
+    assert_eq!(read(&Command::Deposit(5)), in_neither::<Fewer>());
+}
+
+#[test]
+fn no_encoding_allows_a_field_to_get_an_unrelated_type() {
+    assert_eq!(read(&0_u32), in_neither::<String>());
+    assert_eq!(read(&vec![1_u32]), in_neither::<Option<u32>>());
+}
+
+#[test]
+fn a_conflict_is_found_behind_generic_recursive_and_validated_types() {
+    types! {
+        enum Tree<T> { Branch(Box<Tree<T>>, Box<Tree<T>>), Leaf(T) }
+        struct Large<T> {
+            even: Even,
+            one: Result<u32, String>,
+            other: Result<bool, ()>,
+            timeout: Duration,
+            trees: BTreeMap<NonZeroU32, (Tree<bool>, Tree<T>)>,
+        }
+        #[serde(try_from = "u32")]
+        struct Even(u32);
+    }
+    impl TryFrom<u32> for Even {
+        type Error = &'static str;
+        fn try_from(number: u32) -> Result<Self, Self::Error> {
+            number.is_multiple_of(2).then_some(Self(number)).ok_or("odd")
+        }
+    }
+
+    let shape = Shape::of::<Large<u64>>();
+    assert_eq!(shape.conflict_with(&Shape::of::<Large<u32>>()), None);
+    assert_eq!(
+        shape.conflict_with(&Shape::of::<Large<i64>>()).unwrap(),
+        "`trees.Leaf` is a wide unsigned integer in one type and a wide signed integer in the other"
+    );
+}
+
+#[test]
+fn comparing_arbitrary_shapes_ends_without_a_panic() {
+    let intact = postcard::to_allocvec(&Shape::of::<BTreeMap<u32, (Command, Transfer)>>()).unwrap();
+    let original: Shape = postcard::from_bytes(&intact).unwrap();
+    let mut compared = 0;
+
+    for position in 0..intact.len() {
+        for byte in [0, 1, 2, 3, 127] {
+            let mut bytes = intact.clone();
+            bytes[position] = byte;
+            let Ok(shape) = postcard::from_bytes::<Shape>(&bytes) else { continue };
+            assert_eq!(shape.conflict_with(&shape), None);
+            let _any_result = shape.conflict_with(&original);
+            compared += 1;
+        }
+    }
+    assert!(compared > 100, "{compared}");
+}
