@@ -1,4 +1,4 @@
-//! The boundary around the application's code on the thread that runs the Raft node.
+//! The boundary around the application's code, where a panic need not stop the state machine.
 
 /// Runs a call into the application's code. A program with `std` supplies a function that catches
 /// panics, so that a faulty callback fails one request instead of the node.

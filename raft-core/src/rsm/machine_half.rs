@@ -12,6 +12,7 @@ use alloc::{
 use bytes::Bytes;
 
 use super::{
+    boundary::Boundary,
     checkpoint::{DatabaseEvent, Owner, export},
     error::{ImageError, Stop},
     event::{Event, Save},
@@ -331,6 +332,12 @@ impl<M: Format> MachineHalf<M> {
         self.suspects_entries = true;
     }
 
+    /// Makes the encoding and decoding of applied commands' replies pass through `boundary`.
+    #[doc(hidden)]
+    pub const fn set_boundary(&mut self, boundary: Boundary) {
+        self.state.encoder.boundary = boundary;
+    }
+
     /// Recovers from a panic that the caller has caught, and passes its message to the query that
     /// has caused it, if any.
     #[doc(hidden)]
@@ -491,9 +498,13 @@ impl<M: Format> MachineHalf<M> {
     #[cold]
     fn emit_commands(&mut self) {
         if let (Some(term), Some(unreported)) = (self.lead, &mut self.unreported) {
-            while let Some(ran) = unreported.next(term) {
-                self.events.push_back(Event::Ran(Box::new(ran)));
-            }
+            // A command whose decoding panics is left out.
+            let mut emit = || {
+                while let Some(ran) = unreported.next(term) {
+                    self.events.push_back(Event::Ran(Box::new(ran)));
+                }
+            };
+            while self.state.encoder.boundary.call(&mut emit).is_none() {}
         }
     }
 
@@ -564,7 +575,9 @@ impl<M: Format> MachineHalf<M> {
                         && let Some(Response::Reply(reply)) = &response
                     {
                         let leads = self.lead.is_some();
-                        unreported.keep::<M>(entry.position, &entry.entry.payload, reply, leads);
+                        let payload = &entry.entry.payload;
+                        let keep = || unreported.keep::<M>(entry.position, payload, reply, leads);
+                        self.state.encoder.boundary.call(keep);
                         self.emit_commands();
                     }
                     if let Some(ticket) = ticket

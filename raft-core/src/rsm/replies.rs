@@ -5,6 +5,7 @@ use alloc::{collections::VecDeque, vec::Vec};
 use bytes::Bytes;
 
 use super::{
+    boundary::Boundary,
     codec::{Codec, Reader, codec},
     format::Format,
     response::{Refusal, Response},
@@ -55,6 +56,21 @@ impl CachedReply {
     fn len(self) -> usize {
         let (Self::Reply(len) | Self::MovedReply(len)) = self else { return 0 };
         usize::try_from(len).unwrap_or(usize::MAX)
+    }
+}
+
+/// What encoding a reply needs.
+#[derive(Clone, Debug)]
+pub(super) struct ReplyEncoder {
+    /// A reusable buffer.
+    scratch: Vec<u8>,
+    /// The command has been applied, so a panic in its reply's codec only loses the reply.
+    pub(super) boundary: Boundary,
+}
+
+impl ReplyEncoder {
+    pub(super) const fn new() -> Self {
+        Self { scratch: Vec::new(), boundary: Boundary::OPEN }
     }
 }
 
@@ -124,14 +140,19 @@ impl Replies {
     }
 
     /// Returns the response to a retry of the write `serial`, or `None` if the write is new.
-    pub(super) fn replay<M: Format>(&self, serial: u64) -> Option<Response<M::Reply>> {
+    pub(super) fn replay<M: Format>(
+        &self,
+        serial: u64,
+        boundary: Boundary,
+    ) -> Option<Response<M::Reply>> {
         if self.is_newest(serial) {
             return None;
         }
         let (cached, bytes) = self.get(serial)?;
         let decode = |version| {
-            M::read_reply_at(version, &mut Reader::new(&Bytes::copy_from_slice(bytes)))
-                .map_or(Response::ReplyLost { digest: 0 }, Response::Replayed)
+            let bytes = Bytes::copy_from_slice(bytes);
+            let reply = boundary.call(|| M::read_reply_at(version, &mut Reader::new(&bytes)).ok());
+            reply.flatten().map_or(Response::ReplyLost { digest: 0 }, Response::Replayed)
         };
         Some(match cached {
             CachedReply::Reply(_) => decode(FIRST_VERSION),
@@ -146,7 +167,7 @@ impl Replies {
     }
 
     /// Caches the reply to a new write, or only its digest if the session's replies would exceed
-    /// `bytes_max`. `version` is the group's application version, and `scratch` is a reusable buffer.
+    /// `bytes_max`. `version` is the group's application version.
     #[inline(always)]
     pub(super) fn insert_reply<M: Format>(
         &mut self,
@@ -154,12 +175,13 @@ impl Replies {
         reply: &M::Reply,
         version: u32,
         bytes_max: u64,
-        scratch: &mut Vec<u8>,
+        encoder: &mut ReplyEncoder,
     ) {
+        let ReplyEncoder { scratch, boundary } = encoder;
         let used = self.bytes.len().saturating_sub(self.start);
         let has_moved = M::ENCODING.has_moved_at(version);
         let cached = if has_moved { CachedReply::MovedReply } else { CachedReply::Reply };
-        if M::write_reply_at(version, reply, scratch).is_err() {
+        if boundary.call(|| M::write_reply_at(version, reply, scratch)) != Some(Ok(())) {
             self.insert(serial, CachedReply::Lost(0), &[]);
         } else if used.saturating_add(scratch.len()) as u64 > bytes_max {
             self.insert(serial, CachedReply::Lost(SnapshotDigest::of(scratch)), &[]);
@@ -243,13 +265,17 @@ mod tests {
     fn each_retry_gets_its_own_reply_in_any_order_and_after_a_snapshot() {
         const BYTES_MAX: usize = 300;
         let (mut sut, mut model) = (Replies::default(), BTreeMap::new());
-        let (mut scratch, mut lost) = (Vec::new(), 0);
+        let mut encoder = ReplyEncoder::new();
+        let mut lost = 0;
         for step in 0..5_000_u64 {
             let serial = sut.acknowledged() + 1 + mix(1, step) % 16;
-            assert_eq!(sut.replay::<Plain<Echo>>(serial).as_ref(), model.get(&serial));
+            assert_eq!(
+                sut.replay::<Plain<Echo>>(serial, Boundary::OPEN).as_ref(),
+                model.get(&serial)
+            );
             if !sut.contains(serial) {
                 let reply = Bytes::from(vec![step as u8; mix(2, step) as usize % 90]);
-                sut.insert_reply::<Plain<Echo>>(serial, &reply, BYTES_MAX as u64, &mut scratch);
+                sut.insert_reply::<Plain<Echo>>(serial, &reply, 1, BYTES_MAX as u64, &mut encoder);
                 let kept = model.values().cloned().filter_map(Response::reply);
                 let used: usize = kept.chain([reply.clone()]).map(|it| it.to_bytes().len()).sum();
                 let digest = SnapshotDigest::of(&reply.to_bytes());

@@ -5,7 +5,7 @@
 //! for each batch, because replicas receive the same log in different batches and must still reach
 //! the same state.
 
-use alloc::{collections::BTreeMap, string::String, sync::Arc, vec::Vec};
+use alloc::{collections::BTreeMap, string::String, sync::Arc};
 
 use bytes::Bytes;
 
@@ -15,7 +15,7 @@ use super::{
     image::Provenance,
     limits::Limits,
     machine::{Applying, ChangedKeys, SessionId},
-    replies::CachedReply,
+    replies::{CachedReply, ReplyEncoder},
     response::{Refusal, Response},
     sessions::Sessions,
     timer::{Suspension, Timer},
@@ -56,8 +56,7 @@ pub(super) struct State<M> {
     pub(super) is_torn: bool,
     /// How the latest snapshot was loaded, if this replica has loaded one. Not replicated.
     pub(super) provenance: Option<Provenance>,
-    /// A reusable buffer for encoding replies.
-    scratch: Vec<u8>,
+    pub(super) encoder: ReplyEncoder,
 }
 
 impl<M: Format> State<M> {
@@ -76,7 +75,7 @@ impl<M: Format> State<M> {
             restored_at: LogIndex::ZERO,
             is_torn: false,
             provenance: None,
-            scratch: Vec::new(),
+            encoder: ReplyEncoder::new(),
         }
     }
 
@@ -175,7 +174,7 @@ impl<M: Format> State<M> {
                     reply,
                     at.version,
                     bytes_max,
-                    &mut self.scratch,
+                    &mut self.encoder,
                 );
             }
             reply
@@ -347,7 +346,7 @@ impl<M: Format> State<M> {
             Ok(replies) => replies,
             Err(refusal) => return Ok(Response::Refused(refusal)),
         };
-        if let Some(response) = replies.replay::<M>(serial) {
+        if let Some(response) = replies.replay::<M>(serial, self.encoder.boundary) {
             return Ok(response);
         }
         replies.acknowledge(acknowledged);
@@ -359,7 +358,7 @@ impl<M: Format> State<M> {
         Ok(match run(&mut self.machine, &mut self.effects, at, command)? {
             Ok(reply) => {
                 let bytes_max = self.limits.replies_bytes_max;
-                replies.insert_reply::<M>(serial, &reply, at.version, bytes_max, &mut self.scratch);
+                replies.insert_reply::<M>(serial, &reply, at.version, bytes_max, &mut self.encoder);
                 Response::Reply(reply)
             }
             // Cache the rejection, so that a duplicate of this write later in the log is not

@@ -180,7 +180,7 @@ fn a_result_that_cannot_be_delivered_fails_alike_on_every_handle() {
         assert_machine_failed(read(Faulty::Produce(1)), "panicked");
         assert_machine_failed(read(Faulty::Produce(2)), "panicked");
 
-        for command in [too_large, Faulty::Produce(0), Faulty::Produce(2)] {
+        for command in (0..3).map(Faulty::Produce).chain([too_large]) {
             assert!(matches!(handle.write(command).wait(), Err(Error::ReplyLost)));
         }
     });
@@ -224,6 +224,8 @@ fn a_command_that_fails_on_every_server_can_be_skipped() {
     client.write(Faulty::Fine).wait().unwrap();
     assert!(client.write(Faulty::Fails).timeout(3 * MOMENT).wait().is_err());
     (1..=3).for_each(|id| cluster.await_health(id, Health::Failed));
+    let error = client.read(Faulty::Fine).timeout(6 * MOMENT).wait().unwrap_err();
+    assert!(error.to_string().contains("the servers respond"), "{error}");
 
     let status = client.admin().status().wait().unwrap().remove(0).status.unwrap();
     let entry = status.failed_entry.unwrap();

@@ -61,11 +61,12 @@ impl Cluster {
         start_on_disk(self.config(id), self.disk(id).open())
     }
 
-    /// Stops a server without a commit.
+    /// Stops a server by failing the commit for a backup, which leaves the database as it is.
     pub(crate) fn crash(&self, server: Server) {
         let disk = self.disk(server.node().unwrap().0);
         disk.lock().failing = "commit";
-        let _may_report_the_failure = server.shutdown().wait();
+        server.admin().backup_to(Vec::new()).wait().unwrap_err();
+        server.stopped().wait().unwrap_err();
         disk.lock().failing = "";
     }
 

@@ -15,8 +15,8 @@ fn a_failed_database_stops_only_its_group_which_reopens_from_its_checkpoint() {
     let group = host.group_on_disk("a", disk.open()).unwrap();
     let other = host.group_on_disk("b", other_disk.open()).unwrap();
     add(&group, 3 * INTERVAL);
-    disk.lock().failing = "query";
-    group.read(()).wait().unwrap_err();
+    disk.lock().failing = "commit";
+    group.admin().backup_to(Vec::new()).wait().unwrap_err();
     assert!(matches!(group.stopped().wait(), Err(Error::Database(DatabaseError::Failed(_)))));
     assert_eq!(other.write(5).wait().unwrap(), 5);
 

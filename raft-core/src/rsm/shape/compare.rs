@@ -47,8 +47,8 @@ impl Shape {
     }
 
     /// Replaces each struct and tuple in `members` by its fields, because postcard writes nothing for
-    /// such a container itself.
-    fn flatten(&self, members: &[Member], members_left: &mut usize) -> Vec<Member> {
+    /// such a container itself. Returns `None` if that exceeds `members_left`.
+    fn flatten(&self, members: &[Member], members_left: &mut usize) -> Option<Vec<Member>> {
         let mut flat = Vec::new();
         let mut stack: Vec<Member> = members.iter().rev().cloned().collect();
 
@@ -56,11 +56,7 @@ impl Shape {
             let product = self.node(&member).filter(|node| node.kind == Kind::Product);
             let fields = product.map(|node| node.members.as_slice());
             let cost = fields.unwrap_or_default().len().max(1);
-            let Some(left) = members_left.checked_sub(cost) else {
-                flat.push(Member { node: None, ..member });
-                break;
-            };
-            *members_left = left;
+            *members_left = members_left.checked_sub(cost)?;
 
             match fields {
                 Some(fields) => stack.extend(fields.iter().rev().map(|field| Member {
@@ -70,7 +66,7 @@ impl Shape {
                 None => flat.push(member),
             }
         }
-        flat
+        Some(flat)
     }
 
     /// Returns the kind of `node`, where a sequence of bytes counts as a text.
@@ -102,19 +98,27 @@ impl Comparison<'_> {
     fn compare(&mut self, pair: &Pair) -> Result<(), String> {
         let ours = self.ours.flatten(&pair.ours, &mut self.members_left);
         let theirs = self.theirs.flatten(&pair.theirs, &mut self.members_left);
+        let Some((mut ours, mut theirs)) = ours.zip(theirs) else { return Ok(()) };
 
-        let is_known =
-            |shape: &Shape, all: &[Member]| all.iter().all(|it| shape.node(it).is_some());
-        if is_known(self.ours, &ours) && is_known(self.theirs, &theirs) {
-            check_order(&pair.place, &ours, &theirs)?;
-            check_count(&pair.place, &ours, &theirs)?;
+        // A member that only one side knows may have any number of fields, so the later ones cannot
+        // be paired.
+        let is_known = |shape: &Shape, member: &Member| shape.node(member).is_some();
+        let mut pairs = ours.iter().zip(&theirs);
+        match pairs
+            .position(|(our, their)| is_known(self.ours, our) != is_known(self.theirs, their))
+        {
+            Some(end) => {
+                ours.truncate(end);
+                theirs.truncate(end);
+            }
+            None => check_count(&pair.place, &ours, &theirs)?,
         }
+        check_order(&pair.place, &ours, &theirs)?;
 
         for (our, their) in ours.iter().zip(&theirs) {
-            // An unknown member may have any number of fields, so the later ones cannot be paired.
             let Some((our_node, their_node)) = self.ours.node(our).zip(self.theirs.node(their))
             else {
-                break;
+                continue;
             };
             if self.visited.insert((our.node, their.node)) {
                 self.compare_nodes(join(&pair.place, &our.name), our_node, their_node)?;

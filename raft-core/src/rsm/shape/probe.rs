@@ -1,6 +1,11 @@
 //! A deserializer that leads a type to one of its parts, and records which form that part asks for.
 
-use core::{any::type_name, cell::Cell, fmt};
+use alloc::collections::BTreeSet;
+use core::{
+    any::type_name,
+    cell::{Cell, RefCell},
+    fmt,
+};
 
 use serde::de::{
     self, DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, MapAccess,
@@ -11,8 +16,7 @@ use super::Kind;
 
 /// The texts with which the attempts satisfy the parts before the wanted one. They are valid for the
 /// usual types that validate their input: numbers, times, dates, URLs, versions and UUIDs.
-const TEXTS: [&str; 7] = [
-    "1",
+const TEXTS: [&str; 6] = [
     "1",
     "2000-01-01T00:00:00Z",
     "2000-01-01",
@@ -56,21 +60,31 @@ pub(super) enum Finding {
 
 /// Returns the form of the part of `T` to which `path` leads.
 pub(super) fn find<T: DeserializeOwned>(path: &[usize]) -> Finding {
-    for attempt in 0..TEXTS.len() {
-        let finding = Cell::new(Finding::Unreachable);
-        let path = Some(path);
-        let probe =
-            Probe { path, attempt, levels: LEVELS_MAX, is_variant: false, finding: &finding };
+    let search = Search { finding: Cell::new(Finding::Unreachable), in_order: RefCell::default() };
+    let mut attempt = 0;
 
+    while attempt < TEXTS.len() && matches!(search.finding.get(), Finding::Unreachable) {
+        let learned = search.in_order.borrow().len();
+        let path = Some(path);
+        let probe = Probe { path, attempt, levels: LEVELS_MAX, is_variant: false, search: &search };
         let _always_interrupted = T::deserialize(probe);
-        if !matches!(finding.get(), Finding::Unreachable) {
-            return finding.get();
+
+        if search.in_order.borrow().len() == learned {
+            attempt = attempt.saturating_add(1);
         }
     }
-    Finding::Unreachable
+    search.finding.get()
 }
 
-/// Ends an attempt. The result is in [`Probe::finding`], because a type may replace the error.
+/// What the attempts to reach one part have found so far.
+struct Search {
+    finding: Cell<Finding>,
+    /// The visitors and fields of the structs that need all their fields in order. The others let a
+    /// probe select one field by its number, which needs no values for the earlier fields.
+    in_order: RefCell<BTreeSet<(Name, Names)>>,
+}
+
+/// Ends an attempt. The result is in [`Search::finding`], because a type may replace the error.
 #[derive(Debug)]
 struct Interrupted;
 
@@ -94,18 +108,17 @@ type Probed<T> = Result<T, Interrupted>;
 struct Probe<'a> {
     /// The members that lead to the wanted part, or `None` to make up a value.
     path: Option<&'a [usize]>,
-    /// The first attempt selects a field by its number, which needs no values for the earlier fields.
-    /// Hand-written visitors reject that, so the later attempts pass all fields in order.
+    /// Selects the values that are made up.
     attempt: usize,
     levels: u32,
     is_variant: bool,
-    finding: &'a Cell<Finding>,
+    search: &'a Search,
 }
 
 impl Probe<'_> {
     fn report<T>(self, finding: Finding) -> Probed<T> {
-        if matches!(self.finding.get(), Finding::Unreachable) {
-            self.finding.set(finding);
+        if matches!(self.search.finding.get(), Finding::Unreachable) {
+            self.search.finding.set(finding);
         }
         Err(Interrupted)
     }
@@ -259,10 +272,18 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         visitor: V,
     ) -> Probed<V::Value> {
         let parent = self.enter(Kind::Product, type_name::<V>(), fields.len(), fields)?;
-        match parent.wanted().filter(|_| self.attempt == 0) {
-            Some(position) => visitor.visit_map(Selected { parent, position, is_taken: false }),
-            None => parent.visit_product(fields.len(), visitor),
+        let key = (type_name::<V>(), fields);
+        let needs_order = self.search.in_order.borrow().contains(&key);
+        let Some(position) = parent.wanted().filter(|_| !needs_order) else {
+            return parent.visit_product(fields.len(), visitor);
+        };
+
+        let mut field = Selected { parent, position, is_taken: false };
+        let result = visitor.visit_map(&mut field);
+        if !field.is_taken {
+            self.search.in_order.borrow_mut().insert(key);
         }
+        result
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -273,7 +294,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     ) -> Probed<V::Value> {
         let parent = self.enter(Kind::Enum, type_name::<V>(), variants.len(), variants)?;
         // The first variant may be recursive, so each attempt makes up another.
-        let any = self.attempt.saturating_sub(1).checked_rem(variants.len()).unwrap_or_default();
+        let any = self.attempt.checked_rem(variants.len()).unwrap_or_default();
         let position = parent.wanted().unwrap_or(any);
         visitor.visit_enum(Selected { parent, position, is_taken: false })
     }
@@ -336,8 +357,9 @@ impl<'de> MapAccess<'de> for Selected<'_> {
         if self.is_taken {
             return Ok(None);
         }
+        let key = self.identify(seed)?;
         self.is_taken = true;
-        self.identify(seed).map(Some)
+        Ok(Some(key))
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Probed<S::Value> {

@@ -15,6 +15,7 @@ use super::{
     asks::{AnswerOf, Asks, RequestOf},
     context::Context,
     links::Links,
+    rebuff::Rebuff,
     writer::Writer,
 };
 use crate::{
@@ -101,6 +102,7 @@ pub(super) struct TypedCalls<M: Replicated> {
     /// An empty buffer that is exchanged with the loopback's.
     answers: Vec<(Tag, Box<AnswerOf<M>>)>,
     agreements: Agreements,
+    rebuff: Rebuff,
     /// The interfaces that have arrived since the last turn.
     stated: Vec<StatedInterface>,
     writer: Writer<M>,
@@ -137,6 +139,7 @@ impl<M: Replicated> TypedCalls<M> {
             replica,
             answers: Vec::new(),
             agreements: Agreements::new::<M>(),
+            rebuff: Rebuff::default(),
             stated: Vec::new(),
             writer: Writer::new(ttl_ns, random),
             reads,
@@ -185,6 +188,7 @@ impl<M: Replicated> TypedCalls<M> {
     }
 
     fn answer(&mut self, now: Instant, tag: Tag, answer: AnswerOf<M>) {
+        self.rebuff.update(&answer);
         let reader = self.all_reads().find_map(|reads| reads.owner_of(tag));
         match reader {
             Some(reader) => reader.answer(now, tag, answer),
@@ -203,6 +207,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
             self.agreements.learn(context, node, &interface);
             self.answer(context.now, tag, Answer::Busy);
         }
+        context.rebuff = self.rebuff;
         if self.lease_reads_at < context.now {
             for (deadline, request, reply) in self.lease_reads.drain(..) {
                 self.reads.push(deadline, request, reply);

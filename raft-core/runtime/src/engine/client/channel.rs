@@ -13,6 +13,7 @@ use super::{
     context::Context,
     links::{Links, Sender},
     operator::Operator,
+    rebuff::Rebuff,
 };
 use crate::{
     Error,
@@ -83,7 +84,7 @@ impl Channel {
         (links, network): (&'a mut Links, &'a mut Network),
     ) -> Context<'a> {
         let Self { route, leader, call_timeout, .. } = *self;
-        Context { now, links, network, route, call_timeout, leader }
+        Context { now, links, network, route, call_timeout, leader, rebuff: Rebuff::NoLeader }
     }
 
     /// Handles a request that needs no replica.
@@ -131,6 +132,7 @@ impl Channel {
     pub(super) fn send(&mut self, now: Instant, shared: (&mut Links, &mut Network)) -> bool {
         let mut context = self.context(now, shared);
         self.calls.turn(&mut context);
+        context.rebuff = Rebuff::NoLeader; // The operator does not track its responses.
         self.operator.turn(&mut context);
         advance_shutdown(&mut self.phase, self.calls.as_mut(), &mut context)
     }

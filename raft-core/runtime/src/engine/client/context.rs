@@ -9,7 +9,10 @@ use raft_core::{
 };
 use serde::Serialize;
 
-use super::links::{Links, Sender};
+use super::{
+    links::{Links, Sender},
+    rebuff::Rebuff,
+};
 use crate::{
     Error,
     engine::network::{Network, routed::Route},
@@ -25,6 +28,7 @@ pub(super) struct Context<'a> {
     pub(super) call_timeout: Duration,
     /// The server that is most likely the leader.
     pub(super) leader: Option<NodeId>,
+    pub(super) rebuff: Rebuff,
 }
 
 impl Context<'_> {
@@ -57,14 +61,26 @@ impl Context<'_> {
     }
 
     pub(super) fn timed_out(&self) -> Error {
-        Error::TimedOut(match self.route {
-            Some(_) if self.links.is_connected() => {
+        Error::TimedOut(self.diagnosis())
+    }
+
+    /// Describes the most likely reason why a request has not completed.
+    fn diagnosis(&self) -> String {
+        if !self.links.is_connected() {
+            return self.links.diagnosis();
+        }
+        let is_connected =
+            |node| self.links.local() == Some(node) || self.links.connection(node).is_some();
+
+        match (self.rebuff.describe(is_connected), self.route) {
+            (Some(cause), _) => cause.into(),
+            (None, Some(_)) => {
                 "no leader responded; check the group's name, and that its members are running and \
                  have opened it"
                     .into()
             }
-            _ => self.links.diagnosis(),
-        })
+            (None, None) => self.links.diagnosis(),
+        }
     }
 
     /// Converts the failure of a request into the error for its caller.
@@ -75,7 +91,7 @@ impl Context<'_> {
             client::Failure::Never(Never::Malformed) => Error::Refused(Refusal::Malformed),
             client::Failure::Never(never) => Error::Rejected(never),
             client::Failure::QueueFull => Error::Overloaded,
-            _ => Error::Unknown(self.links.diagnosis()),
+            _ => Error::Unknown(self.diagnosis()),
         }
     }
 }

@@ -12,6 +12,7 @@ mod context;
 mod links;
 mod named;
 mod operator;
+mod rebuff;
 mod sessions;
 mod watches;
 mod writer;

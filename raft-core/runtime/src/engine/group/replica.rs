@@ -94,6 +94,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
     ) -> Self {
         server.emit_messages();
         server.replica_mut().set_boundary(boundary::FOR_CORE);
+        machine.set_boundary(boundary::FOR_CORE);
         machine.suspect_entries();
 
         let apply_inline = apply_inline && !F::IS_ON_DISK;
@@ -234,7 +235,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         self.take(now, Fact::Machine(events, report));
         if !had_moved && self.has_moved_to_cbor() {
             // The types may change freely only when no postcard is left.
-            self.snapshots.wanted_at = Some(self.server.node().last().index);
+            self.snapshots.cover(self.server.node().last().index);
         }
     }
 

@@ -27,15 +27,31 @@ pub(super) struct SnapshotPolicy {
     examine_at: Instant,
     /// The snapshot index at the latest request, and the end of the pause after that request.
     requested: Option<(LogIndex, Instant)>,
-    /// The index after which one snapshot is wanted, however short the log is.
-    pub(super) wanted_at: Option<LogIndex>,
+    wanted: Option<Wanted>,
+}
+
+/// A snapshot that is needed however short the log is.
+#[derive(Clone, Copy)]
+struct Wanted {
+    index: LogIndex,
+    request_at: Instant,
 }
 
 impl SnapshotPolicy {
+    /// Requests snapshots until one covers `index`.
+    pub(super) const fn cover(&mut self, index: LogIndex) {
+        self.wanted = Some(Wanted { index, request_at: Instant(0) });
+    }
+
     /// Returns whether to request a snapshot now.
     pub(super) fn take_due(&mut self, now: Instant, node: &Node) -> bool {
-        if self.wanted_at.take_if(|index| *index <= node.applied()).is_some() {
-            return true;
+        if let Some(wanted) = self.wanted
+            && wanted.index <= node.applied()
+            && wanted.request_at <= now
+        {
+            let is_missing = node.snapshot().is_some_and(|newest| newest.index() < wanted.index);
+            self.wanted = is_missing.then_some(Wanted { request_at: now.plus(PAUSE_NS), ..wanted });
+            return is_missing;
         }
         if now < self.examine_at {
             return false;

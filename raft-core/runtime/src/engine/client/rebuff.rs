@@ -1,0 +1,50 @@
+//! Why the servers have turned a handle's requests away, which explains a later timeout.
+
+use raft_core::{NodeId, client::Answer};
+
+/// The most telling response since a request has last completed.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Rebuff {
+    /// No server has turned a request away.
+    #[default]
+    None,
+    Redirected(NodeId),
+    NoLeader,
+    Busy,
+    OutOfService,
+}
+
+impl Rebuff {
+    pub(super) const fn update<R, A>(&mut self, answer: &Answer<R, A>) {
+        *self = match (answer, *self) {
+            // The leader's own response says more than a follower's pointer to it.
+            (Answer::NotLeader(Some(_)), Self::Busy | Self::OutOfService) => return,
+            (Answer::NotLeader(Some((leader, _))), _) => Self::Redirected(*leader),
+            (Answer::NotLeader(None) | Answer::Unknown, _) => Self::NoLeader,
+            (Answer::Busy, _) => Self::Busy,
+            (Answer::OutOfService, _) => Self::OutOfService,
+            _ => Self::None,
+        };
+    }
+
+    /// Describes the cause of a timeout, unless that is the lack of a leader. `is_connected` tells
+    /// whether a server can be reached.
+    pub(super) fn describe(self, is_connected: impl Fn(NodeId) -> bool) -> Option<&'static str> {
+        const SLOW: &str = "the servers are reachable, but the leader has not completed the request; \
+                            its state machine or its disk may be slow, or it may have just lost \
+                            its majority";
+        match self {
+            Self::None => Some(SLOW),
+            Self::Redirected(leader) => is_connected(leader).then_some(SLOW),
+            Self::NoLeader => None,
+            Self::Busy => Some(
+                "the leader responds, but has not accepted the request, because it is overloaded \
+                 or cannot commit",
+            ),
+            Self::OutOfService => Some(
+                "the servers respond, but cannot serve requests, for example because their state \
+                 machines have stopped; `Admin::status` and their logs have the cause",
+            ),
+        }
+    }
+}
