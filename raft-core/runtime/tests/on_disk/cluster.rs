@@ -61,12 +61,11 @@ impl Cluster {
         start_on_disk(self.config(id), self.disk(id).open())
     }
 
-    /// Stops a server by failing the commit for a backup, which leaves the database as it is.
+    /// Stops a server without another commit, as a crash would.
     pub(crate) fn crash(&self, server: Server) {
         let disk = self.disk(server.node().unwrap().0);
         disk.lock().failing = "commit";
-        server.admin().backup_to(Vec::new()).wait().unwrap_err();
-        server.stopped().wait().unwrap_err();
+        let _may_report_a_failed_commit = server.shutdown().wait();
         disk.lock().failing = "";
     }
 
