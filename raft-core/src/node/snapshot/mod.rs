@@ -1,6 +1,8 @@
 //! The node's handling of snapshots: taking, sending, receiving, persisting and installing them,
 //! and compacting the log.
 
+#[cfg(feature = "rsm")]
+mod checkpoint;
 pub(crate) mod compact;
 pub(crate) mod publish;
 pub(crate) mod receive;
