@@ -101,6 +101,9 @@ pub enum Event<M: Format> {
     /// The database of a state machine on disk has finished a job.
     #[doc(hidden)]
     Database(super::DatabaseEvent),
+    /// The state machine has reached the entry of the comparison that the replica expected.
+    #[doc(hidden)]
+    Digest(Box<super::PendingDigest<M>>),
 }
 
 /// A snapshot that the driver must write.
@@ -152,6 +155,7 @@ where
             Self::QueryFailed { ticket, failure } => write!(f, "QueryFailed({ticket}: {failure})"),
             Self::NeverReadable(index) => write!(f, "NeverReadable({index})"),
             Self::Database(event) => event.fmt(f),
+            Self::Digest(digest) => write!(f, "Digest({})", digest.point.index),
             Self::Stopped(stop) => write!(f, "Stopped({stop:?})"),
         }
     }

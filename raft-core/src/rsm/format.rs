@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::{
     checkpoint::Database,
     codec::{Codec, Reader},
+    comparison::StateDigest,
     machine::{Applying, HostFailure, Machine, SessionId},
     pieces::Pieces,
     watch::Scope,
@@ -162,6 +163,18 @@ pub trait Format: Machine + Sized {
     #[doc(hidden)]
     fn state_shape() -> Option<super::shape::Shape> {
         None
+    }
+
+    /// Returns a digest of the current state, by which replicas are compared. Equal states must have
+    /// equal digests. Commands wait for this call, but not for the hashing of the pieces.
+    ///
+    /// The default hashes the result of [`Format::capture`]. Override it if equal states can have
+    /// different captures, for example because the capture follows the order of a hash map.
+    ///
+    /// # Errors
+    /// Returns a [`FormatError`] if the state cannot be serialized. The replica is then not compared.
+    fn state_digest(&self) -> Result<StateDigest<Self::Capture>, FormatError> {
+        self.capture().map(StateDigest::Pieces)
     }
 
     /// Returns the database of a state machine on disk.

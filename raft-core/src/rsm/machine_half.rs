@@ -14,6 +14,7 @@ use bytes::Bytes;
 use super::{
     boundary::Boundary,
     checkpoint::{DatabaseEvent, Owner, export},
+    comparison::{ComparisonPoint, DigestFailure, DigestRequest, PendingDigest, StateDigest},
     error::{ImageError, Stop},
     event::{Event, Save},
     event_queue::EventQueue,
@@ -49,6 +50,7 @@ impl<M: Format> Job<M> {
             Task::Capture { id, meta } => Output::TakeSnapshot { id: *id, meta: meta.clone() },
             Task::Install(meta) => Output::InstallSnapshot(meta.clone()),
             Task::Export(_) | Task::Answer(_) | Task::Lead(_) | Task::Unwatch(_) => return None,
+            Task::Digest(_) => return None,
         })
     }
 }
@@ -60,6 +62,7 @@ pub(super) enum Task<M: Format> {
         meta: Box<SnapshotMeta>,
     },
     Export(LogIndex),
+    Digest(Box<DigestRequest>),
     Install(Box<SnapshotMeta>),
     Answer(ReadyQuery<M>),
     /// Sets the term in which the node is leader and accepts requests, or `None` if it does not.
@@ -100,6 +103,7 @@ enum Call {
     Apply(LogIndex),
     Answer(ReadTicket, Option<WatchId>),
     Capture(SnapshotId),
+    Digest(ComparisonPoint),
 }
 
 /// A progress report from the part of a replica that owns the state machine, to be passed to the
@@ -389,6 +393,31 @@ impl<M: Format> MachineHalf<M> {
         self.events.push_back(event);
     }
 
+    /// Begins the digest for a comparison whose entry has just been applied.
+    fn digest(&mut self, request: &DigestRequest) {
+        let point = request.point;
+        let state = match &request.checkpoint {
+            None if M::IS_ON_DISK => Err(DigestFailure::Missed),
+            Some(meta) if !self.commit(meta) => Err(DigestFailure::Stopped),
+            _ => {
+                debug_assert_eq!(self.state.index, point.index, "a digest follows its entry");
+                self.active_call = Some(Call::Digest(point));
+                let state = self.state.machine.state_digest();
+                self.active_call = None;
+                state.map_err(DigestFailure::from)
+            }
+        };
+        self.emit_digest(point, state);
+    }
+
+    fn emit_digest(
+        &mut self,
+        point: ComparisonPoint,
+        state: Result<StateDigest<M::Capture>, DigestFailure>,
+    ) {
+        self.events.push_back(Event::Digest(Box::new(PendingDigest { point, state })));
+    }
+
     fn execute(&mut self, task: Task<M>) {
         if self.stopped.is_some() {
             match task {
@@ -403,6 +432,7 @@ impl<M: Format> MachineHalf<M> {
             Task::Apply(apply) => self.apply(apply),
             Task::Install(meta) => self.request_snapshot(meta),
             Task::Export(index) => self.export(index),
+            Task::Digest(request) => self.digest(&request),
             Task::Capture { id, meta } if M::IS_ON_DISK => self.checkpoint(id, meta),
             Task::Capture { id, meta } => {
                 self.active_call = Some(Call::Capture(id));
@@ -623,6 +653,7 @@ impl<M: Format> MachineHalf<M> {
                 self.lost = Some(id);
                 self.events.push_back(Event::Unwritable(FormatError::Unsupported));
             }
+            Call::Digest(point) => self.emit_digest(point, Err(DigestFailure::Panicked)),
         }
         self.run_queued();
     }
@@ -674,6 +705,11 @@ impl<M: Format> MachineHalf<M> {
             }
             // The latest commit is intact, and a skip may need the peer that waits for the export.
             Task::Export(index) => return self.export(index),
+            Task::Digest(request) => {
+                let is_stopped = self.stopped.is_some();
+                let why = if is_stopped { DigestFailure::Stopped } else { DigestFailure::Missed };
+                return self.emit_digest(request.point, Err(why));
+            }
             Task::Apply(_) | Task::Install(_) => return,
         };
         self.events.push_back(Event::Output(output));

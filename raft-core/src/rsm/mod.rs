@@ -89,6 +89,7 @@
 mod boundary;
 mod checkpoint;
 mod codec;
+mod comparison;
 mod encoding;
 mod error;
 mod event;
@@ -130,6 +131,7 @@ pub use boundary::Boundary;
 pub(crate) use checkpoint::{Checkpoint, Owner};
 pub use checkpoint::{Database, DatabaseError, DatabaseEvent};
 pub use codec::{Codec, Reader};
+pub use comparison::{ComparisonId, ComparisonPoint, DigestFailure, PendingDigest, StateDigest};
 pub use encoding::Encoding;
 pub use error::{ImageError, StartError, Stop};
 pub use event::{Event, Save};

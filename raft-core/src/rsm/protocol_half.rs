@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::{
     boundary::Boundary,
     codec::{Codec, Reader},
+    comparison::{ComparisonId, Splitter},
     format::{Format, FormatError},
     limits::LimitsError,
     machine::SessionId,
@@ -19,7 +20,7 @@ use super::{
     recorded_node::RecordedNode,
     state::FIRST_VERSION,
     watch::WatchId,
-    write::{ADDRESSES_BYTES_MAX, Write, clock_entry, marker_at, tombstone},
+    write::{ADDRESSES_BYTES_MAX, Write, clock_entry, comparison_entry, marker_at, tombstone},
 };
 use crate::{
     Accepted, Bootstrap, BootstrapError, Change, ChangeError, ConfigChange, Input, Instant,
@@ -133,6 +134,7 @@ pub struct ProtocolHalf<M: Format> {
     /// While the node is ineligible to lead because its state machine has failed, the `can_lead`
     /// value to restore afterwards.
     saved_can_lead: Option<bool>,
+    splitter: Splitter<M>,
     now: Instant,
     /// A reusable encoding buffer, so that each payload needs one allocation of the exact size.
     scratch: Vec<u8>,
@@ -157,6 +159,7 @@ impl<M: Format> ProtocolHalf<M> {
             expiry: (0, None),
             clock_entry: None,
             saved_can_lead: None,
+            splitter: Splitter::new(),
             now,
             scratch: Vec::new(),
             boundary: Boundary::OPEN,
@@ -243,6 +246,9 @@ impl<M: Format> ProtocolHalf<M> {
 
     /// Returns the next output or job, or `None` if there is none until the next input.
     pub fn poll(&mut self) -> Option<Work<M>> {
+        if let Some(task) = self.splitter.next() {
+            return Some(Work::Job(Job(task)));
+        }
         let serving = self.serving();
         if serving != self.lead {
             self.lead = serving;
@@ -254,6 +260,9 @@ impl<M: Format> ProtocolHalf<M> {
         }
         let output = self.node.poll()?;
         let task = match output {
+            Output::Apply(apply) if self.splitter.is_expecting() => {
+                Task::Apply(self.splitter.split(apply, self.node.node()))
+            }
             Output::Apply(apply) => Task::Apply(apply),
             Output::TakeSnapshot { id, meta } => Task::Capture { id, meta },
             Output::InstallSnapshot(meta) => Task::Install(meta),
@@ -562,6 +571,33 @@ impl SmallPayload {
 impl AsRef<[u8]> for SmallPayload {
     fn as_ref(&self) -> &[u8] {
         self.bytes.get(..usize::from(self.length)).unwrap_or_default()
+    }
+}
+
+/// The comparison of replicas. It is public only for `raft-runtime`.
+#[doc(hidden)]
+impl<M: Format> ProtocolHalf<M> {
+    /// Sets the comparison at whose entry the state machine emits a digest.
+    pub fn expect_comparison(&mut self, id: Option<ComparisonId>) {
+        self.splitter.expect(id, self.node.node());
+    }
+
+    /// Returns whether a comparison is expected whose entry has not been emitted for applying.
+    pub const fn expects_comparison(&self) -> bool {
+        self.splitter.is_expecting()
+    }
+
+    /// Proposes the entry of a comparison.
+    pub fn write_comparison(&mut self, now: Instant, id: ComparisonId) -> Result<(), ProposeError> {
+        self.now = self.now.max(now);
+        self.node.propose(now, comparison_entry(id.number)).map(drop)
+    }
+
+    /// Sets the node's election priority, without changing whether it may lead.
+    pub fn set_priority(&mut self, now: Instant, priority: u8) {
+        self.now = self.now.max(now);
+        let can_lead = self.node.options().can_lead;
+        let _halted = self.node.step(self.now, Input::SetEligibility { priority, can_lead });
     }
 }
 

@@ -8,6 +8,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     codec::Reader,
+    comparison::StateDigest,
     format::{Format, FormatError, convert, wrapped},
     machine::{Applying, HostFailure, Machine, SessionId},
     pieces::Pieces,
@@ -131,6 +132,10 @@ where
         let is_readable = convert::<M>(version, &state).is_some()
             || M::ENCODING.at(version).decode::<M>(&state).is_ok();
         is_readable.then(|| once(state.into()))
+    }
+
+    fn state_digest(&self) -> Result<StateDigest<Self::Capture>, FormatError> {
+        serde_format::value_digest(&self.0).map(StateDigest::Value)
     }
 
     fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError> {

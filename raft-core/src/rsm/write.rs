@@ -187,6 +187,13 @@ pub(super) const fn clock_entry() -> Bytes {
     Bytes::from_static(&[CLOCK])
 }
 
+/// Returns the payload of the clock entry at which replicas compute their digests for a comparison.
+pub(super) fn comparison_entry(number: u64) -> Bytes {
+    let mut out = alloc::vec![CLOCK];
+    put_u64(&mut out, number);
+    out.into()
+}
+
 /// A command in its encoded form. Decoding is deferred, because a skipped command must not be
 /// decoded.
 pub(super) struct EncodedCommand<'a> {
@@ -276,6 +283,7 @@ impl<'a> Record<'a> {
                 return Err(RecordError::Malformed);
             }
             SET_ADDRESSES => Write::SetAddresses(from.read()?),
+            // The number of a comparison may follow.
             CLOCK => return Ok(Self::Clock),
             other => return Err(RecordError::Unknown(other)),
         };
