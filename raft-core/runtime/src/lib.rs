@@ -66,9 +66,9 @@ pub use config::{ClientConfig, Config, RecoverArgs, RestoreArgs};
 pub use engine::{Access, Identity, Observer};
 pub use error::{Error, Result};
 pub use handle::{
-    Admin, Applied, AppliedCommands, Backup, Call, FailedEntry, GroupConfig, GroupStatus, Handle,
-    Health, Leadership, Message, NodeStatus, Read, Replicated, Runtime, ServerStatus, Session,
-    Watch,
+    Admin, Applied, AppliedCommands, Backup, Call, Comparison, FailedEntry, GroupConfig,
+    GroupStatus, Handle, Health, Leadership, Message, NodeStatus, NotCompared, Read, ReplicaDigest,
+    Replicated, Runtime, ServerStatus, Session, Watch,
 };
 #[cfg(feature = "io")]
 pub use maintenance::{Maintenance, Recovery, Restored, Survivor};
@@ -80,7 +80,7 @@ pub use raft_core::{
     client::{Never, SessionEnd},
     rsm::{
         Applying, DatabaseError, Encoding, Format, Limits, Machine, Plain, Scope, SessionId,
-        machines,
+        StateDigest, machines,
     },
 };
 #[cfg(feature = "io")]

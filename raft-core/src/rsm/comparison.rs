@@ -46,7 +46,6 @@ pub enum DigestFailure {
     /// The state at that entry is not available, for example because a snapshot has replaced it.
     Missed,
     Stopped,
-    Panicked,
     Failed(HostFailure),
 }
 

@@ -636,7 +636,7 @@ impl<M: Format> MachineHalf<M> {
         }
     }
 
-    /// Cleans up after `call` panicked. `description` is for the caller of a query.
+    /// Cleans up after `call` panicked. `description` is for the caller of a query or a digest.
     #[cold]
     fn panicked(&mut self, call: Call, description: &str) {
         self.has_changed = true;
@@ -653,7 +653,10 @@ impl<M: Format> MachineHalf<M> {
                 self.lost = Some(id);
                 self.events.push_back(Event::Unwritable(FormatError::Unsupported));
             }
-            Call::Digest(point) => self.emit_digest(point, Err(DigestFailure::Panicked)),
+            Call::Digest(point) => {
+                let failure = DigestFailure::Failed(HostFailure(description.into()));
+                self.emit_digest(point, Err(failure));
+            }
         }
         self.run_queued();
     }

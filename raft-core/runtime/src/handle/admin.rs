@@ -48,7 +48,10 @@ impl Admin {
     }
 
     /// Creates a call whose steps share one deadline.
-    fn call<T, F>(&self, run: impl FnOnce(Self, Instant) -> F + Send + 'static) -> Call<T>
+    pub(super) fn call<T, F>(
+        &self,
+        run: impl FnOnce(Self, Instant) -> F + Send + 'static,
+    ) -> Call<T>
     where
         F: Future<Output = Result<T>> + Send,
     {
@@ -332,7 +335,7 @@ impl Admin {
     }
 }
 
-fn too_old(node: NodeId) -> Error {
+pub(super) fn too_old(node: NodeId) -> Error {
     Error::Declined(format!("{node} runs an older release; upgrade it first"))
 }
 

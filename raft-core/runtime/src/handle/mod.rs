@@ -6,6 +6,7 @@
 mod admin;
 mod backup;
 pub(crate) mod call;
+mod comparison;
 pub(crate) mod feed;
 mod leadership;
 pub(crate) mod mailbox;
@@ -25,6 +26,7 @@ pub use self::{
     admin::Admin,
     backup::Backup,
     call::{Call, Read},
+    comparison::{Comparison, NotCompared, ReplicaDigest},
     leadership::{Applied, AppliedCommands, Leadership},
     runtime::{GroupConfig, GroupStatus, Runtime},
     session::Session,

@@ -136,6 +136,9 @@ pub struct GroupStatus {
     pub role: Option<Role>,
     /// Whether the replica has stopped its timer, because the group has nothing to do.
     pub is_idle: bool,
+    /// Whether a [comparison](crate::Admin::compare) has found that the replica's state differs from
+    /// the majority's.
+    pub is_diverged: bool,
 }
 
 type Names = Arc<Mutex<BTreeSet<String>>>;

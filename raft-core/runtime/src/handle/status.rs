@@ -15,10 +15,7 @@ use super::{
     port::Port,
     request::{EngineRequest, Operation, OperationReply},
 };
-use crate::{
-    Access, Error, Identity, Result,
-    engine::{Command, CommandReply},
-};
+use crate::{Access, Error, Identity, Result, engine::Command};
 
 /// Whether a server can serve requests, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +39,8 @@ pub enum Health {
     Repairing,
     /// The server's disk or state machine has stopped making progress.
     Stalled,
+    /// A [comparison](Admin::compare) has found that the server's state differs from the majority's.
+    Diverged,
 }
 
 impl Health {
@@ -71,6 +70,7 @@ impl fmt::Display for Health {
             Self::Damaged => "damaged; waiting for a quorum of the other members",
             Self::Repairing => "being rebuilt from its peers",
             Self::Stalled => "the disk or the state machine has stalled",
+            Self::Diverged => "the state differs from that of the majority of replicas",
         })
     }
 }
@@ -194,7 +194,9 @@ impl StatusRequest {
     }
 
     async fn receive(self) -> Result<NodeStatus> {
-        if let OperationReply::Command(CommandReply::Status(status)) = self.full.await? {
+        if let OperationReply::Command(reply) = self.full.await?
+            && let Some(status) = reply.into_status()
+        {
             return Ok(status);
         }
         let OperationReply::Core(Operated::Status(role, term, summary)) = self.short.await? else {

@@ -8,7 +8,7 @@ use std::{
 use bytes::{Buf, Bytes};
 use raft_core::rsm::{
     Applying, Database, Encoding, Format, FormatError, HostFailure, Machine, Pieces, Reader, Scope,
-    SessionId, serde_format,
+    SessionId, StateDigest, serde_format,
 };
 
 use super::{DiskMachine, DiskResult};
@@ -169,7 +169,15 @@ impl<M: DiskMachine> Format for OnDisk<M> {
 
     fn capture_as(&self, version: u32) -> Option<Export<M>> {
         let pieces = self.fuse.guard("export", || self.machine.export(version)).ok()?;
-        Some(Export { pieces, fuse: self.fuse.clone() })
+        Some(Export { pieces: Some(pieces), fuse: self.fuse.clone() })
+    }
+
+    /// The replica commits before this call.
+    fn state_digest(&self) -> Result<StateDigest<Export<M>>, FormatError> {
+        // The fuse is separate, because a check that only reads must not stop the group.
+        let fuse = Fuse::default();
+        let pieces = fuse.guard("export", || self.machine.export_for_comparison()).ok();
+        Ok(StateDigest::Pieces(Export { pieces, fuse }))
     }
 
     fn capture_failure(export: &Export<M>) -> Option<HostFailure> {
@@ -203,7 +211,8 @@ impl<M: DiskMachine> Format for OnDisk<M> {
 
 /// The pieces of an export, which end early if the database fails.
 pub struct Export<M: DiskMachine> {
-    pieces: M::Export,
+    /// `None` if the export could not begin.
+    pieces: Option<M::Export>,
     fuse: Fuse,
 }
 
@@ -211,7 +220,8 @@ impl<M: DiskMachine> Iterator for Export<M> {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
-        self.fuse.guard("export", || self.pieces.next().transpose()).ok()?.map(Bytes::from)
+        let pieces = self.pieces.as_mut()?;
+        self.fuse.guard("export", || pieces.next().transpose()).ok()?.map(Bytes::from)
     }
 }
 

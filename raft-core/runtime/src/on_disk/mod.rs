@@ -75,6 +75,15 @@ pub trait DiskMachine: Send + 'static {
     /// application `version`. A commit follows if the export's checksum is correct.
     fn import(&mut self, version: u32, export: &mut dyn Read) -> DiskResult<()>;
 
+    /// Begins to export the latest commit like [`Self::export`], for a comparison of the replicas.
+    /// The result is only hashed, and equal states must produce equal bytes.
+    ///
+    /// Override this if the export depends on more than the state, for example if it copies the
+    /// database's files or lists rows in no fixed order. An error does not stop the group.
+    fn export_for_comparison(&self) -> DiskResult<Self::Export> {
+        self.export(Self::VERSION)
+    }
+
     /// Releases what `session` owned, in the open transaction.
     fn session_ended(&mut self, _at: &Applying, _session: SessionId) -> DiskResult<()> {
         Ok(())

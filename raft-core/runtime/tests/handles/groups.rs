@@ -21,7 +21,7 @@ use crate::cluster::{Command, Ledger, MOMENT, PATIENCE, Query};
 const SESSION_TTL: Duration = Duration::from_secs(2);
 
 /// Hosts whose sockets stay bound while they are down.
-struct Hosts {
+pub(crate) struct Hosts {
     listeners: BTreeMap<u64, TcpListener>,
     running: BTreeMap<u64, Runtime>,
     configure: fn(Config) -> Config,
@@ -29,7 +29,7 @@ struct Hosts {
 }
 
 impl Hosts {
-    fn start(count: u64, configure: fn(Config) -> Config) -> Self {
+    pub(crate) fn start(count: u64, configure: fn(Config) -> Config) -> Self {
         let listeners = (1..=count).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
         let (listeners, directory) = (listeners.collect(), TempDir::new().unwrap());
         let mut hosts = Self { listeners, running: BTreeMap::new(), configure, directory };
@@ -65,7 +65,7 @@ impl Hosts {
         self.running.remove(&id).unwrap().shutdown().wait().unwrap();
     }
 
-    fn host(&self, id: u64) -> &Runtime {
+    pub(crate) fn host(&self, id: u64) -> &Runtime {
         &self.running[&id]
     }
 
@@ -78,12 +78,12 @@ impl Hosts {
         self.running.keys().map(|id| self.ledger(*id, group.clone())).collect()
     }
 
-    fn client(&self) -> Runtime {
+    pub(crate) fn client(&self) -> Runtime {
         let config = ClientConfig::new([self.address(1)]).link_timeout(Duration::from_secs(1));
         Runtime::connect_with(config.call_timeout(PATIENCE)).unwrap()
     }
 
-    fn groups(&self, id: u64) -> Vec<GroupStatus> {
+    pub(crate) fn groups(&self, id: u64) -> Vec<GroupStatus> {
         self.host(id).groups().wait().unwrap()
     }
 
@@ -92,7 +92,7 @@ impl Hosts {
         names.filter(|name| name.to_str().unwrap().starts_with(prefix)).count()
     }
 
-    fn until(&self, mut condition: impl FnMut() -> bool) {
+    pub(crate) fn until(&self, mut condition: impl FnMut() -> bool) {
         let timer = raft_runtime::connect::<Ledger>([self.address(1)]).unwrap();
         let mut attempts = 0..3_000;
         while !condition() {
@@ -101,7 +101,7 @@ impl Hosts {
         }
     }
 
-    fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.are_idle(self.running.keys().copied())
     }
 

@@ -4,6 +4,7 @@ mod admin;
 mod callbacks;
 mod calls;
 mod cluster;
+mod comparison;
 mod crowding;
 mod groups;
 mod machine_types;

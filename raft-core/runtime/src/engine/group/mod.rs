@@ -3,13 +3,14 @@
 //! The [`Group`] trait hides the state machine's types, so that the rest of the engine is compiled
 //! only once.
 
+mod comparison;
 mod replica;
 mod restart;
 mod retries;
 mod snapshot_policy;
 mod work;
 
-use std::{any::Any, sync::Arc};
+use std::{any::Any, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use raft_core::{
@@ -17,14 +18,18 @@ use raft_core::{
     ReadEntries,
     client::protocol::Book,
     driver::{Batch, Figure, SnapshotFile, StoredSnapshot},
-    rsm::Encoding,
+    rsm::{ComparisonId, Encoding},
 };
 
+use self::comparison::Comparer;
 pub(super) use self::{
     replica::Replica,
     restart::{Recipe, Restart, capture_initial},
 };
-use super::{ConnectionId, Level, Observer, Work, network::Failure};
+use super::{
+    CommandReply, ConnectionId, Level, Observer, Work,
+    network::{Failure, comparison::ComparisonMessage},
+};
 use crate::{Result, schema::Schema};
 
 /// The sender of a request, to which the response must go.
@@ -56,6 +61,8 @@ pub(super) enum GroupOutput {
     Message(Box<Envelope>),
     /// An encoded frame of a snapshot transfer.
     Chunk(NodeId, Vec<u8>),
+    /// A message of a comparison, which may be for this replica itself.
+    Comparison(NodeId, Box<ComparisonMessage>),
     /// An encoded response.
     Response(Caller, Vec<u8>),
     Save(Box<Batch>),
@@ -64,7 +71,7 @@ pub(super) enum GroupOutput {
     Log(Level, String),
     /// The replicated address book has changed.
     Addresses(Arc<Book>),
-    /// The node's term, role, configuration or lifecycle has changed.
+    /// The node's term, role, configuration or lifecycle has changed, or the findings of comparisons.
     Changed,
     /// The node is now a durable member of a group that it has bootstrapped.
     Bootstrapped,
@@ -151,6 +158,16 @@ pub(super) trait Group: Send {
     /// Proposes to skip an entry, or returns the reason why that is impossible.
     fn skip(&mut self, now: Instant, index: raft_core::LogIndex, digest: u64)
     -> Result<(), String>;
+
+    fn comparer(&self) -> &Comparer;
+
+    /// Sets the interval at which this replica compares the group's replicas while it leads.
+    fn set_compare_interval(&mut self, interval: Option<Duration>);
+
+    /// Handles an operator's request for a new comparison, or for the result of `awaited`.
+    fn compare(&mut self, awaited: Option<ComparisonId>) -> CommandReply;
+
+    fn on_comparison(&mut self, now: Instant, from: NodeId, message: ComparisonMessage);
 
     /// Sets whether only the commands that free space are accepted.
     fn set_out_of_space(&mut self, is_out_of_space: bool);

@@ -5,6 +5,7 @@ use std::{
     collections::VecDeque,
     mem,
     sync::{Arc, Mutex, PoisonError},
+    time::Duration,
 };
 
 use bytes::BytesMut;
@@ -18,11 +19,15 @@ use raft_core::{
     driver::{
         Batch, Fact, Figure, Halted, MachineTask, Server, SnapshotFile, StoredSnapshot, Todo, Who,
     },
-    rsm::{Encoding, Event, Format, Limits, Machine, MachineHalf, Ran, Reader, Stop, Write},
+    rsm::{
+        ComparisonId, Encoding, Event, Format, Limits, Machine, MachineHalf, Ran, Reader, Stop,
+        Write,
+    },
 };
 
 use super::{
     Caller, Group, GroupOutput, Requester, Restart,
+    comparison::{Comparer, Context},
     restart::reset,
     retries::Retries,
     snapshot_policy::SnapshotPolicy,
@@ -32,10 +37,11 @@ use crate::{
     Applied, Error, Replicated, Result,
     boundary::{self, contain},
     engine::{
-        Level, Observer, Queue, Work,
+        CommandReply, Level, Observer, Queue, Work,
         loopback::Loopback,
         network::{
             Failure,
+            comparison::{Code, ComparisonMessage},
             frame::{self, Control, kind},
             typed::{self, AnswerOf, Delivery, RequestOf, Stamp},
         },
@@ -80,6 +86,7 @@ pub(in crate::engine) struct Replica<F: Format> {
     scratch: Vec<u8>,
     frame_bytes_max: usize,
     snapshots: SnapshotPolicy,
+    comparer: Comparer,
     outputs: VecDeque<GroupOutput>,
     failure: Option<Error>,
 }
@@ -134,6 +141,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             scratch: Vec::new(),
             frame_bytes_max: frame_bytes_max as usize,
             snapshots: SnapshotPolicy::default(),
+            comparer: Comparer::default(),
             failure: None,
         }
     }
@@ -142,6 +150,15 @@ impl<F: Format + Replicated + Send> Replica<F> {
         if let Err(halted) = self.server.take(now, fact) {
             self.failure.get_or_insert(explain(halted));
         }
+    }
+
+    fn with_comparer(
+        &mut self,
+        now: Instant,
+        call: impl FnOnce(&mut Comparer, &mut Context<'_, F>),
+    ) {
+        let protocol = self.server.replica_mut();
+        call(&mut self.comparer, &mut Context { now, protocol, outputs: &mut self.outputs });
     }
 
     /// Decodes a frame that has no value of the state machine.
@@ -277,7 +294,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         Some((caller, delivery.encode_answer::<F>(tag, answer)?))
     }
 
-    fn on_todo(&mut self, todo: Todo<F, Requester>) -> Option<GroupOutput> {
+    fn on_todo(&mut self, now: Instant, todo: Todo<F, Requester>) -> Option<GroupOutput> {
         Some(match todo {
             Todo::Greet(_) => GroupOutput::Changed,
             Todo::Send(to, frame) => {
@@ -301,6 +318,11 @@ impl<F: Format + Replicated + Send> Replica<F> {
                 GroupOutput::Run(Work::new(Queue::Files, Some(self.id), false, job))
             }
             Todo::Say(line) => GroupOutput::Log(Level::Info, line),
+            Todo::Tell(Event::Digest(digest)) => {
+                let code = Code { version: self.version(), layout: self.schema.layout() };
+                self.with_comparer(now, |it, context| it.on_entry_applied(*digest, code, context));
+                return self.outputs.pop_front();
+            }
             Todo::Tell(event) => return self.on_event(event),
         })
     }
@@ -371,6 +393,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
         // Loading a snapshot reads a file of any size, which would delay heartbeats.
         let is_install = |task: &Task<F>| matches!(task, Task::Core(MachineTask::Install(..)));
         let is_quick = self.apply_inline && !tasks.iter().any(is_install);
+        // So would the digest of a large state.
+        let is_quick = is_quick && !self.comparer.is_digest_due();
         let job = move || Done::Machine(lock(&machine).run(tasks));
         let work = Work::new(Queue::Machine(self.id), Some(self.id), is_quick, job);
         Some(GroupOutput::Run(work))
@@ -455,6 +479,9 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         match *done {
             Done::Machine(Ok(progress)) => self.on_progress(now, progress),
             Done::Machine(Err(error)) => _ = self.failure.get_or_insert(error),
+            Done::Digest(done) => {
+                self.with_comparer(now, |it, context| it.on_digested(done, context))
+            }
             Done::File { fact, response, warning } => {
                 self.outputs.extend(warning.map(|line| GroupOutput::Log(Level::Warn, line)));
                 if let Some((to, number, reply)) = response {
@@ -499,6 +526,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             self.on_client_frame(now, from, Frame::Ask(tag, request));
         }
         self.requests = requests;
+        self.with_comparer(now, Comparer::advance);
     }
 
     fn poll(&mut self, now: Instant) -> Result<Option<GroupOutput>> {
@@ -508,7 +536,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             return Err(failure);
         }
         while let Some(todo) = self.server.poll(now).map_err(explain)? {
-            if let Some(output) = self.on_todo(todo) {
+            if let Some(output) = self.on_todo(now, todo) {
                 return Ok(Some(output));
             }
         }
@@ -525,7 +553,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn is_quiescent(&self) -> bool {
-        !self.is_machine_busy && self.tasks.is_empty() && self.server.is_quiescent()
+        !self.is_machine_busy
+            && self.tasks.is_empty()
+            && self.server.is_quiescent()
+            && !self.comparer.is_leading()
     }
 
     fn has_local_answers(&self) -> bool {
@@ -570,6 +601,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         let worker = Arc::into_inner(self.machine.take()?)?;
         let (loopback, apply_inline) = (Arc::clone(&self.loopback), self.apply_inline);
         let frame_bytes_max = self.frame_bytes_max as u32;
+        let compare_interval = self.comparer.interval();
         lock(&loopback).subscribers.extend(self.subscribers.take().unwrap_or_default());
         Some(Box::new(move |storage, recipe| {
             let worker = worker.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -579,12 +611,30 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
                 storage.start_server(recipe.blank, recipe.options, frame_bytes_max, machine)?;
             started.0.replica_mut().record(recipe.is_observed);
             let files = |id| storage.files(id);
-            Ok(Box::new(Self::new(started, files, loopback, frame_bytes_max, apply_inline)))
+            let mut replica = Self::new(started, files, loopback, frame_bytes_max, apply_inline);
+            replica.set_compare_interval(compare_interval);
+            Ok(Box::new(replica))
         }))
     }
 
     fn skip(&mut self, now: Instant, index: LogIndex, digest: u64) -> Result<(), String> {
         self.step(now, Input::SkipEntry { index, digest }).map_err(|why| why.to_string())
+    }
+
+    fn comparer(&self) -> &Comparer {
+        &self.comparer
+    }
+
+    fn set_compare_interval(&mut self, interval: Option<Duration>) {
+        self.comparer.set_interval(interval);
+    }
+
+    fn compare(&mut self, awaited: Option<ComparisonId>) -> CommandReply {
+        self.comparer.on_command(self.server.node(), awaited)
+    }
+
+    fn on_comparison(&mut self, now: Instant, from: NodeId, message: ComparisonMessage) {
+        self.with_comparer(now, |it, context| it.on_message(from, message, context));
     }
 
     fn set_out_of_space(&mut self, is_out_of_space: bool) {

@@ -10,7 +10,7 @@ use raft_core::{
     rsm::{DatabaseError, Event, Format, HostFailure, MachineHalf, Report},
 };
 
-use super::Requester;
+use super::{Requester, comparison::Digested};
 use crate::{
     Error, Result,
     boundary::{Panic, contain, loading_panicked},
@@ -35,6 +35,7 @@ pub(super) struct MachineWorker<F: Format> {
 /// The result of a group's work.
 pub(super) enum Done<F: Format> {
     Machine(Result<Progress<F>>),
+    Digest(Digested),
     File {
         fact: Option<Fact<F, Requester>>,
         response: Option<(Requester, u64, Operated)>,

@@ -8,11 +8,12 @@ use crate::engine::{Command, CommandReply};
 impl Host {
     pub(super) fn on_command(&mut self, now: Instant, command: &Command) -> CommandReply {
         match command {
-            Command::Status => CommandReply::Status(self.status(now)),
+            Command::Status => CommandReply::status(self.status(now)),
             Command::Skip { index, digest } => self
                 .group
                 .skip(now, *index, *digest)
                 .map_or_else(CommandReply::Declined, |()| CommandReply::Begun),
+            Command::Compare(awaited) => self.group.compare(*awaited),
         }
     }
 }

@@ -99,6 +99,10 @@ impl Host {
                 network.respond(now, connection, &Control::Reply(number, reply).encode());
                 Ok(())
             }
+            (Incoming::Control(Control::Comparison(frame)), Some(node)) => {
+                self.on_comparison_frame(now, network, node, frame);
+                Ok(())
+            }
             (Incoming::Control(control), Some(node)) => {
                 self.on_peer_control(now, node, &control);
                 Ok(())

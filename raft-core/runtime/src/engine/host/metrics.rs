@@ -115,6 +115,8 @@ impl Host {
             deprecated.extend(grows.then(|| Metric::deprecated(name, value)));
         }
         metrics.extend(self.cluster_metrics(now));
+        metrics.extend(self.comparison_metrics());
+        metrics.extend(self.groups().into_iter().flat_map(|groups| groups.comparison_metrics()));
         metrics.extend(self.storage_metrics());
         metrics.extend(self.certificate_expiry.map(|at| {
             let help = "When this node's certificate or its authority expires, since 1970.";

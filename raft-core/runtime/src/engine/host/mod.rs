@@ -4,6 +4,7 @@ mod access;
 mod addresses;
 mod bootstrap;
 mod commands;
+mod comparison;
 mod connections;
 mod disk;
 mod groups;
@@ -38,6 +39,7 @@ pub(crate) use self::replaced::Replaced;
 use self::{
     addresses::Addresses,
     bootstrap::PendingBootstrap,
+    comparison::Courier,
     disk::{Disk, DiskDone, DiskResult},
     leadership::LeadershipEvents,
     membership::HostRecord,
@@ -168,6 +170,7 @@ impl Host {
         }
         earliest([
             self.group.deadline(),
+            self.group.comparer().deadline(self.node()),
             self.disk.deadline(),
             self.peers.deadline(),
             self.next_refresh(),
@@ -256,6 +259,10 @@ impl Host {
                 let is_sent =
                     connection.is_some_and(|connection| network.send(now, connection, &frame));
                 self.messages.dropped += u64::from(!is_sent);
+            }
+            GroupOutput::Comparison(to, message) => {
+                let mut courier = Courier { now, network, peers: &self.peers };
+                courier.send(self.group.as_mut(), now, to, *message);
             }
             GroupOutput::Response(to, frame) => self.respond(now, network, to, frame),
             GroupOutput::Save(batch) => self.disk.save(group, batch),

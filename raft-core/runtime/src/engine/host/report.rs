@@ -1,6 +1,6 @@
 //! A server's health and status, and its HTTP pages.
 
-use raft_core::{Instant, Lifecycle, Membership, Node, Role, Stall};
+use raft_core::{Instant, Lifecycle, Membership, Role, Stall};
 
 use super::{Host, repair::OPTIONS};
 use crate::{FailedEntry, Health, NodeStatus, engine::group::Group};
@@ -11,7 +11,8 @@ const WRITE_TIMEOUTS: u64 = 3;
 /// limit is far longer, because it is meant for stale reads.
 const CONTACT_TIMEOUTS: u64 = 2;
 
-fn health_of(node: &Node, is_disk_low: bool) -> Health {
+fn health_of(group: &dyn Group, is_disk_low: bool) -> Health {
+    let node = group.node();
     let status = node.status();
     let (health, is_installing) = (status.health(), status.installing_since.is_some());
     if node.lifecycle() != Lifecycle::Running || node.apply_halted().is_some() {
@@ -24,6 +25,8 @@ fn health_of(node: &Node, is_disk_low: bool) -> Health {
         || status.stall == Some(Stall::Machine) && !is_installing
     {
         Health::Stalled
+    } else if group.comparer().alarm().is_diverged(node, node.id()) {
+        Health::Diverged
     } else if health.stale || status.leader.is_none() {
         Health::NoLeader
     } else if health.lagging || is_installing {
@@ -41,11 +44,13 @@ pub(super) fn status_of(group: &dyn Group, is_disk_low: bool) -> NodeStatus {
     let failed_entry = status
         .apply_halted
         .and_then(|it| Some(FailedEntry { index: it.index, digest: it.digest? }));
+    let difference = group.comparer().alarm().describe(group.node());
+    let difference = difference.map_or_else(String::new, |difference| format!("; {difference}"));
     NodeStatus {
         role: status.role,
         term: status.term,
-        summary: format!("{status}{low}"),
-        health: Some(health_of(group.node(), is_disk_low)),
+        summary: format!("{status}{low}{difference}"),
+        health: Some(health_of(group, is_disk_low)),
         applied: Some(status.applied),
         version: Some(group.version()),
         failed_entry,
@@ -62,9 +67,10 @@ impl Host {
         } else if self.is_other_disk_member() {
             Health::NotMember
         } else {
-            match health_of(self.node(), self.is_disk_low) {
+            match health_of(self.group.as_ref(), self.is_disk_low) {
                 health @ (Health::Failed | Health::NotMember | Health::Stalled) => health,
                 _ if self.disk.saving_ns(now) > self.timeouts_ns(WRITE_TIMEOUTS) => Health::Stalled,
+                Health::Diverged => Health::Diverged,
                 _ if !self.has_leader(now) => Health::NoLeader,
                 health => health,
             }

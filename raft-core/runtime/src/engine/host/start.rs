@@ -111,6 +111,7 @@ impl Host {
             settings.frame_bytes_max,
             own.apply_inline,
         );
+        group.set_compare_interval(own.compare_interval);
         if let Some(observer) = own.observer.as_mut().filter(|_| damage.is_none()) {
             group.report_to(Instant(0), observer.as_mut());
         }

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Failure, FailureKind,
     command::{Command, CommandReply},
+    comparison::ComparisonFrame,
 };
 use crate::engine::host::Replaced;
 
@@ -137,6 +138,8 @@ pub(in crate::engine) enum Control {
     /// Responds to the request with this tag, which has named another interface, with the encoded one
     /// of the server. The request has had no effect.
     Interface(Tag, Bytes),
+    /// A step in the comparison of a group's replicas.
+    Comparison(ComparisonFrame),
 }
 
 /// An operator's removal of a node, which revokes the certificates that the node had until then.
@@ -231,7 +234,11 @@ impl Control {
     }
 
     pub(in crate::engine) fn decode(body: &[u8]) -> Option<Self> {
-        postcard::from_bytes(body).ok()
+        postcard::from_bytes(body).ok().or_else(|| {
+            // The zero stands for the extension of a status, which older releases omit.
+            let padded = postcard::from_bytes(&[body, &[0]].concat()).ok();
+            padded.filter(|it| matches!(it, Self::Reply(_, CommandReply::Status(_, None))))
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! All connections of an engine: their framing, their timers and the memory that they may use.
 
 pub(super) mod command;
+pub(super) mod comparison;
 mod connection;
 pub(super) mod frame;
 pub(super) mod routed;

@@ -222,12 +222,13 @@ impl Member {
             return self.group.on_request(now, from, frame).map(|()| None);
         };
         let reply = match command {
-            Command::Status => CommandReply::Status(status_of(&*self.group, io.is_disk_low)),
+            Command::Status => CommandReply::status(status_of(&*self.group, io.is_disk_low)),
             Command::Skip { index, digest } => {
                 self.on_activity(io);
                 let skipped = self.group.skip(now, index, digest);
                 skipped.map_or_else(CommandReply::Declined, |()| CommandReply::Begun)
             }
+            Command::Compare(awaited) => self.group.compare(awaited),
         };
         Ok(Some(Control::Reply(number, reply).encode()))
     }

@@ -11,7 +11,7 @@ use crate::{
         Level,
         client::ReplicaNews,
         group::{Group, GroupOutput},
-        host::peers::Lane,
+        host::{comparison::Courier, peers::Lane},
         network::routed::Route,
     },
     util::earliest,
@@ -25,7 +25,7 @@ pub(super) struct Member {
     pub(super) group: Box<dyn Group>,
     /// The engine's time at which the node's clock was 0. The node counts the vote promise of its
     /// previous boot from there.
-    opened_at: Instant,
+    pub(super) opened_at: Instant,
     pub(super) entrance: Entrance,
     pub(super) idling: Idling,
     pub(super) pace: Pace,
@@ -36,12 +36,13 @@ pub(super) struct Member {
 
 impl Member {
     pub(super) fn new(
-        group: Box<dyn Group>,
+        mut group: Box<dyn Group>,
         (config, channel): (GroupConfig, u64),
         is_joining: bool,
         io: &mut Io<'_>,
     ) -> Self {
         let id = group.node().origin().group;
+        group.set_compare_interval(io.shared.comparisons.interval);
         Self {
             id,
             entrance: Entrance::new(group.node(), &config, is_joining),
@@ -68,16 +69,19 @@ impl Member {
 
     pub(super) fn deadline(&self, io: &Io<'_>) -> Option<Instant> {
         if !self.is_awake() {
-            return None;
+            return self.comparison_deadline();
         }
         let node = self.tick_at(io).map(|at| self.opened_at.plus(at.0));
-        earliest([node, self.entrance.deadline()])
+        earliest([node, self.entrance.deadline(), self.comparison_deadline()])
     }
 
     /// Handles the timers and the outputs. Each job that it starts is counted in `in_flight`.
     pub(super) fn turn(&mut self, io: &mut Io<'_>, in_flight: &mut usize) -> Result<()> {
         let now = self.clock(io.now);
         self.group.set_out_of_space(io.is_disk_low);
+        if self.comparison_deadline().is_some_and(|at| at <= io.now) {
+            self.on_activity(io);
+        }
         loop {
             if self.is_awake() {
                 self.advance_entrance(io)?;
@@ -112,6 +116,11 @@ impl Member {
                 let is_sent = connection.is_some_and(|it| io.network.send(io.now, it, &frame));
                 io.messages.dropped += u64::from(!is_sent);
             }
+            GroupOutput::Comparison(to, message) => {
+                let local = self.clock(io.now);
+                let mut courier = Courier { now: io.now, network: io.network, peers: io.peers };
+                courier.send(self.group.as_mut(), local, to, *message);
+            }
             GroupOutput::Response(to, frame) => io.respond(self.id, to, &frame),
             GroupOutput::Save(batch) => {
                 *in_flight += 1;
@@ -139,6 +148,7 @@ impl Member {
             GroupOutput::Changed => {
                 let voters = node.configuration_in_force_ref().voters();
                 io.shared.has_sole_voter |= voters == [node.id()];
+                self.record_difference(io);
             }
             GroupOutput::Addresses(_) | GroupOutput::Bootstrapped => {}
         }
@@ -172,6 +182,7 @@ impl Member {
 
     pub(super) fn end(&mut self, io: &mut Io<'_>) {
         self.end_idling(io);
+        io.shared.comparisons.forget(self.id);
         for (to, frame) in self.group.end(self.clock(io.now)) {
             io.respond(self.id, to, &frame);
         }

@@ -7,11 +7,13 @@
 //! | `creation`, `joining` | how an empty replica creates its group, or is added to it |
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
 //! | `crowding` | sending and expecting fewer heartbeats while many groups are awake |
+//! | `comparison` | the host's part in comparing the replicas of a group |
 //! | `log` | the work on the shared log |
 //! | `frames` | the entry points for the host |
 //!
 //! A turn visits only the replicas that have an event or an expired timer.
 
+mod comparison;
 mod creation;
 mod crowding;
 mod frames;
@@ -31,7 +33,9 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::lifecycle::NewReplica;
-use self::{liveness::Liveness, log::SharedLog, table::Table, wakes::Wakes};
+use self::{
+    comparison::Comparisons, liveness::Liveness, log::SharedLog, table::Table, wakes::Wakes,
+};
 use super::{
     disk::Disk,
     messages::Messages,
@@ -63,6 +67,7 @@ struct Shared {
     log: SharedLog,
     liveness: Liveness,
     wakes: Wakes,
+    comparisons: Comparisons,
     /// The news for the replicas' handles, by channel.
     news: Vec<(u64, ReplicaNews)>,
     idle_count: u64,
@@ -181,6 +186,7 @@ impl Groups {
             log: SharedLog::default(),
             liveness: Liveness::new(random.random()),
             wakes: Wakes::new(),
+            comparisons: Comparisons::new(server.compare_interval),
             news: Vec::new(),
             idle_count: 0,
             crowded_above: server.crowded_above,

@@ -95,7 +95,9 @@ impl Table {
             let member = self.member(*id);
             let role = member.map(|member| member.group.node().role());
             let is_idle = member.is_some_and(Member::is_idle);
-            Some(GroupStatus { name: stored.record.as_ref()?.name.clone(), role, is_idle })
+            let is_diverged = member.is_some_and(Member::is_diverged);
+            let name = stored.record.as_ref()?.name.clone();
+            Some(GroupStatus { name, role, is_idle, is_diverged })
         };
         let mut list: Vec<_> = self.stored.iter().filter_map(status).collect();
         list.sort_unstable_by(|a, b| a.name.cmp(&b.name));

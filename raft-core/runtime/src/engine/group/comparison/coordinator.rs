@@ -1,0 +1,121 @@
+//! When a leader compares the replicas, and how operators get the result.
+
+use std::time::Duration;
+
+use raft_core::{
+    Instant, LogIndex, Node, NodeId, Role,
+    rsm::{ComparisonId, Format},
+};
+
+use super::{
+    Context,
+    round::{Finished, Round},
+};
+use crate::{
+    engine::{CommandReply, network::comparison::Outcome},
+    util::nanos,
+};
+
+#[derive(Default)]
+pub(super) struct Coordinator {
+    pub(super) interval: Option<Duration>,
+    /// On a leader with an interval, the time before which no periodic comparison starts.
+    due_at: Option<Instant>,
+    /// The number of comparisons that this replica has started.
+    started: u64,
+    /// Whether an operator waits for a comparison that has not started.
+    is_requested: bool,
+    round: Option<Box<Round>>,
+    latest: Option<Box<Finished>>,
+}
+
+impl Coordinator {
+    pub(super) const fn is_busy(&self) -> bool {
+        self.is_requested || self.round.is_some()
+    }
+
+    pub(super) fn deadline(&self, node: &Node) -> Option<Instant> {
+        if let Some(round) = &self.round {
+            return Some(round.deadline());
+        }
+        // Without new entries, another comparison would only grow the log and wake the group.
+        let due_at = self.due_at?;
+        let compared = self.latest.as_ref().map_or(LogIndex::ZERO, |it| it.comparison.index);
+        (node.last().index > compared).then_some(due_at)
+    }
+
+    /// Handles an operator's request for a new comparison, or for the result of `awaited`.
+    pub(super) fn on_command(
+        &mut self,
+        node: &Node,
+        awaited: Option<ComparisonId>,
+    ) -> CommandReply {
+        // A leader that has found itself diverged no longer leads, but still has the result.
+        if let Some((awaited, latest)) = awaited.zip(self.latest.as_ref())
+            && latest.id.term == awaited.term
+            && latest.id.number >= awaited.number
+        {
+            return CommandReply::Compared(latest.comparison.clone());
+        }
+        if node.role() != Role::Leader {
+            return CommandReply::Comparing(None);
+        }
+
+        // The entry of a running comparison may precede writes that the operator has seen.
+        let suits = |round: &&Round| Some(round.id) == awaited || !round.has_proposed();
+        let running = self.round.as_deref().filter(suits).map(|round| round.id);
+        self.is_requested |= running.is_none();
+        let next = ComparisonId { term: node.term(), number: self.started + 1 };
+        CommandReply::Comparing(running.or(Some(next)))
+    }
+
+    pub(super) fn on_response(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        id: ComparisonId,
+        outcome: Option<Outcome>,
+    ) {
+        if let Some(round) = self.round.as_mut().filter(|round| round.id == id) {
+            round.on_response(now, from, outcome);
+        }
+    }
+
+    /// Starts or continues a comparison, and returns its result when it ends.
+    pub(super) fn advance<F: Format>(&mut self, context: &mut Context<'_, F>) -> Option<Finished> {
+        let now = context.now;
+        let node = context.node();
+        if node.role() != Role::Leader {
+            self.due_at = None;
+            self.is_requested = false;
+            self.round = None;
+            return None;
+        }
+
+        self.round.take_if(|round| round.id.term != node.term());
+        if self.due_at.is_none() {
+            self.due_at = self.interval.map(|interval| now.plus(first_delay_ns(interval, node)));
+        }
+
+        let is_due = self.is_requested || self.deadline(node).is_some_and(|at| at <= now);
+        if self.round.is_none() && is_due {
+            self.started += 1;
+            self.is_requested = false;
+            let id = ComparisonId { term: node.term(), number: self.started };
+            self.round = Some(Box::new(Round::new(id, now, node)));
+        }
+
+        let finished = self.round.as_mut()?.advance(context)?;
+        self.round = None;
+        self.due_at = self.interval.map(|interval| now.plus(nanos(interval)));
+        self.latest = Some(Box::new(finished.clone()));
+        Some(finished)
+    }
+}
+
+/// Returns a time in the second half of `interval` that depends on the group, so that the groups of
+/// a host that has just started do not all compare at the same time.
+fn first_delay_ns(interval: Duration, node: &Node) -> u64 {
+    let interval_ns = nanos(interval);
+    interval_ns - node.origin().group.0 % (interval_ns / 2 + 1)
+}

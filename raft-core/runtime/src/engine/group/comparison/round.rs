@@ -1,0 +1,241 @@
+//! One comparison, as the leader runs it.
+
+use std::collections::BTreeMap;
+
+use raft_core::{
+    Incarnation, Instant, LogIndex, Node, NodeId,
+    rsm::{ComparisonId, Format},
+};
+
+use super::{Context, timeout_ns};
+use crate::{
+    Comparison, NotCompared, ReplicaDigest,
+    engine::network::comparison::{Code, ComparisonMessage, Digest, Outcome, ReplicaId},
+};
+
+/// Once half of the digests have arrived, the others get this multiple of the time so far, in
+/// addition to the timeout.
+const SLOWER_FACTOR: u64 = 3;
+
+pub(super) struct Round {
+    pub(super) id: ComparisonId,
+    started_at: Instant,
+    members: BTreeMap<NodeId, Member>,
+    /// When to repeat the request to the members that have no outcome.
+    request_at: Instant,
+    proposed_at: Option<Instant>,
+    /// When to give up the members that are much slower than the others.
+    ends_by: Option<Instant>,
+}
+
+struct Member {
+    incarnation: Incarnation,
+    /// Whether the member counts towards the majority.
+    is_data_voter: bool,
+    responded_at: Option<Instant>,
+    outcome: Option<Outcome>,
+}
+
+#[derive(Clone)]
+pub(super) struct Finished {
+    pub(super) id: ComparisonId,
+    pub(super) comparison: Comparison,
+    /// The members at the start of the comparison, with their disks.
+    pub(super) replicas: Vec<ReplicaId>,
+}
+
+impl Round {
+    pub(super) fn new(id: ComparisonId, now: Instant, node: &Node) -> Self {
+        let configuration = node.configuration_in_force_ref();
+        let member = |id| {
+            let is_witness = configuration.is_witness(id);
+            Member {
+                incarnation: configuration.incarnation(id),
+                is_data_voter: configuration.is_voter(id) && !is_witness,
+                responded_at: None,
+                outcome: is_witness.then_some(Err(NotCompared::Witness)),
+            }
+        };
+        let members = configuration.members().into_iter().map(|id| (id, member(id))).collect();
+        Self { id, started_at: now, members, request_at: now, proposed_at: None, ends_by: None }
+    }
+
+    pub(super) const fn deadline(&self) -> Instant {
+        self.request_at
+    }
+
+    pub(super) const fn has_proposed(&self) -> bool {
+        self.proposed_at.is_some()
+    }
+
+    pub(super) fn on_response(&mut self, now: Instant, from: NodeId, outcome: Option<Outcome>) {
+        if let Some(member) = self.members.get_mut(&from).filter(|it| it.outcome.is_none()) {
+            member.responded_at = Some(now);
+            member.outcome = outcome;
+        }
+    }
+
+    /// Takes the steps that are due, and returns the result once every member has an outcome.
+    pub(super) fn advance<F: Format>(&mut self, context: &mut Context<'_, F>) -> Option<Finished> {
+        let now = context.now;
+        self.give_up_members(now, context.node());
+        if self.pending().next().is_none() {
+            return Some(self.finish(context.node().last().index));
+        }
+
+        if self.request_at <= now {
+            self.request_at = now.plus(context.node().options().heartbeat_ns);
+            let index = self.index();
+            for (to, _) in self.pending() {
+                context.send(*to, ComparisonMessage::Request(self.id, index));
+            }
+        }
+
+        if self.needs_entry(context) && context.protocol.write_comparison(now, self.id).is_ok() {
+            self.proposed_at = Some(now);
+        }
+        None
+    }
+
+    fn pending(&self) -> impl Iterator<Item = (&NodeId, &Member)> {
+        self.members.iter().filter(|(_, member)| member.outcome.is_none())
+    }
+
+    fn digests(&self) -> impl Iterator<Item = &Digest> {
+        self.members.values().filter_map(|member| member.outcome.as_ref()?.as_ref().ok())
+    }
+
+    /// Returns the index of the comparison's entry, once a member has reported it.
+    fn index(&self) -> Option<LogIndex> {
+        self.digests().map(|digest| digest.index).min()
+    }
+
+    fn needs_entry<F: Format>(&self, context: &Context<'_, F>) -> bool {
+        let Some(proposed_at) = self.proposed_at else {
+            return self.pending().all(|(_, member)| member.responded_at.is_some());
+        };
+        // A busy node may queue a proposal, and drop it later.
+        context.now.since(proposed_at) >= timeout_ns(context.node())
+            && context.protocol.expects_comparison()
+            && self.index().is_none()
+    }
+
+    /// Ends the wait for the members that are silent, or much slower than the others.
+    fn give_up_members(&mut self, now: Instant, node: &Node) {
+        let timeout_ns = timeout_ns(node);
+        if self.ends_by.is_none() && self.digests().count() >= self.pending().count() {
+            let slower_ns = now.since(self.started_at).saturating_mul(SLOWER_FACTOR);
+            self.ends_by = Some(now.plus(slower_ns).plus(timeout_ns));
+        }
+
+        for (id, member) in self.members.iter_mut().filter(|(_, it)| it.outcome.is_none()) {
+            let is_silent = now.since(member.responded_at.unwrap_or(self.started_at)) >= timeout_ns;
+            let is_replicating = || node.peers().any(|peer| peer.peer == *id && !peer.silent);
+            let why = if is_silent && member.responded_at.is_none() && is_replicating() {
+                NotCompared::OlderRelease
+            } else if is_silent {
+                NotCompared::Unreachable
+            } else if self.ends_by.is_some_and(|at| at <= now) {
+                NotCompared::Late
+            } else {
+                continue;
+            };
+            member.outcome = Some(Err(why));
+        }
+    }
+
+    /// Returns the code that most members run, or the newest of several such.
+    fn common_code(&self) -> Option<Code> {
+        let count = |code: Code| self.digests().filter(|digest| digest.code == code).count();
+        self.digests().map(|digest| digest.code).max_by_key(|code| (count(*code), *code))
+    }
+
+    /// Returns the result. Its index is `log_end` if no member has a digest.
+    fn finish(&self, log_end: LogIndex) -> Finished {
+        let index = self.index().unwrap_or(log_end);
+        let code = self.common_code();
+        let digest_of = |member: &Member| match member.outcome.clone() {
+            Some(Ok(digest)) if digest.index != index => Err(NotCompared::Missed),
+            Some(Ok(digest)) if Some(digest.code) != code => Err(NotCompared::OtherCode),
+            Some(outcome) => outcome.map(|digest| digest.value),
+            None => Err(NotCompared::Late),
+        };
+
+        // A voter without a digest counts against every state, because it might have another.
+        let voters = self.members.values().filter(|member| member.is_data_voter);
+        let votes: Vec<Option<u64>> = voters.map(|member| digest_of(member).ok()).collect();
+        let count = |digest: u64| votes.iter().filter(|vote| **vote == Some(digest)).count();
+        let majority = votes.iter().flatten().copied().find(|it| 2 * count(*it) > votes.len());
+
+        let mut digests = Vec::new();
+        let mut replicas = Vec::new();
+        for (&id, member) in &self.members {
+            digests.push(ReplicaDigest { id, digest: digest_of(member) });
+            replicas.push(ReplicaId { node: id, incarnation: member.incarnation });
+        }
+        let comparison = Comparison { index, replicas: digests, majority };
+        Finished { id: self.id, comparison, replicas }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::Term;
+
+    use super::*;
+
+    const CODE: Code = Code { version: 1, layout: 0 };
+
+    fn voter(outcome: Outcome) -> Member {
+        let outcome = Some(outcome);
+        Member { incarnation: Incarnation(1), is_data_voter: true, responded_at: None, outcome }
+    }
+
+    fn digest(value: u64) -> Digest {
+        Digest { index: LogIndex(7), code: CODE, value }
+    }
+
+    fn compare(members: impl IntoIterator<Item = Member>) -> Comparison {
+        let round = Round {
+            id: ComparisonId { term: Term(1), number: 1 },
+            started_at: Instant(0),
+            members: (1..).map(NodeId).zip(members).collect(),
+            request_at: Instant(0),
+            proposed_at: None,
+            ends_by: None,
+        };
+        round.finish(LogIndex(9)).comparison
+    }
+
+    #[test]
+    fn two_of_five_voters_are_no_majority_while_two_are_down() {
+        let running = [1, 1, 2].map(|value| voter(Ok(digest(value))));
+        let down = [(); 2].map(|()| voter(Err(NotCompared::Unreachable)));
+        let comparison = compare(running.into_iter().chain(down));
+
+        assert!(comparison.has_difference());
+        assert_eq!(comparison.majority, None);
+        assert_eq!(comparison.diverged(), []);
+    }
+
+    #[test]
+    fn learners_are_compared_but_do_not_outvote_a_voter() {
+        let learner = || Member { is_data_voter: false, ..voter(Ok(digest(2))) };
+        let comparison = compare([voter(Ok(digest(1))), learner(), learner()]);
+        assert_eq!(comparison.diverged(), [NodeId(2), NodeId(3)]);
+    }
+
+    #[test]
+    fn a_digest_of_other_code_or_another_index_is_no_difference() {
+        let others = [
+            (Digest { code: Code { version: 2, ..CODE }, ..digest(2) }, NotCompared::OtherCode),
+            (Digest { code: Code { layout: 5, ..CODE }, ..digest(2) }, NotCompared::OtherCode),
+            (Digest { index: LogIndex(8), ..digest(2) }, NotCompared::Missed),
+        ];
+        for (other, why) in others {
+            let comparison = compare([other, digest(1), digest(1)].map(Ok).map(voter));
+            assert_eq!(comparison.replicas[0].digest, Err(why));
+            assert!(!comparison.has_difference() && !comparison.is_complete());
+        }
+    }
+}

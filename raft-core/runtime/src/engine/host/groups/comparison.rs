@@ -1,0 +1,77 @@
+//! The comparisons of named groups, as far as their host takes part.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use raft_core::{GroupId, Instant};
+
+use super::{Groups, Io, member::Member};
+use crate::engine::{group::Group, metrics::Metric};
+
+pub(super) struct Comparisons {
+    pub(super) interval: Option<Duration>,
+    /// The groups whose replicas differ, so that the metrics need not visit every group.
+    differing: BTreeSet<GroupId>,
+}
+
+impl Comparisons {
+    pub(super) const fn new(interval: Option<Duration>) -> Self {
+        Self { interval, differing: BTreeSet::new() }
+    }
+
+    pub(super) fn forget(&mut self, id: GroupId) {
+        self.differing.remove(&id);
+    }
+}
+
+impl Member {
+    pub(super) fn is_diverged(&self) -> bool {
+        let node = self.group.node();
+        self.group.comparer().alarm().is_diverged(node, node.id())
+    }
+
+    /// Returns the engine's time at which a comparison needs a turn, even if the group is idle.
+    pub(super) fn comparison_deadline(&self) -> Option<Instant> {
+        let local = self.group.comparer().deadline(self.group.node())?;
+        Some(self.opened_at.plus(local.0))
+    }
+
+    /// Records whether the group's replicas differ, after a change of the findings or the members.
+    pub(super) fn record_difference(&self, io: &mut Io<'_>) {
+        if self.group.comparer().alarm().has_difference(self.group.node()) {
+            io.shared.comparisons.differing.insert(self.id);
+        } else {
+            io.shared.comparisons.forget(self.id);
+        }
+    }
+}
+
+impl Groups {
+    /// Returns a running replica with the time on its clock, and arranges for its turn. This does
+    /// not wake an idle replica.
+    pub(in crate::engine::host) fn touch_replica(
+        &mut self,
+        id: GroupId,
+        now: Instant,
+    ) -> Option<(&mut dyn Group, Instant)> {
+        let member = self.table.touch_member(id)?;
+        let local = member.clock(now);
+        Some((member.group.as_mut(), local))
+    }
+
+    pub(in crate::engine::host) fn comparison_metrics(&self) -> [Metric; 2] {
+        let differing = &self.shared.comparisons.differing;
+        let members = differing.iter().filter_map(|id| self.table.member(*id));
+        [
+            Metric::gauge(
+                "diverged_groups",
+                "Named groups in which this host's state differs from that of the majority.",
+                members.filter(|member| member.is_diverged()).count() as u64,
+            ),
+            Metric::gauge(
+                "differing_groups",
+                "Named groups on this host in which any replicas differ.",
+                differing.len() as u64,
+            ),
+        ]
+    }
+}
