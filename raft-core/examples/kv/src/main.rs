@@ -51,6 +51,10 @@ enum Command {
     },
     /// Print the status of all servers
     Status,
+    /// Check that all servers have the same state
+    ///
+    /// The exit code is 1 if two servers differ, and otherwise 2 if a server could not be compared.
+    Compare,
     /// Change the membership
     Member { what: commands::Change, id: u64 },
     /// Transfer leadership to a node, or to any voter that has caught up
@@ -133,6 +137,7 @@ fn run(Arguments { command, json, group, .. }: Arguments) -> Result<ExitCode, Tr
         Command::Serve(it) => serve(it, &group).map(|()| ExitCode::SUCCESS),
         Command::Lock { name, command } => group.lock_os(&name, &command),
         Command::Status => group.status(),
+        Command::Compare => group.compare(),
         Command::Member { what, id } => group.member(what, NodeId(id)),
         Command::Transfer { to } => group.transfer(to.map(NodeId)),
         Command::RaiseVersion => group.raise_version(),

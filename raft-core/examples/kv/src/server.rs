@@ -72,6 +72,10 @@ pub struct Serve {
     /// Stop if the data is corrupt, instead of rebuilding it from the other members
     #[arg(long, env = "KV_NO_REPAIR", value_parser = BoolishValueParser::new())]
     no_repair: bool,
+    /// The interval at which the leader checks that all servers have the same state [default: never]
+    #[arg(long, env = "KV_COMPARE_INTERVAL", value_name = "TIME",
+          value_parser = humantime::parse_duration)]
+    compare_interval: Option<Duration>,
     /// The log store of a new directory [default: file]
     #[arg(long, env = "KV_STORE")]
     store: Option<Kind>,
@@ -209,6 +213,9 @@ impl Serve {
         };
         if self.no_repair {
             config = config.no_repair();
+        }
+        if let Some(interval) = self.compare_interval {
+            config = config.compare_interval(interval);
         }
         config = match self.store {
             None => config,

@@ -1,4 +1,4 @@
-//! The commands `kv status`, `kv member`, `kv transfer` and `kv raise-version`.
+//! The commands `kv status`, `kv compare`, `kv member`, `kv transfer` and `kv raise-version`.
 
 use std::{
     io::{self, Write},
@@ -126,6 +126,25 @@ impl Group {
         let servers: Vec<_> = rows.iter().map(Row::json).collect();
         print(json!({ "leader": leader, "servers": servers }).to_string())?;
         Ok(exit(has_leader))
+    }
+
+    /// Compares the states of all members. The exit code is 1 if two of them differ. Otherwise it is
+    /// an error if a member could not be compared.
+    pub fn compare(&self) -> Result<ExitCode, Trouble> {
+        let comparison = self.connect()?.admin().compare().wait().map_err(|error| match error {
+            // A large state takes long, which is no sign of an outage.
+            Error::TimedOut(why) => format!("{why}: see kv status, or raise --timeout").into(),
+            error => Trouble::from(error),
+        })?;
+        for line in comparison.to_string().lines() {
+            print(text(line.as_bytes()))?;
+        }
+
+        if comparison.has_difference() || comparison.is_complete() {
+            Ok(exit(!comparison.has_difference()))
+        } else {
+            Err("some members were not compared; fix the reasons above, and compare again".into())
+        }
     }
 
     /// Changes the membership. The exit code is 1 if the node to remove is not a member.

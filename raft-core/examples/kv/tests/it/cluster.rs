@@ -90,6 +90,30 @@ fn every_command_works() {
 }
 
 #[test]
+fn compare_succeeds_only_if_every_member_agrees() {
+    let mut group = Group::start(&[]);
+    let agrees = |group: &Group| {
+        let (code, text) = group.kv(&["compare"]);
+        assert_ne!(code, 1, "{text}");
+        code == 0 && text.contains("all replicas agree") && text.lines().count() == 4
+    };
+    assert_eq!(group.kv(&["put", "a", &"large".repeat(2_000)]).0, 0);
+    assert_eq!(group.kv(&["lock", "door", "--", "true"]).0, 0);
+    wait_for("a complete comparison", || agrees(&group));
+
+    // A backup takes a snapshot, from which the leader then starts, unlike the other members.
+    let leader = group.leader();
+    let backup = group.dir.path().join("backup");
+    assert_eq!(group.kv(&["backup", backup.to_str().unwrap()]).0, 0);
+    group.servers.kill(leader).unwrap();
+    let (code, text) = group.kv(&["compare"]);
+    assert!(code == 2 && text.contains(&format!("{leader}: not compared")), "{text}");
+
+    group.servers.start(leader, &group.initial_members(), &[]).unwrap();
+    wait_for("a complete comparison", || agrees(&group));
+}
+
+#[test]
 fn a_node_joins_by_a_snapshot_and_another_leaves() {
     let mut group = Group::start(&[]);
     let client = group.client();
