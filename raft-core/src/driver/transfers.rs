@@ -235,6 +235,13 @@ impl Transfers {
         }
     }
 
+    /// Lowers the size of the chunks that this node sends. It still accepts larger ones, because
+    /// other nodes may have other limits.
+    pub(crate) fn sending_at_most(mut self, chunk_bytes: u32) -> Self {
+        self.options.chunk_bytes = self.options.chunk_bytes.min(chunk_bytes.max(1));
+        self
+    }
+
     /// Returns the time at which to poll again, or `None` if no timer is running.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {

@@ -244,9 +244,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         // those of the lost disk would never send it the first chunks.
         let hard = journal.log().hard_state();
         let me = (hard.node, crate::BootId(boot.boot_id.0 ^ hard.incarnation.0.rotate_left(32)));
-        let default = ChunkOptions::default();
-        let chunk_bytes = default.chunk_bytes.min((frame_bytes_max / 4).max(1));
-        let chunks = ChunkOptions { chunk_bytes, ..default };
+        let transfers = Transfers::new(ChunkOptions::default(), me, stages, part);
         let body_bytes_max = frame_bytes_max.saturating_sub(HEADER_BYTES);
         let limits = wire::Limits { body_bytes_max, ..wire::Limits::default() };
         let half = u64::from(frame_bytes_max / 2);
@@ -265,7 +263,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         let mut server = Self {
             replica,
             journal,
-            transfers: Transfers::new(chunks, me, stages, part),
+            transfers: transfers.sending_at_most(frame_bytes_max / 4),
             desk,
             duplicates: Duplicates::default(),
             downloads: Downloads::default(),
