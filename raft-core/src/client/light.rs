@@ -22,6 +22,9 @@ use crate::{
 pub(super) const CALLS_MAX: usize = 1_024;
 /// On a slow link, the response timeout grows to at most this multiple of the configured one.
 const TIMEOUT_FACTOR_MAX: u64 = 8;
+/// On a busy connection, an attempt is retried after this multiple of the configured timeout at the
+/// latest, because it may have been lost while other requests advance.
+const BUSY_FACTOR_MAX: u64 = 32;
 /// The maximum number of overdue attempts that a call remembers.
 const OVERDUE_MAX: usize = 8;
 
@@ -599,6 +602,14 @@ where
             && let Some((to, until)) = call.sent
             && until <= now
         {
+            let latest = call.sent_at.1.plus(self.answer_ns.saturating_mul(BUSY_FACTOR_MAX));
+            let postponed = self.peers.busy_until(to).map(|busy_until| busy_until.min(latest));
+            let is_urgent = call.timeout_max_ns != u64::MAX;
+            if let Some(until) = postponed.filter(|until| now < *until && !is_urgent) {
+                call.sent = Some((to, until));
+                return;
+            }
+
             // The server may only be slow, and its response is still welcome.
             (call.sent, call.outlasts_outage) = (None, true);
             let (sent_at, term) = (call.sent_at.1, self.peers.term());

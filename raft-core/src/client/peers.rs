@@ -38,11 +38,12 @@ struct Peer {
     failed_until: Option<Instant>,
     not_leader_until: Option<Instant>,
     trouble: Option<Trouble>,
+    busy_until: Option<Instant>,
 }
 
 impl Peer {
     const fn new(id: NodeId) -> Self {
-        Self { id, failed_until: None, not_leader_until: None, trouble: None }
+        Self { id, failed_until: None, not_leader_until: None, trouble: None, busy_until: None }
     }
 
     fn usable_at(&self) -> Instant {
@@ -167,6 +168,22 @@ impl Peers {
             (peer.failed_until, peer.trouble) = (Some(until), Some(trouble));
         }
         self.skip(id);
+    }
+
+    /// Records that the connection to server `id` is busy but advancing, for example with large
+    /// responses. The requests in flight to `id` are then not retried before `until`, because a
+    /// retry would only join the same queue. A session's keep-alives are still retried.
+    ///
+    /// The next response of `id` may clear this record, so repeat the call before each poll.
+    pub fn busy(&mut self, id: NodeId, until: Instant) {
+        if let Some(peer) = self.ring.iter_mut().find(|peer| peer.id == id) {
+            peer.busy_until = Some(until);
+        }
+    }
+
+    /// Returns the time until which server `id` was reported as [busy](Peers::busy).
+    pub(super) fn busy_until(&self, id: NodeId) -> Option<Instant> {
+        self.ring.iter().find(|peer| peer.id == id)?.busy_until
     }
 
     /// Tries the other servers before `id`, without marking `id` as failed.
