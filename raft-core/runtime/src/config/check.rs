@@ -5,14 +5,17 @@ use std::{path::PathBuf, time::Duration};
 use raft_core::NodeId;
 
 use super::{ClientConfig, Config};
-use crate::{Error, Identity, Result, engine::Start, transport::Listener};
+use crate::{
+    Error, Identity, Result,
+    engine::{Settings, Start},
+    transport::Listener,
+};
 
 const DEFAULT_ADDRESS: &str = "127.0.0.1:7001";
 /// The range of every timeout. Timers have a resolution of one millisecond.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 86_400);
 const FRAME_BYTES_MIN: u32 = 4 << 10;
-const FRAME_BYTES_MAX: u32 = 1 << 30;
 const CLUSTER_NAME_BYTES_MAX: usize = 255;
 const VOTERS_MAX: usize = 9;
 
@@ -42,7 +45,7 @@ impl ClientConfig {
             settings.cluster.len()
         );
         require!(
-            (FRAME_BYTES_MIN..=FRAME_BYTES_MAX).contains(&settings.frame_bytes_max),
+            (FRAME_BYTES_MIN..=Settings::FRAME_BYTES_MAX).contains(&settings.frame_bytes_max),
             "frame_bytes_max is {}: use a value from 4 KiB to 1 GiB",
             settings.frame_bytes_max
         );

@@ -254,7 +254,13 @@ impl Config {
 impl Config {
     /// Sets the minimum time without a leader after which a node starts an election. The default is
     /// 500 ms. The maximum is twice this value.
+    ///
+    /// An existing cluster adopts a new value once all its voters are running with it. A restart
+    /// with the same value, or without one, keeps the cluster's timeouts, including those that an
+    /// operator has set with [`Admin::change`](crate::Admin::change). A named group follows only
+    /// if its settings have never been changed. A server logs a warning while its value has no effect.
     pub fn election_timeout(mut self, timeout: Duration) -> Self {
+        self.server.sets_timeouts = true;
         let (options, minimum) = (&mut self.server.options, nanoseconds(timeout));
         options.election_min_ns = minimum;
         options.election_max_ns = minimum.saturating_mul(2);
@@ -263,8 +269,10 @@ impl Config {
         self
     }
 
-    /// Sets the interval between heartbeats. The default is a fifth of the election timeout.
+    /// Sets the interval between heartbeats. The default is a fifth of the election timeout. An
+    /// existing cluster adopts it together with the [election timeout](Self::election_timeout).
     pub fn heartbeat(mut self, interval: Duration) -> Self {
+        self.server.sets_timeouts = true;
         self.heartbeat = Some(interval);
         self.server.options.heartbeat_ns = nanoseconds(interval);
         self
@@ -298,22 +306,31 @@ impl Config {
     }
 
     /// Sets the maximum number of client connections. The default is 16,384. The effective value is
-    /// lower if the limit on file descriptors would not leave room for files and peers.
+    /// lower if the limit on file descriptors would not leave room for files and peers. The
+    /// handles of other servers have a few places of their own.
     pub const fn clients_max(mut self, clients: usize) -> Self {
         self.server.clients_max = clients;
         self
     }
 
-    /// Sets the maximum size of a frame, which all servers and clients must agree on. A command may
-    /// have half of this size. The default is 1 MiB.
+    /// Sets the maximum size of a request or a response. A command may have half of this size. The
+    /// default is 1 MiB. Clients adopt this limit. Servers with different limits work together, and
+    /// log a warning.
     pub const fn frame_bytes_max(mut self, bytes: u32) -> Self {
         self.common.settings.frame_bytes_max = bytes;
         self
     }
 
-    /// Changes the options of the Raft node.
+    /// Changes the options of the Raft node. Of the [group settings](raft_core::Settings), an
+    /// existing cluster adopts only the [timeouts](Self::election_timeout), and warns of the others.
     pub fn options(mut self, change: impl FnOnce(&mut Options)) -> Self {
+        let timeouts = |it: &Options| {
+            [it.election_min_ns, it.election_max_ns, it.heartbeat_ns, it.check_quorum_ns]
+        };
+
+        let before = timeouts(&self.server.options);
         change(&mut self.server.options);
+        self.server.sets_timeouts |= timeouts(&self.server.options) != before;
         self
     }
 }

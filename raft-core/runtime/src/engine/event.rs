@@ -83,6 +83,8 @@ pub enum Action {
     /// Write these bytes after all earlier ones. The engine bounds the bytes that are not yet
     /// reported in [`Event::Sent`].
     Send { connection: ConnectionId, bytes: Bytes },
+    /// Stop reading from a connection, or continue. Writing is not affected.
+    Pause { connection: ConnectionId, is_paused: bool },
     /// Close a connection or abandon a dial. Later events of the connection are ignored. If `flush`
     /// is set, try for a short time to deliver the pending bytes first.
     Close { connection: ConnectionId, flush: bool },

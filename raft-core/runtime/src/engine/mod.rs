@@ -32,7 +32,7 @@ use self::{
     host::Host,
     join::Join,
     loopback::Loopback,
-    network::{Failure, Network, Owner},
+    network::{Failure, Incoming, Network, Owner},
 };
 pub(crate) use self::{
     client::NewChannel,
@@ -103,7 +103,7 @@ impl Engine {
     /// Returns an error if the settings are invalid or the data directory cannot be used.
     pub fn server<M, F>(
         settings: Settings,
-        server: ServerSettings,
+        mut server: ServerSettings,
         storage: Storage,
         machine: F,
         entropy: Entropy,
@@ -114,12 +114,16 @@ impl Engine {
             + Send
             + 'static,
     {
+        let warning = settings::fit_to_frames(&mut server.options, settings.frame_bytes_max);
         let (id, loopback) = (server.id, Loopback::<M>::default());
         let own = Some((id, server.advertise.clone()));
         let mut random = ChaCha8Rng::from_seed(entropy.seed);
         let machine = (machine, Arc::clone(&loopback));
-        let host =
+        let mut host =
             Host::start((&settings, server), storage, machine, (&mut random, entropy.unix_ms))?;
+        if let Some(warning) = warning {
+            host.log(Level::Warn, warning);
+        }
         let (mut engine, handle, port) = Self::new(&settings, own, loopback, random);
         engine.join = host.is_joining().then(|| Join::new(port, id, host.incarnation()));
         engine.host = Some(host);
@@ -187,6 +191,12 @@ impl Engine {
         }
     }
 
+    /// Lets the threads that block on a call observe the task that runs this engine.
+    #[cfg(feature = "io")]
+    pub(crate) fn set_runner(&self, runner: Arc<crate::handle::blocking::Runner>) {
+        self.doorbell.set_runner(runner);
+    }
+
     /// Sets the waker that is woken when a handle has a request. Call [`Engine::poll`] afterwards.
     pub fn register(&self, waker: &Waker) {
         self.doorbell.register(waker);
@@ -206,7 +216,7 @@ impl Engine {
 
     /// Takes in an event. Passing several before the next poll batches their writes and messages.
     pub fn handle(&mut self, now: Instant, event: Event) {
-        // Bytes that have left can only postpone deadlines.
+        // Bytes that have left matter only if something waits for their room.
         self.needs_turn |= !matches!(event, Event::Sent { .. });
         let network = &mut self.network;
         match event {
@@ -241,7 +251,7 @@ impl Engine {
             Event::Received { connection, bytes } => {
                 let owner = network.owner(connection);
                 network.receive(now, connection, bytes);
-                while let Some(incoming) = network.next(connection) {
+                while let Some(incoming) = network.next(now, connection) {
                     match (owner, &mut self.host) {
                         (Some(Owner::Host), Some(host)) => {
                             host.on_incoming(now, network, connection, incoming)
@@ -249,8 +259,17 @@ impl Engine {
                         _ => self.client.on_incoming(now, network, connection, incoming),
                     }
                 }
+                if owner == Some(Owner::Client) && network.is_in_transfer(connection) {
+                    self.client.on_busy(now, connection);
+                }
             }
-            Event::Sent { connection, bytes } => network.on_sent(now, connection, bytes),
+            Event::Sent { connection, bytes } => {
+                if network.on_sent(now, connection, bytes) {
+                    self.client.on_decongested();
+                    self.needs_turn = true;
+                }
+                self.needs_turn |= network.may_admit();
+            }
             Event::Closed { connection, error } => network.close(connection, Failure::of_io(error)),
             Event::Finished(completion) => {
                 if let Some(host) = &mut self.host {
@@ -298,10 +317,11 @@ impl Engine {
         self.take_requests(now);
         self.client.turn(now, &mut self.network);
         self.notify_replicas();
+        self.admit_requests(now);
         self.run_host(now);
         self.notify_handles(now);
         self.network.flush(now);
-        self.needs_turn |= self.network.has_closed();
+        self.needs_turn |= self.network.has_closed() || self.network.may_admit();
         self.needs_fresh_time = self.client.needs_fresh_time();
 
         self.outcome = match &self.host {
@@ -334,6 +354,14 @@ impl Engine {
                 }
                 (request, _) => self.client.on_request(now, &mut self.network, request),
             }
+        }
+    }
+
+    /// Passes the requests that have waited for memory to the host.
+    fn admit_requests(&mut self, now: Instant) {
+        let Some(host) = &mut self.host else { return };
+        while let Some((connection, frame)) = self.network.next_admitted(now) {
+            host.on_incoming(now, &mut self.network, connection, Incoming::Frame(frame));
         }
     }
 

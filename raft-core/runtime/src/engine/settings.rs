@@ -31,6 +31,11 @@ pub struct Settings {
     pub frame_bytes_max: u32,
 }
 
+impl Settings {
+    /// The highest value of [`Settings::frame_bytes_max`].
+    pub(crate) const FRAME_BYTES_MAX: u32 = 1 << 30;
+}
+
 impl Default for Settings {
     fn default() -> Self {
         Self {
@@ -89,6 +94,8 @@ pub struct ServerSettings {
     pub compare_interval: Option<Duration>,
     /// Whether the transport authenticates nodes, so that the removal of a node must be remembered.
     pub has_certificate: bool,
+    /// Whether the timeouts in `options` were chosen, so that an existing cluster should adopt them.
+    pub(crate) sets_timeouts: bool,
     /// Recognizes the frames with a command that only administrators may write.
     pub(crate) is_administrative: Option<FrameTest>,
     /// The prefix of the metric names on the `/metrics` page.
@@ -122,11 +129,45 @@ impl ServerSettings {
             starts_at_newest_version: false,
             compare_interval: None,
             has_certificate: false,
+            sets_timeouts: false,
             is_administrative: None,
             metrics_prefix: "raft".into(),
             observer: None,
         }
     }
+}
+
+/// Derives the limits on entries from the limit on frames. Returns a warning if the options
+/// contradict that limit.
+pub(super) fn fit_to_frames(options: &mut Options, frame_bytes_max: u32) -> Option<String> {
+    let default = Options::default();
+    let half = u64::from(frame_bytes_max / 2);
+
+    if options.entry_bytes_max != default.entry_bytes_max {
+        return (options.entry_bytes_max > half).then(|| {
+            format!(
+                "entry_bytes_max is {}, but a command may have only {half} bytes, which is half \
+                     of frame_bytes_max; raise frame_bytes_max instead",
+                options.entry_bytes_max
+            )
+        });
+    }
+    if half <= default.entry_bytes_max {
+        return None;
+    }
+
+    // A leader pipelines its appends only while its cache has room for another large entry.
+    if options.tail_bytes_max == default.tail_bytes_max {
+        options.tail_bytes_max = options.tail_bytes_max.max(2 * half);
+    }
+    options.entry_bytes_max = half.min(options.tail_bytes_max);
+    (options.entry_bytes_max < half).then(|| {
+        format!(
+            "a command may have only {} bytes instead of half of frame_bytes_max, because it \
+                 must fit into tail_bytes_max; raise tail_bytes_max",
+            options.entry_bytes_max
+        )
+    })
 }
 
 /// All that an engine learns from the wall clock and from the system's random generator.
@@ -151,5 +192,31 @@ pub trait Observer: Send {
     /// Returns whether `log` must hold all entries, which switches their eviction off.
     fn needs_whole_log(&self) -> bool {
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_may_have_half_of_the_largest_frame() {
+        let mut options = Options::default();
+        assert_eq!(fit_to_frames(&mut options, Settings::FRAME_BYTES_MAX), None);
+
+        assert_eq!(options.entry_bytes_max, u64::from(Settings::FRAME_BYTES_MAX / 2));
+        assert_eq!(options.validate(), Ok(()));
+    }
+
+    #[test]
+    fn options_that_contradict_the_frame_limit_cause_a_warning() {
+        let mut options = Options::default();
+        options.entry_bytes_max = 4 << 20;
+        assert!(fit_to_frames(&mut options, 1 << 20).is_some_and(|it| it.contains("524288")));
+
+        let mut options = Options::default();
+        options.tail_bytes_max = 2 << 20;
+        assert!(fit_to_frames(&mut options, 8 << 20).is_some_and(|it| it.contains("2097152")));
+        assert_eq!(options.validate(), Ok(()));
     }
 }

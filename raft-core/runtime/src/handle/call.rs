@@ -13,7 +13,8 @@ use std::{
 use futures_channel::oneshot;
 use raft_core::{Instant, ReadLevel};
 
-use crate::{Error, Result, engine::SimulatedThread, util::nanos};
+use super::blocking;
+use crate::{Error, Result, util::nanos};
 
 /// The channel on which an engine completes a call.
 pub(crate) type Reply<T> = oneshot::Sender<Result<T>>;
@@ -85,7 +86,10 @@ impl<T> Pending<T> {
     ) -> Self {
         let (reply, receiver) = oneshot::channel();
         match submit(&owner, reply) {
-            Ok(()) => Self::Reply(receiver, effect, owner),
+            Ok(()) => {
+                blocking::note_effect(effect);
+                Self::Reply(receiver, effect, owner)
+            }
             Err(error) => Self::Failed(error),
         }
     }
@@ -154,15 +158,19 @@ impl<T, Kind> Call<T, Kind> {
     /// Blocks the current thread until the call completes. In async code, use `.await` instead.
     ///
     /// # Errors
-    /// Returns the same errors as the future. On the thread of a simulated cluster, where blocking
-    /// would never end, it returns [`Error::Config`] instead of starting the call.
+    /// Returns the same errors as the future. It also returns an error where blocking would never
+    /// end, which is [`Error::Unknown`] if a write was submitted and [`Error::Config`] otherwise:
+    ///
+    /// - Immediately on the thread of a simulated cluster, and in an inline `apply` of the same server.
+    /// - If the thread may be needed by the handle's executor, which has
+    ///   not run the handle for the call's timeout or the default one, and for at least 3 seconds.
+    /// - After the default timeout inside the server's own state machine, even if the call has none.
     pub fn wait(self) -> Result<T> {
-        if SimulatedThread::is_current() {
-            let why = "`wait` would block the thread that runs the simulated cluster; pass the \
-                       call to `Cluster::run` instead";
-            return Err(Error::Config(why.into()));
-        }
-        pollster::block_on(self)
+        let timeout = match self.options.timeout {
+            Timeout::After(timeout) => Some(timeout),
+            Timeout::Default | Timeout::At(_) => None,
+        };
+        blocking::wait(self, timeout)
     }
 }
 

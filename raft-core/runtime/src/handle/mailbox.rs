@@ -3,7 +3,7 @@
 use std::{
     mem,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     task::{Wake, Waker},
@@ -11,6 +11,7 @@ use std::{
 
 use atomic_waker::AtomicWaker;
 
+use super::blocking::Runner;
 use crate::{Error, Result, util::lock};
 
 /// The maximum number of calls that may wait in one queue.
@@ -21,9 +22,16 @@ pub(crate) const CALLS_MAX: usize = 65_536;
 pub(crate) struct Doorbell {
     has_rung: AtomicBool,
     waker: AtomicWaker,
+    /// The task that runs the engine, unless the engine is simulated.
+    runner: OnceLock<Arc<Runner>>,
 }
 
 impl Doorbell {
+    #[cfg(feature = "io")]
+    pub(crate) fn set_runner(&self, runner: Arc<Runner>) {
+        self.runner.get_or_init(|| runner);
+    }
+
     pub(crate) fn register(&self, waker: &Waker) {
         self.waker.register(waker);
     }
@@ -68,7 +76,13 @@ impl<T> Mailbox<T> {
 
     /// Queues a request, unless the queue is full or closed.
     pub(crate) fn push(&self, request: T) -> Result<()> {
+        self.note_call()?;
         self.push_below(CALLS_MAX, request)
+    }
+
+    /// Records that a call depends on this queue's engine; see [`Runner::note_call`].
+    pub(super) fn note_call(&self) -> Result<()> {
+        self.doorbell.runner.get().map_or(Ok(()), Runner::note_call)
     }
 
     /// Queues a request that releases something. It is exempt from the limit, because each object

@@ -5,6 +5,7 @@
 
 mod admin;
 mod backup;
+pub(crate) mod blocking;
 pub(crate) mod call;
 mod comparison;
 pub(crate) mod feed;

@@ -128,8 +128,14 @@ impl Port {
         self.0.mailbox.push_release(EngineRequest::Shutdown);
     }
 
+    /// Records that a call depends on the engine although it submits no request.
+    pub(crate) fn note_call(&self) -> Result<()> {
+        self.0.mailbox.note_call()
+    }
+
     /// Waits until the engine has stopped, and returns the error that stopped it, if any.
     pub(super) async fn stopped(self) -> Result<()> {
+        self.note_call()?;
         match self.0.stopped.clone().reason().await {
             Error::Stopped => Ok(()),
             error => Err(error),
@@ -151,6 +157,7 @@ impl Port {
         timeout: Option<Timeout>,
         event: impl Future<Output = T>,
     ) -> Result<T> {
+        self.note_call()?;
         let sleep = |timeout| self.submit(Effect::None, |it| EngineRequest::Sleep(timeout, it));
         let (mut timer, mut event) = (timeout.map(sleep), pin!(event));
         poll_fn(|context| {

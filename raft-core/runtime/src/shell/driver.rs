@@ -3,6 +3,7 @@
 use std::{
     future::poll_fn,
     pin::{Pin, pin},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -14,7 +15,10 @@ use tokio::{
 };
 
 use super::{acceptor::Acceptor, clock::Clock, log, network::Network, workers::Workers};
-use crate::engine::{Action, Engine, Event, Level, Metric, MetricKind, Sample, Work};
+use crate::{
+    engine::{Action, Engine, Event, Level, Metric, MetricKind, Sample, Work},
+    handle::blocking::Runner,
+};
 
 /// The interval at which metrics are published. It is also the longest sleep, because tokio's
 /// timers stop while the host is suspended and the engine's clock does not.
@@ -39,6 +43,7 @@ pub(super) struct Driver {
     clock: Clock,
     network: Network,
     server: Option<ServerParts>,
+    runner: Arc<Runner>,
     quick_work: Vec<Work>,
     /// Whether the latest turn did nothing but let other tasks run.
     has_let_callers_run: bool,
@@ -57,12 +62,19 @@ enum Turn {
 }
 
 impl Driver {
-    pub(super) fn new(engine: Engine, network: Network, server: Option<ServerParts>) -> Self {
+    pub(super) fn new(
+        engine: Engine,
+        network: Network,
+        server: Option<ServerParts>,
+        runner: Arc<Runner>,
+    ) -> Self {
+        engine.set_runner(Arc::clone(&runner));
         let (clock, zero) = (Clock::start(), Instant(0));
         Self {
             clock,
             network,
             server,
+            runner,
             quick_work: Vec::new(),
             has_let_callers_run: false,
             next_tick: zero,
@@ -93,6 +105,7 @@ impl Driver {
 
     /// Passes a batch of events to the engine, and then carries out all that follows from them.
     fn turn(&mut self, context: &mut Context<'_>, timer: Pin<&mut Sleep>) -> Poll<Turn> {
+        let _turn = self.runner.begin_turn();
         // Tokio runs a woken task next, ahead of all other ready tasks. Each call would then form a
         // batch of its own, so this task first moves to the end of the queue.
         self.has_let_callers_run = !self.has_let_callers_run && self.engine.has_requests();
@@ -152,6 +165,9 @@ impl Driver {
                         self.network.dial(connection, &address, node);
                     }
                     Action::Send { connection, bytes } => self.network.send(connection, bytes),
+                    Action::Pause { connection, is_paused } => {
+                        self.network.pause(connection, is_paused)
+                    }
                     Action::Close { connection, flush } => self.network.close(connection, flush),
                     Action::Run(work) => match &self.server {
                         Some(server) if !work.is_quick() => server.workers.run(work),

@@ -25,6 +25,7 @@ pub use log::{LogLevel, log_to_stderr, log_to_stderr_at};
 use raft_core::rsm::{Format, Serde};
 use serde::{Serialize, de::DeserializeOwned};
 pub use signal::UntilSignal;
+use tokio::runtime::RuntimeFlavor;
 pub(crate) use workers::with_large_stack;
 
 use self::{
@@ -38,6 +39,7 @@ use self::{
 use crate::{
     ClientConfig, Config, DiskMachine, Error, Handle, Identity, OnDisk, Replicated, Result,
     engine::{Engine, Entropy, ServerSettings, Settings},
+    handle::blocking::Runner,
     store::{OsFs, Storage},
 };
 
@@ -115,8 +117,9 @@ fn launch<H: Send>(
     }
     config.server.has_certificate = config.common.transport.identity() != Identity::Unverified;
     let limits = Limits::new(raise_descriptor_limit(), config.server.clients_max)?;
+    let runner = runner_for(&config.common);
     let executor = Executor::new(config.common.executor.take())?;
-    let workers = Workers::start(machine_threads)?;
+    let workers = Workers::start(machine_threads, &runner)?;
     // If a server is started twice, the locked directory explains more than the occupied port.
     let storage = open_storage(&mut config)?;
     let listener = executor.enter(|| config.bind())?;
@@ -143,7 +146,7 @@ fn launch<H: Send>(
     let (engine, handle) = with_large_stack(create)??;
     tracing::info!(node = id.0, "{id} listens at {bound}");
     let network = Network::new(common.transport, handshake_timeout);
-    executor.spawn(Driver::new(engine, network, Some(parts)).run());
+    executor.spawn(Driver::new(engine, network, Some(parts), runner).run());
     Ok(handle)
 }
 
@@ -183,11 +186,24 @@ fn launch_client<H>(
     create: impl FnOnce(Settings, Entropy) -> (Engine, H),
 ) -> Result<H> {
     config.check()?;
+    let runner = runner_for(&config);
     let executor = Executor::new(config.executor)?;
     let (engine, handle) = create(config.settings, entropy()?);
     // A client accepts no connections, so it needs no handshake timeout.
-    executor.spawn(Driver::new(engine, Network::new(config.transport, Duration::ZERO), None).run());
+    let network = Network::new(config.transport, Duration::ZERO);
+    executor.spawn(Driver::new(engine, network, None, runner).run());
     Ok(handle)
+}
+
+fn runner_for(config: &ClientConfig) -> Arc<Runner> {
+    let may_need_thread: fn() -> bool = match config.executor.as_ref().map(|it| it.runtime_flavor())
+    {
+        None => || false,
+        // Only a task can occupy a worker.
+        Some(RuntimeFlavor::MultiThread) => || tokio::task::try_id().is_some(),
+        Some(_) => || true,
+    };
+    Runner::new(may_need_thread, config.settings.call_timeout)
 }
 
 fn entropy() -> Result<Entropy> {

@@ -53,6 +53,8 @@ struct Entry {
     readiness: Arc<Readiness>,
     waker: Waker,
     permit: Option<Permit>,
+    /// Whether the engine wants no more bytes for now.
+    is_paused: bool,
 }
 
 enum State {
@@ -122,7 +124,8 @@ impl Network {
         let readiness = Readiness::new(connection, &self.ready);
         readiness.enqueue();
         let waker = readiness.clone().into();
-        self.entries.insert(connection, Entry { state, readiness, waker, permit });
+        self.entries
+            .insert(connection, Entry { state, readiness, waker, permit, is_paused: false });
     }
 
     /// Queues `bytes` for the next call of [`Self::write`].
@@ -131,6 +134,15 @@ impl Network {
             && socket.push(bytes)
         {
             self.unwritten.push(connection);
+        }
+    }
+
+    /// Stops reading from a connection, or continues.
+    pub(super) fn pause(&mut self, connection: ConnectionId, is_paused: bool) {
+        let Some(entry) = self.entries.get_mut(&connection) else { return };
+        entry.is_paused = is_paused;
+        if !is_paused {
+            entry.readiness.enqueue();
         }
     }
 
@@ -247,6 +259,9 @@ impl Network {
             State::Open(socket) => {
                 if socket.is_blocked() {
                     self.unwritten.push(connection);
+                }
+                if entry.is_paused {
+                    return 0;
                 }
                 // This reuses the allocation if the engine has dropped the earlier bytes.
                 self.buffer.reserve(READ_BYTES);

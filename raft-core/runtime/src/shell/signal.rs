@@ -9,12 +9,18 @@ use std::{
 use tokio::sync::oneshot;
 
 use super::executor::Executor;
-use crate::{Error, Handle, Replicated, Result};
+use crate::{
+    Error, Handle, Replicated, Result,
+    handle::{blocking, port::Port},
+};
 
 /// The result of [`Handle::run_until_signal`]. Await it on any executor, or call
 /// [`wait`](Self::wait).
 #[must_use = "signals are handled only while this value exists"]
-pub struct UntilSignal(oneshot::Receiver<Result<()>>);
+pub struct UntilSignal {
+    result: oneshot::Receiver<Result<()>>,
+    port: Port,
+}
 
 impl<M: Replicated> Handle<M> {
     /// Runs until the process receives SIGINT or SIGTERM, and then calls
@@ -42,7 +48,7 @@ impl<M: Replicated> Handle<M> {
                 });
             }
         }
-        UntilSignal(receiver)
+        UntilSignal { result: receiver, port: self.port().detached() }
     }
 }
 
@@ -65,9 +71,14 @@ impl UntilSignal {
     /// Blocks the current thread until the server has stopped.
     ///
     /// # Errors
-    /// Returns the error that has stopped the server or interrupted its shutdown.
+    /// Returns the error that has stopped the server or interrupted its shutdown. Like
+    /// [`Call::wait`](crate::Call::wait), it also fails if it blocks the server's executor.
     pub fn wait(self) -> Result<()> {
-        pollster::block_on(self)
+        let call = async {
+            self.port.note_call()?;
+            self.await
+        };
+        blocking::wait(call, None)
     }
 }
 
@@ -76,7 +87,7 @@ impl Future for UntilSignal {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
         let lost = |_| Err(interrupted("the thread that handles signals has ended"));
-        Pin::new(&mut self.0).poll(context).map(|result| result.unwrap_or_else(lost))
+        Pin::new(&mut self.result).poll(context).map(|result| result.unwrap_or_else(lost))
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use crate::{
     Error, Result,
     engine::{Completion, Queue, Work},
+    handle::blocking::Runner,
     util::lock,
 };
 
@@ -32,12 +33,12 @@ pub(super) struct Workers {
 
 impl Workers {
     /// Starts all threads now, so that a running server never depends on a new thread.
-    pub(super) fn start(machine_threads: usize) -> Result<Self> {
+    pub(super) fn start(machine_threads: usize, runner: &Arc<Runner>) -> Result<Self> {
         let (sender, completions) = channel(COMPLETIONS_MAX);
         Ok(Self {
-            log: spawn("raft-log", 1, 2 << 20, &sender)?,
-            files: spawn("raft-files", 1, STACK_BYTES, &sender)?,
-            machine: spawn("raft-machine", machine_threads, STACK_BYTES, &sender)?,
+            log: spawn("raft-log", 1, 2 << 20, &sender, runner)?,
+            files: spawn("raft-files", 1, STACK_BYTES, &sender, runner)?,
+            machine: spawn("raft-machine", machine_threads, STACK_BYTES, &sender, runner)?,
             completions,
         })
     }
@@ -77,12 +78,15 @@ fn spawn(
     count: usize,
     stack_bytes: usize,
     completions: &Sender<thread::Result<Completion>>,
+    runner: &Arc<Runner>,
 ) -> Result<mpsc::Sender<Work>> {
     let (sender, queue) = mpsc::channel::<Work>();
     let queue = Arc::new(Mutex::new(queue));
     for _ in 0..count {
         let (queue, completions) = (Arc::clone(&queue), completions.clone());
+        let runner = Arc::clone(runner);
         let run = move || {
+            runner.adopt_worker();
             for work in std::iter::from_fn(|| lock(&queue).recv().ok()) {
                 let result = catch_unwind(AssertUnwindSafe(|| work.run()));
                 if completions.blocking_send(result).is_err() {

@@ -4,8 +4,12 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
 
 mod clients;
+mod limits;
 mod links;
+mod load;
 mod relay;
+mod settings;
+mod texts;
 
 use std::{
     io::{Read, Write},

@@ -4,6 +4,7 @@
 
 #[cfg(feature = "tls")]
 mod access;
+mod blocking;
 mod config;
 #[cfg(unix)]
 mod jobs;

@@ -75,6 +75,8 @@ struct End {
     host: HostId,
     id: ConnectionId,
     phase: Phase,
+    /// Whether the engine has stopped reading.
+    is_paused: bool,
     /// The data that this end has sent.
     pipe: Pipe,
 }
@@ -181,7 +183,7 @@ impl Net {
         self.bytes_sent
     }
 
-    /// Carries out a dial, a send or a close, and returns any other action.
+    /// Carries out a dial, a send, a pause or a close, and returns any other action.
     pub(crate) fn act(&mut self, now: u64, host: HostId, action: Action) -> Option<Action> {
         self.now = now;
         match action {
@@ -191,6 +193,10 @@ impl Net {
                 self.bytes_sent += bytes.len() as u64;
                 self.end(side)?.pipe.unsent.push_back(bytes);
                 self.transmit(side, false);
+            }
+            Action::Pause { connection, is_paused } => {
+                let side = *self.sides.get(&(host, connection))?;
+                self.set_paused(side, is_paused);
             }
             Action::Close { connection, flush } => {
                 let side = *self.sides.get(&(host, connection))?;
@@ -258,7 +264,13 @@ impl Net {
         let owner = self.hosts.iter().find(|(_, host)| host.address.as_ref() == Some(&address));
         let Some((&to, _)) = owner else { return };
         let number = self.connections.next_number();
-        let end = |host, id| End { host, id, phase: Phase::Opening, pipe: Pipe::default() };
+        let end = |host, id| End {
+            host,
+            id,
+            phase: Phase::Opening,
+            is_paused: false,
+            pipe: Pipe::default(),
+        };
         let ends = [end(from, id), end(to, ConnectionId::Accepted(number))];
         self.connections.push(Connection { ends, is_silent: false });
         self.sides.insert((from, id), (number, DIALER));
@@ -300,8 +312,18 @@ impl Net {
         }
     }
 
+    /// Holds back the packets for `side`, or releases them.
+    fn set_paused(&mut self, side: Side, is_paused: bool) {
+        let Some(end) = self.end(side).filter(|end| end.is_paused != is_paused) else { return };
+        end.is_paused = is_paused;
+        if !is_paused {
+            self.schedule((side.0, 1 - side.1), self.now);
+        }
+    }
+
     /// Closes one end, which sends `last` after the data that is in flight.
     fn close(&mut self, side: Side, last: Option<Packet>) {
+        self.set_paused(side, false);
         let Some(connection) = self.connections.get_mut(side.0) else { return };
         let end = &mut connection.ends[side.1];
         if std::mem::replace(&mut end.phase, Phase::Closed) != Phase::Closed {
@@ -322,9 +344,10 @@ impl Net {
         let is_held = self.blocked.contains(&(from, to))
             || self.hosts.get(&to).is_some_and(|host| host.is_paused || host.is_unplugged);
         let connection = self.connections.get_mut(side.0)?;
+        let is_unread = connection.ends[1 - side.1].is_paused;
         let pipe = &mut connection.ends[side.1].pipe;
         pipe.is_scheduled = false;
-        if is_held || connection.is_silent {
+        if is_held || is_unread || connection.is_silent {
             return None;
         }
         if let Some(packet) = pipe.pop(self.now) {

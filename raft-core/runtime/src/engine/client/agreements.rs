@@ -82,7 +82,7 @@ impl Agreements {
             Err(Never::Unwritable) if agreement.id == 0 => frame = typed::interface_request(tag),
             encoded => encoded?,
         }
-        check_size(request, &frame, context.network.frame_bytes_max())?;
+        check_size(request, &frame, context.links.frame_bytes_max(to))?;
         context.send_frame(to, Sender::Call(tag), frame);
         Ok(())
     }

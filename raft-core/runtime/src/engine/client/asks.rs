@@ -85,6 +85,7 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Asks<M, T> {
         if self.is_idle() {
             return;
         }
+        context.links.postpone_retries(self.client.peers_mut());
         loop {
             self.admit(context);
             match self.client.poll(context.now) {

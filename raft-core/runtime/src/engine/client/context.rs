@@ -43,7 +43,7 @@ impl Context<'_> {
         tag: Tag,
         request: client::Request<C, Q>,
     ) -> Result<(), Never> {
-        let bytes_max = self.network.frame_bytes_max();
+        let bytes_max = self.links.frame_bytes_max(to);
         let frame = Frame::<C, Q, (), ()>::Ask(tag, Box::new(request)).encode(bytes_max);
         let frame = frame.map_err(|error| match error {
             client::protocol::Garbage::TooLong(_) => Never::TooLarge { max: bytes_max as u64 },

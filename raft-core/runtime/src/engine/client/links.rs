@@ -23,7 +23,7 @@ use crate::{
         ConnectionId, Identity, Settings,
         network::{
             Closed, Failure, FailureKind, Network, Owner, Watchdog,
-            frame::{Control, Extension, Greeting},
+            frame::{Control, Extension, Greeting, HEADER_BYTES, LinkLimits},
             routed::Route,
         },
     },
@@ -85,6 +85,8 @@ struct Link {
     attempt: usize,
     dial_not_before: Instant,
     failure: Option<String>,
+    /// The size limit of the server's requests at its latest handshake.
+    frame_bytes_max: Option<usize>,
     /// The latest other server whose address book had this one.
     listed_by: Option<NodeId>,
     /// Whether the server has left the address book. It is forgotten once its connection has ended.
@@ -92,6 +94,13 @@ struct Link {
 }
 
 impl Link {
+    const fn connection(&self) -> Option<ConnectionId> {
+        match self.state {
+            State::Open { connection, .. } => Some(connection),
+            State::Closed | State::Dialing(..) => None,
+        }
+    }
+
     const fn is_obsolete(&self) -> bool {
         self.is_unlisted && matches!(self.state, State::Closed)
     }
@@ -119,14 +128,22 @@ pub(super) struct Links {
     pause_until: Option<Instant>,
     last_failure: Option<String>,
     timeout_ns: u64,
+    /// This process's own limit, which applies to the servers that state none.
+    frame_bytes_max: usize,
+    /// The servers whose connections are busy but advancing, and until when that is assumed.
+    busy: BTreeMap<NodeId, Instant>,
     events: VecDeque<LinkEvent>,
 }
 
 impl Links {
     pub(super) fn new(settings: &Settings, local: Option<NodeId>) -> Self {
         let hello = Hello { cluster: settings.cluster.clone(), ..Hello::default() };
+        let timeout_ns = nanos(settings.link_timeout);
+        let limits = LinkLimits { frame_bytes_max: settings.frame_bytes_max, timeout_ns };
+        let extension =
+            Extension { limits: Some(limits), handle_of: local, ..Extension::default() };
         Self {
-            greeting: Greeting { hello, extension: Some(Extension::default()) },
+            greeting: Greeting { hello, extension: Some(extension) },
             local,
             local_requests: Vec::new(),
             links: BTreeMap::new(),
@@ -139,7 +156,9 @@ impl Links {
             searches: 0,
             pause_until: None,
             last_failure: None,
-            timeout_ns: nanos(settings.link_timeout),
+            timeout_ns,
+            frame_bytes_max: settings.frame_bytes_max as usize,
+            busy: BTreeMap::new(),
             events: VecDeque::new(),
         }
     }
@@ -154,10 +173,7 @@ impl Links {
 
     /// Returns the open connection with `node`, if there is one.
     pub(super) fn connection(&self, node: NodeId) -> Option<ConnectionId> {
-        match self.links.get(&node)?.state {
-            State::Open { connection, .. } => Some(connection),
-            _ => None,
-        }
+        self.links.get(&node)?.connection()
     }
 
     pub(super) fn servers(&self) -> Vec<NodeId> {
@@ -187,6 +203,40 @@ impl Links {
             peers.success(*open);
         }
         peers
+    }
+
+    /// Returns the size limit of a request to `node`. Before the first handshake with `node`, this
+    /// is the highest limit that it is likely to have.
+    pub(super) fn frame_bytes_max(&self, node: NodeId) -> usize {
+        if self.local == Some(node) {
+            return self.frame_bytes_max;
+        }
+        let stated = self.links.get(&node).filter(|link| link.connection().is_some());
+        stated.and_then(|link| link.frame_bytes_max).unwrap_or_else(|| {
+            let known = self.links.values().filter_map(|link| link.frame_bytes_max);
+            known.fold(self.frame_bytes_max, usize::max)
+        })
+    }
+
+    /// Returns whether new writes should wait for the connection to `leader`, or for any connection
+    /// if the leader is unknown.
+    pub(super) fn is_congested(&self, network: &Network, leader: Option<NodeId>) -> bool {
+        let links = self.links.iter().filter(|(node, _)| leader.is_none_or(|it| it == **node));
+        links.filter_map(|(_, link)| link.connection()).any(|it| network.is_congested(it))
+    }
+
+    /// Records that the requests or responses on `connection` advance through a queue.
+    pub(super) fn on_busy(&mut self, now: Instant, connection: ConnectionId) {
+        if let Some(node) = self.node(connection) {
+            self.busy.insert(node, now.plus(self.answer_ns()));
+        }
+    }
+
+    /// Keeps the client that uses `peers` from retrying the requests on busy connections.
+    pub(super) fn postpone_retries(&self, peers: &mut Peers) {
+        for (node, until) in &self.busy {
+            peers.busy(*node, *until);
+        }
     }
 
     /// Returns a view that consists of `node` alone.
@@ -303,6 +353,7 @@ impl Links {
 
     /// Dials the next address if a search is due.
     pub(super) fn run_search(&mut self, now: Instant, network: &mut Network) {
+        self.busy.retain(|_, until| now < *until);
         self.pause_until.take_if(|until| *until <= now);
         if self.pause_until.is_some() || !mem::take(&mut self.is_searching) {
             return;
@@ -375,7 +426,11 @@ impl Links {
             (link.route, link.attempt) = (Some(route), 0);
         }
         link.failure = None;
-        network.watch(connection, Watchdog { expects_replies: true, ..Watchdog::default() });
+        let stated = theirs.limits().map(|limits| limits.frame_bytes_max as usize);
+        let frame_bytes_max = stated.unwrap_or(self.frame_bytes_max);
+        link.frame_bytes_max = Some(frame_bytes_max);
+        let acknowledges = stated.is_some();
+        network.watch(connection, Watchdog { expects_replies: true, acknowledges, pings: false });
         self.connections.insert(connection, Ok(node));
         if let State::Dialing(other, waiting) =
             mem::replace(&mut link.state, State::Open { connection, is_extended })
@@ -384,9 +439,14 @@ impl Links {
                 self.connections.remove(&other);
                 network.close(other, Failure::new(FailureKind::Ended, "another dial was faster"));
             }
-            waiting
-                .into_iter()
-                .for_each(|(sender, frame)| self.send(now, network, node, sender, frame));
+            for (sender, frame) in waiting {
+                // The next attempt of an oversized request fails with this server's limit.
+                if Route::split(&frame).1.len() > HEADER_BYTES + frame_bytes_max {
+                    self.events.push_back(LinkEvent::NotSent(sender));
+                } else {
+                    self.send(now, network, node, sender, frame);
+                }
+            }
         }
         Ok(())
     }

@@ -202,11 +202,22 @@ impl Client {
             Incoming::Handshake(greeting) => {
                 self.links.on_handshake(now, network, connection, &greeting)
             }
+            Incoming::Control(Control::Busy) => return self.on_busy(now, connection),
             incoming => self.on_response(now, self.links.node(connection), incoming),
         };
         if let Err(failure) = result {
             network.close(connection, failure);
         }
+    }
+
+    /// Records that the requests or responses on `connection` advance through a queue.
+    pub(super) fn on_busy(&mut self, now: Instant, connection: ConnectionId) {
+        self.links.on_busy(now, connection);
+    }
+
+    /// Lets the writes continue that were held back because a connection had too much to send.
+    pub(super) fn on_decongested(&mut self) {
+        self.named.touch_busy(|_| {});
     }
 
     fn on_response(

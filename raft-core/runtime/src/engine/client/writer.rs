@@ -35,6 +35,8 @@ use crate::{
 const IMPLICIT_MAX: usize = 128;
 /// The number of writes in flight that a session is assumed to allow before it is open.
 const USUAL_WINDOW: usize = 64;
+/// The number of writes that are sent before the connection is checked for congestion again.
+const BATCH_WRITES: usize = 16;
 
 pub(super) struct Writer<M: Replicated> {
     sessions: Sessions<M>,
@@ -234,20 +236,25 @@ impl<M: Replicated> Writer<M> {
                 has_changed = true;
             }
         }
+        let mut allowance = allowance(context);
+        let is_congested = allowance == 0;
         for &at in &self.implicit {
             let Some(session) = self.sessions.get(at) else { continue };
             if !session.is_reliable(now) {
                 opening += 1;
                 continue;
             }
-            let has_room = session.writes < session.window && !self.backlog.is_empty();
+            let has_room =
+                session.writes < session.window && !self.backlog.is_empty() && !is_congested;
             if (has_room || self.watches.has_due(now))
                 && let Some(session) = self.sessions.touch(at)
             {
                 while session.writes < session.window
+                    && allowance > 0
                     && let Some((deadline, write)) = self.backlog.pop()
                 {
                     submit(session, &mut self.replies, deadline, write);
+                    allowance -= 1;
                 }
                 let deadline = now.plus(nanos(context.call_timeout));
                 self.watches.start(now, |key, query| {
@@ -256,10 +263,13 @@ impl<M: Replicated> Writer<M> {
                     (at, number)
                 });
                 has_changed = true;
+                if allowance == 0 {
+                    return true;
+                }
             }
         }
-        let needed =
-            self.backlog.len().div_ceil(USUAL_WINDOW).max(self.watches.has_due(now).into());
+        let writes = if is_congested { 0 } else { self.backlog.len() };
+        let needed = writes.div_ceil(USUAL_WINDOW).max(self.watches.has_due(now).into());
         for _ in opening..needed {
             if self.implicit.len() < IMPLICIT_MAX && self.reopen_at.is_none() {
                 let at = self.new_session(
@@ -297,6 +307,9 @@ impl<M: Replicated> Writer<M> {
         send: &mut impl FnMut(&mut Context<'_>, NodeId, Tag, RequestOf<M>) -> Result<(), Never>,
     ) {
         let now = context.now;
+        if let Some(session) = self.sessions.get_mut(at) {
+            context.links.postpone_retries(session.client.peers_mut());
+        }
         while let Some(action) =
             self.sessions.get_mut(at).and_then(|session| session.client.poll(now))
         {
@@ -378,6 +391,18 @@ impl<M: Replicated> Writer<M> {
         };
         opened.take().into_iter().for_each(|opened| complete(opened, Err(error.clone())));
         ended.end(error);
+    }
+}
+
+/// Returns the number of writes that may leave the backlog now. A write that stays there has not
+/// been encoded, and has a definite result if it times out.
+fn allowance(context: &Context<'_>) -> usize {
+    if context.leader.is_some() && context.leader == context.links.local() {
+        usize::MAX
+    } else if context.links.is_congested(context.network, context.leader) {
+        0
+    } else {
+        BATCH_WRITES
     }
 }
 

@@ -85,6 +85,9 @@ pub(super) trait Group: Send {
     /// Returns the application version of the state machine's code.
     fn version(&self) -> u32;
 
+    /// Returns the application version of the group, as far as this replica has applied the log.
+    fn cluster_version(&mut self) -> u32;
+
     fn schema(&self) -> &Schema;
 
     fn figures(&self) -> Vec<Figure>;

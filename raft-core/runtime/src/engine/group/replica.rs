@@ -431,6 +431,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         F::VERSION
     }
 
+    fn cluster_version(&mut self) -> u32 {
+        self.server.replica_mut().version()
+    }
+
     fn schema(&self) -> &Schema {
         &self.schema
     }

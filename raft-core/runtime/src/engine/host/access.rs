@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use raft_core::{
     Instant,
     client::{
-        Answer, Never, Tag,
+        Answer, Never,
         protocol::{Frame, Operate, Operated},
     },
 };
@@ -14,40 +14,23 @@ use crate::engine::{
     Command, CommandReply, ConnectionId, Level,
     network::{
         Failure, Network,
-        frame::{self, Control, UntypedFrame, kind},
+        frame::{self, Control, UntypedFrame, kind, request_head, variant},
         routed::{ROUTE_BYTES, Route},
     },
 };
 
-/// The variant numbers of `Request` and `Write` in `docs/WIRE.md`.
-mod variant {
-    pub(super) const WRITE: u32 = 0;
-    pub(super) const CHANGE: u32 = 4;
-    /// `Read`, `Watch`, `Unwatch`, `CheckWatches` and `Members`.
-    pub(super) const READS: [u32; 5] = [1, 2, 3, 5, 6];
-    /// The last of the writes `Run`, `InSession`, `Open`, `KeepAlive` and `Close`.
-    pub(super) const CLOSE: u32 = 4;
-}
-
-/// Returns the variant number of the request in an `Ask` frame, and the bytes after it.
-fn request_head(frame: &[u8]) -> Option<(u32, &[u8])> {
-    let (Some(kind::ASK), body) = frame::split(frame) else { return None };
-    let ((_, variant), rest): ((Tag, u32), _) = postcard::take_from_bytes(body).ok()?;
-    Some((variant, rest))
-}
-
 /// Returns whether `frame` asks for a change of membership or settings.
 pub(super) fn is_change(frame: &[u8]) -> bool {
-    matches!(request_head(frame), Some((variant::CHANGE, _)))
+    matches!(request_head(frame), Some((_, variant::CHANGE, _)))
 }
 
 /// Lists the requests that are allowed, so that any new kind is administrative by default.
 fn is_for_all(frame: &[u8]) -> bool {
     match (frame::split(frame), request_head(frame)) {
-        (_, Some((variant::WRITE, write))) => {
+        (_, Some((_, variant::WRITE, write))) => {
             postcard::from_bytes(write).is_ok_and(|write: u32| write <= variant::CLOSE)
         }
-        (_, Some((request, _))) => variant::READS.contains(&request),
+        (_, Some((_, request, _))) => variant::READS.contains(&request),
         ((Some(kind::OPERATE), body), _) => {
             let operation = postcard::from_bytes::<(u64, Operate)>(body);
             matches!(operation, Ok((_, Operate::Status | Operate::Disk(_))))
@@ -111,7 +94,7 @@ impl Host {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::client::{CallId, Request};
+    use raft_core::client::{CallId, Request, Tag};
 
     use super::*;
 

@@ -9,12 +9,12 @@ use raft_core::{
     },
 };
 
-use super::Host;
+use super::{Host, handles};
 use crate::engine::{
     Access, Command, CommandReply, ConnectionId, Identity, Level,
     group::Caller,
     network::{
-        Closed, Failure, FailureKind, Incoming, Network, Watchdog,
+        Closed, Failure, FailureKind, Incoming, Network,
         frame::{self, Control, Greeting, PREFACE, kind},
     },
 };
@@ -33,7 +33,7 @@ impl Host {
         connection: ConnectionId,
     ) {
         self.handshakes.insert(connection);
-        if self.handshakes.len() + self.clients.len()
+        if self.handshakes.len() + self.counted_clients()
             > self.clients_max.saturating_add(SPARE_HANDSHAKES)
             && let Some(oldest) = self.handshakes.pop_first()
         {
@@ -163,10 +163,12 @@ impl Host {
         theirs: Greeting,
     ) -> Result<(), Failure> {
         self.handshakes.remove(&connection);
+        let identity = network.identity(connection).filter(|_| theirs.hello.node.is_none());
+        let handle_of = identity.and_then(|identity| handles::server_of(&theirs, identity));
         if dialed.is_some() {
             self.check_connection(network, connection)?;
         } else {
-            let excess = self.limit_reached(theirs.hello.node);
+            let excess = self.limit_reached(theirs.hello.node).filter(|_| handle_of.is_none());
             let excess = excess.map(|why| Failure::new(FailureKind::Excess, why));
             if let Some(failure) = self.check_connection(network, connection).err().or(excess) {
                 if theirs.extension.is_some() {
@@ -181,9 +183,12 @@ impl Host {
         self.check_not_replaced(&theirs, dialed.and(network.identity(connection)))?;
         let Some(node) = dialed.or(theirs.hello.node) else {
             self.greeting.check_same_cluster(&theirs)?;
-            let acknowledges = theirs.extension.is_some();
-            network.watch(connection, Watchdog { acknowledges, ..Watchdog::default() });
-            self.clients.insert(connection, acknowledges);
+            if let Some(server) = handle_of {
+                self.reserve_place(network, connection, server);
+            }
+            let is_extended = theirs.extension.is_some();
+            network.serve(connection, is_extended);
+            self.clients.insert(connection, is_extended);
             return Ok(());
         };
         self.check_peer(&theirs, node)?;
@@ -196,6 +201,7 @@ impl Host {
         }
         self.choose_between_disks(network, node, &theirs)?;
         self.learn_from(node, &theirs);
+        self.compare_frame_limits(network, node, &theirs);
         self.peers.on_open(now, network, connection, (node, theirs));
         self.on_link_changed(node);
         self.remind(now, network, (node, connection));
@@ -207,12 +213,45 @@ impl Host {
         Ok(())
     }
 
+    /// Returns the number of client connections that count against the limit.
+    fn counted_clients(&self) -> usize {
+        self.clients.len().saturating_sub(self.handles.len())
+    }
+
+    /// Exempts the handle of `server` from the limit on clients. If the reserved places are taken, an
+    /// older connection becomes an ordinary client, or is closed if there is no room for that.
+    fn reserve_place(&mut self, network: &mut Network, connection: ConnectionId, server: NodeId) {
+        if let Some(rival) = self.handles.rival(server, self.node().configuration_in_force_ref()) {
+            if let Some(why) = self.limit_reached(None) {
+                network.close(rival, Failure::new(FailureKind::Excess, why));
+            }
+            self.handles.remove(rival);
+        }
+        self.handles.insert(connection, server);
+    }
+
+    /// Warns if the size limit of a command depends on whether this server or `node` leads.
+    fn compare_frame_limits(&mut self, network: &Network, node: NodeId, theirs: &Greeting) {
+        let own = network.limits().frame_bytes_max;
+        let other = theirs.limits().map_or(own, |limits| limits.frame_bytes_max);
+        let is_first_connection = self.peers.greeting(node).is_none();
+
+        if other != own && is_first_connection {
+            let line = format!(
+                "frame_bytes_max is {own} on this server and {other} on {node}, so the size limit \
+                 of a request depends on the server that receives it; give all servers the same \
+                 value"
+            );
+            self.log(Level::Warn, line);
+        }
+    }
+
     /// Returns the reason why there is no room for another client, or for the node `node`.
     fn limit_reached(&self, node: Option<NodeId>) -> Option<String> {
         let me = self.node().id();
         let is_member = |node| self.node().configuration_in_force_ref().is_member(node);
         match node {
-            None if self.clients.len() >= self.clients_max => Some(format!(
+            None if self.counted_clients() >= self.clients_max => Some(format!(
                 "{me} has reached its limit of {} client connections; retry later, or raise the \
                  limit and the number of files that the server may open",
                 self.clients_max
@@ -339,6 +378,7 @@ impl Host {
         let Closed { connection, address, failure, .. } = closed;
         self.handshakes.remove(connection);
         self.clients.remove(connection);
+        self.handles.remove(*connection);
         let peer = self.peers.node(*connection);
         if let Some(node) = self.peers.on_closed(now, network.timeout_ns(), *connection) {
             self.note_acknowledged();

@@ -16,7 +16,7 @@ use crate::{
         Level,
         network::{
             Network,
-            frame::{Control, Extension, Greeting, Removal, Seat},
+            frame::{ConfiguredTimeouts, Control, Extension, Greeting, LinkLimits, Removal, Seat},
         },
     },
     store::{MachineType, RecordedTypes},
@@ -46,6 +46,8 @@ pub(super) struct HostRecord {
     /// is damaged again.
     pub(super) seats: BTreeMap<NodeId, Seat>,
     pub(super) types: Bytes,
+    /// The timeouts with which this server was last configured.
+    pub(super) timeouts: Option<ConfiguredTimeouts>,
 }
 
 impl HostRecord {
@@ -55,7 +57,7 @@ impl HostRecord {
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         // The zeros stand for the fields that were appended after the record was written.
-        postcard::from_bytes(&[bytes, &[0; 16]].concat()).ok()
+        postcard::from_bytes(&[bytes, &[0; 32]].concat()).ok()
     }
 
     pub(super) fn recorded_types(&self) -> RecordedTypes {
@@ -91,6 +93,7 @@ impl Host {
         self.advance_repairs(now, network);
         self.learn_of_recoveries();
         self.exchange_removals(now, network);
+        self.compare_configuration(now);
         let (me, configuration) =
             (self.node().id(), self.node().configuration_in_force_ref().clone());
         let members: BTreeSet<NodeId> = configuration.members().into_iter().collect();
@@ -123,7 +126,8 @@ impl Host {
         }
         self.replicate_addresses(now);
         let listed: Vec<_> = members.into_iter().chain(self.peers.visitors()).chain([me]).collect();
-        self.publish_greeting(now, network, self.new_greeting(self.book_of(listed)));
+        let greeting = self.new_greeting(self.book_of(listed), network.limits());
+        self.publish_greeting(now, network, greeting);
         self.warn_if_replaced();
         Ok(())
     }
@@ -136,7 +140,7 @@ impl Host {
         nodes.into_iter().filter_map(|node| Some((node, address(node)?.clone()))).collect()
     }
 
-    fn new_greeting(&self, book: Book) -> Greeting {
+    fn new_greeting(&self, book: Book, limits: LinkLimits) -> Greeting {
         let node = self.node();
         let configuration = node.configuration_in_force_ref();
         let members = configuration.members().into_iter();
@@ -158,6 +162,9 @@ impl Host {
             damage: self.damage(),
             replaced: self.record.replaced.clone(),
             schema: self.encoded_schema.clone(),
+            limits: Some(limits),
+            handle_of: None,
+            timeouts: self.configured.current(self.record.timeouts),
         };
         Greeting { hello, extension: Some(extension) }
     }

@@ -9,13 +9,13 @@ use raft_core::{
 };
 
 use super::peers::{Lane, Peers};
-use crate::engine::network::{
-    Network,
-    frame::{kind, write_frame},
+use crate::engine::{
+    Settings,
+    network::{
+        Network,
+        frame::{kind, write_frame},
+    },
 };
-
-/// The maximum framing overhead of a message, in bytes.
-const HEADER_BYTES: u32 = 1 << 10;
 
 pub(super) struct Messages {
     codec: wire::Peers,
@@ -26,8 +26,10 @@ pub(super) struct Messages {
 }
 
 impl Messages {
-    pub(super) fn new(level: u8, frame_bytes_max: u32) -> Self {
-        let body_bytes_max = frame_bytes_max.saturating_sub(HEADER_BYTES);
+    pub(super) fn new(level: u8) -> Self {
+        // An entry must be sent even if it was accepted under a higher limit than this server's. A
+        // receiver of an older release then logs that the frame exceeds its limit.
+        let body_bytes_max = Settings::FRAME_BYTES_MAX;
         let limits = wire::Limits { body_bytes_max, ..wire::Limits::default() };
         Self {
             codec: wire::Peers::new(level).with_limits(limits),

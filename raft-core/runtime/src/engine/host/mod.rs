@@ -5,9 +5,11 @@ mod addresses;
 mod bootstrap;
 mod commands;
 mod comparison;
+mod configured;
 mod connections;
 mod disk;
 mod groups;
+mod handles;
 mod leadership;
 mod membership;
 mod messages;
@@ -40,7 +42,9 @@ use self::{
     addresses::Addresses,
     bootstrap::PendingBootstrap,
     comparison::Courier,
+    configured::Configured,
     disk::{Disk, DiskDone, DiskResult},
+    handles::Handles,
     leadership::LeadershipEvents,
     membership::HostRecord,
     messages::Messages,
@@ -98,6 +102,7 @@ pub(super) struct Host {
     record: HostRecord,
     saved_record: HostRecord,
     bootstrap: Option<PendingBootstrap>,
+    configured: Configured,
     has_warned_of_disk: bool,
     repair: Repair,
     damaged: DamagedPeers,
@@ -115,6 +120,8 @@ pub(super) struct Host {
     handshakes: BTreeSet<ConnectionId>,
     /// The connections of clients, and whether each knows the runtime's frames.
     clients: BTreeMap<ConnectionId, bool>,
+    /// The clients that do not count against `clients_max`.
+    handles: Handles,
     clients_max: usize,
     /// The encoded responses to this process's administrative requests.
     local_responses: Vec<Vec<u8>>,
@@ -181,7 +188,7 @@ impl Host {
 
     fn next_refresh(&self) -> Option<Instant> {
         let report_at = self.bootstrap.as_ref().map(|bootstrap| bootstrap.report_at);
-        earliest([self.refresh_at, report_at, self.damaged.check_at])
+        earliest([self.refresh_at, report_at, self.damaged.check_at, self.configured.retry_at])
     }
 
     /// Handles the timers, and everything that follows from the events since the last turn.
@@ -217,6 +224,7 @@ impl Host {
             while let Some(output) = self.group.poll(now)? {
                 self.on_output(now, network, output);
             }
+            self.is_stale |= self.configured.is_outdated(self.group.node());
             if !mem::take(&mut self.is_stale) {
                 break;
             }
@@ -225,6 +233,7 @@ impl Host {
         if mem::replace(&mut self.noted_commit, self.group.node().commit()) != self.noted_commit {
             self.note_acknowledged();
         }
+        self.compare_version();
         self.latencies.update(now, self.group.node());
         self.counters.note_leader(self.group.node());
         self.close_revoked(now, network);

@@ -8,8 +8,8 @@ use raft_core::{
 use rand::Rng;
 
 use super::{
-    Addresses, Disk, Host, HostRecord, Messages, PendingBootstrap, Phase, Removals, Repair,
-    repair::blank_disk,
+    Addresses, Configured, Disk, Host, HostRecord, Messages, PendingBootstrap, Phase, Removals,
+    Repair, repair::blank_disk,
 };
 use crate::{
     Error, Replicated, Result,
@@ -116,6 +116,7 @@ impl Host {
             group.report_to(Instant(0), observer.as_mut());
         }
         let hello = Hello { cluster: settings.cluster.clone(), ..Hello::default() };
+        let configured = Configured::new(&own);
         let mut host = Self {
             group: Box::new(group),
             named: None,
@@ -134,6 +135,7 @@ impl Host {
             record,
             saved_record,
             bootstrap,
+            configured,
             has_warned_of_disk: false,
             repair,
             damaged: Default::default(),
@@ -142,9 +144,10 @@ impl Host {
             noted_commit: Default::default(),
             corrupt_snapshot: None,
             peers: Default::default(),
-            messages: Messages::new(own.options.level, settings.frame_bytes_max),
+            messages: Messages::new(own.options.level),
             handshakes: Default::default(),
             clients: Default::default(),
+            handles: Default::default(),
             clients_max: own.clients_max,
             local_responses: Vec::new(),
             disk: Disk::new(storage, id),

@@ -6,22 +6,31 @@ use bytes::{Buf, Bytes, BytesMut};
 use raft_core::Instant;
 
 use super::{
-    frame::{self, Control, Greeting, HEADER_BYTES, PREFACE, kind},
+    admission::Admission,
+    frame::{self, Control, Greeting, HEADER_BYTES, LinkLimits, PREFACE, kind},
+    memory::Usage,
     routed::ROUTE_BYTES,
 };
 use crate::{
-    engine::{Access, Identity},
+    engine::{Access, Identity, Settings},
     util::earliest,
 };
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// The time for an accepted connection's handshake, and the longest pause inside a frame.
+/// The time for an accepted connection's handshake, and the longest pause inside a frame or in
+/// reading, unless the link timeout is longer.
 const STALL_NS: u64 = 10 * SECOND_NS;
 /// The time after which an unused connection is closed.
 const IDLE_NS: u64 = 600 * SECOND_NS;
 const IDLE: &str = "the connection was idle";
 /// The size limit of a handshake or an HTTP request, whose sender is not known yet.
 const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
+/// The size from which an incomplete frame shows that a transfer is in progress.
+const TRANSFER_BYTES: usize = 4 << 10;
+/// The interval at which waiting requests are considered again if nothing else happens.
+const RECHECK_NS: u64 = SECOND_NS;
+/// The link timeout that is assumed for a release that does not state it.
+const USUAL_TIMEOUT_NS: u64 = 3 * SECOND_NS;
 
 /// The part of the engine that uses a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +142,19 @@ pub(super) struct Connection {
     pub(super) unsent_bytes: usize,
     /// The time under which the connection is listed in the network's timers.
     pub(super) timer: Instant,
+    /// The requests of a client of this server. Other connections have no such limit.
+    pub(super) admission: Option<Box<Admission>>,
+    /// The memory that the network has counted for this connection.
+    pub(super) counted: Usage,
+    /// The limits that the other side has stated.
+    theirs: Option<LinkLimits>,
+    /// Whether the other side is a server.
+    is_with_server: bool,
+    /// While the transport does not read: when that began, or when something was last sent.
+    paused_since: Option<Instant>,
+    /// When a queue or a transfer first advanced that the client has not been notified of.
+    busy_since: Option<Instant>,
+    recheck_at: Option<Instant>,
     is_accepted: bool,
     phase: Phase,
     input: BytesMut,
@@ -158,6 +180,13 @@ impl Connection {
             output: Vec::new(),
             unsent_bytes: 0,
             timer: Instant(u64::MAX),
+            admission: None,
+            counted: Usage::default(),
+            theirs: None,
+            is_with_server: false,
+            paused_since: None,
+            busy_since: None,
+            recheck_at: None,
             is_accepted,
             phase: Phase::Preface,
             input: BytesMut::new(),
@@ -170,8 +199,39 @@ impl Connection {
         }
     }
 
-    pub(super) fn input_bytes(&self) -> usize {
-        self.input.len()
+    /// Returns the memory that a client of this server uses, or `None` for any other connection.
+    pub(super) fn usage(&self) -> Option<Usage> {
+        let admission = self.admission.as_ref()?;
+        Some(Usage {
+            partial: self.input.len(),
+            waiting: admission.waiting_bytes(),
+            reserved: admission.reserved_bytes(),
+            unsent: self.queued_bytes(),
+        })
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        self.admission.as_ref().is_some_and(|admission| admission.has_waiting())
+    }
+
+    /// Records whether the transport should read. Returns whether that is a change.
+    pub(super) const fn set_paused(&mut self, now: Instant, is_paused: bool) -> bool {
+        if self.paused_since.is_some() == is_paused {
+            return false;
+        }
+        self.paused_since = if is_paused { Some(now) } else { None };
+        self.received_at = now; // The pause was not the other side's fault.
+        true
+    }
+
+    /// Records that requests wait, so that a timer considers them again.
+    pub(super) fn on_requests_wait(&mut self, now: Instant) {
+        self.recheck_at.get_or_insert(now.plus(RECHECK_NS));
+    }
+
+    /// Records that the requests of a client advance through a queue or a slow link.
+    pub(super) fn on_busy(&mut self, now: Instant) {
+        self.busy_since.get_or_insert(now);
     }
 
     pub(super) fn queued_bytes(&self) -> usize {
@@ -196,6 +256,7 @@ impl Connection {
     pub(super) fn on_frame_sent(&mut self, now: Instant) {
         (self.sent_at, self.unacknowledged_since) = (now, None);
         self.unanswered_since.get_or_insert(now);
+        self.paused_since = self.paused_since.and(Some(now));
     }
 
     /// Returns the output for the transport.
@@ -228,11 +289,15 @@ impl Connection {
             self.input.advance(PREFACE.len());
             self.phase = Phase::Handshake;
         }
-        let limit = if self.phase == Phase::Open { frame_bytes_max } else { HANDSHAKE_BYTES_MAX };
+        let limit = self.input_limit(frame_bytes_max);
         while let Some(frame) = self.cut(limit)? {
             let incoming = match (frame::split(&frame), self.phase) {
                 ((Some(kind::CONTROL), body), _) => match Control::decode(body) {
-                    Some(Control::Pong) => continue,
+                    Some(Control::Pong) => {
+                        // A full socket reports progress only in large steps.
+                        self.progress_at = self.received_at;
+                        continue;
+                    }
                     Some(Control::Rejected(why)) => {
                         return Err(Failure::new(FailureKind::Excess, why));
                     }
@@ -245,22 +310,46 @@ impl Connection {
                 ((kind, body), _) => {
                     let greeting = Greeting::decode(body).filter(|_| kind == Some(kind::HELLO));
                     let invalid = || Failure::garbage("the other side sent no valid handshake");
+                    let greeting = greeting.ok_or_else(invalid)?;
                     self.phase = Phase::Open;
-                    return Ok(Some(Incoming::Handshake(Box::new(greeting.ok_or_else(invalid)?))));
+                    self.theirs = greeting.limits();
+                    self.is_with_server = greeting.hello.node.is_some();
+                    return Ok(Some(Incoming::Handshake(Box::new(greeting))));
                 }
             };
-            self.unacknowledged_since.get_or_insert(self.received_at);
+            if self.owner == Owner::Host {
+                self.unacknowledged_since.get_or_insert(self.received_at);
+            }
             if incoming.is_some() {
                 return Ok(incoming);
             }
         }
         if self.input.is_empty() {
             self.input = BytesMut::new(); // An idle connection keeps no buffer.
-        } else {
+        } else if self.owner == Owner::Host || self.is_in_transfer() {
             // A large frame on a slow link may take longer than the other side's link timeout.
             self.unacknowledged_since.get_or_insert(self.received_at);
         }
         Ok(None)
+    }
+
+    /// Returns whether a large frame has arrived in part.
+    pub(super) fn is_in_transfer(&self) -> bool {
+        let length = self.input.first_chunk::<HEADER_BYTES>().map(|[_, length @ ..]| *length);
+        self.phase == Phase::Open
+            && length.is_some_and(|length| u32::from_le_bytes(length) as usize >= TRANSFER_BYTES)
+    }
+
+    /// Returns the size limit of the next frame, given this side's own limit.
+    fn input_limit(&self, own: usize) -> usize {
+        if self.phase != Phase::Open {
+            HANDSHAKE_BYTES_MAX
+        } else if self.is_with_server && (self.theirs.is_some() || !self.is_accepted) {
+            // A log may hold entries that a leader with any limit has accepted.
+            Settings::FRAME_BYTES_MAX as usize
+        } else {
+            own
+        }
     }
 
     fn cut(&mut self, bytes_max: usize) -> Result<Option<BytesMut>, Failure> {
@@ -270,7 +359,8 @@ impl Connection {
         let length = u32::from_le_bytes(*length) as usize;
         if length > bytes_max + if *kind == kind::ROUTED { ROUTE_BYTES } else { 0 } {
             return Err(Failure::garbage(format!(
-                "a frame has {length} bytes, but the limit is {bytes_max}"
+                "a frame has {length} bytes, but the limit is {bytes_max}; check that both sides \
+                 have the same frame_bytes_max"
             )));
         }
         let end = HEADER_BYTES + length;
@@ -299,13 +389,19 @@ impl Connection {
             return (self.created_at.plus(limit_ns), "the handshake timed out");
         }
         let unanswered_since = self.unanswered_since.filter(|_| self.watchdog.expects_replies);
+        let stall_ns = STALL_NS.max(timeout_ns);
+        // A server that does not read a busy client shows with pongs that it is alive.
+        let progress_at = match self.watchdog.expects_replies {
+            true => self.progress_at.max(self.received_at),
+            false => self.progress_at,
+        };
         let limits = [
             unanswered_since
                 .map(|since| (since.plus(timeout_ns), "the connection carries no replies")),
-            (!self.input.is_empty())
-                .then(|| (self.received_at.plus(STALL_NS), "a frame stopped halfway")),
+            (!self.input.is_empty() && self.paused_since.is_none())
+                .then(|| (self.received_at.plus(stall_ns), "a frame stopped halfway")),
             (self.unsent_bytes > 0 && !self.watchdog.pings)
-                .then(|| (self.progress_at.plus(STALL_NS), "the other side has stopped reading")),
+                .then(|| (progress_at.plus(stall_ns), "the other side has stopped reading")),
         ];
         let idle = (self.received_at.max(self.sent_at).plus(IDLE_NS), IDLE);
         limits.into_iter().flatten().fold(idle, |a, b| if b.0 < a.0 { b } else { a })
@@ -315,30 +411,57 @@ impl Connection {
         self.watchdog.pings.then(|| self.sent_at.plus(timeout_ns / 3))
     }
 
+    /// Returns when to acknowledge what has happened at `since`, in time for both sides' timeouts.
+    fn acknowledge_at(&self, since: Option<Instant>, timeout_ns: u64) -> Option<Instant> {
+        let theirs_ns = self.theirs.map_or(USUAL_TIMEOUT_NS, |theirs| theirs.timeout_ns);
+        let shorter_ns = timeout_ns.min(theirs_ns).max(super::TIMEOUT_MIN_NS);
+        since.filter(|_| self.watchdog.acknowledges).map(|since| since.plus(shorter_ns / 4))
+    }
+
     fn pong_at(&self, timeout_ns: u64) -> Option<Instant> {
-        let since = self.unacknowledged_since.filter(|_| self.watchdog.acknowledges);
-        since.map(|since| since.plus(timeout_ns / 4))
+        self.acknowledge_at(self.unacknowledged_since.or(self.paused_since), timeout_ns)
+    }
+
+    fn busy_at(&self, timeout_ns: u64) -> Option<Instant> {
+        self.acknowledge_at(self.busy_since, timeout_ns)
     }
 
     pub(super) fn deadline(&self, timeout_ns: u64) -> Instant {
         let (expires_at, _) = self.expiry(timeout_ns);
-        let signal_at = earliest([self.ping_at(timeout_ns), self.pong_at(timeout_ns)]);
+        let signal_at = earliest([
+            self.ping_at(timeout_ns),
+            self.pong_at(timeout_ns),
+            self.busy_at(timeout_ns),
+            self.recheck_at,
+        ]);
         signal_at.map_or(expires_at, |at| at.min(expires_at))
     }
 
-    /// Adds a ping or a pong to the output if one is due, or reports that the connection is dead.
+    /// Adds a control frame to the output if one is due, or reports that the connection is dead.
     pub(super) fn on_timer(&mut self, now: Instant, timeout_ns: u64) -> Result<(), Failure> {
         let (expires_at, reason) = self.expiry(timeout_ns);
         if expires_at <= now {
             let kind = if reason == IDLE { FailureKind::Ended } else { FailureKind::Slow };
             return Err(Failure::new(kind, reason));
         }
+
+        if self.recheck_at.take_if(|at| *at <= now).is_some()
+            && let Some(admission) = &mut self.admission
+        {
+            admission.expire(now);
+        }
+
         if self.ping_at(timeout_ns).is_some_and(|at| at <= now) {
             self.output.extend(Control::Ping.encode());
+            self.on_frame_sent(now);
+        } else if self.busy_at(timeout_ns).is_some_and(|at| at <= now) {
+            self.output.extend(Control::Busy.encode());
+            self.busy_since = None;
             self.on_frame_sent(now);
         } else if self.pong_at(timeout_ns).is_some_and(|at| at <= now) {
             self.output.extend(Control::Pong.encode());
             self.unacknowledged_since = None;
+            self.paused_since = self.paused_since.and(Some(now));
         }
         Ok(())
     }

@@ -25,6 +25,11 @@ pub(in crate::engine) const PREFACE: &[u8; 8] = b"raft-kv1";
 /// One byte for the kind of a frame, and four for the length of its body.
 pub(in crate::engine) const HEADER_BYTES: usize = 5;
 
+/// The zeros that stand for the fields of a greeting that older releases omit.
+const OMITTED_FIELDS: [u8; 32] = [0; 32];
+/// The variant number of [`Control::Greeting`].
+const GREETING: u8 = 2;
+
 /// The kind bytes of the frames that the engine inspects without the state machine's types.
 pub(in crate::engine) mod kind {
     pub(in crate::engine) const HELLO: u8 = 0;
@@ -33,9 +38,22 @@ pub(in crate::engine) mod kind {
     pub(in crate::engine) const ASK: u8 = 4;
     pub(in crate::engine) const ANSWER: u8 = 5;
     pub(in crate::engine) const OPERATE: u8 = 6;
+    pub(in crate::engine) const OPERATED: u8 = 7;
     pub(in crate::engine) const CONTROL: u8 = 8;
     pub(in crate::engine) const ROUTED: u8 = 9;
     pub(in crate::engine) const SIGNAL: u8 = 10;
+}
+
+/// The variant numbers of `Request` and `Write` in `docs/WIRE.md`.
+pub(in crate::engine) mod variant {
+    pub(in crate::engine) const WRITE: u32 = 0;
+    pub(in crate::engine) const CHANGE: u32 = 4;
+    /// `Read`, `Watch`, `Unwatch`, `CheckWatches` and `Members`.
+    pub(in crate::engine) const READS: [u32; 5] = [1, 2, 3, 5, 6];
+    /// The writes `Run` and `InSession`.
+    pub(in crate::engine) const COMMANDS: [u32; 2] = [0, 1];
+    /// The last of the writes `Run`, `InSession`, `Open`, `KeepAlive` and `Close`.
+    pub(in crate::engine) const CLOSE: u32 = 4;
 }
 
 /// A core frame that carries no value of the state machine.
@@ -65,6 +83,36 @@ pub(in crate::engine) struct Extension {
     pub(in crate::engine) replaced: Vec<Replaced>,
     /// The encoded schema of a server's state machine. It is empty from a client or an older server.
     pub(in crate::engine) schema: Bytes,
+    /// `None` if the sender's release does not state its limits.
+    pub(in crate::engine) limits: Option<LinkLimits>,
+    /// The server in the sender's process, if the sender is that server's handle.
+    pub(in crate::engine) handle_of: Option<NodeId>,
+    pub(in crate::engine) timeouts: Option<ConfiguredTimeouts>,
+}
+
+/// The settings of one side of a connection to which the other side adapts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct LinkLimits {
+    pub(in crate::engine) frame_bytes_max: u32,
+    pub(in crate::engine) timeout_ns: u64,
+}
+
+/// The timeouts in a server's configuration, which may differ from those that its cluster uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct ConfiguredTimeouts {
+    /// `None` if the configuration sets no timeouts.
+    pub(in crate::engine) timeouts: Option<Timeouts>,
+    /// The version of the cluster's settings when the server first ran with these timeouts.
+    pub(in crate::engine) since_version: u64,
+}
+
+/// The timeouts among a group's [`raft_core::Settings`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Timeouts {
+    pub(in crate::engine) election_min_ns: u64,
+    pub(in crate::engine) election_max_ns: u64,
+    pub(in crate::engine) heartbeat_ns: u64,
+    pub(in crate::engine) check_quorum_ns: u64,
 }
 
 /// A server's report that its data was found corrupt, until its repair is complete.
@@ -138,6 +186,8 @@ pub(in crate::engine) enum Control {
     /// Responds to the request with this tag, which has named another interface, with the encoded one
     /// of the server. The request has had no effect.
     Interface(Tag, Bytes),
+    /// Notifies a client that its requests are queued and advancing, so that a retry would not help.
+    Busy,
     /// A step in the comparison of a group's replicas.
     Comparison(ComparisonFrame),
 }
@@ -184,6 +234,30 @@ pub(in crate::engine) fn tag(frame: &[u8], kind: u8) -> Option<Tag> {
     postcard::from_bytes(body).ok().filter(|_| found == Some(kind))
 }
 
+/// Returns the tag and the variant number of the request in an `Ask` frame, and the bytes after them.
+pub(in crate::engine) fn request_head(frame: &[u8]) -> Option<(Tag, u32, &[u8])> {
+    let (Some(kind::ASK), body) = split(frame) else { return None };
+    let ((tag, variant), rest) = postcard::take_from_bytes(body).ok()?;
+    Some((tag, variant, rest))
+}
+
+/// Returns the tag of the request to which `frame` responds, and whether `frame` has a reply or an
+/// answer of the state machine.
+pub(in crate::engine) fn response_head(frame: &[u8]) -> Option<(Tag, bool)> {
+    match split(frame) {
+        (Some(kind::ANSWER), body) => {
+            let (tag, answer) = postcard::take_from_bytes(body).ok()?;
+            // `Written` with `Reply` or `Replayed`, and `Read`.
+            Some((tag, matches!(answer, [0, 0 | 1, ..] | [1, ..])))
+        }
+        (Some(kind::CONTROL), body) => match Control::decode(body)? {
+            Control::Interface(tag, _) => Some((tag, false)),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
 pub(in crate::engine) fn decode_untyped(mut frame: BytesMut) -> Option<UntypedFrame> {
     UntypedFrame::cut(&mut frame, usize::MAX).ok().flatten()
 }
@@ -197,6 +271,10 @@ impl Greeting {
     /// Returns the id of the sender's cluster, if the sender knows and states it.
     pub(in crate::engine) fn cluster_id(&self) -> Option<ClusterId> {
         self.extension.as_ref().map(|it| it.cluster).filter(|id| *id != ClusterId(0))
+    }
+
+    pub(in crate::engine) fn limits(&self) -> Option<LinkLimits> {
+        self.extension.as_ref()?.limits
     }
 
     /// Checks that `theirs` comes from the same cluster as this greeting.
@@ -223,8 +301,7 @@ impl Greeting {
     }
 
     pub(in crate::engine) fn decode(body: &[u8]) -> Option<Self> {
-        // The zeros stand for the fields and the extension that older releases omit.
-        postcard::from_bytes(&[body, &[0; 16]].concat()).ok()
+        postcard::from_bytes(&[body, &OMITTED_FIELDS].concat()).ok()
     }
 }
 
@@ -234,6 +311,9 @@ impl Control {
     }
 
     pub(in crate::engine) fn decode(body: &[u8]) -> Option<Self> {
+        if let [GREETING, greeting @ ..] = body {
+            return Some(Self::Greeting(Greeting::decode(greeting)?.into()));
+        }
         postcard::from_bytes(body).ok().or_else(|| {
             // The zero stands for the extension of a status, which older releases omit.
             let padded = postcard::from_bytes(&[body, &[0]].concat()).ok();
@@ -258,6 +338,16 @@ mod tests {
         let frame = greeting.encode();
         assert_eq!(decode_untyped(frame[..].into()), Some(Frame::Hello(hello())));
         assert_eq!(Greeting::decode(split(&frame).1), Some(greeting));
+    }
+
+    #[test]
+    fn an_extension_that_ends_before_the_schema_is_read() {
+        let greeting = Greeting { hello: hello(), extension: Some(Extension::default()) };
+        let update = Control::Greeting(greeting.clone().into()).encode();
+        let body = split(&update).1;
+
+        let decoded = Control::decode(&body[..body.len() - 4]);
+        assert!(matches!(decoded, Some(Control::Greeting(it)) if *it == greeting));
     }
 
     #[test]

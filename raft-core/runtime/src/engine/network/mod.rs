@@ -1,9 +1,11 @@
 //! All connections of an engine: their framing, their timers and the memory that they may use.
 
+mod admission;
 pub(super) mod command;
 pub(super) mod comparison;
 mod connection;
 pub(super) mod frame;
+mod memory;
 pub(super) mod routed;
 pub(super) mod typed;
 
@@ -12,25 +14,26 @@ use std::{
     mem,
 };
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use raft_core::{Instant, NodeId};
 
 pub(super) use self::connection::{Failure, FailureKind, Incoming, Owner, Watchdog};
 use self::{
+    admission::{Admission, Room},
     connection::Connection,
-    frame::{Greeting, PREFACE},
+    frame::{Greeting, LinkLimits, PREFACE},
+    memory::{Memory, Turns},
 };
 use super::{Access, Action, ConnectionId, Identity, Settings};
 use crate::util::nanos;
 
 /// The maximum number of frames of the largest size that may wait on one connection.
 const QUEUE_FRAMES_MAX: usize = 16;
-/// The maximum number of bytes that may wait to be sent on all connections together. Beyond it,
-/// clients get only small responses.
-const OUTPUT_BYTES_MAX: usize = 64 << 20;
-/// The maximum number of bytes in incomplete frames of all connections together. Beyond it, clients
-/// may send only small requests.
-const INPUT_BYTES_MAX: usize = 128 << 20;
+/// The unsent bytes above which a client holds new writes back.
+const CONGESTED_BYTES: usize = 4 << 20;
+/// The unsent bytes that a client may have in any case, for example in the writes of many sessions.
+const CLIENT_QUEUE_BYTES: usize = 256 << 20;
+const TIMEOUT_MIN_NS: u64 = 1_000_000;
 /// The number of bytes that each connection may queue regardless of the other connections.
 const SMALL_BYTES: usize = 16 << 10;
 /// The initial size of an output buffer, which saves growing it several times for a small frame.
@@ -53,8 +56,9 @@ pub(super) struct Network {
     closed: VecDeque<Closed>,
     actions: VecDeque<Action>,
     dials: u64,
-    input_bytes: usize,
-    unsent_bytes: usize,
+    memory: Memory,
+    /// The connections whose waiting requests may have become admissible.
+    to_admit: Turns,
     timeout_ns: u64,
     frame_bytes_max: usize,
 }
@@ -68,9 +72,9 @@ impl Network {
             closed: VecDeque::new(),
             actions: VecDeque::new(),
             dials: 0,
-            input_bytes: 0,
-            unsent_bytes: 0,
-            timeout_ns: nanos(settings.link_timeout).max(1_000_000),
+            memory: Memory::default(),
+            to_admit: Turns::default(),
+            timeout_ns: nanos(settings.link_timeout).max(TIMEOUT_MIN_NS),
             frame_bytes_max: settings.frame_bytes_max as usize,
         }
     }
@@ -81,6 +85,16 @@ impl Network {
 
     pub(super) const fn frame_bytes_max(&self) -> usize {
         self.frame_bytes_max
+    }
+
+    /// Returns the limits that this side states in its greeting.
+    pub(super) const fn limits(&self) -> LinkLimits {
+        LinkLimits { frame_bytes_max: self.frame_bytes_max as u32, timeout_ns: self.timeout_ns }
+    }
+
+    /// Returns whether a connection has so much to send that new writes should wait.
+    pub(super) fn is_congested(&self, id: ConnectionId) -> bool {
+        self.connections.get(&id).is_some_and(|it| it.queued_bytes() > CONGESTED_BYTES)
     }
 
     pub(super) fn connections(&self) -> impl Iterator<Item = ConnectionId> {
@@ -152,6 +166,15 @@ impl Network {
         }
     }
 
+    /// Treats `id` as a client of this server, whose requests wait while there is no memory for
+    /// their responses. A client that predates the runtime is not extended.
+    pub(super) fn serve(&mut self, id: ConnectionId, is_extended: bool) {
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.admission = Some(Box::new(Admission::new(is_extended)));
+        }
+        self.watch(id, Watchdog { acknowledges: is_extended, ..Watchdog::default() });
+    }
+
     /// Records that the other side of `id` has replied on another connection.
     pub(super) fn confirm(&mut self, id: ConnectionId) {
         if let Some(connection) = self.connections.get_mut(&id) {
@@ -162,29 +185,105 @@ impl Network {
     /// Stores bytes that have arrived. Call [`Network::next`] until it returns `None` afterwards.
     pub(super) fn receive(&mut self, now: Instant, id: ConnectionId, bytes: Bytes) {
         if let Some(connection) = self.connections.get_mut(&id) {
-            self.input_bytes += bytes.len();
             connection.receive(now, bytes);
         }
     }
 
-    pub(super) fn next(&mut self, id: ConnectionId) -> Option<Incoming> {
-        let connection = self.connections.get_mut(&id)?;
-        let before = connection.input_bytes();
-        let next = connection.next(self.frame_bytes_max);
-        self.input_bytes -= before - connection.input_bytes();
-        let is_excessive = self.input_bytes > INPUT_BYTES_MAX
-            && connection.input_bytes() > SMALL_BYTES
-            && !connection.watchdog.expects_replies;
-        match next {
-            Ok(Some(incoming)) => return Some(incoming),
-            Ok(None) if is_excessive => {
-                let reason = "the server has no memory for more large requests; retry later";
-                self.close(id, Failure::new(FailureKind::Excess, reason));
+    /// Returns the next item that has arrived and need not wait.
+    pub(super) fn next(&mut self, now: Instant, id: ConnectionId) -> Option<Incoming> {
+        loop {
+            let connection = self.connections.get_mut(&id)?;
+            let incoming = match connection.next(self.frame_bytes_max) {
+                Ok(Some(incoming)) => incoming,
+                Ok(None) => break,
+                Err(failure) => {
+                    self.close(id, failure);
+                    return None;
+                }
+            };
+
+            let room = self.memory.room(connection.queued_bytes());
+            match (incoming, &mut connection.admission) {
+                (Incoming::Frame(frame), Some(admission)) => {
+                    self.memory.end_turn(id);
+                    if let Some(frame) = admission.offer(now, frame, room) {
+                        return Some(Incoming::Frame(frame));
+                    }
+                }
+                (incoming, _) => return Some(incoming),
             }
-            Ok(None) => self.reschedule(id),
-            Err(failure) => self.close(id, failure),
+        }
+
+        let connection = self.connections.get_mut(&id)?;
+        if connection.admission.is_some() && connection.is_in_transfer() {
+            connection.on_busy(now);
+        }
+        self.on_usage_changed(now, id);
+        self.reschedule(id);
+        None
+    }
+
+    /// Returns whether a large frame has arrived in part.
+    pub(super) fn is_in_transfer(&self, id: ConnectionId) -> bool {
+        self.connections.get(&id).is_some_and(Connection::is_in_transfer)
+    }
+
+    /// Returns whether [`Network::next_admitted`] has something to do.
+    pub(super) fn may_admit(&self) -> bool {
+        !self.to_admit.is_empty() || self.memory.has_unblocked()
+    }
+
+    /// Returns a request that has waited, and may be handled now.
+    pub(super) fn next_admitted(&mut self, now: Instant) -> Option<(ConnectionId, BytesMut)> {
+        // The connections that have waited for others go first, or they might never get a turn.
+        while let Some(id) = self.memory.pop_unblocked().or_else(|| self.to_admit.pop()) {
+            let Some(connection) = self.connections.get_mut(&id) else { continue };
+            let room = self.memory.room(connection.queued_bytes());
+            let frame = connection.admission.as_mut().and_then(|it| it.pop(now, room));
+
+            if let Some(frame) = frame {
+                connection.on_busy(now);
+                self.on_usage_changed(now, id);
+                self.reschedule(id);
+                return Some((id, frame));
+            }
+            if room == Room::Small && connection.has_waiting() {
+                self.memory.wait_for_room(id);
+            }
+            self.account(now, id);
         }
         None
+    }
+
+    /// Accounts for a change of a connection, after which its waiting requests may be admissible.
+    fn on_usage_changed(&mut self, now: Instant, id: ConnectionId) {
+        if self.account(now, id) {
+            self.to_admit.push(id);
+        }
+    }
+
+    /// Counts the memory of a client's connection, and stops or continues to read from it. Returns
+    /// whether the connection has waiting requests.
+    fn account(&mut self, now: Instant, id: ConnectionId) -> bool {
+        let Some(connection) = self.connections.get_mut(&id) else { return false };
+        let Some(usage) = connection.usage() else { return false };
+        self.memory.update(connection.counted, usage);
+        connection.counted = usage;
+
+        let is_paused = !self.memory.may_read(id, usage);
+        let has_changed = connection.set_paused(now, is_paused);
+        if has_changed {
+            self.actions.push_back(Action::Pause { connection: id, is_paused });
+        }
+
+        let has_waiting = connection.has_waiting();
+        if has_waiting {
+            connection.on_requests_wait(now);
+        }
+        if has_waiting || has_changed {
+            self.reschedule(id);
+        }
+        has_waiting
     }
 
     /// Queues a frame. Returns `false` if the connection is closed or its queue is full.
@@ -205,9 +304,14 @@ impl Network {
         let Some(connection) = self.connections.get_mut(&id) else { return false };
         let was_empty = connection.output.is_empty();
         connection.output.reserve(FIRST_OUTPUT_BYTES);
-        if connection.queued_bytes() > QUEUE_FRAMES_MAX * self.frame_bytes_max
-            || !write(&mut connection.output)
-        {
+        let frames_bytes = QUEUE_FRAMES_MAX.saturating_mul(self.frame_bytes_max);
+        let queue_bytes_max = match connection.owner {
+            // The admission of requests bounds the responses.
+            Owner::Host if connection.admission.is_some() => usize::MAX,
+            Owner::Host => frames_bytes,
+            Owner::Client => frames_bytes.max(CLIENT_QUEUE_BYTES),
+        };
+        if connection.queued_bytes() > queue_bytes_max || !write(&mut connection.output) {
             return false;
         }
         connection.on_frame_sent(now);
@@ -217,24 +321,30 @@ impl Network {
         true
     }
 
-    /// Queues a response, or closes the connection if the client does not read its responses. The
-    /// client then repeats its requests on a new connection.
+    /// Queues a response. It is lost only if the connection ends.
     pub(super) fn respond(&mut self, now: Instant, id: ConnectionId, frame: &[u8]) {
-        let Some(connection) = self.connections.get(&id) else { return };
-        let has_room = self.unsent_bytes <= OUTPUT_BYTES_MAX
-            || connection.queued_bytes() + frame.len() <= SMALL_BYTES;
-        if !has_room || !self.send(now, id, frame) {
-            self.close(id, Failure::new(FailureKind::Slow, "too many responses wait to be read"));
-        } else if frame.len() > SMALL_BYTES {
-            self.flush_one(now, id); // Count the bytes before the next response is admitted.
+        if let Some(admission) = self.connections.get_mut(&id).and_then(|it| it.admission.as_mut())
+        {
+            admission.on_response(frame);
         }
+
+        self.send(now, id, frame);
+        if frame.len() > SMALL_BYTES {
+            self.flush_one(now, id); // A growing buffer would copy the frame again.
+        }
+        self.on_usage_changed(now, id);
     }
 
-    pub(super) fn on_sent(&mut self, now: Instant, id: ConnectionId, bytes: usize) {
-        if let Some(connection) = self.connections.get_mut(&id) {
-            self.unsent_bytes -= bytes.min(connection.unsent_bytes);
-            connection.on_bytes_taken(now, bytes);
-        }
+    /// Records that the transport has taken bytes. Returns whether that has ended the congestion of
+    /// this process's client.
+    pub(super) fn on_sent(&mut self, now: Instant, id: ConnectionId, bytes: usize) -> bool {
+        let Some(connection) = self.connections.get_mut(&id) else { return false };
+        let was_congested =
+            connection.owner == Owner::Client && connection.queued_bytes() > CONGESTED_BYTES;
+        connection.on_bytes_taken(now, bytes);
+
+        self.on_usage_changed(now, id);
+        was_congested && !self.is_congested(id)
     }
 
     /// Closes a connection and discards its output. Its owner learns of it through
@@ -267,8 +377,7 @@ impl Network {
     fn remove(&mut self, id: ConnectionId, failure: Failure) -> bool {
         let Some(connection) = self.connections.remove(&id) else { return false };
         self.timers.remove(&(connection.timer, id));
-        self.input_bytes -= connection.input_bytes();
-        self.unsent_bytes -= connection.unsent_bytes;
+        self.memory.remove(id, connection.counted);
         let Connection { owner, address, .. } = connection;
         self.closed.push_back(Closed { connection: id, owner, address, failure });
         true
@@ -294,6 +403,7 @@ impl Network {
             match connection.on_timer(now, self.timeout_ns) {
                 Ok(()) => {
                     self.to_flush.push(id);
+                    self.on_usage_changed(now, id);
                     self.reschedule(id);
                 }
                 Err(failure) => self.close(id, failure),
@@ -325,7 +435,6 @@ impl Network {
             return;
         };
         let bytes = connection.take_output(now);
-        self.unsent_bytes += bytes.len();
         self.actions.push_back(Action::Send { connection: id, bytes });
         self.reschedule(id);
     }

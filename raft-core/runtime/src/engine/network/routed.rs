@@ -30,13 +30,21 @@ impl Route {
         out
     }
 
+    /// Returns the address of `frame`, if it has one, and the frame without it.
+    pub(in crate::engine) fn split(frame: &[u8]) -> (Option<Self>, &[u8]) {
+        if frame.first() != Some(&kind::ROUTED) || frame.len() < HEADER_BYTES + ROUTE_BYTES {
+            return (None, frame);
+        }
+        let mut rest = &frame[HEADER_BYTES..];
+        let route = Self { group: GroupId(rest.get_u64_le()), channel: rest.get_u64_le() };
+        (Some(route), rest)
+    }
+
     /// Removes the address from `frame`, if it has one.
     pub(in crate::engine) fn take(frame: &mut BytesMut) -> Option<Self> {
-        if frame.first() != Some(&kind::ROUTED) || frame.len() < HEADER_BYTES + ROUTE_BYTES {
-            return None;
-        }
-        frame.advance(HEADER_BYTES);
-        Some(Self { group: GroupId(frame.get_u64_le()), channel: frame.get_u64_le() })
+        let route = Self::split(frame).0?;
+        frame.advance(ROUTE_BYTES);
+        Some(route)
     }
 }
 

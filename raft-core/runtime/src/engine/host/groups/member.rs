@@ -86,6 +86,7 @@ impl Member {
             if self.is_awake() {
                 self.advance_entrance(io)?;
                 self.tick_if_due(io);
+                io.compare_settings(now, &self.config.name, self.group.as_mut());
                 self.group.begin_turn(now);
             }
             while let Some(output) = self.group.poll(now)? {

@@ -37,6 +37,7 @@ use self::{
     comparison::Comparisons, liveness::Liveness, log::SharedLog, table::Table, wakes::Wakes,
 };
 use super::{
+    configured::ConfiguredForGroups,
     disk::Disk,
     messages::Messages,
     peers::{Lane, Peers},
@@ -46,11 +47,12 @@ use crate::{
     engine::{
         Action, Level, ServerSettings, Settings, Work,
         client::{ReplicaNews, ReplicaRequest},
-        group::Caller,
+        group::{Caller, Group},
         network::{
             Network,
             routed::{GroupSignal, Route, Signal},
         },
+        settings::fit_to_frames,
     },
     handle::call::Reply,
     store::{GroupDirectory, Storage, group_id},
@@ -78,6 +80,7 @@ struct Shared {
     has_sole_voter: bool,
     /// Whether this host has set corrupt data aside, which may have held the only copy of a group.
     is_repaired: bool,
+    configured: ConfiguredForGroups,
     directory: GroupDirectory,
     options: Options,
     frame_bytes_max: u32,
@@ -114,6 +117,13 @@ impl Io<'_> {
 
     fn log(&mut self, level: Level, group: &str, line: &str) {
         self.actions.push_back(Action::Log(level, format!("group `{group}`: {line}")));
+    }
+
+    /// Compares the settings of the group `name` with the host's options. `now` is the group's time.
+    fn compare_settings(&mut self, now: Instant, name: &str, group: &mut dyn Group) {
+        if let Some(warning) = self.shared.configured.compare(now, group, self.hosts) {
+            self.log(Level::Warn, name, &warning);
+        }
     }
 
     fn respond(&mut self, group: GroupId, to: Caller, frame: &[u8]) {
@@ -161,13 +171,17 @@ impl Io<'_> {
 }
 
 /// Changes the options whose defaults assume that a group has a host to itself.
-fn for_many(mut options: Options) -> Options {
+fn for_many(mut options: Options, frame_bytes_max: u32) -> Options {
     let default = Options::default();
+    let has_default_tail = options.tail_bytes_max == default.tail_bytes_max;
+    fit_to_frames(&mut options, frame_bytes_max); // The host logs the warning.
+
     if options.tail_entries_max == default.tail_entries_max {
         options.tail_entries_max = options.append_entries_max;
     }
-    if options.tail_bytes_max == default.tail_bytes_max {
-        options.tail_bytes_max = options.entry_bytes_max.max(1 << 20);
+    if has_default_tail {
+        let frame_bytes = u64::from(frame_bytes_max).min(options.entry_bytes_max.saturating_mul(2));
+        options.tail_bytes_max = options.entry_bytes_max.max(frame_bytes).max(1 << 20);
     }
     // In a group with few writes, a message for each commit would double the traffic.
     if options.commit_notice_ns == default.commit_notice_ns {
@@ -193,8 +207,9 @@ impl Groups {
             is_crowded: false,
             has_sole_voter: false,
             is_repaired: storage.has_damaged_files()?,
+            configured: ConfiguredForGroups::new(server),
             directory: storage.group_directory(),
-            options: for_many(server.options.clone()),
+            options: for_many(server.options.clone(), settings.frame_bytes_max),
             frame_bytes_max: settings.frame_bytes_max,
             apply_inline: server.apply_inline,
             random,

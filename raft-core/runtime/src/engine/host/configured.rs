@@ -1,0 +1,308 @@
+//! Compares a server's configuration with the settings that its cluster has stored.
+//!
+//! A group keeps its timeouts in its log, so that all members use the same. The leader replaces
+//! them if all voters are configured with the same other timeouts, and one voter's configuration
+//! has changed since the group's settings last did. Any change of the group's settings ends that
+//! condition. A restart therefore never undoes an operator's change, and nothing alternates.
+
+use std::{mem, time::Duration};
+
+use raft_core::{ConfigAction, ConfigChange, Instant, Node, NodeId, Role, Settings, Term};
+
+use super::Host;
+use crate::engine::{
+    Level, ServerSettings,
+    group::Group,
+    network::frame::{ConfiguredTimeouts, Timeouts},
+};
+
+const HOW_TO_CHANGE: &str = "call `Admin::change` with `ConfigAction::SetSettings`";
+
+/// The part of a server's configuration that an existing cluster does not simply use.
+pub(super) struct Configured {
+    settings: Settings,
+    /// `None` if the configuration leaves the timeouts at their defaults.
+    timeouts: Option<Timeouts>,
+    peers: Vec<NodeId>,
+    /// The term and the version of the group's settings at the latest comparison.
+    compared: Option<(Term, u64)>,
+    /// When the leader next tries to change the timeouts.
+    pub(super) retry_at: Option<Instant>,
+    has_warned: bool,
+    /// Whether the server starts new clusters at its version, and has not compared that yet.
+    must_compare_version: bool,
+}
+
+impl Configured {
+    pub(super) fn new(server: &ServerSettings) -> Self {
+        let settings = server.options.settings();
+        Self {
+            settings,
+            timeouts: server.sets_timeouts.then(|| Timeouts::of(&settings)),
+            peers: server.peers.keys().copied().collect(),
+            compared: None,
+            retry_at: None,
+            has_warned: false,
+            must_compare_version: server.starts_at_newest_version,
+        }
+    }
+
+    /// Returns `recorded` unless it still describes the configuration before the restart.
+    pub(super) fn current(
+        &self,
+        recorded: Option<ConfiguredTimeouts>,
+    ) -> Option<ConfiguredTimeouts> {
+        recorded.filter(|recorded| recorded.timeouts == self.timeouts)
+    }
+
+    /// Returns whether the group has changed in a way that needs another comparison.
+    pub(super) fn is_outdated(&self, node: &Node) -> bool {
+        self.compared != Some((node.term(), node.settings().version)) && knows_settings(node)
+    }
+}
+
+/// Returns whether the node has committed an entry of its term, so that its settings are current.
+fn knows_settings(node: &Node) -> bool {
+    node.leader_hint().is_some() && node.term_at(node.commit()) == Some(node.term())
+}
+
+impl Timeouts {
+    const fn of(settings: &Settings) -> Self {
+        Self {
+            election_min_ns: settings.election_min_ns,
+            election_max_ns: settings.election_max_ns,
+            heartbeat_ns: settings.heartbeat_ns,
+            check_quorum_ns: settings.check_quorum_ns,
+        }
+    }
+
+    const fn applied_to(self, mut settings: Settings) -> Settings {
+        settings.election_min_ns = self.election_min_ns;
+        settings.election_max_ns = self.election_max_ns;
+        settings.heartbeat_ns = self.heartbeat_ns;
+        settings.check_quorum_ns = self.check_quorum_ns;
+        settings
+    }
+}
+
+/// Describes the values in `configured` that differ from those of the `group`, if there are any.
+fn differences(configured: &Settings, group: &Settings) -> Option<String> {
+    let values = |it: &Settings| {
+        let time = |ns| format!("{:?}", Duration::from_nanos(ns));
+        [
+            ("the election timeout", time(it.election_min_ns)),
+            ("the maximum election timeout", time(it.election_max_ns)),
+            ("the heartbeat interval", time(it.heartbeat_ns)),
+            ("check_quorum_ns", time(it.check_quorum_ns)),
+            ("lease", it.lease.to_string()),
+            ("clock_error_ppm", it.clock_error_ppm.to_string()),
+            ("witness_after_data_copy", it.witness_after_data_copy.to_string()),
+            ("apply_queue_entries_max", it.apply_queue_entries_max.to_string()),
+            ("apply_queue_bytes_max", it.apply_queue_bytes_max.to_string()),
+        ]
+    };
+
+    let pairs = values(configured).into_iter().zip(values(group));
+    let lines: Vec<String> = pairs
+        .filter(|(own, used)| own != used)
+        .map(|((name, own), (_, used))| format!("{name} is {used} instead of {own}"))
+        .collect();
+    (!lines.is_empty()).then(|| lines.join(", "))
+}
+
+fn change_to(settings: Settings) -> ConfigChange {
+    ConfigChange { expect: None, action: ConfigAction::SetSettings(settings), force: false }
+}
+
+/// The part of a host's configuration that its existing named groups do not simply use.
+///
+/// A host keeps no record for each group. It can therefore rule out an operator's change only while
+/// a group still has its initial settings.
+pub(super) struct ConfiguredForGroups {
+    settings: Settings,
+    sets_timeouts: bool,
+    /// One warning stands for all groups, of which there may be thousands.
+    has_warned: bool,
+}
+
+impl ConfiguredForGroups {
+    pub(super) const fn new(server: &ServerSettings) -> Self {
+        let settings = server.options.settings();
+        Self { settings, sets_timeouts: server.sets_timeouts, has_warned: false }
+    }
+
+    /// Gives `group` the configured timeouts once the `hosts` have adopted them. Returns a warning
+    /// if the configuration has no effect on the group.
+    pub(super) fn compare(
+        &mut self,
+        now: Instant,
+        group: &mut dyn Group,
+        hosts: &Node,
+    ) -> Option<String> {
+        let stored = *group.node().settings();
+        let mut configured = self.settings;
+        configured.version = stored.version;
+        if configured == stored || !knows_settings(group.node()) {
+            return None;
+        }
+
+        let timeouts = Timeouts::of(&configured);
+        if self.sets_timeouts && stored.version == 0 && timeouts != Timeouts::of(&stored) {
+            if timeouts == Timeouts::of(hosts.settings()) && group.node().role() == Role::Leader {
+                let _repeated_in_the_next_turn =
+                    group.change(now, change_to(timeouts.applied_to(stored)));
+            }
+            return None;
+        }
+
+        if mem::replace(&mut self.has_warned, true) {
+            return None;
+        }
+        Some(format!(
+            "an existing group keeps its stored settings, so {}; to change them, {HOW_TO_CHANGE} \
+             on the group's handle. Other groups may differ too",
+            differences(&configured, &stored)?
+        ))
+    }
+}
+
+impl Host {
+    /// Applies the configured timeouts if that is due, and warns of settings that have no effect.
+    pub(super) fn compare_configuration(&mut self, now: Instant) {
+        let is_pausing = self.configured.retry_at.is_some_and(|at| now < at);
+        if !is_pausing {
+            self.configured.retry_at = None;
+        }
+        // Without a record, the earlier configuration is unknown, so any change that an operator has
+        // made counts as newer than this one.
+        if self.record.timeouts.is_none() && !self.node().configuration_in_force_ref().is_blank() {
+            self.record_timeouts(0);
+        }
+        if !knows_settings(self.node()) {
+            self.configured.compared = None;
+            return;
+        }
+
+        let settings = *self.node().settings();
+        self.configured.compared = Some((self.node().term(), settings.version));
+        self.record_timeouts(settings.version);
+
+        if !self.configured.has_warned {
+            self.configured.has_warned = true;
+            self.warn_of_settings(&settings);
+            self.warn_of_peers();
+        }
+        if !is_pausing && let Some(timeouts) = self.agreed_timeouts(&settings) {
+            self.propose_timeouts(now, timeouts.applied_to(settings));
+        }
+    }
+
+    fn record_timeouts(&mut self, since_version: u64) {
+        let timeouts = self.configured.timeouts;
+        if self.configured.current(self.record.timeouts).is_some() {
+            return;
+        }
+        self.record.timeouts = Some(ConfiguredTimeouts { timeouts, since_version });
+    }
+
+    /// On the leader, returns the timeouts that should replace those in `settings`.
+    fn agreed_timeouts(&self, settings: &Settings) -> Option<Timeouts> {
+        let node = self.node();
+        let wanted = self.configured.timeouts.filter(|it| *it != Timeouts::of(settings))?;
+        if node.role() != Role::Leader {
+            return None;
+        }
+
+        let mut is_new = false;
+        for voter in node.configuration_in_force_ref().voters().iter().copied() {
+            let configured = match voter == node.id() {
+                true => self.record.timeouts?,
+                false => self.peers.greeting(voter)?.extension.as_ref()?.timeouts?,
+            };
+            if configured.timeouts != Some(wanted) {
+                return None;
+            }
+            is_new |= configured.since_version == settings.version;
+        }
+        is_new.then_some(wanted)
+    }
+
+    fn propose_timeouts(&mut self, now: Instant, settings: Settings) {
+        // The node rejects the change while another is in progress, and an election may lose it.
+        self.configured.retry_at = Some(now.plus(self.node().options().heartbeat_ns));
+
+        if self.group.change(now, change_to(settings)).is_ok() {
+            let differences = differences(self.node().settings(), &settings).unwrap_or_default();
+            let line = format!("all voters are configured with new timeouts, so {differences}");
+            self.log(Level::Info, line);
+        }
+    }
+
+    fn warn_of_settings(&mut self, group: &Settings) {
+        let configured = self.configured.settings;
+        let group_timeouts = Timeouts::of(group);
+
+        let own_timeouts = Timeouts::of(&configured).applied_to(*group);
+        if let Some(differences) = differences(&own_timeouts, group) {
+            let recorded = self.record.timeouts.filter(|it| it.timeouts.is_some());
+            let advice = match recorded.is_some_and(|it| it.since_version == group.version) {
+                true => "they change as soon as all voters are running with this server's timeouts",
+                false => "they change when all voters restart with the same new --election-timeout",
+            };
+            let line = format!(
+                "the cluster uses its stored timeouts, so {differences}; {advice}, or when you \
+                 {HOW_TO_CHANGE}"
+            );
+            self.log(Level::Warn, line);
+        }
+
+        if let Some(differences) = differences(&group_timeouts.applied_to(configured), group) {
+            let line = format!(
+                "an existing cluster keeps its stored settings, so {differences}; to change them, \
+                 {HOW_TO_CHANGE}"
+            );
+            self.log(Level::Warn, line);
+        }
+    }
+
+    /// Warns once if the server would start a new cluster at a higher version than its cluster has.
+    pub(super) fn compare_version(&mut self) {
+        // A new cluster raises its version before it replicates the first address book.
+        if !self.configured.must_compare_version || self.addresses.replicated().is_empty() {
+            return;
+        }
+        let node = self.node();
+        if node.leader_hint().is_none() || node.term_at(node.applied()) != Some(node.term()) {
+            return;
+        }
+
+        self.configured.must_compare_version = false;
+        let own = self.group.version();
+        let used = self.group.cluster_version();
+        if used < own {
+            let line = format!(
+                "this code has version {own}, but the existing cluster stays at version {used}; \
+                 upgrade all servers, and then call `Admin::raise_version`"
+            );
+            self.log(Level::Warn, line);
+        }
+    }
+
+    fn warn_of_peers(&mut self) {
+        let members = self.node().configuration_in_force_ref();
+        if !members.is_member(self.node().id()) {
+            return;
+        }
+
+        let absent = self.configured.peers.iter().filter(|peer| !members.is_member(**peer));
+        let absent: Vec<String> = absent.map(ToString::to_string).collect();
+        if !absent.is_empty() {
+            let line = format!(
+                "--peers lists {}, but does not add members to an existing cluster; to add a \
+                 server, start it with --join or call `Admin::add`",
+                absent.join(", ")
+            );
+            self.log(Level::Warn, line);
+        }
+    }
+}

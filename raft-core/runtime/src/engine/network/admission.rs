@@ -1,0 +1,406 @@
+//! Decides when the requests of one client connection are passed to their groups.
+//!
+//! A small request can have a response of a whole frame, and its size is known only when it exists.
+//! The memory for responses is therefore bounded by the number of requests in flight. That number
+//! is a window, which grows while responses are small and shrinks when one is large.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::{Index, IndexMut},
+};
+
+use bytes::BytesMut;
+use raft_core::{
+    GroupId, Instant,
+    client::{Tag, protocol::Operate},
+};
+
+use super::{
+    SMALL_BYTES,
+    frame::{self, kind, variant},
+    routed::Route,
+};
+
+/// The bytes of responses that a full window is meant to produce.
+const WINDOW_BYTES: usize = 4 << 20;
+const WINDOW_MIN: usize = 2;
+const WINDOW_FIRST: usize = 16;
+/// The largest windows, which bound the memory if responses suddenly become large. Writes need the
+/// larger one, because they wait for disks.
+const WINDOW_MAX: ByKind<usize> = ByKind([256, 4_096]);
+/// The number of windows that all groups of a connection may fill together. One stalled group
+/// therefore does not block the others.
+const WINDOWS_PER_CONNECTION: usize = 4;
+/// The expected size of a response until there has been one.
+const FIRST_RESPONSE_BYTES: usize = 1 << 20;
+/// The memory that a waiting request needs in addition to its frame.
+const OVERHEAD_BYTES: usize = 128;
+/// The time after which a request stops counting, so that lost responses cannot block a connection.
+const IN_FLIGHT_NS: u64 = 10_000_000_000;
+
+/// Reads and writes have separate windows, because the size of one's responses says nothing about
+/// the other's.
+#[derive(Clone, Copy)]
+enum Kind {
+    Read,
+    Write,
+}
+
+#[derive(Default)]
+struct ByKind<T>([T; 2]);
+
+impl<T> Index<Kind> for ByKind<T> {
+    type Output = T;
+
+    fn index(&self, kind: Kind) -> &T {
+        &self.0[kind as usize]
+    }
+}
+
+impl<T> IndexMut<Kind> for ByKind<T> {
+    fn index_mut(&mut self, kind: Kind) -> &mut T {
+        &mut self.0[kind as usize]
+    }
+}
+
+/// Matches a response with its request.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    group: Option<GroupId>,
+    channel: u64,
+    call: u64,
+    /// 0 if call ids are unique, because one response then ends all attempts of a call.
+    attempt: u32,
+}
+
+#[derive(Clone, Copy)]
+struct Request {
+    key: Key,
+    kind: Kind,
+    is_retry: bool,
+}
+
+struct InFlight {
+    kind: Kind,
+    reserved_bytes: usize,
+    admitted_at: Instant,
+}
+
+struct Window {
+    size: usize,
+    in_flight: usize,
+    latest_response_bytes: usize,
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        Self { size: WINDOW_FIRST, in_flight: 0, latest_response_bytes: FIRST_RESPONSE_BYTES }
+    }
+}
+
+/// The requests for one group, which are admitted in their order of arrival.
+#[derive(Default)]
+struct Queue {
+    in_flight: ByKind<usize>,
+    waiting: VecDeque<(Request, BytesMut)>,
+    /// The number of requests that have left `waiting`.
+    popped: usize,
+}
+
+/// The memory that a connection may use for further responses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Room {
+    None,
+    /// Only a few small responses fit.
+    Small,
+    /// A few small responses fit, or a single one of any size.
+    One,
+    Plenty,
+}
+
+#[derive(Default)]
+pub(super) struct Admission {
+    has_unique_calls: bool,
+    windows: ByKind<Window>,
+    in_flight: BTreeMap<Key, InFlight>,
+    queues: BTreeMap<Option<GroupId>, Queue>,
+    /// The groups with waiting requests, which take turns.
+    turns: VecDeque<Option<GroupId>>,
+    /// For each waiting request, the number of earlier ones in the history of its queue.
+    positions: BTreeMap<Key, usize>,
+    waiting_bytes: usize,
+    reserved_bytes: usize,
+}
+
+impl Admission {
+    pub(super) fn new(has_unique_calls: bool) -> Self {
+        Self { has_unique_calls, ..Self::default() }
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.turns.is_empty()
+    }
+
+    pub(super) const fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes
+    }
+
+    /// Returns the expected size of the responses to all requests in flight.
+    pub(super) const fn reserved_bytes(&self) -> usize {
+        self.reserved_bytes
+    }
+
+    /// Returns `frame` if it may be handled now. Otherwise [`Admission::pop`] returns it later.
+    pub(super) fn offer(&mut self, now: Instant, frame: BytesMut, room: Room) -> Option<BytesMut> {
+        let Some(request) = self.parse_request(&frame) else { return Some(frame) };
+        // The group recognises the retry of a request that it has, and may send no second response.
+        if request.is_retry && self.in_flight.contains_key(&request.key) {
+            return Some(frame);
+        }
+
+        let queue = self.queues.get(&request.key.group);
+        if queue.is_none_or(|queue| queue.waiting.is_empty()) && self.fits(request, room) {
+            self.admit(now, request);
+            return Some(frame);
+        }
+
+        // A slice would keep the whole receive buffer alive.
+        let frame = if frame.len() <= SMALL_BYTES { BytesMut::from(&frame[..]) } else { frame };
+        self.enqueue(request, frame);
+        None
+    }
+
+    fn enqueue(&mut self, request: Request, frame: BytesMut) {
+        let queue = self.queues.entry(request.key.group).or_default();
+        self.waiting_bytes += frame.len() + OVERHEAD_BYTES;
+
+        // A client follows a redirect only for its latest attempt, so the retry takes the place.
+        let position = self.positions.get(&request.key).filter(|_| request.is_retry);
+        if let Some((_, earlier)) = position.and_then(|it| queue.waiting.get_mut(it - queue.popped))
+        {
+            self.waiting_bytes -= earlier.len() + OVERHEAD_BYTES;
+            *earlier = frame;
+            return;
+        }
+
+        if queue.waiting.is_empty() {
+            self.turns.push_back(request.key.group);
+        }
+        self.positions.insert(request.key, queue.popped + queue.waiting.len());
+        queue.waiting.push_back((request, frame));
+    }
+
+    /// Returns a waiting request that may be handled now.
+    pub(super) fn pop(&mut self, now: Instant, room: Room) -> Option<BytesMut> {
+        let first = |group| self.queues.get(group)?.waiting.front();
+        let is_ready = |group| first(group).is_some_and(|(request, _)| self.fits(*request, room));
+        let turn = self.turns.iter().position(is_ready)?;
+        let group = self.turns.remove(turn)?;
+
+        let queue = self.queues.get_mut(&group)?;
+        let (request, frame) = queue.waiting.pop_front()?;
+        queue.popped += 1;
+        if queue.waiting.is_empty() {
+            queue.waiting.shrink_to_fit();
+        } else {
+            self.turns.push_back(group);
+        }
+        self.positions.remove(&request.key);
+        self.waiting_bytes -= frame.len() + OVERHEAD_BYTES;
+
+        self.admit(now, request);
+        Some(frame)
+    }
+
+    fn fits(&self, request: Request, room: Room) -> bool {
+        let window = &self.windows[request.kind];
+        let is_small = self.reserved_bytes + window.latest_response_bytes <= SMALL_BYTES;
+        let has_memory = match room {
+            Room::None => false,
+            Room::Small => is_small,
+            Room::One => is_small || self.in_flight.is_empty(),
+            Room::Plenty => true,
+        };
+
+        let in_group = || self.queues.get(&request.key.group).map(|it| it.in_flight[request.kind]);
+        has_memory
+            && window.in_flight < WINDOWS_PER_CONNECTION * window.size
+            && in_group().is_none_or(|count| count < window.size)
+            && !self.in_flight.contains_key(&request.key)
+    }
+
+    fn admit(&mut self, now: Instant, Request { key, kind, .. }: Request) {
+        let window = &mut self.windows[kind];
+        let reserved_bytes = window.latest_response_bytes;
+
+        window.in_flight += 1;
+        self.queues.entry(key.group).or_default().in_flight[kind] += 1;
+        self.reserved_bytes += reserved_bytes;
+        self.in_flight.insert(key, InFlight { kind, reserved_bytes, admitted_at: now });
+    }
+
+    /// Records that the response `frame` is being sent.
+    pub(super) fn on_response(&mut self, frame: &[u8]) {
+        let (route, inner) = Route::split(frame);
+        let (key, has_result) = if let Some((tag, has_result)) = frame::response_head(inner) {
+            (self.key_of_call(route, tag), has_result)
+        } else if let (Some(kind::OPERATED), body) = frame::split(inner)
+            && let Ok(number) = postcard::from_bytes(body)
+        {
+            (key(route, number, 0), true)
+        } else {
+            return;
+        };
+
+        // A redirect, for example, says nothing about the size of the results.
+        let Some(kind) = self.release(key).filter(|_| has_result) else { return };
+        let wanted = self.windows[kind].size + usize::from(self.has_waiting());
+        let window = &mut self.windows[kind];
+        window.size = wanted.min(WINDOW_BYTES / frame.len()).clamp(WINDOW_MIN, WINDOW_MAX[kind]);
+        window.latest_response_bytes = frame.len();
+    }
+
+    fn release(&mut self, key: Key) -> Option<Kind> {
+        let InFlight { kind, reserved_bytes, .. } = self.in_flight.remove(&key)?;
+        self.windows[kind].in_flight -= 1;
+        self.reserved_bytes -= reserved_bytes;
+
+        let queue = self.queues.get_mut(&key.group)?;
+        queue.in_flight[kind] -= 1;
+        if queue.in_flight.0 == [0, 0] && queue.waiting.is_empty() {
+            self.queues.remove(&key.group);
+        }
+        Some(kind)
+    }
+
+    /// Stops counting the requests that have been in flight for too long.
+    pub(super) fn expire(&mut self, now: Instant) {
+        let old = self.in_flight.iter().filter(|(_, it)| now.since(it.admitted_at) >= IN_FLIGHT_NS);
+        let old: Vec<Key> = old.map(|(key, _)| *key).collect();
+        for key in old {
+            self.release(key);
+        }
+    }
+
+    /// Returns `None` for a frame that never waits. Such a frame has a small response, and may be
+    /// urgent, like a session's keep-alive.
+    fn parse_request(&self, frame: &[u8]) -> Option<Request> {
+        let (route, inner) = Route::split(frame);
+        if let (Some(kind::OPERATE), body) = frame::split(inner) {
+            let (number, operation) = postcard::from_bytes(body).ok()?;
+            let request = Request { key: key(route, number, 0), kind: Kind::Read, is_retry: false };
+            return matches!(operation, Operate::Piece(..)).then_some(request);
+        }
+
+        let (tag, request, rest) = frame::request_head(inner)?;
+        let kind = match request {
+            variant::WRITE => {
+                let write: u32 = postcard::from_bytes(rest).ok()?;
+                variant::COMMANDS.contains(&write).then_some(Kind::Write)?
+            }
+            variant::CHANGE => return None,
+            _ => Kind::Read,
+        };
+        let is_retry = self.has_unique_calls && tag.attempt > 1;
+        Some(Request { key: self.key_of_call(route, tag), kind, is_retry })
+    }
+
+    fn key_of_call(&self, route: Option<Route>, tag: Tag) -> Key {
+        key(route, tag.call.0, if self.has_unique_calls { 0 } else { tag.attempt })
+    }
+}
+
+fn key(route: Option<Route>, call: u64, attempt: u32) -> Key {
+    let channel = route.map_or(0, |route| route.channel);
+    Key { group: route.map(|route| route.group), channel, call, attempt }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::{
+        LogIndex, ReadRequest,
+        client::{self, Answer, CallId, protocol::Frame},
+    };
+
+    use super::*;
+
+    type TestFrame = Frame<(), (), (), String>;
+
+    const START: Instant = Instant(0);
+
+    fn routed(group: u64, frame: &TestFrame) -> Vec<u8> {
+        Route { group: GroupId(group), channel: 1 }.wrap(&frame.encode(usize::MAX).unwrap())
+    }
+
+    fn read(group: u64, call: u64, attempt: u32) -> BytesMut {
+        let request = client::Request::Read(ReadRequest::default(), ());
+        routed(group, &Frame::Ask(Tag { call: CallId(call), attempt }, request.into()))[..].into()
+    }
+
+    fn answer(call: u64, bytes: usize) -> Vec<u8> {
+        let answer = Answer::Read { answer: "x".repeat(bytes), index: LogIndex(1) };
+        routed(1, &Frame::Answer(Tag { call: CallId(call), attempt: 1 }, answer.into()))
+    }
+
+    /// Returns a connection that has received `count` reads for group 1.
+    fn with_reads(count: u64) -> Admission {
+        let mut admission = Admission::new(true);
+        for call in 0..count {
+            let admitted = admission.offer(START, read(1, call, 1), Room::Plenty);
+            assert_eq!(admitted.is_some(), call < WINDOW_FIRST as u64);
+        }
+        admission
+    }
+
+    #[test]
+    fn the_window_grows_with_small_responses_and_shrinks_with_large_ones() {
+        let mut admission = with_reads(1_000);
+        let mut respond = |calls: std::ops::Range<u64>, bytes| {
+            calls.for_each(|call| admission.on_response(&answer(call, bytes)));
+            std::iter::from_fn(|| admission.pop(START, Room::Plenty)).count()
+        };
+
+        assert_eq!(respond(0..16, 10), 32);
+        assert_eq!(respond(16..48, 10), 64);
+        assert_eq!(respond(48..112, 1_000_000), 4);
+    }
+
+    #[test]
+    fn a_stalled_group_does_not_block_another() {
+        let mut admission = with_reads(100);
+        assert!(admission.offer(START, read(2, 0, 1), Room::Plenty).is_some());
+    }
+
+    #[test]
+    fn a_retry_replaces_the_waiting_attempt() {
+        let mut admission = with_reads(17);
+        assert!(admission.offer(START, read(1, 16, 2), Room::Plenty).is_none());
+
+        (0..16).for_each(|call| admission.on_response(&answer(call, 10)));
+        assert_eq!(admission.pop(START, Room::None), None);
+        assert_eq!(admission.pop(START, Room::Plenty), Some(read(1, 16, 2)));
+        assert_eq!(admission.pop(START, Room::Plenty), None);
+        assert_eq!(admission.waiting_bytes(), 0);
+    }
+
+    #[test]
+    fn a_statement_of_the_interface_ends_a_request() {
+        let mut admission = with_reads(17);
+        let tag = Tag { call: CallId(0), attempt: 1 };
+        let response = frame::Control::Interface(tag, bytes::Bytes::new()).encode();
+
+        admission.on_response(&Route { group: GroupId(1), channel: 1 }.wrap(&response));
+        assert_eq!(admission.pop(START, Room::Plenty), Some(read(1, 16, 1)));
+    }
+
+    #[test]
+    fn lost_responses_do_not_block_a_connection_forever() {
+        let mut admission = with_reads(17);
+        admission.expire(START.plus(IN_FLIGHT_NS - 1));
+        assert_eq!(admission.pop(START, Room::Plenty), None);
+
+        admission.expire(START.plus(IN_FLIGHT_NS));
+        assert_eq!(admission.reserved_bytes(), 0);
+        assert_eq!(admission.pop(START, Room::Plenty), Some(read(1, 16, 1)));
+    }
+}

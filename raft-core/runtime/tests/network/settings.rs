@@ -1,0 +1,145 @@
+//! The effect of a changed configuration on an existing cluster.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use raft_core::{
+    ConfigAction, ConfigChange, Instant, Node, Options,
+    driver::{Happened, MemoryLog},
+    rsm::Limits,
+};
+use raft_runtime::{
+    ClientConfig, Config, Error, Handle, Never, Observer, Runtime, connect_with, start,
+};
+
+use crate::{
+    TIMEOUT, metric,
+    texts::{Query, Site, Texts, single, store},
+    wait_for,
+};
+
+const MILLISECOND_NS: u64 = 1_000_000;
+
+/// Publishes the election timeout that a node uses.
+struct ElectionTimeout(Arc<AtomicU64>);
+
+impl Observer for ElectionTimeout {
+    fn observe(&mut self, _: Instant, node: &Node, _: &MemoryLog, _: Vec<Happened>) {
+        self.0.store(node.settings().election_min_ns / MILLISECOND_NS, SeqCst);
+    }
+}
+
+struct Cluster {
+    site: Site,
+    servers: Vec<Handle<Texts>>,
+    election_ms: Arc<AtomicU64>,
+}
+
+impl Cluster {
+    fn start(election_ms: u64) -> Self {
+        let mut cluster =
+            Self { site: Site::new(3), servers: Vec::new(), election_ms: Arc::default() };
+        cluster.restart([Some(election_ms); 3]);
+        cluster
+    }
+
+    /// Restarts all servers, and returns the election timeout once each has completed a write.
+    fn restart(&mut self, election_ms: [Option<u64>; 3]) -> u64 {
+        self.servers.drain(..).for_each(|server| server.shutdown().wait().unwrap());
+        for (id, election_ms) in (1..).zip(election_ms) {
+            let configure = |mut config: Config| {
+                if id == 1 {
+                    config = config.observer(ElectionTimeout(Arc::clone(&self.election_ms)));
+                }
+                match election_ms {
+                    Some(ms) => config.election_timeout(Duration::from_millis(ms)),
+                    None => config,
+                }
+            };
+            self.servers.push(self.site.start(id, configure));
+        }
+
+        for server in self.servers.iter().cycle().take(9) {
+            server.write(store(1)).wait().unwrap();
+        }
+        self.election_ms.load(SeqCst)
+    }
+
+    fn await_timeout(&self, ms: u64) {
+        wait_for("the new timeout", || self.election_ms.load(SeqCst) == ms);
+    }
+}
+
+fn set_election_timeout(ms: u64) -> ConfigChange {
+    let mut settings = Options::default().settings();
+    settings.election_min_ns = ms * MILLISECOND_NS;
+    settings.election_max_ns = 2 * settings.election_min_ns;
+    settings.check_quorum_ns = settings.election_max_ns;
+    ConfigChange { expect: None, action: ConfigAction::SetSettings(settings), force: false }
+}
+
+#[test]
+fn a_new_election_timeout_takes_effect_when_all_voters_have_it() {
+    let mut cluster = Cluster::start(300);
+    assert_eq!(cluster.restart([Some(400), Some(400), Some(350)]), 300);
+
+    cluster.restart([Some(400); 3]);
+    cluster.await_timeout(400);
+    assert_eq!(cluster.restart([None; 3]), 400);
+
+    cluster.restart([Some(300); 3]);
+    cluster.await_timeout(300);
+}
+
+#[test]
+fn only_a_changed_configuration_overrides_an_operator() {
+    let mut cluster = Cluster::start(300);
+    cluster.servers[0].admin().change(set_election_timeout(350)).wait().unwrap();
+    assert_eq!(cluster.restart([Some(300); 3]), 350);
+
+    cluster.restart([Some(400); 3]);
+    cluster.await_timeout(400);
+}
+
+#[test]
+fn a_named_group_with_its_initial_settings_follows_the_hosts() {
+    let site = Site::new(1);
+    let start = |election_ms| {
+        let config = site.config(1).election_timeout(Duration::from_millis(election_ms));
+        let host = Runtime::start(config).unwrap();
+        let group = host.group("texts", Texts::default()).unwrap();
+        (host, group)
+    };
+    // A leader accepts this only if it exceeds the group's maximum election timeout.
+    let mut limits = Limits::default();
+    limits.ttl_min_ns = 700 * MILLISECOND_NS;
+
+    let (host, group) = start(300);
+    group.admin().set_limits(limits).wait().unwrap();
+    host.shutdown().wait().unwrap();
+
+    let (_host, group) = start(400);
+    wait_for("the new timeout", || {
+        matches!(group.admin().set_limits(limits).wait(), Err(Error::Rejected(Never::Limits)))
+    });
+}
+
+#[test]
+fn a_server_acknowledges_in_time_for_a_client_with_a_shorter_link_timeout() {
+    let server = start(single().link_timeout(Duration::from_secs(600)), Texts::default()).unwrap();
+    let config = ClientConfig::new(server.address()).link_timeout(Duration::from_secs(1));
+    let client = connect_with::<Texts>(config).unwrap();
+    let mut watch = client.watch(Query::WrittenBytes);
+    watch.next().timeout(TIMEOUT).wait().unwrap();
+
+    // The client pings while it watches. If it gave up the connection, it would watch again.
+    let requests = || metric(server.address().unwrap(), "requests");
+    let before = requests();
+    watch.next().timeout(Duration::from_secs(4)).wait().unwrap_err();
+    assert_eq!(requests(), before);
+}

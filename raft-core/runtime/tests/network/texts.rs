@@ -1,0 +1,117 @@
+//! A state machine with large commands and results, and a cluster whose servers can differ.
+
+use std::{
+    net::TcpListener,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    task::{Context, Poll, Waker},
+};
+
+use raft_runtime::{Applying, Call, Config, Handle, Machine, Result};
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+use crate::{TIMEOUT, bind};
+
+/// Counts the bytes that were written, and returns texts of any requested length.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Texts {
+    latest: String,
+    written_bytes: usize,
+    #[serde(skip)]
+    pub(crate) results: Arc<AtomicUsize>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Command {
+    Store(String),
+    Produce(usize),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Query {
+    WrittenBytes,
+    Produce(usize),
+}
+
+impl Machine for Texts {
+    type Command = Command;
+    type Reply = String;
+    type Query = Query;
+    type Answer = String;
+
+    fn apply(&mut self, _: &Applying, command: Command) -> String {
+        match command {
+            Command::Store(text) => {
+                self.written_bytes += text.len();
+                self.latest = text;
+                String::new()
+            }
+            Command::Produce(bytes) => self.query(Query::Produce(bytes)),
+        }
+    }
+
+    fn query(&self, query: Query) -> String {
+        let Query::Produce(bytes) = query else { return self.written_bytes.to_string() };
+        self.results.fetch_add(1, SeqCst);
+        "x".repeat(bytes)
+    }
+}
+
+pub(crate) fn store(bytes: usize) -> Command {
+    Command::Store("x".repeat(bytes))
+}
+
+pub(crate) fn single() -> Config {
+    Config::new().in_memory().listen("127.0.0.1:0").call_timeout(TIMEOUT)
+}
+
+/// Starts all calls, and then returns their results one by one.
+pub(crate) fn together<T, Kind>(
+    calls: impl Iterator<Item = Call<T, Kind>>,
+) -> impl Iterator<Item = Result<T>> {
+    let start = |call: Call<T, Kind>| {
+        let mut call = call.timeout(TIMEOUT);
+        let early = Pin::new(&mut call).poll(&mut Context::from_waker(Waker::noop()));
+        (early, call)
+    };
+
+    let started: Vec<_> = calls.map(start).collect();
+    started.into_iter().map(|(early, call)| match early {
+        Poll::Ready(result) => result,
+        Poll::Pending => call.wait(),
+    })
+}
+
+/// The addresses and directories of a cluster, which outlast its servers.
+pub(crate) struct Site {
+    listeners: Vec<(TcpListener, String)>,
+    directory: TempDir,
+}
+
+impl Site {
+    pub(crate) fn new(size: usize) -> Self {
+        Self { listeners: (0..size).map(|_| bind()).collect(), directory: TempDir::new().unwrap() }
+    }
+
+    pub(crate) fn address(&self, id: u64) -> &str {
+        &self.listeners[id as usize - 1].1
+    }
+
+    pub(crate) fn config(&self, id: u64) -> Config {
+        let peers = (1..).zip(self.listeners.iter().map(|(_, address)| address));
+        Config::new()
+            .id(id)
+            .peers(peers)
+            .listener(self.listeners[id as usize - 1].0.try_clone().unwrap())
+            .data(self.directory.path().join(id.to_string()))
+            .call_timeout(TIMEOUT)
+    }
+
+    pub(crate) fn start(&self, id: u64, change: impl FnOnce(Config) -> Config) -> Handle<Texts> {
+        raft_runtime::start(change(self.config(id)), Texts::default()).unwrap()
+    }
+}

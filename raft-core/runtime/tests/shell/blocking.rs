@@ -1,0 +1,99 @@
+//! `wait` ends with an error where it would block its own server, and works everywhere else.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use raft_runtime::{Applying, Config, Error, Handle, Machine, start};
+use serde::{Deserialize, Serialize};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::{Queue, enqueue, single};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const MOMENT: Duration = Duration::from_millis(100);
+
+fn queue_on(runtime: &Runtime) -> Handle<Queue> {
+    let config = single().executor(runtime.handle().clone()).call_timeout(TIMEOUT);
+    start(config, Queue::default()).unwrap()
+}
+
+fn single_threaded() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+#[test]
+fn waiting_on_the_only_thread_of_the_executor_fails() {
+    let runtime = single_threaded();
+    let queue = queue_on(&runtime);
+
+    let error = runtime.block_on(async { queue.write(enqueue("a")).timeout(MOMENT).wait() });
+    let error = error.unwrap_err();
+    assert!(error.is_unknown() && error.to_string().contains("`.await`"), "{error}");
+}
+
+#[test]
+fn waiting_for_an_event_on_the_only_worker_fails() {
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let config = single().executor(runtime.handle().clone()).call_timeout(MOMENT);
+    let queue = start(config, Queue::default()).unwrap();
+
+    let result = runtime.block_on(runtime.spawn(async move { queue.stopped().wait() })).unwrap();
+    assert!(matches!(result, Err(Error::Config(_))), "{result:?}");
+}
+
+#[test]
+fn waiting_on_a_thread_that_the_executor_does_not_need_works() {
+    let runtime = single_threaded();
+    let queue = queue_on(&runtime);
+    let blocking = runtime.spawn_blocking(move || queue.write(enqueue("a")).wait());
+    runtime.block_on(blocking).unwrap().unwrap();
+
+    let elsewhere = start(single().call_timeout(TIMEOUT), Queue::default()).unwrap();
+    runtime.block_on(async { elsewhere.write(enqueue("a")).wait() }).unwrap();
+
+    let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    let queue = queue_on(&runtime);
+    runtime.block_on(async { queue.write(enqueue("a")).wait() }).unwrap();
+}
+
+/// Waits inside `apply` until its own server has stopped, and replies with the error.
+#[derive(Serialize, Deserialize)]
+struct WaitsForItself {
+    #[serde(skip)]
+    own: Arc<OnceLock<Handle<Self>>>,
+}
+
+impl Machine for WaitsForItself {
+    type Command = ();
+    type Reply = String;
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &Applying, (): ()) -> String {
+        self.own.get().unwrap().stopped().wait().unwrap_err().to_string()
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+fn error_inside_apply(config: Config) -> String {
+    let own = Arc::new(OnceLock::new());
+    let server =
+        start(config.call_timeout(MOMENT), WaitsForItself { own: Arc::clone(&own) }).unwrap();
+    own.get_or_init(|| server.clone());
+
+    let error = server.write(()).timeout(TIMEOUT).wait().unwrap();
+    server.shutdown().timeout(TIMEOUT).wait().unwrap();
+    error
+}
+
+#[test]
+fn waiting_inside_apply_fails() {
+    let error = error_inside_apply(single().apply_inline(true));
+    assert!(error.contains("the thread that runs this handle's server"), "{error}");
+
+    let error = error_inside_apply(single());
+    assert!(error.contains("inside the state machine"), "{error}");
+}
