@@ -11,7 +11,7 @@ use cbor4ii::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::census::Census;
+use super::{census::Census, sink::Sink};
 use crate::rsm::{
     FormatError,
     nesting::{Dialect, Nesting},
@@ -23,18 +23,17 @@ const PREFIX: [u8; 3] = [0xd9, 0xd9, 0xf7];
 const SOME: [u8; 3] = [0xd9, 0xd3, 0x4f];
 const NULL: [u8; 1] = [0xf6];
 
-pub(super) fn write<W: Extend<u8>>(
+pub(super) fn write(
     value: &impl Serialize,
-    mut out: W,
+    out: &mut impl Sink,
     levels: u32,
-) -> Result<W, FormatError> {
-    out.extend(PREFIX);
+) -> Result<(), FormatError> {
+    out.put(&PREFIX);
 
     let open_somes = OpenSomes::default();
     let mut serializer = Serializer::new(Output { out, open_somes: &open_somes });
     let value = Nesting { levels, dialect: &open_somes }.wrap(value);
-    value.serialize(&mut serializer).map_err(|_| FormatError::Unsupported)?;
-    Ok(serializer.into_inner().out)
+    value.serialize(&mut serializer).map_err(|_| FormatError::Unsupported)
 }
 
 /// Decodes a value, unless its type would drop a field that is not null.
@@ -52,8 +51,11 @@ pub(super) fn read<T: Serialize + DeserializeOwned>(
     // which only shows when the value is encoded again.
     if input.has_untyped.get() {
         let mut original = Census::default();
-        original.extend(bytes.iter().copied());
-        if !write(&value, Census::default(), levels)?.covers(&original) {
+        original.put(bytes);
+        let mut kept = Census::default();
+        write(&value, &mut kept, levels)?;
+
+        if !kept.covers(&original) {
             return Err(FormatError::UnknownField);
         }
     }
@@ -81,20 +83,20 @@ impl Dialect for &OpenSomes {
 }
 
 struct Output<'a, W> {
-    out: W,
+    out: &'a mut W,
     open_somes: &'a OpenSomes,
 }
 
-impl<W: Extend<u8>> enc::Write for Output<'_, W> {
+impl<W: Sink> enc::Write for Output<'_, W> {
     type Error = Infallible;
 
     #[inline]
     fn push(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         let open_somes = self.open_somes.0.take();
         if open_somes > 0 && bytes == NULL {
-            (0..open_somes).for_each(|_| self.out.extend(SOME));
+            (0..open_somes).for_each(|_| self.out.put(&SOME));
         }
-        self.out.extend(bytes.iter().copied());
+        self.out.put(bytes);
         Ok(())
     }
 }

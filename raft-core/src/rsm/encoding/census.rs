@@ -2,6 +2,8 @@
 
 use alloc::vec::Vec;
 
+use super::sink::Sink;
+
 // The major types, which are the three highest bits of an item's first byte.
 const NEGATIVE: u8 = 1;
 const BYTES: u8 = 2;
@@ -48,12 +50,7 @@ impl Census {
         self.present >= original.present && self.filled >= original.filled
     }
 
-    fn push(&mut self, byte: u8) {
-        if let Some(left) = self.content_bytes_left.checked_sub(1) {
-            self.content_bytes_left = left;
-            return;
-        }
-
+    fn push_to_head(&mut self, byte: u8) {
         if let Some(left) = self.argument_bytes_left.checked_sub(1) {
             self.argument = self.argument << 8 | u64::from(byte);
             self.argument_bytes_left = left;
@@ -121,8 +118,16 @@ impl Census {
     }
 }
 
-impl Extend<u8> for Census {
-    fn extend<I: IntoIterator<Item = u8>>(&mut self, bytes: I) {
-        bytes.into_iter().for_each(|byte| self.push(byte));
+impl Sink for Census {
+    fn put(&mut self, mut bytes: &[u8]) {
+        loop {
+            let content = usize::try_from(self.content_bytes_left).unwrap_or(usize::MAX);
+            let (content, rest) = bytes.split_at(content.min(bytes.len()));
+            self.content_bytes_left = self.content_bytes_left.saturating_sub(content.len() as u64);
+
+            let Some((byte, rest)) = rest.split_first() else { return };
+            self.push_to_head(*byte);
+            bytes = rest;
+        }
     }
 }

@@ -2,8 +2,10 @@
 
 use core::cell::Cell;
 
+use postcard::ser_flavors::Flavor;
 use serde::{Serialize, de::DeserializeOwned};
 
+use super::sink::Sink;
 use crate::{
     rsm::{
         FormatError,
@@ -18,12 +20,35 @@ const OMITTED_FIELDS_MAX: usize = 4;
 const SEARCHED_BYTES_MAX: usize = 256;
 
 #[inline]
-pub(super) fn write<W: Extend<u8>>(
+pub(super) fn write(
     value: &impl Serialize,
-    out: W,
+    out: &mut impl Sink,
     levels: u32,
-) -> Result<W, FormatError> {
-    nesting::to_extend(value, out, levels).map_err(|_| FormatError::Unsupported)
+) -> Result<(), FormatError> {
+    let value = Nesting { levels, dialect: () }.wrap(value);
+    postcard::serialize_with_flavor(&value, Output(out)).map_err(|_| FormatError::Unsupported)
+}
+
+struct Output<'a, S>(&'a mut S);
+
+impl<S: Sink> Flavor for Output<'_, S> {
+    type Output = ();
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.put_byte(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        self.0.put(bytes);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
 }
 
 #[inline]

@@ -4,13 +4,13 @@ use alloc::vec::Vec;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Encoding, cbor, compact};
-use crate::{
-    base::rng::mix,
-    rsm::{
-        FormatError,
-        nesting::{COMMAND_DEPTH_MAX, LOGGED_DEPTH_MAX, STATE_DEPTH_MAX},
-    },
+use super::{
+    Encoding, cbor, compact,
+    sink::{Matcher, Sink},
+};
+use crate::rsm::{
+    FormatError,
+    nesting::{COMMAND_DEPTH_MAX, LOGGED_DEPTH_MAX, STATE_DEPTH_MAX},
 };
 
 /// The part that a value plays for its state machine, which sets the limits on it.
@@ -58,7 +58,7 @@ impl Encoding {
         self.read(Role::State, bytes)
     }
 
-    /// Appends the encoding of `value` to `out`. After an error, the content of `out` is undefined.
+    /// Appends the encoding of `value` to `out`. After an error, `out` has a part of it.
     #[doc(hidden)]
     #[inline]
     pub fn write(
@@ -67,8 +67,7 @@ impl Encoding {
         value: &impl Serialize,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
-        *out = self.extend(role, value, core::mem::take(out))?;
-        Ok(())
+        self.write_to(role, value, out)
     }
 
     /// Decodes a value from all of `bytes`.
@@ -106,7 +105,8 @@ impl Encoding {
     ) -> Result<(), FormatError> {
         let command: T = self.read(Role::Request, bytes)?;
         self.check_writes_as(Role::Request, &command, bytes).or_else(|_| {
-            let normalized = self.extend(Role::Request, &command, Vec::new())?;
+            let mut normalized = Vec::new();
+            self.write(Role::Request, &command, &mut normalized)?;
             let again: T = self.read(Role::Request, &normalized)?;
             self.check_writes_as(Role::Request, &again, &normalized)
         })
@@ -118,36 +118,21 @@ impl Encoding {
         value: &impl Serialize,
         bytes: &[u8],
     ) -> Result<(), FormatError> {
-        let mut expected = ByteSum::default();
-        expected.extend(bytes.iter().copied());
-
-        let written = self.extend(role, value, ByteSum::default())?;
-        if written == expected { Ok(()) } else { Err(FormatError::Unreadable) }
+        let mut matcher = Matcher::new(bytes);
+        self.write_to(role, value, &mut matcher)?;
+        if matcher.has_matched() { Ok(()) } else { Err(FormatError::Unreadable) }
     }
 
     #[inline]
-    fn extend<W: Extend<u8>>(
+    fn write_to(
         self,
         role: Role,
         value: &impl Serialize,
-        out: W,
-    ) -> Result<W, FormatError> {
+        out: &mut impl Sink,
+    ) -> Result<(), FormatError> {
         match self {
             Self::Postcard => compact::write(value, out, role.levels()),
             _ => cbor::write(value, out, role.levels()),
-        }
-    }
-}
-
-/// A checksum that ignores the order of the bytes, because a decoded hash table has another order.
-#[derive(Default, PartialEq, Eq)]
-struct ByteSum(u64);
-
-impl Extend<u8> for ByteSum {
-    #[inline]
-    fn extend<I: IntoIterator<Item = u8>>(&mut self, bytes: I) {
-        for byte in bytes {
-            self.0 = self.0.wrapping_add(mix(0, byte.into()));
         }
     }
 }

@@ -84,16 +84,7 @@ pub(super) struct Nested<T, X> {
     nesting: Nesting<X>,
 }
 
-/// Like [`postcard::to_extend`], but fails with `SerdeSerCustom` beyond `levels` of nesting.
-pub(super) fn to_extend<W: Extend<u8>>(
-    value: &impl Serialize,
-    out: W,
-    levels: u32,
-) -> postcard::Result<W> {
-    postcard::to_extend(&Nesting { levels, dialect: () }.wrap(value), out)
-}
-
-/// Like [`postcard::to_allocvec`], with the limit of [`to_extend`].
+/// Like [`postcard::to_allocvec`], but fails with `SerdeSerCustom` beyond `levels` of nesting.
 pub(crate) fn to_allocvec(value: &impl Serialize, levels: u32) -> postcard::Result<Vec<u8>> {
     postcard::to_allocvec(&Nesting { levels, dialect: () }.wrap(value))
 }
@@ -143,8 +134,8 @@ mod tests {
         let tree = Tree::Newtype(Box::new(Wrapper(Tree::Tuple(-5, Some(Box::new(inner))))));
         let bytes = postcard::to_allocvec(&tree).unwrap();
         // Five enums, one `Some`, one sequence and one map.
-        assert_eq!(to_extend(&tree, Vec::new(), 8), Ok(bytes.clone()));
-        assert_eq!(to_extend(&tree, Vec::new(), 7), Err(postcard::Error::SerdeSerCustom));
+        assert_eq!(to_allocvec(&tree, 8), Ok(bytes.clone()));
+        assert_eq!(to_allocvec(&tree, 7), Err(postcard::Error::SerdeSerCustom));
         assert_eq!(take_from_bytes::<Tree>(&bytes, 7), Err(postcard::Error::SerdeDeCustom));
         assert_eq!(take_from_bytes(&bytes, 8), Ok((tree, &[][..])));
     }
