@@ -1,151 +1,251 @@
-//! The wrapper in which old and new code run in the cluster.
+//! The state machine that the simulated cluster replicates in place of the application's.
+//!
+//! The cluster carries requests as bytes, and results and snapshots as digests. A run therefore
+//! depends neither on the application's encoding nor on the order of its hash tables.
 
 use std::{
-    iter::{Chain, Once, once},
+    cell::RefCell,
+    collections::BTreeMap,
+    iter::{Once, once},
     marker::PhantomData,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use bytes::Bytes;
-use raft_core::rsm::{FormatError, HostFailure, Reader};
+use raft_core::rsm::{FormatError, Reader, serde_format::value_digest};
 use raft_runtime::{Applying, Format, Machine, Message, Replicated, Scope, SessionId};
+use serde::{Deserialize, Serialize};
 
 use super::{
-    input::Encoded,
+    carried::{Outcome, Request},
+    exchange::Exchange,
+    failure::{Checked, call},
+    instance::{Instance, Snapshot, Versions},
     script::{Context, Step},
+    value::{Encoded, Role, Types},
+    wire::Wire,
 };
 
-/// The steps that the state machines of one cluster have started.
-pub(super) type Log = Arc<Mutex<Vec<Step>>>;
+/// What the state machines of one cluster share.
+pub(super) struct Shared {
+    pub(super) versions: Versions,
+    records: Mutex<Records>,
+}
 
-/// Records the steps of the state machine `O`, and presents it with the commands, queries and
-/// results of `F`. Each value is converted through its encoding, as it is between two processes.
-pub(super) struct Adapter<O, F> {
-    pub(super) machine: O,
-    log: Log,
-    /// The number of steps that the state reflects. Snapshots start with it.
+#[derive(Default)]
+pub(super) struct Records {
+    /// The steps that the state machines have started.
+    pub(super) log: Vec<Step>,
+    snapshots: BTreeMap<SnapshotKey, Snapshot>,
+}
+
+impl Shared {
+    pub(super) fn new(versions: Versions) -> Arc<Self> {
+        Arc::new(Self { versions, records: Mutex::default() })
+    }
+
+    pub(super) fn records(&self) -> MutexGuard<'_, Records> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The steps that a state reflects.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct History {
     steps: u64,
-    types: PhantomData<fn() -> F>,
+    digest: u64,
 }
 
-impl<O: Format, F> Adapter<O, F> {
-    pub(super) const fn new(machine: O, log: Log) -> Self {
-        Self { machine, log, steps: 0, types: PhantomData }
+/// The content of a snapshot in the cluster, which stands for the application's snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct SnapshotKey {
+    history: History,
+    version: u32,
+    /// The digest of the state, if all servers can compute the same one.
+    state: Option<u64>,
+}
+
+/// Runs the code `O` for clients that have the types of the new code `F`, and records its steps.
+pub(super) struct Adapter<O, F> {
+    machine: RefCell<Box<dyn Instance>>,
+    is_old: bool,
+    shared: Arc<Shared>,
+    history: History,
+    types: PhantomData<fn() -> (O, F)>,
+}
+
+/// Panics at a failure, so that the simulator ends the run. The experiments then explain it.
+fn expect<T>(result: Checked<T>) -> T {
+    result.unwrap_or_else(|failure| panic!("{}", failure.text))
+}
+
+impl<O: Replicated, F: Replicated> Adapter<O, F> {
+    pub(super) fn new(shared: Arc<Shared>, is_old: bool) -> Self {
+        let machine = RefCell::new(expect(shared.versions.code(is_old).create()));
+        Self { machine, is_old, shared, history: History::default(), types: PhantomData }
     }
 
-    /// Records a step before it runs, so that the log also has a step that panics.
-    fn record(&mut self, at: &Applying, step: impl FnOnce(Context) -> Step) {
-        let mut log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
-        let (at, position) = (Context::of(at), self.steps as usize);
+    pub(super) fn check_invariants(&self) -> Checked {
+        self.machine.borrow().check_invariants()
+    }
+
+    /// Records a step before it runs, so that the log also has a step that fails.
+    fn record(&mut self, step: Step) {
+        let command = step.command().map(|command| command.digest);
+        let digest = value_digest(&(self.history.digest, step.context(), command));
+        let position = self.history.steps as usize;
+        self.history =
+            History { steps: self.history.steps + 1, digest: digest.unwrap_or_default() };
+
         // Later steps are obsolete if the cluster has been restored from a backup.
-        if position <= log.len() && log.get(position).and_then(Step::context) != Some(at) {
+        let log = &mut self.shared.records().log;
+        if position <= log.len() && log.get(position).and_then(Step::context) != step.context() {
             log.truncate(position);
-            log.push(step(at));
+            log.push(step);
         }
-        self.steps += 1;
     }
 
-    fn with_steps(&self, state: O::Capture) -> Chain<Once<Bytes>, O::Capture> {
-        once(Bytes::copy_from_slice(&self.steps.to_le_bytes())).chain(state)
+    fn outcome(&self, role: Role, result: Encoded) -> Checked<Outcome> {
+        let common = match self.shared.versions.exchange() {
+            Some(exchange) => exchange.common(role, result, self.is_old)?,
+            None => result,
+        };
+        Ok(Outcome::of(common))
+    }
+
+    fn apply_command(&mut self, at: &Applying, command: &Encoded) -> Checked<Outcome> {
+        let own = self.shared.versions.command_for(self.is_old, command)?;
+        let reply = self.machine.get_mut().apply(at, &own)?;
+        self.outcome(Role::Reply, reply)
+    }
+
+    fn answer(&self, query: &Encoded) -> Checked<Outcome> {
+        // Clients send only the queries that both versions know.
+        let own = self.shared.versions.query_for(self.is_old, query)?;
+        let answer = self.machine.borrow().answer(own.as_ref().unwrap_or(query))?;
+        self.outcome(Role::Answer, answer)
+    }
+
+    /// Calls an associated function of `O` with a request. Returns `None` if that fails, so that
+    /// the request goes on to the state machine, where the failure is recorded.
+    fn ask<T: Message, R>(role: Role, request: Checked<Encoded>, ask: fn(&T) -> R) -> Option<R> {
+        let mut request = request.ok()?;
+        if std::any::TypeId::of::<O>() != std::any::TypeId::of::<F>() {
+            let exchange = Exchange { old: Types::of::<O>(), new: Types::of::<F>() };
+            request = exchange.request_to_old(role, &request).ok()?;
+        }
+        let request = request.decode().ok()?;
+        call("", || ask(&request)).ok()
+    }
+
+    /// Stores a snapshot for a group at `version`. Returns its version and what stands for it.
+    fn store_snapshot(&self, version: u32) -> Checked<(u32, Bytes)> {
+        let mut machine = self.machine.borrow_mut();
+        let snapshot = machine.capture(version)?;
+        let version = snapshot.version;
+        let is_comparable = self.shared.versions.old.is_none() && version == O::VERSION;
+        let state = is_comparable.then(|| machine.state()).transpose()?.map(|state| state.digest);
+
+        let key = SnapshotKey { history: self.history, version, state };
+        let size = self.shared.records().snapshots.entry(key).or_insert(snapshot).bytes.len();
+
+        // The real size decides whether a transfer has several chunks.
+        let mut bytes = postcard::to_allocvec(&key).unwrap_or_default();
+        bytes.resize(bytes.len().max(size), 0);
+        Ok((version, bytes.into()))
     }
 }
 
-fn try_convert<T: Message>(value: &impl Message) -> Result<T, FormatError> {
-    let bytes = postcard::to_allocvec(value).map_err(|_| FormatError::Unsupported)?;
-    postcard::from_bytes(&bytes).map_err(|_| FormatError::Unsupported)
-}
-
-/// Panics if the conversion fails, so that the simulator reports a failure of the state machine.
-fn convert<T: Message>(value: &impl Message) -> T {
-    let explained = |_| Encoded::of(value)?.decode();
-    try_convert(value).or_else(explained).unwrap_or_else(|why: String| panic!("{why}"))
-}
-
-impl<O: Replicated + Format, F: Replicated> Machine for Adapter<O, F> {
-    type Command = F::Command;
-    type Reply = F::Reply;
-    type Query = F::Query;
-    type Answer = F::Answer;
+impl<O: Replicated, F: Replicated> Machine for Adapter<O, F> {
+    type Command = Request<F::Command, F>;
+    type Reply = Outcome;
+    type Query = Request<F::Query, F>;
+    type Answer = Outcome;
 
     const VERSION: u32 = O::VERSION;
 
-    fn apply(&mut self, at: &Applying, command: F::Command) -> F::Reply {
-        self.try_apply(at, command).unwrap_or_else(|failure| panic!("{failure}"))
+    fn apply(&mut self, at: &Applying, command: Self::Command) -> Outcome {
+        let command = expect(command.encoded());
+        self.record(Step::Command(Context::of(at), command.clone()));
+        expect(self.apply_command(at, &command))
     }
 
-    fn try_apply(&mut self, at: &Applying, command: F::Command) -> Result<F::Reply, HostFailure> {
-        self.record(at, |at| Step::Command(at, Encoded::of(&command).unwrap_or_default()));
-        self.machine.try_apply(at, convert(&command)).map(|reply| convert(&reply))
+    fn query(&self, query: Self::Query) -> Outcome {
+        expect(query.encoded().and_then(|query| self.answer(&query)))
     }
 
-    fn query(&self, query: F::Query) -> F::Answer {
-        convert(&self.machine.query(convert(&query)))
-    }
-
-    fn needs(command: &F::Command) -> u32 {
-        try_convert(command).map_or_else(|_| F::needs(command), |old| O::needs(&old))
+    fn needs(command: &Self::Command) -> u32 {
+        Self::ask(Role::Command, command.encoded(), O::needs)
+            .or_else(|| Adapter::<F, F>::ask(Role::Command, command.encoded(), F::needs))
+            .unwrap_or(1)
     }
 
     fn session_ended(&mut self, at: &Applying, session: SessionId) {
-        self.record(at, |at| Step::SessionEnded(at, session));
-        self.machine.session_ended(at, session);
+        self.record(Step::SessionEnded(Context::of(at), session));
+        expect(self.machine.get_mut().end_session(at, session));
     }
 
-    fn binds_to_session(command: &F::Command) -> bool {
-        F::binds_to_session(command)
+    fn binds_to_session(command: &Self::Command) -> bool {
+        Self::ask(Role::Command, command.encoded(), O::binds_to_session).unwrap_or(true)
     }
 
     fn replicated_deadline_ns(&self) -> Option<u64> {
-        self.machine.replicated_deadline_ns()
+        // The experiments find a panic, because they ask for the deadline after every step.
+        self.machine.borrow().deadline().unwrap_or_default()
     }
 
     fn replicated_tick(&mut self, at: &Applying) {
-        self.record(at, Step::Time);
-        self.machine.replicated_tick(at);
+        self.record(Step::Time(Context::of(at)));
+        expect(self.machine.get_mut().tick(at));
     }
 
-    fn command_frees_space(command: &F::Command) -> bool {
-        try_convert(command).is_ok_and(|old| O::command_frees_space(&old))
+    fn command_frees_space(command: &Self::Command) -> bool {
+        Self::ask(Role::Command, command.encoded(), O::command_frees_space).unwrap_or(false)
     }
 
-    fn scope(query: &F::Query) -> Scope {
-        try_convert(query).map_or(Scope::Everything, |old| O::scope(&old))
+    fn scope(query: &Self::Query) -> Scope {
+        Self::ask(Role::Query, query.encoded(), O::scope).unwrap_or(Scope::Everything)
     }
 }
 
-impl<O: Replicated + Format, F: Replicated + Format> Format for Adapter<O, F> {
-    type Capture = Chain<Once<Bytes>, O::Capture>;
+impl<O: Replicated, F: Replicated> Format for Adapter<O, F> {
+    type Capture = Once<Bytes>;
 
-    fn write_command(command: &F::Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        match try_convert(command) {
-            Ok(old) => O::write_command(&old, out),
-            Err(_) => F::write_command(command, out),
-        }
+    fn write_command(command: &Self::Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        out.extend(command.bytes());
+        Ok(())
     }
 
-    fn read_command(from: &mut Reader<'_>) -> Result<F::Command, FormatError> {
-        try_convert(&O::read_command(from)?)
+    fn read_command(from: &mut Reader<'_>) -> Result<Self::Command, FormatError> {
+        Ok(Request::new(from.rest().into()))
     }
 
-    fn write_reply(reply: &F::Reply, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        O::write_reply(&try_convert(reply)?, out)
+    fn write_reply(reply: &Outcome, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        out.extend(Wire::Postcard.encode(reply)?);
+        Ok(())
     }
 
-    fn read_reply(from: &mut Reader<'_>) -> Result<F::Reply, FormatError> {
-        try_convert(&O::read_reply(from)?)
+    fn read_reply(from: &mut Reader<'_>) -> Result<Outcome, FormatError> {
+        Wire::Postcard.decode(&from.rest()).map_err(|_| FormatError::Corrupt)
     }
 
-    fn capture(&self) -> Result<Self::Capture, FormatError> {
-        self.machine.capture().map(|state| self.with_steps(state))
+    fn capture(&self) -> Result<Once<Bytes>, FormatError> {
+        // The experiments find a failure, because they take a snapshot after every step.
+        let (_, bytes) = self.store_snapshot(O::VERSION).map_err(|_| FormatError::Unsupported)?;
+        Ok(once(bytes))
     }
 
-    fn capture_as(&self, version: u32) -> Option<Self::Capture> {
-        self.machine.capture_as(version).map(|state| self.with_steps(state))
+    fn capture_as(&self, version: u32) -> Option<Once<Bytes>> {
+        let (format, bytes) = expect(self.store_snapshot(version));
+        (format == version).then(|| once(bytes))
     }
 
-    fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError> {
-        let steps = *state.first_chunk().ok_or(FormatError::Corrupt)?;
-        self.steps = u64::from_le_bytes(steps);
-        self.machine.restore(version, state.slice(steps.len()..))
+    fn restore(&mut self, _: u32, state: Bytes) -> Result<(), FormatError> {
+        let key: SnapshotKey = postcard::from_bytes(&state).map_err(|_| FormatError::Corrupt)?;
+        let snapshot = self.shared.records().snapshots.get(&key).cloned();
+
+        self.history = key.history;
+        expect(self.machine.get_mut().restore(&snapshot.ok_or(FormatError::Corrupt)?));
+        Ok(())
     }
 }

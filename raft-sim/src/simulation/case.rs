@@ -1,22 +1,20 @@
 //! The input of one simulated run: a schedule, and the commands and queries of its clients.
 
-use std::{
-    cell::Cell,
-    sync::{Arc, PoisonError},
-};
+use std::{cell::Cell, marker::PhantomData, sync::Arc};
 
 use raft_core::Options;
-use raft_runtime::{Format, Message, Replicated};
+use raft_runtime::Replicated;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    adapter::{Adapter, Log},
-    input::{Encoded, Generator},
-    instance::Code,
+    adapter::{Adapter, Shared},
+    carried::Request,
+    input::Generator,
+    instance::Versions,
     script::{Script, Step},
+    value::Encoded,
 };
 use crate::{
-    fuzz::guard,
     random::stream::{Purpose, Stream},
     runtime::Application,
     schedule::{
@@ -75,12 +73,13 @@ pub(super) fn generate(
     }
     for generator in queries.into_iter().cycle().take(QUERIES) {
         let query = generator.generate(random.word())?;
-        if workload.queries.iter().all(|known| known.postcard != query.postcard) {
+        if workload.queries.iter().all(|known| known.digest != query.digest) {
             workload.queries.push(query);
         }
     }
     // The limits on frames and entries follow from the padding.
-    let largest = workload.all_commands().map(|command| command.postcard.len()).max().unwrap_or(0);
+    let sizes = workload.all_commands().map(|command| command.payload.bytes().len());
+    let largest = sizes.max().unwrap_or(0);
     let padding = &mut schedule.plan.work.padding;
     *padding = u32::try_from(largest).unwrap_or(u32::MAX).max(*padding);
     Ok((schedule, workload))
@@ -120,6 +119,10 @@ impl Workload {
         self.commands.iter().map(|(_, command)| command).chain(&self.spare_commands)
     }
 
+    pub(super) fn all_commands_mut(&mut self) -> impl Iterator<Item = &mut Encoded> {
+        self.commands.iter_mut().map(|(_, command)| command).chain(&mut self.spare_commands)
+    }
+
     /// Returns this workload without the commands of operations that `schedule` does not have.
     pub(super) fn restricted_to(&self, schedule: &Schedule) -> Self {
         let mut workload = self.clone();
@@ -131,67 +134,60 @@ impl Workload {
 
 /// The user's state machines and a workload, for one run of the system `runtime`.
 pub(super) struct UserApplication<F, O> {
-    new: Code<F>,
-    old: Code<O>,
+    shared: Arc<Shared>,
     workload: Arc<Workload>,
+    /// The queries that every server can answer.
+    queries: Vec<Encoded>,
     spare_commands_used: Cell<usize>,
-    log: Log,
+    types: PhantomData<fn() -> (F, O)>,
 }
 
 impl<F, O> UserApplication<F, O> {
-    pub(super) fn new(new: Code<F>, old: Code<O>, workload: Arc<Workload>) -> Self {
-        Self { new, old, workload, spare_commands_used: Cell::new(0), log: Log::default() }
+    pub(super) fn new(versions: Versions, workload: Arc<Workload>) -> Self {
+        let mut queries = workload.queries.clone();
+        queries.retain(|query| !matches!(versions.query_for(true, query), Ok(None)));
+
+        let shared = Shared::new(versions);
+        Self { shared, workload, queries, spare_commands_used: Cell::new(0), types: PhantomData }
     }
 
     pub(super) fn into_log(self) -> Script {
-        let mut steps = self.log.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        for step in &mut steps {
-            if let Step::Command(_, command) = step {
-                let mut generated = self.workload.all_commands();
-                command.word = generated.find(|it| it.json == command.json).and_then(|it| it.word);
-            }
+        let mut steps = std::mem::take(&mut self.shared.records().log);
+        for command in steps.iter_mut().filter_map(Step::command_mut) {
+            let mut generated = self.workload.all_commands();
+            command.word = generated.find(|it| it.digest == command.digest).and_then(|it| it.word);
         }
         Script { steps, queries: self.workload.queries.clone(), starts_old: false }
     }
 }
 
-/// Decodes a value that was verified when it was generated or loaded.
-fn decoded<T: Message>(value: &Encoded) -> T {
-    value.decode().unwrap_or_else(|why| panic!("{why}"))
-}
-
-impl<F, O> Application for UserApplication<F, O>
-where
-    F: Format + Replicated + Send,
-    O: Format + Replicated + Send,
-{
+impl<F: Replicated, O: Replicated> Application for UserApplication<F, O> {
     type Machine = Adapter<F, F>;
     type OldMachine = Adapter<O, F>;
 
     fn machine(&self) -> Adapter<F, F> {
-        Adapter::new((self.new.create)(&()), Arc::clone(&self.log))
+        Adapter::new(Arc::clone(&self.shared), false)
     }
 
     fn old_machine(&self) -> Adapter<O, F> {
-        Adapter::new((self.old.create)(&()), Arc::clone(&self.log))
+        Adapter::new(Arc::clone(&self.shared), true)
     }
 
-    fn command(&self, op: &ClientOp, _word: u64) -> F::Command {
+    fn command(&self, op: &ClientOp, _word: u64) -> Request<F::Command, F> {
         let Workload { commands, spare_commands, .. } = &*self.workload;
         let own = commands.iter().find(|(key, _)| *key == (op.client, op.number));
-        decoded(own.map(|(_, command)| command).unwrap_or_else(|| {
+        Request::of(own.map(|(_, command)| command).unwrap_or_else(|| {
             let used = self.spare_commands_used.replace(self.spare_commands_used.get() + 1);
             &spare_commands[used % spare_commands.len()]
         }))
     }
 
-    fn query(&self, _op: &ClientOp, word: u64) -> Option<F::Query> {
-        let queries = &self.workload.queries;
-        queries.get(word.checked_rem(queries.len() as u64)? as usize).map(decoded)
+    fn query(&self, _op: &ClientOp, word: u64) -> Option<Request<F::Query, F>> {
+        let position = word.checked_rem(self.queries.len() as u64)?;
+        self.queries.get(position as usize).map(Request::of)
     }
 
     fn invariant(&self, adapter: &Adapter<F, F>) -> Result<(), String> {
-        guard::catch(|| self.new.check(&adapter.machine))
-            .map_err(|panic| format!("the invariant {panic}"))?
+        adapter.check_invariants().map_err(|failure| failure.text)
     }
 }

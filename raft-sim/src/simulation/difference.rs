@@ -3,8 +3,9 @@
 use serde_json::Value;
 
 use super::{
-    input::Encoded,
-    instance::{Observation, Transcript},
+    run::{Observation, Transcript},
+    script::Script,
+    value::{Encoded, shortened},
 };
 
 /// A part of an [`Observation`].
@@ -13,6 +14,7 @@ pub(super) enum Part {
     Reply,
     /// The answer to the query at this position in the script.
     Answer(usize),
+    Deadline,
     State,
 }
 
@@ -20,21 +22,49 @@ impl Part {
     pub(super) fn of(self, observation: &Observation) -> Option<&Encoded> {
         match self {
             Self::Reply => observation.reply.as_ref(),
-            Self::Answer(query) => observation.answers.get(query),
+            Self::Answer(query) => observation.answers.get(query)?.as_ref(),
+            Self::Deadline => observation.deadline.as_ref(),
             Self::State => observation.state.as_ref(),
+        }
+    }
+
+    pub(super) fn name(self, script: &Script, is_plural: bool) -> String {
+        let ending = if is_plural { "s" } else { "" };
+        match self {
+            Self::Reply => if is_plural { "replies" } else { "reply" }.to_owned(),
+            Self::Answer(at) => {
+                format!("answer{ending} to {}", shortened(&script.queries[at].json))
+            }
+            Self::Deadline => format!("deadline{ending}"),
+            Self::State => format!("state{ending}"),
         }
     }
 }
 
+/// Returns the first part that both observations have and that differs.
+pub(super) fn part(a: &Observation, b: &Observation) -> Option<Part> {
+    let answers = (0..a.answers.len()).map(Part::Answer);
+    let mut parts = [Part::State, Part::Reply].into_iter().chain(answers).chain([Part::Deadline]);
+    parts.find(|part| part.of(a).zip(part.of(b)).is_some_and(|(a, b)| a.digest != b.digest))
+}
+
 /// Returns the number of steps after which the runs first differ, and the part that differs.
 pub(super) fn first(a: &Transcript, b: &Transcript) -> Option<(usize, Part)> {
-    a.observations.iter().zip(&b.observations).enumerate().find_map(|(steps, (a, b))| {
-        let answers = (0..a.answers.len()).map(Part::Answer);
-        let mut parts = [Part::State, Part::Reply].into_iter().chain(answers);
-        let differs =
-            |part: &Part| part.of(a).zip(part.of(b)).is_some_and(|(a, b)| a.postcard != b.postcard);
-        Some((steps, parts.find(differs)?))
-    })
+    let mut pairs = a.observations.iter().zip(&b.observations).enumerate();
+    pairs.find_map(|(steps, (a, b))| Some((steps, part(a, b)?)))
+}
+
+/// Returns whether `whole` is `part`, apart from additional fields.
+pub(super) fn contains(whole: &Value, part: &Value) -> bool {
+    match (whole, part) {
+        (Value::Object(whole), Value::Object(part)) => {
+            part.iter().all(|(name, part)| whole.get(name).is_some_and(|it| contains(it, part)))
+        }
+        (Value::Array(whole), Value::Array(part)) => {
+            whole.len() == part.len() && whole.iter().zip(part).all(|(it, part)| contains(it, part))
+        }
+        _ => whole == part,
+    }
 }
 
 /// Returns whether two values are equal apart from the order of their elements.
@@ -56,16 +86,15 @@ fn sorted(value: &Value) -> String {
 
 /// Returns the path to the innermost value that contains the first difference, as a JSON pointer.
 pub(super) fn pointer(a: &Value, b: &Value) -> String {
-    // `Value`'s own equality ignores the order of fields.
-    let differ = |a: &Value, b: &Value| *a.to_string() != *b.to_string();
     let child = match (a, b) {
-        (Value::Object(a), Value::Object(b)) if a.keys().eq(b.keys()) => {
-            let mut fields = a.iter().zip(b.values());
-            let field = fields.find(|((_, a), b)| differ(a, b));
-            field.map(|((name, a), b)| (name.replace('~', "~0").replace('/', "~1"), a, b))
+        (Value::Object(a), Value::Object(b))
+            if a.len() == b.len() && a.keys().all(|name| b.contains_key(name)) =>
+        {
+            let field = a.iter().find(|(name, a)| **a != b[*name]);
+            field.map(|(name, a)| (name.replace('~', "~0").replace('/', "~1"), a, &b[name]))
         }
         (Value::Array(left), Value::Array(right)) if left.len() == right.len() => {
-            let item = left.iter().zip(right).enumerate().find(|(_, (a, b))| differ(a, b));
+            let item = left.iter().zip(right).enumerate().find(|(_, (a, b))| a != b);
             let is_reordered = |(_, (left, right)): &(usize, (&Value, &Value))| {
                 is_same_in_any_order(a, b) && !is_same_in_any_order(left, right)
             };
@@ -83,10 +112,10 @@ mod tests {
     use super::pointer;
 
     #[test]
-    fn the_pointer_ends_at_a_changed_leaf_or_a_reordered_collection() {
+    fn the_pointer_ends_at_a_changed_leaf_or_a_reordered_list() {
         assert_eq!(pointer(&json!({"a": 1, "b": [1, 2]}), &json!({"a": 1, "b": [1, 3]})), "/b/1");
         assert_eq!(pointer(&json!({"b": [1, 2]}), &json!({"b": [2, 1]})), "/b");
-        assert_eq!(pointer(&json!([{"x": 1, "y": 2}]), &json!([{"y": 2, "x": 1}])), "/0");
+        assert_eq!(pointer(&json!([{"x": 1, "y": 2}]), &json!([{"y": 3, "x": 1}])), "/0/y");
         assert_eq!(pointer(&json!(1), &json!(2)), "");
     }
 }

@@ -1,260 +1,235 @@
-//! State machines of any type behind one interface, and the run of a script on one of them.
+//! State machines of any type behind one interface.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft_core::rsm::Reader;
-use raft_runtime::{Applying, Format, Replicated};
-use serde_json::Value;
+use raft_core::rsm::{Reader, serde_format::Shape};
+use raft_runtime::{Applying, DiskResult, Format, Replicated, SessionId};
+use tempfile::TempDir;
 
 use super::{
-    input::{Encoded, opaque},
-    script::{Script, Step},
+    exchange::Exchange,
+    failure::{Cause, Checked, call},
+    value::{Encoded, Role, Types},
+    wire::Wire,
 };
-use crate::fuzz::guard;
-
-/// The number of times that a replica repeats a tick at one entry.
-const TICKS_MAX: usize = 1_024;
 
 pub(super) type Function<T, R> = Arc<dyn Fn(&T) -> R + Send + Sync>;
 
-/// One version of the application's code.
-pub(super) struct Code<F> {
-    pub(super) create: Function<(), F>,
-    /// Converts the state to JSON, if it is serialized with serde.
-    pub(super) json: fn(&F) -> Option<Value>,
-    pub(super) debug: Option<Function<F, String>>,
-    pub(super) invariants: Vec<Function<F, Result<(), String>>>,
+/// The ways in which the test looks at the state machine `M`.
+pub(super) struct Inspection<M> {
+    pub(super) debug: Option<Function<M, String>>,
+    pub(super) invariants: Vec<Function<M, Result<(), String>>>,
 }
 
-impl<F> Code<F> {
-    pub(super) fn new(
-        create: impl Fn() -> F + Send + Sync + 'static,
-        json: fn(&F) -> Option<Value>,
-    ) -> Self {
-        Self { create: Arc::new(move |()| create()), json, debug: None, invariants: Vec::new() }
+impl<M> Inspection<M> {
+    pub(super) const fn none() -> Self {
+        Self { debug: None, invariants: Vec::new() }
     }
 
-    pub(super) fn check(&self, machine: &F) -> Result<(), String> {
-        self.invariants.iter().try_for_each(|invariant| invariant(machine))
+    pub(super) fn debug(&self, machine: &M) -> Option<String> {
+        call("`Debug`", || self.debug.as_ref().map(|debug| debug(machine))).ok().flatten()
+    }
+
+    pub(super) fn check_invariants(&self, machine: &M) -> Checked {
+        self.invariants.iter().try_for_each(|invariant| {
+            call("the invariant", || invariant(machine))
+                .map_err(|panic| panic.caused_by(Cause::Invariant))?
+                .map_err(|text| Cause::Invariant.shown_by(text))
+        })
     }
 }
 
-impl<F> Clone for Code<F> {
+impl<M> Clone for Inspection<M> {
     fn clone(&self) -> Self {
-        let Self { create, json, debug, invariants } = self;
-        Self {
-            create: Arc::clone(create),
-            json: *json,
-            debug: debug.clone(),
-            invariants: invariants.clone(),
-        }
+        Self { debug: self.debug.clone(), invariants: self.invariants.clone() }
     }
 }
 
-/// A [`Code`] without its type.
-pub(super) trait Factory: Send + Sync {
-    fn version(&self) -> u32;
-    fn needs(&self, command: &Encoded) -> u32;
-    fn create(&self) -> Box<dyn Instance + '_>;
+/// Creates a state machine. One on disk opens the database in the directory, if it is given one.
+pub(super) type Open = Arc<dyn Fn(Option<TempDir>) -> Checked<Box<dyn Instance>> + Send + Sync>;
+
+/// One version of the application's code.
+#[derive(Clone)]
+pub(super) struct Code {
+    pub(super) types: Types,
+    pub(super) is_on_disk: bool,
+    pub(super) open: Open,
+    pub(super) needs: fn(&Encoded) -> Checked<u32>,
+    state_shape: fn() -> Shape,
 }
 
-/// A state machine without its type. An error is a sentence about what it could not do.
-pub(super) trait Instance {
-    fn apply(&mut self, at: &Applying, command: &Encoded) -> Result<Encoded, String>;
-    fn end_session(&mut self, at: &Applying, session: raft_runtime::SessionId);
-    fn run_due_ticks(&mut self, at: &Applying);
-    fn answer(&self, query: &Encoded) -> Result<Encoded, String>;
-    /// Returns a snapshot for a group at `version`, and the version of the snapshot's format.
-    fn capture(&self, version: u32) -> Result<(u32, Vec<u8>), String>;
-    fn restore(&mut self, version: u32, snapshot: Bytes) -> Result<(), String>;
-    fn state(&self) -> Result<Encoded, String>;
-    fn debug(&self) -> Option<String>;
-    fn check_invariants(&self) -> Result<(), String>;
-}
-
-impl<F: Format + Replicated> Factory for Code<F> {
-    fn version(&self) -> u32 {
-        F::VERSION
+impl Code {
+    pub(super) fn new<F: Format + Replicated>(open: Open) -> Self {
+        let needs = |command: &Encoded| {
+            let command = command.decode()?;
+            call("`needs`", || F::needs(&command))
+        };
+        let state_shape = || call("", F::state_shape).ok().flatten().unwrap_or_default();
+        Self { types: Types::of::<F>(), is_on_disk: F::IS_ON_DISK, open, needs, state_shape }
     }
 
-    fn needs(&self, command: &Encoded) -> u32 {
-        command.decode().map_or(1, |command| F::needs(&command))
+    pub(super) const fn version(&self) -> u32 {
+        self.types.version
     }
 
-    fn create(&self) -> Box<dyn Instance + '_> {
-        Box::new(Typed { machine: (self.create)(&()), code: self })
-    }
-}
-
-struct Typed<'a, F> {
-    machine: F,
-    code: &'a Code<F>,
-}
-
-impl<F: Format + Replicated> Instance for Typed<'_, F> {
-    fn apply(&mut self, at: &Applying, command: &Encoded) -> Result<Encoded, String> {
-        let mut entry = Vec::new();
-        let logged = F::write_command(&command.decode()?, &mut entry)
-            .and_then(|()| F::read_command(&mut Reader::new(&entry.into())))
-            .map_err(|why| format!("the command cannot be stored in the log: {why}"))?;
-        let reply = self.machine.try_apply(at, logged);
-        let reply = reply.map_err(|why| format!("`try_apply` fails: {why}"))?;
-        Encoded::of(&reply).and_then(|reply| reply.decode::<F::Reply>().map(|_| reply))
-    }
-
-    fn end_session(&mut self, at: &Applying, session: raft_runtime::SessionId) {
-        self.machine.session_ended(at, session);
-    }
-
-    fn run_due_ticks(&mut self, at: &Applying) {
-        let mut previous = None;
-        for _ in 0..TICKS_MAX {
-            let due = self.machine.replicated_deadline_ns().filter(|due| *due <= at.now_ns);
-            if due <= previous {
-                return;
-            }
-            previous = due;
-            self.machine.replicated_tick(at);
-        }
-    }
-
-    fn answer(&self, query: &Encoded) -> Result<Encoded, String> {
-        let answer = Encoded::of(&self.machine.query(query.decode()?))?;
-        answer.decode::<F::Answer>().map(|_| answer)
-    }
-
-    fn capture(&self, version: u32) -> Result<(u32, Vec<u8>), String> {
-        let older = (version < F::VERSION).then(|| self.machine.capture_as(version)).flatten();
-        let version = if older.is_some() { version } else { F::VERSION };
-        let capture = older.map_or_else(|| self.machine.capture(), Ok);
-        let capture = capture.map_err(|why| format!("the snapshot cannot be written: {why}"))?;
-        Ok((version, capture.collect::<Vec<_>>().concat()))
-    }
-
-    fn restore(&mut self, version: u32, snapshot: Bytes) -> Result<(), String> {
-        let restored = self.machine.restore(version, snapshot);
-        restored.map_err(|why| format!("the snapshot cannot be decoded: {why}"))
-    }
-
-    fn state(&self) -> Result<Encoded, String> {
-        let (_, bytes) = self.capture(F::VERSION)?;
-        let json = (self.code.json)(&self.machine).unwrap_or_else(|| opaque(&bytes));
-        Ok(Encoded { json, postcard: bytes, word: None })
-    }
-
-    fn debug(&self) -> Option<String> {
-        self.code.debug.as_ref().map(|debug| debug(&self.machine))
-    }
-
-    fn check_invariants(&self) -> Result<(), String> {
-        self.code.check(&self.machine)
+    pub(super) fn create(&self) -> Checked<Box<dyn Instance>> {
+        (self.open)(None)
     }
 }
 
 /// The new code, and the old code if an upgrade is tested.
 #[derive(Clone)]
 pub(super) struct Versions {
-    pub(super) new: Arc<dyn Factory>,
-    pub(super) old: Option<Arc<dyn Factory>>,
-}
-
-/// The visible results of a state machine after one step.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Observation {
-    pub(super) reply: Option<Encoded>,
-    pub(super) answers: Vec<Encoded>,
-    /// The snapshot. Old code has none here, because its format may differ.
-    pub(super) state: Option<Encoded>,
-    pub(super) debug: Option<String>,
-}
-
-/// The observations of a run: one at the start and one after each step, until any failure.
-#[derive(Debug)]
-pub(super) struct Transcript {
-    pub(super) observations: Vec<Observation>,
-    pub(super) failure: Option<String>,
-}
-
-struct Run<'a> {
-    versions: &'a Versions,
-    machine: Box<dyn Instance + 'a>,
-    is_old: bool,
-    group_version: u32,
-    /// The index of the latest entry for which the ticks have run.
-    ticked: Option<u64>,
+    pub(super) new: Code,
+    pub(super) old: Option<Code>,
 }
 
 impl Versions {
-    fn code(&self, is_old: bool) -> &dyn Factory {
-        self.old.as_deref().filter(|_| is_old).unwrap_or(&*self.new)
+    pub(super) fn code(&self, is_old: bool) -> &Code {
+        self.old.as_ref().filter(|_| is_old).unwrap_or(&self.new)
     }
 
-    /// Runs `script`. The reference runs only the new code, and never restores a snapshot.
-    pub(super) fn run(&self, script: &Script, is_reference: bool) -> Transcript {
-        let mut observations = Vec::new();
-        let result = guard::catch(|| {
-            let is_old = script.starts_old && !is_reference;
-            let machine = self.code(is_old).create();
-            let mut run = Run { versions: self, machine, is_old, group_version: 1, ticked: None };
-            observations.push(run.observe(None, script)?);
-            for step in &script.steps {
-                let is_skipped = is_reference && step.context().is_none();
-                let reply = if is_skipped { None } else { run.step(step)? };
-                observations.push(run.observe(reply, script)?);
-            }
-            Ok(())
-        });
-        let failure = result.unwrap_or_else(|panic| Err(format!("the code {panic}"))).err();
-        Transcript { observations, failure }
+    pub(super) fn exchange(&self) -> Option<Exchange> {
+        self.old.as_ref().map(|old| Exchange { old: old.types, new: self.new.types })
+    }
+
+    /// Fails if servers with the old and the new code would reject each other's types.
+    pub(super) fn check_shapes(&self) -> Checked {
+        let Some((old, exchange)) = self.old.as_ref().zip(self.exchange()) else { return Ok(()) };
+        exchange.check_shapes()?;
+
+        // The application converts between the states of different versions itself.
+        if old.version() != self.new.version() || !old.types.has_only_postcard {
+            return Ok(());
+        }
+        (old.state_shape)().conflict_with(&(self.new.state_shape)()).map_or(Ok(()), |conflict| {
+            Err(Cause::ChangedState
+                .shown_by(format!("the two states are incompatible: {conflict}")))
+        })
+    }
+
+    /// Returns a command of the workload as the old or the new code reads it.
+    pub(super) fn command_for(&self, is_old: bool, command: &Encoded) -> Checked<Encoded> {
+        match self.exchange().filter(|_| is_old) {
+            Some(exchange) => exchange.request_to_old(Role::Command, command),
+            None => Ok(command.clone()),
+        }
+    }
+
+    /// Returns a query of the workload as the old or the new code reads it, if that code knows it.
+    pub(super) fn query_for(&self, is_old: bool, query: &Encoded) -> Checked<Option<Encoded>> {
+        match self.exchange().filter(|_| is_old) {
+            Some(exchange) => exchange.query_to_old(query),
+            None => Ok(Some(query.clone())),
+        }
     }
 }
 
-impl Run<'_> {
-    fn step(&mut self, step: &Step) -> Result<Option<Encoded>, String> {
-        let Some(context) = step.context() else {
-            return self.restore(matches!(step, Step::Restore { into_old: true })).map(|()| None);
-        };
-        // The version is raised only after all nodes have been upgraded.
-        if self.is_old && context.version > self.versions.code(true).version() {
-            self.restore(false)?;
-        }
-        self.group_version = context.version;
-        let at = context.applying();
-        if let Step::SessionEnded(_, session) = step {
-            self.machine.end_session(&at, *session);
-        } else if self.ticked.replace(context.index) != Some(context.index) {
-            let mut at = at.clone();
-            at.session = None;
-            self.machine.run_due_ticks(&at);
-        }
-        match step {
-            Step::Command(_, command) if self.versions.new.needs(command) <= at.version => {
-                self.machine.apply(&at, command).map(Some)
-            }
-            _ => Ok(None),
-        }
+/// A serialized state.
+#[derive(Clone)]
+pub(super) struct Snapshot {
+    /// The application version whose format the bytes have.
+    pub(super) version: u32,
+    pub(super) bytes: Bytes,
+}
+
+/// A state machine without its type. Values have the types of its own code.
+pub(super) trait Instance: Send {
+    fn apply(&mut self, at: &Applying, command: &Encoded) -> Checked<Encoded>;
+    fn end_session(&mut self, at: &Applying, session: SessionId) -> Checked;
+    fn deadline(&self) -> Checked<Option<u64>>;
+    fn tick(&mut self, at: &Applying) -> Checked;
+    fn answer(&self, query: &Encoded) -> Checked<Encoded>;
+
+    /// Returns a snapshot for a group at `version`. A database commits for this.
+    fn capture(&mut self, version: u32) -> Checked<Snapshot>;
+    fn restore(&mut self, snapshot: &Snapshot) -> Checked;
+    /// Returns the cause to suspect if `snapshot`, from another version, is not restored correctly.
+    fn conversion(&self, snapshot: &Snapshot) -> Cause;
+    /// Returns the state for a comparison. A database commits for this.
+    fn state(&mut self) -> Checked<Encoded>;
+
+    fn debug(&self) -> Option<String>;
+    fn check_invariants(&self) -> Checked;
+
+    fn database(&mut self) -> Option<&mut dyn Database> {
+        None
     }
 
-    fn restore(&mut self, into_old: bool) -> Result<(), String> {
-        let (version, snapshot) = self.machine.capture(self.group_version)?;
-        let code = self.versions.code(into_old);
-        // Old code rejects a newer format, so that no rollback is possible.
-        if version <= code.version() {
-            (self.machine, self.is_old) = (code.create(), into_old);
-            self.machine.restore(version, snapshot.into())?;
-        }
-        Ok(())
+    /// Drops the state machine, and returns the directory of its database.
+    fn close(self: Box<Self>) -> Checked<Option<TempDir>> {
+        Ok(None)
     }
+}
 
-    fn observe(&self, reply: Option<Encoded>, script: &Script) -> Result<Observation, String> {
-        self.machine.check_invariants()?;
-        let answers = script.queries.iter().map(|query| self.machine.answer(query));
-        Ok(Observation {
-            reply,
-            answers: answers.collect::<Result<_, _>>()?,
-            state: (!self.is_old).then(|| self.machine.state()).transpose()?,
-            debug: self.machine.debug(),
-        })
-    }
+/// An export that has begun.
+pub(super) type Export = Box<dyn Iterator<Item = DiskResult<Vec<u8>>>>;
+
+/// The methods that only a state machine on disk has.
+pub(super) trait Database {
+    fn commit(&mut self, checkpoint: &[u8]) -> Checked;
+    fn checkpoint(&self) -> Checked<Option<Vec<u8>>>;
+    fn export(&self, version: u32) -> Checked<Export>;
+    fn import(&mut self, snapshot: &Snapshot) -> Checked;
+}
+
+/// Takes a command through everything that a server does with it before `apply`.
+pub(super) fn admit<F: Format + Replicated>(
+    version: u32,
+    command: &Encoded,
+) -> Checked<F::Command> {
+    let command = command.decode()?;
+    call("`needs`", || F::needs(&command))?;
+    call("`binds_to_session`", || F::binds_to_session(&command))?;
+    call("`command_frees_space`", || F::command_frees_space(&command))?;
+
+    let logged = call("the serialization of the command", || {
+        let mut entry = Vec::new();
+        F::write_command_at(version, &command, &mut entry)?;
+        F::read_command_at(version, &mut Reader::new(&entry.into()))
+    })?;
+    logged.map_err(|why| {
+        unreadable_at::<F>(version)
+            .shown_by(format!("the command cannot be stored in the log: {why}"))
+    })
+}
+
+/// Encodes a reply, and takes it through a session's cache, which keeps it for a retry.
+pub(super) fn encode_reply<F: Format + Replicated>(
+    version: u32,
+    reply: &F::Reply,
+) -> Checked<Encoded> {
+    let encoded = Encoded::of(reply, Wire::newest::<F>())?;
+
+    let error = call("the serialization of the reply", || {
+        let mut bytes = Vec::new();
+        // A reply that cannot be written is delivered without being cached.
+        F::write_reply_at(version, reply, &mut bytes).ok()?;
+        F::read_reply_at(version, &mut Reader::new(&bytes.into())).err()
+    })?;
+    error.map_or(Ok(encoded), |why| {
+        Err(unreadable_at::<F>(version)
+            .shown_by(format!("the cached reply cannot be decoded: {why}")))
+    })
+}
+
+/// Returns the cause for a value that survives the newest encoding, but not that of `version`.
+fn unreadable_at<F: Replicated>(version: u32) -> Cause {
+    if Wire::at::<F>(version) == Wire::newest::<F>() { Cause::Unreadable } else { Cause::EarlyCbor }
+}
+
+/// Decodes a query, and evaluates its scope as a watch does.
+pub(super) fn watch<F: Replicated>(query: &Encoded) -> Checked<F::Query> {
+    let query = query.decode()?;
+    call("`scope`", || F::scope(&query))?;
+    Ok(query)
+}
+
+/// Calls a method of the state machine that can return an error.
+pub(super) fn try_call<T, E: std::fmt::Display>(
+    name: &str,
+    method: impl FnOnce() -> Result<T, E>,
+) -> Checked<T> {
+    call(name, method)?.map_err(|why| Cause::ReturnedError.shown_by(format!("{name} fails: {why}")))
 }

@@ -2,38 +2,58 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `input`, `random`, `case`, `adapter` | generate a run, and present the application to the system |
+//! | `value`, `wire`, `sorted`, `exchange` | encode and compare the application's values |
+//! | `instance`, `in_memory`, `on_disk` | hide the type of the state machine |
+//! | `input`, `random`, `case` | generate a run |
+//! | `adapter`, `carried` | present the application to the system |
 //! | `runner` | runs seeds and reports the first failure |
-//! | `script`, `instance`, `difference` | run the cluster's log on state machines alone |
-//! | `experiment`, `explain` | isolate, shrink and describe a defect of the state machine |
+//! | `script`, `run`, `deadlines`, `commits` | run the cluster's log on state machines alone |
+//! | `experiment`, `difference` | isolate and shrink a defect of the state machine |
+//! | `explain`, `failure` | describe the defect and its cause |
 //! | `saved` | the file that reproduces a failure |
 
 mod adapter;
+mod carried;
 mod case;
+mod commits;
+mod deadlines;
 mod difference;
+mod exchange;
 mod experiment;
 mod explain;
+mod failure;
+mod in_memory;
 mod input;
 mod instance;
+mod on_disk;
 mod random;
+mod run;
 mod runner;
 mod saved;
 mod script;
+mod sorted;
+mod value;
+mod wire;
 
-use std::{any::type_name, fmt, ops::Range, panic::Location, path::Path, sync::Arc};
+use std::{
+    any::type_name, fmt, marker::PhantomData, ops::Range, panic::Location, path::Path, sync::Arc,
+};
 
 use proptest::strategy::Strategy;
 use raft_core::rsm::Serde;
-use raft_runtime::{Format, Replicated};
+use raft_runtime::{DiskMachine, DiskResult, Format, OnDisk, Replicated};
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::random::Random;
 use self::{
     case::{Rollout, UserApplication},
+    in_memory::InMemory,
     input::{FromClosure, FromStrategy, Generator},
-    instance::{Code, Factory, Versions},
+    instance::{Code, Inspection, Versions},
     runner::{Report, Runner},
     saved::Saved,
+    value::Types,
+    wire::Wire,
 };
 use crate::{
     digest::Digest,
@@ -54,33 +74,27 @@ use crate::{
 /// name them. `docs/TESTING.md` has a tutorial.
 #[must_use = "a simulation does nothing until you call `check`"]
 pub struct Simulation<M, F = Serde<M>, Old = F> {
-    new: Code<F>,
-    /// The previous version, or the same code if no upgrade is tested.
-    old: Code<Old>,
-    is_upgrade: bool,
-    state: fn(&F) -> &M,
+    new: Box<dyn Fn(Inspection<M>) -> Code>,
+    inspection: Inspection<M>,
+    /// The previous version, if an upgrade is tested.
+    old: Option<Code>,
     commands: Option<Box<dyn Generator>>,
     queries: Option<Box<dyn Generator>>,
-}
-
-fn serde_code<M: Serialize + 'static>(
-    machine: impl Fn() -> M + Send + Sync + 'static,
-) -> Code<Serde<M>> {
-    Code::new(move || Serde(machine()), |machine| serde_json::to_value(&machine.0).ok())
+    formats: PhantomData<fn() -> (F, Old)>,
 }
 
 impl<M: Replicated + Serialize + DeserializeOwned + Send> Simulation<M> {
     /// Prepares a simulation. Every start of a server calls `machine` for the initial state.
     pub fn new(machine: impl Fn() -> M + Send + Sync + 'static) -> Self {
-        Self::of(serde_code(machine), |machine| &machine.0)
+        let kind = InMemory::with_serde(machine);
+        Self::of(move |inspection| kind.code(inspection))
     }
 
     /// Starts every cluster with the previous version of the state machine, upgrades its nodes one
     /// by one, and raises the version. If the old code can read the new code's snapshots, some
     /// nodes are also rolled back.
     ///
-    /// The old version may have its own types, which must have compatible encodings. All queries
-    /// must be known to both versions.
+    /// The old version may have its own types, which must have compatible encodings.
     pub fn upgrade_from<Old>(
         self,
         old: impl Fn() -> Old + Send + Sync + 'static,
@@ -88,25 +102,54 @@ impl<M: Replicated + Serialize + DeserializeOwned + Send> Simulation<M> {
     where
         Old: Replicated + Serialize + DeserializeOwned + Send,
     {
-        self.with_old(serde_code(old))
+        self.with_old(InMemory::with_serde(old).code(Inspection::none()))
     }
 }
 
 impl<M: Replicated + Format + Send> Simulation<M, M> {
     /// Prepares a simulation of a state machine that implements [`Format`] itself.
     pub fn with_format(machine: impl Fn() -> M + Send + Sync + 'static) -> Self {
-        Self::of(Code::new(machine, |_| None), |machine| machine)
+        let kind = InMemory::with_format(machine);
+        Self::of(move |inspection| kind.code(inspection))
+    }
+}
+
+impl<M: DiskMachine> Simulation<M, OnDisk<M>> {
+    /// Prepares a simulation of a state machine on disk.
+    ///
+    /// `open` must create a database in the directory if that is empty, and otherwise open the one
+    /// that is there. Each simulated server gets a temporary directory of its own. A crash drops the
+    /// state machine, and calls `open` with the same directory.
+    pub fn on_disk(open: impl Fn(&Path) -> DiskResult<M> + Send + Sync + 'static) -> Self {
+        let open: on_disk::OpenDatabase<M> = Arc::new(open);
+        Self::of(move |inspection| on_disk::code(Arc::clone(&open), inspection))
+    }
+
+    /// Like [`Simulation::upgrade_from`], for a state machine on disk. The new code must also be
+    /// able to open a database that the old code has committed.
+    pub fn upgrade_from_disk<Old: DiskMachine>(
+        self,
+        open_old: impl Fn(&Path) -> DiskResult<Old> + Send + Sync + 'static,
+    ) -> Simulation<M, OnDisk<M>, OnDisk<Old>> {
+        self.with_old(on_disk::code(Arc::new(open_old), Inspection::none()))
     }
 }
 
 impl<M, F> Simulation<M, F> {
-    fn of(new: Code<F>, state: fn(&F) -> &M) -> Self {
-        Self { old: new.clone(), new, is_upgrade: false, state, commands: None, queries: None }
+    fn of(new: impl Fn(Inspection<M>) -> Code + 'static) -> Self {
+        Self {
+            new: Box::new(new),
+            inspection: Inspection::none(),
+            old: None,
+            commands: None,
+            queries: None,
+            formats: PhantomData,
+        }
     }
 
-    fn with_old<Old>(self, old: Code<Old>) -> Simulation<M, F, Old> {
-        let Self { new, state, commands, queries, .. } = self;
-        Simulation { new, old, is_upgrade: true, state, commands, queries }
+    fn with_old<Old>(self, old: Code) -> Simulation<M, F, Old> {
+        let Self { new, inspection, commands, queries, .. } = self;
+        Simulation { new, inspection, old: Some(old), commands, queries, formats: PhantomData }
     }
 
     /// Like [`Simulation::upgrade_from`], for an old version that implements [`Format`] itself.
@@ -114,39 +157,39 @@ impl<M, F> Simulation<M, F> {
         self,
         old: impl Fn() -> Old + Send + Sync + 'static,
     ) -> Simulation<M, F, Old> {
-        self.with_old(Code::new(old, |_| None))
+        self.with_old(InMemory::with_format(old).code(Inspection::none()))
     }
 }
 
 impl<M, F, Old> Simulation<M, F, Old>
 where
-    M: Replicated,
-    F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>,
-    F: Send + 'static,
+    M: 'static,
+    F: Format + Replicated + Send,
     Old: Format + Replicated + Send,
 {
     /// Generates the commands with a proptest strategy, which also simplifies those of a failure.
-    pub fn commands(mut self, strategy: impl Strategy<Value = M::Command> + 'static) -> Self {
-        self.commands = Some(Box::new(FromStrategy(strategy)));
+    pub fn commands(mut self, strategy: impl Strategy<Value = F::Command> + 'static) -> Self {
+        self.commands = Some(Box::new(FromStrategy { strategy, wire: Wire::newest::<F>() }));
         self
     }
 
     /// Generates the commands with a closure, whose result must depend only on its argument.
-    pub fn commands_with(mut self, generate: impl Fn(&mut Random) -> M::Command + 'static) -> Self {
-        self.commands = Some(Box::new(FromClosure(generate)));
+    pub fn commands_with(mut self, generate: impl Fn(&mut Random) -> F::Command + 'static) -> Self {
+        self.commands =
+            Some(Box::new(FromClosure { closure: generate, wire: Wire::newest::<F>() }));
         self
     }
 
     /// Generates the queries of reads and watches with a proptest strategy. By default, clients
     /// only write.
-    pub fn queries(mut self, strategy: impl Strategy<Value = M::Query> + 'static) -> Self {
-        self.queries = Some(Box::new(FromStrategy(strategy)));
+    pub fn queries(mut self, strategy: impl Strategy<Value = F::Query> + 'static) -> Self {
+        self.queries = Some(Box::new(FromStrategy { strategy, wire: Wire::newest::<F>() }));
         self
     }
 
     /// Generates the queries with a closure, whose result must depend only on its argument.
-    pub fn queries_with(mut self, generate: impl Fn(&mut Random) -> M::Query + 'static) -> Self {
-        self.queries = Some(Box::new(FromClosure(generate)));
+    pub fn queries_with(mut self, generate: impl Fn(&mut Random) -> F::Query + 'static) -> Self {
+        self.queries = Some(Box::new(FromClosure { closure: generate, wire: Wire::newest::<F>() }));
         self
     }
 
@@ -154,11 +197,11 @@ where
     /// panic, for example in `assert_eq!`, whose message then appears in the explanation.
     #[track_caller]
     pub fn invariant(mut self, holds: impl Fn(&M) -> bool + Send + Sync + 'static) -> Self {
-        let (state, place) = (self.state, Location::caller());
-        self.new.invariants.push(Arc::new(move |machine| {
+        let place = Location::caller();
+        self.inspection.invariants.push(Arc::new(move |machine| {
             let violated =
                 || format!("the invariant at {}:{} is false", place.file(), place.line());
-            holds(state(machine)).then_some(()).ok_or_else(violated)
+            holds(machine).then_some(()).ok_or_else(violated)
         }));
         self
     }
@@ -168,8 +211,7 @@ where
     where
         M: fmt::Debug,
     {
-        let state = self.state;
-        self.new.debug = Some(Arc::new(move |machine| format!("{:#?}", state(machine))));
+        self.inspection.debug = Some(Arc::new(|machine| format!("{machine:#?}")));
         self
     }
 
@@ -220,8 +262,8 @@ where
     #[track_caller]
     pub fn replay(&self, file: impl AsRef<Path>) {
         let file = file.as_ref();
-        let saved = Saved::read::<M>(file).and_then(|saved| {
-            let is_usable = self.is_upgrade || !saved.has_old_code();
+        let saved = Saved::read(file, &Types::of::<F>()).and_then(|saved| {
+            let is_usable = self.old.is_some() || !saved.has_old_code();
             is_usable
                 .then_some(saved)
                 .ok_or("it tests an upgrade; call `upgrade_from` first".into())
@@ -236,18 +278,17 @@ where
     }
 
     fn runner(&self) -> Runner {
-        let (new, old) = (self.new.clone(), self.old.clone());
-        let erased: Arc<dyn Factory> = Arc::new(old.clone());
-        let versions =
-            Versions { new: Arc::new(new.clone()), old: self.is_upgrade.then_some(erased) };
-        let format = guard::catch(|| versions.new.create().capture(Old::VERSION));
+        let versions = Versions { new: (self.new)(self.inspection.clone()), old: self.old.clone() };
+        let snapshot = versions.new.create().and_then(|mut machine| machine.capture(Old::VERSION));
         let rollout = Rollout {
-            has_old_code: self.is_upgrade,
-            can_roll_back: matches!(format, Ok(Ok((version, _))) if version <= Old::VERSION),
+            has_old_code: self.old.is_some(),
+            can_roll_back: snapshot.is_ok_and(|snapshot| snapshot.version <= Old::VERSION),
             raises_version: F::VERSION > 1,
         };
+
+        let shared = versions.clone();
         let execute = Arc::new(move |schedule: &_, workload, options: &_| {
-            let application = UserApplication::new(new.clone(), old.clone(), workload);
+            let application = UserApplication::<F, Old>::new(shared.clone(), workload);
             let run = || runtime::run(&application, schedule, options, RuleSet::default());
             (guard::catch(run), application.into_log())
         });

@@ -6,10 +6,12 @@ use raft_core::rsm::ImageError;
 
 use super::{
     case::{self, Rollout, Workload},
+    explain::Explanation,
     input::Generator,
     instance::Versions,
     saved::Saved,
     script::Script,
+    value::shortened,
 };
 use crate::{
     check::{self, Unsaved},
@@ -33,9 +35,9 @@ const BATCH_MAX: u64 = 128;
 const SHRINKING: Limits = Limits { jobs: 1, events: 150_000 };
 
 const NEEDS_CLUSTER: &str = "The state machines pass when they run this log without a cluster. \
-    Check that `restore` replaces the whole state, and that `query` changes nothing. If both \
-    hold, this may be a bug in raft-runtime or in the simulator; \
-    please report it with the file.";
+    Check that `restore` replaces the whole state, that `query` changes nothing, and that `scope` \
+    covers the keys that commands report. If so, this may be a bug in raft-runtime or in the \
+    simulator; please report it with the file.";
 
 /// Runs a schedule on the calling thread. Returns the outcome or a panic, and the cluster's log.
 pub(super) type Execute = Arc<
@@ -99,6 +101,31 @@ impl Runner {
         Suspect { schedule, workload, outcome, log }
     }
 
+    /// Continues the log of `run` until its deadlines have passed.
+    fn pass_deadlines(&self, mut run: Suspect, is_patient: bool) -> Suspect {
+        if let Some(log) = &mut run.log {
+            self.versions.pass_deadlines(log, is_patient);
+        }
+        run
+    }
+
+    /// Rejects a command that an upgraded cluster would never accept, and so would never test.
+    fn check_needs(&self, workload: &Workload) -> Result<(), String> {
+        let version = self.versions.new.version();
+        for command in workload.all_commands().filter(|_| self.versions.old.is_some()) {
+            if let Ok(needs) = (self.versions.new.needs)(command)
+                && needs > version
+            {
+                return Err(format!(
+                    "`Machine::needs` returns {needs} for {}, but `Machine::VERSION` is {version}, \
+                     so no cluster ever accepts that command; raise `VERSION`",
+                    shortened(&command.json)
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Runs `seeds`, and returns the lowest one that fails with its report.
     pub(super) fn check(
         &self,
@@ -113,10 +140,14 @@ impl Runner {
             let batch = next..seeds.end.min(next.saturating_add(size));
             let generate = |seed| case::generate(seed, self.rollout, commands, queries);
             let cases = batch.clone().map(generate).collect::<Result<Vec<_>, _>>()?;
+            cases.iter().try_for_each(|(_, workload)| self.check_needs(workload))?;
+
             let first = check::first_of(batch.clone(), |seed| {
                 let (schedule, workload) = cases[(seed - batch.start) as usize].clone();
                 let run = self.run(schedule, Arc::new(workload), RunOptions::default());
-                if self.is_suspect(&run, seed == seeds.start) {
+                let is_patient = seed == seeds.start;
+                let run = self.pass_deadlines(run, is_patient);
+                if self.is_suspect(&run, is_patient) {
                     return Some(run);
                 }
                 self.count(&run, &mut *totals.lock().ok()?);
@@ -175,7 +206,7 @@ impl Runner {
         if let Some(generators) = generators {
             finding = self.versions.shrink(finding, generators);
         }
-        let (headline, text) = (finding.headline(), finding.explain(&self.versions));
+        let Explanation { headline, text } = finding.explain(&self.versions);
         Some(Report { headline, text, saved: Saved::Script(finding.script) })
     }
 

@@ -2,13 +2,15 @@
 
 use std::path::Path;
 
-use raft_runtime::Replicated;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
     case::Workload,
+    difference,
     script::{Script, Step},
+    value::{Encoded, Role, Types, shortened},
+    wire::Wire,
 };
 use crate::{files, schedule::Schedule, trace::document};
 
@@ -49,32 +51,55 @@ impl Saved {
         files::write(path, &text.map_err(|it| it.to_string())?).map_err(|it| it.to_string())
     }
 
-    /// Reads a file, and verifies that its commands and queries are those of `M`.
-    pub(super) fn read<M: Replicated>(path: &Path) -> Result<Self, String> {
+    /// Reads a file, and verifies that its commands and queries have the given types.
+    pub(super) fn read(path: &Path, types: &Types) -> Result<Self, String> {
         let text = std::fs::read(path).map_err(|error| error.to_string())?;
         let malformed = |error| format!("it is not a failure that `Simulation` saved: {error}");
         let value: Value = serde_json::from_slice(&text).map_err(malformed)?;
         if let Some(version) = value["simulation"].as_u64().filter(|it| *it != u64::from(VERSION)) {
             return Err(format!("it has format version {version}, not {VERSION}; update raft-sim"));
         }
-        let File { failure, .. } = serde_json::from_value(value).map_err(malformed)?;
-        let (commands, queries): (Vec<_>, _) = match &failure {
+
+        let File { mut failure, .. } = serde_json::from_value(value).map_err(malformed)?;
+        match &mut failure {
             Self::Script(script) => {
-                let commands = script.steps.iter().filter_map(|step| match step {
-                    Step::Command(_, command) => Some(command),
-                    _ => None,
-                });
-                (commands.collect(), &script.queries)
+                let commands = script.steps.iter_mut().filter_map(Step::command_mut);
+                load(commands, Role::Command, types)?;
+                load(&mut script.queries, Role::Query, types)?;
             }
             Self::Run { workload, .. } if workload.spare_commands.is_empty() => {
                 return Err("its list `spare_commands` is empty".into());
             }
-            Self::Run { workload, .. } => (workload.all_commands().collect(), &workload.queries),
-        };
-        let commands = commands.iter().try_for_each(|command| command.verify::<M::Command>());
-        commands
-            .and_then(|()| queries.iter().try_for_each(|query| query.verify::<M::Query>()))
-            .map_err(|why| format!("the types have changed since it was saved: {why}"))?;
+            Self::Run { workload, .. } => {
+                load(workload.all_commands_mut(), Role::Command, types)?;
+                load(&mut workload.queries, Role::Query, types)?;
+            }
+        }
         Ok(failure)
     }
+}
+
+/// Converts saved values to the current encoding, and verifies that they still mean the same.
+fn load<'a>(
+    values: impl IntoIterator<Item = &'a mut Encoded>,
+    role: Role,
+    types: &Types,
+) -> Result<(), String> {
+    for saved in values {
+        let changed = |problem: String| {
+            let value = shortened(&saved.json);
+            format!("the types have changed since it was saved: {value} {problem}")
+        };
+        let current = (types.get(role).read)(role, &saved.payload, types.wire())
+            .map_err(|why| changed(format!("does not decode as a {}: {why}", role.name())))?
+            .map_err(|failure| failure.text)?;
+
+        // CBOR has the names of fields and variants, so it cannot confuse them.
+        let may_be_misread = saved.payload.wire() == Wire::Postcard && !current.is_opaque();
+        if may_be_misread && !difference::is_same_in_any_order(&current.json, &saved.json) {
+            return Err(changed(format!("decodes as {}", shortened(&current.json))));
+        }
+        *saved = current;
+    }
+    Ok(())
 }

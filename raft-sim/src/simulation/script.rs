@@ -6,7 +6,7 @@ use raft_core::{LogIndex, Term};
 use raft_runtime::{Applying, SessionId};
 use serde::{Deserialize, Serialize};
 
-use super::input::Encoded;
+use super::value::Encoded;
 use crate::units;
 
 /// A sequence of steps, with the queries that are evaluated after each of them.
@@ -25,23 +25,43 @@ pub(super) enum Step {
     SessionEnded(Context, SessionId),
     /// An entry without a command, at which the state machine's deadline may have passed.
     Time(Context),
+    /// An entry at each of the state machine's deadlines, up to this one.
+    Wait(Context),
     /// The second state machine is replaced by one that restores its snapshot.
     Restore {
         into_old: bool,
     },
+    Disk(DiskStep),
+    /// The old and the new code compare their types.
+    Connect,
+}
+
+/// Something that happens to the database of the second state machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum DiskStep {
+    Commit,
+    Crash,
+    Export,
+    Import,
+    InterruptedImport,
+    Upgrade,
 }
 
 /// The public fields of [`Applying`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Context {
     pub(super) index: u64,
-    term: u64,
-    now_ns: u64,
+    pub(super) term: u64,
+    pub(super) now_ns: u64,
     pub(super) version: u32,
-    session: Option<SessionId>,
+    pub(super) session: Option<SessionId>,
 }
 
 impl Context {
+    /// The place before the first entry.
+    pub(super) const START: Self = Self { index: 0, term: 1, now_ns: 0, version: 1, session: None };
+
     pub(super) const fn of(at: &Applying) -> Self {
         let Applying { index, term, now_ns, version, session, .. } = *at;
         Self { index: index.0, term: term.0, now_ns, version, session }
@@ -49,27 +69,72 @@ impl Context {
 
     pub(super) fn applying(self) -> Applying {
         let mut at = Applying::at(LogIndex(self.index), self.now_ns);
-        (at.term, at.version, at.session) = (Term(self.term), self.version, self.session);
+        at.term = Term(self.term);
+        at.version = self.version;
+        at.session = self.session;
         at
     }
 }
 
 impl Step {
+    /// Returns the context of a step that both state machines take.
     pub(super) const fn context(&self) -> Option<Context> {
         match self {
-            Self::Command(at, _) | Self::SessionEnded(at, _) | Self::Time(at) => Some(*at),
-            Self::Restore { .. } => None,
+            Self::Command(at, _) | Self::SessionEnded(at, _) | Self::Time(at) | Self::Wait(at) => {
+                Some(*at)
+            }
+            Self::Restore { .. } | Self::Disk(_) | Self::Connect => None,
+        }
+    }
+
+    pub(super) const fn command(&self) -> Option<&Encoded> {
+        match self {
+            Self::Command(_, command) => Some(command),
+            _ => None,
+        }
+    }
+
+    pub(super) const fn command_mut(&mut self) -> Option<&mut Encoded> {
+        match self {
+            Self::Command(_, command) => Some(command),
+            _ => None,
+        }
+    }
+
+    const fn set_version(&mut self, version: u32) {
+        if let Self::Command(at, _) | Self::SessionEnded(at, _) | Self::Time(at) | Self::Wait(at) =
+            self
+        {
+            at.version = version;
         }
     }
 }
 
 impl Script {
-    /// Returns this script with a restore after every step. `into_old` gets the step's position.
-    pub(super) fn with_restores(&self, into_old: impl Fn(usize) -> bool) -> Self {
-        let steps = self.steps.iter().enumerate();
-        let restore = |at| Step::Restore { into_old: into_old(at) };
-        let steps = steps.flat_map(|(at, step)| [step.clone(), restore(at)]).collect();
-        Self { steps, ..self.clone() }
+    pub(super) fn commands(&self) -> impl Iterator<Item = &Encoded> {
+        self.steps.iter().filter_map(Step::command)
+    }
+
+    /// Returns this script with further steps after each step. `more` gets that step's position.
+    pub(super) fn interleaved<I>(&self, more: impl Fn(usize) -> I) -> Self
+    where
+        I: IntoIterator<Item = Step>,
+    {
+        let mut steps = Vec::new();
+        for (position, step) in self.steps.iter().enumerate() {
+            steps.push(step.clone());
+            steps.extend(more(position));
+        }
+        Self { steps, queries: self.queries.clone(), starts_old: self.starts_old }
+    }
+
+    /// Returns this script with other versions of the group. `version` gets a step's position.
+    pub(super) fn with_versions(&self, version: impl Fn(usize) -> u32) -> Self {
+        let mut script = self.clone();
+        for (position, step) in script.steps.iter_mut().enumerate() {
+            step.set_version(version(position));
+        }
+        script
     }
 
     pub(super) fn has_old_code(&self) -> bool {
@@ -77,20 +142,39 @@ impl Script {
             || self.steps.iter().any(|it| matches!(it, Step::Restore { into_old: true }))
     }
 
-    pub(super) fn without_restores(&self) -> Self {
+    pub(super) fn has_restores(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step, Step::Restore { .. }))
+    }
+
+    pub(super) fn has_disk_steps(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step, Step::Disk(_)))
+    }
+
+    /// Returns only the steps that both state machines take.
+    pub(super) fn plain(&self) -> Self {
         let steps = self.steps.iter().filter(|step| step.context().is_some()).cloned().collect();
         Self { steps, queries: self.queries.clone(), starts_old: false }
+    }
+}
+
+fn time(ns: u64) -> String {
+    const DAY_NS: u64 = 24 * 3_600 * 1_000_000_000;
+    match ns / DAY_NS {
+        0 | 1 => units::time(ns),
+        days => format!("{days} days"),
     }
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(at) = self.context() {
-            write!(f, "at index {} and time {}, ", at.index, units::time(at.now_ns))?;
+            let preposition = if matches!(self, Self::Wait(_)) { "until" } else { "at" };
+            write!(f, "{preposition} index {} and time {}, ", at.index, time(at.now_ns))?;
             if at.version > 1 {
                 write!(f, "in version {}, ", at.version)?;
             }
         }
+
         match self {
             Self::Command(Context { session: Some(session), .. }, command) => {
                 write!(f, "{session} writes {}", command.json)
@@ -98,10 +182,26 @@ impl fmt::Display for Step {
             Self::Command(_, command) => write!(f, "a client writes {}", command.json),
             Self::SessionEnded(_, session) => write!(f, "{session} ends"),
             Self::Time(_) => f.write_str("`replicated_tick` runs if it is due"),
+            Self::Wait(_) => f.write_str("`replicated_tick` runs at each deadline"),
             Self::Restore { into_old: false } => f.write_str("B restarts from its snapshot"),
             Self::Restore { into_old: true } => {
                 f.write_str("B restarts from its snapshot, with the old code")
             }
+            Self::Disk(step) => step.fmt(f),
+            Self::Connect => f.write_str("B connects to a process with the other code"),
         }
+    }
+}
+
+impl fmt::Display for DiskStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Commit => "B commits",
+            Self::Crash => "B crashes, and opens its database again",
+            Self::Export => "B begins an export, commits, and reads the export",
+            Self::Import => "B imports the export of its last commit, and commits",
+            Self::InterruptedImport => "B imports an earlier export, and crashes before it commits",
+            Self::Upgrade => "B commits, and opens its database with the new code",
+        })
     }
 }

@@ -39,6 +39,13 @@ macro_rules! machine {
     };
 }
 
+mod callbacks;
+mod deadlines;
+mod encodings;
+mod hash_tables;
+mod on_disk;
+mod upgrades;
+
 /// Returns the message with which `test` panics, on one line.
 fn panic_of(test: impl FnOnce()) -> String {
     let payload = catch_unwind(AssertUnwindSafe(test)).expect_err("the test should fail");
@@ -101,7 +108,7 @@ fn large_commands_pass() {
 }
 
 #[test]
-fn a_hash_map_in_the_state_is_explained() {
+fn iterating_over_a_hash_map_in_the_state_is_explained() {
     #[derive(Default, Serialize, Deserialize)]
     struct Jobs {
         waiting: HashMap<u64, u64>,
@@ -112,7 +119,7 @@ fn a_hash_map_in_the_state_is_explained() {
     });
     let simulation = Simulation::new(Jobs::default).commands(any::<u64>());
     let text = panic_of(|| simulation.check(0..4));
-    assert_has(&text, &["not deterministic", "at `waiting`", "different order", "`BTreeMap`"]);
+    assert_has(&text, &["not deterministic", "their replies differ", "`HashMap`", "`BTreeMap`"]);
     assert!(text.contains(" 2. at ") && !text.contains(" 3. at "), "{text}");
     assert_has(&panic_of(|| simulation.replay(file_in(&text))), &["`HashMap`"]);
 }

@@ -1,0 +1,118 @@
+//! Sends values between old and new code, and names the change of a type that prevents it.
+
+use super::{
+    difference,
+    failure::{Cause, Checked},
+    value::{Encoded, Role, Types, shortened},
+    wire::Wire,
+};
+
+/// The types of both versions in an upgrade.
+#[derive(Clone, Copy)]
+pub(super) struct Exchange {
+    pub(super) old: Types,
+    pub(super) new: Types,
+}
+
+impl Exchange {
+    /// Returns a command or a query of the new code as the old code reads it. Also verifies the
+    /// opposite direction, because old clients and old log entries use the old form.
+    pub(super) fn request_to_old(&self, role: Role, request: &Encoded) -> Checked<Encoded> {
+        let old = self.send(role, request, false)?;
+        self.send(role, &old, true)?;
+        Ok(old)
+    }
+
+    /// Returns a query as the old code reads it, or `None` if it is new and would be rejected.
+    pub(super) fn query_to_old(&self, query: &Encoded) -> Checked<Option<Encoded>> {
+        match self.request_to_old(Role::Query, query) {
+            Err(failure) if failure.cause.is_unknown_request() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// Returns the part of a reply or an answer that old and new code must agree on, which is what
+    /// an old client sees.
+    pub(super) fn common(&self, role: Role, result: Encoded, is_old: bool) -> Checked<Encoded> {
+        if is_old {
+            self.send(role, &result, true)?;
+            return Ok(result);
+        }
+        Ok(self.send(role, &result, false).unwrap_or(result))
+    }
+
+    /// Compares the shapes of the types, as servers and clients do when they connect.
+    pub(super) fn check_shapes(&self) -> Checked {
+        if !self.old.has_only_postcard && !self.new.has_only_postcard {
+            return Ok(());
+        }
+
+        for role in Role::ALL {
+            let old = (self.old.get(role).shape)();
+            if let Some(conflict) = old.conflict_with(&(self.new.get(role).shape)()) {
+                let text = format!("the two {} types are incompatible: {conflict}", role.name());
+                return Err(Cause::ChangedShape.shown_by(text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `value` as the other version reads it, before the group's version is raised.
+    fn send(&self, role: Role, value: &Encoded, is_from_old: bool) -> Checked<Encoded> {
+        let writer = if is_from_old { &self.old } else { &self.new };
+        let reader = if is_from_old { &self.new } else { &self.old };
+        let subject = if is_from_old { "the new code" } else { "the old code" };
+        let object = || format!("the {} {}", role.name(), shortened(&value.json));
+
+        let wire = self.old.wire();
+        let new_wire = (self.new.wire_at)(self.old.version);
+        if new_wire != wire {
+            let text = format!("the old code uses {wire}, but the new code uses {new_wire}");
+            return Err(Cause::ChangedEncoding.shown_by(text));
+        }
+
+        let unreadable = |cause: Cause, why: &str| {
+            cause.shown_by(format!("{subject} cannot decode {}: {why}", object()))
+        };
+        let sent = writer
+            .transcode(role, &value.payload, wire)
+            .map_err(|failure| unreadable(self.unknown_request(), &failure.text))?;
+
+        // The JSON shows what the value means, because it has the names of fields and variants.
+        let target = reader.get(role);
+        let is_moved = || wire == Wire::Postcard && (target.has_value)(&value.json);
+        match (target.read)(role, &sent.payload, reader.wire()) {
+            Ok(received) => {
+                let received = received?;
+                if !difference::is_same_in_any_order(&received.json, &value.json) && is_moved() {
+                    let text = format!("{subject} reads {} as {}", object(), received.json);
+                    return Err(Cause::ChangedPositions.shown_by(text));
+                }
+                Ok(received)
+            }
+            Err(why) => {
+                let cause = if is_moved() {
+                    Cause::ChangedPositions
+                } else if why.has_unknown_field() && !is_from_old {
+                    self.unknown_request()
+                } else if is_from_old || (target.accepts)(&value.json) {
+                    Cause::ChangedFields
+                } else if why.has_wrong_length() {
+                    Cause::ChangedPositions
+                } else {
+                    self.unknown_request()
+                };
+                Err(unreadable(cause, &why.to_string()))
+            }
+        }
+    }
+
+    /// Returns the cause for a request with a variant or a field that only the new code has.
+    const fn unknown_request(&self) -> Cause {
+        if self.new.version > self.old.version {
+            Cause::MissingNeeds
+        } else {
+            Cause::MissingVersion
+        }
+    }
+}
