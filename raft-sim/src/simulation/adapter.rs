@@ -26,7 +26,7 @@ use super::{
     wire::Wire,
 };
 
-/// What the state machines of one cluster share.
+/// The code and the records that the state machines of one cluster share.
 pub(super) struct Shared {
     pub(super) versions: Versions,
     records: Mutex<Records>,

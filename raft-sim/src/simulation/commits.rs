@@ -12,7 +12,7 @@ use super::{
     value::{Encoded, opaque, shortened},
 };
 
-/// What a database showed when it committed, or when it was new.
+/// The contents of a database when it committed, or when it was new.
 #[derive(Clone)]
 struct Commit {
     checkpoint: Option<Vec<u8>>,

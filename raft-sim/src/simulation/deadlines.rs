@@ -18,9 +18,9 @@ const HORIZON_NS: u64 = 100 * 365 * 24 * 3_600 * 1_000_000_000;
 
 /// The number of ticks after which a timer is taken to repeat forever.
 const TICKS: u64 = 2_000;
-/// The same for the one run of a simulation that may be slow. A timer of a second reaches a day.
+/// The limit on ticks in the first run, with which a timer of one second reaches a day.
 const PATIENT_TICKS: u64 = 100_000;
-/// The same for a state machine on disk, whose ticks take much longer.
+/// The limit for a state machine on disk, whose ticks take much longer.
 const DISK_TICKS: u64 = 200;
 
 /// The number of ticks that each get a step of their own. Later steps have more and more.

@@ -26,8 +26,25 @@ impl Exchange {
     /// Returns a query as the old code reads it, or `None` if it is new and would be rejected.
     pub(super) fn query_to_old(&self, query: &Encoded) -> Checked<Option<Encoded>> {
         match self.request_to_old(Role::Query, query) {
-            Err(failure) if failure.cause.is_unknown_request() => Ok(None),
+            Err(failure) if failure.cause.is_unknown_request() => {
+                self.check_old_form(Role::Query, query).map(|()| None)
+            }
             result => result.map(Some),
+        }
+    }
+
+    /// Verifies that the new code reads a request without the fields that the old code lacks. The
+    /// generators cannot produce that form if a new field has no default.
+    pub(super) fn check_old_form(&self, role: Role, request: &Encoded) -> Checked {
+        let wire = self.old.wire();
+        if wire != Wire::Cbor || request.payload.wire() != Wire::Cbor {
+            return Ok(());
+        }
+
+        // Bytes that are read as a reply may have unknown fields.
+        match (self.old.get(role).read)(Role::Reply, &request.payload, wire) {
+            Ok(Ok(old)) => self.send(role, &old, true).map(drop),
+            _ => Ok(()),
         }
     }
 

@@ -157,6 +157,9 @@ impl<'a> Run<'a> {
 
     fn apply(&mut self, at: &Applying, command: &Encoded) -> Checked<Option<Encoded>> {
         if (self.versions.new.needs)(command)? > at.version {
+            if let Some(exchange) = self.versions.exchange().filter(|_| self.is_old) {
+                exchange.check_old_form(Role::Command, command)?;
+            }
             return Ok(None);
         }
 
