@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_core::rsm::{Serde, serde_format::value_digest};
+use raft_core::rsm::{Serde, StateDigest, serde_format::value_digest};
 use raft_runtime::{Applying, Format, Replicated, SessionId};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -135,7 +135,14 @@ impl<M, F: Format + Replicated + Send> Instance for Running<M, F> {
 
     fn state(&mut self) -> Checked<Encoded> {
         let bytes = self.capture(F::VERSION)?.bytes;
-        let Some(serde) = &self.kind.serde else { return Ok(Encoded::of_opaque(bytes.into())) };
+        let Some(serde) = &self.kind.serde else {
+            let state = Encoded::of_opaque(bytes.into());
+            return call("`state_digest`", || match self.machine.state_digest() {
+                Ok(StateDigest::Value(digest)) => Encoded { digest, ..state },
+                Ok(StateDigest::Pieces(pieces)) => Encoded::of_opaque(pieces.flatten().collect()),
+                _ => state,
+            });
+        };
 
         call("the serialization of the state", || Encoded {
             json: (serde.json)(&self.machine).unwrap_or_else(|| opaque(&bytes)),

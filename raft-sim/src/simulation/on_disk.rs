@@ -83,7 +83,9 @@ impl<M: DiskMachine> Instance for Running<M> {
     }
 
     fn state(&mut self) -> Checked<Encoded> {
-        Ok(Encoded::of_opaque(self.capture(M::VERSION)?.bytes.into()))
+        self.commit(SNAPSHOT_CHECKPOINT)?;
+        let export = try_call("`export`", || self.machine.export_for_comparison())?;
+        Ok(Encoded::of_opaque(finish(Box::new(export), M::VERSION)?.bytes.into()))
     }
 
     fn debug(&self) -> Option<String> {

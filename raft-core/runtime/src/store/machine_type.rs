@@ -43,7 +43,7 @@ impl MachineType {
     }
 }
 
-/// What a replica's record says about the state machine that has last run it.
+/// The recorded types of the state machine that has last run a replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecordedTypes {
     pub(crate) machine: MachineType,

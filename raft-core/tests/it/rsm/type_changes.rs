@@ -21,7 +21,7 @@ types! {
 
 const TRANSFER: Transfer = Transfer { from: 1, to: 2 };
 
-/// What new code makes of a stored value in each encoding. `None` means that it rejects the value.
+/// The value that new code reads in each encoding, or `None` if it rejects the stored one.
 #[derive(Debug, PartialEq)]
 struct Outcome<T> {
     postcard: Option<T>,

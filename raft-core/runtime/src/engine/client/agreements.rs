@@ -1,4 +1,4 @@
-//! What a handle has learned about the types of the servers that it uses.
+//! The terms on which a handle uses each server, given the types of both.
 //!
 //! A request names the interface against which the client has checked its types. A server with another
 //! interface responds with that one instead, so equal programs need no extra round trip.
