@@ -221,11 +221,12 @@ fn a_host_with_a_corrupt_log_gets_all_its_groups_back() {
 #[test]
 fn a_repaired_host_creates_a_group_only_after_its_damaged_files_are_deleted() {
     let mut hosts = Hosts::start(3, |config| config);
+    hosts.until(|| hosts.host(3).health().wait().is_ok_and(Health::is_ready));
     hosts.stop(3);
     std::fs::write(hosts.data(3).join("MANIFEST"), "corrupt").unwrap();
     hosts.run(3);
     let group = || GroupConfig::new("a").members([3]);
-    let error = hosts.ledger(3, group()).stopped().wait().unwrap_err();
+    let error = hosts.ledger(3, group()).stopped().timeout(PATIENCE).wait().unwrap_err();
     assert!(error.to_string().contains("this host has been repaired"), "{error}");
 
     hosts.until(|| hosts.host(3).health().wait().is_ok_and(Health::is_ready));
