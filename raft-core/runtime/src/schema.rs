@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use raft_core::{
     chunk::SnapshotDigest,
-    rsm::{Encoding, Format, serde_format::Shape},
+    rsm::{Encoding, Format, Provenance, serde_format::Shape},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -31,11 +31,20 @@ pub(crate) struct Schema {
     pub(crate) state: Shape,
 }
 
+/// A schema as a replica sends it to its peers.
+#[derive(Clone, Serialize, Deserialize)]
+struct Stated {
+    /// Whether the sender's group still logs in postcard, as far as the sender knows.
+    uses_postcard: bool,
+    schema: Schema,
+}
+
 /// The types that a server and its clients exchange. New fields may only be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Interface {
     /// A digest of the other fields, which is never 0.
     pub(crate) id: u64,
+    version: u32,
     encoding: Encoding,
     command: Shape,
     reply: Shape,
@@ -76,8 +85,40 @@ impl Schema {
         digest(&self.state)
     }
 
-    pub(crate) fn encode(&self, frame_bytes_max: usize) -> Bytes {
-        encode_within(self, frame_bytes_max, |it| vec![&mut it.state, &mut it.command])
+    /// Encodes the schema for the peers of a replica whose group is at application `version`.
+    pub(crate) fn state_at(&self, version: u32, frame_bytes_max: usize) -> Bytes {
+        let stated = Stated { uses_postcard: self.uses_postcard_at(version), schema: self.clone() };
+        encode_within(&stated, frame_bytes_max, |it| {
+            vec![&mut it.schema.state, &mut it.schema.command]
+        })
+    }
+
+    pub(crate) fn uses_postcard_at(&self, version: u32) -> bool {
+        self.encoding.at(version) == Encoding::Postcard
+    }
+
+    /// Returns the description of the state for this program's snapshots, if they need one.
+    pub(crate) fn state_description(&self) -> Option<Bytes> {
+        let is_needed = self.uses_postcard_at(self.version) && self.state != Shape::default();
+        is_needed.then(|| postcard::to_allocvec(&self.state).unwrap_or_default().into())
+    }
+
+    /// Describes how this program has misread the snapshot that it has just loaded, and the remedy.
+    /// `recorded` is the shape to assume if the snapshot describes none.
+    pub(crate) fn snapshot_conflict(
+        &self,
+        snapshot: &Provenance,
+        recorded: Option<&Shape>,
+    ) -> Option<String> {
+        if snapshot.is_converted || !self.uses_postcard_at(snapshot.written_by) {
+            return None;
+        }
+        let described = snapshot.description.as_ref().and_then(|it| postcard::from_bytes(it).ok());
+        let difference = conflict("the state", described.as_ref().or(recorded)?, &self.state)?;
+
+        Some(format!(
+            "{difference}. Raise `Machine::VERSION`, and read the old state in `from_older`"
+        ))
     }
 
     /// Describes why the two programs disagree on the encoding of an application version that both
@@ -94,15 +135,15 @@ impl Schema {
         differs.then(|| describe_encodings(self.encoding, other.encoding))
     }
 
-    /// Describes how this replica and the one with the encoded schema `peer` would misread each other's
-    /// log or snapshots, if they would.
-    pub(crate) fn peer_conflict(&self, peer: &[u8]) -> Option<String> {
-        let peer: Self = postcard::from_bytes(peer).ok()?;
+    /// Describes how a replica whose group is at `version` and the peer that has `stated` its schema would
+    /// misread each other's log or snapshots, if they would.
+    pub(crate) fn peer_conflict(&self, version: u32, stated: &[u8]) -> Option<String> {
+        let Stated { uses_postcard, schema: peer } = postcard::from_bytes(stated).ok()?;
         if !self.logs_with_serde || !peer.logs_with_serde {
             return None;
         } else if let Some(conflict) = self.encoding_conflict(&peer) {
             return Some(conflict);
-        } else if ![self.encoding, peer.encoding].contains(&Encoding::Postcard) {
+        } else if !uses_postcard || !self.uses_postcard_at(version) {
             return None;
         }
 
@@ -118,6 +159,7 @@ impl Interface {
         shared::<M, _>(|| {
             let mut interface = Self {
                 id: 0,
+                version: M::VERSION,
                 encoding: M::ENCODING,
                 command: shape_of::<M::Command>(),
                 reply: shape_of::<M::Reply>(),

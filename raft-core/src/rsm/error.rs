@@ -172,7 +172,7 @@ impl fmt::Display for ImageError {
                     f,
                     "cannot decode the state machine's state in the snapshot: {error}. If the \
                      type of the state has changed, raise `Machine::VERSION` and implement \
-                     `from_older`"
+                     `from_older`, and check that `Machine::ENCODING` is unchanged"
                 )
             }
             Self::NotAskedFor => f.write_str(

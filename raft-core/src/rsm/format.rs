@@ -204,7 +204,7 @@ pub enum FormatError {
     Unreadable,
     /// The bytes do not fit the type. For example, a field is missing or a variant is unknown.
     OtherTypes,
-    /// The bytes have a field that the type would drop.
+    /// The bytes have a field or an element that the type would drop.
     UnknownField,
     /// The type expects CBOR, but the bytes have another encoding.
     NotCbor,
@@ -227,15 +227,15 @@ impl fmt::Display for FormatError {
             ),
             Self::Unreadable => f.write_str(
                 "the value cannot be read back from its encoding; check its serde attributes. \
-                 Postcard does not support `serde_json::Value`, `tag`, `untagged` or \
-                 `skip_serializing_if`, which need `Encoding::Cbor`",
+                 If the encoding is postcard, `serde_json::Value`, `tag`, `untagged` and \
+                 `skip_serializing_if` need `Encoding::Cbor` instead",
             ),
             Self::OtherTypes => f.write_str(
                 "the bytes were written for other types: a field is missing or has another type, \
                  or a variant is unknown",
             ),
             Self::UnknownField => {
-                f.write_str("the bytes have a field that these types do not know and would drop")
+                f.write_str("the bytes have a field or an element that these types would drop")
             }
             Self::NotCbor => f.write_str(
                 "the bytes are not CBOR; a group that has used postcard needs `Encoding::CborSince` \

@@ -31,6 +31,8 @@ const MAGIC: &[u8; 8] = b"raft-rsm";
 const BASIC: u8 = 1;
 /// The format with an [`Extension`] after the head.
 const EXTENDED: u8 = 2;
+/// The format with an [`Extension`] and a description of the state's type after the head.
+const DESCRIBED: u8 = 3;
 
 struct Head {
     machine_id: u64,
@@ -59,26 +61,36 @@ codec!(struct Extension { addresses, suspension });
 pub(super) struct Prefix {
     head: Head,
     extension: Extension,
+    description: Option<Bytes>,
     sessions: SessionsSnapshot,
 }
 
 impl Prefix {
-    pub(super) fn of<M>(state: &State<M>, machine_id: u64, written_by: u32) -> Self {
+    pub(super) fn of<M: Format>(state: &State<M>, machine_id: u64, written_by: u32) -> Self {
         let State { index, clock, version, limits, .. } = *state;
         let extension = Extension {
             addresses: BTreeMap::clone(&state.addresses),
             suspension: state.timer.suspension,
         };
         let head = Head { machine_id, index, clock, written_by, version, limits };
-        Self { head, extension, sessions: state.sessions.freeze() }
+        let description = state.description.clone().filter(|_| written_by == M::VERSION);
+        Self { head, extension, description, sessions: state.sessions.freeze() }
     }
 
     pub(super) fn write(&self, out: &mut Vec<u8>) {
-        let is_extended = self.extension != Extension::default();
-        Preamble(if is_extended { EXTENDED } else { BASIC }).write(out);
+        let format = match self.description {
+            Some(_) => DESCRIBED,
+            None if self.extension != Extension::default() => EXTENDED,
+            None => BASIC,
+        };
+        Preamble(format).write(out);
         self.head.write(out);
-        if is_extended {
+
+        if format != BASIC {
             self.extension.write(out);
+        }
+        if let Some(description) = &self.description {
+            description.write(out);
         }
         self.sessions.write(out);
     }
@@ -209,12 +221,14 @@ impl Codec for Preamble {
 }
 
 /// How a state was read from a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Provenance {
     /// The application version in whose format the state was serialized.
     pub written_by: u32,
     /// Whether [`Machine::from_older`](super::Machine::from_older) has read a serde state.
     pub is_converted: bool,
+    /// The writer's description of the state's type, if the snapshot has one.
+    pub description: Option<Bytes>,
 }
 
 /// Snapshot data to load, and its expected size in bytes.
@@ -254,7 +268,7 @@ impl<M: Format> State<M> {
     ) -> Result<(), ImageError> {
         let (index, damaged) = (meta.index(), |_| ImageError::Damaged);
         let Preamble(format) = from.read().map_err(damaged)?;
-        if !matches!(format, BASIC | EXTENDED) {
+        if !matches!(format, BASIC | EXTENDED | DESCRIBED) {
             return Err(ImageError::Format(format));
         }
         let head: Head = from.read().map_err(damaged)?;
@@ -269,7 +283,9 @@ impl<M: Format> State<M> {
             return Err(ImageError::NewerVersion { version, known: M::VERSION });
         }
         let extension =
-            if format == EXTENDED { from.read().map_err(damaged)? } else { Extension::default() };
+            if format == BASIC { Extension::default() } else { from.read().map_err(damaged)? };
+        let description =
+            (format == DESCRIBED).then(|| from.read()).transpose().map_err(damaged)?;
         let sessions = Sessions::read(from).map_err(damaged)?;
         self.is_torn = true;
         restore(&mut self.machine, head.written_by, from).map_err(ImageError::State)?;
@@ -277,8 +293,11 @@ impl<M: Format> State<M> {
             return Err(ImageError::Damaged);
         }
         self.is_torn = false;
-        self.provenance =
-            Some(Provenance { written_by: head.written_by, is_converted: from.is_converted });
+        self.provenance = Some(Provenance {
+            written_by: head.written_by,
+            is_converted: from.is_converted,
+            description,
+        });
         (self.index, self.clock, self.version) = (head.index, head.clock, head.version);
         (self.limits, self.sessions) = (head.limits, sessions);
         self.addresses = Arc::new(extension.addresses);

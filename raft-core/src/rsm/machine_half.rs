@@ -354,8 +354,15 @@ impl<M: Format> MachineHalf<M> {
     /// Returns how the latest snapshot was loaded, if there has been one.
     #[doc(hidden)]
     #[must_use]
-    pub const fn provenance(&self) -> Option<Provenance> {
-        self.state.provenance
+    pub const fn provenance(&self) -> Option<&Provenance> {
+        self.state.provenance.as_ref()
+    }
+
+    /// Sets the description of the state's type that later snapshots include. Earlier releases cannot
+    /// read a snapshot that has one.
+    #[doc(hidden)]
+    pub fn describe_state(&mut self, description: Option<Bytes>) {
+        self.state.description = description;
     }
 
     /// Returns the failure of the state machine's database. Discard all events after a failure.

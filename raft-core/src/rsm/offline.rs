@@ -62,8 +62,22 @@ impl<M: Format> Replay<M> {
     /// Returns how the snapshot was loaded, if it had data.
     #[doc(hidden)]
     #[must_use]
-    pub const fn provenance(&self) -> Option<Provenance> {
-        self.state.provenance
+    pub const fn provenance(&self) -> Option<&Provenance> {
+        self.state.provenance.as_ref()
+    }
+
+    /// Sets the description of the state's type that later snapshots include. Earlier releases cannot
+    /// read a snapshot that has one.
+    #[doc(hidden)]
+    pub fn describe_state(&mut self, description: Option<Bytes>) {
+        self.state.description = description;
+    }
+
+    /// Returns the group's application version as of the last applied entry.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn version(&self) -> u32 {
+        self.state.version
     }
 
     /// Applies `entries`, which must follow the last applied entry.
@@ -106,6 +120,8 @@ pub fn first_undecodable<M: Format>(log: impl IntoIterator<Item = Entries>) -> O
 /// The commands in a log, as one state machine sees them. Those that the group skips are left out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogSurvey {
+    /// Whether there is any command that the state machine would execute or stop at.
+    pub has_commands: bool,
     /// The first command that serde would read as postcard.
     pub first_in_postcard: Option<LogIndex>,
     /// The first command that the state machine cannot decode.
@@ -117,6 +133,7 @@ pub struct LogSurvey {
 impl LogSurvey {
     /// Decodes all commands in `log` as `M` does.
     pub fn of<M: Format>(log: impl IntoIterator<Item = Entries>) -> Self {
+        let mut has_commands = false;
         let mut in_postcard = Vec::new();
         let mut undecodable = Vec::new();
         let mut of_other_code = Vec::new();
@@ -139,6 +156,7 @@ impl LogSurvey {
                         of_other_code.push(position.index);
                     }
                 }
+                has_commands = true;
                 if is_postcard {
                     in_postcard.push(position.index);
                 }
@@ -147,6 +165,7 @@ impl LogSurvey {
 
         let first = |indexes: Vec<LogIndex>| indexes.into_iter().find(|it| !skipped.contains(it));
         Self {
+            has_commands,
             first_in_postcard: first(in_postcard),
             first_undecodable: first(undecodable),
             first_of_other_code: first(of_other_code),
@@ -164,7 +183,7 @@ fn command_of(entry: &Entry) -> Option<EncodedCommand<'_>> {
     }
 }
 
-/// Loads the snapshot data of `meta` into `machine`, as a replica would.
+/// Loads the snapshot data of `meta` into `machine`, as a replica would, and returns how it was read.
 ///
 /// # Errors
 /// Returns an [`ImageError`] if a replica could not start from `pieces`.
@@ -172,12 +191,12 @@ pub fn try_load<M: Format>(
     machine: M,
     meta: &SnapshotMeta,
     pieces: impl IntoIterator<Item = Bytes>,
-) -> Result<(), ImageError> {
+) -> Result<Option<Provenance>, ImageError> {
     let mut state = State::new(machine);
     if meta.size_bytes > 0 {
         state.load(Incoming(pieces.into_iter(), meta.size_bytes), meta.machine_id, meta)?;
     }
-    Ok(())
+    Ok(state.provenance)
 }
 
 /// Converts snapshot data so that it belongs to another log index, without decoding the state.

@@ -124,9 +124,10 @@ impl fmt::Display for Refusal {
                 "too many sessions are open; close some, or raise `Limits::sessions_max`",
             ),
             Self::Malformed => f.write_str(
-                "the state machine cannot decode the command; check its serde attributes. Postcard \
-                 does not support `serde_json::Value`, `tag`, `untagged` or `skip_serializing_if`, \
-                 which need `Encoding::Cbor`",
+                "the state machine cannot decode the command; check its serde attributes, and \
+                 that the leader has been upgraded. If the encoding is postcard, \
+                 `serde_json::Value`, `tag`, `untagged` and `skip_serializing_if` need \
+                 `Encoding::Cbor` instead",
             ),
             Self::NeedsVersion { needs: u32::MAX, .. } => {
                 f.write_str("the leader rejected an earlier copy of this command")

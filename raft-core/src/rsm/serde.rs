@@ -13,6 +13,7 @@ use super::{
     machine::{Applying, HostFailure, Machine, SessionId},
     pieces::Pieces,
     shape::Shape,
+    value_digest::value_digest,
     watch::Scope,
 };
 
@@ -40,7 +41,7 @@ pub mod serde_format {
     pub use super::super::{
         encoding::{Role, was_never_readable},
         shape::Shape,
-        value_digest::{is_unordered_collection, value_digest},
+        value_digest::{is_unordered_collection, named_value_digest, value_digest},
     };
     pub use crate::serde_messages as messages;
 }
@@ -128,14 +129,26 @@ where
 
     fn capture_as(&self, version: u32) -> Option<Self::Capture> {
         let state = self.0.to_older(version)?;
-        // This code must be able to start from the snapshot too.
-        let is_readable = convert::<M>(version, &state).is_some()
-            || M::ENCODING.at(version).decode::<M>(&state).is_ok();
-        is_readable.then(|| once(state.into()))
+        let decode = |state: &[u8]| {
+            convert::<M>(version, state).or_else(|| M::ENCODING.at(version).decode(state).ok())
+        };
+
+        // This code must be able to start from the snapshot too. The old format may lack a part of the
+        // state, but a conversion that changes the state again on each pass misreads it.
+        let once_converted = decode(&state)?;
+        let digest = value_digest(&once_converted);
+        if digest != value_digest(&self.0) {
+            let again = once_converted.to_older(version)?;
+            drop(once_converted);
+            if value_digest(&decode(&again)?) != digest {
+                return None;
+            }
+        }
+        Some(once(state.into()))
     }
 
     fn state_digest(&self) -> Result<StateDigest<Self::Capture>, FormatError> {
-        serde_format::value_digest(&self.0).map(StateDigest::Value)
+        value_digest(&self.0).map(StateDigest::Value)
     }
 
     fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError> {

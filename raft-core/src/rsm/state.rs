@@ -56,6 +56,8 @@ pub(super) struct State<M> {
     pub(super) is_torn: bool,
     /// How the latest snapshot was loaded, if this replica has loaded one. Not replicated.
     pub(super) provenance: Option<Provenance>,
+    /// The description of the state's type that snapshots include. Not replicated.
+    pub(super) description: Option<Bytes>,
     pub(super) encoder: ReplyEncoder,
 }
 
@@ -75,6 +77,7 @@ impl<M: Format> State<M> {
             restored_at: LogIndex::ZERO,
             is_torn: false,
             provenance: None,
+            description: None,
             encoder: ReplyEncoder::new(),
         }
     }

@@ -19,7 +19,17 @@ use crate::{base::rng::mix, chunk::SnapshotDigest};
 /// # Errors
 /// Returns [`FormatError::Unsupported`] if `value` cannot be serialized or is nested too deeply.
 pub fn value_digest<T: Serialize + ?Sized>(value: &T) -> Result<u64, FormatError> {
-    let digester = Digester { levels: STATE_DEPTH_MAX };
+    let digester = Digester { levels: STATE_DEPTH_MAX, has_names: false };
+    value.serialize(digester).map_err(|Unsupported| FormatError::Unsupported)
+}
+
+/// Like [`value_digest`], but includes the names of fields, which alone tell the variants of an untagged
+/// enum apart. Use it for values of one program.
+///
+/// # Errors
+/// Returns an error in the same cases as [`value_digest`].
+pub fn named_value_digest<T: Serialize + ?Sized>(value: &T) -> Result<u64, FormatError> {
+    let digester = Digester { levels: STATE_DEPTH_MAX, has_names: true };
     value.serialize(digester).map_err(|Unsupported| FormatError::Unsupported)
 }
 
@@ -53,6 +63,7 @@ enum Form {
     Sequence,
     Map,
     Variant,
+    Bool,
 }
 
 impl Form {
@@ -65,12 +76,13 @@ impl Form {
 struct Digester {
     /// The number of enums, `Some`s, sequences and maps that may still be nested.
     levels: u32,
+    has_names: bool,
 }
 
 impl Digester {
     fn deeper(self) -> Result<Self, Unsupported> {
         let levels = self.levels.checked_sub(1).ok_or(Unsupported)?;
-        Ok(Self { levels })
+        Ok(Self { levels, ..self })
     }
 
     const fn members(self, form: Form, content: u64) -> Members {
@@ -102,8 +114,6 @@ impl Serializer for Digester {
     type SerializeStructVariant = Members;
 
     widen! {
-        serialize_bool(bool) => serialize_u64;
-        serialize_char(char) => serialize_u64;
         serialize_u8(u8) => serialize_u64;
         serialize_u16(u16) => serialize_u64;
         serialize_u32(u32) => serialize_u64;
@@ -111,6 +121,14 @@ impl Serializer for Digester {
         serialize_i16(i16) => serialize_i64;
         serialize_i32(i32) => serialize_i64;
         serialize_f32(f32) => serialize_f64;
+    }
+
+    fn serialize_bool(self, value: bool) -> Digested {
+        Ok(Form::Bool.digest(value.into()))
+    }
+
+    fn serialize_char(self, value: char) -> Digested {
+        self.serialize_str(value.encode_utf8(&mut [0; 4]))
     }
 
     fn serialize_u64(self, value: u64) -> Digested {
@@ -230,7 +248,8 @@ impl Serializer for Digester {
 #[must_use]
 pub fn is_unordered_collection<T: ?Sized>() -> bool {
     let path = type_name::<T>().split('<').next().unwrap_or_default();
-    path.ends_with("HashSet") || path.ends_with("BinaryHeap")
+    ["HashSet", "HashMap", "BinaryHeap"].iter().any(|name| path.ends_with(name))
+        || path.contains("::hash::")
 }
 
 /// The digest of a compound value whose members are still being added.
@@ -276,18 +295,21 @@ impl SerializeMap for Members {
 
 /// Implements the traits of the compound values whose members are ordered.
 macro_rules! ordered {
-    ($($compound:ident::$method:ident($($name:ty)?);)*) => {$(
+    ($($compound:ident::$method:ident($($key:ident)?);)*) => {$(
         impl $compound for Members {
             type Ok = u64;
             type Error = Unsupported;
 
-            fn $method<T: Serialize + ?Sized>(&mut self, $(_: $name,)? member: &T) -> Digested<()> {
+            fn $method<T: Serialize + ?Sized>(&mut self, $($key: Name,)? member: &T) -> Digested<()> {
+                $(if self.digester.has_names {
+                    self.push($key)?;
+                })?
                 self.push(member)
             }
 
-            $(fn skip_field(&mut self, _: $name) -> Digested<()> {
+            $(fn skip_field(&mut self, $key: Name) -> Digested<()> {
                 // Without a placeholder, the next field would take the skipped field's position.
-                self.push(&())
+                self.push(&self.digester.has_names.then_some($key))
             })?
 
             fn end(self) -> Digested {
@@ -302,6 +324,6 @@ ordered! {
     SerializeTuple::serialize_element();
     SerializeTupleStruct::serialize_field();
     SerializeTupleVariant::serialize_field();
-    SerializeStruct::serialize_field(Name);
-    SerializeStructVariant::serialize_field(Name);
+    SerializeStruct::serialize_field(name);
+    SerializeStructVariant::serialize_field(name);
 }

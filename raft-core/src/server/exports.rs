@@ -159,10 +159,13 @@ impl<M: Format, C: Clone> Server<M, C> {
         exports.is_exporting = false;
     }
 
-    /// Ends the requests that waited for an export. The node and the operator repeat them later.
+    /// Ends the requests that waited for an export. The node repeats its own later.
     pub(super) fn on_export_failed(&mut self, now: Instant) {
         let Some(exports) = &mut self.exports else { return };
-        (exports.is_exporting, exports.backup) = (false, None);
+        exports.is_exporting = false;
+        if let Some(index) = exports.backup.take() {
+            self.unwritable = Some((index, "its export has failed; see the server's log".into()));
+        }
         take(&mut exports.sends).into_iter().for_each(|send| self.fail_send(now, send.id));
     }
 

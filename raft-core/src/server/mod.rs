@@ -33,10 +33,7 @@ use crate::{
         protocol::{Book, Frame, FrameOf, Hello},
     },
     driver::{Journal, Mistake, SnapshotFile, StoredSnapshot, TransferOutput, Transfers},
-    rsm::{
-        DatabaseEvent, Event, Format, FormatError, MachineHalf, ProtocolHalf, Replica, StartError,
-        Work,
-    },
+    rsm::{DatabaseEvent, Event, Format, MachineHalf, ProtocolHalf, Replica, StartError, Work},
     wire,
 };
 use bootstrap::PendingBootstrap;
@@ -142,7 +139,7 @@ pub struct Server<M: Format, C> {
     /// The index of a corrupt snapshot that this node is about to replace.
     corrupt_snapshot: Option<LogIndex>,
     /// The applied index at which a snapshot could not be serialized, and the reason, until one can.
-    unwritable: Option<(LogIndex, FormatError)>,
+    unwritable: Option<(LogIndex, String)>,
     /// The journal's count of discarded snapshot files when garbage was last removed.
     discards: u64,
     todo: VecDeque<Todo<M, C>>,
@@ -687,7 +684,7 @@ impl<M: Format, C: Clone> Server<M, C> {
                         self.log(format!("the state machine has stopped: {why}"))
                     }
                     Event::Unwritable(why) => {
-                        self.unwritable = Some((self.node().applied(), *why));
+                        self.unwritable = Some((self.node().applied(), why.to_string()));
                         self.log(format!(
                             "cannot serialize the state machine for a snapshot: {why}"
                         ))

@@ -64,14 +64,14 @@ impl<M: Format, C: Clone> Server<M, C> {
             self.downloads.on_offer(now, file, stored.meta.size_bytes);
             return Operated::Snapshot(file.0, stored.meta.encode());
         }
+        if let Some((_, why)) = self.unwritable.take_if(|(applied, _)| *applied >= index) {
+            return Operated::Refused(format!("the state cannot be written to a snapshot: {why}"));
+        }
         if let Some(exports) = &mut self.exports
             && newest.is_some_and(|stored| stored.meta.is_checkpoint())
         {
             exports.on_backup(index);
             return Operated::Begun;
-        }
-        if let Some((_, why)) = self.unwritable.filter(|(applied, _)| *applied >= index) {
-            return Operated::Refused(format!("the state cannot be written to a snapshot: {why}"));
         }
         match self.replica.take_snapshot(now) {
             Err(why @ (TakeSnapshotError::NoData | TakeSnapshotError::Halted)) => {

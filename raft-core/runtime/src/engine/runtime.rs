@@ -1,6 +1,7 @@
 //! The part of an engine that serves a [`Runtime`]: its requests, and the exchange between the
 //! handles of named groups and their replicas.
 
+use std::any::TypeId;
 use std::sync::Arc;
 
 use raft_core::{
@@ -78,6 +79,10 @@ impl Engine {
         let (mut engine, hosts) = Self::server(settings, server, storage, machine, entropy)?;
         if let Some(host) = &mut engine.host {
             host.run_groups(groups);
+            // The simulator gives the hosts a state machine with data of its own.
+            if TypeId::of::<M>() == TypeId::of::<Stateless>() {
+                host.decline_backups();
+            }
         }
         Ok(engine.with_runtime(hosts))
     }

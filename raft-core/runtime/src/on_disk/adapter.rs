@@ -168,7 +168,9 @@ impl<M: DiskMachine> Format for OnDisk<M> {
     }
 
     fn capture_as(&self, version: u32) -> Option<Export<M>> {
-        let pieces = self.fuse.guard("export", || self.machine.export(version)).ok()?;
+        // A panic would be the same on every replica, so it fails only this export.
+        let pieces =
+            contain(|| self.fuse.run("export", || self.machine.export(version))).ok()?.ok()?;
         Some(Export { pieces: Some(pieces), fuse: self.fuse.clone() })
     }
 
@@ -196,8 +198,18 @@ impl<M: DiskMachine> Format for OnDisk<M> {
         let mut reader = Import { pieces: state, piece: Bytes::new() };
         // The fuse is separate, because corrupt input is not the database's failure.
         let result = Fuse::default().guard("import", || self.machine.import(version, &mut reader));
-        while state.next_piece()?.is_some() {}
+        let mut unread_bytes = reader.piece.len();
+        while let Some(piece) = state.next_piece()? {
+            unread_bytes += piece.len();
+        }
         self.entry_fuse = Fuse::default();
+
+        let result = result.and_then(|()| match unread_bytes {
+            0 => Ok(()),
+            _ => Err(HostFailure(format!(
+                "import: it has left the last {unread_bytes} bytes of the export unread"
+            ))),
+        });
         result.map_err(|failure| {
             self.fuse.0.get_or_init(|| failure);
             FormatError::Unsupported
@@ -221,7 +233,7 @@ impl<M: DiskMachine> Iterator for Export<M> {
 
     fn next(&mut self) -> Option<Bytes> {
         let pieces = self.pieces.as_mut()?;
-        self.fuse.guard("export", || pieces.next().transpose()).ok()?.map(Bytes::from)
+        self.fuse.run("export", || pieces.next().transpose()).ok()?.map(Bytes::from)
     }
 }
 

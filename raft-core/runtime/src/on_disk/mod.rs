@@ -72,7 +72,8 @@ pub trait DiskMachine: Send + 'static {
     fn export(&self, version: u32) -> DiskResult<Self::Export>;
 
     /// Replaces the whole state, in the open transaction, with an export in the format of
-    /// application `version`. A commit follows if the export's checksum is correct.
+    /// application `version`. It must read `export` to its end. A commit follows if the
+    /// export's checksum is correct.
     fn import(&mut self, version: u32, export: &mut dyn Read) -> DiskResult<()>;
 
     /// Begins to export the latest commit like [`Self::export`], for a comparison of the replicas.

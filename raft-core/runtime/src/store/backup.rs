@@ -58,7 +58,12 @@ pub(crate) fn try_backup<F: raft_core::rsm::Format>(
 
     let cause = match crate::boundary::contain(|| raft_core::rsm::try_load(machine, &meta, pieces))
     {
-        Ok(Ok(())) => return Ok(()),
+        Ok(Ok(loaded)) => {
+            let schema = crate::schema::Schema::of::<F>();
+            let conflict = loaded.and_then(|it| schema.snapshot_conflict(&it, None));
+            let Some(conflict) = conflict else { return Ok(()) };
+            format!("the state machine would misread it: {conflict}")
+        }
         Ok(Err(error)) => error.to_string(),
         Err(panic) => format!("the state machine panicked while it loaded the data: {panic}"),
     };

@@ -110,9 +110,10 @@ pub enum StoreError {
         /// How an upgrade can keep the commands readable.
         advice: String,
     },
-    /// The types of the state machine have changed, so that they would misread the stored bytes.
+    /// The types or the initial state of the state machine have changed, so that it would misread the
+    /// stored data.
     #[error(
-        "the types of the state machine would misread the data in {dir}, so nothing was changed: \
+        "the state machine would misread the data in {dir}, so nothing was changed: \
          {cause}"
     )]
     #[non_exhaustive]

@@ -10,7 +10,7 @@ use raft_core::{
     Entries, GroupId, LogIndex,
     chunk::SnapshotDigest,
     driver::Journal,
-    rsm::{Encoding, Format, LogSurvey, Provenance, serde_format::Shape},
+    rsm::{Encoding, Format, LogSurvey, Provenance, StateDigest, serde_format::Shape},
 };
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,9 @@ const KEEP_COMMANDS: &str = "Keep the old variants and fields as they were, and 
                              for the new form of the command";
 const DECODE_COMMANDS: &str = "New code must still decode every old command. With CBOR, give a new \
                                field `#[serde(default)]`, and keep an old name as an `alias`";
-const CONVERT_STATE: &str = "Raise `Machine::VERSION`, and read the old state in `from_older`";
+const KEEP_INITIAL_STATE: &str = "the state machine was given another initial state than before, and \
+                                  the log starts from that state. Keep the initial state, and make \
+                                  the change with a command";
 const MOVE_ENCODING: &str = "Keep the encoding, or move from postcard by raising `Machine::VERSION` \
                              and setting `Encoding::CborSince` to that version";
 
@@ -55,6 +57,8 @@ pub(crate) struct RecordedTypes {
 struct History {
     /// The shapes of the state at other application versions, whose snapshots may still exist.
     other_states: BTreeMap<u32, Shape>,
+    /// The digest of the state before the first command, if it is known.
+    initial: Option<u64>,
     schema: Schema,
 }
 
@@ -63,7 +67,11 @@ pub(crate) struct StoredData<'a, R> {
     pub(crate) dir: String,
     pub(crate) journal: &'a Journal,
     /// How the state machine has loaded the snapshot, if that has data.
-    pub(crate) snapshot: Option<Provenance>,
+    pub(crate) snapshot: Option<&'a Provenance>,
+    /// The group's application version in that snapshot.
+    pub(crate) version: u32,
+    /// The result of [`initial_digest`].
+    pub(crate) initial: Option<u64>,
     /// Returns the next entries from an index.
     pub(crate) read: R,
 }
@@ -78,20 +86,27 @@ impl RecordedTypes {
         let machine = MachineType::of::<F>();
         let history: Option<History> = postcard::from_bytes(&self.history).ok();
 
-        if let Some(history) = &history {
-            history.check_snapshot(schema, data.snapshot).map_err(|it| data.other_types(it))?;
-            if machine == self.machine && history.schema == *schema {
-                return Ok(self.clone());
+        if let Some(snapshot) = data.snapshot {
+            let recorded = history.as_ref().and_then(|it| it.state_at(snapshot.written_by));
+            if let Some(conflict) = schema.snapshot_conflict(snapshot, recorded) {
+                return Err(data.other_types(conflict));
             }
+        }
+        let is_unchanged = |it: &History| it.schema == *schema && it.initial == data.initial;
+        if machine == self.machine && history.as_ref().is_some_and(is_unchanged) {
+            return Ok(self.clone());
         }
 
         let recorded = history.as_ref().map(|it| &it.schema);
         let recorded = recorded.filter(|it| it.logs_with_serde && schema.logs_with_serde);
         let conflict = recorded.and_then(|it| log_conflict(it, schema));
         let is_same_machine = machine == self.machine || recorded.is_some() && conflict.is_none();
-        data.check_log::<F>(is_same_machine, conflict)?;
+        data.check_log::<F>(schema, is_same_machine, conflict)?;
+        if let Some(history) = &history {
+            data.check_initial_state::<F>(history, schema)?;
+        }
 
-        Ok(Self { machine, history: History::after(history, schema).encode() })
+        Ok(Self { machine, history: History::after(history, schema, data.initial).encode() })
     }
 }
 
@@ -105,7 +120,7 @@ fn log_conflict(old: &Schema, new: &Schema) -> Option<String> {
 }
 
 impl History {
-    fn after(earlier: Option<Self>, schema: &Schema) -> Self {
+    fn after(earlier: Option<Self>, schema: &Schema, initial: Option<u64>) -> Self {
         let mut other_states = BTreeMap::new();
         if let Some(earlier) = earlier {
             other_states = earlier.other_states;
@@ -116,27 +131,31 @@ impl History {
         while other_states.len() > OTHER_STATES_MAX {
             other_states.pop_first();
         }
-        Self { other_states, schema: schema.clone() }
+        Self { other_states, initial, schema: schema.clone() }
     }
 
     fn encode(&self) -> Bytes {
         postcard::to_allocvec(self).unwrap_or_default().into()
     }
 
-    /// Fails if `new` has read a postcard snapshot directly, although other types have written it.
-    fn check_snapshot(&self, new: &Schema, snapshot: Option<Provenance>) -> Result<(), String> {
-        let Some(Provenance { written_by, is_converted: false }) = snapshot else { return Ok(()) };
-        let old = match self.other_states.get(&written_by) {
-            Some(old) => old,
-            None if written_by == self.schema.version => &self.schema.state,
-            None => return Ok(()),
-        };
-
-        let is_postcard = new.encoding.at(written_by) == Encoding::Postcard;
-        match conflict("the state", old, &new.state).filter(|_| is_postcard) {
-            Some(difference) => Err(format!("{difference}. {CONVERT_STATE}")),
-            None => Ok(()),
+    /// Returns the shape that the state has had at application `version`, if it is known.
+    fn state_at(&self, version: u32) -> Option<&Shape> {
+        if version == self.schema.version {
+            return Some(&self.schema.state);
         }
+        self.other_states.get(&version)
+    }
+}
+
+/// Returns the digest of a state machine that has not run yet, if serde encodes its state. Equal shapes
+/// do not prove equal types if a part of the state describes itself, so such a state has no digest.
+pub(crate) fn initial_digest<F: Format>(schema: &Schema, machine: &F) -> Option<u64> {
+    if schema.state == Shape::default() || schema.state.needs_names() {
+        return None;
+    }
+    match contain(|| machine.state_digest()) {
+        Ok(Ok(StateDigest::Value(digest))) => Some(digest),
+        _ => None,
     }
 }
 
@@ -145,10 +164,29 @@ impl<R: FnMut(GroupId, LogIndex) -> Result<Entries, StoreError>> StoredData<'_, 
         StoreError::OtherTypes { dir: self.dir.clone(), cause }
     }
 
+    /// Fails if the commands in the log would be applied to another state than before.
+    fn check_initial_state<F: Format>(
+        &mut self,
+        history: &History,
+        schema: &Schema,
+    ) -> Result<(), StoreError> {
+        let is_comparable = self.snapshot.is_none() && history.schema.state == schema.state;
+        let has_changed = history.initial.zip(self.initial).is_some_and(|(old, new)| old != new);
+
+        if is_comparable
+            && has_changed
+            && self.survey::<F>(self.journal.log().first())?.has_commands
+        {
+            return Err(self.other_types(KEEP_INITIAL_STATE.into()));
+        }
+        Ok(())
+    }
+
     /// Fails if `F` cannot decode a command that it has to apply, or would misread any because of
     /// `conflict`.
     fn check_log<F: Format>(
         &mut self,
+        schema: &Schema,
         is_same_machine: bool,
         conflict: Option<String>,
     ) -> Result<(), StoreError> {
@@ -167,13 +205,16 @@ impl<R: FnMut(GroupId, LogIndex) -> Result<Entries, StoreError>> StoredData<'_, 
             return Err(StoreError::OtherMachine { dir: self.dir.clone(), machine, index, advice });
         }
 
-        // A peer that lags may also be sent the entries before the snapshot.
-        match conflict {
-            Some(conflict) if self.survey::<F>(log.first())?.first_in_postcard.is_some() => {
-                Err(self.other_types(conflict))
-            }
-            _ => Ok(()),
+        // Other members may have postcard that this log lacks, and a peer that lags may be sent the
+        // entries before the snapshot.
+        let Some(conflict) = conflict else { return Ok(()) };
+        let members = log.snapshot().map_or(log.configuration(), |it| &it.configuration).members();
+        let expects_postcard = members.len() > 1 && schema.uses_postcard_at(self.version);
+
+        if expects_postcard || self.survey::<F>(log.first())?.first_in_postcard.is_some() {
+            return Err(self.other_types(conflict));
         }
+        Ok(())
     }
 
     fn survey<F: Format>(&mut self, mut next: LogIndex) -> Result<LogSurvey, StoreError> {

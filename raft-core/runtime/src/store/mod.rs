@@ -48,7 +48,7 @@ pub use files::Files;
 pub use fs::OsFs;
 pub use fs::{Fs, FsFile, FsLock, MemoryFs};
 pub(crate) use groups::{GroupDirectory, group_id, is_named};
-pub(crate) use machine_type::{MachineType, RecordedTypes, StoredData};
+pub(crate) use machine_type::{MachineType, RecordedTypes, StoredData, initial_digest};
 pub use memory::Memory;
 pub use storage::StorageOptions;
 #[cfg(feature = "io")]

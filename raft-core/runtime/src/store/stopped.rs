@@ -116,6 +116,8 @@ impl<'a> Stopped<'a> {
                  and fix its state machine if that has failed"
             ))
         };
+        let schema = Schema::of::<F>();
+        let initial = super::initial_digest(&schema, &machine);
         let boot = self.journal.log().clone().boot(BootId(1), 0);
         let pieces = self.pieces(&snapshot).map_while(Result::ok);
         let replay = contain(|| Replay::new(machine, &boot, pieces));
@@ -123,13 +125,16 @@ impl<'a> Stopped<'a> {
         let mut replay = replay.map_err(|why| failed(why.to_string()))?;
 
         let data = StoredData {
+            version: replay.version(),
+            initial,
             dir: dir.clone(),
             journal: &self.journal,
             snapshot: replay.provenance(),
             read: |group, first| self.store.read(group, first, LogIndex(u64::MAX), PIECE_BYTES),
         };
         let recorded = recorded_types(self.host_record.as_deref());
-        recorded.succeed::<F>(&Schema::of::<F>(), data)?;
+        recorded.succeed::<F>(&schema, data)?;
+        replay.describe_state(schema.state_description());
 
         while replay.applied() < self.disk.last.index {
             let next = replay.applied().next();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::rsm::Serde;
 use raft_runtime::{
-    Applying, ClientConfig, Config, Encoding, Error, GroupConfig, Handle, Health, Machine,
+    Applying, ClientConfig, Config, Encoding, Error, Format, GroupConfig, Handle, Health, Machine,
     Maintenance, Never, ReadLevel, Replicated, Result, Runtime, transport::InProcess,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -143,6 +143,19 @@ release!(MovedAndReordered { limit, balance }, Reordered, reordered_amount;
     const VERSION: u32 = 2;
     const ENCODING: Encoding = Encoding::CborSince(2);
 );
+release!(ForgetsFromOlder { limit, balance }, Command, amount;
+    const VERSION: u32 = 2;
+);
+release!(WrongToOlder { limit, balance }, Command, amount;
+    const VERSION: u32 = 2;
+    fn from_older(_: u32, state: &[u8]) -> Option<Self> {
+        let First { balance, limit } = Encoding::Postcard.decode(state).ok()?;
+        Some(Self { limit, balance })
+    }
+    fn to_older(&self, _: u32) -> Option<Vec<u8>> {
+        Encoding::Postcard.encode(self).ok()
+    }
+);
 release!(Jumping { balance, limit }, Command, amount;
     const ENCODING: Encoding = Encoding::Cbor;
 );
@@ -174,7 +187,52 @@ fn a_backup_is_verified_with_the_code_that_must_load_it() {
     server.admin().backup(&path).wait().unwrap();
 
     Maintenance::new().verify_with(&path, Serde(First::default())).unwrap();
+    let swapped = Maintenance::new().verify_with(&path, Serde(SwappedFields::default()));
+    assert_error(swapped, "`balance` has another position");
     assert_error(Maintenance::new().verify_with(&path, Serde(Jumping::default())), "not CBOR");
+}
+
+#[test]
+fn a_server_stops_at_a_received_snapshot_that_it_would_misread() {
+    let site = Site::new(1);
+    let config = site.config(1).options(|options| options.snapshot_keep_entries = 0);
+    let server = raft_runtime::start(config, First::default()).unwrap();
+    server.write(Command::Deposit(5)).wait().unwrap();
+    take_snapshot(&server);
+
+    let config = Config::new().id(2).in_memory().listen("n2").join(["n1"]);
+    let config = config.transport(site.network.clone());
+    let joiner = raft_runtime::start(config, ForgetsFromOlder::default()).unwrap();
+    assert_error(joiner.stopped().timeout(PATIENCE).wait(), "`from_older`");
+}
+
+#[test]
+fn a_snapshot_from_a_wrong_to_older_is_not_used() {
+    let machine = Serde(WrongToOlder { limit: 1, balance: 2 });
+    assert!(machine.capture_as(1).is_none());
+    assert!(Serde(Moving { balance: 1, limit: 2 }).capture_as(1).is_some());
+}
+
+#[test]
+fn a_start_fails_if_the_log_would_be_applied_to_another_initial_state() {
+    let site = Site::new(1);
+    let start = |balance| raft_runtime::start(site.config(1), First { balance, limit: 0 });
+    let server = start(1_000).unwrap();
+    server.write(Command::Deposit(1)).wait().unwrap();
+    server.shutdown().wait().unwrap();
+
+    assert_error(start(0), "another initial state");
+    assert_eq!(start(1_000).unwrap().read(()).wait().unwrap(), 1_001);
+}
+
+#[test]
+fn a_member_without_commands_does_not_start_with_types_that_its_peers_would_misread() {
+    let site = Site::new(2);
+    let servers = [1, 2].map(|id| site.start::<First>(id).unwrap());
+    until(&servers[1], || servers[1].health().wait().unwrap().is_ready());
+    servers[1].shutdown().wait().unwrap();
+
+    assert_error(site.start::<SwappedCommands>(2), "`Deposit` has another position");
 }
 
 #[test]

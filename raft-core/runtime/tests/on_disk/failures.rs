@@ -109,3 +109,29 @@ fn a_failed_export_stops_the_server_and_gives_no_backup() {
         check(failing, |server| assert!(server.admin().backup_to(Vec::new()).wait().is_err()));
     }
 }
+
+#[test]
+fn a_panic_in_an_export_fails_only_the_backup() {
+    let cluster = Cluster::new(1);
+    let server = cluster.start_with(2);
+    cluster.disk(1).lock().panics = true;
+
+    for failing in ["export", "piece"] {
+        cluster.disk(1).lock().failing = failing;
+        let error = server.admin().backup_to(Vec::new()).wait().unwrap_err();
+        assert!(error.to_string().contains("its export has failed"), "{error}");
+    }
+    cluster.disk(1).lock().failing = "";
+    server.admin().backup_to(Vec::new()).wait().unwrap();
+}
+
+#[test]
+fn an_import_that_leaves_bytes_unread_is_not_committed() {
+    let cluster = Cluster::new(1);
+    let _leader = cluster.start_with(3 * INTERVAL);
+    cluster.disk(2).lock().imports_too_little = true;
+
+    let error = cluster.start(2).unwrap().stopped().wait().unwrap_err().to_string();
+    assert!(error.contains("the last 7 bytes of the export unread"), "{error}");
+    assert!(cluster.disk(2).lock().committed.is_none());
+}

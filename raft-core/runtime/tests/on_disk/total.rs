@@ -16,6 +16,10 @@ pub(crate) struct Contents {
     pub(crate) failing: &'static str,
     /// Whether a commit stores an empty checkpoint instead of the given one.
     pub(crate) drops_checkpoints: bool,
+    /// Whether the failing operation panics instead of returning an error.
+    pub(crate) panics: bool,
+    /// Whether an import reads only the first byte.
+    pub(crate) imports_too_little: bool,
     /// Delays the next export until the sender is dropped.
     pub(crate) export_gate: Option<Receiver<()>>,
 }
@@ -39,7 +43,12 @@ impl Disk {
     fn call(&self, name: &'static str) -> DiskResult<()> {
         let mut contents = self.lock();
         contents.calls.push(name);
-        if contents.failing == name { Err("the disk is broken".into()) } else { Ok(()) }
+        let fails = contents.failing == name;
+        let panics = contents.panics;
+        drop(contents);
+
+        assert!(!(fails && panics), "this panic is part of the test");
+        if fails { Err("the disk is broken".into()) } else { Ok(()) }
     }
 }
 
@@ -91,7 +100,8 @@ impl DiskMachine for Total {
     fn import(&mut self, _: u32, export: &mut dyn Read) -> DiskResult<()> {
         self.disk.call("import")?;
         let mut bytes = [0; 8];
-        export.read_exact(&mut bytes)?;
+        let length = if self.disk.lock().imports_too_little { 1 } else { 8 };
+        export.read_exact(&mut bytes[..length])?;
         self.total = u64::from_le_bytes(bytes);
         Ok(())
     }

@@ -11,7 +11,10 @@ use cbor4ii::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{census::Census, sink::Sink};
+use super::{
+    census::{Census, is_blank},
+    sink::Sink,
+};
 use crate::rsm::{
     FormatError,
     nesting::{Dialect, Nesting},
@@ -19,7 +22,8 @@ use crate::rsm::{
 
 /// The tag "self-described CBOR". It precedes each value, so that postcard is not taken for CBOR.
 const PREFIX: [u8; 3] = [0xd9, 0xd9, 0xf7];
-/// The tag for a `Some` whose content is null, which would otherwise be read as `None`.
+/// The tag for a `Some` whose content is blank. Without it, `Some(None)` would be read as `None`, and
+/// code that does not know a field would take `Some(0)` for its default.
 const SOME: [u8; 3] = [0xd9, 0xd3, 0x4f];
 const NULL: [u8; 1] = [0xf6];
 
@@ -36,7 +40,7 @@ pub(super) fn write(
     value.serialize(&mut serializer).map_err(|_| FormatError::Unsupported)
 }
 
-/// Decodes a value, unless its type would drop a field that is not null.
+/// Decodes a value, unless its type would drop something that is not blank.
 pub(super) fn read<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     levels: u32,
@@ -47,9 +51,9 @@ pub(super) fn read<T: Serialize + DeserializeOwned>(
         return Err(FormatError::UnknownField);
     }
 
-    // Serde drops the unknown fields of a tagged enum or a flattened struct from its own buffer,
-    // which only shows when the value is encoded again.
-    if input.has_untyped.get() {
+    // Serde drops the unknown fields of a tagged enum or a flattened struct from its own buffer, and
+    // a set drops duplicates. That only shows when the value is encoded again.
+    if input.needs_census.get() {
         let mut original = Census::default();
         original.put(bytes);
         let mut kept = Census::default();
@@ -93,7 +97,7 @@ impl<W: Sink> enc::Write for Output<'_, W> {
     #[inline]
     fn push(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         let open_somes = self.open_somes.0.take();
-        if open_somes > 0 && bytes == NULL {
+        if open_somes > 0 && is_blank(bytes) {
             (0..open_somes).for_each(|_| self.out.put(&SOME));
         }
         self.out.put(bytes);
@@ -105,13 +109,13 @@ impl<W: Sink> enc::Write for Output<'_, W> {
 struct Input<'de> {
     rest: Cell<&'de [u8]>,
     has_ignored: Cell<bool>,
-    has_untyped: Cell<bool>,
+    needs_census: Cell<bool>,
 }
 
 impl<'de> Input<'de> {
     fn new(bytes: &'de [u8]) -> Result<Self, FormatError> {
         let rest = bytes.strip_prefix(&PREFIX).ok_or(FormatError::NotCbor)?;
-        Ok(Self { rest: rest.into(), has_ignored: false.into(), has_untyped: false.into() })
+        Ok(Self { rest: rest.into(), has_ignored: false.into(), needs_census: false.into() })
     }
 
     fn decode<T: DeserializeOwned>(&self, levels: u32) -> Result<T, FormatError> {
@@ -140,12 +144,14 @@ impl Dialect for &Input<'_> {
         self.take(&NULL)
     }
 
-    fn on_untyped(self) {
-        self.has_untyped.set(true);
+    fn on_unseen_loss(self) {
+        self.needs_census.set(true);
     }
 
     fn on_ignored(self) {
-        self.has_ignored.set(true);
+        if !is_blank(self.rest.get()) {
+            self.has_ignored.set(true);
+        }
     }
 }
 

@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 use super::sink::Sink;
 
 // The major types, which are the three highest bits of an item's first byte.
-const NEGATIVE: u8 = 1;
 const BYTES: u8 = 2;
 const TEXT: u8 = 3;
 const ARRAY: u8 = 4;
@@ -14,18 +13,25 @@ const TAG: u8 = 6;
 
 /// The five lowest bits of a container that ends with [`BREAK`] instead of stating its length.
 const INDEFINITE: u8 = 0x1f;
-const FALSE: u8 = 0xf4;
-const NULL: u8 = 0xf6;
+const FLOAT_32: u8 = 0xfa;
+const FLOAT_64: u8 = 0xfb;
 const BREAK: u8 = 0xff;
 
-/// The numbers of values in the bytes so far. The keys of maps are not counted.
+/// Returns whether `bytes` begin with a *blank* item: null, false, zero, or an empty text, array or map.
+/// A field that is left out usually has such a value, so dropping one loses nothing.
+pub(super) fn is_blank(bytes: &[u8]) -> bool {
+    matches!(
+        bytes,
+        [0x00 | 0x40 | 0x60 | 0x80 | 0xa0 | 0xf4 | 0xf6, ..]
+            | [0xfa, 0, 0, 0, 0, ..]
+            | [0xfb, 0, 0, 0, 0, 0, 0, 0, 0, ..]
+    )
+}
+
+/// The number of values in the bytes so far that are not [blank](is_blank), without the keys of maps.
 #[derive(Default)]
 pub(super) struct Census {
-    /// The number of values that are not null.
-    present: u64,
-    /// The number of scalars that are not zero, false or empty. A renamed field that falls back to
-    /// its default lowers this number, but not `present`.
-    filled: u64,
+    values: u64,
     /// The containers around the current item, outermost first.
     containers: Vec<Container>,
     /// The first byte of the current item.
@@ -47,7 +53,7 @@ struct Container {
 impl Census {
     /// Returns whether these bytes can contain everything that `original` has counted.
     pub(super) const fn covers(&self, original: &Self) -> bool {
-        self.present >= original.present && self.filled >= original.filled
+        self.values >= original.values
     }
 
     fn push_to_head(&mut self, byte: u8) {
@@ -82,13 +88,16 @@ impl Census {
         let major = self.initial >> 5;
         if self.initial == BREAK {
             self.containers.pop();
-        } else if major != TAG {
-            self.count_item(major);
+        } else if major == TAG {
+            // A tag marks a `Some` or a large integer. It takes no place in its container.
+            self.values = self.values.saturating_add(1);
+        } else {
+            self.count_item();
             self.begin_content(major);
         }
     }
 
-    fn count_item(&mut self, major: u8) {
+    fn count_item(&mut self) {
         if let Some(container) = self.containers.last_mut() {
             let is_key = container.is_map && container.begun.is_multiple_of(2);
             container.begun = container.begun.saturating_add(1);
@@ -97,13 +106,11 @@ impl Census {
             }
         }
 
-        let is_filled = match major {
-            ARRAY | MAP => false,
-            NEGATIVE => true,
-            _ => self.argument > 0 && !matches!(self.initial, FALSE | NULL),
+        let is_blank = match self.initial {
+            FLOAT_32 | FLOAT_64 => self.argument == 0,
+            initial => is_blank(&[initial]),
         };
-        self.present = self.present.saturating_add((self.initial != NULL).into());
-        self.filled = self.filled.saturating_add(is_filled.into());
+        self.values = self.values.saturating_add((!is_blank).into());
     }
 
     fn begin_content(&mut self, major: u8) {

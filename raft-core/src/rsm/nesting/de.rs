@@ -7,7 +7,7 @@ use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
-use super::{Dialect, Nested, Nesting, TOO_DEEP};
+use super::{Dialect, Nested, Nesting, TOO_DEEP, is_set};
 
 type Name = &'static str;
 type Names = &'static [&'static str];
@@ -55,9 +55,16 @@ impl<'de, D: Deserializer<'de>, X: Dialect> Deserializer<'de> for Nested<D, X> {
         0 deserialize_tuple(len: usize);
         0 deserialize_tuple_struct(name: Name, len: usize);
         0 deserialize_struct(name: Name, fields: Names);
-        1 deserialize_seq();
         1 deserialize_map();
         1 deserialize_enum(name: Name, variants: Names);
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        if X::IS_LIKE_JSON && is_set::<V::Value>() {
+            self.nesting.dialect.on_unseen_loss();
+        }
+        let nesting = enter::<X, D::Error>(self.nesting, 1)?;
+        self.inner.deserialize_seq(nesting.wrap(visitor))
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
@@ -86,7 +93,7 @@ impl<'de, D: Deserializer<'de>, X: Dialect> Deserializer<'de> for Nested<D, X> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
         let dialect = self.nesting.dialect;
-        dialect.on_untyped();
+        dialect.on_unseen_loss();
 
         if dialect.take_null() {
             visitor.visit_unit()

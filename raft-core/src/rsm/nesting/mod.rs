@@ -22,6 +22,11 @@ pub(super) const STATE_DEPTH_MAX: u32 = 4_096;
 
 const TOO_DEEP: &str = "the value is nested too deeply";
 
+/// Returns whether `T` is a set. Serde's data model has no sets, so only the name of the type tells.
+pub(super) fn is_set<T>() -> bool {
+    core::any::type_name::<T>().split('<').next().is_some_and(|path| path.ends_with("Set"))
+}
+
 /// The ways in which an encoding departs from the crate that implements it, and the events that it
 /// observes. The defaults change nothing.
 pub(super) trait Dialect: Copy {
@@ -45,10 +50,10 @@ pub(super) trait Dialect: Copy {
         false
     }
 
-    /// Called when a type reads a value without stating its form.
-    fn on_untyped(self) {}
+    /// Called when a type reads a value of which it may drop parts without a further call.
+    fn on_unseen_loss(self) {}
 
-    /// Called when a type discards a value that is not null.
+    /// Called before a type discards the next value.
     fn on_ignored(self) {}
 
     /// Called when an enum does not know the variant that was read.

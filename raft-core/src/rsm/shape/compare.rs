@@ -14,6 +14,8 @@ use super::{Kind, Member, Node, Shape};
 
 /// The most members that one comparison looks at. Further parts count as unknown.
 const MEMBERS_MAX: usize = 100_000;
+/// The most combinations of aliases by which a nested field is known.
+const PATHS_MAX: usize = 8;
 /// The length at which the description of a place stops growing, in bytes.
 const PLACE_BYTES_MAX: usize = 200;
 
@@ -25,7 +27,7 @@ impl Shape {
     /// new name, unless the other type has that name at another position.
     #[must_use]
     pub fn conflict_with(&self, other: &Self) -> Option<String> {
-        let root = || vec![Member { name: String::new(), node: Some(0) }];
+        let root = || vec![Member { names: Vec::new(), node: Some(0) }];
         let mut comparison = Comparison {
             ours: self,
             theirs: other,
@@ -60,7 +62,7 @@ impl Shape {
 
             match fields {
                 Some(fields) => stack.extend(fields.iter().rev().map(|field| Member {
-                    name: join(&member.name, &field.name),
+                    names: paths(&member.names, &field.names),
                     node: field.node,
                 })),
                 None => flat.push(member),
@@ -73,7 +75,7 @@ impl Shape {
     fn kind_of(&self, node: &Node) -> Kind {
         let is_byte = |member| self.node(member).is_some_and(|it| it.kind == Kind::U8);
         match node.members.as_slice() {
-            [element] if node.kind == Kind::Collection && is_byte(element) => Kind::Text,
+            [element] if node.kind == Kind::Sequence && is_byte(element) => Kind::Text,
             _ => node.kind,
         }
     }
@@ -121,7 +123,7 @@ impl Comparison<'_> {
                 continue;
             };
             if self.visited.insert((our.node, their.node)) {
-                self.compare_nodes(join(&pair.place, &our.name), our_node, their_node)?;
+                self.compare_nodes(join(&pair.place, our.name()), our_node, their_node)?;
             }
         }
         Ok(())
@@ -144,8 +146,8 @@ impl Comparison<'_> {
         if kind == Kind::Enum {
             check_order(&place, &ours.members, &theirs.members)?;
             for (our, their) in ours.members.iter().zip(&theirs.members) {
-                let content = |it: &Member| vec![Member { name: String::new(), node: it.node }];
-                let place = join(&place, &our.name);
+                let content = |it: &Member| vec![Member { names: Vec::new(), node: it.node }];
+                let place = join(&place, our.name());
                 self.pending.push_back(Pair { place, ours: content(our), theirs: content(their) });
             }
         } else if kind != Kind::Text {
@@ -169,20 +171,35 @@ fn check_order(place: &str, ours: &[Member], theirs: &[Member]) -> Result<(), St
 }
 
 fn first_positions(members: &[Member]) -> BTreeMap<&str, usize> {
-    let named = members.iter().enumerate().rev().filter(|(_, member)| !member.name.is_empty());
-    named.map(|(position, member)| (member.name.as_str(), position)).collect()
+    let members = members.iter().enumerate().rev();
+    members.flat_map(|(at, it)| it.names.iter().map(move |name| (name.as_str(), at))).collect()
 }
 
 fn check_count(place: &str, ours: &[Member], theirs: &[Member]) -> Result<(), String> {
     match ours.get(theirs.len()).or_else(|| theirs.get(ours.len())) {
         None => Ok(()),
-        Some(extra) if extra.name.is_empty() => Err(format!(
+        Some(extra) if extra.names.is_empty() => Err(format!(
             "{} has {} fields in one type and {} in the other",
             quote(place),
             ours.len(),
             theirs.len()
         )),
-        Some(extra) => Err(format!("only one type has {}", quote(&join(place, &extra.name)))),
+        Some(extra) => Err(format!("only one type has {}", quote(&join(place, extra.name())))),
+    }
+}
+
+/// Returns the names of a field within a struct, given the names of each.
+fn paths(outer: &[String], inner: &[String]) -> Vec<String> {
+    if outer.is_empty() || inner.is_empty() {
+        return outer.iter().chain(inner).take(PATHS_MAX).map(|name| join("", name)).collect();
+    }
+    let all = outer.iter().flat_map(|outer| inner.iter().map(move |inner| join(outer, inner)));
+    all.take(PATHS_MAX).collect()
+}
+
+impl Member {
+    fn name(&self) -> &str {
+        self.names.first().map_or("", String::as_str)
     }
 }
 
@@ -204,7 +221,8 @@ impl Kind {
             Self::Product => "a struct",
             Self::Enum => "an enum",
             Self::Option => "an option",
-            Self::Collection => "a collection",
+            Self::Sequence => "a sequence",
+            Self::Keyed => "a set or a map",
             Self::Bool => "a `bool`",
             Self::U8 => "a `u8`",
             Self::I8 => "an `i8`",

@@ -17,7 +17,7 @@ use alloc::{
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use self::probe::{Finding, Form, TypeKey};
+use self::probe::{Finding, Form, Name, Names, TypeKey};
 
 /// The most nodes in a shape. Further parts of a type remain unknown.
 const NODES_MAX: usize = 4_096;
@@ -38,8 +38,8 @@ struct Node {
 /// A field, a variant, or the content of a collection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Member {
-    /// The name of a field or a variant, or an empty text.
-    name: String,
+    /// The name and the aliases of a field or a variant, in any order.
+    names: Vec<String>,
     /// The position of the member's node, or `None` if the member is unknown.
     node: Option<usize>,
 }
@@ -51,8 +51,8 @@ enum Kind {
     Product,
     Enum,
     Option,
-    /// A sequence, whose member is its element, or a map, whose members are its key and its value.
-    Collection,
+    /// A sequence, whose member is its element.
+    Sequence,
     Bool,
     U8,
     I8,
@@ -65,6 +65,9 @@ enum Kind {
     Text,
     /// A value whose form depends on the data, which postcard cannot read.
     Untyped,
+    /// A set, whose member is its element, or a map, whose members are its key and its value. It has
+    /// the bytes of a sequence, but would drop duplicates.
+    Keyed,
 }
 
 impl Shape {
@@ -86,6 +89,8 @@ impl Shape {
 struct Slot {
     parent: usize,
     position: usize,
+    /// The names and aliases of all the parent's members.
+    names: Names,
     /// The positions of the members that lead from the root to this one.
     path: Vec<usize>,
 }
@@ -99,16 +104,16 @@ struct Explorer {
 }
 
 impl Explorer {
-    fn explore(mut self, find: fn(&[usize]) -> Finding) -> Shape {
-        if let Finding::Form(form) = find(&[]) {
+    fn explore(mut self, find: fn(&[usize], Option<Name>) -> Finding) -> Shape {
+        if let Finding::Form(form) = find(&[], None) {
             self.add(form, &[]);
         }
 
         while let Some(slot) = self.slots.pop_front() {
-            match find(&slot.path) {
+            match find(&slot.path, None) {
                 Finding::Form(form) => self.fill(&slot, form),
-                Finding::Absent => self.truncate(&slot),
-                Finding::Unreachable => {}
+                Finding::Absent => self.resolve_aliases(&slot, find),
+                _ => {}
             }
         }
         self.shape
@@ -126,11 +131,12 @@ impl Explorer {
 
         let mut members = Vec::new();
         for position in 0..form.members {
-            let name = form.names.get(position).copied().unwrap_or_default();
-            members.push(Member { name: name.into(), node: None });
+            let names = form.names.get(position).map(|name| String::from(*name));
+            members.push(Member { names: names.into_iter().collect(), node: None });
             self.slots.push_back(Slot {
                 parent: node,
                 position,
+                names: form.names,
                 path: [path, &[position]].concat(),
             });
         }
@@ -147,11 +153,22 @@ impl Explorer {
         }
     }
 
-    /// Removes a member that does not exist. Serde lists aliases among the names of a type's members,
-    /// so in that case the names cannot be matched with the positions.
-    fn truncate(&mut self, slot: &Slot) {
+    /// Removes a member that does not exist, and the later ones. Serde lists aliases among the names of
+    /// a type's members, so the position of each name must then be probed.
+    fn resolve_aliases(&mut self, slot: &Slot, find: fn(&[usize], Option<Name>) -> Finding) {
         let Some(parent) = self.shape.nodes.get_mut(slot.parent) else { return };
+        if parent.members.len() <= slot.position {
+            return;
+        }
         parent.members.truncate(slot.position);
-        parent.members.iter_mut().for_each(|member| member.name.clear());
+        parent.members.iter_mut().for_each(|member| member.names.clear());
+
+        for name in slot.names {
+            if let Finding::Position(position) = find(&slot.path, Some(name))
+                && let Some(member) = parent.members.get_mut(position)
+            {
+                member.names.push(String::from(*name));
+            }
+        }
     }
 }

@@ -5,6 +5,8 @@ use core::{
     any::type_name,
     cell::{Cell, RefCell},
     fmt,
+    hash::{Hash, Hasher},
+    mem::discriminant,
 };
 
 use serde::de::{
@@ -13,6 +15,7 @@ use serde::de::{
 };
 
 use super::Kind;
+use crate::rsm::nesting::is_set;
 
 /// The texts with which the attempts satisfy the parts before the wanted one. They are valid for the
 /// usual types that validate their input: numbers, times, dates, URLs, versions and UUIDs.
@@ -27,8 +30,8 @@ const TEXTS: [&str; 6] = [
 /// The nesting limit of a made-up value, which ends the attempt to make up an infinite one.
 const LEVELS_MAX: u32 = 32;
 
-type Name = &'static str;
-type Names = &'static [&'static str];
+pub(super) type Name = &'static str;
+pub(super) type Names = &'static [&'static str];
 
 /// Identifies a type within this process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,15 +55,19 @@ pub(super) struct Form {
 #[derive(Clone, Copy)]
 pub(super) enum Finding {
     Form(Form),
+    /// The position of the member with the wanted name.
+    Position(usize),
     /// The type has no such member.
     Absent,
     /// The type has rejected the input before it reached the member.
     Unreachable,
 }
 
-/// Returns the form of the part of `T` to which `path` leads.
-pub(super) fn find<T: DeserializeOwned>(path: &[usize]) -> Finding {
-    let search = Search { finding: Cell::new(Finding::Unreachable), in_order: RefCell::default() };
+/// Returns the form of the part of `T` to which `path` leads. With a `name`, returns the position of
+/// that part's sibling of this name instead.
+pub(super) fn find<T: DeserializeOwned>(path: &[usize], name: Option<Name>) -> Finding {
+    let search =
+        Search { name, finding: Cell::new(Finding::Unreachable), in_order: RefCell::default() };
     let mut attempt = 0;
 
     while attempt < TEXTS.len() && matches!(search.finding.get(), Finding::Unreachable) {
@@ -76,8 +83,9 @@ pub(super) fn find<T: DeserializeOwned>(path: &[usize]) -> Finding {
     search.finding.get()
 }
 
-/// What the attempts to reach one part have found so far.
+/// The state that the attempts to reach one part share.
 struct Search {
+    name: Option<Name>,
     finding: Cell<Finding>,
     /// The visitors and fields of the structs that need all their fields in order. The others let a
     /// probe select one field by its number, which needs no values for the earlier fields.
@@ -241,13 +249,14 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Probed<V::Value> {
-        let parent = self.enter(Kind::Collection, type_name::<V>(), 1, &[])?;
+        let kind = if is_set::<V::Value>() { Kind::Keyed } else { Kind::Sequence };
+        let parent = self.enter(kind, type_name::<V>(), 1, &[])?;
         let len = parent.wanted().map_or(0, |_| 1);
         visitor.visit_seq(Members { parent, next: 0, len })
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Probed<V::Value> {
-        let parent = self.enter(Kind::Collection, type_name::<V>(), 2, &[])?;
+        let parent = self.enter(Kind::Keyed, type_name::<V>(), 2, &[])?;
         let len = parent.wanted().map_or(0, |_| 2);
         visitor.visit_map(Members { parent, next: 0, len })
     }
@@ -280,7 +289,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
 
         let mut field = Selected { parent, position, is_taken: false };
         let result = visitor.visit_map(&mut field);
-        if !field.is_taken {
+        if !field.is_taken && matches!(self.search.finding.get(), Finding::Unreachable) {
             self.search.in_order.borrow_mut().insert(key);
         }
         result
@@ -336,6 +345,21 @@ impl<'de> MapAccess<'de> for Members<'_> {
     }
 }
 
+/// Extracts the number from a discriminant, which reveals it only to a hasher.
+struct Position(usize);
+
+impl Hasher for Position {
+    fn write(&mut self, _: &[u8]) {}
+
+    fn write_isize(&mut self, number: isize) {
+        self.0 = number.cast_unsigned();
+    }
+
+    fn finish(&self) -> u64 {
+        self.0 as u64
+    }
+}
+
 /// One field or variant, which is identified by its position.
 struct Selected<'a> {
     parent: Probe<'a>,
@@ -345,6 +369,14 @@ struct Selected<'a> {
 
 impl Selected<'_> {
     fn identify<'de, S: DeserializeSeed<'de>>(&self, seed: S) -> Probed<S::Value> {
+        if let Some(name) = self.parent.search.name.filter(|_| self.parent.is_parent()) {
+            // The identifier that serde derives is an enum with one variant for each member.
+            let identifier = seed.deserialize(name.into_deserializer())?;
+            let mut position = Position(usize::MAX);
+            discriminant(&identifier).hash(&mut position);
+            return self.parent.report(Finding::Position(position.0));
+        }
+
         let position = u32::try_from(self.position).map_err(|_| Interrupted)?;
         seed.deserialize(position.into_deserializer())
     }

@@ -77,7 +77,8 @@ fn cbor_keeps_the_types_that_postcard_cannot_read() {
 #[test]
 fn cbor_tells_none_from_some_null() {
     assert_round_trip([None, Some(None), Some(Some(None)), Some(Some(Some(())))]);
-    assert_round_trip([None, Some(Value::Null)]);
+    assert_round_trip([None, Some(Value::Null), Some(json!(0)), Some(json!([]))]);
+    assert_round_trip((Some(0.0_f32), Some(String::new()), Some(Adjacent::Pair(0, 0.0))));
 }
 
 #[test]
@@ -117,6 +118,7 @@ fn the_digest_of_a_value_ignores_only_the_order_of_hash_tables() {
     assert_eq!(value_digest(&(map(30), set(30))), value_digest(&(map(30), set(30))));
     assert_ne!(value_digest(&map(30)), value_digest(&map(31)));
     assert_ne!(value_digest(&set(30)), value_digest(&set(31)));
+    assert_ne!(value_digest(&json!(0)), value_digest(&json!(false)));
     assert_ne!(value_digest(&vec![1, 2]), value_digest(&vec![2, 1]));
     let pairs = [[(1, 2), (3, 4)], [(1, 4), (3, 2)]].map(BTreeMap::from);
     assert_ne!(value_digest(&pairs[0]), value_digest(&pairs[1]));

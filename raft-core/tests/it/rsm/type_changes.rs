@@ -1,6 +1,11 @@
 //! The table of changes to types in `docs/APPLICATIONS.md`, with one test for each row.
 
-use std::{collections::BTreeMap, fmt::Debug, num::NonZeroU32, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    num::NonZeroU32,
+    time::Duration,
+};
 
 use raft_core::rsm::{Encoding, serde_format::Shape};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -115,8 +120,11 @@ fn only_cbor_allows_a_field_with_a_default_to_be_added() {
 }
 
 #[test]
-fn old_code_reads_an_added_field_only_while_it_is_none() {
+fn old_code_reads_an_added_field_only_while_it_is_blank() {
     types! {
+        struct Counted { from: u32, to: u32, fee: u32 }
+        #[serde(tag = "op")]
+        enum TaggedCounted { Transfer { from: u32, to: u32, fee: u32 } }
         struct Noted { from: u32, to: u32, note: Option<bool> }
         #[serde(tag = "op")]
         enum TaggedNoted { Transfer { from: u32, to: u32, note: Option<bool> } }
@@ -129,6 +137,11 @@ fn old_code_reads_an_added_field_only_while_it_is_none() {
     for note in [Some(true), Some(false)] {
         assert_eq!(plain(note), None);
         assert_eq!(tagged(note), None);
+    }
+    for fee in [0, 1] {
+        let plain = read::<_, Transfer>(&Counted { from: 1, to: 2, fee });
+        let tagged = read::<_, Tagged>(&TaggedCounted::Transfer { from: 1, to: 2, fee });
+        assert_eq!([plain.cbor.is_some(), tagged.cbor.is_some()], [fee == 0; 2]);
     }
 }
 
@@ -158,6 +171,22 @@ fn cbor_needs_an_alias_for_a_renamed_field_or_variant() {
     let tagged = Tagged::Transfer { from: 1, to: 2 };
     assert_eq!(read(&tagged), in_neither::<TaggedRenamed>());
     assert_eq!(read(&tagged), in_cbor(TaggedAliased::Transfer { source: 1, to: 2 }));
+}
+
+#[test]
+fn an_alias_does_not_hide_a_change_of_order() {
+    types! {
+        struct Swapped { to: u32, #[serde(alias = "a", alias = "z")] from: u32 }
+        enum Reordered { #[serde(alias = "Withdraw")] Pay(u32), Deposit(u32) }
+    }
+    assert_eq!(read(&TRANSFER), in_cbor(Swapped { from: 1, to: 2 }));
+    assert_eq!(read(&Command::Withdraw(5)), in_cbor(Reordered::Pay(5)));
+}
+
+#[test]
+fn only_cbor_allows_a_list_to_become_a_set_and_only_without_duplicates() {
+    assert_eq!(read(&vec![7_u32, 5]), in_cbor(BTreeSet::from([5_u32, 7])));
+    assert_eq!(read(&vec![5_u32, 5, 7]), in_neither::<BTreeSet<u32>>());
 }
 
 #[test]

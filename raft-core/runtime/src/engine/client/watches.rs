@@ -10,7 +10,7 @@ use raft_core::{Instant, client::Answer, rsm::NotArmed};
 use super::asks::AnswerOf;
 use crate::boundary::contain;
 use crate::{Error, Replicated, Result, handle::feed::FeedSender};
-use raft_core::rsm::serde_format::value_digest;
+use raft_core::rsm::serde_format::named_value_digest;
 
 struct Watch<M: Replicated> {
     query: M::Query,
@@ -108,7 +108,7 @@ impl<M: Replicated> Watches<M> {
         let watch = self.watches.get_mut(&key)?;
         let error = match result {
             Ok(Answer::Read { answer, .. }) => {
-                let digest = contain(|| value_digest(&answer).ok()).ok().flatten();
+                let digest = contain(|| named_value_digest(&answer).ok()).ok().flatten();
                 if digest.is_none() || digest != watch.latest {
                     watch.latest = digest;
                     watch.is_wanted = false;

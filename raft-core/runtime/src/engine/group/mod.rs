@@ -12,7 +12,7 @@ mod work;
 
 use std::{any::Any, sync::Arc, time::Duration};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use raft_core::{
     Bootstrap, BootstrapError, ChangeError, ConfigChange, Envelope, Input, Instant, Node, NodeId,
     ReadEntries,
@@ -30,7 +30,7 @@ use super::{
     CommandReply, ConnectionId, Level, Observer, Work,
     network::{Failure, comparison::ComparisonMessage},
 };
-use crate::{Result, schema::Schema};
+use crate::Result;
 
 /// The sender of a request, to which the response must go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +88,14 @@ pub(super) trait Group: Send {
     /// Returns the application version of the group, as far as this replica has applied the log.
     fn cluster_version(&mut self) -> u32;
 
-    fn schema(&self) -> &Schema;
+    /// Returns the encoded schema of the state machine, for the replica's peers.
+    fn stated_schema(&self) -> Bytes;
+
+    /// Describes how this replica and the peer that has `stated` its schema would misread each other.
+    fn peer_conflict(&self, stated: &[u8]) -> Option<String>;
+
+    /// Lets later snapshots describe the state's type, which earlier releases cannot read.
+    fn allow_descriptions(&mut self);
 
     fn figures(&self) -> Vec<Figure>;
 

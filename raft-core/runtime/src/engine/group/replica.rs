@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use raft_core::{
     Bootstrap, BootstrapError, ChangeError, ConfigChange, GroupId, HaltReason, Input, Instant,
     LogIndex, LogPosition, Node, NodeId, OperationTicket, Output, ReadLevel, Rejected, Role,
@@ -81,6 +81,9 @@ pub(in crate::engine) struct Replica<F: Format> {
     retries: Retries,
     why_no_backups: Option<&'static str>,
     schema: Arc<Schema>,
+    /// The group's application version, as of the state machine's latest report.
+    group_version: u32,
+    allows_descriptions: bool,
     interface: Arc<Interface>,
     /// A reusable buffer, through which the local handle's responses pass.
     scratch: Vec<u8>,
@@ -120,9 +123,15 @@ impl<F: Format + Replicated + Send> Replica<F> {
 
         Self {
             id,
+            group_version: server.replica_mut().version(),
+            allows_descriptions: machine.provenance().is_some_and(|it| it.description.is_some()),
             log_end_at_start: server.node().last(),
             server,
-            machine: Some(Arc::new(Mutex::new(MachineWorker { machine, files: files(id) }))),
+            machine: Some(Arc::new(Mutex::new(MachineWorker::new(
+                machine,
+                files(id),
+                Arc::clone(&schema),
+            )))),
             tasks: Vec::new(),
             is_machine_busy: false,
             apply_inline,
@@ -248,16 +257,14 @@ impl<F: Format + Replicated + Send> Replica<F> {
             self.outputs.push_back(GroupOutput::Addresses(addresses));
         }
 
-        let had_moved = self.has_moved_to_cbor();
         self.take(now, Fact::Machine(events, report));
-        if !had_moved && self.has_moved_to_cbor() {
+
+        let before = mem::replace(&mut self.group_version, self.server.replica_mut().version());
+        if F::ENCODING.at(before) != F::ENCODING.at(self.group_version) {
             // The types may change freely only when no postcard is left.
             self.snapshots.cover(self.server.node().last().index);
+            self.outputs.push_back(GroupOutput::Changed);
         }
-    }
-
-    fn has_moved_to_cbor(&mut self) -> bool {
-        F::ENCODING.has_moved_at(self.server.replica_mut().version())
     }
 
     /// Sends a response to the local handle, or returns its encoding for any other caller.
@@ -353,7 +360,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
                 Some(GroupOutput::Log(Level::Error, line))
             }
             Event::NeverReadable(index) => {
-                let line = format!("the command in entry {index} was never applied");
+                let line =
+                    format!("the command in entry {index} cannot be decoded, and has no effect");
                 Some(GroupOutput::Log(Level::Warn, line))
             }
             Event::Ran(ran) => {
@@ -395,7 +403,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let is_quick = self.apply_inline && !tasks.iter().any(is_install);
         // So would the digest of a large state.
         let is_quick = is_quick && !self.comparer.is_digest_due();
-        let job = move || Done::Machine(lock(&machine).run(tasks));
+        let describes = self.allows_descriptions;
+        let job = move || Done::Machine(lock(&machine).run(tasks, describes));
         let work = Work::new(Queue::Machine(self.id), Some(self.id), is_quick, job);
         Some(GroupOutput::Run(work))
     }
@@ -435,8 +444,16 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.server.replica_mut().version()
     }
 
-    fn schema(&self) -> &Schema {
-        &self.schema
+    fn stated_schema(&self) -> Bytes {
+        self.schema.state_at(self.group_version, self.frame_bytes_max)
+    }
+
+    fn peer_conflict(&self, stated: &[u8]) -> Option<String> {
+        self.schema.peer_conflict(self.group_version, stated)
+    }
+
+    fn allow_descriptions(&mut self) {
+        self.allows_descriptions = true;
     }
 
     fn figures(&self) -> Vec<Figure> {

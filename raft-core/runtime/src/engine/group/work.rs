@@ -14,6 +14,7 @@ use super::{Requester, comparison::Digested};
 use crate::{
     Error, Result,
     boundary::{Panic, contain, loading_panicked},
+    schema::Schema,
     store::Snapshots,
 };
 
@@ -29,7 +30,10 @@ pub(super) enum Task<F: Format> {
 /// A state machine, with the files from which it loads snapshots.
 pub(super) struct MachineWorker<F: Format> {
     pub(super) machine: MachineHalf<F>,
-    pub(super) files: Snapshots,
+    files: Snapshots,
+    schema: Arc<Schema>,
+    /// Whether the snapshots describe the state's type.
+    describes: bool,
 }
 
 /// The result of a group's work.
@@ -54,14 +58,28 @@ const fn database_error(failure: HostFailure) -> Error {
 }
 
 impl<F: Format> MachineWorker<F> {
-    pub(super) fn run(&mut self, tasks: Vec<Task<F>>) -> Result<Progress<F>> {
+    pub(super) const fn new(
+        machine: MachineHalf<F>,
+        files: Snapshots,
+        schema: Arc<Schema>,
+    ) -> Self {
+        Self { machine, files, schema, describes: false }
+    }
+
+    /// Runs `tasks`. If `describes` is set, snapshots describe the state's type from now on.
+    pub(super) fn run(&mut self, tasks: Vec<Task<F>>, describes: bool) -> Result<Progress<F>> {
+        if describes && !self.describes {
+            self.describes = true;
+            self.machine.describe_state(self.schema.state_description());
+        }
+
         let progress = self.run_tasks(tasks);
         // Results that were computed after a failure of the database may be wrong.
         self.machine.database_failure().map_or(progress, |failure| Err(database_error(failure)))
     }
 
     fn run_tasks(&mut self, tasks: Vec<Task<F>>) -> Result<Progress<F>> {
-        let Self { machine, files } = self;
+        let Self { machine, files, schema, .. } = self;
         for task in tasks {
             match task {
                 Task::Core(MachineTask::Run(job)) => {
@@ -77,6 +95,7 @@ impl<F: Format> MachineWorker<F> {
                         // An install also runs the jobs that waited for it, and one of those may panic.
                         Err(panic) => recover(machine, Err(panic)),
                     }
+                    check_installed(machine, schema)?;
                 }
                 Task::ReportCommands(log_end) => {
                     machine.report_commands(COMMANDS_REPORTED_AGAIN, log_end);
@@ -89,6 +108,16 @@ impl<F: Format> MachineWorker<F> {
             report: machine.report(),
             addresses: Arc::clone(machine.addresses()),
         })
+    }
+}
+
+/// Fails if `machine` has misread the snapshot that it has installed. Its results are then discarded.
+fn check_installed<F: Format>(machine: &MachineHalf<F>, schema: &Schema) -> Result<()> {
+    match machine.provenance().and_then(|snapshot| schema.snapshot_conflict(snapshot, None)) {
+        Some(conflict) => Err(Error::Halted(format!(
+            "the state machine would misread the snapshot that it has received: {conflict}"
+        ))),
+        None => Ok(()),
     }
 }
 

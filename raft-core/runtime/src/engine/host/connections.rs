@@ -284,10 +284,7 @@ impl Host {
     }
 
     fn check_schema(&self, theirs: &Greeting) -> Result<(), Failure> {
-        let schema = theirs.extension.as_ref().map(|extension| &extension.schema);
-        let other = schema.filter(|schema| **schema != self.encoded_schema);
-
-        match other.and_then(|other| self.group.schema().peer_conflict(other)) {
+        match theirs.extension.as_ref().and_then(|it| self.group.peer_conflict(&it.schema)) {
             Some(conflict) => Err(Failure::new(
                 FailureKind::Foreign,
                 format!("its state machine has incompatible types: {conflict}"),

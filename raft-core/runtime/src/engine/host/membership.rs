@@ -125,6 +125,7 @@ impl Host {
             self.disk.save_record(self.record.encode());
         }
         self.replicate_addresses(now);
+        self.allow_descriptions(&members);
         let listed: Vec<_> = members.into_iter().chain(self.peers.visitors()).chain([me]).collect();
         let greeting = self.new_greeting(self.book_of(listed), network.limits());
         self.publish_greeting(now, network, greeting);
@@ -138,6 +139,19 @@ impl Host {
             false => self.addresses.public(node),
         };
         nodes.into_iter().filter_map(|node| Some((node, address(node)?.clone()))).collect()
+    }
+
+    /// Lets snapshots describe their state's type, once all `members` run a release that can read that.
+    fn allow_descriptions(&mut self, members: &BTreeSet<NodeId>) {
+        let states_schema = |node| {
+            let extension = self.peers.greeting(node).and_then(|it| it.extension.as_ref());
+            node == self.node().id() || extension.is_some_and(|it| !it.schema.is_empty())
+        };
+
+        if !members.is_empty() && members.iter().copied().all(states_schema) {
+            self.group.allow_descriptions();
+            self.named.iter_mut().for_each(|groups| groups.allow_descriptions());
+        }
     }
 
     fn new_greeting(&self, book: Book, limits: LinkLimits) -> Greeting {
@@ -161,7 +175,7 @@ impl Host {
             is_disk_low: self.is_disk_low,
             damage: self.damage(),
             replaced: self.record.replaced.clone(),
-            schema: self.encoded_schema.clone(),
+            schema: self.group.stated_schema(),
             limits: Some(limits),
             handle_of: None,
             timeouts: self.configured.current(self.record.timeouts),

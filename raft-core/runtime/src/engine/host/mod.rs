@@ -85,8 +85,6 @@ pub(super) struct Host {
     incarnation: Incarnation,
     advertise: String,
     greeting: Greeting,
-    /// The schema of the state machine, as the greeting states it.
-    encoded_schema: bytes::Bytes,
     /// Whether the greeting has changed since this process's client last read it.
     has_new_greeting: bool,
     /// Whether something has happened that [`Host::refresh`] must consider.

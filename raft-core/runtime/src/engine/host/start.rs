@@ -22,7 +22,7 @@ use crate::{
         settings::group_of,
     },
     schema::Schema,
-    store::{Storage, StoreError, StoredData},
+    store::{Storage, StoreError, StoredData, initial_digest},
 };
 
 impl Host {
@@ -44,6 +44,8 @@ impl Host {
         let has_seeds = !settings.seeds.is_empty();
         let repair =
             Repair::new((&own, &storage), initial.flatten(), has_seeds, (blank.1, unix_ms));
+        let schema = Schema::shared::<F>();
+        let initial_state_digest = initial_digest(&schema, &machine);
         let mut machine = Some(machine);
         let (mut server, machine) = loop {
             if let Some(damage) = storage.damage().filter(|_| F::IS_ON_DISK) {
@@ -68,8 +70,9 @@ impl Host {
         let incarnation = server.journal().log().hard_state().incarnation;
         let is_blank = server.node().configuration_in_force_ref().is_blank();
         let mut saved_record = read_record(&storage)?;
-        let schema = Schema::shared::<F>();
         let data = StoredData {
+            version: server.replica_mut().version(),
+            initial: initial_state_digest,
             dir: storage.path(),
             journal: server.journal(),
             snapshot: machine.provenance(),
@@ -123,7 +126,6 @@ impl Host {
             incarnation,
             advertise: own.advertise,
             greeting: Greeting { hello, extension: None },
-            encoded_schema: schema.encode(settings.frame_bytes_max as usize),
             has_new_greeting: false,
             is_stale: true,
             refresh_at: None,

@@ -185,8 +185,7 @@ pub(crate) fn decode_request<M: Replicated>(
 pub(crate) fn blame(never: Never, content: &[u8], stamp: Option<Stamp>) -> Never {
     let head = postcard::from_bytes::<(Tag, Request<(), ()>)>(content);
     let is_write = matches!(head, Ok((_, Request::Write(_))));
-    // An interface describes postcard completely, but not the tagged enums of CBOR.
-    let has_equal_types = stamp.is_some_and(|it| it.is_own && it.encoding == Encoding::Postcard);
+    let has_equal_types = stamp.is_some_and(|it| it.is_own);
 
     if never == Never::Unreadable && is_write && has_equal_types { Never::Malformed } else { never }
 }

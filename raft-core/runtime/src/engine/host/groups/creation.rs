@@ -242,14 +242,13 @@ impl Member {
 
     /// Tells the empty replica on the host `to` which types this replica has.
     pub(super) fn state_schema(&self, to: NodeId, io: &mut Io<'_>) {
-        let schema = self.group.schema().encode(io.shared.frame_bytes_max as usize);
-        io.signal(to, self.id, GroupSignal::Schema(schema));
+        io.signal(to, self.id, GroupSignal::Schema(self.group.stated_schema()));
     }
 
     /// Stops a replica that is not a member yet, if it would misread the replica on the host `from`.
     pub(super) fn on_schema(&mut self, from: NodeId, theirs: &[u8]) {
         if matches!(self.entrance, Entrance::Inquiring(_) | Entrance::Joining(_))
-            && let Some(conflict) = self.group.schema().peer_conflict(theirs)
+            && let Some(conflict) = self.group.peer_conflict(theirs)
         {
             self.entrance = Entrance::Barred(Box::new(Error::Config(format!(
                 "the group `{}` has incompatible types on {from}: {conflict}; open it with the \

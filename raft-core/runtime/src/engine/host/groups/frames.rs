@@ -31,13 +31,16 @@ impl Host {
             groups.table.stored.clear();
         }
         groups.shared.is_repaired |= self.repair.is_stand_in;
+        // The state machines of named groups cannot be reset, so only a start begins a repair.
+        self.repair.initial = None;
+        self.named = Some(Box::new(groups));
+    }
+
+    pub(in crate::engine) fn decline_backups(&mut self) {
         self.group.decline_backups(
             "a backup of the hosts would contain none of their groups; call `backup` on the \
              `Admin` of each group's handle",
         );
-        // The state machines of named groups cannot be reset, so only a start begins a repair.
-        self.repair.initial = None;
-        self.named = Some(Box::new(groups));
     }
 
     pub(in crate::engine) fn groups(&self) -> Option<&Groups> {

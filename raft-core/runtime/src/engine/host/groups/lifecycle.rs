@@ -29,7 +29,10 @@ use crate::{
         runtime::NameGuard,
     },
     schema::Schema,
-    store::{GroupDirectory, MachineType, RecordedTypes, Storage, StoredData, Update, group_id},
+    store::{
+        GroupDirectory, MachineType, RecordedTypes, Storage, StoredData, Update, group_id,
+        initial_digest,
+    },
     util::lock,
 };
 
@@ -122,15 +125,19 @@ impl NewReplica {
                 frame_bytes_max,
                 apply_inline,
             } = starting;
-            let (server, machine, boot) =
+            let schema = Schema::shared::<F>();
+            let initial = initial_digest(&schema, &machine);
+            let (mut server, machine, boot) =
                 directory.start_server(journal, options, frame_bytes_max, machine)?;
             let data = StoredData {
+                version: server.replica_mut().version(),
+                initial,
                 dir: directory.path(),
                 journal: server.journal(),
                 snapshot: machine.provenance(),
                 read: |group, first| lock(&storage).read_from(group, first),
             };
-            let types = previous.succeed::<F>(&Schema::shared::<F>(), data)?;
+            let types = previous.succeed::<F>(&schema, data)?;
 
             let (halves, files) = ((server, machine), |id| directory.files(id));
             let replica = Replica::new(halves, files, loopback, frame_bytes_max, apply_inline);

@@ -79,6 +79,9 @@ impl Member {
     pub(super) fn turn(&mut self, io: &mut Io<'_>, in_flight: &mut usize) -> Result<()> {
         let now = self.clock(io.now);
         self.group.set_out_of_space(io.is_disk_low);
+        if io.shared.allows_descriptions {
+            self.group.allow_descriptions();
+        }
         if self.comparison_deadline().is_some_and(|at| at <= io.now) {
             self.on_activity(io);
         }

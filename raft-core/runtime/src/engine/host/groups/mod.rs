@@ -80,6 +80,8 @@ struct Shared {
     has_sole_voter: bool,
     /// Whether this host has set corrupt data aside, which may have held the only copy of a group.
     is_repaired: bool,
+    /// Whether all hosts can read a snapshot that describes its state's type.
+    allows_descriptions: bool,
     configured: ConfiguredForGroups,
     directory: GroupDirectory,
     options: Options,
@@ -206,6 +208,7 @@ impl Groups {
             crowded_above: server.crowded_above,
             is_crowded: false,
             has_sole_voter: false,
+            allows_descriptions: false,
             is_repaired: storage.has_damaged_files()?,
             configured: ConfiguredForGroups::new(server),
             directory: storage.group_directory(),
@@ -216,6 +219,10 @@ impl Groups {
             unix_ms,
         };
         Ok(Self { table: Table::new(storage)?, shared })
+    }
+
+    pub(super) const fn allow_descriptions(&mut self) {
+        self.shared.allows_descriptions = true;
     }
 
     /// Opens a replica whose handle has the given channel.
