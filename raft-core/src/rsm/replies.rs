@@ -59,7 +59,7 @@ impl CachedReply {
     }
 }
 
-/// What encoding a reply needs.
+/// Encodes replies for the sessions that store them.
 #[derive(Clone, Debug)]
 pub(super) struct ReplyEncoder {
     /// A reusable buffer.

@@ -9,6 +9,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     codec::Reader,
     comparison::StateDigest,
+    encoding::Encoding,
     format::{Format, FormatError, convert, wrapped},
     machine::{Applying, HostFailure, Machine, SessionId},
     pieces::Pieces,
@@ -133,18 +134,22 @@ where
             convert::<M>(version, state).or_else(|| M::ENCODING.at(version).decode(state).ok())
         };
 
-        // This code must be able to start from the snapshot too. The old format may lack a part of the
-        // state, but a conversion that changes the state again on each pass misreads it.
-        let once_converted = decode(&state)?;
-        let digest = value_digest(&once_converted);
-        if digest != value_digest(&self.0) {
-            let again = once_converted.to_older(version)?;
-            drop(once_converted);
-            if value_digest(&decode(&again)?) != digest {
-                return None;
-            }
+        // This code must be able to start from the snapshot too, with the same state.
+        let converted = decode(&state)?;
+        let digest = value_digest(&converted);
+        if digest == value_digest(&self.0) {
+            return Some(once(state.into()));
         }
-        Some(once(state.into()))
+
+        // Existing postcard programs leave their new fields out of the old format, and still expect
+        // a rollback to work. A conversion that changes the state on each pass misreads it.
+        if M::ENCODING != Encoding::Postcard {
+            return None;
+        }
+        let again = converted.to_older(version)?;
+        drop(converted);
+        let is_stable = value_digest(&decode(&again)?) == digest;
+        is_stable.then(|| once(state.into()))
     }
 
     fn state_digest(&self) -> Result<StateDigest<Self::Capture>, FormatError> {

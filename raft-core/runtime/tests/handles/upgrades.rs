@@ -156,6 +156,13 @@ release!(WrongToOlder { limit, balance }, Command, amount;
         Encoding::Postcard.encode(self).ok()
     }
 );
+release!(LossyToOlder { balance, limit }, Command, amount;
+    const VERSION: u32 = 2;
+    const ENCODING: Encoding = Encoding::Cbor;
+    fn to_older(&self, _: u32) -> Option<Vec<u8>> {
+        Encoding::Cbor.encode(&First { balance: 0, limit: self.limit }).ok()
+    }
+);
 release!(Jumping { balance, limit }, Command, amount;
     const ENCODING: Encoding = Encoding::Cbor;
 );
@@ -210,6 +217,7 @@ fn a_server_stops_at_a_received_snapshot_that_it_would_misread() {
 fn a_snapshot_from_a_wrong_to_older_is_not_used() {
     let machine = Serde(WrongToOlder { limit: 1, balance: 2 });
     assert!(machine.capture_as(1).is_none());
+    assert!(Serde(LossyToOlder { balance: 1, limit: 2 }).capture_as(1).is_none());
     assert!(Serde(Moving { balance: 1, limit: 2 }).capture_as(1).is_some());
 }
 

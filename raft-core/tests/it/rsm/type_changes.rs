@@ -214,7 +214,7 @@ fn no_encoding_allows_a_field_to_get_an_unrelated_type() {
 #[test]
 fn a_conflict_is_found_behind_generic_recursive_and_validated_types() {
     types! {
-        enum Tree<T> { Branch(Box<Tree<T>>, Box<Tree<T>>), Leaf(T) }
+        enum Tree<T> { Branch(Box<Self>, Box<Self>), Leaf(T) }
         struct Large<T> {
             even: Even,
             one: Result<u32, String>,
