@@ -15,7 +15,7 @@ use super::{
 use crate::{
     Instant, NodeId, Term,
     base::{rng::mix, sorted_queue::SortedQueue},
-    rsm::Machine,
+    rsm::{Boundary, Machine},
 };
 
 /// The maximum number of pending requests of one client.
@@ -27,6 +27,7 @@ const TIMEOUT_FACTOR_MAX: u64 = 8;
 const BUSY_FACTOR_MAX: u64 = 32;
 /// The maximum number of overdue attempts that a call remembers.
 const OVERDUE_MAX: usize = 8;
+const CLONE_PANICKED: &str = "it panicked while it cloned the request";
 
 type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
 type Timers = SortedQueue<(Instant, CallId), ()>;
@@ -233,6 +234,7 @@ pub struct LightSession<M: Machine> {
     answered_by: Option<NodeId>,
     /// The send time of the request that the latest answer completed.
     answered_since: Instant,
+    boundary: Option<Boundary>,
     actions: VecDeque<Action<M>>,
 }
 
@@ -259,6 +261,7 @@ where
             latency_ns: 0,
             answered_by: None,
             answered_since: Instant(0),
+            boundary: None,
             actions: VecDeque::new(),
         }
     }
@@ -276,6 +279,12 @@ where
         self.next = hash >> 1;
         self.has_nonce = true;
         self
+    }
+
+    /// Clones commands and queries inside `boundary`, so that a panic fails only its own request, with
+    /// [`Never::MachineFailed`].
+    pub const fn set_boundary(&mut self, boundary: Boundary) {
+        self.boundary = Some(boundary);
     }
 
     /// Mixes `salt` into the call ids. Call this before the first request.
@@ -640,6 +649,14 @@ where
         }
         match self.peers.target(now) {
             Target::Use(to) => {
+                let clone = || call.request.clone();
+                let request = self.boundary.map_or_else(|| Some(clone()), |it| it.call(clone));
+                let Some(request) = request else {
+                    let failure = Failure::Never(Never::MachineFailed(CLONE_PANICKED.into()));
+                    let unknown = call.may_take_effect();
+                    return self.end(id, Err(if unknown { Failure::Unknown } else { failure }));
+                };
+
                 let (first, attempt) = match call.attempts {
                     Some((first, latest)) => (first, latest.saturating_add(1)),
                     None => {
@@ -655,7 +672,6 @@ where
                 let timeout_ns = self.latency_ns.saturating_mul(2).clamp(shortest_ns, longest_ns);
                 call.sent = Some((to, now.plus(timeout_ns.max(1))));
                 let tag = Tag { call: id, attempt };
-                let request = call.request.clone();
                 self.actions.push_back(Action::Send { to, tag, request });
             }
             Target::Wait(until) => call.not_before = until,

@@ -23,7 +23,10 @@ use super::{
 use crate::{
     ConfigChange, Instant, NodeId, ReadRequest,
     base::sorted_queue::SortedQueue,
-    rsm::{Ended, Fired, Machine, Refusal, Response, SessionId, WatchId, Write, numbering_base},
+    rsm::{
+        Boundary, Ended, Fired, Machine, Refusal, Response, SessionId, WatchId, Write,
+        numbering_base,
+    },
 };
 
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
@@ -161,6 +164,11 @@ where
     /// Mixes `salt` into the client's tags. Call this before the first request.
     pub(super) const fn salt_tags(&mut self, salt: u64) {
         self.light.salt_tags(salt);
+    }
+
+    /// Clones commands and queries inside `boundary`, like [`LightSession::set_boundary`].
+    pub const fn set_boundary(&mut self, boundary: Boundary) {
+        self.light.set_boundary(boundary);
     }
 
     fn begin(&mut self, nonce: u128, (now, until): (Instant, Instant)) {

@@ -15,6 +15,14 @@ pub(crate) struct Queues<C, Q, R, A> {
     pub(super) subscribers: Vec<FeedSender<Applied<C, R>>>,
     /// Whether the replica has started, and therefore takes the requests in each turn.
     pub(super) is_served: bool,
+    /// Whether the replica has reported that it is still evaluating the handle's queries.
+    pub(super) has_busy_notice: bool,
+}
+
+impl<C, Q, R, A> Queues<C, Q, R, A> {
+    pub(super) const fn has_responses(&self) -> bool {
+        !self.answers.is_empty() || self.has_busy_notice
+    }
 }
 
 impl<C, Q, R, A> Default for Queues<C, Q, R, A> {
@@ -24,6 +32,7 @@ impl<C, Q, R, A> Default for Queues<C, Q, R, A> {
             answers: Vec::new(),
             subscribers: Vec::new(),
             is_served: false,
+            has_busy_notice: false,
         }
     }
 }

@@ -21,6 +21,7 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     task::{Context, Poll, Wake, Waker},
+    thread::{self, ThreadId},
     time::Duration,
 };
 
@@ -40,10 +41,22 @@ const INSIDE_WORK: &str = "`wait` was called inside the state machine of this ha
 const EXECUTOR_BLOCKED: &str = "the executor of this handle has stopped running it, probably \
     because `wait` blocks the executor's thread; use `.await` or `spawn_blocking` instead";
 
+/// The threads on which an engine's executor depends.
+#[derive(Clone, Copy)]
+pub(crate) enum Threads {
+    /// Threads on which no caller runs.
+    Private,
+    /// A pool. The function returns whether the current thread may belong to it.
+    Pool(fn() -> bool),
+    /// The one thread that takes the turns.
+    Single,
+}
+
 /// The task that runs an engine, as its callers see it.
 pub(crate) struct Runner {
-    /// Returns whether the task's executor may need the current thread.
-    may_need_thread: fn() -> bool,
+    threads: Threads,
+    /// For [`Threads::Single`], the thread of the latest turn.
+    thread: Mutex<Option<ThreadId>>,
     call_timeout: Duration,
     /// Counts the starts and the ends of turns, so it is odd during a turn.
     steps: AtomicU64,
@@ -76,12 +89,15 @@ impl Drop for Turn {
 }
 
 impl Runner {
-    pub(crate) fn new(may_need_thread: fn() -> bool, call_timeout: Duration) -> Arc<Self> {
-        Arc::new(Self { may_need_thread, call_timeout, steps: AtomicU64::new(0) })
+    pub(crate) fn new(threads: Threads, call_timeout: Duration) -> Arc<Self> {
+        Arc::new(Self { threads, thread: Mutex::new(None), call_timeout, steps: AtomicU64::new(0) })
     }
 
     pub(crate) fn begin_turn(self: &Arc<Self>) -> Turn {
         self.steps.fetch_add(1, Relaxed);
+        if matches!(self.threads, Threads::Single) {
+            *lock(&self.thread) = Some(thread::current().id());
+        }
         TURN_OF.set(Some(Arc::clone(self)));
         Turn(())
     }
@@ -116,16 +132,14 @@ impl Runner {
             return (!has_come).then_some(INSIDE_WORK);
         }
 
-        if !(self.may_need_thread)() {
+        if self.patience(timeout).is_none() && !matches!(self.threads, Threads::Single) {
             signal.wait(Duration::MAX);
             return None;
         }
 
-        let timeout = timeout.unwrap_or(Duration::MAX);
-        let patience = timeout.min(self.call_timeout).max(PATIENCE_MIN);
         // Intervals are counted, so that a suspension of the whole process counts only as one.
         let mut blocked_for = Duration::ZERO;
-        while blocked_for < patience {
+        while self.patience(timeout).is_none_or(|it| blocked_for < it.max(PATIENCE_MIN)) {
             let steps = self.steps.load(Relaxed);
             if signal.wait(CHECK_INTERVAL) {
                 return None;
@@ -134,6 +148,21 @@ impl Runner {
             blocked_for = if is_blocked { blocked_for + CHECK_INTERVAL } else { Duration::ZERO };
         }
         Some(EXECUTOR_BLOCKED)
+    }
+
+    /// Returns how long the current thread waits for an engine that does not run, if there is a limit.
+    fn patience(&self, timeout: Option<Duration>) -> Option<Duration> {
+        let or_default = timeout.unwrap_or(self.call_timeout);
+        match self.threads {
+            Threads::Private => None,
+            Threads::Pool(may_be_member) => may_be_member().then_some(or_default),
+            Threads::Single => match *lock(&self.thread) {
+                None => Some(or_default),
+                Some(id) if id == thread::current().id() => Some(or_default.min(self.call_timeout)),
+                // The executor has only paused, but it cannot enforce the caller's timeout meanwhile.
+                Some(_) => timeout,
+            },
+        }
     }
 }
 

@@ -164,6 +164,8 @@ impl<T, Kind> Call<T, Kind> {
     /// - Immediately on the thread of a simulated cluster, and in an inline `apply` of the same server.
     /// - If the thread may be needed by the handle's executor, which has
     ///   not run the handle for the call's timeout or the default one, and for at least 3 seconds.
+    ///   A single-threaded executor needs only the thread that last ran the handle. Other threads
+    ///   outlast its pauses, up to the timeout that the caller has set.
     /// - After the default timeout inside the server's own state machine, even if the call has none.
     pub fn wait(self) -> Result<T> {
         let timeout = match self.options.timeout {

@@ -39,7 +39,7 @@ use self::{
 use crate::{
     ClientConfig, Config, DiskMachine, Error, Handle, Identity, OnDisk, Replicated, Result,
     engine::{Engine, Entropy, ServerSettings, Settings},
-    handle::blocking::Runner,
+    handle::blocking::{Runner, Threads},
     store::{OsFs, Storage},
 };
 
@@ -196,14 +196,13 @@ fn launch_client<H>(
 }
 
 fn runner_for(config: &ClientConfig) -> Arc<Runner> {
-    let may_need_thread: fn() -> bool = match config.executor.as_ref().map(|it| it.runtime_flavor())
-    {
-        None => || false,
+    let threads = match config.executor.as_ref().map(|it| it.runtime_flavor()) {
+        None => Threads::Private,
         // Only a task can occupy a worker.
-        Some(RuntimeFlavor::MultiThread) => || tokio::task::try_id().is_some(),
-        Some(_) => || true,
+        Some(RuntimeFlavor::MultiThread) => Threads::Pool(|| tokio::task::try_id().is_some()),
+        Some(_) => Threads::Single,
     };
-    Runner::new(may_need_thread, config.settings.call_timeout)
+    Runner::new(threads, config.settings.call_timeout)
 }
 
 fn entropy() -> Result<Entropy> {

@@ -40,6 +40,16 @@ enum Faulty {
     Json(Value),
     PanicsWhenEncoded(#[serde(serialize_with = "panic_in_serialize")] ()),
     PanicsWhenDecoded(#[serde(deserialize_with = "panic_in_deserialize")] bool),
+    PanicsWhenCloned(Unique),
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Unique;
+
+impl Clone for Unique {
+    fn clone(&self) -> Self {
+        panic!("this panic is part of the test")
+    }
 }
 
 fn panic_in_serialize<S: Serializer>((): &(), _: S) -> Result<S::Ok, S::Error> {
@@ -152,6 +162,16 @@ fn a_failed_query_or_callback_goes_to_its_caller() {
         assert_machine_failed(handle.watch(Faulty::Fails).next().wait(), "no such row");
         assert_machine_failed(handle.watch(Faulty::PanicsInScope).next().wait(), "panicked");
         assert_machine_failed(handle.write(Faulty::PanicsInNeeds).wait(), "panicked");
+    });
+}
+
+#[test]
+fn a_request_that_cannot_be_cloned_is_rejected() {
+    on_every_handle(|handle| {
+        let request = || Faulty::PanicsWhenCloned(Unique);
+        assert_machine_failed(handle.read(request()).wait(), "panicked");
+        assert_machine_failed(handle.write(request()).wait(), "panicked");
+        assert_machine_failed(handle.watch(request()).next().wait(), "panicked");
     });
 }
 

@@ -49,6 +49,8 @@ fn panic_if_set<S: Serializer>(flag: &Cell<bool>, to: S) -> Result<S::Ok, S::Err
 enum Bug {
     Drift(u64),
     Poison(bool),
+    /// Fails on a replica that has drifted.
+    Check,
 }
 
 impl<const VERSION: u32> Machine for Stock<VERSION> {
@@ -69,6 +71,7 @@ impl<const VERSION: u32> Machine for Stock<VERSION> {
     fn query(&self, bug: Bug) {
         match bug {
             Bug::Drift(drift) => self.drift.set(drift),
+            Bug::Check => assert_eq!(self.drift.get(), 0),
             Bug::Poison(is_poisoned) => self.is_poisoned.set(is_poisoned),
         }
     }
@@ -199,6 +202,19 @@ fn a_diverged_leader_is_named_and_steps_down_until_it_agrees_again() {
     assert!(!compare_all(&cluster.server(good)).has_difference());
     cluster.await_health(bad, Health::Ready);
     cluster.server(good).admin().transfer_to(bad).wait().unwrap();
+}
+
+#[test]
+fn a_diverged_follower_answers_only_local_reads() {
+    let cluster = stocked(start);
+    cluster.server(1).admin().transfer_to(1).wait().unwrap();
+    plant(&cluster.server(3), Bug::Drift(1));
+    assert_eq!(compare_all(&cluster.server(1)).diverged(), [NodeId(3)]);
+    cluster.await_health(3, Health::Diverged);
+
+    cluster.server(3).read(Bug::Check).wait().unwrap();
+    cluster.client(3).read(Bug::Check).wait().unwrap();
+    cluster.server(3).read(Bug::Check).level(ReadLevel::Local).wait().unwrap_err();
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod links;
 mod load;
 mod relay;
 mod settings;
+mod slow;
 mod texts;
 
 use std::{

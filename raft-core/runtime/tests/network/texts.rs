@@ -5,16 +5,18 @@ use std::{
     pin::Pin,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     },
     task::{Context, Poll, Waker},
+    thread,
+    time::Duration,
 };
 
 use raft_runtime::{Applying, Call, Config, Handle, Machine, Result};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use crate::{TIMEOUT, bind};
+use crate::{TIMEOUT, bind, wait_for};
 
 /// Counts the bytes that were written, and returns texts of any requested length.
 #[derive(Default, Serialize, Deserialize)]
@@ -23,6 +25,8 @@ pub(crate) struct Texts {
     written_bytes: usize,
     #[serde(skip)]
     pub(crate) results: Arc<AtomicUsize>,
+    #[serde(skip)]
+    pub(crate) is_blocked: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -35,6 +39,10 @@ pub(crate) enum Command {
 pub(crate) enum Query {
     WrittenBytes,
     Produce(usize),
+    /// Takes longer than a client waits for a silent server.
+    ProduceSlowly(usize),
+    /// Returns when the replica is not blocked.
+    Pass,
 }
 
 impl Machine for Texts {
@@ -55,9 +63,23 @@ impl Machine for Texts {
     }
 
     fn query(&self, query: Query) -> String {
-        let Query::Produce(bytes) = query else { return self.written_bytes.to_string() };
-        self.results.fetch_add(1, SeqCst);
-        "x".repeat(bytes)
+        match query {
+            Query::WrittenBytes => self.written_bytes.to_string(),
+            Query::Produce(bytes) => {
+                self.results.fetch_add(1, SeqCst);
+                "x".repeat(bytes)
+            }
+            Query::ProduceSlowly(bytes) => {
+                let text = self.query(Query::Produce(bytes));
+                thread::sleep(Duration::from_millis(2_500));
+                text
+            }
+            Query::Pass => {
+                self.results.fetch_add(1, SeqCst);
+                wait_for("the end of the block", || !self.is_blocked.load(SeqCst));
+                String::new()
+            }
+        }
     }
 }
 

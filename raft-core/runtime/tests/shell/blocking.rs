@@ -2,6 +2,7 @@
 
 use std::{
     sync::{Arc, OnceLock},
+    thread,
     time::Duration,
 };
 
@@ -56,6 +57,22 @@ fn waiting_on_a_thread_that_the_executor_does_not_need_works() {
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let queue = queue_on(&runtime);
     runtime.block_on(async { queue.write(enqueue("a")).wait() }).unwrap();
+}
+
+#[test]
+fn waiting_on_another_thread_outlasts_a_pause_of_the_executor() {
+    let runtime = single_threaded();
+    let config = single().executor(runtime.handle().clone()).call_timeout(MOMENT);
+    let queue = start(config, Queue::default()).unwrap();
+    runtime.block_on(queue.write(enqueue("a")).timeout(TIMEOUT)).unwrap();
+
+    let calls = [queue.stopped(), queue.stopped().timeout(TIMEOUT)];
+    let waiters = calls.map(|call| thread::spawn(move || call.wait()));
+    thread::sleep(Duration::from_secs(4));
+    runtime.block_on(queue.shutdown().timeout(TIMEOUT)).unwrap();
+    for waiter in waiters {
+        waiter.join().unwrap().unwrap();
+    }
 }
 
 /// Waits inside `apply` until its own server has stopped, and replies with the error.

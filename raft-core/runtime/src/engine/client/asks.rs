@@ -11,7 +11,7 @@ use raft_core::{
 use super::{backlog::Backlog, context::Context};
 pub(super) use crate::engine::network::typed::{AnswerOf, RequestOf};
 use crate::{
-    Error, Result,
+    Error, Result, boundary,
     handle::call::{Effect, Reply, complete},
     util::earliest,
 };
@@ -35,8 +35,10 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Asks<M, T> {
         nonce: u128,
         convert: fn(AnswerOf<M>) -> Result<T>,
     ) -> Self {
+        let mut client = LightSession::new(peers, answer_ns).with_nonce(nonce);
+        client.set_boundary(boundary::FOR_CORE);
         Self {
-            client: LightSession::new(peers, answer_ns).with_nonce(nonce),
+            client,
             convert,
             backlog: Backlog::default(),
             in_flight: BTreeMap::new(),
@@ -85,7 +87,7 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Asks<M, T> {
         if self.is_idle() {
             return;
         }
-        context.links.postpone_retries(self.client.peers_mut());
+        context.links.postpone_retries(self.client.peers_mut(), context.route);
         loop {
             self.admit(context);
             match self.client.poll(context.now) {

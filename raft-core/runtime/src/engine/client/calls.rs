@@ -219,6 +219,11 @@ impl<M: Replicated> Calls for TypedCalls<M> {
         self.inbox = inbox;
 
         let mut queues = lock(&self.loopback);
+        if mem::take(&mut queues.has_busy_notice)
+            && let Some(replica) = self.replica
+        {
+            context.links.on_server_busy(context.now, replica, context.route);
+        }
         let mut send =
             |context: &mut Context<'_>, to, tag, request: RequestOf<M>| -> Result<(), Never> {
                 // A host declines the requests for a replica that it is still loading.
@@ -258,7 +263,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
     }
 
     fn has_local_answers(&self) -> bool {
-        !lock(&self.loopback).answers.is_empty()
+        lock(&self.loopback).has_responses()
     }
 
     fn has_local_requests(&self) -> bool {

@@ -130,8 +130,9 @@ pub(super) struct Links {
     timeout_ns: u64,
     /// This process's own limit, which applies to the servers that state none.
     frame_bytes_max: usize,
-    /// The servers whose connections are busy but advancing, and until when that is assumed.
-    busy: BTreeMap<NodeId, Instant>,
+    /// The servers that are busy but advancing, and until when that is assumed. An entry with the
+    /// number of a channel applies only to that channel.
+    busy: BTreeMap<(Option<u64>, NodeId), Instant>,
     events: VecDeque<LinkEvent>,
 }
 
@@ -228,14 +229,25 @@ impl Links {
     /// Records that the requests or responses on `connection` advance through a queue.
     pub(super) fn on_busy(&mut self, now: Instant, connection: ConnectionId) {
         if let Some(node) = self.node(connection) {
-            self.busy.insert(node, now.plus(self.answer_ns()));
+            self.on_server_busy(now, node, None);
         }
     }
 
-    /// Keeps the client that uses `peers` from retrying the requests on busy connections.
-    pub(super) fn postpone_retries(&self, peers: &mut Peers) {
-        for (node, until) in &self.busy {
-            peers.busy(*node, *until);
+    /// Records that `node` is working on the requests with this route, or on all requests.
+    pub(super) fn on_server_busy(&mut self, now: Instant, node: NodeId, route: Option<Route>) {
+        let channel = route.map(|route| route.channel);
+        self.busy.insert((channel, node), now.plus(self.answer_ns()));
+    }
+
+    /// Keeps the client that uses `peers` and `route` from retrying its requests to busy servers.
+    pub(super) fn postpone_retries(&self, peers: &mut Peers, route: Option<Route>) {
+        let of_channel =
+            |channel| self.busy.range((channel, NodeId(0))..=(channel, NodeId(u64::MAX)));
+        let own = of_channel(route.map(|route| route.channel));
+
+        for (&(_, node), &until) in of_channel(None).chain(own) {
+            let for_all = self.busy.get(&(None, node));
+            peers.busy(node, for_all.map_or(until, |for_all| until.max(*for_all)));
         }
     }
 

@@ -25,7 +25,7 @@ use crate::{
     engine::{
         Settings,
         loopback::Loopback,
-        network::{Failure, Network, routed::Route},
+        network::{Failure, Incoming, Network, frame::Control, routed::Route},
     },
     handle::{
         call::Reply,
@@ -352,6 +352,12 @@ impl Client {
         frame: BytesMut,
     ) -> Result<(), Failure> {
         match self.named.touch(route.channel).zip(as_response(frame)) {
+            Some((_, Incoming::Control(Control::Busy))) => {
+                if let Some(from) = from {
+                    self.links.on_server_busy(now, from, Some(route));
+                }
+                Ok(())
+            }
             Some((channel, response)) => channel.on_response(now, from, response),
             None => Ok(()),
         }

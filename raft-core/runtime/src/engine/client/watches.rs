@@ -91,8 +91,16 @@ impl<M: Replicated> Watches<M> {
             && let Some(key) = self.due.pop_first()
             && let Some(watch) = self.watches.get_mut(&key)
         {
-            watch.registration = Some(register(key, watch.query.clone()));
-            self.in_flight += 1;
+            match contain(|| watch.query.clone()) {
+                Ok(query) => {
+                    watch.registration = Some(register(key, query));
+                    self.in_flight += 1;
+                }
+                Err(panic) => {
+                    watch.is_wanted = false;
+                    watch.answers.send(Err(Error::Rejected(panic.into())));
+                }
+            }
         }
     }
 

@@ -23,7 +23,7 @@ use super::{
     watches::Watches,
 };
 use crate::{
-    Error, Replicated, Result,
+    Error, Replicated, Result, boundary,
     handle::{
         call::{Reply, complete},
         request::OpenSession,
@@ -291,12 +291,13 @@ impl<M: Replicated> Writer<M> {
         purpose: Purpose,
     ) -> usize {
         let (peers, answer_ns) = (context.links.peers(context.leader), context.links.answer_ns());
-        let client = SessionClient::open(
+        let mut client = SessionClient::open(
             peers,
             answer_ns,
             (self.random.random(), ttl_ns),
             (context.now, deadline),
         );
+        client.set_boundary(boundary::FOR_CORE);
         self.sessions.insert(context.now, client, purpose)
     }
 
@@ -308,7 +309,7 @@ impl<M: Replicated> Writer<M> {
     ) {
         let now = context.now;
         if let Some(session) = self.sessions.get_mut(at) {
-            context.links.postpone_retries(session.client.peers_mut());
+            context.links.postpone_retries(session.client.peers_mut(), context.route);
         }
         while let Some(action) =
             self.sessions.get_mut(at).and_then(|session| session.client.poll(now))

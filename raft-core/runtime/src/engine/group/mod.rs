@@ -33,7 +33,7 @@ use super::{
 use crate::Result;
 
 /// The sender of a request, to which the response must go.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Caller {
     /// This process's handle, through the loopback.
     Handle,

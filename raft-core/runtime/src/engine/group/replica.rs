@@ -11,7 +11,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use raft_core::{
     Bootstrap, BootstrapError, ChangeError, ConfigChange, GroupId, HaltReason, Input, Instant,
-    LogIndex, LogPosition, Node, NodeId, OperationTicket, Output, ReadLevel, Rejected, Role,
+    LogIndex, LogPosition, Node, NodeId, OperationTicket, Output, ReadLevel, Rejected, Role, Stall,
     client::{
         Answer, Never, Request, Tag,
         protocol::{Book, Frame, FrameOf, Operate, Operated},
@@ -49,7 +49,7 @@ use crate::{
     handle::{feed::FeedSender, mailbox::CALLS_MAX},
     schema::{Interface, Schema},
     store::Snapshots,
-    util::lock,
+    util::{earliest, lock},
 };
 
 type Subscriber<F> = FeedSender<Applied<<F as Machine>::Command, <F as Machine>::Reply>>;
@@ -209,10 +209,14 @@ impl<F: Format + Replicated + Send> Replica<F> {
     }
 
     fn on_client_frame(&mut self, now: Instant, from: Requester, mut frame: FrameOf<F>) {
-        if let Frame::Ask(tag, request) = &frame
-            && self.retries.is_redundant(self.server.node(), from.caller, *tag, request)
-        {
-            return;
+        if let Frame::Ask(tag, request) = &frame {
+            let node = self.server.node();
+            if self.retries.is_redundant(now, node, from.caller, *tag, request) {
+                return;
+            }
+            if self.must_redirect(request) {
+                return self.queue_response(from, Frame::Answer(*tag, not_leader(node).into()));
+            }
         }
         // Without a lease, for example because leases are off, a quorum confirms the read instead.
         if let Frame::Ask(_, request) = &mut frame
@@ -233,13 +237,44 @@ impl<F: Format + Replicated + Send> Replica<F> {
         self.take(now, Fact::Said(Who::Client(from), frame));
     }
 
+    /// Returns whether `request` expects the agreed state, which this follower is known not to have.
+    fn must_redirect(&self, request: &RequestOf<F>) -> bool {
+        let node = self.server.node();
+        matches!(request, Request::Read(how, _) if how.level != ReadLevel::Local)
+            && node.role() != Role::Leader
+            && self.comparer.alarm().is_diverged(node, node.id())
+    }
+
+    fn notice_at(&self) -> Option<Instant> {
+        self.retries.notice_at().filter(|_| self.is_machine_busy)
+    }
+
+    /// Keeps the callers of slow queries from having other servers evaluate them too.
+    fn notify_waiting_callers(&mut self, now: Instant) {
+        if self.notice_at().is_none_or(|at| now < at) {
+            return;
+        }
+
+        let callers = self.retries.take_waiting_callers(now);
+        if matches!(self.server.node().stall(), Some(Stall::Disk | Stall::Machine)) {
+            return;
+        }
+        for caller in callers {
+            if caller == Caller::Handle {
+                lock(&self.loopback).has_busy_notice = true;
+            } else {
+                self.outputs.push_back(GroupOutput::Response(caller, Control::Busy.encode()));
+            }
+        }
+    }
+
     /// Responds to a request that this server's code does not know. Closing the connection instead
     /// would make the client repeat the request, and would interrupt its other calls each time.
     fn reject_unreadable(&mut self, to: Requester, tag: Tag, never: Never) {
         let node = self.server.node();
         let answer = match node.role() {
             Role::Leader => Answer::Never(never),
-            _ => Answer::NotLeader(node.leader_hint().map(|leader| (leader, node.term()))),
+            _ => not_leader(node),
         };
         self.queue_response(to, Frame::Answer(tag, answer.into()));
     }
@@ -274,6 +309,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let Frame::Answer(tag, mut answer) = frame else {
             return Some((caller, frame.encode(frame_bytes_max).ok()?));
         };
+        let tag = self.retries.on_answer(caller, tag, &answer);
         let delivery =
             Delivery { encoding: encoding.unwrap_or(Encoding::Postcard), frame_bytes_max };
 
@@ -308,9 +344,6 @@ impl<F: Format + Replicated + Send> Replica<F> {
                 GroupOutput::Chunk(to, frame.encode(self.frame_bytes_max).ok()?)
             }
             Todo::Answer(to, frame) => {
-                if let Frame::Answer(tag, _) = &frame {
-                    self.retries.on_answer(to.caller, *tag);
-                }
                 let (to, bytes) = self.respond(to, frame)?;
                 GroupOutput::Response(to, bytes)
             }
@@ -414,6 +447,10 @@ impl<F: Format + Replicated + Send> Replica<F> {
             lock(&self.loopback).answers.append(&mut self.answers);
         }
     }
+}
+
+fn not_leader<R, A>(node: &Node) -> Answer<R, A> {
+    Answer::NotLeader(node.leader_hint().map(|leader| (leader, node.term())))
 }
 
 fn explain(halted: Halted) -> Error {
@@ -547,6 +584,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             self.on_client_frame(now, from, Frame::Ask(tag, request));
         }
         self.requests = requests;
+        self.notify_waiting_callers(now);
         self.with_comparer(now, Comparer::advance);
     }
 
@@ -566,7 +604,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.server.deadline()
+        earliest([self.server.deadline(), self.notice_at()])
     }
 
     fn deadline_without_heartbeats(&self) -> Option<Instant> {
@@ -581,7 +619,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn has_local_answers(&self) -> bool {
-        !lock(&self.loopback).answers.is_empty()
+        lock(&self.loopback).has_responses()
     }
 
     fn report_to(&mut self, now: Instant, observer: &mut dyn Observer) {

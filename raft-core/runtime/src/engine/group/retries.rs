@@ -4,17 +4,22 @@
 //! write, or evaluated every copy of a query, the next request would wait even longer and be repeated
 //! even more often, and the overload would outlast its cause.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    Node, Role, Term,
-    client::{CallId, Request, Tag},
+    Instant, Node, Role, Term,
+    client::{Answer, CallId, Request, Tag},
 };
 
 use super::Caller;
 
 /// The number of the first attempt of a request.
 const FIRST_ATTEMPT: u32 = 1;
+/// The interval at which the callers of slow queries are notified that a retry would not help.
+const NOTICE_INTERVAL_NS: u64 = 100_000_000;
+/// The age of a query at which the notices end, because the state machine may hang. Another server
+/// can then still answer within the default timeout of a call.
+const NOTICES_NS: u64 = 5_000_000_000;
 
 /// The attempts that this node has accepted and not answered yet.
 #[derive(Default)]
@@ -24,16 +29,26 @@ pub(super) struct Retries {
     /// tracked, and a cluster that keeps up pays nothing.
     writes: Pending,
     reads: Pending,
+    notice_at: Instant,
 }
 
 #[derive(Default)]
-struct Pending(BTreeMap<CallId, (Caller, u32)>);
+struct Pending(BTreeMap<CallId, Attempts>);
+
+struct Attempts {
+    caller: Caller,
+    accepted: u32,
+    accepted_at: Instant,
+    /// The latest attempt that has arrived. It was dropped unless it is the accepted one.
+    latest: u32,
+}
 
 impl Retries {
     /// Returns whether a request can be dropped, because the response to an earlier attempt will reach
-    /// the same caller. A client accepts the final response to any attempt.
+    /// the same caller.
     pub(super) fn is_redundant<C, Q>(
         &mut self,
+        now: Instant,
         node: &Node,
         from: Caller,
         tag: Tag,
@@ -43,57 +58,101 @@ impl Retries {
             // The call ids of older clients are not unique.
             _ if matches!(from, Caller::Legacy(_)) => false,
             Request::Write(_) if tag.attempt > FIRST_ATTEMPT && node.role() == Role::Leader => {
-                self.repeats(node.term(), from, tag)
+                self.repeats(now, node.term(), from, tag)
             }
-            Request::Read(..) | Request::Watch(..) => self.reads.repeats(from, tag),
+            Request::Read(..) | Request::Watch(..) => self.reads.repeats(now, from, tag),
             _ => false,
         }
     }
 
-    fn repeats(&mut self, term: Term, from: Caller, tag: Tag) -> bool {
+    fn repeats(&mut self, now: Instant, term: Term, from: Caller, tag: Tag) -> bool {
         if self.term != term {
             self.term = term;
             self.writes = Pending::default();
         }
-        self.writes.repeats(from, tag)
+        self.writes.repeats(now, from, tag)
     }
 
-    /// Records that the attempt `tag` has been answered.
-    pub(super) fn on_answer(&mut self, to: Caller, tag: Tag) {
-        self.writes.remove(to, tag);
-        self.reads.remove(to, tag);
+    /// Records that the attempt `tag` has been answered, and returns the tag for the response. A client
+    /// accepts an error or a redirect only for its latest attempt.
+    pub(super) fn on_answer<R, A>(&mut self, to: Caller, tag: Tag, answer: &Answer<R, A>) -> Tag {
+        let latest = self.writes.remove(to, tag).or_else(|| self.reads.remove(to, tag));
+        match (answer, latest) {
+            // The client renews its session from the time at which it sent the answered attempt.
+            (Answer::Written(_), _) | (_, None) => tag,
+            (_, Some(attempt)) => Tag { attempt, ..tag },
+        }
+    }
+
+    /// Returns when to call [`Retries::take_waiting_callers`] while the state machine is busy.
+    pub(super) fn notice_at(&self) -> Option<Instant> {
+        (!self.reads.0.is_empty()).then_some(self.notice_at)
+    }
+
+    /// Returns the callers who are due a notice that their queries are slow, and not lost.
+    pub(super) fn take_waiting_callers(&mut self, now: Instant) -> BTreeSet<Caller> {
+        self.notice_at = now.plus(NOTICE_INTERVAL_NS);
+
+        let older_than = |age_ns| -> BTreeSet<Caller> {
+            let old = self.reads.0.values().filter(|it| now.since(it.accepted_at) >= age_ns);
+            old.map(|it| it.caller).collect()
+        };
+        &older_than(NOTICE_INTERVAL_NS) - &older_than(NOTICES_NS)
     }
 }
 
 impl Pending {
-    fn repeats(&mut self, from: Caller, tag: Tag) -> bool {
-        let is_repeated = self.0.get(&tag.call).is_some_and(|(caller, _)| *caller == from);
-        if !is_repeated {
-            self.0.insert(tag.call, (from, tag.attempt));
+    fn repeats(&mut self, now: Instant, from: Caller, tag: Tag) -> bool {
+        if let Some(attempts) = self.0.get_mut(&tag.call).filter(|it| it.caller == from) {
+            attempts.latest = attempts.latest.max(tag.attempt);
+            return true;
         }
-        is_repeated
+
+        let attempts =
+            Attempts { caller: from, accepted: tag.attempt, accepted_at: now, latest: tag.attempt };
+        self.0.insert(tag.call, attempts);
+        false
     }
 
-    fn remove(&mut self, to: Caller, tag: Tag) {
-        if self.0.get(&tag.call) == Some(&(to, tag.attempt)) {
-            self.0.remove(&tag.call);
-        }
+    /// Returns the latest attempt of the call, if `tag` is the accepted one.
+    fn remove(&mut self, to: Caller, tag: Tag) -> Option<u32> {
+        self.0.get(&tag.call).filter(|it| it.caller == to && it.accepted == tag.attempt)?;
+        self.0.remove(&tag.call).map(|attempts| attempts.latest)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use raft_core::rsm::Response;
+
     use super::*;
+
+    const START: Instant = Instant(0);
+    const BUSY: Answer<(), ()> = Answer::Busy;
+
+    const fn tag(attempt: u32) -> Tag {
+        Tag { call: CallId(7), attempt }
+    }
 
     #[test]
     fn a_retry_is_dropped_only_while_an_earlier_one_of_its_caller_and_term_is_pending() {
-        let (mut retries, tag) = (Retries::default(), |attempt| Tag { call: CallId(7), attempt });
-        assert!(!retries.repeats(Term(2), Caller::Handle, tag(2)));
-        retries.on_answer(Caller::Handle, tag(1));
-        assert!(retries.repeats(Term(2), Caller::Handle, tag(3)));
-        retries.on_answer(Caller::Handle, tag(2));
-        assert!(!retries.repeats(Term(2), Caller::Handle, tag(4)), "the earlier one was answered");
-        assert!(!retries.repeats(Term(3), Caller::Handle, tag(5)), "the term is new");
-        assert!(!retries.repeats(Term(3), Caller::Admin, tag(6)), "the caller is another");
+        let mut retries = Retries::default();
+        assert!(!retries.repeats(START, Term(2), Caller::Handle, tag(2)));
+        retries.on_answer(Caller::Handle, tag(1), &BUSY);
+        assert!(retries.repeats(START, Term(2), Caller::Handle, tag(3)));
+        retries.on_answer(Caller::Handle, tag(2), &BUSY);
+        assert!(!retries.repeats(START, Term(2), Caller::Handle, tag(4)), "it was answered");
+        assert!(!retries.repeats(START, Term(3), Caller::Handle, tag(5)), "the term is new");
+        assert!(!retries.repeats(START, Term(3), Caller::Admin, tag(6)), "the caller is another");
+    }
+
+    #[test]
+    fn a_response_has_the_latest_tag_unless_it_renews_a_session() {
+        for (answer, attempt) in [(BUSY, 3), (Answer::Written(Response::Reply(())), 2)] {
+            let mut retries = Retries::default();
+            retries.repeats(START, Term(1), Caller::Handle, tag(2));
+            retries.repeats(START, Term(1), Caller::Handle, tag(3));
+            assert_eq!(retries.on_answer(Caller::Handle, tag(2), &answer), tag(attempt));
+        }
     }
 }

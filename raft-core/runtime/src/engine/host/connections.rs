@@ -226,8 +226,10 @@ impl Host {
                 network.close(rival, Failure::new(FailureKind::Excess, why));
             }
             self.handles.remove(rival);
+            network.set_server_handle(rival, false);
         }
         self.handles.insert(connection, server);
+        network.set_server_handle(connection, true);
     }
 
     /// Warns if the size limit of a command depends on whether this server or `node` leads.

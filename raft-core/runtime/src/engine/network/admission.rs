@@ -12,12 +12,13 @@ use std::{
 use bytes::BytesMut;
 use raft_core::{
     GroupId, Instant,
-    client::{Tag, protocol::Operate},
+    client::{Answer, Tag, protocol::Operate},
 };
 
 use super::{
     SMALL_BYTES,
-    frame::{self, kind, variant},
+    frame::{self, UntypedFrame, kind, variant},
+    reservations::Reservations,
     routed::Route,
 };
 
@@ -37,6 +38,8 @@ const FIRST_RESPONSE_BYTES: usize = 1 << 20;
 const OVERHEAD_BYTES: usize = 128;
 /// The time after which a request stops counting, so that lost responses cannot block a connection.
 const IN_FLIGHT_NS: u64 = 10_000_000_000;
+/// The time after which a queue that has not advanced counts as stalled.
+const STALL_NS: u64 = 500_000_000;
 
 /// Reads and writes have separate windows, because the size of one's responses says nothing about
 /// the other's.
@@ -105,15 +108,22 @@ struct Queue {
     waiting: VecDeque<(Request, BytesMut)>,
     /// The number of requests that have left `waiting`.
     popped: usize,
+    /// When a request last left `waiting`, or entered it as the only one.
+    advanced_at: Instant,
+    /// Whether new requests are [shed](Admission::shed_stalled), until the queue advances.
+    is_shedding: bool,
+    reserved_bytes: usize,
 }
 
 /// The memory that a connection may use for further responses.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Room {
     None,
-    /// Only a few small responses fit.
+    /// Only a few small responses fit for each group.
     Small,
-    /// A few small responses fit, or a single one of any size.
+    /// Like `One` for the groups that are below their share of the reservations, and otherwise `Small`.
+    Share,
+    /// A few small responses fit for each group, or a single one of any size.
     One,
     Plenty,
 }
@@ -151,7 +161,13 @@ impl Admission {
     }
 
     /// Returns `frame` if it may be handled now. Otherwise [`Admission::pop`] returns it later.
-    pub(super) fn offer(&mut self, now: Instant, frame: BytesMut, room: Room) -> Option<BytesMut> {
+    pub(super) fn offer(
+        &mut self,
+        now: Instant,
+        frame: BytesMut,
+        room: Room,
+        all: &mut Reservations,
+    ) -> Option<BytesMut> {
         let Some(request) = self.parse_request(&frame) else { return Some(frame) };
         // The group recognises the retry of a request that it has, and may send no second response.
         if request.is_retry && self.in_flight.contains_key(&request.key) {
@@ -159,19 +175,22 @@ impl Admission {
         }
 
         let queue = self.queues.get(&request.key.group);
-        if queue.is_none_or(|queue| queue.waiting.is_empty()) && self.fits(request, room) {
-            self.admit(now, request);
+        if queue.is_none_or(|queue| queue.waiting.is_empty()) && self.fits(request, room, all) {
+            self.admit(now, request, all);
             return Some(frame);
         }
 
         // A slice would keep the whole receive buffer alive.
         let frame = if frame.len() <= SMALL_BYTES { BytesMut::from(&frame[..]) } else { frame };
-        self.enqueue(request, frame);
+        self.enqueue(now, request, frame);
         None
     }
 
-    fn enqueue(&mut self, request: Request, frame: BytesMut) {
+    fn enqueue(&mut self, now: Instant, request: Request, mut frame: BytesMut) {
         let queue = self.queues.entry(request.key.group).or_default();
+        if queue.is_shedding {
+            shed(&mut frame);
+        }
         self.waiting_bytes += frame.len() + OVERHEAD_BYTES;
 
         // A client follows a redirect only for its latest attempt, so the retry takes the place.
@@ -184,22 +203,49 @@ impl Admission {
         }
 
         if queue.waiting.is_empty() {
+            queue.advanced_at = now;
             self.turns.push_back(request.key.group);
         }
         self.positions.insert(request.key, queue.popped + queue.waiting.len());
         queue.waiting.push_back((request, frame));
     }
 
-    /// Returns a waiting request that may be handled now.
-    pub(super) fn pop(&mut self, now: Instant, room: Room) -> Option<BytesMut> {
+    /// Frees the memory of the requests that wait for stalled named groups, so that the connection can
+    /// be read again for other groups. When its turn comes, the client is asked to repeat each one.
+    pub(super) fn shed_stalled(&mut self, now: Instant) {
+        for (group, queue) in &mut self.queues {
+            let is_stalled = !queue.waiting.is_empty() && now.since(queue.advanced_at) >= STALL_NS;
+            if group.is_none() || !is_stalled {
+                continue;
+            }
+
+            queue.is_shedding = true;
+            for (_, frame) in &mut queue.waiting {
+                self.waiting_bytes -= frame.len();
+                shed(frame);
+                self.waiting_bytes += frame.len();
+            }
+        }
+    }
+
+    /// Returns a waiting request that may be handled now, or the response to one that was shed.
+    pub(super) fn pop(
+        &mut self,
+        now: Instant,
+        room: Room,
+        all: &mut Reservations,
+    ) -> Option<BytesMut> {
         let first = |group| self.queues.get(group)?.waiting.front();
-        let is_ready = |group| first(group).is_some_and(|(request, _)| self.fits(*request, room));
+        let is_ready =
+            |group| first(group).is_some_and(|(request, _)| self.fits(*request, room, all));
         let turn = self.turns.iter().position(is_ready)?;
         let group = self.turns.remove(turn)?;
 
         let queue = self.queues.get_mut(&group)?;
         let (request, frame) = queue.waiting.pop_front()?;
         queue.popped += 1;
+        queue.advanced_at = now;
+        queue.is_shedding = false;
         if queue.waiting.is_empty() {
             queue.waiting.shrink_to_fit();
         } else {
@@ -208,39 +254,46 @@ impl Admission {
         self.positions.remove(&request.key);
         self.waiting_bytes -= frame.len() + OVERHEAD_BYTES;
 
-        self.admit(now, request);
+        self.admit(now, request, all);
         Some(frame)
     }
 
-    fn fits(&self, request: Request, room: Room) -> bool {
+    fn fits(&self, request: Request, room: Room, all: &Reservations) -> bool {
         let window = &self.windows[request.kind];
-        let is_small = self.reserved_bytes + window.latest_response_bytes <= SMALL_BYTES;
+        let queue = self.queues.get(&request.key.group);
+        let reserved_bytes = queue.map_or(0, |queue| queue.reserved_bytes);
+
+        let is_small = reserved_bytes + window.latest_response_bytes <= SMALL_BYTES;
+        let is_alone = reserved_bytes == 0;
         let has_memory = match room {
             Room::None => false,
             Room::Small => is_small,
-            Room::One => is_small || self.in_flight.is_empty(),
+            Room::Share => is_small || is_alone && all.is_below_share(request.key.group),
+            Room::One => is_small || is_alone,
             Room::Plenty => true,
         };
 
-        let in_group = || self.queues.get(&request.key.group).map(|it| it.in_flight[request.kind]);
         has_memory
             && window.in_flight < WINDOWS_PER_CONNECTION * window.size
-            && in_group().is_none_or(|count| count < window.size)
+            && queue.is_none_or(|queue| queue.in_flight[request.kind] < window.size)
             && !self.in_flight.contains_key(&request.key)
     }
 
-    fn admit(&mut self, now: Instant, Request { key, kind, .. }: Request) {
+    fn admit(&mut self, now: Instant, Request { key, kind, .. }: Request, all: &mut Reservations) {
         let window = &mut self.windows[kind];
         let reserved_bytes = window.latest_response_bytes;
 
         window.in_flight += 1;
-        self.queues.entry(key.group).or_default().in_flight[kind] += 1;
+        let queue = self.queues.entry(key.group).or_default();
+        queue.in_flight[kind] += 1;
+        queue.reserved_bytes += reserved_bytes;
+        all.add(key.group, reserved_bytes);
         self.reserved_bytes += reserved_bytes;
         self.in_flight.insert(key, InFlight { kind, reserved_bytes, admitted_at: now });
     }
 
     /// Records that the response `frame` is being sent.
-    pub(super) fn on_response(&mut self, frame: &[u8]) {
+    pub(super) fn on_response(&mut self, frame: &[u8], all: &mut Reservations) {
         let (route, inner) = Route::split(frame);
         let (key, has_result) = if let Some((tag, has_result)) = frame::response_head(inner) {
             (self.key_of_call(route, tag), has_result)
@@ -253,20 +306,22 @@ impl Admission {
         };
 
         // A redirect, for example, says nothing about the size of the results.
-        let Some(kind) = self.release(key).filter(|_| has_result) else { return };
+        let Some(kind) = self.release(key, all).filter(|_| has_result) else { return };
         let wanted = self.windows[kind].size + usize::from(self.has_waiting());
         let window = &mut self.windows[kind];
         window.size = wanted.min(WINDOW_BYTES / frame.len()).clamp(WINDOW_MIN, WINDOW_MAX[kind]);
         window.latest_response_bytes = frame.len();
     }
 
-    fn release(&mut self, key: Key) -> Option<Kind> {
+    fn release(&mut self, key: Key, all: &mut Reservations) -> Option<Kind> {
         let InFlight { kind, reserved_bytes, .. } = self.in_flight.remove(&key)?;
         self.windows[kind].in_flight -= 1;
         self.reserved_bytes -= reserved_bytes;
+        all.remove(key.group, reserved_bytes);
 
         let queue = self.queues.get_mut(&key.group)?;
         queue.in_flight[kind] -= 1;
+        queue.reserved_bytes -= reserved_bytes;
         if queue.in_flight.0 == [0, 0] && queue.waiting.is_empty() {
             self.queues.remove(&key.group);
         }
@@ -274,11 +329,18 @@ impl Admission {
     }
 
     /// Stops counting the requests that have been in flight for too long.
-    pub(super) fn expire(&mut self, now: Instant) {
+    pub(super) fn expire(&mut self, now: Instant, all: &mut Reservations) {
         let old = self.in_flight.iter().filter(|(_, it)| now.since(it.admitted_at) >= IN_FLIGHT_NS);
         let old: Vec<Key> = old.map(|(key, _)| *key).collect();
         for key in old {
-            self.release(key);
+            self.release(key, all);
+        }
+    }
+
+    /// Gives up the reservations of a connection that has ended.
+    pub(super) fn end(self, all: &mut Reservations) {
+        for (group, queue) in self.queues {
+            all.remove(group, queue.reserved_bytes);
         }
     }
 
@@ -298,7 +360,7 @@ impl Admission {
                 let write: u32 = postcard::from_bytes(rest).ok()?;
                 variant::COMMANDS.contains(&write).then_some(Kind::Write)?
             }
-            variant::CHANGE => return None,
+            variant::CHANGE | variant::MEMBERS => return None,
             _ => Kind::Read,
         };
         let is_retry = self.has_unique_calls && tag.attempt > 1;
@@ -307,6 +369,17 @@ impl Admission {
 
     fn key_of_call(&self, route: Option<Route>, tag: Tag) -> Key {
         key(route, tag.call.0, if self.has_unique_calls { 0 } else { tag.attempt })
+    }
+}
+
+/// Replaces a large request for a named group with the response that makes the client repeat it.
+fn shed(request: &mut BytesMut) {
+    if request.len() > OVERHEAD_BYTES
+        && let (Some(route), inner) = Route::split(request)
+        && let Some(tag) = frame::tag(inner, kind::ASK)
+        && let Ok(response) = UntypedFrame::Answer(tag, Answer::Busy.into()).encode(usize::MAX)
+    {
+        *request = route.wrap(&response)[..].into();
     }
 }
 
@@ -319,7 +392,7 @@ fn key(route: Option<Route>, call: u64, attempt: u32) -> Key {
 mod tests {
     use raft_core::{
         LogIndex, ReadRequest,
-        client::{self, Answer, CallId, protocol::Frame},
+        client::{self, CallId, protocol::Frame},
     };
 
     use super::*;
@@ -343,10 +416,10 @@ mod tests {
     }
 
     /// Returns a connection that has received `count` reads for group 1.
-    fn with_reads(count: u64) -> Admission {
+    fn with_reads(count: u64, all: &mut Reservations) -> Admission {
         let mut admission = Admission::new(true);
         for call in 0..count {
-            let admitted = admission.offer(START, read(1, call, 1), Room::Plenty);
+            let admitted = admission.offer(START, read(1, call, 1), Room::Plenty, all);
             assert_eq!(admitted.is_some(), call < WINDOW_FIRST as u64);
         }
         admission
@@ -354,10 +427,11 @@ mod tests {
 
     #[test]
     fn the_window_grows_with_small_responses_and_shrinks_with_large_ones() {
-        let mut admission = with_reads(1_000);
+        let all = &mut Reservations::default();
+        let mut admission = with_reads(1_000, all);
         let mut respond = |calls: std::ops::Range<u64>, bytes| {
-            calls.for_each(|call| admission.on_response(&answer(call, bytes)));
-            std::iter::from_fn(|| admission.pop(START, Room::Plenty)).count()
+            calls.for_each(|call| admission.on_response(&answer(call, bytes), all));
+            std::iter::from_fn(|| admission.pop(START, Room::Plenty, all)).count()
         };
 
         assert_eq!(respond(0..16, 10), 32);
@@ -367,40 +441,51 @@ mod tests {
 
     #[test]
     fn a_stalled_group_does_not_block_another() {
-        let mut admission = with_reads(100);
-        assert!(admission.offer(START, read(2, 0, 1), Room::Plenty).is_some());
+        let all = &mut Reservations::default();
+        let mut admission = with_reads(100, all);
+        for (group, room) in [(2, Room::Plenty), (3, Room::One), (4, Room::Share)] {
+            assert!(admission.offer(START, read(group, 0, 1), room, all).is_some());
+        }
+
+        let mut other = Admission::new(true);
+        assert!(other.offer(START, read(1, 0, 1), Room::Share, all).is_none());
+        admission.end(all);
+        assert!(other.pop(START, Room::Share, all).is_some());
     }
 
     #[test]
     fn a_retry_replaces_the_waiting_attempt() {
-        let mut admission = with_reads(17);
-        assert!(admission.offer(START, read(1, 16, 2), Room::Plenty).is_none());
+        let all = &mut Reservations::default();
+        let mut admission = with_reads(17, all);
+        assert!(admission.offer(START, read(1, 16, 2), Room::Plenty, all).is_none());
 
-        (0..16).for_each(|call| admission.on_response(&answer(call, 10)));
-        assert_eq!(admission.pop(START, Room::None), None);
-        assert_eq!(admission.pop(START, Room::Plenty), Some(read(1, 16, 2)));
-        assert_eq!(admission.pop(START, Room::Plenty), None);
+        (0..16).for_each(|call| admission.on_response(&answer(call, 10), all));
+        assert_eq!(admission.pop(START, Room::None, all), None);
+        assert_eq!(admission.pop(START, Room::Plenty, all), Some(read(1, 16, 2)));
+        assert_eq!(admission.pop(START, Room::Plenty, all), None);
         assert_eq!(admission.waiting_bytes(), 0);
     }
 
     #[test]
     fn a_statement_of_the_interface_ends_a_request() {
-        let mut admission = with_reads(17);
+        let all = &mut Reservations::default();
+        let mut admission = with_reads(17, all);
         let tag = Tag { call: CallId(0), attempt: 1 };
         let response = frame::Control::Interface(tag, bytes::Bytes::new()).encode();
 
-        admission.on_response(&Route { group: GroupId(1), channel: 1 }.wrap(&response));
-        assert_eq!(admission.pop(START, Room::Plenty), Some(read(1, 16, 1)));
+        admission.on_response(&Route { group: GroupId(1), channel: 1 }.wrap(&response), all);
+        assert_eq!(admission.pop(START, Room::Plenty, all), Some(read(1, 16, 1)));
     }
 
     #[test]
     fn lost_responses_do_not_block_a_connection_forever() {
-        let mut admission = with_reads(17);
-        admission.expire(START.plus(IN_FLIGHT_NS - 1));
-        assert_eq!(admission.pop(START, Room::Plenty), None);
+        let all = &mut Reservations::default();
+        let mut admission = with_reads(17, all);
+        admission.expire(START.plus(IN_FLIGHT_NS - 1), all);
+        assert_eq!(admission.pop(START, Room::Plenty, all), None);
 
-        admission.expire(START.plus(IN_FLIGHT_NS));
+        admission.expire(START.plus(IN_FLIGHT_NS), all);
         assert_eq!(admission.reserved_bytes(), 0);
-        assert_eq!(admission.pop(START, Room::Plenty), Some(read(1, 16, 1)));
+        assert_eq!(admission.pop(START, Room::Plenty, all), Some(read(1, 16, 1)));
     }
 }

@@ -9,6 +9,7 @@ use super::{
     admission::Admission,
     frame::{self, Control, Greeting, HEADER_BYTES, LinkLimits, PREFACE, kind},
     memory::Usage,
+    reservations::Reservations,
     routed::ROUTE_BYTES,
 };
 use crate::{
@@ -27,7 +28,7 @@ const IDLE: &str = "the connection was idle";
 const HANDSHAKE_BYTES_MAX: usize = 64 << 10;
 /// The size from which an incomplete frame shows that a transfer is in progress.
 const TRANSFER_BYTES: usize = 4 << 10;
-/// The interval at which waiting requests are considered again if nothing else happens.
+/// The interval at which pending requests are considered again if nothing else happens.
 const RECHECK_NS: u64 = SECOND_NS;
 /// The link timeout that is assumed for a release that does not state it.
 const USUAL_TIMEOUT_NS: u64 = 3 * SECOND_NS;
@@ -144,6 +145,8 @@ pub(super) struct Connection {
     pub(super) timer: Instant,
     /// The requests of a client of this server. Other connections have no such limit.
     pub(super) admission: Option<Box<Admission>>,
+    /// Whether the client is the handle of another server, and has a reserved place.
+    pub(super) is_server_handle: bool,
     /// The memory that the network has counted for this connection.
     pub(super) counted: Usage,
     /// The limits that the other side has stated.
@@ -181,6 +184,7 @@ impl Connection {
             unsent_bytes: 0,
             timer: Instant(u64::MAX),
             admission: None,
+            is_server_handle: false,
             counted: Usage::default(),
             theirs: None,
             is_with_server: false,
@@ -224,9 +228,24 @@ impl Connection {
         true
     }
 
-    /// Records that requests wait, so that a timer considers them again.
-    pub(super) fn on_requests_wait(&mut self, now: Instant) {
+    /// Records that requests wait or are in flight, so that a timer considers them again. Returns
+    /// whether that timer is new.
+    pub(super) fn on_requests_pending(&mut self, now: Instant) -> bool {
+        let is_new = self.recheck_at.is_none();
         self.recheck_at.get_or_insert(now.plus(RECHECK_NS));
+        is_new
+    }
+
+    /// Keeps old requests from blocking others, if that is due.
+    pub(super) fn recheck_requests(&mut self, now: Instant, all: &mut Reservations) {
+        if self.recheck_at.take_if(|at| *at <= now).is_some()
+            && let Some(admission) = &mut self.admission
+        {
+            admission.expire(now, all);
+            if self.paused_since.is_some() {
+                admission.shed_stalled(now);
+            }
+        }
     }
 
     /// Records that the requests of a client advance through a queue or a slow link.
@@ -443,12 +462,6 @@ impl Connection {
         if expires_at <= now {
             let kind = if reason == IDLE { FailureKind::Ended } else { FailureKind::Slow };
             return Err(Failure::new(kind, reason));
-        }
-
-        if self.recheck_at.take_if(|at| *at <= now).is_some()
-            && let Some(admission) = &mut self.admission
-        {
-            admission.expire(now);
         }
 
         if self.ping_at(timeout_ns).is_some_and(|at| at <= now) {

@@ -48,6 +48,7 @@ pub(in crate::engine) mod kind {
 pub(in crate::engine) mod variant {
     pub(in crate::engine) const WRITE: u32 = 0;
     pub(in crate::engine) const CHANGE: u32 = 4;
+    pub(in crate::engine) const MEMBERS: u32 = 6;
     /// `Read`, `Watch`, `Unwatch`, `CheckWatches` and `Members`.
     pub(in crate::engine) const READS: [u32; 5] = [1, 2, 3, 5, 6];
     /// The writes `Run` and `InSession`.
@@ -186,7 +187,8 @@ pub(in crate::engine) enum Control {
     /// Responds to the request with this tag, which has named another interface, with the encoded one
     /// of the server. The request has had no effect.
     Interface(Tag, Bytes),
-    /// Notifies a client that its requests are queued and advancing, so that a retry would not help.
+    /// Notifies a client that its requests are queued and advancing, or are being evaluated, so that a
+    /// retry would not help.
     Busy,
     /// A step in the comparison of a group's replicas.
     Comparison(ComparisonFrame),

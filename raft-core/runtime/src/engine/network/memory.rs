@@ -17,7 +17,8 @@ const WAITING_BYTES_MAX: usize = 4 << 20;
 /// The bytes of all unsent and expected responses above which a connection gets one large response
 /// at a time.
 const ALL_OUTPUT_BYTES: usize = 64 << 20;
-/// The bytes of all unsent and expected responses above which connections get only small ones.
+/// The bytes of all unsent and expected responses above which connections get only small ones, except
+/// from the groups that have few of them.
 const ALL_OUTPUT_BYTES_MAX: usize = 256 << 20;
 /// The bytes of all incomplete and waiting requests above which connections take turns at
 /// completing large frames.
@@ -72,6 +73,8 @@ impl Turns {
 pub(super) struct Memory {
     input_bytes: usize,
     output_bytes: usize,
+    /// The part of `output_bytes` that exists, and is not only expected.
+    unsent_bytes: usize,
     /// The connections that may complete a large frame although memory is short.
     readers: BTreeSet<ConnectionId>,
     next_readers: Turns,
@@ -86,6 +89,8 @@ impl Memory {
         self.input_bytes -= old.partial + old.waiting;
         self.output_bytes += new.reserved + new.unsent;
         self.output_bytes -= old.reserved + old.unsent;
+        self.unsent_bytes += new.unsent;
+        self.unsent_bytes -= old.unsent;
     }
 
     pub(super) fn remove(&mut self, id: ConnectionId, usage: Usage) {
@@ -95,14 +100,17 @@ impl Memory {
         self.starved.remove(id);
     }
 
-    /// Returns the room for further responses on a connection with `unsent` bytes.
-    pub(super) const fn room(&self, unsent: usize) -> Room {
-        if self.output_bytes <= ALL_OUTPUT_BYTES && unsent <= OUTPUT_BYTES {
+    /// Returns the room for further responses on a connection with `unsent` bytes. The few handles of
+    /// other servers do not wait for clients.
+    pub(super) const fn room(&self, unsent: usize, is_server_handle: bool) -> Room {
+        if (is_server_handle || self.output_bytes <= ALL_OUTPUT_BYTES) && unsent <= OUTPUT_BYTES {
             Room::Plenty
         } else if unsent > SMALL_BYTES {
             Room::None
-        } else if self.is_exhausted() {
+        } else if self.unsent_bytes > ALL_OUTPUT_BYTES_MAX {
             Room::Small
+        } else if self.is_exhausted() {
+            Room::Share
         } else {
             Room::One
         }
@@ -187,7 +195,8 @@ mod tests {
         let mut memory = Memory::default();
         let usage = Usage { unsent: ALL_OUTPUT_BYTES_MAX + 1, ..Usage::default() };
         memory.update(Usage::default(), usage);
-        assert!(memory.room(0) == Room::Small);
+        assert!(memory.room(0, false) == Room::Small);
+        assert!(memory.room(0, true) == Room::Plenty);
         memory.wait_for_room(ConnectionId::Accepted(2));
         assert_eq!(memory.pop_unblocked(), None);
 

@@ -6,6 +6,7 @@ pub(super) mod comparison;
 mod connection;
 pub(super) mod frame;
 mod memory;
+mod reservations;
 pub(super) mod routed;
 pub(super) mod typed;
 
@@ -23,6 +24,8 @@ use self::{
     connection::Connection,
     frame::{Greeting, LinkLimits, PREFACE},
     memory::{Memory, Turns},
+    reservations::Reservations,
+    routed::Route,
 };
 use super::{Access, Action, ConnectionId, Identity, Settings};
 use crate::util::nanos;
@@ -57,6 +60,7 @@ pub(super) struct Network {
     actions: VecDeque<Action>,
     dials: u64,
     memory: Memory,
+    reservations: Reservations,
     /// The connections whose waiting requests may have become admissible.
     to_admit: Turns,
     timeout_ns: u64,
@@ -73,6 +77,7 @@ impl Network {
             actions: VecDeque::new(),
             dials: 0,
             memory: Memory::default(),
+            reservations: Reservations::default(),
             to_admit: Turns::default(),
             timeout_ns: nanos(settings.link_timeout).max(TIMEOUT_MIN_NS),
             frame_bytes_max: settings.frame_bytes_max as usize,
@@ -175,6 +180,13 @@ impl Network {
         self.watch(id, Watchdog { acknowledges: is_extended, ..Watchdog::default() });
     }
 
+    /// Sets whether `id` is the handle of another server, whose requests do not wait for clients.
+    pub(super) fn set_server_handle(&mut self, id: ConnectionId, is_server_handle: bool) {
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.is_server_handle = is_server_handle;
+        }
+    }
+
     /// Records that the other side of `id` has replied on another connection.
     pub(super) fn confirm(&mut self, id: ConnectionId) {
         if let Some(connection) = self.connections.get_mut(&id) {
@@ -202,11 +214,11 @@ impl Network {
                 }
             };
 
-            let room = self.memory.room(connection.queued_bytes());
+            let room = self.memory.room(connection.queued_bytes(), connection.is_server_handle);
             match (incoming, &mut connection.admission) {
                 (Incoming::Frame(frame), Some(admission)) => {
                     self.memory.end_turn(id);
-                    if let Some(frame) = admission.offer(now, frame, room) {
+                    if let Some(frame) = admission.offer(now, frame, room, &mut self.reservations) {
                         return Some(Incoming::Frame(frame));
                     }
                 }
@@ -238,16 +250,25 @@ impl Network {
         // The connections that have waited for others go first, or they might never get a turn.
         while let Some(id) = self.memory.pop_unblocked().or_else(|| self.to_admit.pop()) {
             let Some(connection) = self.connections.get_mut(&id) else { continue };
-            let room = self.memory.room(connection.queued_bytes());
-            let frame = connection.admission.as_mut().and_then(|it| it.pop(now, room));
+            let room = self.memory.room(connection.queued_bytes(), connection.is_server_handle);
+            let frame = connection
+                .admission
+                .as_mut()
+                .and_then(|it| it.pop(now, room, &mut self.reservations));
 
             if let Some(frame) = frame {
                 connection.on_busy(now);
                 self.on_usage_changed(now, id);
                 self.reschedule(id);
-                return Some((id, frame));
+
+                let was_shed = frame::tag(Route::split(&frame).1, frame::kind::ANSWER).is_some();
+                if !was_shed {
+                    return Some((id, frame));
+                }
+                self.respond(now, id, &frame);
+                continue;
             }
-            if room == Room::Small && connection.has_waiting() {
+            if matches!(room, Room::Small | Room::Share) && connection.has_waiting() {
                 self.memory.wait_for_room(id);
             }
             self.account(now, id);
@@ -277,10 +298,9 @@ impl Network {
         }
 
         let has_waiting = connection.has_waiting();
-        if has_waiting {
-            connection.on_requests_wait(now);
-        }
-        if has_waiting || has_changed {
+        let has_new_timer =
+            (has_waiting || usage.reserved > 0) && connection.on_requests_pending(now);
+        if has_new_timer || has_changed {
             self.reschedule(id);
         }
         has_waiting
@@ -325,7 +345,7 @@ impl Network {
     pub(super) fn respond(&mut self, now: Instant, id: ConnectionId, frame: &[u8]) {
         if let Some(admission) = self.connections.get_mut(&id).and_then(|it| it.admission.as_mut())
         {
-            admission.on_response(frame);
+            admission.on_response(frame, &mut self.reservations);
         }
 
         self.send(now, id, frame);
@@ -378,7 +398,10 @@ impl Network {
         let Some(connection) = self.connections.remove(&id) else { return false };
         self.timers.remove(&(connection.timer, id));
         self.memory.remove(id, connection.counted);
-        let Connection { owner, address, .. } = connection;
+        let Connection { owner, address, admission, .. } = connection;
+        if let Some(admission) = admission {
+            admission.end(&mut self.reservations);
+        }
         self.closed.push_back(Closed { connection: id, owner, address, failure });
         true
     }
@@ -400,6 +423,7 @@ impl Network {
             self.timers.remove(&(at, id));
             let Some(connection) = self.connections.get_mut(&id) else { continue };
             connection.timer = Instant(u64::MAX);
+            connection.recheck_requests(now, &mut self.reservations);
             match connection.on_timer(now, self.timeout_ns) {
                 Ok(()) => {
                     self.to_flush.push(id);
