@@ -66,20 +66,20 @@ pub(crate) enum Effect {
 /// A call that has started.
 pub(crate) enum Pending<T> {
     /// The engine holds the [`Reply`]. The last field keeps the engine running.
-    Reply(
-        oneshot::Receiver<Result<T>>,
-        Effect,
-        #[expect(dead_code, reason = "only dropped")] Guard,
-    ),
+    Reply(oneshot::Receiver<Result<T>>, Effect, Arc<dyn Owner>),
     Future(Pin<Box<dyn Future<Output = Result<T>> + Send>>),
     Failed(Error),
 }
 
-type Guard = Arc<dyn Send + Sync>;
+/// Something that keeps the engine of a call running.
+pub(crate) trait Owner: Send + Sync {
+    /// Records that a call depends on the engine; see [`blocking::Runner::note_call`].
+    fn note_call(&self) -> Result<()>;
+}
 
 impl<T> Pending<T> {
     /// Starts a call whose request `submit` passes to the engine that `owner` keeps running.
-    pub(crate) fn submit<O: Send + Sync + 'static>(
+    pub(crate) fn submit<O: Owner + 'static>(
         owner: Arc<O>,
         effect: Effect,
         submit: impl FnOnce(&O, Reply<T>) -> Result<()>,
@@ -100,12 +100,22 @@ impl<T> Future for Pending<T> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<T>> {
         match self.get_mut() {
-            Self::Reply(receiver, effect, _) => Pin::new(receiver).poll(context).map(|result| {
-                result.unwrap_or_else(|_| match effect {
-                    Effect::None => Err(Error::Stopped),
-                    Effect::Possible => Err(Error::Unknown(Error::Stopped.to_string())),
-                })
-            }),
+            Self::Reply(receiver, effect, owner) => {
+                let error = match Pin::new(receiver).poll(context) {
+                    Poll::Ready(Ok(result)) => return Poll::Ready(result),
+                    Poll::Ready(Err(_canceled)) => Error::Stopped,
+                    Poll::Pending => {
+                        // The call may have started before its thread began to wait.
+                        blocking::note_effect(*effect);
+                        let Err(error) = owner.note_call() else { return Poll::Pending };
+                        error
+                    }
+                };
+                Poll::Ready(Err(match effect {
+                    Effect::None => error,
+                    Effect::Possible => Error::Unknown(error.to_string()),
+                }))
+            }
             Self::Future(future) => future.as_mut().poll(context),
             Self::Failed(error) => Poll::Ready(Err(error.clone())),
         }

@@ -11,7 +11,7 @@ use std::{
 
 use atomic_waker::AtomicWaker;
 
-use super::blocking::Runner;
+use super::{blocking::Runner, call::Owner};
 use crate::{Error, Result, util::lock};
 
 /// The maximum number of calls that may wait in one queue.
@@ -27,6 +27,10 @@ pub(crate) struct Doorbell {
 }
 
 impl Doorbell {
+    fn note_call(&self) -> Result<()> {
+        self.runner.get().map_or(Ok(()), Runner::note_call)
+    }
+
     #[cfg(feature = "io")]
     pub(crate) fn set_runner(&self, runner: Arc<Runner>) {
         self.runner.get_or_init(|| runner);
@@ -69,6 +73,12 @@ pub(crate) struct Mailbox<T> {
     doorbell: Arc<Doorbell>,
 }
 
+impl<T: Send> Owner for Mailbox<T> {
+    fn note_call(&self) -> Result<()> {
+        self.doorbell.note_call()
+    }
+}
+
 impl<T> Mailbox<T> {
     pub(crate) const fn new(doorbell: Arc<Doorbell>) -> Self {
         Self { queue: Mutex::new(Some(Vec::new())), doorbell }
@@ -76,13 +86,8 @@ impl<T> Mailbox<T> {
 
     /// Queues a request, unless the queue is full or closed.
     pub(crate) fn push(&self, request: T) -> Result<()> {
-        self.note_call()?;
+        self.doorbell.note_call()?;
         self.push_below(CALLS_MAX, request)
-    }
-
-    /// Records that a call depends on this queue's engine; see [`Runner::note_call`].
-    pub(super) fn note_call(&self) -> Result<()> {
-        self.doorbell.runner.get().map_or(Ok(()), Runner::note_call)
     }
 
     /// Queues a request that releases something. It is exempt from the limit, because each object

@@ -35,7 +35,7 @@ pub use self::{
     watch::Watch,
 };
 use self::{
-    call::{Effect, Pending},
+    call::{Effect, Owner, Pending},
     mailbox::Mailbox,
     port::Port,
     request::Request,
@@ -68,6 +68,12 @@ struct Inner<M: Machine> {
     /// The id of the server in this process, if there is one.
     node: Option<NodeId>,
     address: Option<String>,
+}
+
+impl<M: Replicated> Owner for Inner<M> {
+    fn note_call(&self) -> crate::Result<()> {
+        self.port.note_call()
+    }
 }
 
 /// A connection to the cluster that replicates the state machine `M`, from inside one of its

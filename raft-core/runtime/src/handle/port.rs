@@ -17,7 +17,7 @@ use raft_core::{
 };
 
 use super::{
-    call::{Call, Effect, Pending, Reply, Timeout},
+    call::{Call, Effect, Owner, Pending, Reply, Timeout},
     feed::End,
     mailbox::Mailbox,
     request::{EngineRequest, Operation, OperationReply},
@@ -32,6 +32,12 @@ struct Inner {
     is_owner: bool,
     /// For a named group, the port that keeps its host or client running.
     _runtime: Option<Port>,
+}
+
+impl Owner for Inner {
+    fn note_call(&self) -> Result<()> {
+        self.mailbox.note_call()
+    }
 }
 
 impl Drop for Inner {
@@ -174,7 +180,9 @@ impl Port {
                     Poll::Pending
                 }
                 Some(Poll::Ready(Err(error))) => Poll::Ready(Err(error)),
-                Some(Poll::Pending) | None => Poll::Pending,
+                Some(Poll::Pending) => Poll::Pending,
+                // The call may have started before its thread began to wait.
+                None => self.note_call().map_or_else(|it| Poll::Ready(Err(it)), |()| Poll::Pending),
             }
         })
         .await

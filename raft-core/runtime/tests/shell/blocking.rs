@@ -1,7 +1,9 @@
 //! `wait` ends with an error where it would block its own server, and works everywhere else.
 
 use std::{
+    pin::Pin,
     sync::{Arc, OnceLock},
+    task::{Context, Waker},
     thread,
     time::Duration,
 };
@@ -31,6 +33,17 @@ fn waiting_on_the_only_thread_of_the_executor_fails() {
 
     let error = runtime.block_on(async { queue.write(enqueue("a")).timeout(MOMENT).wait() });
     let error = error.unwrap_err();
+    assert!(error.is_unknown() && error.to_string().contains("`.await`"), "{error}");
+}
+
+#[test]
+fn waiting_for_a_call_that_has_started_fails_too() {
+    let runtime = single_threaded();
+    let queue = queue_on(&runtime);
+    let mut call = queue.write(enqueue("a")).timeout(MOMENT);
+    assert!(Pin::new(&mut call).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+
+    let error = runtime.block_on(async { call.wait() }).unwrap_err();
     assert!(error.is_unknown() && error.to_string().contains("`.await`"), "{error}");
 }
 
