@@ -80,8 +80,9 @@ impl fmt::Display for Stop {
             }
             Self::Panicked { index } => write!(
                 f,
-                "the state machine panicked at entry {index}; fix the bug, or skip the \
-                 entry with `skip_entry`"
+                "the state machine panicked at entry {index}; fix the bug or roll back, or skip \
+                 the entry with `skip_entry` (`Admin::skip` in the runtime), which discards its \
+                 command even if it has been acknowledged"
             ),
             Self::Undecodable { index, error } => write!(
                 f,
@@ -170,9 +171,10 @@ impl fmt::Display for ImageError {
             Self::State(error) => {
                 write!(
                     f,
-                    "cannot decode the state machine's state in the snapshot: {error}. If the \
-                     type of the state has changed, raise `Machine::VERSION` and implement \
-                     `from_older`, and check that `Machine::ENCODING` is unchanged"
+                    "cannot decode the state machine's state in the snapshot: {error}. Check \
+                     that `Machine::ENCODING` is unchanged. If a later release wrote the snapshot, \
+                     run that release. If this release changes the type of the state, raise \
+                     `Machine::VERSION` and implement `from_older`"
                 )
             }
             Self::NotAskedFor => f.write_str(

@@ -74,7 +74,7 @@ macro_rules! serde_messages {
             command: &Self::Command,
             out: &mut Vec<u8>,
         ) -> Result<(), FormatError> {
-            Self::ENCODING.at(version).write(serde_format::Role::Proposal, command, out)
+            Self::ENCODING.at(version).write_request(serde_format::Role::Proposal, command, out)
         }
 
         fn read_command_at(

@@ -3,16 +3,19 @@
 //! Serde ignores the fields that a type does not know. A replica that did so with a command would
 //! apply another command than its peers, so [`read`] fails instead.
 
+use alloc::{string::String, vec::Vec};
 use core::{cell::Cell, convert::Infallible};
 
 use cbor4ii::{
     core::{dec, enc},
     serde::{Deserializer, Serializer},
 };
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
+    Role,
     census::{Census, is_blank},
+    defaults,
     sink::Sink,
 };
 use crate::rsm::{
@@ -25,41 +28,62 @@ const PREFIX: [u8; 3] = [0xd9, 0xd9, 0xf7];
 /// The tag for a `Some` whose content is blank. Without it, `Some(None)` would be read as `None`, and
 /// code that does not know a field would take `Some(0)` for its default.
 const SOME: [u8; 3] = [0xd9, 0xd3, 0x4f];
+/// The tag and the head of a pair: the names of the fields that the reader must know, and the value.
+const REQUIRED: [u8; 4] = [0xd9, 0xd3, 0x50, 0x82];
 const NULL: [u8; 1] = [0xf6];
+
+pub(super) type Name = &'static str;
 
 pub(super) fn write(
     value: &impl Serialize,
     out: &mut impl Sink,
     levels: u32,
 ) -> Result<(), FormatError> {
-    out.put(&PREFIX);
+    Writer::default().write(value, out, levels)
+}
 
-    let open_somes = OpenSomes::default();
-    let mut serializer = Serializer::new(Output { out, open_somes: &open_somes });
-    let value = Nesting { levels, dialect: &open_somes }.wrap(value);
-    value.serialize(&mut serializer).map_err(|_| FormatError::Unsupported)
+/// Encodes a value so that a reader without the fields in `required` rejects it.
+pub(super) fn write_with_required(
+    required: &[Name],
+    value: &impl Serialize,
+    out: &mut impl Sink,
+    levels: u32,
+) -> Result<(), FormatError> {
+    out.put(&PREFIX);
+    out.put(&REQUIRED);
+
+    let writer = Writer::default();
+    writer.write_item(&required, out, levels)?;
+    writer.write_item(value, out, levels)
 }
 
 /// Decodes a value, unless its type would drop something that is not blank.
 pub(super) fn read<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
-    levels: u32,
+    role: Role,
 ) -> Result<T, FormatError> {
     let input = Input::new(bytes)?;
-    let value = input.decode(levels)?;
+    let required = input.take_required()?;
+    let item = input.rest.get();
+
+    let value = input.decode(role.levels())?;
     if input.has_ignored.get() {
         return Err(FormatError::UnknownField);
     }
+    defaults::check_known(&required, &value, role.levels())?;
 
-    // Serde drops the unknown fields of a tagged enum or a flattened struct from its own buffer, and
-    // a set drops duplicates. That only shows when the value is encoded again.
-    if input.needs_census.get() {
-        let mut original = Census::default();
-        original.put(bytes);
+    // Serde drops the unknown fields of a tagged enum or a flattened struct from its own buffer, a
+    // set drops duplicates, and a field with `skip_serializing` would be missing from the next
+    // snapshot. That only shows when the value is encoded again.
+    let has_unseen_loss = input.needs_census.get();
+    if has_unseen_loss || role == Role::State {
+        let writer = Writer::default();
         let mut kept = Census::default();
-        write(&value, &mut kept, levels)?;
+        writer.write_item(&value, &mut kept, role.levels())?;
 
-        if !kept.covers(&original) {
+        // A new `skip_serializing_if` may leave out a default that is not blank.
+        let may_be_shorter = writer.has_skipped.get() && !has_unseen_loss;
+        if !may_be_shorter && !kept.covers(&Census::of(item)) {
             return Err(FormatError::UnknownField);
         }
     }
@@ -74,21 +98,62 @@ pub(super) fn read_known_fields<T: DeserializeOwned>(
     Input::new(bytes)?.decode(levels)
 }
 
-/// The number of `Some`s that have begun since the last byte was written.
+/// The state of one encoding.
 #[derive(Default)]
-struct OpenSomes(Cell<u32>);
+pub(super) struct Writer<'a> {
+    /// The number of `Some`s that have begun since the last byte was written.
+    open_somes: Cell<u32>,
+    has_skipped: Cell<bool>,
+    rename: Option<&'a dyn Fn(Name) -> Name>,
+}
 
-impl Dialect for &OpenSomes {
+impl<'a> Writer<'a> {
+    /// Returns a writer that passes the name of each field through `rename`.
+    pub(super) fn renaming(rename: &'a dyn Fn(Name) -> Name) -> Self {
+        Self { rename: Some(rename), ..Self::default() }
+    }
+
+    pub(super) fn write(
+        &self,
+        value: &impl Serialize,
+        out: &mut impl Sink,
+        levels: u32,
+    ) -> Result<(), FormatError> {
+        out.put(&PREFIX);
+        self.write_item(value, out, levels)
+    }
+
+    fn write_item(
+        &self,
+        value: &impl Serialize,
+        out: &mut impl Sink,
+        levels: u32,
+    ) -> Result<(), FormatError> {
+        let mut serializer = Serializer::new(Output { out, open_somes: &self.open_somes });
+        let value = Nesting { levels, dialect: self }.wrap(value);
+        value.serialize(&mut serializer).map_err(|_| FormatError::Unsupported)
+    }
+}
+
+impl Dialect for &Writer<'_> {
     const IS_LIKE_JSON: bool = true;
 
     fn begin_some(self) {
-        self.0.set(self.0.get().saturating_add(1));
+        self.open_somes.set(self.open_somes.get().saturating_add(1));
+    }
+
+    fn field_name(self, name: Name) -> Name {
+        self.rename.map_or(name, |rename| rename(name))
+    }
+
+    fn on_skipped_field(self) {
+        self.has_skipped.set(true);
     }
 }
 
 struct Output<'a, W> {
     out: &'a mut W,
-    open_somes: &'a OpenSomes,
+    open_somes: &'a Cell<u32>,
 }
 
 impl<W: Sink> enc::Write for Output<'_, W> {
@@ -96,7 +161,7 @@ impl<W: Sink> enc::Write for Output<'_, W> {
 
     #[inline]
     fn push(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
-        let open_somes = self.open_somes.0.take();
+        let open_somes = self.open_somes.take();
         if open_somes > 0 && is_blank(bytes) {
             (0..open_somes).for_each(|_| self.out.put(&SOME));
         }
@@ -116,6 +181,13 @@ impl<'de> Input<'de> {
     fn new(bytes: &'de [u8]) -> Result<Self, FormatError> {
         let rest = bytes.strip_prefix(&PREFIX).ok_or(FormatError::NotCbor)?;
         Ok(Self { rest: rest.into(), has_ignored: false.into(), needs_census: false.into() })
+    }
+
+    fn take_required(&self) -> Result<Vec<String>, FormatError> {
+        if !self.take(&REQUIRED) {
+            return Ok(Vec::new());
+        }
+        Vec::deserialize(&mut Deserializer::new(self)).map_err(|_| FormatError::NotCbor)
     }
 
     fn decode<T: DeserializeOwned>(&self, levels: u32) -> Result<T, FormatError> {

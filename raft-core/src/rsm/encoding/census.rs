@@ -51,6 +51,12 @@ struct Container {
 }
 
 impl Census {
+    pub(super) fn of(bytes: &[u8]) -> Self {
+        let mut census = Self::default();
+        census.put(bytes);
+        census
+    }
+
     /// Returns whether these bytes can contain everything that `original` has counted.
     pub(super) const fn covers(&self, original: &Self) -> bool {
         self.values >= original.values

@@ -7,6 +7,8 @@ mod census;
 #[cfg(feature = "postcard")]
 mod compact;
 #[cfg(feature = "postcard")]
+mod defaults;
+#[cfg(feature = "postcard")]
 mod sink;
 #[cfg(feature = "postcard")]
 mod values;

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    Encoding, cbor, compact,
+    Encoding, cbor, compact, defaults,
     sink::{Matcher, Sink},
 };
 use crate::rsm::{
@@ -27,7 +27,7 @@ pub enum Role {
 }
 
 impl Role {
-    const fn levels(self) -> u32 {
+    pub(super) const fn levels(self) -> u32 {
         match self {
             Self::Proposal => COMMAND_DEPTH_MAX,
             Self::Request | Self::Result => LOGGED_DEPTH_MAX,
@@ -70,6 +70,21 @@ impl Encoding {
         self.write_to(role, value, out)
     }
 
+    /// Like [`Encoding::write`], for a command or a query that older code may read.
+    #[doc(hidden)]
+    #[inline]
+    pub fn write_request<T: Serialize + DeserializeOwned>(
+        self,
+        role: Role,
+        value: &T,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        match self {
+            Self::Postcard => self.write_to(role, value, out),
+            _ => defaults::write_request(value, out, role.levels()),
+        }
+    }
+
     /// Decodes a value from all of `bytes`.
     #[doc(hidden)]
     #[inline]
@@ -81,7 +96,7 @@ impl Encoding {
         match self {
             Self::Postcard => compact::read(bytes, role.levels()),
             _ if role == Role::Result => cbor::read_known_fields(bytes, role.levels()),
-            _ => cbor::read(bytes, role.levels()),
+            _ => cbor::read(bytes, role),
         }
     }
 
@@ -90,7 +105,12 @@ impl Encoding {
         self,
         bytes: &[u8],
     ) -> Result<(), FormatError> {
-        let state: T = self.read(Role::State, bytes).map_err(|_| FormatError::Unreadable)?;
+        // The comparison of the bytes also notices a dropped field, so decoding need not.
+        let state = match self {
+            Self::Postcard => compact::read::<T>(bytes, STATE_DEPTH_MAX),
+            _ => cbor::read_known_fields(bytes, STATE_DEPTH_MAX),
+        };
+        let state = state.map_err(|_| FormatError::Unreadable)?;
         self.check_writes_as(Role::State, &state, bytes)
     }
 

@@ -40,6 +40,14 @@ pub(super) trait Dialect: Copy {
     /// Called before the content of a `Some` is written.
     fn begin_some(self) {}
 
+    /// Returns the name under which a field of a struct is written.
+    fn field_name(self, name: &'static str) -> &'static str {
+        name
+    }
+
+    /// Called when `skip_serializing_if` leaves a field out.
+    fn on_skipped_field(self) {}
+
     /// Consumes the marker of a `Some` whose content is null, if that comes next.
     fn take_some(self) -> bool {
         false

@@ -139,8 +139,14 @@ macro_rules! members {
                 $($key: Name,)?
                 inner: &T,
             ) -> Result<(), S::Error> {
+                $(let $key = self.nesting.dialect.field_name($key);)?
                 self.inner.$method($($key,)? &self.nesting.wrap(inner))
             })*
+
+            $($(fn skip_field(&mut self, $key: Name) -> Result<(), S::Error> {
+                self.nesting.dialect.on_skipped_field();
+                self.inner.skip_field($key)
+            })?)*
 
             fn end(self) -> Result<S::Ok, S::Error> {
                 self.inner.end()

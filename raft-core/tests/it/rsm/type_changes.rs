@@ -7,7 +7,10 @@ use std::{
     time::Duration,
 };
 
-use raft_core::rsm::{Encoding, serde_format::Shape};
+use raft_core::rsm::{
+    Encoding,
+    serde_format::{Role, Shape},
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// Defines types that have all the traits that the tests need.
@@ -117,6 +120,52 @@ fn only_cbor_allows_a_field_with_a_default_to_be_added() {
     }
     assert_eq!(read(&TRANSFER), in_cbor(Noted { from: 1, to: 2, note: None }));
     assert_eq!(read(&TRANSFER), in_cbor(Counted { from: 1, to: 2, fee: 0 }));
+}
+
+/// Returns whether code with the type `Old` accepts a request that new code has written.
+fn accepts<Old, New>(request: &New) -> bool
+where
+    Old: Serialize + DeserializeOwned,
+    New: Serialize + DeserializeOwned + PartialEq + Debug,
+{
+    let mut bytes = Vec::new();
+    Encoding::Cbor.write_request(Role::Request, request, &mut bytes).unwrap();
+    Encoding::Cbor.check_command::<New>(&bytes).unwrap();
+    assert_eq!(&Encoding::Cbor.read::<New>(Role::Request, &bytes).unwrap(), request);
+
+    Encoding::Cbor.read::<Old>(Role::Request, &bytes).is_ok()
+}
+
+#[test]
+fn old_code_rejects_a_blank_field_whose_default_is_not_blank() {
+    const fn yes() -> bool {
+        true
+    }
+    types! {
+        struct Free { from: u32, to: u32, #[serde(default)] fee: u32, note: Option<String> }
+        struct Flagged { from: u32, to: u32, #[serde(default = "yes")] is_final: bool }
+        struct Both { from: u32, to: u32, #[serde(default = "yes")] is_final: bool, note: Option<String> }
+        #[serde(tag = "op")]
+        enum TaggedFlagged { Transfer { from: u32, to: u32, #[serde(default = "yes")] is_final: bool } }
+    }
+    let both = Both { from: 0, to: 2, is_final: false, note: None };
+
+    assert!(accepts::<Transfer, _>(&Free { from: 0, to: 2, fee: 0, note: None }));
+    assert!(accepts::<Flagged, _>(&both));
+    assert!(!accepts::<Transfer, _>(&both));
+    assert!(!accepts::<Vec<Transfer>, _>(&vec![Flagged { from: 1, to: 2, is_final: false }]));
+    assert!(!accepts::<Tagged, _>(&TaggedFlagged::Transfer { from: 1, to: 2, is_final: false }));
+}
+
+#[test]
+fn a_field_of_the_state_cannot_stop_being_written() {
+    types! {
+        struct Hidden { from: u32, #[serde(default, skip_serializing)] to: u32 }
+        struct Noted { note: Option<u32> }
+        struct Sparse { #[serde(skip_serializing_if = "Option::is_none")] note: Option<u32> }
+    }
+    assert_eq!(read::<_, Hidden>(&TRANSFER).cbor, None);
+    assert_eq!(read(&Noted { note: None }).cbor, Some(Sparse { note: None }));
 }
 
 #[test]

@@ -379,14 +379,16 @@ impl<F: Format + Replicated + Send> Replica<F> {
             {
                 Some(GroupOutput::Bootstrapped)
             }
-            Event::Stopped(Stop::Undecodable { .. } | Stop::NewerVersion { .. }) => {
-                let advice = "this server applies no more commands until it is upgraded";
-                Some(GroupOutput::Log(Level::Error, advice.into()))
+            Event::Stopped(stop @ (Stop::Undecodable { .. } | Stop::NewerVersion { .. })) => {
+                let line = format!("this server applies no more commands: {stop}");
+                Some(GroupOutput::Log(Level::Error, line))
             }
-            Event::Stopped(_) => {
-                let advice = "this server applies no more commands; docs/OPERATIONS.md describes \
-                              how to fix or skip a command that crashes the state machine";
-                Some(GroupOutput::Log(Level::Error, advice.into()))
+            Event::Stopped(stop) => {
+                let line = format!(
+                    "this server applies no more commands: {stop}. docs/OPERATIONS.md describes how \
+                     to fix or skip a command that crashes the state machine"
+                );
+                Some(GroupOutput::Log(Level::Error, line))
             }
             Event::Unwritable(why) => {
                 let line = format!("no snapshot was taken, so the log keeps growing: {why}");

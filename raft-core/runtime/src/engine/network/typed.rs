@@ -73,7 +73,7 @@ impl Stamp {
 }
 
 /// Appends the frame of a request to `out`. A request with a command or a query gets `stamp`.
-pub(crate) fn encode_request<C: Serialize, Q: Serialize>(
+pub(crate) fn encode_request<C: Serialize + DeserializeOwned, Q: Serialize + DeserializeOwned>(
     tag: Tag,
     request: &Request<C, Q>,
     stamp: Stamp,
@@ -113,15 +113,15 @@ pub(crate) fn interface_request(tag: Tag) -> Vec<u8> {
     out
 }
 
-fn write_stamped(
+fn write_stamped<T: Serialize + DeserializeOwned>(
     tag: Tag,
     head: Request<(), ()>,
-    value: &impl Serialize,
+    value: &T,
     stamp: Stamp,
     out: &mut Vec<u8>,
 ) -> Result<(), Never> {
     write_head(&(tag, head), out)?;
-    write_value(stamp.encoding, Role::Request, value, out)?;
+    write_value(|| stamp.encoding.write_request(Role::Request, value, out))?;
     stamp.write(out);
     Ok(())
 }
@@ -139,13 +139,8 @@ impl Extend<u8> for Appender<'_> {
     }
 }
 
-fn write_value(
-    encoding: Encoding,
-    role: Role,
-    value: &impl Serialize,
-    out: &mut Vec<u8>,
-) -> Result<(), Never> {
-    contain(|| encoding.write(role, value, out))?.map_err(|_: FormatError| Never::Unwritable)
+fn write_value(write: impl FnOnce() -> Result<(), FormatError>) -> Result<(), Never> {
+    contain(write)?.map_err(|_| Never::Unwritable)
 }
 
 fn read_value<T: Serialize + DeserializeOwned>(
@@ -289,7 +284,7 @@ impl Delivery {
             write_head(tail, out)?;
         }
         let start = out.len();
-        write_value(self.encoding, Role::Result, value, out)?;
+        write_value(|| self.encoding.write(Role::Result, value, out))?;
         let place = start..out.len();
         if is_in_place {
             write_head(tail, out)?;
