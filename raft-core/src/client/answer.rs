@@ -161,7 +161,8 @@ impl fmt::Display for Never {
             Self::Unreadable => f.write_str(
                 "the leader cannot decode the request, or the client cannot decode the result; \
                  check that both run the same state machine and have been upgraded, and check the \
-                 serde attributes. `serde_json::Value`, `tag` and `untagged` need `Encoding::Cbor`",
+                 serde attributes. If the encoding is postcard, `serde_json::Value`, `tag` and \
+                 `untagged` need `Encoding::Cbor` instead",
             ),
             Self::Forbidden => f.write_str(
                 "this certificate may not administer the cluster; use one that was issued for \

@@ -27,7 +27,8 @@ const KEEP_COMMANDS: &str = "Keep the old variants and fields as they were, and 
                              for the new form of the command";
 const DECODE_COMMANDS: &str = "New code must still decode every old command. With CBOR, give a new \
                                field `#[serde(default)]`, keep an old name as an `alias`, and do \
-                               not narrow a type";
+                               not narrow a type. If a later release wrote the command, run that \
+                               release";
 const KEEP_INITIAL_STATE: &str = "the state machine was given another initial state than before, and \
                                   the log starts from that state. Keep the initial state, and make \
                                   the change with a command";

@@ -220,10 +220,27 @@ impl Dialect for &Input<'_> {
         self.needs_census.set(true);
     }
 
+    /// `#[serde(other)]` would replace an unknown unit variant with another one.
+    fn begin_enum(self, variants: &[&str]) {
+        let Some(name) = short_text(self.rest.get()) else { return };
+        if !variants.is_empty() && !variants.iter().any(|it| it.as_bytes() == name) {
+            self.has_ignored.set(true);
+        }
+    }
+
     fn on_ignored(self) {
         if !is_blank(self.rest.get()) {
             self.has_ignored.set(true);
         }
+    }
+}
+
+/// Returns the text with which `bytes` begin, if it has at most 255 bytes.
+fn short_text(bytes: &[u8]) -> Option<&[u8]> {
+    match bytes {
+        [head @ 0x60..=0x77, rest @ ..] => rest.get(..usize::from(head & 0x1f)),
+        [0x78, length, rest @ ..] => rest.get(..usize::from(*length)),
+        _ => None,
     }
 }
 

@@ -56,7 +56,17 @@ impl<'de, D: Deserializer<'de>, X: Dialect> Deserializer<'de> for Nested<D, X> {
         0 deserialize_tuple_struct(name: Name, len: usize);
         0 deserialize_struct(name: Name, fields: Names);
         1 deserialize_map();
-        1 deserialize_enum(name: Name, variants: Names);
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: Name,
+        variants: Names,
+        visitor: V,
+    ) -> Result<V::Value, D::Error> {
+        let nesting = enter::<X, D::Error>(self.nesting, 1)?;
+        nesting.dialect.begin_enum(variants);
+        self.inner.deserialize_enum(name, variants, nesting.wrap(visitor))
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {

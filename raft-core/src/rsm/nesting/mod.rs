@@ -64,6 +64,9 @@ pub(super) trait Dialect: Copy {
     /// Called before a type discards the next value.
     fn on_ignored(self) {}
 
+    /// Called before an enum with these variants is read.
+    fn begin_enum(self, _variants: &[&str]) {}
+
     /// Called when an enum does not know the variant that was read.
     fn on_unknown_variant(self) {}
 }

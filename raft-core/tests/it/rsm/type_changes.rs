@@ -158,6 +158,21 @@ fn old_code_rejects_a_blank_field_whose_default_is_not_blank() {
 }
 
 #[test]
+fn in_cbor_a_catch_all_variant_replaces_an_unknown_one_only_in_a_result() {
+    types! {
+        enum Tier { Gold, Legacy, AVariantWithAnUnusuallyLongName }
+        enum Open { Gold, #[serde(other)] Unknown }
+    }
+    assert_eq!(read(&Tier::Gold).cbor, Some(Open::Gold));
+
+    for tier in [Tier::Legacy, Tier::AVariantWithAnUnusuallyLongName] {
+        let bytes = Encoding::Cbor.encode(&tier).unwrap();
+        assert_eq!(read::<_, Open>(&tier).cbor, None);
+        assert_eq!(Encoding::Cbor.read(Role::Result, &bytes), Ok(Open::Unknown));
+    }
+}
+
+#[test]
 fn a_field_of_the_state_cannot_stop_being_written() {
     types! {
         struct Hidden { from: u32, #[serde(default, skip_serializing)] to: u32 }
