@@ -41,9 +41,11 @@ macro_rules! machine {
 
 mod callbacks;
 mod deadlines;
+#[cfg(feature = "slow-tests")]
 mod encodings;
 mod hash_tables;
 mod on_disk;
+#[cfg(feature = "slow-tests")]
 mod upgrades;
 
 /// Returns the message with which `test` panics, on one line.
