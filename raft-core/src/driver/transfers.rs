@@ -237,6 +237,7 @@ impl Transfers {
 
     /// Lowers the size of the chunks that this node sends. It still accepts larger ones, because
     /// other nodes may have other limits.
+    #[cfg(feature = "rsm")]
     pub(crate) fn sending_at_most(mut self, chunk_bytes: u32) -> Self {
         self.options.chunk_bytes = self.options.chunk_bytes.min(chunk_bytes.max(1));
         self
