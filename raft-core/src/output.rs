@@ -301,6 +301,20 @@ pub struct Apply {
 }
 
 impl Apply {
+    /// Splits the batch after the entry at `index`, unless all entries are on one side of that point.
+    pub(crate) fn split_after(self, index: LogIndex) -> (Self, Option<Self>) {
+        let select = |is_head: bool| {
+            let part = self.entries.iter().filter(|it| (it.position.index <= index) == is_head);
+            let part = Entries::collect(part.map(|it| (it.position, it.entry.clone())));
+            part.ok().filter(|part| !part.is_empty())
+        };
+        let Some((head, tail)) = select(true).zip(select(false)) else { return (self, None) };
+
+        let first_ticket = self.first_ticket.map(|it| Ticket(it.0.saturating_add(head.len())));
+        let tail = Self { entries: tail, first_ticket, skipped: self.skipped };
+        (Self { entries: head, ..self }, Some(tail))
+    }
+
     /// Returns the index of the last entry, to be reported with [`crate::Input::Applied`] when the
     /// batch is done.
     #[must_use]

@@ -93,13 +93,17 @@ impl Schema {
         })
     }
 
+    pub(crate) fn has_serde_state(&self) -> bool {
+        self.state != Shape::default()
+    }
+
     pub(crate) fn uses_postcard_at(&self, version: u32) -> bool {
         self.encoding.at(version) == Encoding::Postcard
     }
 
     /// Returns the description of the state for this program's snapshots, if they need one.
     pub(crate) fn state_description(&self) -> Option<Bytes> {
-        let is_needed = self.uses_postcard_at(self.version) && self.state != Shape::default();
+        let is_needed = self.uses_postcard_at(self.version) && self.has_serde_state();
         is_needed.then(|| postcard::to_allocvec(&self.state).unwrap_or_default().into())
     }
 

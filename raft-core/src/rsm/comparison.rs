@@ -15,8 +15,8 @@ use super::{
     write::comparison_entry,
 };
 use crate::{
-    Apply, Entries, EntryKind, LogIndex, Node, Settings, SnapshotMeta, Term, Ticket,
-    chunk::SnapshotDigest, log::EntryRef,
+    Apply, EntryKind, LogIndex, Node, Settings, SnapshotMeta, Term, chunk::SnapshotDigest,
+    log::EntryRef,
 };
 
 /// The result of [`Format::state_digest`]. `C` is the state machine's [`Format::Capture`].
@@ -151,10 +151,6 @@ impl<M: Format> Splitter<M> {
         };
 
         let index = entry.position.index;
-        let head = select(&batch.entries, |other| other <= index);
-        let tail = select(&batch.entries, |other| other > index);
-        let tail_ticket = batch.first_ticket.map(|it| Ticket(it.0.saturating_add(head.len())));
-
         let checkpoint = M::IS_ON_DISK.then(|| node.metadata_at(entry)).flatten();
         let request = DigestRequest {
             point: ComparisonPoint { id: expected.id, index },
@@ -163,21 +159,11 @@ impl<M: Format> Splitter<M> {
         };
         self.expected = None;
 
+        let (head, tail) = batch.split_after(index);
         self.rest.push_back(Task::Digest(Box::new(request)));
-        if !tail.is_empty() {
-            let tail = Apply { entries: tail, first_ticket: tail_ticket, skipped: batch.skipped };
-            self.rest.push_back(Task::Apply(tail));
-        }
-        Apply { entries: head, ..batch }
+        self.rest.extend(tail.map(Task::Apply));
+        head
     }
-}
-
-/// Returns the prefix or the suffix of `entries` whose indexes satisfy `is_wanted`.
-fn select(entries: &Entries, is_wanted: impl Fn(LogIndex) -> bool) -> Entries {
-    let wanted = entries.iter().filter(|it| is_wanted(it.position.index));
-    let selected = Entries::collect(wanted.map(|it| (it.position, it.entry.clone())));
-    debug_assert!(selected.is_ok(), "a prefix or a suffix of a batch is contiguous");
-    selected.unwrap_or(Entries::EMPTY)
 }
 
 #[cfg(test)]

@@ -165,6 +165,21 @@ pub trait Format: Machine + Sized {
         None
     }
 
+    /// Returns the digests of the state's fields, if serde encodes the state.
+    #[cfg(feature = "postcard")]
+    #[doc(hidden)]
+    fn field_digests(&self) -> Option<super::field_digests::FieldDigests> {
+        None
+    }
+
+    /// Like [`Format::field_digests`], after a conversion to the format of the older `version` and
+    /// back.
+    #[cfg(feature = "postcard")]
+    #[doc(hidden)]
+    fn field_digests_via(&self, _version: u32) -> Option<super::field_digests::FieldDigests> {
+        None
+    }
+
     /// Returns a digest of the current state, by which replicas are compared. Equal states must have
     /// equal digests. Commands wait for this call, but not for the hashing of the pieces.
     ///

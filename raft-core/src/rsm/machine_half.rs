@@ -41,6 +41,16 @@ impl<M: Format> Job<M> {
         Self(Task::Export(index))
     }
 
+    /// Splits a job that applies the entry at `index` and later ones, so that the caller can inspect
+    /// the state in between.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn split_after(self, index: LogIndex) -> (Self, Option<Self>) {
+        let Task::Apply(batch) = self.0 else { return (self, None) };
+        let (head, tail) = batch.split_after(index);
+        (Self(Task::Apply(head)), tail.map(Task::Apply).map(Self))
+    }
+
     /// Returns the node output that this job carries out, for scheduling or measurement, or `None`
     /// for other jobs such as reads. Entries are shared, not copied.
     #[must_use]
@@ -320,6 +330,13 @@ impl<M: Format> MachineHalf<M> {
     #[must_use]
     pub const fn applied(&self) -> LogIndex {
         self.state.index
+    }
+
+    /// Returns the group's application version as of the last applied entry.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn version(&self) -> u32 {
+        self.state.version
     }
 
     /// Returns the reason why the state machine has stopped, if it has. Installing a later snapshot

@@ -94,6 +94,8 @@ mod encoding;
 mod error;
 mod event;
 mod event_queue;
+#[cfg(feature = "postcard")]
+mod field_digests;
 mod format;
 mod image;
 mod limits;

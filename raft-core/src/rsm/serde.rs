@@ -10,6 +10,7 @@ use super::{
     codec::Reader,
     comparison::StateDigest,
     encoding::Encoding,
+    field_digests::FieldDigests,
     format::{Format, FormatError, convert, wrapped},
     machine::{Applying, HostFailure, Machine, SessionId},
     pieces::Pieces,
@@ -41,6 +42,7 @@ impl<M: Machine> Machine for Serde<M> {
 pub mod serde_format {
     pub use super::super::{
         encoding::{Role, was_never_readable},
+        field_digests::FieldDigests,
         shape::Shape,
         value_digest::{is_unordered_collection, named_value_digest, value_digest},
     };
@@ -130,12 +132,9 @@ where
 
     fn capture_as(&self, version: u32) -> Option<Self::Capture> {
         let state = self.0.to_older(version)?;
-        let decode = |state: &[u8]| {
-            convert::<M>(version, state).or_else(|| M::ENCODING.at(version).decode(state).ok())
-        };
 
         // This code must be able to start from the snapshot too, with the same state.
-        let converted = decode(&state)?;
+        let converted = read_older::<M>(version, &state)?;
         let digest = value_digest(&converted);
         if digest == value_digest(&self.0) {
             return Some(once(state.into()));
@@ -148,7 +147,7 @@ where
         }
         let again = converted.to_older(version)?;
         drop(converted);
-        let is_stable = value_digest(&decode(&again)?) == digest;
+        let is_stable = value_digest(&read_older::<M>(version, &again)?) == digest;
         is_stable.then(|| once(state.into()))
     }
 
@@ -176,4 +175,17 @@ where
     fn state_shape() -> Option<Shape> {
         Some(Shape::of::<M>())
     }
+
+    fn field_digests(&self) -> Option<FieldDigests> {
+        FieldDigests::of(&self.0)
+    }
+
+    fn field_digests_via(&self, version: u32) -> Option<FieldDigests> {
+        let state = self.0.to_older(version)?;
+        FieldDigests::of(&read_older::<M>(version, &state)?)
+    }
+}
+
+fn read_older<M: Machine + Serialize + DeserializeOwned>(version: u32, state: &[u8]) -> Option<M> {
+    convert(version, state).or_else(|| M::ENCODING.at(version).decode(state).ok())
 }

@@ -33,8 +33,9 @@ pub fn named_value_digest<T: Serialize + ?Sized>(value: &T) -> Result<u64, Forma
     value.serialize(digester).map_err(|Unsupported| FormatError::Unsupported)
 }
 
+/// The error of a serializer that computes digests.
 #[derive(Debug)]
-struct Unsupported;
+pub(super) struct Unsupported;
 
 impl fmt::Display for Unsupported {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -152,7 +152,7 @@ impl History {
 /// Returns the digest of a state machine that has not run yet, if serde encodes its state. Equal shapes
 /// do not prove equal types if a part of the state describes itself, so such a state has no digest.
 pub(crate) fn initial_digest<F: Format>(schema: &Schema, machine: &F) -> Option<u64> {
-    if schema.state == Shape::default() || schema.state.needs_names() {
+    if !schema.has_serde_state() || schema.state.needs_names() {
         return None;
     }
     match contain(|| machine.state_digest()) {

@@ -5,11 +5,7 @@
 use std::{
     cell::Cell,
     collections::{HashMap, HashSet},
-    io::{Read, Seek},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     thread,
     time::Duration,
 };
@@ -26,6 +22,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::{
     cluster::{Cluster, Command, MOMENT, PATIENCE},
     groups::Hosts,
+    log::Log,
 };
 
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -324,12 +321,7 @@ fn a_replica_whose_state_machine_has_stopped_is_not_waited_for() {
 
 #[tokio::test]
 async fn a_periodic_comparison_names_the_replica_in_the_log_of_each_server() {
-    let file = Arc::new(tempfile::tempfile().unwrap());
-    let lines = tracing_subscriber::fmt().with_writer(Arc::clone(&file)).finish();
-    // With a single subscriber, the threads of other tests could switch a log statement off.
-    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
-    let _installed = tracing::subscriber::set_default(lines);
-
+    let log = Log::capture();
     let network = InProcess::default();
     let servers = [1, 2, 3].map(|id| {
         let config = Config::new()
@@ -356,11 +348,8 @@ async fn a_periodic_comparison_names_the_replica_in_the_log_of_each_server() {
     }
     assert_eq!(servers[2].health().await.unwrap(), Health::Diverged);
 
-    let mut log = String::new();
-    (&*file).rewind().unwrap();
-    (&*file).read_to_string(&mut log).unwrap();
-    let names_it = |line: &&str| line.contains("ERROR") && line.contains("the state of n3 differs");
-    assert_eq!(log.lines().filter(names_it).count(), 3, "{log}");
+    let lines = log.lines_with("the state of n3 differs");
+    assert_eq!(lines.iter().filter(|line| line.contains("ERROR")).count(), 3, "{lines:?}");
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod cluster;
 mod comparison;
 mod crowding;
 mod groups;
+mod log;
 mod machine_types;
 mod recovery;
 mod sessions;

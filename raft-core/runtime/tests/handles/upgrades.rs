@@ -10,7 +10,10 @@ use raft_runtime::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tempfile::TempDir;
 
-use crate::cluster::{MOMENT, PATIENCE};
+use crate::{
+    cluster::{MOMENT, PATIENCE},
+    log::Log,
+};
 
 /// The directories and the network of a cluster whose servers may run different releases.
 struct Site {
@@ -39,6 +42,11 @@ impl Site {
         M: Replicated + Default + Serialize + DeserializeOwned + Send,
     {
         raft_runtime::start(self.config(id), M::default())
+    }
+
+    /// Returns the configuration of a server whose log a [`Log`] on this thread collects.
+    fn logged(&self, id: u64) -> Config {
+        self.config(id).executor(tokio::runtime::Handle::current())
     }
 
     fn client(&self) -> ClientConfig {
@@ -163,6 +171,17 @@ release!(LossyToOlder { balance, limit }, Command, amount;
         Encoding::Cbor.encode(&First { balance: 0, limit: self.limit }).ok()
     }
 );
+release!(ForgetsAField { limit, balance }, Command, amount;
+    const VERSION: u32 = 2;
+    fn from_older(_: u32, state: &[u8]) -> Option<Self> {
+        let First { limit, .. } = Encoding::Postcard.decode(state).ok()?;
+        Some(Self { limit, balance: 0 })
+    }
+    fn to_older(&self, _: u32) -> Option<Vec<u8>> {
+        Encoding::Postcard.encode(&First { balance: self.balance, limit: self.limit }).ok()
+    }
+);
+release!(ChargesAFee { balance, limit }, Command, |command| amount(command) - 1;);
 release!(Jumping { balance, limit }, Command, amount;
     const ENCODING: Encoding = Encoding::Cbor;
 );
@@ -233,6 +252,71 @@ fn a_start_fails_if_the_log_would_be_applied_to_another_initial_state() {
     assert_eq!(start(1_000).unwrap().read(()).wait().unwrap(), 1_001);
 }
 
+const DIFFERS: &str = "differs from the one that this server had before its restart, in `balance`.";
+
+#[tokio::test]
+async fn a_restart_that_gives_old_commands_another_effect_causes_a_warning() {
+    let log = Log::capture();
+    let site = Site::new(1);
+    for expected in [1_000, 2_000] {
+        let server = raft_runtime::start(site.logged(1), First::default()).unwrap();
+        assert_eq!(server.write(Command::Deposit(1_000)).await.unwrap(), expected);
+        server.shutdown().await.unwrap();
+    }
+    assert_eq!(log.lines_with("WARN"), [""; 0]);
+
+    let server = raft_runtime::start(site.logged(1), ChargesAFee::default()).unwrap();
+    assert_eq!(server.read(()).await.unwrap(), 1_998);
+    assert_eq!(log.lines_with(DIFFERS).len(), 1);
+}
+
+#[tokio::test]
+async fn a_conversion_that_loses_a_field_causes_a_warning_in_each_direction() {
+    let log = Log::capture();
+    let site = Site::new(1);
+    let server = raft_runtime::start(site.logged(1), First::default()).unwrap();
+    server.write(Command::Deposit(1_000)).await.unwrap();
+    server.admin().backup_to(Vec::new()).await.unwrap();
+    server.shutdown().await.unwrap();
+
+    let server = raft_runtime::start(site.logged(1), ForgetsAField::default()).unwrap();
+    assert_eq!(server.write(Command::Deposit(1)).await.unwrap(), 1);
+    assert_eq!(log.lines_with(DIFFERS).len(), 1);
+
+    server.admin().backup_to(Vec::new()).await.unwrap();
+    assert_eq!(log.lines_with("a conversion to version 1 and back changes `balance`").len(), 1);
+}
+
+#[tokio::test]
+async fn a_named_replica_is_compared_with_its_state_before_a_restart_of_its_host() {
+    let log = Log::capture();
+    let site = Site::new(2);
+    let start = || [1, 2].map(|id| Runtime::start(site.logged(id)).unwrap());
+
+    let hosts = start();
+    let groups = hosts.each_ref().map(|host| host.group("a", First::default()).unwrap());
+    groups[0].write(Command::Deposit(5)).await.unwrap();
+    for group in &groups {
+        while group.read(()).level(ReadLevel::Local).await.unwrap() == 0 {
+            group.sleep(MOMENT / 10).await.unwrap();
+        }
+    }
+    groups[0].shutdown().await.unwrap();
+    for host in &hosts {
+        host.shutdown().await.unwrap();
+    }
+
+    let hosts = start();
+    let groups = hosts.each_ref().map(|host| host.group("a", ChargesAFee::default()).unwrap());
+    groups[0].write(Command::Deposit(2)).await.unwrap();
+    for group in &groups {
+        while group.read(()).level(ReadLevel::Local).await.unwrap() < 5 {
+            group.sleep(MOMENT / 10).await.unwrap();
+        }
+    }
+    assert_eq!(log.lines_with(DIFFERS).len(), 2);
+}
+
 #[test]
 fn a_member_without_commands_does_not_start_with_types_that_its_peers_would_misread() {
     let site = Site::new(2);
@@ -285,6 +369,11 @@ fn a_named_replica_with_incompatible_types_does_not_join() {
     let stranger = hosts[1].group(GroupConfig::new("a").join(), SwappedCommands::default());
     assert_error(stranger.unwrap().stopped().wait(), "has incompatible types on n1");
     assert_error(hosts[0].admin().backup_to(Vec::new()).wait(), "none of their groups");
+
+    let waiting = GroupConfig::new("a").wait_until_added();
+    let stranger = hosts[1].group(waiting, SwappedCommands::default()).unwrap();
+    until(&group, || group.admin().add_learner(2).wait().is_ok());
+    assert_error(stranger.stopped().wait(), "has incompatible types on n1");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::{
 
 use raft_core::rsm::{
     Encoding,
-    serde_format::{Role, Shape},
+    serde_format::{FieldDigests, Role, Shape},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -46,10 +46,21 @@ where
     assert_eq!(conflict.is_some(), reverse.is_some(), "both sides of a connection must agree");
 
     let decode = |encoding: Encoding| encoding.decode(&encoding.encode(old).unwrap()).ok();
-    Outcome {
+    let outcome = Outcome {
         postcard: decode(Encoding::Postcard).filter(|_| conflict.is_none()),
         cbor: decode(Encoding::Cbor),
+    };
+
+    for new in outcome.postcard.iter().chain(&outcome.cbor) {
+        assert_eq!(changed_fields(old, new), [""; 0], "a safe change must cause no warning");
     }
+    outcome
+}
+
+fn changed_fields(old: &impl Serialize, new: &impl Serialize) -> Vec<String> {
+    let old = FieldDigests::of(old).unwrap();
+    let new = FieldDigests::of(new).unwrap();
+    old.changed_in(&new).into_iter().map(String::from).collect()
 }
 
 fn in_both<T>(value: impl Fn() -> T) -> Outcome<T> {
@@ -273,6 +284,27 @@ fn no_encoding_allows_a_field_or_a_used_variant_to_be_removed() {
 fn no_encoding_allows_a_field_to_get_an_unrelated_type() {
     assert_eq!(read(&0_u32), in_neither::<String>());
     assert_eq!(read(&vec![1_u32]), in_neither::<Option<u32>>());
+}
+
+#[test]
+fn the_digests_of_fields_show_the_changes_that_leave_no_trace_in_the_bytes() {
+    const fn five() -> Option<u32> {
+        Some(5)
+    }
+    types! {
+        struct Free { #[serde(skip_serializing_if = "Option::is_none")] fee: Option<u32> }
+        struct Charged { #[serde(default = "five")] fee: Option<u32> }
+    }
+    let free = Free { fee: None };
+    let charged: Charged = Encoding::Cbor.decode(&Encoding::Cbor.encode(&free).unwrap()).unwrap();
+    let swapped = Transfer { from: 2, to: 1 };
+    let both = [Command::Deposit(1), Command::Withdraw(1)];
+
+    assert_eq!(changed_fields(&free, &charged), ["fee"]);
+    assert_eq!(changed_fields(&vec![TRANSFER], &vec![swapped]), ["from", "to"]);
+    assert_eq!(changed_fields(&Some(TRANSFER), &None::<Transfer>), ["from", "to"]);
+    assert_eq!(changed_fields(&both, &[Command::Deposit(1)]), ["Withdraw"]);
+    assert_eq!(changed_fields(&BTreeMap::from([(1, 0)]), &BTreeMap::from([(2, 0)])), [""]);
 }
 
 #[test]

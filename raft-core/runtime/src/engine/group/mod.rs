@@ -8,6 +8,7 @@ mod replica;
 mod restart;
 mod retries;
 mod snapshot_policy;
+mod state_checks;
 mod work;
 
 use std::{any::Any, sync::Arc, time::Duration};
@@ -25,6 +26,7 @@ use self::comparison::Comparer;
 pub(super) use self::{
     replica::Replica,
     restart::{Recipe, Restart, capture_initial},
+    state_checks::FinalStateJob,
 };
 use super::{
     CommandReply, ConnectionId, Level, Observer, Work,
@@ -189,6 +191,12 @@ pub(super) trait Group: Send {
     fn retire(&mut self, now: Instant);
 
     fn has_retired(&self, now: Instant) -> bool;
+
+    /// Makes the replica compare its state with the encoded one that it had before its restart.
+    fn expect_state(&mut self, final_state: &[u8]);
+
+    /// Returns the job that describes the state for [`Group::expect_state`], if that is possible.
+    fn final_state(&self) -> Option<FinalStateJob>;
 
     /// Shuts the node down, and returns the final response for each caller that still waits.
     fn end(&mut self, now: Instant) -> Vec<(Caller, Vec<u8>)>;

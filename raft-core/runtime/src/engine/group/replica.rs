@@ -31,6 +31,7 @@ use super::{
     restart::reset,
     retries::Retries,
     snapshot_policy::SnapshotPolicy,
+    state_checks::{FinalState, FinalStateJob},
     work::{Done, MachineWorker, Progress, Task, run_file_task},
 };
 use crate::{
@@ -285,8 +286,9 @@ impl<F: Format + Replicated + Send> Replica<F> {
     }
 
     fn on_progress(&mut self, now: Instant, progress: Progress<F>) {
-        let Progress { events, report, addresses } = progress;
+        let Progress { events, report, addresses, warnings } = progress;
         self.is_machine_busy = false;
+        self.outputs.extend(warnings.into_iter().map(|line| GroupOutput::Log(Level::Warn, line)));
         if !Arc::ptr_eq(&addresses, &self.addresses) {
             self.addresses = Arc::clone(&addresses);
             self.outputs.push_back(GroupOutput::Addresses(addresses));
@@ -442,6 +444,13 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let job = move || Done::Machine(lock(&machine).run(tasks, describes));
         let work = Work::new(Queue::Machine(self.id), Some(self.id), is_quick, job);
         Some(GroupOutput::Run(work))
+    }
+
+    /// Returns the state machine if its state can be compared across a restart. A witness has none.
+    fn comparable_machine(&self) -> Option<&Arc<Mutex<MachineWorker<F>>>> {
+        let node = self.server.node();
+        let is_witness = node.configuration_in_force_ref().is_witness(node.id());
+        self.machine.as_ref().filter(|_| self.schema.has_serde_state() && !is_witness)
     }
 
     fn deliver_answers(&mut self) {
@@ -713,6 +722,17 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn has_retired(&self, now: Instant) -> bool {
         self.server.has_retired(now)
+    }
+
+    fn expect_state(&mut self, final_state: &[u8]) {
+        if let Some(machine) = self.comparable_machine() {
+            lock(machine).expected = FinalState::decode(final_state);
+        }
+    }
+
+    fn final_state(&self) -> Option<FinalStateJob> {
+        let machine = Arc::clone(self.comparable_machine()?);
+        Some(Box::new(move || Some(lock(&machine).final_state()?.encode())))
     }
 
     fn end(&mut self, now: Instant) -> Vec<(Caller, Vec<u8>)> {

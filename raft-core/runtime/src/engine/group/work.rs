@@ -1,16 +1,20 @@
 //! The work of a group that runs outside the engine: calls into the state machine, and operations on
 //! snapshot files.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use raft_core::{
-    LogPosition,
+    LogIndex, LogPosition, SnapshotMeta,
     client::protocol::{Book, Operated},
-    driver::{Fact, FileTask, MachineTask},
-    rsm::{DatabaseError, Event, Format, HostFailure, MachineHalf, Report},
+    driver::{Fact, FileTask, MachineTask, SnapshotFile},
+    rsm::{DatabaseError, Event, Format, HostFailure, Job, MachineHalf, Report},
 };
 
-use super::{Requester, comparison::Digested};
+use super::{
+    Requester,
+    comparison::Digested,
+    state_checks::{FinalState, check_older_format},
+};
 use crate::{
     Error, Result,
     boundary::{Panic, contain, loading_panicked},
@@ -34,6 +38,9 @@ pub(super) struct MachineWorker<F: Format> {
     schema: Arc<Schema>,
     /// Whether the snapshots describe the state's type.
     describes: bool,
+    /// The state before the restart, until the state machine has reached its entry.
+    pub(super) expected: Option<FinalState>,
+    warnings: Vec<String>,
 }
 
 /// The result of a group's work.
@@ -51,6 +58,7 @@ pub(super) struct Progress<F: Format> {
     pub(super) events: Vec<Event<F>>,
     pub(super) report: Option<Report>,
     pub(super) addresses: Arc<Book>,
+    pub(super) warnings: Vec<String>,
 }
 
 const fn database_error(failure: HostFailure) -> Error {
@@ -63,7 +71,7 @@ impl<F: Format> MachineWorker<F> {
         files: Snapshots,
         schema: Arc<Schema>,
     ) -> Self {
-        Self { machine, files, schema, describes: false }
+        Self { machine, files, schema, describes: false, expected: None, warnings: Vec::new() }
     }
 
     /// Runs `tasks`. If `describes` is set, snapshots describe the state's type from now on.
@@ -79,35 +87,70 @@ impl<F: Format> MachineWorker<F> {
     }
 
     fn run_tasks(&mut self, tasks: Vec<Task<F>>) -> Result<Progress<F>> {
-        let Self { machine, files, schema, .. } = self;
+        let has_older_version = self.machine.version() < F::VERSION;
         for task in tasks {
             match task {
-                Task::Core(MachineTask::Run(job)) => {
-                    let result = contain(|| machine.run(job));
-                    recover(machine, result);
-                }
-                Task::Core(MachineTask::Install(meta, file)) => {
-                    match contain(|| files.install(machine, &meta, file)) {
-                        Ok(installed) => installed?,
-                        Err(panic) if machine.applied() < meta.index() => {
-                            return Err(loading_panicked(&panic));
-                        }
-                        // An install also runs the jobs that waited for it, and one of those may panic.
-                        Err(panic) => recover(machine, Err(panic)),
-                    }
-                    check_installed(machine, schema)?;
-                }
+                Task::Core(MachineTask::Run(job)) => match &self.expected {
+                    Some(expected) => self.replay(job, expected.index),
+                    None => self.run_job(job),
+                },
+                Task::Core(MachineTask::Install(meta, file)) => self.install(&meta, file)?,
                 Task::ReportCommands(log_end) => {
-                    machine.report_commands(COMMANDS_REPORTED_AGAIN, log_end);
+                    self.machine.report_commands(COMMANDS_REPORTED_AGAIN, log_end);
                 }
             }
         }
-        let events = std::iter::from_fn(|| machine.poll()).collect();
+
+        let events: Vec<_> = std::iter::from_fn(|| self.machine.poll()).collect();
+        if has_older_version && events.iter().any(|event| matches!(event, Event::Save(_))) {
+            self.warnings.extend(check_older_format(&self.machine));
+        }
         Ok(Progress {
             events,
-            report: machine.report(),
-            addresses: Arc::clone(machine.addresses()),
+            report: self.machine.report(),
+            addresses: Arc::clone(self.machine.addresses()),
+            warnings: mem::take(&mut self.warnings),
         })
+    }
+
+    fn run_job(&mut self, job: Job<F>) {
+        let result = contain(|| self.machine.run(job));
+        recover(&mut self.machine, result);
+    }
+
+    /// Runs `job`, and pauses at `final_index` to compare the state with the one before the restart.
+    fn replay(&mut self, job: Job<F>, final_index: LogIndex) {
+        let (head, tail) = job.split_after(final_index);
+        self.compare_if_due(); // A snapshot may end at that index.
+        self.run_job(head);
+        self.compare_if_due();
+
+        if let Some(tail) = tail {
+            self.run_job(tail);
+        }
+    }
+
+    fn compare_if_due(&mut self) {
+        if let Some(expected) = self.expected.take_if(|it| it.index <= self.machine.applied()) {
+            self.warnings.extend(expected.compare(&self.machine));
+        }
+    }
+
+    fn install(&mut self, meta: &SnapshotMeta, file: Option<SnapshotFile>) -> Result<()> {
+        match contain(|| self.files.install(&mut self.machine, meta, file)) {
+            Ok(installed) => installed?,
+            Err(panic) if self.machine.applied() < meta.index() => {
+                return Err(loading_panicked(&panic));
+            }
+            // An install also runs the jobs that waited for it, and one of those may panic.
+            Err(panic) => recover(&mut self.machine, Err(panic)),
+        }
+        check_installed(&self.machine, &self.schema)
+    }
+
+    /// Returns the state with which the next start is compared, unless that is still the earlier one.
+    pub(super) fn final_state(&self) -> Option<FinalState> {
+        if self.expected.is_some() { None } else { FinalState::of(&self.machine) }
     }
 }
 

@@ -106,7 +106,10 @@ impl Disk {
         Work::new(Queue::Log, None, false, move || job(&mut lock(&storage)))
     }
 
-    fn on_log(&self, job: impl FnOnce(&mut Storage) -> DiskResult + Send + 'static) -> Work {
+    pub(super) fn on_log(
+        &self,
+        job: impl FnOnce(&mut Storage) -> DiskResult + Send + 'static,
+    ) -> Work {
         let storage = Arc::clone(&self.storage);
         Work::new(Queue::Log, None, self.is_quick, move || job(&mut lock(&storage)))
     }
@@ -136,9 +139,9 @@ impl Disk {
         })
     }
 
-    /// Returns the work that records a clean shutdown. No other work may follow it.
-    pub(super) fn close(&self) -> Work {
-        self.on_log(|storage| storage.close().map(|()| DiskDone::Other))
+    /// Returns whether a change of the host's record waits for the next save.
+    pub(super) const fn has_unsaved_record(&self) -> bool {
+        self.record.is_some()
     }
 
     /// Returns how long the save in flight has taken so far.

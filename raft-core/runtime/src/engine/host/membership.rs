@@ -48,6 +48,8 @@ pub(super) struct HostRecord {
     pub(super) types: Bytes,
     /// The timeouts with which this server was last configured.
     pub(super) timeouts: Option<ConfiguredTimeouts>,
+    /// The digests of the state at the last clean stop, or nothing.
+    pub(super) final_state: Bytes,
 }
 
 impl HostRecord {

@@ -22,6 +22,7 @@ mod replaced;
 mod report;
 mod rollback;
 mod start;
+mod stop;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -379,7 +380,7 @@ impl Host {
         }
         match &self.failure {
             Some(failure) => self.log(Level::Error, failure.to_string()),
-            None => self.run(self.disk.close()),
+            None => self.run(self.final_records().save_and_close(&self.disk)),
         }
     }
 

@@ -28,8 +28,10 @@ const BACKOFF_ROUNDS_MAX: u32 = 3;
 const WARNING_ROUND: u32 = 4;
 
 pub(super) enum Entrance {
-    /// The replica is a member, or waits until an operator adds it.
+    /// The replica is a member, or is about to be added by an operator.
     Done,
+    /// The replica waits for an operator, and has not compared its types with those of a member yet.
+    Waiting,
     Inquiring(Inquiry),
     Joining(Joining),
     /// The replica must not become a member, and stops with this error.
@@ -65,6 +67,7 @@ impl Entrance {
     pub(super) fn new(node: &Node, config: &GroupConfig, is_joining: bool) -> Self {
         let is_blank = node.configuration_in_force_ref().is_blank();
         match config.start {
+            Start::Wait if is_blank => Self::Waiting,
             Start::Wait => Self::Done,
             _ if is_joining => Self::Joining(Joining::default()),
             _ if is_blank => Self::Inquiring(Inquiry::default()),
@@ -78,7 +81,7 @@ impl Entrance {
         match self {
             Self::Inquiring(inquiry) => Some(inquiry.next_round_at),
             Self::Joining(joining) => Some(joining.ask_at),
-            Self::Done | Self::Barred(_) => None,
+            Self::Done | Self::Waiting | Self::Barred(_) => None,
         }
     }
 }
@@ -153,7 +156,7 @@ impl Member {
     pub(super) fn advance_entrance(&mut self, io: &mut Io<'_>) -> Result<()> {
         let is_blank = || self.group.node().configuration_in_force_ref().is_blank();
         match &self.entrance {
-            Entrance::Done => {}
+            Entrance::Done | Entrance::Waiting => {}
             Entrance::Barred(error) => return Err(Error::clone(error)),
             Entrance::Inquiring(_) if is_blank() && self.config.start != Start::Join => {
                 return self.inquire(io);
@@ -247,7 +250,7 @@ impl Member {
 
     /// Stops a replica that is not a member yet, if it would misread the replica on the host `from`.
     pub(super) fn on_schema(&mut self, from: NodeId, theirs: &[u8]) {
-        if matches!(self.entrance, Entrance::Inquiring(_) | Entrance::Joining(_))
+        if !matches!(self.entrance, Entrance::Done)
             && let Some(conflict) = self.group.peer_conflict(theirs)
         {
             self.entrance = Entrance::Barred(Box::new(Error::Config(format!(
@@ -258,11 +261,24 @@ impl Member {
         }
     }
 
+    /// Returns whether the replica may accept a message from `from`. If it must first compare their
+    /// types, it asks for them, and the sender repeats its message.
+    pub(super) fn admits_message(&self, from: NodeId, io: &mut Io<'_>) -> bool {
+        if matches!(self.entrance, Entrance::Waiting) {
+            io.signal(from, self.id, GroupSignal::Inquiry(self.group.incarnation()));
+        }
+        !matches!(self.entrance, Entrance::Waiting | Entrance::Barred(_))
+    }
+
     pub(super) fn on_report(&mut self, from: NodeId, asker: Incarnation, report: Report) {
-        if let Entrance::Inquiring(inquiry) = &mut self.entrance
-            && asker == self.group.incarnation()
-        {
-            inquiry.reports.insert(from, report);
+        if asker != self.group.incarnation() {
+            return;
+        }
+        match &mut self.entrance {
+            Entrance::Inquiring(inquiry) => _ = inquiry.reports.insert(from, report),
+            // A host states its schema before it reports, unless its release has no schemas.
+            Entrance::Waiting => self.entrance = Entrance::Done,
+            _ => {}
         }
     }
 

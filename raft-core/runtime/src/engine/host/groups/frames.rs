@@ -124,7 +124,8 @@ impl Host {
         envelope: Envelope,
     ) -> bool {
         let deliver = |table: &mut Table, io: &mut Io<'_>| {
-            table.touch_member(envelope.group).is_none_or(|it| it.on_message(envelope, io))
+            let Some(member) = table.touch_member(envelope.group) else { return true };
+            !member.admits_message(envelope.from, io) || member.on_message(envelope, io)
         };
         self.with_groups(now, network, deliver).unwrap_or(false)
     }

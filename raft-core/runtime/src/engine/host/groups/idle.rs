@@ -250,7 +250,7 @@ impl Member {
     }
 
     const fn may_idle(&self) -> bool {
-        self.config.idles && matches!(self.entrance, Entrance::Done)
+        self.config.idles && matches!(self.entrance, Entrance::Done | Entrance::Waiting)
     }
 
     /// Returns whether this leader only needs a quiet period before its first offer.

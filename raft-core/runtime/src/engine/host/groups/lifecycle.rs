@@ -12,15 +12,20 @@ use std::{
 use bytes::Bytes;
 use raft_core::{ClusterId, GroupId, HardState, Instant, Options, driver::Journal, rsm::Format};
 use rand::RngExt;
-use serde::{Deserialize, Serialize};
 
-use super::{Io, Shared, log::Done, member::Member, table::Table};
+use super::{
+    Io, Shared,
+    log::Done,
+    member::Member,
+    record::{Record, Stored},
+    table::Table,
+};
 use crate::{
     Error, GroupConfig, Replicated, Result,
     boundary::{contain, loading_panicked},
     engine::{
         Level, Queue,
-        group::{Group, Replica},
+        group::{FinalStateJob, Group, Replica},
         host::{leadership::LeadershipEvents, repair::new_incarnation},
         loopback::Loopback,
     },
@@ -29,10 +34,7 @@ use crate::{
         runtime::NameGuard,
     },
     schema::Schema,
-    store::{
-        GroupDirectory, MachineType, RecordedTypes, Storage, StoredData, Update, group_id,
-        initial_digest,
-    },
+    store::{GroupDirectory, RecordedTypes, Storage, StoredData, Update, group_id, initial_digest},
     util::lock,
 };
 
@@ -42,41 +44,6 @@ const LOAD_GROUPS_MAX: usize = 64;
 const LOADING_MAX: usize = 256;
 /// The most callers that may wait for one deletion.
 const DELETIONS_MAX: usize = 64;
-
-/// The engine's durable record of a named group. New fields may only be appended.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Record {
-    pub(super) name: String,
-    /// Whether the replica has asked to join, and is not a voter yet.
-    is_joining: bool,
-    machine: MachineType,
-    types: Bytes,
-}
-
-impl Record {
-    fn recorded_types(&self) -> RecordedTypes {
-        RecordedTypes { machine: self.machine, history: self.types.clone() }
-    }
-}
-
-/// A replica in the data directory.
-pub(super) struct Stored {
-    /// `None` if a crash has interrupted the replica's creation or deletion.
-    pub(super) record: Option<Record>,
-    /// The replica's files, unless it has been open since they were listed.
-    files: Option<Vec<String>>,
-}
-
-impl Stored {
-    pub(super) fn decode(record: Option<Bytes>, files: Vec<String>) -> Result<Self> {
-        // The zeros stand for the fields that were appended after the record was written.
-        let decode = |bytes: Bytes| postcard::from_bytes(&[&bytes[..], &[0; 2]].concat());
-        let record = record.map(decode).transpose().map_err(|_| {
-            Error::Halted("a group's record has an unknown format; start a newer release".into())
-        })?;
-        Ok(Self { record, files: Some(files) })
-    }
-}
 
 /// The arguments for starting a replica.
 pub(super) struct Starting {
@@ -163,7 +130,6 @@ pub(super) struct Entry {
     /// The channel of the replica's handle. `None` if the entry exists only for a deletion.
     pub(super) channel: Option<u64>,
     guard: Option<NameGuard>,
-    types: RecordedTypes,
     pub(super) stage: Stage,
     /// The number of saves and other jobs of this replica that have not finished.
     pub(super) in_flight: usize,
@@ -183,7 +149,6 @@ impl Entry {
             config,
             channel,
             guard,
-            types: RecordedTypes::default(),
             stage,
             in_flight: 0,
             is_ready: false,
@@ -215,7 +180,9 @@ impl Entry {
                     None => break self.stage = Stage::Running(member),
                     Some(result) => {
                         member.end(io);
-                        self.drop_in_pool(id, member.group, io);
+                        let final_state = member.group.final_state();
+                        let final_state = final_state.filter(|_| self.records_state(&result, io));
+                        self.drop_in_pool(id, member.group, final_state, io);
                         self.leadership = LeadershipEvents::default();
                         self.ended(result, io)
                     }
@@ -266,18 +233,34 @@ impl Entry {
         }
         self.leadership.update(member.group.node());
         if member.is_joining() != was_joining {
-            self.save_record(member.id, member.is_joining(), stored, io.shared);
+            let is_joining = member.is_joining();
+            self.change_record(member.id, stored, io.shared, |it| it.is_joining = is_joining);
         }
         (self.must_close && member.has_retired(io.now)).then_some(Ok(()))
     }
 
+    /// Returns whether the next opening is to be compared with the state of a replica that has ended.
+    const fn records_state(&self, result: &Result<()>, io: &Io<'_>) -> bool {
+        result.is_ok() && self.deletions.is_empty() && !io.is_disk_low
+    }
+
     /// Drops a replica outside the engine, because freeing a large state or closing a database can
     /// take seconds.
-    fn drop_in_pool(&mut self, id: GroupId, group: Box<dyn Group>, io: &mut Io<'_>) {
+    fn drop_in_pool(
+        &mut self,
+        id: GroupId,
+        group: Box<dyn Group>,
+        final_state: Option<FinalStateJob>,
+        io: &mut Io<'_>,
+    ) {
         self.in_flight += 1;
         io.run_shared((Queue::Machine(id), false), move || {
-            let _already_reported = contain(|| drop(group));
-            Ok(Done::Dropped(id))
+            let drop_group = || {
+                let final_state = final_state.and_then(|job| job());
+                drop(group);
+                final_state
+            };
+            Ok(Done::Dropped(id, contain(drop_group).unwrap_or_default()))
         });
     }
 
@@ -293,18 +276,23 @@ impl Entry {
         to.log.update(id, updates);
     }
 
-    fn save_record(
+    /// Applies `change` to the replica's record, and saves the record if it is new or has changed.
+    fn change_record(
         &mut self,
         id: GroupId,
-        is_joining: bool,
         stored: &mut BTreeMap<GroupId, Stored>,
         shared: &mut Shared,
+        change: impl FnOnce(&mut Record),
     ) {
-        let RecordedTypes { machine, history: types } = self.types.clone();
-        let record = Record { name: self.config.name.clone(), is_joining, machine, types };
-        let bytes = postcard::to_allocvec(&record).unwrap_or_default().into();
-        self.update(id, [Update::of_record(id, bytes)], shared);
-        stored.insert(id, Stored { record: Some(record), files: None });
+        let saved = &mut stored.entry(id).or_default().record;
+        let mut record = saved.clone().unwrap_or_default();
+        record.name.clone_from(&self.config.name);
+        change(&mut record);
+
+        if saved.as_ref() != Some(&record) {
+            self.update(id, [record.update(id)], shared);
+            *saved = Some(record);
+        }
     }
 
     /// Releases the name before the deletions complete, so that their callers can open it again.
@@ -390,7 +378,7 @@ impl Table {
                 others.into_iter().for_each(|id| _ = self.on_finished(id));
             }
             Done::Read(id, input) => _ = self.on_finished(id).map(|it| it.step(io.now, input)),
-            Done::Dropped(id) => _ = self.on_finished(id),
+            Done::Dropped(id, final_state) => self.on_dropped(id, final_state, io),
             Done::Cleared(groups) => groups.into_iter().for_each(|id| _ = self.on_finished(id)),
         }
     }
@@ -400,6 +388,13 @@ impl Table {
         let entry = self.touch(id)?;
         entry.in_flight -= 1;
         entry.member_mut()
+    }
+
+    fn on_dropped(&mut self, id: GroupId, final_state: Option<Bytes>, io: &mut Io<'_>) {
+        self.on_finished(id);
+        if let Some((entry, state)) = self.entries.get_mut(&id).zip(final_state) {
+            entry.change_record(id, &mut self.stored, io.shared, |it| it.final_state = state);
+        }
     }
 
     fn on_loaded(&mut self, id: GroupId, journal: Journal, io: &mut Io<'_>) {
@@ -429,14 +424,12 @@ impl Table {
         self.touch(id);
         let Some(entry) = self.entries.get_mut(&id) else { return };
         entry.stage = match started {
-            Ok(Started { group, boot, types }) => {
-                entry.types = types;
+            Ok(Started { mut group, boot, types }) => {
                 entry.update(id, [boot], io.shared);
-                let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
-                if record.is_none_or(|record| record.recorded_types() != entry.types) {
-                    let is_joining = record.is_some_and(|record| record.is_joining);
-                    entry.save_record(id, is_joining, &mut self.stored, io.shared);
-                }
+                entry.change_record(id, &mut self.stored, io.shared, |record| {
+                    group.expect_state(&record.final_state);
+                    record.record_types(types);
+                });
                 Stage::Booting(group)
             }
             Err(error) => entry.ended(Err(error), io),

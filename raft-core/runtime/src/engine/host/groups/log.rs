@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
+use bytes::Bytes;
 use raft_core::{
     GroupId, HardState, Input, Instant, ReadEntries,
     driver::{Batch, Journal},
@@ -27,8 +28,8 @@ pub(super) enum Done {
     /// The batches are durable, and so is one update for each of the other groups.
     Saved(Vec<(GroupId, Box<Batch>)>, Vec<GroupId>),
     Read(GroupId, Input),
-    /// The state machine of a replica that has ended is gone.
-    Dropped(GroupId),
+    /// The state machine of a replica that has ended is gone. The bytes describe its final state.
+    Dropped(GroupId, Option<Bytes>),
     /// The files of these groups are gone.
     Cleared(Vec<GroupId>),
 }
@@ -118,7 +119,7 @@ impl Io<'_> {
                 self.disk.saves.observe(took_ns, 1);
             }
             Done::Cleared(_) => log.is_clearing = false,
-            Done::Loaded(_) | Done::Started(..) | Done::Read(..) | Done::Dropped(_) => {}
+            Done::Loaded(_) | Done::Started(..) | Done::Read(..) | Done::Dropped(..) => {}
         }
     }
 }

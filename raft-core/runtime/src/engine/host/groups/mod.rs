@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `table`, `lifecycle` | all replicas, from their opening to their deletion |
 //! | `member` | one running replica |
+//! | `record` | the engine's durable data about a replica |
 //! | `creation`, `joining` | how an empty replica creates its group, or is added to it |
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
 //! | `crowding` | sending and expecting fewer heartbeats while many groups are awake |
@@ -23,6 +24,7 @@ mod lifecycle;
 mod liveness;
 mod log;
 mod member;
+mod record;
 mod table;
 mod wakes;
 
@@ -33,8 +35,10 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::lifecycle::NewReplica;
+pub(super) use self::record::FinalRecord;
 use self::{
-    comparison::Comparisons, liveness::Liveness, log::SharedLog, table::Table, wakes::Wakes,
+    comparison::Comparisons, liveness::Liveness, log::SharedLog, record::Stored, table::Table,
+    wakes::Wakes,
 };
 use super::{
     configured::ConfiguredForGroups,
@@ -265,6 +269,15 @@ impl Groups {
     /// Transfers leadership before a shutdown. Returns whether that has ended.
     pub(super) fn retire(&mut self, now: Instant) -> bool {
         self.table.retire(now, self.shared.options.election_max_ns)
+    }
+
+    /// Returns the records of the running replicas, for a clean stop of the host.
+    pub(super) fn final_records(&self) -> Vec<FinalRecord> {
+        let final_record = |(id, stored): (&GroupId, &Stored)| {
+            let state = self.table.member(*id)?.group.final_state()?;
+            Some(FinalRecord { id: *id, record: stored.record.clone()?, state })
+        };
+        self.table.stored.iter().filter_map(final_record).collect()
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

@@ -9,8 +9,9 @@ use raft_core::{GroupId, Instant, Role};
 
 use super::{
     Io,
-    lifecycle::{Entry, Stage, Stored},
+    lifecycle::{Entry, Stage},
     member::Member,
+    record::Stored,
 };
 use crate::{
     GroupStatus, Result,

@@ -1,0 +1,74 @@
+//! The data that the engine stores about a named replica, in addition to its journal.
+
+use bytes::Bytes;
+use raft_core::GroupId;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Error, Result,
+    engine::group::FinalStateJob,
+    store::{MachineType, RecordedTypes, Update},
+};
+
+/// The engine's durable record of a named group. New fields may only be appended.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) name: String,
+    /// Whether the replica has asked to join, and is not a voter yet.
+    pub(super) is_joining: bool,
+    machine: MachineType,
+    types: Bytes,
+    /// The digests of the state when the replica was last closed, or nothing.
+    pub(super) final_state: Bytes,
+}
+
+impl Record {
+    pub(super) fn recorded_types(&self) -> RecordedTypes {
+        RecordedTypes { machine: self.machine, history: self.types.clone() }
+    }
+
+    pub(super) fn record_types(&mut self, types: RecordedTypes) {
+        self.machine = types.machine;
+        self.types = types.history;
+    }
+
+    /// Returns the update that saves this record for the group `id`.
+    pub(super) fn update(&self, id: GroupId) -> Update {
+        Update::of_record(id, postcard::to_allocvec(self).unwrap_or_default().into())
+    }
+}
+
+/// A replica in the data directory.
+#[derive(Default)]
+pub(super) struct Stored {
+    /// `None` if a crash has interrupted the replica's creation or deletion.
+    pub(super) record: Option<Record>,
+    /// The replica's files, unless it has been open since they were listed.
+    pub(super) files: Option<Vec<String>>,
+}
+
+impl Stored {
+    pub(super) fn decode(record: Option<Bytes>, files: Vec<String>) -> Result<Self> {
+        // The zeros stand for the fields that were appended after the record was written.
+        let decode = |bytes: Bytes| postcard::from_bytes(&[&bytes[..], &[0; 3]].concat());
+        let record = record.map(decode).transpose().map_err(|_| {
+            Error::Halted("a group's record has an unknown format; start a newer release".into())
+        })?;
+        Ok(Self { record, files: Some(files) })
+    }
+}
+
+/// The record of a replica that has ended with its host, and the job that describes its state.
+pub(in crate::engine::host) struct FinalRecord {
+    pub(super) id: GroupId,
+    pub(super) record: Record,
+    pub(super) state: FinalStateJob,
+}
+
+impl FinalRecord {
+    /// Runs the job, and returns the update of the record if there is one.
+    pub(in crate::engine::host) fn complete(self) -> Option<Update> {
+        let record = Record { final_state: (self.state)()?, ..self.record };
+        Some(record.update(self.id))
+    }
+}
