@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use raft_core::{NodeId, client::protocol::Book};
+use raft_core::{LogIndex, NodeId, client::protocol::Book};
 
 /// The maximum number of addresses that are accepted from one peer.
 const HEARSAY_MAX: usize = 128;
@@ -22,13 +22,21 @@ pub(super) struct Addresses {
     replicated: Arc<Book>,
     /// The addresses that this server knew before its restart.
     stored: Book,
+    /// The end of the log at the start, until a later entry has been applied. Meanwhile, `replicated`
+    /// may be older than `stored`.
+    replays_until: Option<LogIndex>,
     /// The addresses that other nodes have reported.
     hearsay: Book,
 }
 
 impl Addresses {
-    pub(super) fn new(configured: Book, stored: Book) -> Self {
-        Self { configured, stored, ..Self::default() }
+    pub(super) fn new(configured: Book, stored: Book, log_end: LogIndex) -> Self {
+        Self { configured, stored, replays_until: Some(log_end), ..Self::default() }
+    }
+
+    /// Records the applied index, and returns whether that may have changed a public address.
+    pub(super) fn on_applied(&mut self, applied: LogIndex) -> bool {
+        self.replays_until.take_if(|log_end| *log_end < applied).is_some()
     }
 
     /// Returns the address to try at the given attempt. The configured one comes first, because it
@@ -44,9 +52,11 @@ impl Addresses {
 
     /// Returns the address of `node` that is most likely to work for others.
     pub(super) fn public(&self, node: NodeId) -> Option<&String> {
-        let books =
-            [&self.claimed, &self.replicated, &self.stored, &self.hearsay, &self.configured];
-        books.into_iter().find_map(|book| book.get(&node))
+        let books = [&self.replicated, &self.stored, &self.hearsay, &self.configured];
+        let before_restart = self.stored.get(&node).filter(|_| self.replays_until.is_some());
+
+        let newest = self.claimed.get(&node).or(before_restart);
+        newest.or_else(|| books.into_iter().find_map(|book| book.get(&node)))
     }
 
     pub(super) fn replicated(&self) -> &Book {
@@ -100,13 +110,24 @@ mod tests {
 
     #[test]
     fn every_known_address_is_tried_once_per_round() {
-        let mut addresses = Addresses::new(book("route"), book("stored"));
+        let mut addresses = Addresses::new(book("route"), book("stored"), LogIndex(5));
         addresses.replicate(book("route").into(), |_| false);
         addresses.hear(&book("heard"));
         let tried: Vec<_> =
             (0..4).filter_map(|attempt| addresses.candidate(NODE, attempt)).collect();
         assert_eq!(tried, ["route", "stored", "heard", "route"]);
         assert_eq!(addresses.candidate(NodeId(3), 0), None);
+    }
+
+    #[test]
+    fn a_replayed_book_replaces_the_stored_one_only_when_the_whole_log_is_applied() {
+        let mut addresses = Addresses::new(Book::new(), book("stored"), LogIndex(5));
+        addresses.replicate(book("replicated").into(), |_| false);
+
+        assert!(!addresses.on_applied(LogIndex(5)));
+        assert_eq!(addresses.public(NODE).unwrap(), "stored");
+        assert!(addresses.on_applied(LogIndex(6)));
+        assert_eq!(addresses.public(NODE).unwrap(), "replicated");
     }
 
     #[test]

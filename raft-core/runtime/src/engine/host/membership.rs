@@ -229,10 +229,10 @@ impl Host {
                 return;
             }
             // The raise precedes the first book in the log, so only a new cluster has no book. A
-            // restarted server knows whether there is one only when it has applied its log.
+            // restarted server knows the latest book only when it has applied its log.
             let must_raise = self.starts_at_newest_version && replicated.is_empty();
             let has_applied_log = node.term_at(node.applied()) == Some(node.term());
-            if must_raise && !self.has_bootstrapped && !has_applied_log {
+            if !self.has_bootstrapped && !has_applied_log {
                 self.refresh_at = Some(now.plus(node.options().heartbeat_ns));
             } else if !must_raise || self.group.propose_version(now) {
                 self.group.propose_addresses(now, self.record.addresses.clone());

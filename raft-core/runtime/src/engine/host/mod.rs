@@ -224,6 +224,7 @@ impl Host {
                 self.on_output(now, network, output);
             }
             self.is_stale |= self.configured.is_outdated(self.group.node());
+            self.is_stale |= self.addresses.on_applied(self.group.node().applied());
             if !mem::take(&mut self.is_stale) {
                 break;
             }

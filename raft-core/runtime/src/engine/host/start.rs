@@ -68,6 +68,7 @@ impl Host {
         server.replica_mut().record(own.observer.is_some() && damage.is_none());
 
         let incarnation = server.journal().log().hard_state().incarnation;
+        let log_end = server.node().last().index;
         let is_blank = server.node().configuration_in_force_ref().is_blank();
         let mut saved_record = read_record(&storage)?;
         let data = StoredData {
@@ -134,7 +135,7 @@ impl Host {
             starts_at_newest_version: own.starts_at_newest_version,
             has_bootstrapped: false,
             is_administrative: own.is_administrative,
-            addresses: Addresses::new(own.peers, saved_record.addresses.clone()),
+            addresses: Addresses::new(own.peers, saved_record.addresses.clone(), log_end),
             record,
             saved_record,
             bootstrap,
