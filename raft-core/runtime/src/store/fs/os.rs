@@ -26,6 +26,18 @@ pub struct OsFs {
     identity: (u64, u64),
 }
 
+struct LockedFiles(Vec<File>);
+
+impl Drop for LockedFiles {
+    /// Closing a file is not enough, because a child process that another thread is just starting
+    /// has a copy of it.
+    fn drop(&mut self) {
+        for file in &self.0 {
+            let _released_by_the_last_close = file.unlock();
+        }
+    }
+}
+
 impl OsFs {
     /// Opens the directory `dir`, creating it and its parents if necessary.
     pub fn new(dir: impl AsRef<Path>) -> Result<Self, StoreError> {
@@ -120,8 +132,10 @@ impl Fs for OsFs {
         } else {
             files.push(self.file(LOCK_FILE, true)?);
         }
-        files.iter().try_for_each(File::try_lock)?;
-        Ok(Box::new(files))
+
+        let locked = LockedFiles(files);
+        locked.0.iter().try_for_each(File::try_lock)?;
+        Ok(Box::new(locked))
     }
 
     fn exists(&self) -> io::Result<bool> {

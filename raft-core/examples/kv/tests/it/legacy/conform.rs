@@ -53,6 +53,13 @@ impl Folder {
     }
 }
 
+impl Drop for Folder {
+    /// A process that another test is just starting has a copy of the file, and would keep the lock.
+    fn drop(&mut self) {
+        self.opened.lock.unlock().expect("the lock is held");
+    }
+}
+
 impl JournalFile for Folder {
     fn load(&mut self) -> Result<Option<Vec<u8>>> {
         Ok(self.opened.store.load()?)
