@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use raft_runtime::{Applying, ClientConfig, Encoding, Error, Machine, Never, connect_with};
+use raft_runtime::{Applying, ClientConfig, Encoding, Error, Handle, Machine, Never, connect_with};
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +54,16 @@ fn load(name: &str, must_stop: &AtomicBool, written: &AtomicUsize, write: impl F
     }
 }
 
+/// Returns the reason why the cluster rejects `command`. A client reports an unknown outcome instead
+/// if it has sent an earlier attempt to a leader that has stopped.
+fn rejection(client: &Handle<QueueV2>, command: &Command) -> Never {
+    let mut errors = (0..10).map(|_| client.write(command.clone()).wait().unwrap_err());
+    match errors.find(|error| !error.is_unknown()) {
+        Some(Error::Rejected(never)) => never,
+        other => panic!("the command was not rejected: {other:?}"),
+    }
+}
+
 /// Ends the load even if the test fails.
 struct StopOnDrop<'a>(&'a AtomicBool);
 
@@ -80,7 +90,7 @@ fn an_added_field_and_an_added_variant_lose_nothing_in_a_rolling_upgrade() {
     let new = connect_with::<QueueV2>(config()).unwrap();
     let in_front = || Command::Enqueue { item: "first".into(), position: Some(0) };
     for command in [in_front(), Command::Clear] {
-        assert!(matches!(new.write(command).wait(), Err(Error::Rejected(Never::Unreadable))));
+        assert_eq!(rejection(&new, &command), Never::Unreadable);
     }
 
     let must_stop = AtomicBool::new(false);
@@ -107,8 +117,7 @@ fn an_added_field_and_an_added_variant_lose_nothing_in_a_rolling_upgrade() {
             *server = start("queue_v2", position + 1);
             server.waiting();
         }
-        let too_early = new.write(Command::Clear).wait();
-        assert!(matches!(too_early, Err(Error::Rejected(Never::Version { needs: 2, .. }))));
+        assert_eq!(rejection(&new, &Command::Clear), Never::Version { needs: 2, version: 1 });
         wait_until("the version is raised", || new.admin().raise_version().wait().is_ok());
         await_more_writes();
     });
