@@ -10,8 +10,6 @@ use std::{
 
 use raft_core::{client::Never, rsm::Boundary};
 
-use crate::Error;
-
 /// The boundary for the callbacks that the core makes on the engine's thread.
 pub(crate) const FOR_CORE: Boundary = Boundary(|call| _ = contain(call));
 
@@ -34,9 +32,4 @@ impl From<Panic> for Never {
     fn from(panic: Panic) -> Self {
         Self::MachineFailed(format!("it panicked: {panic}"))
     }
-}
-
-/// Returns the error of a replica whose state machine has panicked before it could run.
-pub(crate) fn loading_panicked(panic: &Panic) -> Error {
-    Error::Halted(format!("the state machine panicked while it loaded a snapshot: {panic}"))
 }

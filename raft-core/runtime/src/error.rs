@@ -7,7 +7,7 @@ use raft_core::{
     rsm::{DatabaseError, NotArmed, Refusal},
 };
 
-use crate::store::StoreError;
+use crate::{boundary::Panic, store::StoreError};
 
 /// A result whose error is the runtime's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -116,4 +116,9 @@ impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
+}
+
+/// Returns the error of a replica whose state machine has panicked before it could run.
+pub(crate) fn loading_panicked(panic: &Panic) -> Error {
+    Error::Halted(format!("the state machine panicked while it loaded a snapshot: {panic}"))
 }

@@ -49,13 +49,19 @@ pub mod engine;
 mod error;
 mod handle;
 #[cfg(feature = "io")]
+mod log;
+#[cfg(feature = "io")]
 mod maintenance;
 mod on_disk;
 #[cfg(feature = "io")]
 mod recorder;
+mod replicated;
+mod request;
 mod schema;
 #[cfg(feature = "io")]
 mod shell;
+#[cfg(feature = "io")]
+mod stack;
 pub mod store;
 #[cfg(feature = "io")]
 pub mod transport;
@@ -63,13 +69,13 @@ mod util;
 
 #[cfg(feature = "io")]
 pub use config::{ClientConfig, Config, RecoverArgs, RestoreArgs};
-pub use engine::{Access, Identity, Observer};
+pub use engine::Observer;
 pub use error::{Error, Result};
 pub use handle::{
-    Admin, Applied, AppliedCommands, Backup, Call, Comparison, FailedEntry, GroupConfig,
-    GroupStatus, Handle, Health, Leadership, Message, NodeStatus, NotCompared, Read, ReplicaDigest,
-    Replicated, Runtime, ServerStatus, Session, Watch,
+    Admin, AppliedCommands, Backup, Handle, Leadership, Runtime, ServerStatus, Session, Watch,
 };
+#[cfg(feature = "io")]
+pub use log::{LogLevel, log_to_stderr, log_to_stderr_at};
 #[cfg(feature = "io")]
 pub use maintenance::{Maintenance, Recovery, Restored, Survivor};
 #[cfg(feature = "redb")]
@@ -85,8 +91,14 @@ pub use raft_core::{
 };
 #[cfg(feature = "io")]
 pub use recorder::Recorder;
-#[cfg(feature = "io")]
-pub use shell::{
-    LogLevel, UntilSignal, connect, connect_with, log_to_stderr, log_to_stderr_at, start,
-    start_on_disk, start_with_format,
+pub use replicated::{Message, Replicated};
+pub use request::{
+    call::{Call, Read},
+    comparison::{Comparison, NotCompared, ReplicaDigest},
+    group::{GroupConfig, GroupStatus},
+    identity::{Access, Identity},
+    messages::Applied,
+    status::{FailedEntry, Health, NodeStatus},
 };
+#[cfg(feature = "io")]
+pub use shell::{UntilSignal, connect, connect_with, start, start_on_disk, start_with_format};

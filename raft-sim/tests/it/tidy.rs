@@ -42,7 +42,7 @@ fn paths_named_in_documents_exist() {
 }
 
 #[test]
-fn modules_of_the_simulator_use_only_those_below_them() {
+fn modules_of_the_simulator_and_the_runtime_use_only_those_below_them() {
     assert_none(
         &order::check(&Tree::read()),
         "move what is shared to the lower module, or the module to its place in order.rs",

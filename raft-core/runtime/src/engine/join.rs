@@ -6,11 +6,11 @@ use std::{
     time::Duration,
 };
 
-use raft_core::{ConfigAction, Incarnation, NodeId};
+use raft_core::{ConfigAction, ConfigChange, Incarnation, NodeId};
 
 use crate::{
-    Admin, Error,
-    handle::{call::Timeout, port::Port},
+    Error, Result,
+    request::{call::Timeout, port::Port},
 };
 
 /// The pause after a failed attempt.
@@ -62,12 +62,17 @@ impl Join {
 /// Repeats the request until it fails. The engine drops the future once this node is a voter.
 fn attempt(port: Port, action: ConfigAction) -> Attempt {
     Box::pin(async move {
-        let admin = Admin::new(port.clone(), 0);
         loop {
-            let result = admin.apply(action.clone(), Timeout::Default).await;
+            let result = request(&port, action.clone()).await;
             if let Err(error) = result.and(port.sleep(RETRY_INTERVAL).await) {
                 return error;
             }
         }
     })
+}
+
+async fn request(port: &Port, action: ConfigAction) -> Result<()> {
+    let deadline = port.deadline(Timeout::Default).await?;
+    let change = ConfigChange { expect: None, action, force: false };
+    port.change(change, deadline).await.map(drop)
 }

@@ -7,7 +7,7 @@ use raft_core::{
     rsm::Machine,
 };
 
-use crate::handle::{Applied, feed::FeedSender};
+use crate::{Applied, request::feed::FeedSender};
 
 pub(crate) struct Queues<C, Q, R, A> {
     pub(super) requests: Vec<(Tag, Box<Request<C, Q>>)>,

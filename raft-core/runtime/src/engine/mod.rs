@@ -19,7 +19,6 @@ mod metrics;
 mod network;
 mod runtime;
 mod settings;
-mod simulated;
 
 use std::{mem, sync::Arc, task::Waker};
 
@@ -34,17 +33,11 @@ use self::{
     loopback::Loopback,
     network::{Failure, Incoming, Network, Owner},
 };
-pub(crate) use self::{
-    client::NewChannel,
-    host::NewReplica,
-    network::command::{Command, CommandReply},
-    runtime::RuntimeRequest,
-};
+pub(crate) use self::{client::NewChannel, host::NewReplica, runtime::RuntimeRequest};
 pub use self::{
-    event::{Access, Action, Completion, ConnectionId, Event, Identity, Level, Queue, Work},
+    event::{Action, Completion, ConnectionId, Event, Level, Queue, Work},
     metrics::{Metric, MetricKind, Sample},
-    settings::{Entropy, Observer, ServerSettings, Settings, Start},
-    simulated::SimulatedThread,
+    settings::{Entropy, Observer, ServerSettings, Settings},
 };
 #[cfg(feature = "io")]
 pub(crate) use self::{
@@ -52,14 +45,20 @@ pub(crate) use self::{
     network::typed::command_of,
     settings::group_of,
 };
+pub use crate::request::{
+    group::Start,
+    identity::{Access, Identity},
+    simulated::SimulatedThread,
+};
 use crate::{
-    Error, Handle, Replicated, Result,
-    handle::{
+    Error, Replicated, Result,
+    request::{
         call::complete,
         feed::{EndSender, feed},
+        link::Link,
         mailbox::{Doorbell, Mailbox},
+        messages::EngineRequest,
         port::Port,
-        request::EngineRequest,
     },
     store::Storage,
     util::earliest,
@@ -97,17 +96,14 @@ impl Drop for Ending {
 }
 
 impl Engine {
-    /// Creates a server and its handle. This reads the data directory and loads the newest snapshot.
-    ///
-    /// # Errors
-    /// Returns an error if the settings are invalid or the data directory cannot be used.
-    pub fn server<M, F>(
+    /// Creates a server. This reads the data directory and loads the newest snapshot.
+    pub(crate) fn new_server<M, F>(
         settings: Settings,
         mut server: ServerSettings,
         storage: Storage,
         machine: F,
         entropy: Entropy,
-    ) -> Result<(Self, Handle<M>)>
+    ) -> Result<(Self, Link<M>)>
     where
         M: Replicated,
         F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>
@@ -124,18 +120,19 @@ impl Engine {
         if let Some(warning) = warning {
             host.log(Level::Warn, warning);
         }
-        let (mut engine, handle, port) = Self::new(&settings, own, loopback, random);
+        let (mut engine, link) = Self::new(&settings, own, loopback, random);
+        let port = link.port.detached();
         engine.join = host.is_joining().then(|| Join::new(port, id, host.incarnation()));
         engine.host = Some(host);
-        Ok((engine, handle))
+        Ok((engine, link))
     }
 
-    /// Creates a client and its handle. The client connects when the first call needs a server.
-    #[must_use]
-    pub fn client<M: Replicated>(settings: Settings, entropy: Entropy) -> (Self, Handle<M>) {
+    pub(crate) fn new_client<M: Replicated>(
+        settings: &Settings,
+        entropy: Entropy,
+    ) -> (Self, Link<M>) {
         let random = ChaCha8Rng::from_seed(entropy.seed);
-        let (engine, handle, _) = Self::new(&settings, None, Loopback::<M>::default(), random);
-        (engine, handle)
+        Self::new(settings, None, Loopback::<M>::default(), random)
     }
 
     fn new<M: Replicated>(
@@ -143,12 +140,11 @@ impl Engine {
         server: Option<(NodeId, String)>,
         loopback: Loopback<M>,
         random: ChaCha8Rng,
-    ) -> (Self, Handle<M>, Port) {
+    ) -> (Self, Link<M>) {
         let (doorbell, (end, stopped)) = (Arc::new(Doorbell::default()), feed());
         let requests = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
         let calls = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
         let port = Port::owning(Arc::clone(&requests), stopped);
-        let own_port = port.detached();
         let node = server.as_ref().map(|(id, _)| *id);
         let engine = Self {
             network: Network::new(settings),
@@ -169,7 +165,7 @@ impl Engine {
                 Error::Halted("its thread or task has panicked or was ended from outside".into()),
             ),
         };
-        (engine, Handle::new(calls, port, server), own_port)
+        (engine, Link { mailbox: calls, port, server })
     }
 
     /// Returns the server's Raft node, or `None` for a client.
@@ -193,7 +189,7 @@ impl Engine {
 
     /// Lets the threads that block on a call observe the task that runs this engine.
     #[cfg(feature = "io")]
-    pub(crate) fn set_runner(&self, runner: Arc<crate::handle::blocking::Runner>) {
+    pub(crate) fn set_runner(&self, runner: Arc<crate::request::blocking::Runner>) {
         self.doorbell.set_runner(runner);
     }
 

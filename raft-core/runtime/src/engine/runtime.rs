@@ -1,13 +1,9 @@
-//! The part of an engine that serves a [`Runtime`]: its requests, and the exchange between the
+//! The part of an engine that serves a `Runtime`: its requests, and the exchange between the
 //! handles of named groups and their replicas.
 
-use std::any::TypeId;
-use std::sync::Arc;
+use std::{any::TypeId, sync::Arc};
 
-use raft_core::{
-    Instant, NodeId,
-    rsm::{Format, Serde},
-};
+use raft_core::{Instant, NodeId, rsm::Format};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -17,16 +13,17 @@ use super::{
     host::{Groups, NewReplica},
 };
 use crate::{
-    Error, GroupStatus, Handle, Replicated, Result, Runtime,
-    handle::{
+    Error, GroupStatus, Replicated, Result,
+    replicated::Stateless,
+    request::{
         call::{Reply, complete},
+        link::Link,
         mailbox::Mailbox,
-        runtime::Stateless,
     },
     store::Storage,
 };
 
-/// A request of a [`Runtime`].
+/// A request of a `Runtime`.
 pub(crate) enum RuntimeRequest {
     /// Creates a handle for a group, with or without a replica on this host.
     Open(NewChannel, Option<NewReplica>),
@@ -34,49 +31,32 @@ pub(crate) enum RuntimeRequest {
     Delete(String, Reply<()>),
 }
 
-/// Renames the cluster, so that the connections and data directories of a [`Runtime`] are never
+/// Renames the cluster, so that the connections and data directories of a `Runtime` are never
 /// confused with those of a single group.
 fn with_groups(settings: Settings) -> Settings {
     Settings { cluster: format!("{} (groups)", settings.cluster), ..settings }
 }
 
 impl Engine {
-    /// Creates a host for named groups, and its handle. This reads the data directory.
-    ///
-    /// # Errors
-    /// Returns an error if the settings are invalid or the data directory cannot be used.
-    pub fn runtime(
-        settings: Settings,
-        server: ServerSettings,
-        storage: Storage,
-        entropy: Entropy,
-    ) -> Result<(Self, Runtime)> {
-        let started =
-            Self::server_with_groups(settings, server, storage, Serde(Stateless), entropy);
-        started.map(|(engine, _, runtime): (_, Handle<Stateless>, _)| (engine, runtime))
-    }
-
-    /// Creates a host like [`Engine::runtime`], whose group of all hosts replicates `machine`.
-    ///
-    /// # Errors
-    /// Returns an error in the same cases as [`Engine::runtime`].
-    pub fn server_with_groups<M, F>(
+    /// Creates a host for named groups, whose group of all hosts replicates `machine`.
+    pub(crate) fn new_host<M, F>(
         settings: Settings,
         server: ServerSettings,
         mut storage: Storage,
         machine: F,
         entropy: Entropy,
-    ) -> Result<(Self, Handle<M>, Runtime)>
+    ) -> Result<(Self, Link<M>)>
     where
         M: Replicated,
         F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>,
         F: Send + 'static,
     {
         let mut random = ChaCha8Rng::from_seed(entropy.seed);
-        let seed = random.random();
+        let entropy = Entropy { seed: random.random(), ..entropy };
         let groups = Groups::new((&settings, &server), &mut storage, (random, entropy.unix_ms))?;
-        let (settings, entropy) = (with_groups(settings), Entropy { seed, ..entropy });
-        let (mut engine, hosts) = Self::server(settings, server, storage, machine, entropy)?;
+
+        let settings = with_groups(settings);
+        let (mut engine, hosts) = Self::new_server(settings, server, storage, machine, entropy)?;
         if let Some(host) = &mut engine.host {
             host.run_groups(groups);
             // The simulator gives the hosts a state machine with data of its own.
@@ -84,27 +64,21 @@ impl Engine {
                 host.decline_backups();
             }
         }
-        Ok(engine.with_runtime(hosts))
+        Ok((engine, hosts))
     }
 
-    /// Creates a client of hosts with named groups, and its handle for the group of all hosts.
-    #[must_use]
-    pub fn client_with_groups<M: Replicated>(
+    /// Creates a client of hosts with named groups.
+    pub(crate) fn new_client_of_hosts<M: Replicated>(
         settings: Settings,
         entropy: Entropy,
-    ) -> (Self, Handle<M>, Runtime) {
-        let (engine, hosts) = Self::client(with_groups(settings), entropy);
-        engine.with_runtime(hosts)
+    ) -> (Self, Link<M>) {
+        Self::new_client(&with_groups(settings), entropy)
     }
 
-    fn with_runtime<M: Replicated>(mut self, hosts: Handle<M>) -> (Self, Handle<M>, Runtime) {
+    /// Creates the mailbox for the requests about named groups.
+    pub(crate) fn accept_runtime_requests(&mut self) -> Arc<Mailbox<RuntimeRequest>> {
         let requests = Arc::new(Mailbox::new(Arc::clone(&self.doorbell)));
-        self.runtime = Some(Arc::clone(&requests));
-        // A `Runtime` only administers the group of all hosts, so nothing reads this mailbox.
-        let unused = Arc::new(Mailbox::new(Arc::default()));
-        let server = hosts.node().zip(hosts.address().map(String::from));
-        let runtime = Runtime::new(Handle::new(unused, hosts.port().clone(), server), requests);
-        (self, hosts, runtime)
+        Arc::clone(self.runtime.insert(requests))
     }
 
     /// Returns whether the named groups of this host count the host `node` as running.

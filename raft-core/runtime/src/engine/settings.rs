@@ -9,6 +9,8 @@ use raft_core::{
     driver::{Happened, MemoryLog},
 };
 
+use super::Start;
+
 const MILLISECOND_NS: u64 = 1_000_000;
 
 pub(crate) type FrameTest = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
@@ -52,19 +54,6 @@ impl Default for Settings {
 /// Returns the id of the group of the cluster called `name`.
 pub(crate) fn group_of(name: &str) -> GroupId {
     GroupId(SnapshotDigest::of(name.as_bytes()) >> 2)
-}
-
-/// The behaviour of a server that belongs to no cluster yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Start {
-    /// Bootstrap a cluster with all nodes in [`ServerSettings::peers`], once they are all reachable
-    /// and empty.
-    Bootstrap,
-    /// Ask the cluster at [`Settings::seeds`] to add this node as a voter.
-    Join,
-    /// Wait until an operator adds this node, or until a leader contacts it.
-    Wait,
 }
 
 /// The additional settings of a server.

@@ -1,6 +1,6 @@
 //! Administration of a cluster: membership, leadership, versions and poison commands.
 
-use std::{fmt, time::Duration};
+use std::fmt;
 
 use raft_core::{
     ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogIndex, NodeId,
@@ -11,22 +11,15 @@ use raft_core::{
     rsm::{Limits, Response, Write},
 };
 
-use super::{
-    Call,
-    call::Timeout,
-    port::Port,
-    request::{Operation, OperationReply},
-};
 use crate::{
-    Error, Result,
-    engine::{Command, CommandReply},
+    Call, Error, Result,
+    request::{
+        call::Timeout,
+        command::{Command, CommandReply},
+        messages::{Operation, OperationReply},
+        port::Port,
+    },
 };
-
-/// The interval at which an operation checks for the state that it waits for.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How long an operation is repeated if it may have been rejected only because a new leader has
-/// not yet heard from the other members. The protocol does not tell that from a permanent reason.
-const NEW_LEADER_GRACE: Duration = Duration::from_secs(1);
 
 /// The administrative interface of a cluster. Obtain it from [`Handle::admin`](super::Handle::admin).
 ///
@@ -115,7 +108,9 @@ impl Admin {
                         }
                     }
                     // The rejection of a repeated request is reported as unknown, without its reason.
-                    Err(Error::Unknown(_)) if matches!(admin.pause(deadline).await, Ok(true)) => {
+                    Err(Error::Unknown(_))
+                        if matches!(admin.port.pause(deadline).await, Ok(true)) =>
+                    {
                         is_in_doubt = true;
                     }
                     Err(error) => break error,
@@ -131,7 +126,9 @@ impl Admin {
     /// Makes any change of membership or settings that the core supports, such as replacing several
     /// voters in one step.
     pub fn change(&self, change: ConfigChange) -> Call<()> {
-        self.call(|admin, deadline| async move { admin.submit(change, deadline).await.map(drop) })
+        self.call(
+            |admin, deadline| async move { admin.port.change(change, deadline).await.map(drop) },
+        )
     }
 
     /// Transfers leadership to any suitable voter, and returns the new leader.
@@ -209,35 +206,16 @@ impl Admin {
     }
 
     /// Changes the membership, and returns the index of the entry that records the result.
-    pub(crate) async fn apply(&self, action: ConfigAction, timeout: Timeout) -> Result<LogIndex> {
+    pub(super) async fn apply(&self, action: ConfigAction, timeout: Timeout) -> Result<LogIndex> {
         let deadline = self.port.deadline(timeout).await?;
-        match self.submit(ConfigChange { expect: None, action, force: false }, deadline).await? {
+        match self
+            .port
+            .change(ConfigChange { expect: None, action, force: false }, deadline)
+            .await?
+        {
             Answer::Changed { index, .. } => Ok(index),
             _ => Err(unexpected_reply()),
         }
-    }
-
-    /// Sends `change` to the leader, and repeats it briefly while too few voters seem available.
-    async fn submit(&self, change: ConfigChange, deadline: Instant) -> Result<Answer<(), ()>> {
-        let mut retry_until = None;
-        loop {
-            let request = Request::Change(Box::new(change.clone()));
-            let answer = self.port.ask(Timeout::At(deadline), request).await;
-            let lacks_quorum = matches!(&answer, Err(Error::Rejected(Never::Change(error)))
-                if matches!(**error, ChangeError::WouldBreakQuorum { .. }));
-            if !lacks_quorum {
-                return answer;
-            }
-            // The request may have waited for another change, so the grace period starts only now.
-            let until = *retry_until.get_or_insert(self.end_of_grace(deadline).await?);
-            if !self.pause(until).await? {
-                return answer;
-            }
-        }
-    }
-
-    async fn end_of_grace(&self, deadline: Instant) -> Result<Instant> {
-        Ok(deadline.min(self.port.deadline(Timeout::After(NEW_LEADER_GRACE)).await?))
     }
 
     async fn write(&self, write: Write<()>, deadline: Instant) -> Result<()> {
@@ -261,13 +239,6 @@ impl Admin {
         }
     }
 
-    /// Waits briefly, and returns whether there is still time for another attempt.
-    pub(super) async fn pause(&self, deadline: Instant) -> Result<bool> {
-        let now = self.port.deadline(Timeout::After(Duration::ZERO)).await?;
-        let left = Duration::from_nanos(deadline.since(now));
-        Ok(self.port.sleep(POLL_INTERVAL.min(left)).await? < deadline)
-    }
-
     /// Asks `node` which disk it has. It may have started so recently that its address is unknown.
     async fn incarnation_of(&self, node: NodeId, deadline: Instant) -> Result<Incarnation> {
         loop {
@@ -276,7 +247,7 @@ impl Admin {
                 Ok(_) => return Err(unexpected_reply()),
                 // A host declines until its replica of a named group is open.
                 Err(Error::Unreachable(_) | Error::TimedOut(_) | Error::Declined(_))
-                    if self.pause(deadline).await? => {}
+                    if self.port.pause(deadline).await? => {}
                 Err(Error::Unreachable(why) | Error::TimedOut(why)) => {
                     return Err(Error::Unreachable(format!(
                         "{node} must be running before it can be added: {why}"
@@ -295,9 +266,9 @@ impl Admin {
         deadline: Instant,
     ) -> Result<NodeId> {
         let timeout = Timeout::At(deadline);
-        let retry_until = self.end_of_grace(deadline).await?;
+        let retry_until = self.port.end_of_grace(deadline).await?;
         while let Err(error) = self.operate(old, Operate::Transfer(to), timeout).await {
-            if !matches!(error, Error::Declined(_)) || !self.pause(retry_until).await? {
+            if !matches!(error, Error::Declined(_)) || !self.port.pause(retry_until).await? {
                 return Err(error);
             }
             let leader = self.leader(timeout).await.map_err(|_| error)?;
@@ -305,7 +276,7 @@ impl Admin {
                 return Ok(leader);
             }
         }
-        while self.pause(deadline).await? {
+        while self.port.pause(deadline).await? {
             match self.leader(timeout).await {
                 Ok(leader) if leader != old => return Ok(leader),
                 Ok(_) => {}

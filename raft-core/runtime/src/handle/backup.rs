@@ -8,8 +8,8 @@ use raft_core::{
     client::protocol::{Operate, Operated},
 };
 
-use super::{Admin, Call, admin::unexpected_reply, call::Timeout};
-use crate::{Error, Result, store::BACKUP_MAGIC};
+use super::{Admin, admin::unexpected_reply};
+use crate::{Call, Error, Result, request::call::Timeout, store::BACKUP_MAGIC};
 
 /// A description of a backup that was written and verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,26 +46,13 @@ impl Admin {
         })
     }
 
-    /// Writes a backup like [`Admin::backup_to`], to a file that only its owner can read.
-    ///
-    /// The data goes to a temporary file in the same directory. That file replaces `path` only after
-    /// it has been verified and synced, so a failed call keeps an earlier backup. The call blocks on
-    /// the disk while it is polled, so give it a thread of its own in a latency-sensitive program.
-    #[cfg(feature = "io")]
-    pub fn backup(&self, path: impl Into<std::path::PathBuf>) -> Call<Backup> {
-        use crate::maintenance::BackupFile;
-
-        let (admin, path) = (self.clone(), path.into());
-        Call::steps(|timeout| async move {
-            let mut out = BackupFile::create(&path)?;
-            let name = path.display().to_string();
-            let backup = admin.download(&mut out.file, &name, timeout).await?;
-            out.commit().map(|()| backup)
-        })
-    }
-
     /// Writes a backup to `out`, which errors call `name`.
-    async fn download(&self, out: &mut impl Write, name: &str, timeout: Timeout) -> Result<Backup> {
+    pub(crate) async fn download(
+        &self,
+        out: &mut impl Write,
+        name: &str,
+        timeout: Timeout,
+    ) -> Result<Backup> {
         self.copy_snapshot(out, name, timeout).await.map_err(|error| match error {
             // A backup changes nothing, so its outcome is never in doubt.
             Error::Unknown(why) => Error::TimedOut(why),
@@ -116,7 +103,7 @@ impl Admin {
                 let meta = SnapshotMeta::decode(meta).map_err(|_| unexpected_reply())?;
                 return Ok((leader, stage, meta));
             }
-            if !self.pause(deadline).await? {
+            if !self.port.pause(deadline).await? {
                 let why = format!("{leader} is still writing the snapshot; use a longer timeout");
                 return Err(Error::TimedOut(why));
             }

@@ -2,19 +2,18 @@
 
 use std::fmt;
 
-use raft_core::{
-    LogIndex, Term,
-    rsm::{Machine, SessionId},
-};
+use raft_core::{Term, rsm::Machine};
 
-use super::{
-    Call, Handle, Replicated,
-    call::Effect,
-    feed::{End, Feed, feed},
-    port::Port,
-    request::{EngineRequest, Request},
+use super::Handle;
+use crate::{
+    Applied, Call, Error, Replicated,
+    request::{
+        call::Effect,
+        feed::{End, Feed, feed},
+        messages::{EngineRequest, Request},
+        port::Port,
+    },
 };
-use crate::Error;
 
 /// One term of this server as the leader.
 ///
@@ -24,23 +23,6 @@ pub struct Leadership {
     term: Term,
     end: End,
     port: Port,
-}
-
-/// A command that was applied, with the command type `C` and the reply type `R`.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Applied<C, R> {
-    /// The term in which this server reports the command as the leader.
-    pub term: Term,
-    /// The log index of the command. It is the same on every server, so use it to deduplicate side
-    /// effects.
-    pub index: LogIndex,
-    /// The session that submitted the command, if any.
-    pub session: Option<SessionId>,
-    /// The command.
-    pub command: C,
-    /// The state machine's reply.
-    pub reply: R,
 }
 
 /// The commands that are applied while this server is the leader. See [`Handle::applied`].
@@ -68,7 +50,7 @@ impl<M: Replicated> Handle<M> {
     #[must_use]
     pub fn applied(&self) -> AppliedCommands<M> {
         let (sender, commands) = feed();
-        if self.0.node.is_none() {
+        if self.node().is_none() {
             sender.end(Error::NotAServer);
         }
         self.0.mailbox.push_release(Request::Subscribe(sender));

@@ -5,76 +5,36 @@
 
 mod admin;
 mod backup;
-pub(crate) mod blocking;
-pub(crate) mod call;
 mod comparison;
-pub(crate) mod feed;
 mod leadership;
-pub(crate) mod mailbox;
-pub(crate) mod port;
-pub(crate) mod request;
-pub(crate) mod runtime;
+mod runtime;
 mod session;
+mod start;
 mod status;
 mod watch;
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use raft_core::{NodeId, rsm::Machine};
-use serde::{Serialize, de::DeserializeOwned};
 
 pub use self::{
     admin::Admin,
     backup::Backup,
-    call::{Call, Read},
-    comparison::{Comparison, NotCompared, ReplicaDigest},
-    leadership::{Applied, AppliedCommands, Leadership},
-    runtime::{GroupConfig, GroupStatus, Runtime},
+    leadership::{AppliedCommands, Leadership},
+    runtime::Runtime,
     session::Session,
-    status::{FailedEntry, Health, NodeStatus, ServerStatus},
+    status::ServerStatus,
     watch::Watch,
 };
-use self::{
-    call::{Effect, Owner, Pending},
-    mailbox::Mailbox,
-    port::Port,
-    request::Request,
+use crate::{
+    Call, Error, Read, Replicated,
+    request::{
+        call::{Effect, Pending},
+        link::Link,
+        messages::Request,
+        port::Port,
+    },
 };
-use crate::Error;
-
-/// A value that can be sent between threads and over the network.
-pub trait Message: Serialize + DeserializeOwned + Send + 'static {}
-
-impl<T: Serialize + DeserializeOwned + Send + 'static> Message for T {}
-
-/// A state machine whose commands, queries and results can be sent over the network.
-///
-/// Every [`Machine`] implements this trait if these four types implement serde's traits, and if its
-/// commands and queries implement `Clone`, which is needed to retry them.
-pub trait Replicated:
-    Machine<Command: Message + Clone, Query: Message + Clone, Reply: Message, Answer: Message> + 'static
-{
-}
-
-impl<M> Replicated for M where
-    M: Machine<Command: Message + Clone, Query: Message + Clone, Reply: Message, Answer: Message>
-        + 'static
-{
-}
-
-struct Inner<M: Machine> {
-    mailbox: Arc<Mailbox<Request<M>>>,
-    port: Port,
-    /// The id of the server in this process, if there is one.
-    node: Option<NodeId>,
-    address: Option<String>,
-}
-
-impl<M: Replicated> Owner for Inner<M> {
-    fn note_call(&self) -> crate::Result<()> {
-        self.port.note_call()
-    }
-}
 
 /// A connection to the cluster that replicates the state machine `M`, from inside one of its
 /// servers or from another process.
@@ -85,18 +45,14 @@ impl<M: Replicated> Owner for Inner<M> {
 /// The server or client shuts down in the background when the last clone has been dropped, along
 /// with all sessions, watches and other values that came from it. Call [`Handle::shutdown`] to wait
 /// for that.
-pub struct Handle<M: Machine>(Arc<Inner<M>>);
+pub struct Handle<M: Machine>(Arc<Link<M>>);
 
 impl<M: Replicated> Handle<M> {
-    pub(crate) fn new(
-        mailbox: Arc<Mailbox<Request<M>>>,
-        port: Port,
-        server: Option<(NodeId, String)>,
-    ) -> Self {
-        let (node, address) = server.unzip();
-        Self(Arc::new(Inner { mailbox, port, node, address }))
+    fn new(link: Link<M>) -> Self {
+        Self(Arc::new(link))
     }
 
+    #[cfg(feature = "io")]
     pub(crate) fn port(&self) -> &Port {
         &self.0.port
     }
@@ -143,14 +99,14 @@ impl<M: Replicated> Handle<M> {
     /// Returns the id of the server in this process, or `None` for a handle from `connect`.
     #[must_use]
     pub fn node(&self) -> Option<NodeId> {
-        self.0.node
+        self.0.server.as_ref().map(|(node, _)| *node)
     }
 
     /// Returns the address that the server in this process advertises, with the real port if it was
     /// configured with port 0. Returns `None` for a handle from `connect`.
     #[must_use]
     pub fn address(&self) -> Option<&str> {
-        self.0.address.as_deref()
+        self.0.server.as_ref().map(|(_, address)| address.as_str())
     }
 
     /// Waits until a server has been reached. Unlike other calls, this one fails as soon as each
@@ -196,6 +152,8 @@ impl<M: Machine> Clone for Handle<M> {
 
 impl<M: Machine> fmt::Debug for Handle<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Handle").field("node", &self.0.node).finish_non_exhaustive()
+        f.debug_struct("Handle")
+            .field("node", &self.0.server.as_ref().map(|(node, _)| node))
+            .finish_non_exhaustive()
     }
 }

@@ -7,13 +7,15 @@ use raft_core::{
     rsm::{Machine, SessionId},
 };
 
-use super::{
-    Call, Handle, Replicated,
-    call::{Effect, Pending},
-    feed::{End, feed},
-    request::{OpenSession, Request},
+use super::Handle;
+use crate::{
+    Call, Error, Replicated,
+    request::{
+        call::{Effect, Pending},
+        feed::{End, feed},
+        messages::{OpenSession, Request},
+    },
 };
-use crate::Error;
 
 /// A session, which can own locks and other ephemeral data in the state machine.
 ///

@@ -1,112 +1,20 @@
 //! The health and status of servers.
 
-use std::fmt;
-
 use raft_core::{
-    LogIndex, NodeId, Role, Term,
+    NodeId,
     client::protocol::{Operate, Operated},
 };
-use serde::{Deserialize, Serialize};
 
-use super::{
-    Admin, Call, Handle, Replicated,
-    admin::unexpected_reply,
-    call::{Effect, Pending, Timeout},
-    port::Port,
-    request::{EngineRequest, Operation, OperationReply},
+use super::{Admin, Handle, admin::unexpected_reply};
+use crate::{
+    Access, Call, Error, Health, Identity, NodeStatus, Replicated, Result,
+    request::{
+        call::{Effect, Pending, Timeout},
+        command::Command,
+        messages::{EngineRequest, Operation, OperationReply},
+        port::Port,
+    },
 };
-use crate::{Access, Error, Identity, Result, engine::Command};
-
-/// Whether a server can serve requests, and if not, why.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Health {
-    /// The server is a member, is in contact with a leader, and has caught up.
-    Ready,
-    /// The server has not been bootstrapped or added yet, or it has been removed or replaced.
-    NotMember,
-    /// The server has no contact with a leader or, as the leader, with a majority.
-    NoLeader,
-    /// The server's state machine is far behind the leader's.
-    CatchingUp,
-    /// The server's disk is nearly full.
-    DiskLow,
-    /// The server's state machine has stopped, or the server is quarantined or disabled.
-    Failed,
-    /// The server's data is corrupt. The repair starts once the other members have a quorum.
-    Damaged,
-    /// The server has set its corrupt data aside, and is being rebuilt from its peers.
-    Repairing,
-    /// The server's disk or state machine has stopped making progress.
-    Stalled,
-    /// A [comparison](Admin::compare) has found that the server's state differs from the majority's.
-    Diverged,
-}
-
-impl Health {
-    /// Returns whether a readiness probe passes, which means that the server can serve requests.
-    #[must_use]
-    pub const fn is_ready(self) -> bool {
-        matches!(self, Self::Ready)
-    }
-
-    /// Returns whether a liveness probe passes. It fails only for a fault of the server itself that
-    /// a restart may fix, and so not for a lost quorum or during a repair.
-    #[must_use]
-    pub const fn is_live(self) -> bool {
-        !matches!(self, Self::Failed | Self::Stalled)
-    }
-}
-
-impl fmt::Display for Health {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Ready => "ready",
-            Self::NotMember => "not a member of a cluster",
-            Self::NoLeader => "no contact with a leader or a majority",
-            Self::CatchingUp => "catching up with the leader",
-            Self::DiskLow => "the disk is nearly full",
-            Self::Failed => "failed; the server's log has the cause",
-            Self::Damaged => "damaged; waiting for a quorum of the other members",
-            Self::Repairing => "being rebuilt from its peers",
-            Self::Stalled => "the disk or the state machine has stalled",
-            Self::Diverged => "the state differs from that of the majority of replicas",
-        })
-    }
-}
-
-/// A log entry at which a state machine has failed. Pass its fields to [`Admin::skip`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct FailedEntry {
-    /// The index of the entry.
-    pub index: LogIndex,
-    /// The digest of the entry.
-    pub digest: u64,
-}
-
-/// A server's report about itself. A server that predates the runtime leaves out the optional
-/// fields.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct NodeStatus {
-    /// The server's role in the protocol.
-    pub role: Role,
-    /// The server's current term.
-    pub term: Term,
-    /// A one-line summary for humans.
-    pub summary: String,
-    /// Whether the server can serve requests.
-    pub health: Option<Health>,
-    /// The index of the last entry that the server has applied.
-    pub applied: Option<LogIndex>,
-    /// The [`Machine::VERSION`](raft_core::rsm::Machine::VERSION) of the server's code.
-    pub version: Option<u32>,
-    /// The entry at which the server's state machine has failed, if it has.
-    pub failed_entry: Option<FailedEntry>,
-    /// The corrupt files of this server and of its peers that are not repaired yet, for humans.
-    pub damage: Option<String>,
-}
 
 /// One server in the result of [`Admin::status`].
 #[derive(Clone, Debug)]
@@ -124,7 +32,7 @@ impl<M: Replicated> Handle<M> {
     /// Returns the health of the server in this process. A handle from `connect` instead reports
     /// [`Health::Ready`] if a leader responds before the timeout, and [`Health::NoLeader`] if not.
     pub fn health(&self) -> Call<Health> {
-        let (admin, node) = (self.admin(), self.0.node);
+        let (admin, node) = (self.admin(), self.node());
         Call::steps(move |timeout| async move {
             let Some(node) = node else {
                 return match admin.leader(timeout).await {

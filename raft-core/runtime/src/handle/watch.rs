@@ -4,12 +4,14 @@ use std::fmt;
 
 use raft_core::rsm::Machine;
 
-use super::{
-    Call, Handle, Replicated,
-    feed::{Feed, feed},
-    request::Request,
+use super::Handle;
+use crate::{
+    Call, Replicated, Result,
+    request::{
+        feed::{Feed, feed},
+        messages::Request,
+    },
 };
-use crate::Result;
 
 /// The successive answers to one query.
 ///

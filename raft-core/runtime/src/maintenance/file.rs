@@ -1,22 +1,43 @@
 //! Replacing a backup file atomically.
 
-use std::{io, path::Path};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use tempfile::NamedTempFile;
 
 use crate::{
-    Error, Result,
+    Admin, Backup, Call, Error, Result,
     store::{Fs, OsFs, StoreError},
 };
 
+impl Admin {
+    /// Writes a backup like [`Admin::backup_to`], to a file that only its owner can read.
+    ///
+    /// The data goes to a temporary file in the same directory. That file replaces `path` only after
+    /// it has been verified and synced, so a failed call keeps an earlier backup. The call blocks on
+    /// the disk while it is polled, so give it a thread of its own in a latency-sensitive program.
+    pub fn backup(&self, path: impl Into<PathBuf>) -> Call<Backup> {
+        let admin = self.clone();
+        let path = path.into();
+        Call::steps(|timeout| async move {
+            let mut out = BackupFile::create(&path)?;
+            let name = path.display().to_string();
+            let backup = admin.download(&mut out.file, &name, timeout).await?;
+            out.commit().map(|()| backup)
+        })
+    }
+}
+
 /// A private temporary file that replaces `path` on [`BackupFile::commit`], and is otherwise removed.
-pub(crate) struct BackupFile<'a> {
+pub(super) struct BackupFile<'a> {
     pub(super) path: &'a Path,
-    pub(crate) file: NamedTempFile,
+    pub(super) file: NamedTempFile,
 }
 
 impl<'a> BackupFile<'a> {
-    pub(crate) fn create(path: &'a Path) -> Result<Self> {
+    pub(super) fn create(path: &'a Path) -> Result<Self> {
         // A rename would replace a device or a pipe instead of writing to it.
         if path.metadata().is_ok_and(|found| !found.is_file()) {
             let why = io::Error::other("it exists and is not a regular file; name another path");
@@ -26,7 +47,7 @@ impl<'a> BackupFile<'a> {
         Ok(Self { path, file: file.map_err(|error| Self::cannot_write(path, error))? })
     }
 
-    pub(crate) fn commit(self) -> Result<()> {
+    pub(super) fn commit(self) -> Result<()> {
         let cannot_write = |error| Self::cannot_write(self.path, error);
         self.file.as_file().sync_all().map_err(cannot_write)?;
         self.file.persist(self.path).map_err(|failed| cannot_write(failed.error))?;

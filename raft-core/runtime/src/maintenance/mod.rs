@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-pub(crate) use file::BackupFile;
+use file::BackupFile;
 use raft_core::{
     LogIndex, SnapshotMeta,
     chunk::SnapshotDigest,
@@ -21,8 +21,8 @@ pub use report::{Recovery, Restored, Survivor};
 use crate::{
     Backup, Error, Result,
     boundary::contain,
-    engine::{Settings, group_of},
-    shell::with_large_stack,
+    engine::{Settings, group_of, recorded_types},
+    stack::with_large_stack,
     store::{self, BACKUP_MAGIC, Fs, OpenStore, OsFs, Stopped, StoreError},
 };
 
@@ -264,7 +264,8 @@ fn capture<F: Format>(
     machine: F,
     index: LogIndex,
 ) -> Result<(SnapshotMeta, Image<F>), StoreError> {
-    let replay = node.replay(machine)?;
+    let recorded = recorded_types(node.host_record.as_deref());
+    let replay = node.replay(machine, &recorded)?;
     let why = match contain(|| replay.finish(index)) {
         Ok(Ok(snapshot)) => return Ok(snapshot),
         Ok(Err(error)) => error.to_string(),

@@ -14,10 +14,11 @@ use tokio::{
     time::{self, Sleep},
 };
 
-use super::{acceptor::Acceptor, clock::Clock, log, network::Network, workers::Workers};
+use super::{acceptor::Acceptor, clock::Clock, network::Network, workers::Workers};
 use crate::{
     engine::{Action, Engine, Event, Level, Metric, MetricKind, Sample, Work},
-    handle::blocking::Runner,
+    log,
+    request::blocking::Runner,
 };
 
 /// The interval at which metrics are published. It is also the longest sleep, because tokio's

@@ -8,8 +8,7 @@ use tokio::{
     task::JoinHandle,
 };
 
-use super::workers::STACK_BYTES;
-use crate::{Error, Result};
+use crate::{Error, Result, stack::STACK_BYTES};
 
 /// The application's runtime, or a runtime on a new thread that ends together with its one task.
 pub(super) struct Executor {

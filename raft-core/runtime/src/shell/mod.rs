@@ -7,7 +7,6 @@ mod clock;
 mod driver;
 mod executor;
 mod limits;
-mod log;
 mod network;
 mod ready;
 mod runtime;
@@ -21,12 +20,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-pub use log::{LogLevel, log_to_stderr, log_to_stderr_at};
 use raft_core::rsm::{Format, Serde};
 use serde::{Serialize, de::DeserializeOwned};
 pub use signal::UntilSignal;
 use tokio::runtime::RuntimeFlavor;
-pub(crate) use workers::with_large_stack;
 
 use self::{
     acceptor::Acceptor,
@@ -39,7 +36,9 @@ use self::{
 use crate::{
     ClientConfig, Config, DiskMachine, Error, Handle, Identity, OnDisk, Replicated, Result,
     engine::{Engine, Entropy, ServerSettings, Settings},
-    handle::blocking::{Runner, Threads},
+    log_to_stderr, log_to_stderr_at,
+    request::blocking::{Runner, Threads},
+    stack::with_large_stack,
     store::{OsFs, Storage},
 };
 

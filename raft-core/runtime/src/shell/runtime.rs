@@ -3,7 +3,7 @@
 use std::{num::NonZero, thread::available_parallelism};
 
 use super::{UntilSignal, launch, launch_client};
-use crate::{ClientConfig, Config, Result, Runtime, engine::Engine, handle::runtime::Stateless};
+use crate::{ClientConfig, Config, Result, Runtime, engine::Engine, replicated::Stateless};
 
 /// The default size of the pool on a small host, where a few slow groups must not occupy all threads.
 const MACHINE_THREADS_MIN: usize = 4;

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::executor::Executor;
 use crate::{
     Error, Handle, Replicated, Result,
-    handle::{blocking, port::Port},
+    request::{blocking, port::Port},
 };
 
 /// The result of [`Handle::run_until_signal`]. Await it on any executor, or call

@@ -1,7 +1,7 @@
 //! The threads for blocking work: one for the log, one for files, and a pool for state machines.
 
 use std::{
-    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Mutex, mpsc},
     task::{Context, Poll},
     thread,
@@ -12,13 +12,11 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use crate::{
     Error, Result,
     engine::{Completion, Queue, Work},
-    handle::blocking::Runner,
+    request::blocking::Runner,
+    stack::STACK_BYTES,
     util::lock,
 };
 
-/// The stack size of threads that may encode or decode a state of 4,096 nested levels. It allows
-/// 4 KiB per level, and 16 KiB in an unoptimised build. Only the used part takes memory.
-pub(super) const STACK_BYTES: usize = if cfg!(debug_assertions) { 64 << 20 } else { 16 << 20 };
 /// The completions that may wait for the engine. A worker with one more waits too.
 const COMPLETIONS_MAX: usize = 1_024;
 
@@ -60,16 +58,6 @@ impl Workers {
             Poll::Pending => None,
         }
     }
-}
-
-/// Calls `function` on a thread with a stack of [`STACK_BYTES`], and waits for its result.
-pub(crate) fn with_large_stack<T: Send>(function: impl FnOnce() -> T + Send) -> Result<T> {
-    thread::scope(|scope| {
-        let builder = thread::Builder::new().name("raft-start".into()).stack_size(STACK_BYTES);
-        let spawned = builder.spawn_scoped(scope, function);
-        let thread = spawned.map_err(|error| Error::io("start the thread raft-start", error))?;
-        Ok(thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
-    })
 }
 
 /// Starts `count` threads that take their work from one queue.

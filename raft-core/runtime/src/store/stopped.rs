@@ -11,13 +11,14 @@ use raft_core::{
 };
 
 use super::{
-    Fs, FsLock, Memory, OpenStore, Opening, StorageOptions, Store, StoreError, StoredData, Update,
+    Fs, FsLock, Memory, OpenStore, Opening, RecordedTypes, StorageOptions, Store, StoreError,
+    StoredData, Update,
     dir::{Dir, PIECE_BYTES},
     format::{self, FORMAT_FILE, Found},
     migrate, repair,
     storage::{self, HOST, is_snapshot},
 };
-use crate::{boundary::contain, engine::recorded_types, schema::Schema};
+use crate::{boundary::contain, schema::Schema};
 
 /// The locked data directory of a node that belongs to a cluster.
 pub(crate) struct Stopped<'a> {
@@ -103,8 +104,13 @@ impl<'a> Stopped<'a> {
         })
     }
 
-    /// Loads the snapshot into `machine`, and applies the whole log after it.
-    pub(crate) fn replay<F: rsm::Format>(&mut self, machine: F) -> Result<Replay<F>, StoreError> {
+    /// Loads the snapshot into `machine`, and applies the whole log after it. `recorded` are the
+    /// types that have last run the node.
+    pub(crate) fn replay<F: rsm::Format>(
+        &mut self,
+        machine: F,
+        recorded: &RecordedTypes,
+    ) -> Result<Replay<F>, StoreError> {
         // The database holds only its latest commit, and may not even have one.
         if F::IS_ON_DISK {
             return Err(on_disk(&self.dir));
@@ -132,7 +138,6 @@ impl<'a> Stopped<'a> {
             snapshot: replay.provenance(),
             read: |group, first| self.store.read(group, first, LogIndex(u64::MAX), PIECE_BYTES),
         };
-        let recorded = recorded_types(self.host_record.as_deref());
         recorded.succeed::<F>(&schema, data)?;
         replay.describe_state(schema.state_description());
 

@@ -1,9 +1,29 @@
-//! Checks that each module of the simulator imports only lower-level modules.
+//! Checks that each module of the simulator and of the runtime imports only lower-level modules.
 
 use super::tree::Tree;
 
-/// The module layers, from lowest to highest. Modules in the same layer must not import each other.
-const ORDER: &[&[&str]] = &[
+/// The layers of a package's modules, from lowest to highest. Modules in the same layer must not
+/// import each other.
+type Order = &'static [&'static [&'static str]];
+
+const PACKAGES: [(&str, Order); 2] =
+    [("raft-sim/src/", SIMULATOR), ("raft-core/runtime/src/", RUNTIME)];
+
+const RUNTIME: Order = &[
+    &["boundary", "replicated", "util"],
+    &["schema"],
+    &["store"],
+    &["error"],
+    &["log", "on_disk", "request", "stack"],
+    &["engine"],
+    &["handle", "recorder", "transport"],
+    &["maintenance"],
+    &["config"],
+    &["shell"],
+    &["lib"],
+];
+
+const SIMULATOR: Order = &[
     &["collections", "digest", "escape", "exit", "units"],
     &["error"],
     &["files", "random"],
@@ -28,11 +48,22 @@ const ORDER: &[&[&str]] = &[
     &["lib", "main"],
 ];
 
-fn height(module: &str) -> Option<usize> {
-    ORDER.iter().position(|line| line.contains(&module))
+fn height(order: Order, module: &str) -> Option<usize> {
+    order.iter().position(|line| line.contains(&module))
 }
 
-/// Returns the top-level modules that `text` imports, ignoring comments, tests and `pub use`
+/// Returns the module from which `lib`, the text of a package's root, re-exports the item `name`.
+fn origin<'a>(lib: &'a str, name: &str) -> Option<&'a str> {
+    let mut exports = lib.split("pub use ").skip(1).filter_map(|rest| rest.split(';').next());
+    let has_name = |export: &&str| export.split(is_separator).any(|word| word == name);
+    exports.find(has_name).map(first_name)
+}
+
+fn is_separator(c: char) -> bool {
+    !c.is_ascii_alphanumeric() && c != '_'
+}
+
+/// Returns the top-level modules and items that `text` imports, ignoring comments, tests and `pub use`
 /// re-exports.
 fn imports(text: &str) -> Vec<&str> {
     let code = text.split("#[cfg(test)]").next().unwrap_or(text);
@@ -69,30 +100,48 @@ fn imports(text: &str) -> Vec<&str> {
 }
 
 fn first_name(path: &str) -> &str {
-    let end = path.find(|c: char| !c.is_ascii_lowercase() && c != '_').unwrap_or(path.len());
-    &path[..end]
+    path.split(is_separator).next().unwrap_or(path)
 }
 
 /// Reports imports from the same or a higher layer, and modules that have no layer.
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
+    PACKAGES.into_iter().flat_map(|(root, order)| check_package(tree, root, order)).collect()
+}
+
+fn check_package(tree: &Tree, root: &str, order: Order) -> Vec<String> {
+    let is_lib = |path: &str| path.strip_prefix(root) == Some("lib.rs");
+    let lib = tree.with_extension("rs").find(|(path, _)| is_lib(path)).map_or("", |(_, text)| text);
+
     let mut complaints = Vec::new();
     for (path, text) in tree.with_extension("rs") {
-        let Some(inside) = path.strip_prefix("raft-sim/src/") else { continue };
+        let Some(inside) = path.strip_prefix(root) else { continue };
         if inside.ends_with("tests.rs") || inside.ends_with("testkit.rs") {
             continue;
         }
         let own = inside.split(['/', '.']).next().unwrap_or(inside);
-        let Some(floor) = height(own) else {
+        let Some(floor) = height(order, own) else {
             complaints.push(format!("{path}: {own} has no place in the order"));
             continue;
         };
+
         for name in imports(text) {
-            if name != own && height(name).is_some_and(|other| other >= floor) {
-                complaints.push(format!("{path}: {own} is below {name} and uses it"));
+            let is_module = height(order, name).is_some();
+            let module = origin(lib, name).filter(|_| !is_module).unwrap_or(name);
+            if module != own && height(order, module).is_some_and(|other| other >= floor) {
+                complaints.push(format!("{path}: {own} is below {module} and uses it"));
             }
         }
     }
     complaints
+}
+
+#[test]
+fn an_import_through_the_root_of_a_package_counts_for_its_origin() {
+    let lib =
+        ("raft-core/runtime/src/lib.rs", "pub use handle::{Admin, Handle};\npub use error::Error;");
+    let check = |text| check(&Tree::of(&[lib, ("raft-core/runtime/src/engine/a.rs", text)])).len();
+    assert_eq!(check("use crate::{Error, request::call};"), 0);
+    assert_eq!(check("use crate::{Error, Handle};"), 1);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::{backlog::Backlog, context::Context};
 pub(super) use crate::engine::network::typed::{AnswerOf, RequestOf};
 use crate::{
     Error, Result, boundary,
-    handle::call::{Effect, Reply, complete},
+    request::call::{Effect, Reply, complete},
     util::earliest,
 };
 

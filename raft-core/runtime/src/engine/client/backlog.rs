@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use raft_core::Instant;
 
-use crate::handle::mailbox::CALLS_MAX;
+use crate::request::mailbox::CALLS_MAX;
 
 /// The minimum time between two searches for expired calls, which keeps their total cost linear.
 const SEARCH_INTERVAL_NS: u64 = 10_000_000;

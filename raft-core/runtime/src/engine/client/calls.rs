@@ -24,10 +24,10 @@ use crate::{
         loopback::Loopback,
         network::{Failure, typed},
     },
-    handle::{
+    request::{
         call::{Reply, complete},
         mailbox::Mailbox,
-        request::Request,
+        messages::Request,
     },
     schema::Interface,
     util::{earliest, lock},

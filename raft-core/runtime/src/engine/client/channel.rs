@@ -25,9 +25,9 @@ use crate::{
             routed::Route,
         },
     },
-    handle::{
+    request::{
         call::{Reply, complete},
-        request::{EngineRequest, OperationReply},
+        messages::{EngineRequest, OperationReply},
     },
     schema::Interface,
     util::{earliest, nanos},

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     Error,
     engine::network::{Network, routed::Route},
-    handle::call::Timeout,
+    request::call::Timeout,
 };
 
 pub(super) struct Context<'a> {

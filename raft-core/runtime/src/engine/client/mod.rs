@@ -42,9 +42,9 @@ use super::{
 };
 use crate::{
     Error, Replicated,
-    handle::{
+    request::{
         mailbox::Mailbox,
-        request::{EngineRequest, OperationReply, Request},
+        messages::{EngineRequest, OperationReply, Request},
     },
     util::earliest,
 };

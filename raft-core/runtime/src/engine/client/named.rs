@@ -21,18 +21,19 @@ use super::{
     links::Links,
 };
 use crate::{
-    Error, Handle, Replicated, Result,
+    Error, Replicated, Result,
     engine::{
         Settings,
         loopback::Loopback,
         network::{Failure, Incoming, Network, frame::Control, routed::Route},
     },
-    handle::{
+    replicated::Stateless,
+    request::{
         call::Reply,
         feed::{End, EndSender, feed},
+        link::Link,
         mailbox::{Doorbell, Mailbox},
-        request::EngineRequest,
-        runtime::Stateless,
+        messages::EngineRequest,
     },
     store::group_id,
     util::lock,
@@ -62,19 +63,19 @@ impl Drop for Shared {
 }
 
 impl NewChannel {
-    /// Creates a handle for the group `name`, and the loopback for its replica if it has one.
+    /// Creates the link of a handle for the group `name`, and the loopback for its replica if it has one.
     pub(crate) fn new<M: Replicated>(
-        hosts: &Handle<Stateless>,
+        hosts: &Link<Stateless>,
         name: &str,
         has_replica: bool,
-    ) -> (Self, Handle<M>, Loopback<M>) {
+    ) -> (Self, Link<M>, Loopback<M>) {
         let (doorbell, (end, stopped)) = (Arc::new(Doorbell::default()), feed());
         let requests = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
         let mailbox = Arc::new(Mailbox::new(Arc::clone(&doorbell)));
         // A replica serves other hosts and clients, so it outlives its handle.
-        let port = hosts.port().for_group(Arc::clone(&requests), stopped, !has_replica);
-        let server = hosts.node().zip(hosts.address().map(String::from)).filter(|_| has_replica);
-        let handle = Handle::new(Arc::clone(&mailbox), port, server);
+        let port = hosts.port.for_group(Arc::clone(&requests), stopped, !has_replica);
+        let server = hosts.server.clone().filter(|_| has_replica);
+        let link = Link { mailbox: Arc::clone(&mailbox), port, server };
         let loopback = Loopback::<M>::default();
         let ends = (mailbox, Arc::clone(&loopback), has_replica);
         let calls: NewCalls = Box::new(move |links, sessions| {
@@ -83,7 +84,7 @@ impl NewChannel {
             Box::new(TypedCalls::new(mailbox, (loopback, replica), links, sessions))
         });
         let shared = Shared { requests, doorbell, has_replica, end: Arc::new(end) };
-        (Self { group: group_id(name), calls, shared }, handle, loopback)
+        (Self { group: group_id(name), calls, shared }, link, loopback)
     }
 }
 

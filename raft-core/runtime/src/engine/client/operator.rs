@@ -18,14 +18,12 @@ use super::{
 };
 use crate::{
     Error, Result,
-    engine::{
-        CommandReply,
-        network::frame::{Control, UntypedFrame},
-    },
-    handle::{
+    engine::network::frame::{Control, UntypedFrame},
+    replicated::Stateless,
+    request::{
         call::{Effect, Reply, complete},
-        request::{Operation, OperationReply},
-        runtime::Stateless,
+        command::CommandReply,
+        messages::{Operation, OperationReply},
     },
     util::earliest,
 };

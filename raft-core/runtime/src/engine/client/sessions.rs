@@ -12,7 +12,7 @@ use raft_core::{
 };
 use slab::Slab;
 
-use crate::handle::{call::Reply, feed::EndSender};
+use crate::request::{call::Reply, feed::EndSender};
 
 /// The recipient of the result of a session's request.
 #[derive(Clone, Copy, PartialEq, Eq)]

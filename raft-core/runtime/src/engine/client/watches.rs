@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft_core::{Instant, client::Answer, rsm::NotArmed};
 
 use super::asks::AnswerOf;
-use crate::boundary::contain;
-use crate::{Error, Replicated, Result, handle::feed::FeedSender};
+use crate::{Error, Replicated, Result, boundary::contain, request::feed::FeedSender};
 use raft_core::rsm::serde_format::named_value_digest;
 
 struct Watch<M: Replicated> {

@@ -24,9 +24,9 @@ use super::{
 };
 use crate::{
     Error, Replicated, Result, boundary,
-    handle::{
+    request::{
         call::{Reply, complete},
-        request::OpenSession,
+        messages::OpenSession,
     },
     util::{earliest, nanos},
 };

@@ -29,10 +29,10 @@ pub(super) use self::{
     state_checks::FinalStateJob,
 };
 use super::{
-    CommandReply, ConnectionId, Level, Observer, Work,
+    ConnectionId, Level, Observer, Work,
     network::{Failure, comparison::ComparisonMessage},
 };
-use crate::Result;
+use crate::{Result, request::command::CommandReply};
 
 /// The sender of a request, to which the response must go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -38,7 +38,7 @@ use crate::{
     Applied, Error, Replicated, Result,
     boundary::{self, contain},
     engine::{
-        CommandReply, Level, Observer, Queue, Work,
+        Level, Observer, Queue, Work,
         loopback::Loopback,
         network::{
             Failure,
@@ -47,7 +47,7 @@ use crate::{
             typed::{self, AnswerOf, Delivery, RequestOf, Stamp},
         },
     },
-    handle::{feed::FeedSender, mailbox::CALLS_MAX},
+    request::{command::CommandReply, feed::FeedSender, mailbox::CALLS_MAX},
     schema::{Interface, Schema},
     store::Snapshots,
     util::{earliest, lock},

@@ -17,7 +17,8 @@ use super::{
 };
 use crate::{
     Error, Result,
-    boundary::{Panic, contain, loading_panicked},
+    boundary::{Panic, contain},
+    error::loading_panicked,
     schema::Schema,
     store::Snapshots,
 };

@@ -10,13 +10,16 @@ use raft_core::{
 };
 
 use super::Host;
-use crate::engine::{
-    Command, CommandReply, ConnectionId, Level,
-    network::{
-        Failure, Network,
-        frame::{self, Control, UntypedFrame, kind, request_head, variant},
-        routed::{ROUTE_BYTES, Route},
+use crate::{
+    engine::{
+        ConnectionId, Level,
+        network::{
+            Failure, Network,
+            frame::{self, Control, UntypedFrame, kind, request_head, variant},
+            routed::{ROUTE_BYTES, Route},
+        },
     },
+    request::command::{Command, CommandReply},
 };
 
 /// Returns whether `frame` asks for a change of membership or settings.

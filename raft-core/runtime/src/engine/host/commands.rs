@@ -3,7 +3,7 @@
 use raft_core::Instant;
 
 use super::Host;
-use crate::engine::{Command, CommandReply};
+use crate::request::command::{Command, CommandReply};
 
 impl Host {
     pub(super) fn on_command(&mut self, now: Instant, command: &Command) -> CommandReply {

@@ -10,15 +10,18 @@ use raft_core::{
 };
 
 use super::{Host, handles};
-use crate::engine::{
-    Access, Command, CommandReply, ConnectionId, Identity, Level,
-    group::Caller,
-    network::{
-        Closed, Failure, FailureKind, Incoming, Network,
-        frame::{self, Control, Greeting, PREFACE, kind},
+use crate::{
+    engine::{
+        Access, ConnectionId, Identity, Level,
+        group::Caller,
+        network::{
+            Closed, Failure, FailureKind, Incoming, Network,
+            frame::{self, Control, Greeting, PREFACE, kind},
+        },
     },
+    request::command::{Command, CommandReply},
+    store::is_named,
 };
-use crate::store::is_named;
 
 /// The number of handshakes that may be in progress even when all client slots are taken, so that
 /// peers can always connect.

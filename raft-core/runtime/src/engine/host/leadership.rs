@@ -4,7 +4,7 @@ use raft_core::{Node, Role, Term};
 
 use crate::{
     Error,
-    handle::{
+    request::{
         call::{Reply, complete},
         feed::{End, EndSender, feed},
         mailbox::CALLS_MAX,

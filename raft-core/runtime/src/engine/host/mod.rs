@@ -65,7 +65,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    handle::{call::Reply, feed::End},
+    request::{call::Reply, feed::End},
     store::{StoreError, is_named},
     util::earliest,
 };

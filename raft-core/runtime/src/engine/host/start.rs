@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Error, Replicated, Result,
-    boundary::{contain, loading_panicked},
+    boundary::contain,
     engine::{
         Level, ServerSettings, Settings, Start,
         group::{Group, Replica, Requester, capture_initial},
@@ -21,6 +21,7 @@ use crate::{
         network::frame::Greeting,
         settings::group_of,
     },
+    error::loading_panicked,
     schema::Schema,
     store::{Storage, StoreError, StoredData, initial_digest},
 };

@@ -13,12 +13,11 @@ use raft_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Failure, FailureKind,
-    command::{Command, CommandReply},
-    comparison::ComparisonFrame,
+use super::{Failure, FailureKind, comparison::ComparisonFrame};
+use crate::{
+    engine::host::Replaced,
+    request::command::{Command, CommandReply},
 };
-use crate::engine::host::Replaced;
 
 /// The first bytes in each direction of a connection.
 pub(in crate::engine) const PREFACE: &[u8; 8] = b"raft-kv1";

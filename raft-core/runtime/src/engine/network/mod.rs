@@ -1,7 +1,6 @@
 //! All connections of an engine: their framing, their timers and the memory that they may use.
 
 mod admission;
-pub(super) mod command;
 pub(super) mod comparison;
 mod connection;
 pub(super) mod frame;

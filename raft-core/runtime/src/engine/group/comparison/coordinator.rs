@@ -11,10 +11,7 @@ use super::{
     Context,
     round::{Finished, Round},
 };
-use crate::{
-    engine::{CommandReply, network::comparison::Outcome},
-    util::nanos,
-};
+use crate::{engine::network::comparison::Outcome, request::command::CommandReply, util::nanos};
 
 #[derive(Default)]
 pub(super) struct Coordinator {

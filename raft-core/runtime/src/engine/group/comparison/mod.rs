@@ -30,9 +30,10 @@ use super::GroupOutput;
 use crate::{
     Replicated,
     engine::{
-        CommandReply, Level,
+        Level,
         network::comparison::{Code, ComparisonMessage},
     },
+    request::command::CommandReply,
 };
 
 /// The time after which a silent member or leader is given up: this many maximum election timeouts,

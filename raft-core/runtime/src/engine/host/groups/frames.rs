@@ -10,15 +10,18 @@ use raft_core::{
 };
 
 use super::{Groups, Io, log::Finished, member::Member, table::Table};
-use crate::engine::{
-    Command, CommandReply, Completion, ConnectionId,
-    group::Caller,
-    host::{Host, report::status_of},
-    network::{
-        Failure, Network,
-        frame::{self, Control, UntypedFrame, kind},
-        routed::{GroupSignal, Report, Route, Signal},
+use crate::{
+    engine::{
+        Completion, ConnectionId,
+        group::Caller,
+        host::{Host, report::status_of},
+        network::{
+            Failure, Network,
+            frame::{self, Control, UntypedFrame, kind},
+            routed::{GroupSignal, Report, Route, Signal},
+        },
     },
+    request::command::{Command, CommandReply},
 };
 
 fn no_route() -> Failure {

@@ -22,16 +22,17 @@ use super::{
 };
 use crate::{
     Error, GroupConfig, Replicated, Result,
-    boundary::{contain, loading_panicked},
+    boundary::contain,
     engine::{
         Level, Queue,
         group::{FinalStateJob, Group, Replica},
         host::{leadership::LeadershipEvents, repair::new_incarnation},
         loopback::Loopback,
     },
-    handle::{
+    error::loading_panicked,
+    request::{
         call::{Reply, complete},
-        runtime::NameGuard,
+        group::NameGuard,
     },
     schema::Schema,
     store::{GroupDirectory, RecordedTypes, Storage, StoredData, Update, group_id, initial_digest},

@@ -58,7 +58,7 @@ use crate::{
         },
         settings::fit_to_frames,
     },
-    handle::call::Reply,
+    request::call::Reply,
     store::{GroupDirectory, Storage, group_id},
     util::earliest,
 };

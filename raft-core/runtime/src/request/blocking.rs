@@ -25,8 +25,8 @@ use std::{
     time::Duration,
 };
 
-use super::call::Effect;
-use crate::{Error, Result, engine::SimulatedThread, util::lock};
+use super::{call::Effect, simulated::SimulatedThread};
+use crate::{Error, Result, util::lock};
 
 /// The shortest time without a turn after which an engine counts as blocked. An idle engine takes a
 /// turn every second.
@@ -111,7 +111,7 @@ impl Runner {
     ///
     /// # Errors
     /// Returns an error if that call could never complete.
-    pub(super) fn note_call(self: &Arc<Self>) -> Result<()> {
+    pub(crate) fn note_call(self: &Arc<Self>) -> Result<()> {
         let is_waiting = with_waiting(|waiting| waiting.runner = Some(Arc::clone(self)));
         if is_waiting && TURN_OF.with_borrow(|runner| self.is(runner.as_ref())) {
             return Err(Error::Config(INSIDE_ENGINE.into()));
@@ -173,7 +173,7 @@ fn with_waiting(change: impl FnOnce(&mut Waiting)) -> bool {
 }
 
 /// Records that the call for which this thread waits, if there is one, has submitted a request.
-pub(super) fn note_effect(effect: Effect) {
+pub(crate) fn note_effect(effect: Effect) {
     if matches!(effect, Effect::Possible) {
         with_waiting(|waiting| waiting.may_have_effect = true);
     }

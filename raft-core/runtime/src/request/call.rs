@@ -36,7 +36,7 @@ pub(crate) enum Timeout {
 
 impl Timeout {
     /// Returns `None` unless the caller has set a timeout.
-    pub(super) fn if_set(self) -> Option<Self> {
+    pub(crate) fn if_set(self) -> Option<Self> {
         (!matches!(self, Self::Default)).then_some(self)
     }
 

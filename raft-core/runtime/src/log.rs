@@ -99,7 +99,7 @@ fn install(filter: Targets) -> Result<()> {
 }
 
 /// Waits for a short time until all earlier lines have been written.
-pub(super) async fn flush() {
+pub(crate) async fn flush() {
     let (done, wait) = oneshot::channel();
     if QUEUE.get().is_some_and(|queue| queue.try_send(Item::Flush(done)).is_ok()) {
         let _ = timeout(FLUSH_TIMEOUT, wait).await;

@@ -4,7 +4,10 @@
 use raft_core::{LogIndex, rsm::ComparisonId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Comparison, Health, NodeStatus};
+use super::{
+    comparison::Comparison,
+    status::{Health, NodeStatus},
+};
 
 /// An administrative request for which the core's protocol has no frame.
 #[derive(Debug, Serialize, Deserialize)]

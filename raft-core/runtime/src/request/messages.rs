@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_core::{
-    Instant, NodeId, ReadLevel, Term,
+    Instant, LogIndex, NodeId, ReadLevel, Term,
     client::{
         self, Answer,
         protocol::{Book, Operate, Operated},
@@ -13,13 +13,11 @@ use raft_core::{
 
 use super::{
     call::{Effect, Reply, Timeout},
+    command::{Command, CommandReply},
     feed::{End, EndSender, FeedSender},
-    leadership::Applied,
+    identity::{Access, Identity},
 };
-use crate::{
-    Access, Identity, Result,
-    engine::{Command, CommandReply},
-};
+use crate::Result;
 
 /// A request that involves the types of the state machine. A `key` is chosen by the handle, and is
 /// unique in its engine.
@@ -59,6 +57,23 @@ pub(crate) enum Request<M: Machine> {
     },
     /// Reports the commands that are applied while this node leads.
     Subscribe(FeedSender<Applied<M::Command, M::Reply>>),
+}
+
+/// A command that was applied, with the command type `C` and the reply type `R`.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Applied<C, R> {
+    /// The term in which this server reports the command as the leader.
+    pub term: Term,
+    /// The log index of the command. It is the same on every server, so use it to deduplicate side
+    /// effects.
+    pub index: LogIndex,
+    /// The session that submitted the command, if any.
+    pub session: Option<SessionId>,
+    /// The command.
+    pub command: C,
+    /// The state machine's reply.
+    pub reply: R,
 }
 
 pub(crate) struct OpenSession {

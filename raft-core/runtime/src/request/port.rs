@@ -20,7 +20,7 @@ use super::{
     call::{Call, Effect, Owner, Pending, Reply, Timeout},
     feed::End,
     mailbox::Mailbox,
-    request::{EngineRequest, Operation, OperationReply},
+    messages::{EngineRequest, Operation, OperationReply},
 };
 use crate::{Error, Result};
 
@@ -83,11 +83,11 @@ impl Port {
     }
 
     /// Returns a number that identifies a new session or watch.
-    pub(super) fn new_key(&self) -> u64 {
+    pub(crate) fn new_key(&self) -> u64 {
         self.0.last_key.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(super) fn submit<T>(
+    pub(crate) fn submit<T>(
         &self,
         effect: Effect,
         request: impl FnOnce(Reply<T>) -> EngineRequest,
@@ -96,7 +96,7 @@ impl Port {
     }
 
     /// Converts `timeout` to an instant, which all steps of an operation can then share.
-    pub(super) fn deadline(&self, timeout: Timeout) -> Pending<Instant> {
+    pub(crate) fn deadline(&self, timeout: Timeout) -> Pending<Instant> {
         self.submit(Effect::None, |reply| EngineRequest::Deadline(timeout, reply))
     }
 
@@ -105,7 +105,7 @@ impl Port {
         self.submit(Effect::None, |reply| EngineRequest::Sleep(Timeout::After(duration), reply))
     }
 
-    pub(super) fn servers(&self, timeout: Timeout, fails_early: bool) -> Pending<Book> {
+    pub(crate) fn servers(&self, timeout: Timeout, fails_early: bool) -> Pending<Book> {
         self.submit(Effect::None, |reply| EngineRequest::Servers(timeout, fails_early, reply))
     }
 
@@ -119,7 +119,7 @@ impl Port {
         self.submit(effect, |reply| EngineRequest::Ask(timeout, request, reply))
     }
 
-    pub(super) fn operate(
+    pub(crate) fn operate(
         &self,
         timeout: Timeout,
         node: NodeId,
@@ -130,7 +130,7 @@ impl Port {
         })
     }
 
-    pub(super) fn shut_down(&self) {
+    pub(crate) fn shut_down(&self) {
         self.0.mailbox.push_release(EngineRequest::Shutdown);
     }
 
@@ -140,7 +140,7 @@ impl Port {
     }
 
     /// Waits until the engine has stopped, and returns the error that stopped it, if any.
-    pub(super) async fn stopped(self) -> Result<()> {
+    pub(crate) async fn stopped(self) -> Result<()> {
         self.note_call()?;
         match self.0.stopped.clone().reason().await {
             Error::Stopped => Ok(()),
@@ -149,7 +149,7 @@ impl Port {
     }
 
     /// Creates a call that waits for `event`, without a timeout unless the caller sets one.
-    pub(super) fn wait_for<T>(
+    pub(crate) fn wait_for<T>(
         &self,
         event: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Call<T> {
@@ -158,7 +158,7 @@ impl Port {
     }
 
     /// Returns the output of `event`, or an error if `timeout` passes first.
-    pub(super) async fn within<T>(
+    pub(crate) async fn within<T>(
         &self,
         timeout: Option<Timeout>,
         event: impl Future<Output = T>,

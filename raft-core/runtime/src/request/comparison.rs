@@ -1,0 +1,123 @@
+//! The result of a comparison of replicas.
+
+use std::fmt;
+
+use raft_core::{LogIndex, NodeId};
+use serde::{Deserialize, Serialize};
+
+/// The result of [`Admin::compare`](crate::Admin::compare): the digest of each replica's state at one log index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// The index of the last entry that the compared states include.
+    pub index: LogIndex,
+    /// All members, in the order of their ids.
+    pub replicas: Vec<ReplicaDigest>,
+    /// The digest that more than half of the voters have, if there is one. A witness does not count
+    /// as a voter here, but a voter that is down does.
+    pub majority: Option<u64>,
+}
+
+/// One member in a [`Comparison`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReplicaDigest {
+    /// The id of the member.
+    pub id: NodeId,
+    /// The digest of the member's state, or the reason why the member was not compared.
+    pub digest: Result<u64, NotCompared>,
+}
+
+/// The reason why a member has no digest in a [`Comparison`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum NotCompared {
+    /// The member is a witness, which has no state.
+    Witness,
+    /// The member does not respond to the leader.
+    Unreachable,
+    /// The member's server responds, but its replica is not open, is damaged or is still empty.
+    NotRunning,
+    /// The member runs a release of this library that cannot compare replicas.
+    OlderRelease,
+    /// The member's code has another [`Machine::VERSION`](crate::Machine::VERSION) or other types
+    /// than that of the compared members, so an equal state could have another digest.
+    OtherCode,
+    /// The member's state machine has stopped.
+    Stopped,
+    /// The member has passed the index without a digest, for example by loading a snapshot.
+    Missed,
+    /// The member took far longer than the others, or is still busy with an earlier comparison.
+    Late,
+    /// Computing the digest has failed or panicked, with this message.
+    Failed(String),
+}
+
+impl Comparison {
+    /// Returns whether any two replicas have different states.
+    #[must_use]
+    pub fn has_difference(&self) -> bool {
+        let mut digests = self.replicas.iter().filter_map(|replica| replica.digest.as_ref().ok());
+        let first = digests.next();
+        digests.any(|digest| Some(digest) != first)
+    }
+
+    /// Returns whether every member except the witnesses was compared.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.replicas.iter().all(|it| matches!(it.digest, Ok(_) | Err(NotCompared::Witness)))
+    }
+
+    /// Returns the members whose state differs from that of the majority. Without a majority, the
+    /// list is empty even if the replicas [differ](Self::has_difference).
+    #[must_use]
+    pub fn diverged(&self) -> Vec<NodeId> {
+        let Some(majority) = self.majority else { return Vec::new() };
+        let differs = |it: &&ReplicaDigest| it.digest.as_ref().is_ok_and(|it| *it != majority);
+        self.replicas.iter().filter(differs).map(|replica| replica.id).collect()
+    }
+}
+
+impl fmt::Display for Comparison {
+    /// Writes the conclusion in the first line, and then one line for each member.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let diverged = self.diverged();
+        let conclusion = if !diverged.is_empty() {
+            "the replicas differ"
+        } else if self.has_difference() {
+            "the replicas differ, and no state has a majority"
+        } else if self.is_complete() {
+            "all replicas agree"
+        } else {
+            "no difference was found, but some replicas were not compared"
+        };
+        write!(f, "at index {}, {conclusion}", self.index)?;
+
+        for ReplicaDigest { id, digest } in &self.replicas {
+            match digest {
+                Ok(digest) if diverged.contains(id) => {
+                    write!(f, "\n{id}: {digest:016x}, which differs from the majority")?;
+                }
+                Ok(digest) => write!(f, "\n{id}: {digest:016x}")?,
+                Err(why) => write!(f, "\n{id}: not compared, because {why}")?,
+            }
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for NotCompared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Witness => "it is a witness",
+            Self::Unreachable => "it does not respond to the leader",
+            Self::NotRunning => "its replica is not open, is damaged or is still empty",
+            Self::OlderRelease => "it runs an older release that cannot compare",
+            Self::OtherCode => "its state machine has another version or other types",
+            Self::Stopped => "its state machine has stopped",
+            Self::Missed => "it passed the index without a digest, for example by a snapshot",
+            Self::Late => "it did not finish in time",
+            Self::Failed(why) => return write!(f, "its digest failed: {why}"),
+        })
+    }
+}

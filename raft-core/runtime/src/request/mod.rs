@@ -1,0 +1,18 @@
+//! The values and channels that the handles and their engine share.
+//!
+//! A handle puts a request into a mailbox, and the engine completes its reply or adds to its feed.
+
+pub(crate) mod blocking;
+pub(crate) mod call;
+pub(crate) mod command;
+pub(crate) mod comparison;
+pub(crate) mod feed;
+pub(crate) mod group;
+pub(crate) mod identity;
+pub(crate) mod link;
+pub(crate) mod mailbox;
+pub(crate) mod messages;
+pub(crate) mod port;
+mod retries;
+pub(crate) mod simulated;
+pub(crate) mod status;
