@@ -101,10 +101,12 @@ impl Schema {
         self.encoding.at(version) == Encoding::Postcard
     }
 
-    /// Returns the description of the state for this program's snapshots, if they need one.
+    /// Returns the description of the state's type for this program's snapshots, if serde encodes it.
+    /// CBOR needs no shape.
     pub(crate) fn state_description(&self) -> Option<Bytes> {
-        let is_needed = self.uses_postcard_at(self.version) && self.has_serde_state();
-        is_needed.then(|| postcard::to_allocvec(&self.state).unwrap_or_default().into())
+        let shape = Some(&self.state).filter(|_| self.uses_postcard_at(self.version));
+        let shape = shape.and_then(|shape| postcard::to_allocvec(shape).ok());
+        self.has_serde_state().then(|| shape.unwrap_or_default().into())
     }
 
     /// Describes how this program has misread the snapshot that it has just loaded, and the remedy.

@@ -9,6 +9,7 @@ use super::{
     checkpoint::Database,
     codec::{Codec, Reader},
     comparison::StateDigest,
+    field_digests::FieldDigests,
     machine::{Applying, HostFailure, Machine, SessionId},
     pieces::Pieces,
     watch::Scope,
@@ -166,17 +167,15 @@ pub trait Format: Machine + Sized {
     }
 
     /// Returns the digests of the state's fields, if serde encodes the state.
-    #[cfg(feature = "postcard")]
     #[doc(hidden)]
-    fn field_digests(&self) -> Option<super::field_digests::FieldDigests> {
+    fn field_digests(&self) -> Option<FieldDigests> {
         None
     }
 
     /// Like [`Format::field_digests`], after a conversion to the format of the older `version` and
     /// back.
-    #[cfg(feature = "postcard")]
     #[doc(hidden)]
-    fn field_digests_via(&self, _version: u32) -> Option<super::field_digests::FieldDigests> {
+    fn field_digests_via(&self, _version: u32) -> Option<FieldDigests> {
         None
     }
 

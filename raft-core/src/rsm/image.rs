@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::{
     codec::{Codec, Reader, codec},
     error::ImageError,
+    field_digests::FieldDigests,
     format::{Format, FormatError},
     limits::Limits,
     machine::HostFailure,
@@ -31,7 +32,7 @@ const MAGIC: &[u8; 8] = b"raft-rsm";
 const BASIC: u8 = 1;
 /// The format with an [`Extension`] after the head.
 const EXTENDED: u8 = 2;
-/// The format with an [`Extension`] and a description of the state's type after the head.
+/// The format with an [`Extension`] and a [`Description`] after the head.
 const DESCRIBED: u8 = 3;
 
 struct Head {
@@ -57,11 +58,20 @@ struct Extension {
 
 codec!(struct Extension { addresses, suspension });
 
+/// The data by which a reader can tell that it has misread the state.
+struct Description {
+    /// The driver's description of the state's type.
+    shape: Bytes,
+    fields: FieldDigests,
+}
+
+codec!(struct Description { shape, fields });
+
 /// The part of an image that precedes the application's state.
 pub(super) struct Prefix {
     head: Head,
     extension: Extension,
-    description: Option<Bytes>,
+    description: Option<Description>,
     sessions: SessionsSnapshot,
 }
 
@@ -73,7 +83,11 @@ impl Prefix {
             suspension: state.timer.suspension,
         };
         let head = Head { machine_id, index, clock, written_by, version, limits };
-        let description = state.description.clone().filter(|_| written_by == M::VERSION);
+        let shape = state.description.clone().filter(|_| written_by == M::VERSION);
+        let description = shape.map(|shape| Description {
+            shape,
+            fields: state.machine.field_digests().unwrap_or_default(),
+        });
         Self { head, extension, description, sessions: state.sessions.freeze() }
     }
 
@@ -229,6 +243,8 @@ pub struct Provenance {
     pub is_converted: bool,
     /// The writer's description of the state's type, if the snapshot has one.
     pub description: Option<Bytes>,
+    /// The paths of the fields whose values differ from those that the writer had.
+    pub changed_fields: Vec<String>,
 }
 
 /// Snapshot data to load, and its expected size in bytes.
@@ -284,7 +300,7 @@ impl<M: Format> State<M> {
         }
         let extension =
             if format == BASIC { Extension::default() } else { from.read().map_err(damaged)? };
-        let description =
+        let description: Option<Description> =
             (format == DESCRIBED).then(|| from.read()).transpose().map_err(damaged)?;
         let sessions = Sessions::read(from).map_err(damaged)?;
         self.is_torn = true;
@@ -293,10 +309,13 @@ impl<M: Format> State<M> {
             return Err(ImageError::Damaged);
         }
         self.is_torn = false;
+        let changed_fields =
+            |it: &Description| Some(it.fields.changed_in(&self.machine.field_digests()?));
         self.provenance = Some(Provenance {
             written_by: head.written_by,
             is_converted: from.is_converted,
-            description,
+            changed_fields: description.as_ref().and_then(changed_fields).unwrap_or_default(),
+            description: description.map(|it| it.shape),
         });
         (self.index, self.clock, self.version) = (head.index, head.clock, head.version);
         (self.limits, self.sessions) = (head.limits, sessions);

@@ -94,7 +94,6 @@ mod encoding;
 mod error;
 mod event;
 mod event_queue;
-#[cfg(feature = "postcard")]
 mod field_digests;
 mod format;
 mod image;
@@ -137,6 +136,8 @@ pub use comparison::{ComparisonId, ComparisonPoint, DigestFailure, PendingDigest
 pub use encoding::Encoding;
 pub use error::{ImageError, StartError, Stop};
 pub use event::{Event, Save};
+#[doc(hidden)]
+pub use field_digests::FieldDigests;
 pub use format::{Format, FormatError, Plain};
 pub use image::Image;
 #[doc(hidden)]

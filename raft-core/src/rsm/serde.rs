@@ -42,7 +42,6 @@ impl<M: Machine> Machine for Serde<M> {
 pub mod serde_format {
     pub use super::super::{
         encoding::{Role, was_never_readable},
-        field_digests::FieldDigests,
         shape::Shape,
         value_digest::{is_unordered_collection, named_value_digest, value_digest},
     };

@@ -62,6 +62,17 @@ fn until<M: Replicated>(timer: &Handle<M>, mut condition: impl FnMut() -> bool) 
     }
 }
 
+async fn await_local_balance<M: Replicated<Query = (), Answer = i64>>(
+    server: &Handle<M>,
+    cents: i64,
+) {
+    let mut attempts = 0..3_000;
+    while server.read(()).level(ReadLevel::Local).await.ok() != Some(cents) {
+        assert!(attempts.next().is_some(), "the balance did not become {cents}");
+        server.sleep(PATIENCE / 3_000).await.unwrap();
+    }
+}
+
 fn take_snapshot<M: Replicated>(server: &Handle<M>) {
     server.admin().backup_to(Vec::new()).wait().unwrap();
 }
@@ -265,9 +276,33 @@ async fn a_restart_that_gives_old_commands_another_effect_causes_a_warning() {
     }
     assert_eq!(log.lines_with("WARN"), [""; 0]);
 
-    let server = raft_runtime::start(site.logged(1), ChargesAFee::default()).unwrap();
-    assert_eq!(server.read(()).await.unwrap(), 1_998);
-    assert_eq!(log.lines_with(DIFFERS).len(), 1);
+    for warnings in [1, 2] {
+        let server = raft_runtime::start(site.logged(1), ChargesAFee::default()).unwrap();
+        assert_eq!(server.read(()).await.unwrap(), 1_998);
+        server.shutdown().await.unwrap();
+        assert_eq!(log.lines_with(DIFFERS).len(), warnings);
+    }
+
+    let server = raft_runtime::start(site.logged(1), First::default()).unwrap();
+    assert_eq!(server.read(()).await.unwrap(), 2_000);
+    assert_eq!(log.lines_with("WARN").len(), 2, "a rollback causes no warning");
+}
+
+#[tokio::test]
+async fn a_server_warns_if_it_loses_a_field_of_a_received_snapshot() {
+    let log = Log::capture();
+    let site = Site::new(1);
+    let config = site.logged(1).options(|options| options.snapshot_keep_entries = 0);
+    let server = raft_runtime::start(config, First::default()).unwrap();
+    server.write(Command::Deposit(5)).await.unwrap();
+    server.admin().backup_to(Vec::new()).await.unwrap();
+
+    let config = Config::new().id(2).in_memory().listen("n2").join(["n1"]);
+    let config = config.transport(site.network.clone()).executor(tokio::runtime::Handle::current());
+    let joiner = raft_runtime::start(config, ForgetsAField::default()).unwrap();
+    server.write(Command::Deposit(1)).await.unwrap();
+    await_local_balance(&joiner, 1).await;
+    assert_eq!(log.lines_with("differs from the saved one, in `balance`.").len(), 1);
 }
 
 #[tokio::test]
@@ -297,9 +332,7 @@ async fn a_named_replica_is_compared_with_its_state_before_a_restart_of_its_host
     let groups = hosts.each_ref().map(|host| host.group("a", First::default()).unwrap());
     groups[0].write(Command::Deposit(5)).await.unwrap();
     for group in &groups {
-        while group.read(()).level(ReadLevel::Local).await.unwrap() == 0 {
-            group.sleep(MOMENT / 10).await.unwrap();
-        }
+        await_local_balance(group, 5).await;
     }
     groups[0].shutdown().await.unwrap();
     for host in &hosts {
@@ -310,9 +343,7 @@ async fn a_named_replica_is_compared_with_its_state_before_a_restart_of_its_host
     let groups = hosts.each_ref().map(|host| host.group("a", ChargesAFee::default()).unwrap());
     groups[0].write(Command::Deposit(2)).await.unwrap();
     for group in &groups {
-        while group.read(()).level(ReadLevel::Local).await.unwrap() < 5 {
-            group.sleep(MOMENT / 10).await.unwrap();
-        }
+        await_local_balance(group, 5).await;
     }
     assert_eq!(log.lines_with(DIFFERS).len(), 2);
 }

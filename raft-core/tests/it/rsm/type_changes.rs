@@ -8,8 +8,8 @@ use std::{
 };
 
 use raft_core::rsm::{
-    Encoding,
-    serde_format::{FieldDigests, Role, Shape},
+    Encoding, FieldDigests,
+    serde_format::{Role, Shape},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -36,7 +36,7 @@ struct Outcome<T> {
     cbor: Option<T>,
 }
 
-fn read<Old, New>(old: &Old) -> Outcome<New>
+fn decode<Old, New>(old: &Old) -> Outcome<New>
 where
     Old: Serialize + DeserializeOwned,
     New: Serialize + DeserializeOwned,
@@ -46,11 +46,19 @@ where
     assert_eq!(conflict.is_some(), reverse.is_some(), "both sides of a connection must agree");
 
     let decode = |encoding: Encoding| encoding.decode(&encoding.encode(old).unwrap()).ok();
-    let outcome = Outcome {
+    Outcome {
         postcard: decode(Encoding::Postcard).filter(|_| conflict.is_none()),
         cbor: decode(Encoding::Cbor),
-    };
+    }
+}
 
+/// Like [`decode`], and checks that a server would not warn of the change.
+fn read<Old, New>(old: &Old) -> Outcome<New>
+where
+    Old: Serialize + DeserializeOwned,
+    New: Serialize + DeserializeOwned,
+{
+    let outcome = decode(old);
     for new in outcome.postcard.iter().chain(&outcome.cbor) {
         assert_eq!(changed_fields(old, new), [""; 0], "a safe change must cause no warning");
     }
@@ -60,7 +68,7 @@ where
 fn changed_fields(old: &impl Serialize, new: &impl Serialize) -> Vec<String> {
     let old = FieldDigests::of(old).unwrap();
     let new = FieldDigests::of(new).unwrap();
-    old.changed_in(&new).into_iter().map(String::from).collect()
+    old.changed_in(&new)
 }
 
 fn in_both<T>(value: impl Fn() -> T) -> Outcome<T> {
@@ -190,7 +198,8 @@ fn a_field_of_the_state_cannot_stop_being_written() {
         struct Noted { note: Option<u32> }
         struct Sparse { #[serde(skip_serializing_if = "Option::is_none")] note: Option<u32> }
     }
-    assert_eq!(read::<_, Hidden>(&TRANSFER).cbor, None);
+    assert_eq!(decode::<_, Hidden>(&TRANSFER).cbor, None);
+    assert_eq!(changed_fields(&TRANSFER, &Hidden { from: 1, to: 2 }), ["to"]);
     assert_eq!(read(&Noted { note: None }).cbor, Some(Sparse { note: None }));
 }
 
@@ -260,7 +269,10 @@ fn an_alias_does_not_hide_a_change_of_order() {
 
 #[test]
 fn only_cbor_allows_a_list_to_become_a_set_and_only_without_duplicates() {
-    assert_eq!(read(&vec![7_u32, 5]), in_cbor(BTreeSet::from([5_u32, 7])));
+    let list = vec![7_u32, 5];
+    let set = BTreeSet::from([5_u32, 7]);
+    assert_eq!(decode(&list), in_cbor(set.clone()));
+    assert_eq!(changed_fields(&list, &set), [""], "the order is lost");
     assert_eq!(read(&vec![5_u32, 5, 7]), in_neither::<BTreeSet<u32>>());
 }
 
@@ -297,14 +309,50 @@ fn the_digests_of_fields_show_the_changes_that_leave_no_trace_in_the_bytes() {
     }
     let free = Free { fee: None };
     let charged: Charged = Encoding::Cbor.decode(&Encoding::Cbor.encode(&free).unwrap()).unwrap();
-    let swapped = Transfer { from: 2, to: 1 };
     let both = [Command::Deposit(1), Command::Withdraw(1)];
 
     assert_eq!(changed_fields(&free, &charged), ["fee"]);
-    assert_eq!(changed_fields(&vec![TRANSFER], &vec![swapped]), ["from", "to"]);
-    assert_eq!(changed_fields(&Some(TRANSFER), &None::<Transfer>), ["from", "to"]);
+    assert_eq!(changed_fields(&Some(TRANSFER), &None::<Transfer>), ["Some", "from", "to"]);
+    assert_eq!(changed_fields(&Some(false), &None::<bool>), ["Some"]);
     assert_eq!(changed_fields(&both, &[Command::Deposit(1)]), ["Withdraw"]);
-    assert_eq!(changed_fields(&BTreeMap::from([(1, 0)]), &BTreeMap::from([(2, 0)])), [""]);
+    assert_eq!(changed_fields(&vec![1, 0], &vec![1]), [""]);
+}
+
+#[test]
+fn the_digests_of_fields_show_values_that_have_changed_places() {
+    types! { struct Pair { first: Transfer, second: Transfer } }
+    let back = || Transfer { from: 3, to: 2 };
+    let pair = Pair { first: TRANSFER, second: back() };
+    let swapped = Pair { first: back(), second: TRANSFER };
+    let balances = |a: u32, b: u32| BTreeMap::from([("a", a), ("b", b)]);
+
+    assert_eq!(changed_fields(&pair, &swapped), ["first.from", "second.from"]);
+    assert_eq!(changed_fields(&vec![TRANSFER, back()], &vec![back(), TRANSFER]), ["from"]);
+    assert_eq!(changed_fields(&balances(70, 130), &balances(130, 70)), [""]);
+}
+
+#[test]
+fn a_new_field_is_no_change_whatever_its_name_and_place() {
+    types! {
+        struct Old { last: Transfer }
+        struct New { last: Transfer, from: u32 }
+        struct Flat { #[serde(flatten)] last: Transfer }
+        struct FlatAndNoted { #[serde(flatten)] last: Transfer, note: String }
+    }
+    let noted = FlatAndNoted { last: TRANSFER, note: String::new() };
+
+    assert_eq!(changed_fields(&Old { last: TRANSFER }, &New { last: TRANSFER, from: 5 }), [""; 0]);
+    assert_eq!(changed_fields(&Flat { last: TRANSFER }, &noted), [""; 0]);
+}
+
+#[test]
+fn all_levels_of_a_recursive_type_share_their_digests() {
+    types! { struct Chain { value: u32, next: Vec<Self> } }
+    let chain = |last| {
+        let end = Chain { value: last, next: Vec::new() };
+        (0..100).fold(end, |next, _| Chain { value: 1, next: vec![next] })
+    };
+    assert_eq!(changed_fields(&chain(1), &chain(2)), ["next.value"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Checks that a restart, or a conversion to an older format, reproduces the state.
+//! Checks that a restart, a snapshot and a conversion to an older format reproduce the state.
 //!
 //! Some mistakes leave no trace in the stored bytes: a field gets another default, `from_older`
 //! forgets a field, or `apply` gives an old command another effect. They show only in the state. An
@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use raft_core::{
     LogIndex,
-    rsm::{Encoding, Format, MachineHalf, serde_format::FieldDigests},
+    rsm::{Encoding, FieldDigests, Format, MachineHalf},
 };
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,10 @@ use crate::boundary::contain;
 
 /// The most fields that a warning names.
 const NAMED_FIELDS_MAX: usize = 8;
+
+const ADVICE: &str = "Unless this release changes those values on purpose, stop the upgrade and run \
+                      the previous release. If this server has taken a snapshot by then, replace its \
+                      disk or restore a backup";
 
 /// Returns the encoded [`FinalState`] of a replica that has ended, if it has one. It reads the whole
 /// state, so it must run outside the engine.
@@ -51,16 +55,24 @@ impl FinalState {
             return None;
         }
         let current = Self::of(machine)?;
-        let changed = describe_changes(&self.fields, &current.fields)?;
+        let changed = list(&self.fields.changed_in(&current.fields))?;
 
         Some(format!(
             "the state at entry {} differs from the one that this server had before its restart, in \
-             {changed}. Unless `from_older` changes that on purpose, this code reads the stored data \
-             differently, `apply` gives old commands another effect, or `apply` is not \
-             deterministic. Stop this server before its next snapshot, and run the previous release",
+             {changed}. This code reads the stored data differently, `apply` gives old commands \
+             another effect, or `apply` is not deterministic. {ADVICE}",
             self.index
         ))
     }
+}
+
+/// Returns a warning if `machine` has read other values from its latest snapshot than the writer had.
+pub(super) fn check_loaded<F: Format>(machine: &MachineHalf<F>) -> Option<String> {
+    let changed = list(&machine.provenance()?.changed_fields)?;
+    Some(format!(
+        "the state that this server has loaded from a snapshot differs from the saved one, in \
+         {changed}. Check `from_older` and the serde attributes. {ADVICE}"
+    ))
 }
 
 /// Returns a warning if the group is at an older version, whose format lacks a part of the state.
@@ -68,7 +80,7 @@ pub(super) fn check_older_format<F: Format>(machine: &MachineHalf<F>) -> Option<
     let version = Some(machine.version()).filter(|version| *version < F::VERSION)?;
     let converted = contain(|| machine.machine().field_digests_via(version)).ok()??;
     let current = contain(|| machine.machine().field_digests()).ok()??;
-    let changed = describe_changes(&current, &converted)?;
+    let changed = list(&current.changed_in(&converted))?;
 
     let effect = match F::ENCODING {
         Encoding::Postcard => "a server that loads the snapshot may get other values",
@@ -80,13 +92,13 @@ pub(super) fn check_older_format<F: Format>(machine: &MachineHalf<F>) -> Option<
     ))
 }
 
-fn describe_changes(before: &FieldDigests, after: &FieldDigests) -> Option<String> {
-    let describe = |name: &str| match name {
+/// Lists the first of the fields with these `paths`, if there are any.
+fn list(paths: &[String]) -> Option<String> {
+    let describe = |path: &String| match path.as_str() {
         "" => "the values outside named fields".into(),
-        name => format!("`{}`", name.escape_debug()),
+        path => format!("`{}`", path.escape_debug()),
     };
-    let changed = before.changed_in(after);
-    let names: Vec<String> = changed.into_iter().take(NAMED_FIELDS_MAX).map(describe).collect();
+    let names: Vec<String> = paths.iter().take(NAMED_FIELDS_MAX).map(describe).collect();
 
     (!names.is_empty()).then(|| names.join(", "))
 }

@@ -13,7 +13,7 @@ use raft_core::{
 use super::{
     Requester,
     comparison::Digested,
-    state_checks::{FinalState, check_older_format},
+    state_checks::{FinalState, check_loaded, check_older_format},
 };
 use crate::{
     Error, Result,
@@ -41,6 +41,8 @@ pub(super) struct MachineWorker<F: Format> {
     describes: bool,
     /// The state before the restart, until the state machine has reached its entry.
     pub(super) expected: Option<FinalState>,
+    /// Whether the state has differed there. Its record is then kept, for a rollback or another start.
+    has_differed: bool,
     warnings: Vec<String>,
 }
 
@@ -67,12 +69,17 @@ const fn database_error(failure: HostFailure) -> Error {
 }
 
 impl<F: Format> MachineWorker<F> {
-    pub(super) const fn new(
-        machine: MachineHalf<F>,
-        files: Snapshots,
-        schema: Arc<Schema>,
-    ) -> Self {
-        Self { machine, files, schema, describes: false, expected: None, warnings: Vec::new() }
+    pub(super) fn new(machine: MachineHalf<F>, files: Snapshots, schema: Arc<Schema>) -> Self {
+        let warnings = check_loaded(&machine).into_iter().collect();
+        Self {
+            machine,
+            files,
+            schema,
+            describes: false,
+            expected: None,
+            has_differed: false,
+            warnings,
+        }
     }
 
     /// Runs `tasks`. If `describes` is set, snapshots describe the state's type from now on.
@@ -133,7 +140,9 @@ impl<F: Format> MachineWorker<F> {
 
     fn compare_if_due(&mut self) {
         if let Some(expected) = self.expected.take_if(|it| it.index <= self.machine.applied()) {
-            self.warnings.extend(expected.compare(&self.machine));
+            let warning = expected.compare(&self.machine);
+            self.has_differed = warning.is_some();
+            self.warnings.extend(warning);
         }
     }
 
@@ -146,12 +155,17 @@ impl<F: Format> MachineWorker<F> {
             // An install also runs the jobs that waited for it, and one of those may panic.
             Err(panic) => recover(&mut self.machine, Err(panic)),
         }
+        self.warnings.extend(check_loaded(&self.machine));
         check_installed(&self.machine, &self.schema)
     }
 
     /// Returns the state with which the next start is compared, unless that is still the earlier one.
     pub(super) fn final_state(&self) -> Option<FinalState> {
-        if self.expected.is_some() { None } else { FinalState::of(&self.machine) }
+        if self.expected.is_some() || self.has_differed {
+            None
+        } else {
+            FinalState::of(&self.machine)
+        }
     }
 }
 
