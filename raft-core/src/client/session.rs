@@ -91,6 +91,8 @@ pub struct SessionClient<M: Machine, K> {
     is_checking: bool,
     /// Whether a connection broke since the cluster last confirmed the session.
     was_disconnected: bool,
+    /// Whether the group may have been replaced although no connection broke.
+    confirms_before_closing: bool,
     writes: Writes<M::Command, K>,
     /// Watches that the leader may still hold although they have ended here.
     cancelled: VecDeque<u64>,
@@ -149,6 +151,7 @@ where
             lifecycle_call: None,
             is_checking: false,
             was_disconnected: false,
+            confirms_before_closing: false,
             writes: Writes::new(numbering_base(nonce)),
             cancelled: VecDeque::new(),
             unwatch_calls: 0,
@@ -169,6 +172,13 @@ where
     /// Clones commands and queries inside `boundary`, like [`LightSession::set_boundary`].
     pub const fn set_boundary(&mut self, boundary: Boundary) {
         self.light.set_boundary(boundary);
+    }
+
+    /// Makes [`SessionClient::close`] confirm the session first, as it does after a broken connection.
+    /// This is for a group that can be deleted and created again behind an intact connection.
+    #[doc(hidden)]
+    pub const fn confirm_before_closing(&mut self) {
+        self.confirms_before_closing = true;
     }
 
     fn begin(&mut self, nonce: u128, (now, until): (Instant, Instant)) {
@@ -327,6 +337,7 @@ where
         match self.state {
             State::Live(session) => {
                 self.state = State::Closing(session);
+                self.was_disconnected |= self.confirms_before_closing;
                 self.cancel_lifecycle_call();
             }
             State::Idle(..) | State::Opening(_) => self.end(SessionEnd::Closed),

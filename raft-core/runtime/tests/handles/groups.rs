@@ -497,3 +497,23 @@ fn a_handle_of_the_wrong_type_fails_its_calls_instead_of_the_shared_connection()
     assert!(matches!(wrong.watch(Query::Total).next().wait(), Err(Error::Rejected(_))));
     assert_eq!(add(&ledger, 1), 1);
 }
+
+#[test]
+fn closing_the_session_of_a_deleted_group_ends_none_in_its_successor() {
+    let hosts = Hosts::start(1, |config| config);
+    let deleted = hosts.ledger(1, "a");
+    deleted.read(Query::Total).wait().unwrap();
+    let client = hosts.client().handle::<Ledger>("a").unwrap();
+    let stale = [(); 4].map(|()| client.session(PATIENCE).wait().unwrap());
+    hosts.host(1).delete("a").wait().unwrap();
+
+    let successor = hosts.ledger(1, "a");
+    let session = successor.session(PATIENCE).wait().unwrap();
+    session.write(Command::Enter).wait().unwrap();
+    assert!(stale.iter().any(|it| it.id() == session.id()), "the groups use the same ids");
+
+    for session in stale {
+        let _ended_with_its_group = session.close().wait();
+    }
+    assert_eq!(successor.read(Query::Present).wait().unwrap(), 1);
+}

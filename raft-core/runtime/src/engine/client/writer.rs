@@ -298,6 +298,9 @@ impl<M: Replicated> Writer<M> {
             (context.now, deadline),
         );
         client.set_boundary(boundary::FOR_CORE);
+        if context.route.is_some() {
+            client.confirm_before_closing();
+        }
         self.sessions.insert(context.now, client, purpose)
     }
 
