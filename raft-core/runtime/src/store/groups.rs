@@ -112,18 +112,6 @@ impl Storage {
         Ok(Journal::new(new.0, Configuration::default(), new.1).in_database(cache_bytes))
     }
 
-    /// Makes `batches` and `others` durable with one sync.
-    pub(crate) fn save_named(
-        &mut self,
-        batches: &[(GroupId, Box<Batch>)],
-        mut others: Vec<Update>,
-    ) -> Result<(), StoreError> {
-        for (group, batch) in batches {
-            others.push(update(*group, batch)?);
-        }
-        self.write(|store| store.save(&others))
-    }
-
     pub(crate) fn group_directory(&self) -> GroupDirectory {
         GroupDirectory { fs: Arc::clone(&self.home.0), options: self.options }
     }

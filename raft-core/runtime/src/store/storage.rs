@@ -179,10 +179,23 @@ impl Storage {
         batches: &[(GroupId, Box<Batch>)],
         host_record: Option<Bytes>,
     ) -> Result<(), StoreError> {
-        let updates = batches.iter().map(|(group, batch)| update(*group, batch));
-        let host = |state: &Bytes| Ok(Update { state: Some(state.clone()), ..Update::new(HOST) });
-        let host = host_record.as_ref().map(host);
-        let updates = updates.chain(host).collect::<Result<Vec<_>, _>>()?;
+        self.save_with(batches, Vec::new(), host_record)
+    }
+
+    /// Like [`Storage::save`], and also makes `others` durable, which are about named groups.
+    pub(crate) fn save_with(
+        &mut self,
+        batches: &[(GroupId, Box<Batch>)],
+        others: Vec<Update>,
+        host_record: Option<Bytes>,
+    ) -> Result<(), StoreError> {
+        let mut updates = others;
+        for (group, batch) in batches {
+            updates.push(update(*group, batch)?);
+        }
+        let host = |state: &Bytes| Update { state: Some(state.clone()), ..Update::new(HOST) };
+        updates.extend(host_record.as_ref().map(host));
+
         self.write(|store| store.save(&updates))?;
         if host_record.is_some() {
             self.host_record = host_record;

@@ -197,6 +197,23 @@ release!(Jumping { balance, limit }, Command, amount;
     const ENCODING: Encoding = Encoding::Cbor;
 );
 
+#[derive(Serialize, Deserialize)]
+struct ReportsVersion;
+
+impl Machine for ReportsVersion {
+    type Command = Command;
+    type Reply = u32;
+    type Query = ();
+    type Answer = ();
+    const VERSION: u32 = 2;
+
+    fn apply(&mut self, at: &Applying, _: Command) -> u32 {
+        at.version
+    }
+
+    fn query(&self, (): ()) {}
+}
+
 #[test]
 fn a_start_fails_if_the_types_would_misread_the_log_or_the_snapshot() {
     let site = Site::new(1);
@@ -401,10 +418,27 @@ fn a_named_replica_with_incompatible_types_does_not_join() {
     assert_error(stranger.unwrap().stopped().wait(), "has incompatible types on n1");
     assert_error(hosts[0].admin().backup_to(Vec::new()).wait(), "none of their groups");
 
-    let waiting = GroupConfig::new("a").wait_until_added();
+    let group = hosts[0].group(GroupConfig::new("b").members([1]), First::default()).unwrap();
+    group.write(Command::Deposit(5)).wait().unwrap();
+    let waiting = GroupConfig::new("b").wait_until_added();
     let stranger = hosts[1].group(waiting, SwappedCommands::default()).unwrap();
-    until(&group, || group.admin().add_learner(2).wait().is_ok());
-    assert_error(stranger.stopped().wait(), "has incompatible types on n1");
+    group.admin().add_learner(2).wait().unwrap();
+    assert_error(stranger.stopped().timeout(PATIENCE).wait(), "has incompatible types on n1");
+}
+
+#[test]
+fn only_a_new_named_group_starts_at_the_newest_version() {
+    let site = Site::new(1);
+    let host = Runtime::start(site.config(1)).unwrap();
+    host.group("old", First::default()).unwrap().write(Command::Deposit(1)).wait().unwrap();
+    host.shutdown().wait().unwrap();
+
+    let host = Runtime::start(site.config(1).start_at_newest_version()).unwrap();
+    let version_of = |name| {
+        let group = host.group(name, ReportsVersion).unwrap();
+        group.write(Command::Deposit(1)).wait().unwrap()
+    };
+    assert_eq!([version_of("old"), version_of("new")], [1, 2]);
 }
 
 #[test]

@@ -6,6 +6,8 @@
 mod access;
 mod blocking;
 mod config;
+mod disk;
+mod disk_pressure;
 #[cfg(unix)]
 mod jobs;
 mod metrics;

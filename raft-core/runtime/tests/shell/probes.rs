@@ -1,19 +1,16 @@
 //! The probes and the page of metrics.
 
 use std::{
-    io::{self, Read, Write},
+    io::{Read, Write},
     net::{TcpListener, TcpStream},
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use raft_runtime::{
-    Applying, Config, Handle, Health, Machine, Replicated, start,
-    store::{Fs, FsFile, FsLock, MemoryFs},
-};
+use raft_runtime::{Applying, Config, Handle, Health, Machine, Replicated, start};
 use serde::{Deserialize, Serialize};
 
-use crate::{Queue, enqueue, sample, single, wait_until};
+use crate::{Queue, disk::Disk, enqueue, sample, single, wait_until};
 
 /// Returns the status code and the whole response.
 fn get(server: &Handle<impl Replicated>, path: &str) -> (u16, String) {
@@ -87,63 +84,10 @@ fn assert_stalls(config: Config, gate: &Mutex<()>, is_gated: bool) {
     wait_until("it is ready", || get(&server, "/readyz").0 == 200);
 }
 
-static SYNCS: Mutex<()> = Mutex::new(());
-
-/// A directory or a file whose syncs wait for `SYNCS`.
-#[derive(Debug)]
-struct Slow<T>(T);
-
-macro_rules! delegate {
-    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
-        fn $name(&self, $($argument: $type),*) -> $result {
-            self.0.$name($($argument),*)
-        }
-    )*};
-}
-
-impl Fs for Slow<MemoryFs> {
-    delegate! {
-        fn path() -> String;
-        fn rename(from: &str, to: &str) -> io::Result<()>;
-        fn remove(name: &str) -> io::Result<()>;
-        fn list() -> io::Result<Vec<String>>;
-        fn sync_dir() -> io::Result<()>;
-        fn free_bytes() -> io::Result<u64>;
-        fn lock() -> io::Result<FsLock>;
-        fn exists() -> io::Result<bool>;
-        fn random() -> u64;
-    }
-
-    fn open(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
-        Ok(Box::new(Slow(self.0.open(name)?)))
-    }
-
-    fn create(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
-        Ok(Box::new(Slow(self.0.create(name)?)))
-    }
-}
-
-impl FsFile for Slow<Box<dyn FsFile>> {
-    delegate! {
-        fn size() -> io::Result<u64>;
-        fn read_at(offset: u64, out: &mut [u8]) -> io::Result<()>;
-        fn write_at(offset: u64, bytes: &[u8]) -> io::Result<()>;
-        fn set_len(len: u64) -> io::Result<()>;
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        drop(SYNCS.lock());
-        self.0.sync()
-    }
-}
-
 #[test]
 fn a_stalled_disk_fails_both_probes_until_it_continues() {
-    assert_stalls(
-        Config::new().listen("127.0.0.1:0").fs(Arc::new(Slow(MemoryFs::new()))),
-        &SYNCS,
-        false,
-    );
+    let disk = Arc::<Disk>::default();
+    assert_stalls(Config::new().listen("127.0.0.1:0").fs(disk.directory()), &disk.syncs, false);
 }
 
 #[test]

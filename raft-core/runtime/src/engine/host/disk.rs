@@ -5,12 +5,12 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use bytes::Bytes;
 use raft_core::{
     GroupId, Input, Instant, ReadEntries,
-    driver::{Batch, SnapshotFile, StoredSnapshot},
+    driver::{SnapshotFile, StoredSnapshot},
 };
 
+use super::saves::{Save, Saved};
 use crate::{
     engine::{Queue, Work, group::Group, metrics::Histogram},
     store::{SnapshotScrub, Snapshots, Storage, StoreError},
@@ -26,7 +26,7 @@ const MEASURE_INTERVAL_NS: u64 = 5 * CHECK_INTERVAL_NS;
 pub(super) type DiskResult = Result<DiskDone, StoreError>;
 
 pub(super) enum DiskDone {
-    Saved(Vec<(GroupId, Box<Batch>)>),
+    Saved(Saved),
     Read(Input),
     Scrubbed,
     /// Whether the disk has room, the progress in the newest snapshot or its corrupt file, and the
@@ -44,9 +44,7 @@ pub(super) struct Disk {
     /// The path of the data directory.
     path: String,
     pub(super) is_quick: bool,
-    /// The changes that wait for the save in flight, so that they share the next sync.
-    batches: Vec<(GroupId, Box<Batch>)>,
-    record: Option<Bytes>,
+    pub(super) next_save: Save,
     saving_since: Option<Instant>,
     /// When to scrub and to check the free space next. `None` while that work is in flight.
     scrub_at: Option<Instant>,
@@ -64,8 +62,7 @@ impl Disk {
             path: storage.path(),
             is_quick: !storage.blocks(),
             storage: Arc::new(Mutex::new(storage)),
-            batches: Vec::new(),
-            record: None,
+            next_save: Save::default(),
             saving_since: None,
             scrub_at: Some(Instant(CHECK_INTERVAL_NS)),
             check_at: Some(Instant(0)),
@@ -81,7 +78,8 @@ impl Disk {
         let storage = lock(&self.storage);
         (self.files, self.is_quick) =
             (Arc::new(Mutex::new(storage.files(group))), !storage.blocks());
-        (self.batches, self.record, self.saving_since) = (Vec::new(), None, None);
+        self.next_save = Save::default();
+        self.saving_since = None;
         (self.scrub_at, self.check_at) = (Some(now.plus(CHECK_INTERVAL_NS)), Some(now));
         self.snapshot_scrub = None;
         storage.damage().cloned()
@@ -119,15 +117,6 @@ impl Disk {
         Work::new(Queue::Files, None, false, move || job(&mut lock(&files)))
     }
 
-    pub(super) fn save(&mut self, group: GroupId, batch: Box<Batch>) {
-        self.batches.push((group, batch));
-    }
-
-    /// Replaces the host's own record with the next save.
-    pub(super) fn save_record(&mut self, record: Bytes) {
-        self.record = Some(record);
-    }
-
     pub(super) fn read(&self, group: GroupId, ask: ReadEntries) -> Work {
         self.on_log(move |storage| storage.read(group, &ask).map(DiskDone::Read))
     }
@@ -137,11 +126,6 @@ impl Disk {
             let _retried_at_the_next_start = files.remove_backup();
             Ok(DiskDone::Other)
         })
-    }
-
-    /// Returns whether a change of the host's record waits for the next save.
-    pub(super) const fn has_unsaved_record(&self) -> bool {
-        self.record.is_some()
     }
 
     /// Returns how long the save in flight has taken so far.
@@ -155,12 +139,10 @@ impl Disk {
 
     /// Returns the next work that is due. `snapshot` is the newest one, which the scrub verifies.
     pub(super) fn poll(&mut self, now: Instant, snapshot: Option<&StoredSnapshot>) -> Option<Work> {
-        if self.saving_since.is_none() && (!self.batches.is_empty() || self.record.is_some()) {
+        if self.saving_since.is_none() && !self.next_save.is_empty() {
             self.saving_since = Some(now);
-            let (batches, record) = (mem::take(&mut self.batches), self.record.take());
-            Some(self.on_log(|storage| {
-                storage.save(&batches, record).map(|()| DiskDone::Saved(batches))
-            }))
+            let save = mem::take(&mut self.next_save);
+            Some(self.on_log(|storage| save.run(storage).map(DiskDone::Saved)))
         } else if self.scrub_at.take_if(|at| *at <= now).is_some() {
             Some(self.on_log(|storage| storage.scrub().map(|()| DiskDone::Scrubbed)))
         } else if self.check_at.take_if(|at| *at <= now).is_some() {

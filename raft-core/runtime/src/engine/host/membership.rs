@@ -124,7 +124,7 @@ impl Host {
         }
         if self.record != self.saved_record {
             self.saved_record = self.record.clone();
-            self.disk.save_record(self.record.encode());
+            self.disk.next_save.set_host_record(self.record.encode());
         }
         self.replicate_addresses(now);
         self.allow_descriptions(&members);

@@ -21,6 +21,8 @@ mod repair;
 mod replaced;
 mod report;
 mod rollback;
+mod saves;
+mod space;
 mod start;
 mod stop;
 
@@ -30,8 +32,7 @@ use std::{
 };
 
 use raft_core::{
-    Incarnation, Input, Instant, LogIndex, LogPosition, Node, NodeId, Role, Term, TransferRequest,
-    driver::SnapshotFile,
+    Incarnation, Instant, LogIndex, LogPosition, Node, NodeId, Term, driver::SnapshotFile,
 };
 
 pub(super) use self::groups::Groups;
@@ -54,6 +55,7 @@ use self::{
     rebuild::DamagedPeers,
     removals::Removals,
     repair::Repair,
+    saves::Saved,
 };
 use super::{
     Action, Completion, ConnectionId, Level, Observer, Work,
@@ -274,7 +276,7 @@ impl Host {
                 courier.send(self.group.as_mut(), now, to, *message);
             }
             GroupOutput::Response(to, frame) => self.respond(now, network, to, frame),
-            GroupOutput::Save(batch) => self.disk.save(group, batch),
+            GroupOutput::Save(batch) => self.disk.next_save.push(group, batch),
             GroupOutput::Read(ask) => self.run(self.disk.read(group, ask)),
             GroupOutput::Run(work) => self.run(work),
             GroupOutput::Log(level, line) => self.log(level, line),
@@ -317,7 +319,7 @@ impl Host {
         } else if let Ok(result) = completion.result.downcast::<DiskResult>() {
             match *result {
                 Ok(DiskDone::Replaced(group)) => self.on_replaced(now, group),
-                Ok(done) if self.phase != Phase::Ended => self.on_disk_done(now, done),
+                Ok(done) if self.phase != Phase::Ended => self.on_disk_done(now, network, done),
                 Ok(_) => {}
                 // The deletion of the directory may first have shown as a missing file.
                 Err(gone @ StoreError::Gone { .. }) => self.on_gone(gone),
@@ -326,40 +328,24 @@ impl Host {
         }
     }
 
-    fn on_disk_done(&mut self, now: Instant, done: DiskDone) {
+    fn on_disk_done(&mut self, now: Instant, network: &mut Network, done: DiskDone) {
         self.disk.on_done(now, &done);
         match done {
-            DiskDone::Saved(batches) => {
-                batches.into_iter().for_each(|(_, batch)| self.group.on_saved(now, batch))
-            }
+            DiskDone::Saved(saved) => self.on_saved(now, network, saved),
             DiskDone::Read(input) => _ = self.group.step(now, input),
             DiskDone::Checked(has_room, scrub, _) => {
                 self.corrupt_snapshot = scrub.and_then(Result::err);
-                self.on_disk_checked(now, !has_room);
+                self.on_disk_checked(now, network, !has_room);
             }
             DiskDone::Scrubbed | DiskDone::Replaced(_) | DiskDone::Other => {}
         }
     }
 
-    fn on_disk_checked(&mut self, now: Instant, is_low: bool) {
-        if mem::replace(&mut self.is_disk_low, is_low) != is_low {
-            match is_low {
-                true => self.log(Level::Warn, "the disk is nearly full; free some space".into()),
-                false => self.log(Level::Info, "the disk has room again".into()),
-            }
-            self.group.set_out_of_space(is_low);
-            self.is_stale = true;
+    fn on_saved(&mut self, now: Instant, network: &mut Network, mut saved: Saved) {
+        for (_, batch) in saved.batches.extract_if(.., |(group, _)| !is_named(*group)) {
+            self.group.on_saved(now, batch);
         }
-        if is_low && self.node().role() == Role::Leader {
-            let has_room =
-                |greeting: &Greeting| !greeting.extension.as_ref().is_some_and(|it| it.is_disk_low);
-            let successors = self.peers.connected().filter(|(_, greeting)| has_room(greeting));
-            // The node rejects a successor that is not a voter, and any after it has accepted one.
-            for (to, _) in successors {
-                let transfer = TransferRequest { to: Some(to), replace: false };
-                let _unsuitable = self.group.step(now, Input::TransferLeader(transfer));
-            }
-        }
+        self.on_groups_saved(now, network, saved);
     }
 
     /// Starts a graceful shutdown, unless one has begun.

@@ -27,7 +27,7 @@ impl Host {
 
         FinalRecords {
             host: self.saved_record.clone(),
-            has_changed: self.disk.has_unsaved_record(),
+            has_changed: self.disk.next_save.has_host_record(),
             state: self.group.final_state().filter(|_| records_states),
             named: named.map(|groups| groups.final_records()).unwrap_or_default(),
         }
@@ -46,17 +46,15 @@ impl FinalRecords {
 
     fn save(mut self, storage: &mut Storage) -> Result<(), StoreError> {
         let updates: Vec<_> = self.named.into_iter().filter_map(FinalRecord::complete).collect();
-        if !updates.is_empty() {
-            storage.save_named(&[], updates)?;
-        }
-
         if let Some(state) = self.state.and_then(|job| job()) {
             self.host.final_state = state;
             self.has_changed = true;
         }
-        if self.has_changed {
-            storage.save(&[], Some(self.host.encode()))?;
+
+        let host = self.has_changed.then(|| self.host.encode());
+        if updates.is_empty() && host.is_none() {
+            return Ok(());
         }
-        Ok(())
+        storage.save_with(&[], updates, host)
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use raft_core::{
     Bootstrap, BootstrapError, Configuration, Incarnation, Input, Instant, Lifecycle, Node, NodeId,
-    Term,
+    Role, Term,
 };
 
 use super::{Io, joining::Joining, member::Member};
@@ -218,6 +218,7 @@ impl Member {
         let first = self.config.members.as_ref().map_or(by_id, |it| it.first().copied());
         let members = Configuration::with_lives(members).map_err(|it| failed(it.to_string()))?;
         self.entrance = Entrance::Done;
+        self.must_raise_version = io.shared.starts_at_newest_version;
         match self.group.bootstrap(self.clock(io.now), Bootstrap::new(members)) {
             Ok(()) if first == Some(io.hosts.id()) => {
                 self.step(io.now, Input::Campaign { min_term: Term::ZERO });
@@ -227,6 +228,15 @@ impl Member {
             Err(error) => return Err(failed(error.to_string())),
         }
         Ok(())
+    }
+
+    /// Proposes the version of this code as the first command of a new leader, until a raise has been
+    /// applied.
+    pub(super) fn raise_initial_version(&mut self, now: Instant) {
+        self.must_raise_version &= self.group.cluster_version() < self.group.version();
+        if self.must_raise_version && self.group.node().role() == Role::Leader {
+            self.group.propose_version(self.clock(now));
+        }
     }
 
     /// Responds to the inquiry of the replica `theirs` on the host `from`.

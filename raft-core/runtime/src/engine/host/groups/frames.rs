@@ -14,7 +14,7 @@ use crate::{
     engine::{
         Completion, ConnectionId,
         group::Caller,
-        host::{Host, report::status_of},
+        host::{Host, report::status_of, saves::Saved},
         network::{
             Failure, Network,
             frame::{self, Control, UntypedFrame, kind},
@@ -87,6 +87,23 @@ impl Host {
         if self.groups().is_some_and(|groups| groups.shared.has_sole_voter) {
             self.is_stale |= !std::mem::replace(&mut self.record.has_sole_voter, true);
         }
+    }
+
+    pub(in crate::engine::host) fn on_groups_saved(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        saved: Saved,
+    ) {
+        self.with_groups(now, network, |table, io| table.on_saved(saved, io));
+    }
+
+    pub(in crate::engine::host) fn hand_over_groups(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+    ) {
+        self.with_groups(now, network, Table::hand_over);
     }
 
     pub(in crate::engine::host) fn end_groups(&mut self, now: Instant, network: &mut Network) {

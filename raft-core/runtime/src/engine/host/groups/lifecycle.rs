@@ -14,7 +14,7 @@ use raft_core::{ClusterId, GroupId, HardState, Instant, Options, driver::Journal
 use rand::RngExt;
 
 use super::{
-    Io, Shared,
+    Io,
     log::Done,
     member::Member,
     record::{Record, Stored},
@@ -26,7 +26,7 @@ use crate::{
     engine::{
         Level, Queue,
         group::{FinalStateJob, Group, Replica},
-        host::{leadership::LeadershipEvents, repair::new_incarnation},
+        host::{leadership::LeadershipEvents, repair::new_incarnation, saves::Saved},
         loopback::Loopback,
     },
     error::loading_panicked,
@@ -198,12 +198,12 @@ impl Entry {
                 }
                 Stage::Ended(result) if self.deletions.is_empty() => return Some(result),
                 Stage::Ended(_) => {
-                    self.update(id, Update::removing(id), io.shared);
+                    self.update(id, Update::removing(id), io);
                     Stage::DeletingLog
                 }
                 Stage::DeletingLog => {
                     self.in_flight += 1;
-                    io.shared.log.clear(id);
+                    io.shared.clearing.waiting.push(id);
                     Stage::DeletingFiles
                 }
                 Stage::DeletingFiles => {
@@ -235,7 +235,7 @@ impl Entry {
         self.leadership.update(member.group.node());
         if member.is_joining() != was_joining {
             let is_joining = member.is_joining();
-            self.change_record(member.id, stored, io.shared, |it| it.is_joining = is_joining);
+            self.change_record(member.id, stored, io, |it| it.is_joining = is_joining);
         }
         (self.must_close && member.has_retired(io.now)).then_some(Ok(()))
     }
@@ -272,9 +272,9 @@ impl Entry {
         Stage::Ended(result)
     }
 
-    fn update(&mut self, id: GroupId, updates: impl IntoIterator<Item = Update>, to: &mut Shared) {
+    fn update(&mut self, id: GroupId, updates: impl IntoIterator<Item = Update>, io: &mut Io<'_>) {
         self.in_flight += 1;
-        to.log.update(id, updates);
+        io.disk.next_save.update(id, updates);
     }
 
     /// Applies `change` to the replica's record, and saves the record if it is new or has changed.
@@ -282,7 +282,7 @@ impl Entry {
         &mut self,
         id: GroupId,
         stored: &mut BTreeMap<GroupId, Stored>,
-        shared: &mut Shared,
+        io: &mut Io<'_>,
         change: impl FnOnce(&mut Record),
     ) {
         let saved = &mut stored.entry(id).or_default().record;
@@ -291,7 +291,7 @@ impl Entry {
         change(&mut record);
 
         if saved.as_ref() != Some(&record) {
-            self.update(id, [record.update(id)], shared);
+            self.update(id, [record.update(id)], io);
             *saved = Some(record);
         }
     }
@@ -366,22 +366,25 @@ impl Table {
     }
 
     pub(super) fn on_done(&mut self, done: Done, io: &mut Io<'_>) {
-        io.on_log_done(&done);
         match done {
             Done::Loaded(all) => all.into_iter().for_each(|(id, it)| self.on_loaded(id, it, io)),
             Done::Started(id, started) => self.on_started(id, started, io),
-            Done::Saved(batches, others) => {
-                for (id, batch) in batches {
-                    if let Some(member) = self.on_finished(id) {
-                        member.group.on_saved(member.clock(io.now), batch);
-                    }
-                }
-                others.into_iter().for_each(|id| _ = self.on_finished(id));
-            }
             Done::Read(id, input) => _ = self.on_finished(id).map(|it| it.step(io.now, input)),
             Done::Dropped(id, final_state) => self.on_dropped(id, final_state, io),
-            Done::Cleared(groups) => groups.into_iter().for_each(|id| _ = self.on_finished(id)),
+            Done::Cleared(groups) => {
+                io.shared.clearing.is_in_flight = false;
+                groups.into_iter().for_each(|id| _ = self.on_finished(id));
+            }
         }
+    }
+
+    pub(super) fn on_saved(&mut self, saved: Saved, io: &Io<'_>) {
+        for (id, batch) in saved.batches {
+            if let Some(member) = self.on_finished(id) {
+                member.group.on_saved(member.clock(io.now), batch);
+            }
+        }
+        saved.owners.into_iter().for_each(|id| _ = self.on_finished(id));
     }
 
     /// Records that a job of the replica `id` has finished, and returns the replica if it runs.
@@ -394,7 +397,7 @@ impl Table {
     fn on_dropped(&mut self, id: GroupId, final_state: Option<Bytes>, io: &mut Io<'_>) {
         self.on_finished(id);
         if let Some((entry, state)) = self.entries.get_mut(&id).zip(final_state) {
-            entry.change_record(id, &mut self.stored, io.shared, |it| it.final_state = state);
+            entry.change_record(id, &mut self.stored, io, |it| it.final_state = state);
         }
     }
 
@@ -426,8 +429,8 @@ impl Table {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         entry.stage = match started {
             Ok(Started { mut group, boot, types }) => {
-                entry.update(id, [boot], io.shared);
-                entry.change_record(id, &mut self.stored, io.shared, |record| {
+                entry.update(id, [boot], io);
+                entry.change_record(id, &mut self.stored, io, |record| {
                     group.expect_state(&record.final_state);
                     record.record_types(types);
                 });

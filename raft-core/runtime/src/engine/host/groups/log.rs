@@ -1,19 +1,15 @@
-//! The work of all named groups on the shared log, which is batched so that they share syncs.
+//! The work of the named groups on the data directory, other than their saves.
 
-use std::{collections::BTreeMap, mem, sync::Arc};
+use std::{mem, sync::Arc};
 
 use bytes::Bytes;
-use raft_core::{
-    GroupId, HardState, Input, Instant, ReadEntries,
-    driver::{Batch, Journal},
-};
+use raft_core::{GroupId, HardState, Input, ReadEntries, driver::Journal};
 
-use super::Io;
-use super::lifecycle::Started;
+use super::{Io, lifecycle::Started};
 use crate::{
     Result,
     engine::{Queue, Work},
-    store::{Storage, StoreError, Update, group_id},
+    store::{Storage, StoreError, group_id},
     util::lock,
 };
 
@@ -25,8 +21,6 @@ pub(super) enum Done {
     Loaded(Vec<(GroupId, Journal)>),
     /// The replica has loaded its snapshot, and may run once the update is durable.
     Started(GroupId, Result<Started>),
-    /// The batches are durable, and so is one update for each of the other groups.
-    Saved(Vec<(GroupId, Box<Batch>)>, Vec<GroupId>),
     Read(GroupId, Input),
     /// The state machine of a replica that has ended is gone. The bytes describe its final state.
     Dropped(GroupId, Option<Bytes>),
@@ -34,32 +28,11 @@ pub(super) enum Done {
     Cleared(Vec<GroupId>),
 }
 
+/// The deleted groups whose files are still to be removed.
 #[derive(Default)]
-pub(super) struct SharedLog {
-    /// The changes that wait for the save in flight.
-    batches: Vec<(GroupId, Box<Batch>)>,
-    updates: BTreeMap<GroupId, Update>,
-    owners: Vec<GroupId>,
-    saving_since: Option<Instant>,
-    to_clear: Vec<GroupId>,
-    is_clearing: bool,
-}
-
-impl SharedLog {
-    pub(super) fn save(&mut self, group: GroupId, batch: Box<Batch>) {
-        self.batches.push((group, batch));
-    }
-
-    /// Queues `updates`, each of which replaces a queued one with the same key.
-    pub(super) fn update(&mut self, owner: GroupId, updates: impl IntoIterator<Item = Update>) {
-        self.updates.extend(updates.into_iter().map(|update| (update.group, update)));
-        self.owners.push(owner);
-    }
-
-    /// Queues the deletion of a group's files.
-    pub(super) fn clear(&mut self, group: GroupId) {
-        self.to_clear.push(group);
-    }
+pub(super) struct Clearing {
+    pub(super) waiting: Vec<GroupId>,
+    pub(super) is_in_flight: bool,
 }
 
 impl Io<'_> {
@@ -89,37 +62,19 @@ impl Io<'_> {
         self.on_log(move |storage| Ok(Done::Read(group, storage.read(group, &ask)?)));
     }
 
-    /// Starts the queued work, unless earlier work of the same kind is in flight.
-    pub(super) fn flush_log(&mut self) {
-        let log = &mut self.shared.log;
-        if log.saving_since.is_none() && !(log.batches.is_empty() && log.owners.is_empty()) {
-            log.saving_since = Some(self.now);
-            let (batches, owners) = (mem::take(&mut log.batches), mem::take(&mut log.owners));
-            let updates = mem::take(&mut log.updates).into_values().collect();
-            self.on_log(|storage| {
-                storage.save_named(&batches, updates).map(|()| Done::Saved(batches, owners))
-            });
+    /// Starts to remove the files of the deleted groups, unless an earlier removal is in flight.
+    pub(super) fn start_clearing(&mut self) {
+        let clearing = &mut self.shared.clearing;
+        if clearing.waiting.is_empty() || clearing.is_in_flight {
+            return;
         }
-        let log = &mut self.shared.log;
-        if !log.to_clear.is_empty() && !mem::replace(&mut log.is_clearing, true) {
-            let (mut groups, directory) =
-                (mem::take(&mut log.to_clear), self.shared.directory.clone());
-            groups.sort_unstable();
-            self.run_shared((Queue::Files, false), move || {
-                directory.remove_files(&groups).map(|()| Done::Cleared(groups))
-            });
-        }
-    }
 
-    pub(super) fn on_log_done(&mut self, done: &Done) {
-        let log = &mut self.shared.log;
-        match done {
-            Done::Saved(..) => {
-                let took_ns = log.saving_since.take().map_or(0, |at| self.now.since(at));
-                self.disk.saves.observe(took_ns, 1);
-            }
-            Done::Cleared(_) => log.is_clearing = false,
-            Done::Loaded(_) | Done::Started(..) | Done::Read(..) | Done::Dropped(..) => {}
-        }
+        clearing.is_in_flight = true;
+        let mut groups = mem::take(&mut clearing.waiting);
+        groups.sort_unstable();
+        let directory = self.shared.directory.clone();
+        self.run_shared((Queue::Files, false), move || {
+            directory.remove_files(&groups).map(|()| Done::Cleared(groups))
+        });
     }
 }

@@ -32,6 +32,8 @@ pub(super) struct Member {
     /// The latest leader that the handle was told about, and the node's current belief.
     leader: (Option<NodeId>, Option<NodeId>),
     is_retiring: bool,
+    /// Whether this replica has created the group, and is to raise its version if it leads.
+    pub(super) must_raise_version: bool,
 }
 
 impl Member {
@@ -54,6 +56,7 @@ impl Member {
             opened_at: io.now,
             leader: (None, None),
             is_retiring: false,
+            must_raise_version: false,
         }
     }
 
@@ -128,7 +131,7 @@ impl Member {
             GroupOutput::Response(to, frame) => io.respond(self.id, to, &frame),
             GroupOutput::Save(batch) => {
                 *in_flight += 1;
-                io.shared.log.save(self.id, batch);
+                io.disk.next_save.push(self.id, batch);
             }
             GroupOutput::Read(ask) => {
                 *in_flight += 1;
@@ -153,6 +156,7 @@ impl Member {
                 let voters = node.configuration_in_force_ref().voters();
                 io.shared.has_sole_voter |= voters == [node.id()];
                 self.record_difference(io);
+                self.raise_initial_version(io.now);
             }
             GroupOutput::Addresses(_) | GroupOutput::Bootstrapped => {}
         }

@@ -9,7 +9,7 @@
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
 //! | `crowding` | sending and expecting fewer heartbeats while many groups are awake |
 //! | `comparison` | the host's part in comparing the replicas of a group |
-//! | `log` | the work on the shared log |
+//! | `log` | reading the shared log, and removing files |
 //! | `frames` | the entry points for the host |
 //!
 //! A turn visits only the replicas that have an event or an expired timer.
@@ -37,7 +37,7 @@ use rand_chacha::ChaCha8Rng;
 pub(crate) use self::lifecycle::NewReplica;
 pub(super) use self::record::FinalRecord;
 use self::{
-    comparison::Comparisons, liveness::Liveness, log::SharedLog, record::Stored, table::Table,
+    comparison::Comparisons, liveness::Liveness, log::Clearing, record::Stored, table::Table,
     wakes::Wakes,
 };
 use super::{
@@ -70,7 +70,7 @@ pub(in crate::engine) struct Groups {
 
 /// The state that all replicas use.
 struct Shared {
-    log: SharedLog,
+    clearing: Clearing,
     liveness: Liveness,
     wakes: Wakes,
     comparisons: Comparisons,
@@ -91,6 +91,7 @@ struct Shared {
     options: Options,
     frame_bytes_max: u32,
     apply_inline: bool,
+    starts_at_newest_version: bool,
     random: ChaCha8Rng,
     /// The wall clock at the engine's start.
     unix_ms: u64,
@@ -203,7 +204,7 @@ impl Groups {
         (mut random, unix_ms): (ChaCha8Rng, u64),
     ) -> Result<Self> {
         let shared = Shared {
-            log: SharedLog::default(),
+            clearing: Clearing::default(),
             liveness: Liveness::new(random.random()),
             wakes: Wakes::new(),
             comparisons: Comparisons::new(server.compare_interval),
@@ -219,6 +220,7 @@ impl Groups {
             options: for_many(server.options.clone(), settings.frame_bytes_max),
             frame_bytes_max: settings.frame_bytes_max,
             apply_inline: server.apply_inline,
+            starts_at_newest_version: server.starts_at_newest_version,
             random,
             unix_ms,
         };

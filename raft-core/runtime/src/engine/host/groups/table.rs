@@ -15,13 +15,16 @@ use super::{
 };
 use crate::{
     GroupStatus, Result,
-    engine::client::{ReplicaNews, ReplicaRequest},
+    engine::{
+        client::{ReplicaNews, ReplicaRequest},
+        host::space,
+    },
     store::{Storage, StoreError},
     util::earliest,
 };
 
-/// The most replicas that transfer leadership at the same time during a shutdown.
-const RETIRING_MAX: usize = 256;
+/// The most replicas that transfer leadership at the same time.
+const TRANSFERS_MAX: usize = 256;
 /// The minimum time for which a host that is shutting down waits for successors.
 const RETIRE_MIN_NS: u64 = 2_000_000_000;
 
@@ -142,7 +145,7 @@ impl Table {
             self.run_entry(id, io);
         }
         self.start_loading(io);
-        io.flush_log();
+        io.start_clearing();
     }
 
     fn run_entry(&mut self, id: GroupId, io: &mut Io<'_>) {
@@ -164,6 +167,22 @@ impl Table {
         }
     }
 
+    /// Transfers the leadership of some groups to hosts whose disks have room.
+    pub(super) fn hand_over(&mut self, io: &mut Io<'_>) {
+        let transfer = |id: &GroupId| {
+            let successors = space::successors(self.member(*id)?.group.node(), io.peers);
+            (!successors.is_empty()).then_some((*id, successors))
+        };
+        let transfers: Vec<_> =
+            self.entries.keys().filter_map(transfer).take(TRANSFERS_MAX).collect();
+
+        for (id, successors) in transfers {
+            let Some(member) = self.touch_member(id) else { continue };
+            member.on_activity(io);
+            space::hand_over(member.clock(io.now), member.group.as_mut(), &successors);
+        }
+    }
+
     /// Closes the next leaders. Returns whether all are closed, or the time for that is over.
     pub(super) fn retire(&mut self, now: Instant, election_ns: u64) -> bool {
         let mut retirement = self.retirement.take().unwrap_or_else(|| {
@@ -174,7 +193,7 @@ impl Table {
             let waiting = self.entries.keys().copied().filter(leads).collect();
             Retirement { waiting, closing: BTreeSet::new(), until: Some(until) }
         });
-        while retirement.closing.len() < RETIRING_MAX
+        while retirement.closing.len() < TRANSFERS_MAX
             && let Some(id) = retirement.waiting.pop()
         {
             if let Some(entry) = self.touch(id) {

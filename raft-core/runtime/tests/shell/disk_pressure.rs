@@ -1,0 +1,70 @@
+//! Slow and full disks under the main group and under named groups.
+
+use std::{
+    sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
+};
+
+use raft_runtime::{Config, Handle, Health, NodeId, Runtime, start, transport::InProcess};
+
+use crate::{Queue, disk::Disk, enqueue, wait_until};
+
+/// Returns the configurations of three servers, and their disks.
+fn three() -> ([Config; 3], [Arc<Disk>; 3]) {
+    let network = InProcess::new();
+    let disks = <[Arc<Disk>; 3]>::default();
+    let configs = [1, 2, 3].map(|id| {
+        Config::new()
+            .id(id)
+            .fs(disks[id as usize - 1].directory())
+            .peers([(1, "n1"), (2, "n2"), (3, "n3")])
+            .transport(network.clone())
+            .election_timeout(Duration::from_millis(200))
+            .call_timeout(Duration::from_secs(60))
+    });
+    (configs, disks)
+}
+
+fn open_on_all(hosts: &[Runtime; 3]) -> [Handle<Queue>; 3] {
+    hosts.each_ref().map(|host| host.group("queue", Queue::default()).unwrap())
+}
+
+fn assert_leadership_moves_to_room(replicas: &[Handle<Queue>; 3], disks: &[Arc<Disk>; 3]) {
+    let admin = replicas[2].admin();
+    wait_until("n1 leads", || admin.transfer_to(1).wait().is_ok());
+    disks[..2].iter().for_each(|disk| disk.is_nearly_full.store(true, SeqCst));
+
+    wait_until("n3 leads", || admin.members().wait().unwrap()[0] == NodeId(3));
+    replicas[0].write(enqueue("a")).wait().unwrap();
+}
+
+#[test]
+fn the_leader_of_the_main_group_hands_over_to_a_voter_with_room() {
+    let (configs, disks) = three();
+    let servers = configs.map(|config| start(config, Queue::default()).unwrap());
+    assert_leadership_moves_to_room(&servers, &disks);
+}
+
+#[test]
+fn the_leader_of_a_named_group_hands_over_to_a_voter_with_room() {
+    let (configs, disks) = three();
+    let hosts = configs.map(|config| Runtime::start(config).unwrap());
+    assert_leadership_moves_to_room(&open_on_all(&hosts), &disks);
+}
+
+#[test]
+fn a_host_is_stalled_while_the_write_of_a_named_group_hangs() {
+    let (configs, disks) = three();
+    let hosts = configs.map(|config| Runtime::start(config).unwrap());
+    let [queue, ..] = open_on_all(&hosts);
+    let health = || hosts[2].health().wait().unwrap();
+    wait_until("n1 leads", || queue.admin().transfer_to(1).wait().is_ok());
+    wait_until("n3 is ready", || health() == Health::Ready);
+
+    let syncs = disks[2].syncs.lock();
+    queue.write(enqueue("a")).wait().unwrap();
+    wait_until("n3 has stalled", || health() == Health::Stalled);
+
+    drop(syncs);
+    wait_until("n3 is ready again", || health() == Health::Ready);
+}
