@@ -177,7 +177,7 @@ impl Admin {
     }
 
     /// Makes the cluster skip a command that crashes the state machine. Take the arguments from
-    /// [`NodeStatus::failed_entry`](super::NodeStatus::failed_entry).
+    /// [`NodeStatus::failed_entry`](crate::NodeStatus::failed_entry).
     ///
     /// The call completes when the leader has proposed the skip. Once that is committed, each
     /// server whose state machine had failed stops, and must be started again.
