@@ -1,6 +1,6 @@
 //! The key-value state machine on redb, compared with the one in memory.
 
-use std::{fs, sync::Arc};
+use std::sync::Arc;
 
 use raft_runtime::{
     Applying, DiskKv, DiskMachine, Format, LogIndex, Machine, SessionId,
@@ -118,22 +118,11 @@ fn an_import_reads_values_across_pieces_and_rejects_a_wrong_length() {
 }
 
 #[test]
-fn a_corrupt_value_and_a_second_user_of_the_directory_are_errors() {
+fn a_second_user_of_the_directory_is_an_error() {
     let directory = tempfile::tempdir().unwrap();
     let open = || DiskKv::open(directory.path(), CACHE_BYTES);
-    let mut machine = open().unwrap();
-    machine.apply(&Applying::default(), KvCommand::put("key", "a rare value")).unwrap();
-    machine.commit(b"").unwrap();
+    let _machine = open().unwrap();
     assert!(open().unwrap_err().to_string().contains("uses the directory"));
-    drop(machine);
-
-    let path = directory.path().join("state.redb");
-    let mut bytes = fs::read(&path).unwrap();
-    let at = bytes.windows(12).position(|window| window == b"a rare value").unwrap();
-    bytes[at] ^= 1;
-    fs::write(path, bytes).unwrap();
-    // A build of redb with debug assertions verifies the pages when it opens the file.
-    assert!(open().map_or(true, |machine| machine.query(KvQuery::get("key")).is_err()));
 }
 
 #[test]

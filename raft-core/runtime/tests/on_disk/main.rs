@@ -2,10 +2,13 @@
 
 mod cluster;
 mod comparison;
+#[cfg(feature = "redb")]
+mod corruption;
 mod failures;
 mod groups;
 #[cfg(feature = "redb")]
 mod kv;
+mod recorded;
 mod restarts;
 mod snapshots;
 mod total;

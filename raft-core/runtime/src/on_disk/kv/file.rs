@@ -1,4 +1,4 @@
-//! The database file and its open transaction.
+//! The database file, the checksums of its pages, and its open transaction.
 
 use std::{
     io::ErrorKind,
@@ -15,44 +15,108 @@ use crate::{
 
 const FILE: &str = "state.redb";
 const NEW_FILE: &str = "state.redb.new";
+const SUMS_FILE: &str = "state.sums";
+const NEW_SUMS_FILE: &str = "state.sums.new";
 
 pub(super) struct File {
     /// The open transaction and its database. `None` after a failed commit.
     open: Option<(WriteTransaction, Database)>,
+    guard: Guard,
     _lock: FsLock,
 }
 
-/// Turns a panic into an error, because redb may panic on a corrupt page.
-fn guard<T>(call: impl FnOnce() -> DiskResult<T>) -> DiskResult<T> {
+/// Runs the calls to one database.
+#[derive(Clone)]
+pub(super) struct Guard(Backend);
+
+impl Guard {
+    /// Runs `call`, unless a read has found corruption. redb would otherwise serve its cache, which
+    /// may hold half of a failed change, and report later failures without their cause.
+    pub(super) fn run<T>(&self, call: impl FnOnce() -> DiskResult<T>) -> DiskResult<T> {
+        self.check()?;
+        let result = catch_panic(call);
+        self.check()?;
+        result
+    }
+
+    fn check(&self) -> DiskResult<()> {
+        match self.0.corruption() {
+            Some(cause) => Err(format!("{FILE} or {SUMS_FILE} is corrupt: {cause}").into()),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Turns a panic into an error, because redb may panic on a corrupt file that has no checksums yet.
+fn catch_panic<T>(call: impl FnOnce() -> DiskResult<T>) -> DiskResult<T> {
     let corrupt = |_| Err(format!("redb cannot read {FILE}, which is probably corrupt").into());
     catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(corrupt)
 }
 
-fn open_database(file: Box<dyn FsFile>, cache_bytes: usize) -> DiskResult<Database> {
-    Ok(Database::builder()
-        .set_cache_size(cache_bytes)
-        .create_with_backend(Backend::direct(file)?)?)
+fn find(fs: &dyn Fs, name: &str) -> DiskResult<Option<Box<dyn FsFile>>> {
+    match fs.open(name) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        file => Ok(Some(file?)),
+    }
 }
 
 fn begin(database: Database) -> DiskResult<(WriteTransaction, Database)> {
     let mut transaction = database.begin_write()?;
-    // Without this, a start after a crash would read the whole file.
+    // Without this, a start after a crash would read the whole file. It also makes the commit
+    // two-phase, which the checksums rely on.
     transaction.set_quick_repair(true);
     Ok((transaction, database))
 }
 
 /// Creates the file under another name first, because redb rejects a file that it has not finished.
-fn create(fs: &dyn Fs) -> DiskResult<Box<dyn FsFile>> {
+fn create(fs: &dyn Fs) -> DiskResult<()> {
     let file = fs.create(NEW_FILE)?;
     file.set_len(0)?;
-    let (transaction, database) = begin(open_database(file, 0)?)?;
+    let backend = Backend::recording(file, fs.create(NEW_SUMS_FILE)?)?;
+
+    let (transaction, database) = begin(Database::builder().create_with_backend(backend)?)?;
     // An export opens these tables in a read transaction, which cannot create them.
     transaction.open_table(tables::ITEMS)?;
     transaction.open_table(tables::META)?;
     transaction.commit()?;
     database.close()?;
-    fs.rename(NEW_FILE, FILE)?;
-    Ok(fs.open(FILE)?)
+
+    Ok(fs.rename(NEW_FILE, FILE)?)
+}
+
+fn has_checksums(fs: &dyn Fs) -> DiskResult<bool> {
+    let is_sealed = Backend::is_sealed(&*fs.open(FILE)?);
+    let is_sealed = is_sealed.map_err(|error| match error.kind() {
+        ErrorKind::InvalidData | ErrorKind::UnexpectedEof => format!("{FILE} is corrupt: {error}"),
+        _ => format!("cannot read {FILE}: {error}"),
+    })?;
+    Ok(is_sealed && find(fs, SUMS_FILE)?.is_some())
+}
+
+/// Records the checksum of every page in use, while redb verifies the pages against its own. The
+/// next start repeats this after a crash, because the name and the seal are written last.
+fn add_checksums(fs: &dyn Fs, cache_bytes: usize) -> DiskResult<()> {
+    let backend = Backend::recording(fs.open(FILE)?, fs.create(NEW_SUMS_FILE)?)?;
+    let mut builder = Database::builder();
+    builder.set_cache_size(cache_bytes).set_check_integrity_on_open(true);
+    builder.create_with_backend(backend)?.close()?;
+
+    fs.rename(NEW_SUMS_FILE, SUMS_FILE)?;
+    fs.sync_dir()?;
+    Ok(Backend::seal(&*fs.open(FILE)?)?)
+}
+
+fn open_backend(fs: &dyn Fs, cache_bytes: usize) -> DiskResult<Backend> {
+    if find(fs, FILE)?.is_none() {
+        create(fs)?;
+    }
+    // An earlier process may have ended before it had synced the files' names.
+    fs.sync_dir()?;
+
+    if !has_checksums(fs)? {
+        add_checksums(fs, cache_bytes)?;
+    }
+    Ok(Backend::sealed(fs.open(FILE)?, fs.open(SUMS_FILE)?)?)
 }
 
 impl File {
@@ -61,16 +125,17 @@ impl File {
             ErrorKind::WouldBlock => "another server or database uses the directory".into(),
             _ => error.to_string(),
         })?;
-        let open = guard(|| {
-            let file = match fs.open(FILE) {
-                Err(error) if error.kind() == ErrorKind::NotFound => create(fs)?,
-                file => file?,
-            };
-            // An earlier process may have ended before it had synced the file's name.
-            fs.sync_dir()?;
-            begin(open_database(file, cache_bytes)?)
+
+        let backend = catch_panic(|| open_backend(fs, cache_bytes))?;
+        let guard = Guard(backend.clone());
+        let open = guard.run(|| {
+            begin(Database::builder().set_cache_size(cache_bytes).create_with_backend(backend)?)
         })?;
-        Ok(Self { open: Some(open), _lock: lock })
+        Ok(Self { open: Some(open), guard, _lock: lock })
+    }
+
+    pub(super) fn guard(&self) -> Guard {
+        self.guard.clone()
     }
 
     fn parts(&self) -> DiskResult<&(WriteTransaction, Database)> {
@@ -82,21 +147,22 @@ impl File {
         &self,
         call: impl FnOnce(&mut Tables<'_>) -> DiskResult<T>,
     ) -> DiskResult<T> {
-        guard(|| call(&mut Tables::open(&self.parts()?.0)?))
+        self.guard.run(|| call(&mut Tables::open(&self.parts()?.0)?))
     }
 
     /// Removes all items, in the open transaction.
     pub(super) fn clear(&self) -> DiskResult<()> {
-        guard(|| tables::clear(&self.parts()?.0))
+        self.guard.run(|| tables::clear(&self.parts()?.0))
     }
 
     /// Commits the open transaction, and opens the next one.
     pub(super) fn commit(&mut self) -> DiskResult<()> {
-        let (transaction, database) = self.open.take().ok_or("an earlier commit has failed")?;
-        self.open = Some(guard(|| {
+        let open = self.guard.run(|| {
+            let (transaction, database) = self.open.take().ok_or("an earlier commit has failed")?;
             transaction.commit()?;
             begin(database)
-        })?);
+        })?;
+        self.open = Some(open);
         Ok(())
     }
 
@@ -108,7 +174,7 @@ impl File {
 
 impl Drop for File {
     fn drop(&mut self) {
-        let _like_a_crash = guard(|| {
+        let _like_a_crash = catch_panic(|| {
             self.open = None;
             Ok(())
         });

@@ -29,6 +29,8 @@ impl DiskKv {
     /// Opens or creates a database in `directory`, which must not be the server's data directory.
     /// The database uses about `cache_bytes` of memory; 64 MiB is a good start.
     ///
+    /// If the database has no checksums of its pages yet, this reads all of it to add them.
+    ///
     /// # Errors
     /// Returns an error if the directory is locked, or if the database is corrupt or unreadable.
     #[cfg(feature = "io")]

@@ -22,10 +22,14 @@ const PIECE_BYTES: usize = 256 << 10;
 pub(super) fn export(
     file: &File,
 ) -> DiskResult<impl Iterator<Item = DiskResult<Vec<u8>>> + Send + use<>> {
-    let transaction = file.begin_read()?;
-    let items = transaction.open_table(ITEMS)?;
-    let head = (limits_in(&transaction.open_table(META)?)?, items.len()?).to_bytes();
-    let mut records = items.range_owned(..)?;
+    let guard = file.guard();
+    let (head, mut records) = guard.run(|| {
+        let transaction = file.begin_read()?;
+        let items = transaction.open_table(ITEMS)?;
+        let head = (limits_in(&transaction.open_table(META)?)?, items.len()?).to_bytes();
+        Ok((head, items.range_owned(..)?))
+    })?;
+
     let mut next_piece = move || {
         let mut piece = Vec::new();
         while piece.len() < PIECE_BYTES
@@ -36,7 +40,8 @@ pub(super) fn export(
         }
         DiskResult::Ok((!piece.is_empty()).then_some(piece))
     };
-    Ok(std::iter::once(Ok(head)).chain(std::iter::from_fn(move || next_piece().transpose())))
+    let pieces = std::iter::from_fn(move || guard.run(&mut next_piece).transpose());
+    Ok(std::iter::once(Ok(head)).chain(pieces))
 }
 
 /// Decodes values from a stream.

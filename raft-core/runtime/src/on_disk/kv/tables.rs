@@ -25,7 +25,7 @@ fn checksum(key: &[u8], value: &[u8]) -> [u8; 4] {
     hasher.finalize().to_le_bytes()
 }
 
-/// Appends a checksum to a value, because redb does not verify the pages that it reads.
+/// Appends a checksum to a value, which stays with the value when redb copies it to other pages.
 fn seal(key: &[u8], mut value: Vec<u8>) -> Vec<u8> {
     value.extend_from_slice(&checksum(key, &value));
     value

@@ -2,15 +2,19 @@
 //!
 //! redb writes to its file when it opens it. The backend of a log holds those writes back until the
 //! first save, so that a start that fails leaves the file as it was.
+//!
+//! Every backend verifies the pages that it reads. A crash cannot invalidate the checksum of a
+//! page in use, provided that all commits have two phases: redb then writes only to free pages, and
+//! syncs them, and with them their checksums, before the header refers to them.
 
 use std::{
     io::{self, ErrorKind},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, OnceLock},
 };
 
 use redb::{BackendError, StorageBackend};
 
-use super::{PAGE_BYTES, pages::Pages};
+use super::{PAGE_BYTES, header::Header, pages::Pages};
 use crate::store::{FsFile, memory::locked};
 
 #[derive(Debug)]
@@ -25,19 +29,62 @@ pub(crate) struct Backend {
     file: Arc<dyn FsFile>,
     /// The operations that are held back, or `None` once they have been released.
     held: Arc<Mutex<Option<Vec<Operation>>>>,
-    pages: Option<Arc<Mutex<Pages>>>,
+    pages: Arc<Pages>,
+    /// The first corruption that a read has found.
+    corruption: Arc<OnceLock<String>>,
 }
 
 impl Backend {
     /// Creates the backend of a log, which holds back writes and remembers each page's checksum.
     pub(super) fn guarded(file: Box<dyn FsFile>) -> Result<Self, BackendError> {
-        let held = Arc::new(Mutex::new(Some(Vec::new())));
-        Self { file: file.into(), held, pages: Some(Arc::default()) }.with_whole_pages()
+        let pages = Pages::in_memory().map_err(BackendError::Io)?;
+        Self::new(file, pages, Some(Vec::new()))
     }
 
-    /// Creates a backend that writes immediately, and whose memory does not grow with the file.
-    pub(crate) fn direct(file: Box<dyn FsFile>) -> Result<Self, BackendError> {
-        Self { file: file.into(), held: Arc::default(), pages: None }.with_whole_pages()
+    /// Creates a backend that fills `table` with the checksums of the pages that redb reads or
+    /// writes. Call [`Backend::seal`] once redb has verified the whole file.
+    pub(crate) fn recording(
+        file: Box<dyn FsFile>,
+        table: Box<dyn FsFile>,
+    ) -> Result<Self, BackendError> {
+        Self::new(file, Pages::empty(table).map_err(BackendError::Io)?, None)
+    }
+
+    /// Creates a backend for a sealed file, whose memory does not grow with the file.
+    pub(crate) fn sealed(
+        file: Box<dyn FsFile>,
+        table: Box<dyn FsFile>,
+    ) -> Result<Self, BackendError> {
+        let backend = Self::new(file, Pages::complete(table), None)?;
+        // redb copies the file's size into the header, and an earlier process may have ended before
+        // it had synced that size.
+        backend.sync_data()?;
+        Ok(backend)
+    }
+
+    fn new(
+        file: Box<dyn FsFile>,
+        pages: Pages,
+        held: Option<Vec<Operation>>,
+    ) -> Result<Self, BackendError> {
+        let held = Arc::new(Mutex::new(held));
+        Self { file: file.into(), held, pages: Arc::new(pages), corruption: Arc::default() }
+            .with_whole_pages()
+    }
+
+    /// Returns whether `file` is sealed, or an error if the seal reveals corruption.
+    pub(crate) fn is_sealed(file: &dyn FsFile) -> io::Result<bool> {
+        let header = Header::read(file)?;
+        if header.has_seal() {
+            header.verify(file.size()?)?;
+        }
+        Ok(header.has_seal())
+    }
+
+    /// Records in the closed database `file` that its table of checksums is complete and durable.
+    pub(crate) fn seal(file: &dyn FsFile) -> io::Result<()> {
+        file.write_at(0, &Header::read(file)?.sealed().0)?;
+        file.sync()
     }
 
     /// A crash while the file grows can leave part of a page, which redb would reject. If data is
@@ -50,19 +97,33 @@ impl Backend {
         Ok(self)
     }
 
-    fn pages(&self) -> Option<MutexGuard<'_, Pages>> {
-        self.pages.as_deref().map(locked)
-    }
-
     /// Returns the number of bytes that can be verified, which is 0 while writes are held back.
-    pub(super) fn known_bytes(&self) -> u64 {
+    pub(super) fn known_bytes(&self) -> io::Result<u64> {
         let is_held = locked(&self.held).is_some();
-        self.pages().filter(|_| !is_held).map_or(0, |pages| pages.known_bytes())
+        if is_held { Ok(0) } else { self.pages.known_bytes() }
     }
 
     /// Checks that `bytes`, which were read at `offset`, are what was written or read before.
     pub(super) fn verify(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.pages().map_or(Ok(()), |mut pages| pages.verify(offset, bytes))
+        let verified = match bytes.try_into() {
+            Ok(header) if self.is_sealed_header(offset) => Header(header).verify(self.file.size()?),
+            _ => self.pages.verify(offset, bytes),
+        };
+        if let Err(error) = &verified
+            && error.kind() == ErrorKind::InvalidData
+        {
+            self.corruption.get_or_init(|| error.to_string());
+        }
+        verified
+    }
+
+    /// Describes the first corruption that a read has found.
+    pub(crate) fn corruption(&self) -> Option<&str> {
+        self.corruption.get().map(String::as_str)
+    }
+
+    fn is_sealed_header(&self, offset: u64) -> bool {
+        offset == 0 && self.pages.is_complete()
     }
 
     /// Performs the operations that were held back, and all later ones immediately.
@@ -134,7 +195,7 @@ impl StorageBackend for Backend {
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        self.pages().into_iter().for_each(|mut pages| pages.on_set_len(len));
+        self.pages.on_set_len(len).map_err(BackendError::Io)?;
         if self.hold(|| Operation::SetLen(len)) {
             return Ok(());
         }
@@ -145,11 +206,16 @@ impl StorageBackend for Backend {
         if self.hold(|| Operation::Sync) {
             return Ok(());
         }
-        self.file.sync().map_err(BackendError::Io)
+        self.pages.sync().and_then(|()| self.file.sync()).map_err(BackendError::Io)
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        self.pages().into_iter().for_each(|mut pages| pages.on_write(offset, data));
+        if self.is_sealed_header(offset) {
+            let header = Header::to_store(data).map_err(BackendError::Io)?;
+            return self.file.write_at(0, &header.0).map_err(BackendError::Io);
+        }
+
+        self.pages.on_write(offset, data).map_err(BackendError::Io)?;
         if self.hold(|| Operation::Write(offset, data.to_vec())) {
             return Ok(());
         }

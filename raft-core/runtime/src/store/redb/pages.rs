@@ -1,60 +1,107 @@
-//! Checksums of the pages of a redb file, kept in memory.
+//! Checksums of the pages of a redb file.
 //!
-//! redb verifies its pages only when it opens the file, and then serves them from its cache. These
-//! checksums reveal a page that changes on the disk later.
+//! redb can verify the whole file when it opens it, but never verifies a page that it reads later.
+//! These checksums reveal a corrupt page before redb interprets it.
 
 use std::io::{self, ErrorKind};
 
 use super::PAGE_BYTES;
+use crate::store::{Fs, FsFile, MemoryFs};
 
 const PAGE: usize = PAGE_BYTES as usize;
+const SUM_BYTES: u64 = 4;
+/// The entry of a page that has been neither read nor completely written.
+const UNKNOWN: Sum = [0; _];
 
-/// The checksum of each page that has been read or completely written since the file was opened.
-#[derive(Debug, Default)]
-pub(super) struct Pages(Vec<Option<u32>>);
+type Sum = [u8; SUM_BYTES as usize];
+
+/// A table with the checksum of each page.
+#[derive(Debug)]
+pub(super) struct Pages {
+    table: Box<dyn FsFile>,
+    /// Whether the table covers every page in use. Otherwise the first read of a page records its
+    /// checksum, so redb must verify the whole file when it opens it.
+    is_complete: bool,
+}
 
 impl Pages {
-    fn sum(&mut self, page: usize) -> &mut Option<u32> {
-        if self.0.len() <= page {
-            self.0.resize(page + 1, None);
-        }
-        &mut self.0[page]
+    pub(super) fn in_memory() -> io::Result<Self> {
+        Self::empty(MemoryFs::new().create("checksums")?)
+    }
+
+    /// Starts a new table, discarding the contents of `table`.
+    pub(super) fn empty(table: Box<dyn FsFile>) -> io::Result<Self> {
+        table.set_len(0)?;
+        Ok(Self { table, is_complete: false })
+    }
+
+    pub(super) const fn complete(table: Box<dyn FsFile>) -> Self {
+        Self { table, is_complete: true }
+    }
+
+    pub(super) const fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     /// Returns the end of the last page that has been read or written.
-    pub(super) const fn known_bytes(&self) -> u64 {
-        self.0.len() as u64 * PAGE_BYTES
+    pub(super) fn known_bytes(&self) -> io::Result<u64> {
+        Ok(self.table.size()? / SUM_BYTES * PAGE_BYTES)
     }
 
-    pub(super) fn on_set_len(&mut self, len: u64) {
-        self.0.truncate((len / PAGE_BYTES) as usize);
-    }
-
-    pub(super) fn on_write(&mut self, offset: u64, bytes: &[u8]) {
-        let end = offset + bytes.len() as u64;
-        for page in offset / PAGE_BYTES..end.div_ceil(PAGE_BYTES) {
-            *self.sum(page as usize) = None;
+    pub(super) fn on_set_len(&self, len: u64) -> io::Result<()> {
+        if len < self.known_bytes()? {
+            self.table.set_len(len / PAGE_BYTES * SUM_BYTES)?;
         }
+        Ok(())
+    }
+
+    pub(super) fn on_write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let first = offset / PAGE_BYTES;
+        let end = (offset + bytes.len() as u64).div_ceil(PAGE_BYTES);
+
+        let mut sums = vec![UNKNOWN; (end - first) as usize];
         for (page, bytes) in whole_pages(offset, bytes) {
-            *self.sum(page) = Some(crc32fast::hash(bytes));
+            sums[(page - first) as usize] = checksum(bytes);
         }
+        self.table.write_at(first * SUM_BYTES, sums.as_flattened())
+    }
+
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.table.sync()
     }
 
     /// Checks that the pages in `bytes`, which were read at `offset`, have not changed.
-    pub(super) fn verify(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn verify(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         for (page, bytes) in whole_pages(offset, bytes) {
-            let found = crc32fast::hash(bytes);
-            if *self.sum(page).get_or_insert(found) != found {
-                let cause = format!("the page at byte {} has changed on the disk", page * PAGE);
+            let found = checksum(bytes);
+            let expected = self.sum(page)?;
+
+            if expected == UNKNOWN && !self.is_complete {
+                self.table.write_at(page * SUM_BYTES, &found)?;
+            } else if found != expected {
+                let cause =
+                    format!("the page at byte {} has changed on the disk", page * PAGE_BYTES);
                 return Err(io::Error::new(ErrorKind::InvalidData, cause));
             }
         }
         Ok(())
     }
+
+    fn sum(&self, page: u64) -> io::Result<Sum> {
+        let mut sum = UNKNOWN;
+        match self.table.read_at(page * SUM_BYTES, &mut sum) {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(UNKNOWN),
+            read => read.map(|()| sum),
+        }
+    }
 }
 
-fn whole_pages(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+fn checksum(page: &[u8]) -> Sum {
+    crc32fast::hash(page).to_le_bytes()
+}
+
+fn whole_pages(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
     let first = offset.div_ceil(PAGE_BYTES);
     let aligned = bytes.get((first * PAGE_BYTES - offset) as usize..).unwrap_or_default();
-    (first as usize..).zip(aligned.chunks_exact(PAGE))
+    (first..).zip(aligned.chunks_exact(PAGE))
 }
