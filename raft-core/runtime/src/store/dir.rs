@@ -10,6 +10,8 @@ use super::{Fs, FsFile, FsLock, StoreError};
 
 /// The size of the pieces in which large files are copied, in bytes.
 pub(super) const PIECE_BYTES: u64 = 1 << 20;
+/// Pieces that are smaller than this are collected before they are written.
+const WRITE_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Debug)]
 pub(super) struct Dir(pub(super) Arc<dyn Fs>);
@@ -83,13 +85,26 @@ impl Dir {
         name: &str,
         pieces: impl IntoIterator<Item = Result<B, StoreError>>,
     ) -> Result<(), StoreError> {
+        self.write_checked(name, pieces, |_| Ok(()))
+    }
+
+    /// Creates a file like [`Dir::write`], and calls `check` with the length of each write first.
+    pub(super) fn write_checked<B: AsRef<[u8]>>(
+        &self,
+        name: &str,
+        pieces: impl IntoIterator<Item = Result<B, StoreError>>,
+        check: impl Fn(usize) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
         let write = || {
-            let (file, mut offset) = (self.create(name)?, 0);
-            for piece in pieces {
-                let piece = piece?;
-                file.write(offset, piece.as_ref())?;
-                offset += piece.as_ref().len() as u64;
-            }
+            let file = self.create(name)?;
+            let mut offset = 0;
+            coalesce(pieces, |bytes| {
+                check(bytes.len())?;
+                file.write(offset, bytes)?;
+                offset += bytes.len() as u64;
+                Ok(())
+            })?;
+
             file.sync()?;
             self.sync()
         };
@@ -115,6 +130,31 @@ impl Dir {
     pub(super) fn sync(&self) -> Result<(), StoreError> {
         self.0.sync_dir().map_err(|error| StoreError::io("sync", self.0.path(), error))
     }
+}
+
+/// Passes the bytes of `pieces` to `write`, and joins the small pieces first. The writes
+/// depend only on the lengths of the pieces, so a simulation repeats them exactly.
+fn coalesce<B: AsRef<[u8]>>(
+    pieces: impl IntoIterator<Item = Result<B, StoreError>>,
+    mut write: impl FnMut(&[u8]) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let mut buffer = Vec::new();
+    for piece in pieces {
+        let piece = piece?;
+        let piece = piece.as_ref();
+
+        if !buffer.is_empty() && buffer.len() + piece.len() > WRITE_BYTES {
+            write(&buffer)?;
+            buffer.clear();
+        }
+        if piece.len() < WRITE_BYTES {
+            buffer.extend_from_slice(piece);
+        } else {
+            write(piece)?;
+        }
+    }
+
+    if buffer.is_empty() { Ok(()) } else { write(&buffer) }
 }
 
 impl File {

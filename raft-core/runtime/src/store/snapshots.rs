@@ -40,8 +40,7 @@ impl Snapshots {
         file: SnapshotFile,
         pieces: impl Iterator<Item = Bytes>,
     ) -> Result<(), StoreError> {
-        let pieces = pieces.map(|piece| self.check_room(file, piece.len()).map(|()| piece));
-        self.dir.write(&file.to_string(), pieces)
+        self.dir.write_checked(&file.to_string(), pieces.map(Ok), |len| self.check_room(file, len))
     }
 
     /// Fails if writing `len` bytes would take the last space, which the log needs more urgently.

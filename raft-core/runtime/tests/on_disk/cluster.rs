@@ -37,11 +37,14 @@ impl Cluster {
 
     /// Configures an initial member, or a later one that joins through node 1.
     pub(crate) fn config(&self, id: u64) -> Config {
+        self.config_without_directory(id).data(self.path(id))
+    }
+
+    pub(crate) fn config_without_directory(&self, id: u64) -> Config {
         let listener = |id: u64| &self.nodes[id as usize - 1].0;
         let address = |id| listener(id).local_addr().unwrap().to_string();
         let config = Config::new()
             .id(id)
-            .data(self.path(id))
             .listener(listener(id).try_clone().unwrap())
             .election_timeout(Duration::from_millis(200))
             .link_timeout(Duration::from_secs(1))

@@ -1,10 +1,13 @@
 //! Exports for peers and backups, and their import.
 
-use std::sync::mpsc::channel;
+use std::sync::{Arc, mpsc::channel};
 
-use raft_runtime::{DatabaseError, Error, store::restore};
+use raft_runtime::{DatabaseError, Error, start_on_disk, store::restore};
 
-use crate::cluster::{Cluster, INTERVAL, add, await_total, until};
+use crate::{
+    cluster::{Cluster, INTERVAL, add, await_total, until},
+    recorded::{Event, Recorded},
+};
 
 #[test]
 fn a_new_member_gets_an_export_while_writes_continue() {
@@ -71,4 +74,21 @@ fn a_backup_is_exported_and_restored() {
     let server = restored.start(1).unwrap();
     assert_eq!(server.read(()).wait().unwrap(), INTERVAL + 4);
     assert_eq!(restored.disk(1).count("import"), 1);
+}
+
+#[test]
+fn small_pieces_of_an_export_are_collected_into_large_writes() {
+    let cluster = Cluster::new(1);
+    cluster.disk(1).lock().export_padding = 300_000;
+    let fs = Recorded::default();
+    let config = cluster.config_without_directory(1).fs(Arc::new(fs.clone()));
+    let server = start_on_disk(config, cluster.disk(1).open()).unwrap();
+    server.admin().backup(cluster.path("backup")).wait().unwrap();
+
+    let events = fs.events();
+    let writes = events.iter().filter(|it| matches!(it, Event::Write(..))).count();
+    let space_checks = events.iter().filter(|it| matches!(it, Event::FreeBytes)).count();
+    assert!(writes < 1_000 && space_checks < 1_000, "{writes} writes, {space_checks} checks");
+    // A restore verifies the backup's checksum.
+    restore(cluster.path("backup"), cluster.path("restored")).unwrap();
 }

@@ -20,6 +20,8 @@ pub(crate) struct Contents {
     pub(crate) panics: bool,
     /// Whether an import reads only the first byte.
     pub(crate) imports_too_little: bool,
+    /// The number of zeros after the total in an export, each in a piece of its own.
+    pub(crate) export_padding: usize,
     /// Delays the next export until the sender is dropped.
     pub(crate) export_gate: Option<Receiver<()>>,
 }
@@ -91,7 +93,8 @@ impl DiskMachine for Total {
         self.disk.call("export")?;
         let (disk, gate) = (self.disk.clone(), self.disk.lock().export_gate.take());
         let total = self.disk.open().total;
-        Ok(Box::new(total.to_le_bytes().into_iter().map(move |byte| {
+        let padding = std::iter::repeat_n(0, self.disk.lock().export_padding);
+        Ok(Box::new(total.to_le_bytes().into_iter().chain(padding).map(move |byte| {
             let _opened = gate.as_ref().map(Receiver::recv);
             disk.call("piece").map(|()| vec![byte])
         })))
