@@ -34,9 +34,9 @@ impl Workers {
     pub(super) fn start(machine_threads: usize, runner: &Arc<Runner>) -> Result<Self> {
         let (sender, completions) = channel(COMPLETIONS_MAX);
         Ok(Self {
-            log: spawn("raft-log", 1, 2 << 20, &sender, runner)?,
-            files: spawn("raft-files", 1, STACK_BYTES, &sender, runner)?,
-            machine: spawn("raft-machine", machine_threads, STACK_BYTES, &sender, runner)?,
+            log: spawn("raft-log", 1, &sender, runner)?,
+            files: spawn("raft-files", 1, &sender, runner)?,
+            machine: spawn("raft-machine", machine_threads, &sender, runner)?,
             completions,
         })
     }
@@ -64,7 +64,6 @@ impl Workers {
 fn spawn(
     name: &str,
     count: usize,
-    stack_bytes: usize,
     completions: &Sender<thread::Result<Completion>>,
     runner: &Arc<Runner>,
 ) -> Result<mpsc::Sender<Work>> {
@@ -82,7 +81,7 @@ fn spawn(
                 }
             }
         };
-        let spawned = thread::Builder::new().name(name.into()).stack_size(stack_bytes).spawn(run);
+        let spawned = thread::Builder::new().name(name.into()).stack_size(STACK_BYTES).spawn(run);
         spawned.map_err(|error| Error::io(format!("start the thread {name}"), error))?;
     }
     Ok(sender)

@@ -367,7 +367,7 @@ impl Host {
         }
         match &self.failure {
             Some(failure) => self.log(Level::Error, failure.to_string()),
-            None => self.run(self.final_records().save_and_close(&self.disk)),
+            None => self.close_storage(),
         }
     }
 

@@ -35,9 +35,12 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::lifecycle::NewReplica;
-pub(super) use self::record::FinalRecord;
 use self::{
-    comparison::Comparisons, liveness::Liveness, log::Clearing, record::Stored, table::Table,
+    comparison::Comparisons,
+    liveness::Liveness,
+    log::Clearing,
+    record::{FinalRecord, Stored},
+    table::Table,
     wakes::Wakes,
 };
 use super::{

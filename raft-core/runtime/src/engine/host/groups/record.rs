@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Error, Result,
-    engine::group::FinalStateJob,
+    engine::{group::FinalStateJob, host::saves::Save},
     store::{MachineType, RecordedTypes, Update},
 };
 
@@ -66,9 +66,10 @@ pub(in crate::engine::host) struct FinalRecord {
 }
 
 impl FinalRecord {
-    /// Runs the job, and returns the update of the record if there is one.
-    pub(in crate::engine::host) fn complete(self) -> Option<Update> {
-        let record = Record { final_state: (self.state)()?, ..self.record };
-        Some(record.update(self.id))
+    /// Runs the job, and adds the record to `save` if the replica has a final state.
+    pub(in crate::engine::host) fn add_to(self, save: &mut Save) {
+        let Some(final_state) = (self.state)() else { return };
+        let record = Record { final_state, ..self.record };
+        save.update(self.id, [record.update(self.id)]);
     }
 }
