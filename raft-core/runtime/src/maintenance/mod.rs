@@ -5,7 +5,7 @@ mod recover;
 mod report;
 
 use std::{
-    io::{Seek, Write},
+    io::{BufWriter, Seek, Write},
     path::Path,
     sync::Arc,
 };
@@ -243,7 +243,7 @@ fn write_backup<F: Format>(
     let (mut meta, image) = capture(node, machine, last)?;
     // The header precedes the data but contains its digest, so the data is written twice.
     let write = || {
-        let mut data = tempfile::tempfile_in(BackupFile::directory(out.path))?;
+        let mut data = BufWriter::new(tempfile::tempfile_in(BackupFile::directory(out.path))?);
         let mut digest = SnapshotDigest::new();
         for piece in image {
             digest.update(&piece);
@@ -251,6 +251,8 @@ fn write_backup<F: Format>(
         }
         (meta.digest, meta.size_bytes) = (digest.finish(), digest.len_bytes());
         out.file.write_all(&meta.backup_head(BACKUP_MAGIC))?;
+
+        let mut data = data.into_inner()?;
         data.rewind()?;
         std::io::copy(&mut data, out.file.as_file_mut())?;
         Ok(meta)
