@@ -91,9 +91,8 @@ impl<'a> Serializer for Adder<'a> {
     widen!(serialize_f64: serialize_f32(f32));
 
     fn serialize_u128(mut self, value: u128) -> Summed {
-        let high = (value >> u64::BITS) as u64;
-        let low = value as u64;
-        Ok(self.add(if high == 0 { low } else { mix(high, low) }))
+        let wide = |_| SnapshotDigest::of(&value.to_le_bytes());
+        Ok(self.add(u64::try_from(value).unwrap_or_else(wide)))
     }
 
     fn serialize_i128(self, value: i128) -> Summed {

@@ -325,7 +325,10 @@ impl Control {
 
 #[cfg(test)]
 mod tests {
+    use raft_core::Role;
+
     use super::*;
+    use crate::{Health, NodeStatus};
 
     fn hello() -> Hello {
         let book = Book::from([(NodeId(1), "a:1".into())]);
@@ -358,5 +361,43 @@ mod tests {
         assert_eq!(Greeting::decode(split(&frame).1), expected);
         // The oldest release has neither `disks` nor `term`.
         assert_eq!(Greeting::decode(split(&frame[..frame.len() - 2]).1), expected);
+    }
+
+    /// The variant numbers of `Control::Reply` and `CommandReply::Status`, around request id 7.
+    const STATUS_HEAD: [u8; 3] = [5, 7, 0];
+
+    fn status(health: Health) -> NodeStatus {
+        NodeStatus {
+            role: Role::Follower,
+            term: Term(3),
+            summary: "n2".into(),
+            health: Some(health),
+            applied: Some(LogIndex(9)),
+            version: Some(1),
+            failed_entry: None,
+            damage: None,
+        }
+    }
+
+    fn decode_reply(body: &[u8]) -> CommandReply {
+        let Some(Control::Reply(7, reply)) = Control::decode(body) else { panic!("{body:?}") };
+        reply
+    }
+
+    #[test]
+    fn an_older_client_reads_a_diverged_server_as_damaged() {
+        let frame = Control::Reply(7, CommandReply::status(status(Health::Diverged))).encode();
+        let (_, body) = split(&frame);
+
+        let older = postcard::from_bytes::<([u8; 3], NodeStatus)>(body);
+        assert_eq!(older, Ok((STATUS_HEAD, status(Health::Damaged))));
+        assert_eq!(decode_reply(body).into_status(), Some(status(Health::Diverged)));
+    }
+
+    #[test]
+    fn the_status_of_an_older_server_is_read_without_an_extension() {
+        let body = postcard::to_allocvec(&(STATUS_HEAD, status(Health::Damaged))).unwrap();
+        assert!(matches!(decode_reply(&body), CommandReply::Status(_, None)));
+        assert_eq!(decode_reply(&body).into_status(), Some(status(Health::Damaged)));
     }
 }

@@ -49,14 +49,9 @@ impl Folder {
         let dir = disk.dir()?;
         let _not_after_a_crash = fs::remove_file(dir.join("disk-broken"));
         let opened = store::open(&dir, Some(kind), true, Some(faults))?;
+        // A process that another test is just starting would inherit the lock, and keep it too long.
+        opened.lock.unlock()?;
         Ok(Self { dir, opened })
-    }
-}
-
-impl Drop for Folder {
-    /// A process that another test is just starting has a copy of the file, and would keep the lock.
-    fn drop(&mut self) {
-        self.opened.lock.unlock().expect("the lock is held");
     }
 }
 
