@@ -32,7 +32,6 @@ use crate::{
         call::{Effect, Pending},
         link::Link,
         messages::Request,
-        port::Port,
     },
 };
 
@@ -53,7 +52,7 @@ impl<M: Replicated> Handle<M> {
     }
 
     #[cfg(feature = "io")]
-    pub(crate) fn port(&self) -> &Port {
+    pub(crate) fn port(&self) -> &crate::request::port::Port {
         &self.0.port
     }
 
