@@ -469,6 +469,41 @@ fn a_host_that_has_just_started_does_not_create_a_group_that_another_host_has() 
     assert_eq!(add(&second, 1), 6);
 }
 
+#[test]
+fn the_first_host_to_restart_does_not_create_a_group_that_the_others_have() {
+    let mut hosts = Hosts::start(3, |config| config);
+    add(&hosts.ledger(2, GroupConfig::new("a").members([2])), 5);
+    hosts.until(|| hosts.host(1).health().wait().unwrap() == Health::Ready);
+    (1..=3).for_each(|id| hosts.stop(id));
+
+    // Host 1 counts the others as down once its handshakes have timed out.
+    hosts.run(1);
+    let second = hosts.ledger(1, GroupConfig::new("a").members([1]));
+    assert!(second.read(Query::Total).timeout(15 * MOMENT).wait().is_err());
+
+    hosts.run(2);
+    hosts.ledger(2, "a");
+    assert_eq!(add(&second, 1), 6);
+}
+
+#[test]
+fn a_group_keeps_little_of_its_log_below_a_snapshot() {
+    let hosts = Hosts::start(1, |config| {
+        config.storage_options(|options| options.segment_bytes = 256 << 10)
+    });
+    let ledger = hosts.ledger(1, "a");
+    for _ in 0..100 {
+        ledger.write(Command::Ignore("x".repeat(128 << 10))).wait().unwrap();
+    }
+
+    // The commands have filled about 50 segments.
+    let mut attempts = 0..500;
+    hosts.until(|| {
+        assert!(attempts.next().is_some(), "the log has {} files", hosts.files(1, "journal"));
+        add(&ledger, 0) == 0 && hosts.files(1, "journal") < 16
+    });
+}
+
 /// Has the requests of a [`Ledger`], but cannot decode its results.
 struct Misread;
 

@@ -61,6 +61,8 @@ struct Intent {
     /// The initial members, in ascending order.
     members: Vec<NodeId>,
     settings: Bytes,
+    /// Whether a majority of the voting hosts is not known to be down.
+    has_quorum_of_hosts: bool,
 }
 
 impl Entrance {
@@ -115,7 +117,11 @@ impl Inquiry {
             return decision; // This replica has merely been slower.
         } else if !intent.members.contains(&me.0) {
             return Decision::Wait(me.0, "is not a voting host");
+        } else if !intent.has_quorum_of_hosts {
+            // The group may exist on the other hosts, for example if this one is the first to restart.
+            return Decision::Wait(me.0, "cannot reach a majority of the voting hosts");
         }
+
         let mut disks = BTreeMap::from([me]);
         for node in intent.members.iter().copied().chain(hosts).filter(|it| *it != me.0) {
             let why = match self.reports.get(&node) {
@@ -146,11 +152,18 @@ impl Member {
     }
 
     fn intent(&self, io: &Io<'_>) -> Intent {
-        let voters = || io.hosts.configuration_in_force_ref().voters().to_vec();
-        let mut members = self.config.members.clone().unwrap_or_else(voters);
+        let voters = io.hosts.configuration_in_force_ref().voters();
+        let running = voters.iter().filter(|host| !io.peers.is_down(**host));
+
+        let mut members = self.config.members.clone().unwrap_or_else(|| voters.to_vec());
         members.sort_unstable();
-        let settings = self.group.node().options().settings().encode();
-        Intent { me: (io.hosts.id(), self.group.incarnation()), members, settings }
+
+        Intent {
+            me: (io.hosts.id(), self.group.incarnation()),
+            members,
+            settings: self.group.node().options().settings().encode(),
+            has_quorum_of_hosts: 2 * running.count() > voters.len(),
+        }
     }
 
     pub(super) fn advance_entrance(&mut self, io: &mut Io<'_>) -> Result<()> {
@@ -296,7 +309,7 @@ impl Member {
         let node = self.group.node();
         let configuration = node.configuration_in_force_ref();
         if configuration.is_blank() {
-            let Intent { me: (_, incarnation), members, settings } = self.intent(io);
+            let Intent { me: (_, incarnation), members, settings, .. } = self.intent(io);
             return match (&self.entrance, self.config.start) {
                 _ if node.term() > Term::ZERO => Report::Established,
                 (Entrance::Inquiring(_), Start::Bootstrap) if !io.shared.is_repaired => {
@@ -332,7 +345,7 @@ mod tests {
     fn decide(reports: &[Report]) -> Decision {
         let reports = (2..).map(NodeId).zip(reports.iter().cloned()).collect();
         let (me, members) = ((NodeId(1), Incarnation(10)), (1..=3).map(NodeId).collect());
-        let intent = Intent { me, members, settings: Bytes::new() };
+        let intent = Intent { me, members, settings: Bytes::new(), has_quorum_of_hosts: true };
         Inquiry { reports, ..Inquiry::default() }.decide(&intent, (2..=4).map(NodeId))
     }
 

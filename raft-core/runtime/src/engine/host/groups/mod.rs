@@ -66,6 +66,9 @@ use crate::{
     util::earliest,
 };
 
+/// The default payload of the entries that a named group keeps below its snapshot, in bytes.
+const KEPT_BYTES_MAX: u64 = 512 << 10;
+
 pub(in crate::engine) struct Groups {
     table: Table,
     shared: Shared,
@@ -192,6 +195,9 @@ fn for_many(mut options: Options, frame_bytes_max: u32) -> Options {
     if has_default_tail {
         let frame_bytes = u64::from(frame_bytes_max).min(options.entry_bytes_max.saturating_mul(2));
         options.tail_bytes_max = options.entry_bytes_max.max(frame_bytes).max(1 << 20);
+    }
+    if options.snapshot_keep_bytes == default.snapshot_keep_bytes {
+        options.snapshot_keep_bytes = KEPT_BYTES_MAX;
     }
     // In a group with few writes, a message for each commit would double the traffic.
     if options.commit_notice_ns == default.commit_notice_ns {
