@@ -95,7 +95,7 @@ pub use replicated::{Message, Replicated};
 pub use request::{
     call::{Call, Read},
     comparison::{Comparison, NotCompared, ReplicaDigest},
-    group::{GroupConfig, GroupStatus},
+    group::{GroupConfig, GroupInfo, GroupPhase, GroupStatus},
     identity::{Access, Identity},
     messages::Applied,
     status::{FailedEntry, Health, NodeStatus},

@@ -23,8 +23,10 @@ impl<M> Replicated for M where
 {
 }
 
-/// The state machine of the group that all hosts form, which only has a membership. It also stands in
-/// for any state machine in requests that carry none of its values.
+/// The application version from which the group of all hosts replicates the catalogue of groups.
+pub(crate) const HOSTS_VERSION: u32 = 2;
+
+/// Stands in for any state machine in requests that carry none of its values.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Stateless;
 

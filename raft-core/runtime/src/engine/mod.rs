@@ -9,6 +9,7 @@
 //!
 //! This module is public only for the simulator, and is not part of the stable interface.
 
+mod catalogue;
 mod client;
 mod event;
 mod group;

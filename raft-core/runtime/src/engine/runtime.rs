@@ -1,7 +1,7 @@
 //! The part of an engine that serves a `Runtime`: its requests, and the exchange between the
 //! handles of named groups and their replicas.
 
-use std::{any::TypeId, sync::Arc};
+use std::sync::Arc;
 
 use raft_core::{Instant, NodeId, rsm::Format};
 use rand::{RngExt, SeedableRng};
@@ -9,12 +9,12 @@ use rand_chacha::ChaCha8Rng;
 
 use super::{
     Engine, Entropy, ServerSettings, Settings,
+    catalogue::SharedCatalogue,
     client::NewChannel,
     host::{Groups, NewReplica},
 };
 use crate::{
     Error, GroupStatus, Replicated, Result,
-    replicated::Stateless,
     request::{
         call::{Reply, complete},
         link::Link,
@@ -38,12 +38,24 @@ fn with_groups(settings: Settings) -> Settings {
 }
 
 impl Engine {
+    /// Creates a host for named groups, whose group of all hosts replicates their catalogue.
+    pub(crate) fn new_host_with_catalogue(
+        settings: Settings,
+        server: ServerSettings,
+        storage: Storage,
+        entropy: Entropy,
+    ) -> Result<(Self, Link<SharedCatalogue>)> {
+        let catalogue = SharedCatalogue::default();
+        Self::new_host(settings, server, storage, catalogue.clone(), Some(catalogue), entropy)
+    }
+
     /// Creates a host for named groups, whose group of all hosts replicates `machine`.
     pub(crate) fn new_host<M, F>(
         settings: Settings,
         server: ServerSettings,
         mut storage: Storage,
         machine: F,
+        catalogue: Option<SharedCatalogue>,
         entropy: Entropy,
     ) -> Result<(Self, Link<M>)>
     where
@@ -53,16 +65,13 @@ impl Engine {
     {
         let mut random = ChaCha8Rng::from_seed(entropy.seed);
         let entropy = Entropy { seed: random.random(), ..entropy };
-        let groups = Groups::new((&settings, &server), &mut storage, (random, entropy.unix_ms))?;
+        let groups =
+            Groups::new(&settings, &server, &mut storage, catalogue, random, entropy.unix_ms)?;
 
         let settings = with_groups(settings);
         let (mut engine, hosts) = Self::new_server(settings, server, storage, machine, entropy)?;
         if let Some(host) = &mut engine.host {
             host.run_groups(groups);
-            // The simulator gives the hosts a state machine with data of its own.
-            if TypeId::of::<M>() == TypeId::of::<Stateless>() {
-                host.decline_backups();
-            }
         }
         Ok((engine, hosts))
     }

@@ -13,6 +13,7 @@ use raft_core::{
 
 use crate::{
     Call, Error, Result,
+    replicated::HOSTS_VERSION,
     request::{
         call::Timeout,
         command::{Command, CommandReply},
@@ -29,6 +30,8 @@ pub struct Admin {
     pub(super) port: Port,
     /// The application version of this process's code.
     version: u32,
+    /// Whether the members are the hosts of named groups.
+    pub(super) administers_hosts: bool,
 }
 
 pub(super) fn unexpected_reply() -> Error {
@@ -37,7 +40,11 @@ pub(super) fn unexpected_reply() -> Error {
 
 impl Admin {
     pub(crate) const fn new(port: Port, version: u32) -> Self {
-        Self { port, version }
+        Self { port, version, administers_hosts: false }
+    }
+
+    pub(super) const fn of_hosts(port: Port) -> Self {
+        Self { port, version: HOSTS_VERSION, administers_hosts: true }
     }
 
     /// Creates a call whose steps share one deadline.
@@ -93,9 +100,17 @@ impl Admin {
     ///
     /// With TLS, this also revokes the node's certificates that have [`Access::Member`](crate::Access),
     /// even if the node is not a member.
+    ///
+    /// The removal of a host from the cluster of a [`Runtime`](super::Runtime) is declined while the host
+    /// runs as a member of a group, and if a group would have no quorum without it.
     pub fn remove(&self, node: impl Into<NodeId>) -> Call<()> {
         let node = node.into();
         self.call(move |admin, deadline| async move {
+            let action = ConfigAction::Remove { node };
+            admin
+                .check_groups(&ConfigChange { expect: None, action, force: false }, deadline)
+                .await?;
+
             let mut is_in_doubt = false;
             let error = loop {
                 match admin.apply(ConfigAction::Remove { node }, Timeout::At(deadline)).await {
@@ -126,9 +141,10 @@ impl Admin {
     /// Makes any change of membership or settings that the core supports, such as replacing several
     /// voters in one step.
     pub fn change(&self, change: ConfigChange) -> Call<()> {
-        self.call(
-            |admin, deadline| async move { admin.port.change(change, deadline).await.map(drop) },
-        )
+        self.call(|admin, deadline| async move {
+            admin.check_groups(&change, deadline).await?;
+            admin.port.change(change, deadline).await.map(drop)
+        })
     }
 
     /// Transfers leadership to any suitable voter, and returns the new leader.
@@ -194,7 +210,7 @@ impl Admin {
         })
     }
 
-    async fn ask_members(&self, timeout: Timeout) -> Result<Vec<NodeId>> {
+    pub(super) async fn ask_members(&self, timeout: Timeout) -> Result<Vec<NodeId>> {
         match self.port.ask(timeout, Request::Members).await? {
             Answer::Members(members) => Ok(members),
             _ => Err(unexpected_reply()),

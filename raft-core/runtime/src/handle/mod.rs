@@ -5,6 +5,7 @@
 
 mod admin;
 mod backup;
+mod catalogue;
 mod comparison;
 mod leadership;
 mod runtime;

@@ -130,7 +130,8 @@ impl Runtime {
     }
 
     /// Lists this host's replicas by name, including those that are stored and have not been opened
-    /// since the start. A new replica is listed shortly after it has been opened.
+    /// since the start. A new replica is listed shortly after it has been opened. A replica that the
+    /// host has lost is listed once the host is a member of its cluster again.
     pub fn groups(&self) -> Call<Vec<GroupStatus>> {
         self.call(Effect::None, RuntimeRequest::List)
     }
@@ -138,9 +139,8 @@ impl Runtime {
     /// Closes this host's replica of the group `name`, if it has one, and deletes its data.
     ///
     /// To move a replica away, first remove the host from the group with [`Admin::remove`], because
-    /// the group otherwise counts it as a member that is down. To delete a whole group, call this
-    /// method on all of its members. Open the name again only when all those calls have completed,
-    /// because a new replica would otherwise join the old group.
+    /// the group otherwise counts it as a member that is down. A group ends with its last replica, or
+    /// with [`Runtime::delete_group`]. The call needs a quorum of the hosts.
     pub fn delete(&self, name: &str) -> Call<()> {
         let name = name.to_owned();
         self.call(Effect::Possible, |reply| RuntimeRequest::Delete(name, reply))
@@ -165,7 +165,7 @@ impl Runtime {
     /// [`Handle::admin`] for the members of that group.
     #[must_use]
     pub fn admin(&self) -> Admin {
-        self.hosts.admin()
+        Admin::of_hosts(self.hosts.0.port.clone())
     }
 
     /// Returns the id of this host, or `None` for a client.

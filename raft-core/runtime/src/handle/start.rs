@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use raft_core::rsm::{Format, Serde};
+use raft_core::rsm::Format;
 
 use super::{Handle, Runtime};
 use crate::{
     Replicated, Result,
     engine::{Engine, Entropy, ServerSettings, Settings},
-    replicated::Stateless,
     request::{link::Link, mailbox::Mailbox},
     store::Storage,
 };
@@ -51,12 +50,13 @@ impl Engine {
         storage: Storage,
         entropy: Entropy,
     ) -> Result<(Self, Runtime)> {
-        let started =
-            Self::server_with_groups(settings, server, storage, Serde(Stateless), entropy);
-        started.map(|(engine, _, runtime): (_, Handle<Stateless>, _)| (engine, runtime))
+        let (engine, hosts) = Self::new_host_with_catalogue(settings, server, storage, entropy)?;
+        let (engine, _, runtime) = engine.with_runtime(hosts);
+        Ok((engine, runtime))
     }
 
-    /// Creates a host like [`Engine::runtime`], whose group of all hosts replicates `machine`.
+    /// Creates a host like [`Engine::runtime`], whose group of all hosts replicates `machine`
+    /// instead of a catalogue. It treats its groups as a cluster does before its version is raised.
     ///
     /// # Errors
     /// Returns an error in the same cases as [`Engine::runtime`].
@@ -72,7 +72,7 @@ impl Engine {
         F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>,
         F: Send + 'static,
     {
-        let (engine, hosts) = Self::new_host(settings, server, storage, machine, entropy)?;
+        let (engine, hosts) = Self::new_host(settings, server, storage, machine, None, entropy)?;
         Ok(engine.with_runtime(hosts))
     }
 

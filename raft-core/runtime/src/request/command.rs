@@ -1,11 +1,12 @@
 //! The administrative requests that the runtime adds to the core's protocol, and their replies.
 //! Variants are only ever appended.
 
-use raft_core::{LogIndex, rsm::ComparisonId};
+use raft_core::{GroupId, LogIndex, NodeId, rsm::ComparisonId};
 use serde::{Deserialize, Serialize};
 
 use super::{
     comparison::Comparison,
+    group::GroupInfo,
     status::{Health, NodeStatus},
 };
 
@@ -19,6 +20,19 @@ pub(crate) enum Command {
     },
     /// Asks the leader for a new comparison, or for the result of this one.
     Compare(Option<ComparisonId>),
+    Catalogue(CatalogueCommand),
+}
+
+/// A request to the leader of the hosts.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum CatalogueCommand {
+    /// Asks for the page of groups that follows this id.
+    List(Option<GroupId>),
+    Describe(String),
+    /// Proposes to delete this generation of the group, and describes the group.
+    Delete(String, LogIndex),
+    /// Is declined if the groups of this host need it.
+    CheckRemoval(NodeId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,30 +44,33 @@ pub(crate) enum CommandReply {
     /// The comparison to ask for again later, or `None` if the server is not the leader.
     Comparing(Option<ComparisonId>),
     Compared(Comparison),
+    /// Some groups, and the id after which the next page begins if there is one.
+    Groups(Vec<GroupInfo>, Option<GroupId>),
+    NoCatalogue,
+    NotLeader,
 }
 
 /// The part of a server's status that older clients could not decode in a [`NodeStatus`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct StatusExtension {
-    is_diverged: bool,
+    /// The server's health, which the [`NodeStatus`] has only if older clients know it.
+    health: Option<Health>,
 }
 
 impl CommandReply {
     /// Returns the reply with `status`, in a form that clients of all releases can decode.
     pub(crate) fn status(mut status: NodeStatus) -> Self {
-        let is_diverged = status.health == Some(Health::Diverged);
-        if is_diverged {
+        let health = status.health;
+        if matches!(health, Some(Health::Diverged | Health::Degraded)) {
             status.health = Some(Health::Damaged); // That is also live and not ready.
         }
-        Self::Status(status, Some(StatusExtension { is_diverged }))
+        Self::Status(status, Some(StatusExtension { health }))
     }
 
     /// Reverses [`CommandReply::status`].
     pub(crate) fn into_status(self) -> Option<NodeStatus> {
         let Self::Status(mut status, extension) = self else { return None };
-        if extension.is_some_and(|extension| extension.is_diverged) {
-            status.health = Some(Health::Diverged);
-        }
+        status.health = extension.map_or(status.health, |extension| extension.health);
         Some(status)
     }
 }

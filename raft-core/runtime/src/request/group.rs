@@ -6,6 +6,7 @@ use std::{
 };
 
 use raft_core::{NodeId, Role};
+use serde::{Deserialize, Serialize};
 
 use crate::{Error, Result, util::lock};
 
@@ -116,13 +117,50 @@ pub(crate) fn check_name(name: &str) -> Result<()> {
 pub struct GroupStatus {
     /// The name of the group.
     pub name: String,
-    /// The replica's role, or `None` if the replica is stored but not running.
+    /// The replica's role, or `None` if the replica is not running.
     pub role: Option<Role>,
     /// Whether the replica has stopped its timer, because the group has nothing to do.
     pub is_idle: bool,
     /// Whether a [comparison](crate::Admin::compare) has found that the replica's state differs from
     /// the majority's.
     pub is_diverged: bool,
+    /// Whether the host has lost the replica's data, and has not got its role back yet. Open the
+    /// group to rebuild the replica.
+    pub is_lost: bool,
+}
+
+/// One group in the result of [`Runtime::all_groups`](crate::Runtime::all_groups).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GroupInfo {
+    /// The name of the group.
+    pub name: String,
+    /// A number that is higher for each later group with the same name.
+    pub generation: u64,
+    /// Whether the group has been created, and whether it is being deleted.
+    pub phase: GroupPhase,
+    /// The voters, as the group's leader has last reported them.
+    pub voters: Vec<NodeId>,
+    /// The learners, as the group's leader has last reported them.
+    pub learners: Vec<NodeId>,
+    /// The hosts that have a replica or have lost one. A former member remains until it deletes its data.
+    pub hosts: Vec<NodeId>,
+    /// The members and hosts that are down, have deleted their replica, or are rebuilding it.
+    pub unavailable: Vec<NodeId>,
+    /// Whether the replicas belong to two different groups, which an earlier release could create.
+    pub is_split: bool,
+}
+
+/// The stage of its life in which a group is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum GroupPhase {
+    /// Some initial members have not opened the group yet.
+    Creating,
+    /// The group has been created.
+    Live,
+    /// The group has been deleted, and some hosts still have their replicas.
+    Deleting,
 }
 
 /// The names of the replicas that are open on a host.

@@ -29,6 +29,8 @@ pub enum Health {
     Stalled,
     /// A [comparison](crate::Admin::compare) has found that the server's state differs from the majority's.
     Diverged,
+    /// The host runs, but the replica of one of its named groups has failed or diverged.
+    Degraded,
 }
 
 impl Health {
@@ -59,6 +61,7 @@ impl fmt::Display for Health {
             Self::Repairing => "being rebuilt from its peers",
             Self::Stalled => "the disk or the state machine has stalled",
             Self::Diverged => "the state differs from that of the majority of replicas",
+            Self::Degraded => "the replica of a named group has failed or diverged",
         })
     }
 }

@@ -46,6 +46,11 @@ impl SnapshotScrub {
         Ok(if is_complete { Self { found: SnapshotDigest::new(), ..self } } else { self })
     }
 
+    /// Returns whether a part of the file has been read, and the rest has not.
+    pub(crate) fn has_begun(&self) -> bool {
+        self.offset() > 0
+    }
+
     fn offset(&self) -> u64 {
         self.found.len_bytes()
     }

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{
     cluster::{Cluster, Command, MOMENT, PATIENCE},
-    groups::Hosts,
+    hosts::Hosts,
     log::Log,
 };
 

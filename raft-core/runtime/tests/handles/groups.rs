@@ -1,155 +1,22 @@
 //! Many groups on hosts in this process.
 
 use std::{
-    collections::BTreeMap,
-    net::TcpListener,
-    path::PathBuf,
     sync::{Arc, Barrier},
     time::Duration,
 };
 
 use raft_runtime::{
-    Applying, ClientConfig, Config, Error, GroupConfig, GroupStatus, Handle, Health, Machine,
-    NodeId, Plain, ReadLevel, Role, Runtime,
+    Applying, Error, GroupConfig, Health, Machine, NodeId, Plain,
     machines::{Counter, CounterCommand},
 };
 use serde::{Deserialize, Serialize};
-use tempfile::TempDir;
 
-use crate::cluster::{Command, Ledger, MOMENT, PATIENCE, Query};
+use crate::{
+    cluster::{Command, Ledger, MOMENT, PATIENCE, Query},
+    hosts::{Hosts, add, local_total, members, with_snapshots, write_and_close},
+};
 
 const SESSION_TTL: Duration = Duration::from_secs(2);
-
-/// Hosts whose sockets stay bound while they are down.
-pub(crate) struct Hosts {
-    listeners: BTreeMap<u64, TcpListener>,
-    running: BTreeMap<u64, Runtime>,
-    configure: fn(Config) -> Config,
-    directory: TempDir,
-}
-
-impl Hosts {
-    pub(crate) fn start(count: u64, configure: fn(Config) -> Config) -> Self {
-        let listeners = (1..=count).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
-        let (listeners, directory) = (listeners.collect(), TempDir::new().unwrap());
-        let mut hosts = Self { listeners, running: BTreeMap::new(), configure, directory };
-        (1..=count).for_each(|id| hosts.run(id));
-        hosts
-    }
-
-    fn address(&self, id: u64) -> String {
-        self.listeners[&id].local_addr().unwrap().to_string()
-    }
-
-    fn data(&self, id: u64) -> PathBuf {
-        self.directory.path().join(format!("n{id}"))
-    }
-
-    fn config(&self, id: u64) -> Config {
-        let config = Config::new()
-            .id(id)
-            .data(self.data(id))
-            .peers(self.listeners.keys().map(|id| (*id, self.address(*id))))
-            .listener(self.listeners[&id].try_clone().unwrap())
-            .election_timeout(Duration::from_millis(200))
-            .link_timeout(Duration::from_secs(1))
-            .call_timeout(PATIENCE);
-        (self.configure)(config)
-    }
-
-    fn run(&mut self, id: u64) {
-        self.running.insert(id, Runtime::start(self.config(id)).unwrap());
-    }
-
-    fn stop(&mut self, id: u64) {
-        self.running.remove(&id).unwrap().shutdown().wait().unwrap();
-    }
-
-    pub(crate) fn host(&self, id: u64) -> &Runtime {
-        &self.running[&id]
-    }
-
-    fn ledger(&self, id: u64, group: impl Into<GroupConfig>) -> Handle<Ledger> {
-        self.host(id).group(group, Ledger::default()).unwrap()
-    }
-
-    /// Opens a ledger on all running hosts, and returns the handles in the order of their ids.
-    fn ledgers(&self, group: impl Into<GroupConfig> + Clone) -> Vec<Handle<Ledger>> {
-        self.running.keys().map(|id| self.ledger(*id, group.clone())).collect()
-    }
-
-    pub(crate) fn client(&self) -> Runtime {
-        let config = ClientConfig::new([self.address(1)]).link_timeout(Duration::from_secs(1));
-        Runtime::connect_with(config.call_timeout(PATIENCE)).unwrap()
-    }
-
-    pub(crate) fn groups(&self, id: u64) -> Vec<GroupStatus> {
-        self.host(id).groups().wait().unwrap()
-    }
-
-    fn files(&self, id: u64, prefix: &str) -> usize {
-        let names = self.data(id).read_dir().unwrap().map(|it| it.unwrap().file_name());
-        names.filter(|name| name.to_str().unwrap().starts_with(prefix)).count()
-    }
-
-    pub(crate) fn until(&self, mut condition: impl FnMut() -> bool) {
-        let timer = raft_runtime::connect::<Ledger>([self.address(1)]).unwrap();
-        let mut attempts = 0..3_000;
-        while !condition() {
-            assert!(attempts.next().is_some(), "the condition did not become true");
-            timer.sleep(PATIENCE / 3_000).wait().unwrap();
-        }
-    }
-
-    pub(crate) fn is_idle(&self) -> bool {
-        self.are_idle(self.running.keys().copied())
-    }
-
-    fn are_idle(&self, hosts: impl IntoIterator<Item = u64>) -> bool {
-        hosts.into_iter().all(|id| self.groups(id).iter().all(|group| group.is_idle))
-    }
-
-    /// Returns the host that leads the only group.
-    fn leader(&self) -> Option<u64> {
-        self.running.keys().copied().find(|id| self.groups(*id)[0].role == Some(Role::Leader))
-    }
-}
-
-impl Drop for Hosts {
-    fn drop(&mut self) {
-        self.running.values().for_each(|host| _ = host.shutdown().wait());
-    }
-}
-
-fn add(ledger: &Handle<Ledger>, amount: u64) -> u64 {
-    ledger.write(Command::Add(amount)).wait().unwrap()
-}
-
-/// Writes in a session that cannot expire on a busy host, and does not keep the group awake.
-fn write_and_close(ledger: &Handle<Ledger>, command: Command) -> u64 {
-    let session = ledger.session(PATIENCE).wait().unwrap();
-    let total = session.write(command).wait().unwrap();
-    session.close().wait().unwrap();
-    total
-}
-
-fn local_total(ledger: &Handle<Ledger>) -> Option<u64> {
-    ledger.read(Query::Total).level(ReadLevel::Local).timeout(MOMENT).wait().ok()
-}
-
-fn members(ledger: &Handle<Ledger>) -> Vec<u64> {
-    let mut members: Vec<_> =
-        ledger.admin().members().wait().unwrap().iter().map(|it| it.0).collect();
-    members.sort_unstable();
-    members
-}
-
-fn with_snapshots(config: Config) -> Config {
-    config.options(|options| {
-        (options.snapshot_entries, options.snapshot_keep_entries) = (4, 0);
-        options.retained_entries_max = 4;
-    })
-}
 
 #[test]
 fn groups_have_their_own_members_and_types_and_survive_a_restart() {
@@ -198,55 +65,6 @@ fn a_replica_moves_to_another_host() {
     let learner = hosts.ledger(1, GroupConfig::new("moving").wait_until_added());
     hosts.until(|| third.admin().add_learner(1).wait().is_ok());
     hosts.until(|| local_total(&learner) == Some(13));
-}
-
-#[test]
-fn a_host_with_a_corrupt_log_gets_all_its_groups_back() {
-    let mut hosts = Hosts::start(3, with_snapshots);
-    let all = ["a", "b"].map(|name| hosts.ledgers(name));
-    for ledgers in &all {
-        (0..3).for_each(|_| _ = write_and_close(&ledgers[0], Command::Add(2)));
-        hosts.until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(6)));
-    }
-    hosts.stop(3);
-    std::fs::write(hosts.data(3).join("MANIFEST"), "corrupt").unwrap();
-    hosts.run(3);
-    for ledger in ["a", "b"].map(|name| hosts.ledger(3, name)) {
-        hosts.until(|| {
-            local_total(&ledger) == Some(6) && ledger.admin().transfer_to(3).wait().is_ok()
-        });
-    }
-}
-
-#[test]
-fn a_repaired_host_creates_a_group_only_after_its_damaged_files_are_deleted() {
-    let mut hosts = Hosts::start(3, |config| config);
-    hosts.until(|| hosts.host(3).health().wait().is_ok_and(Health::is_ready));
-    hosts.stop(3);
-    std::fs::write(hosts.data(3).join("MANIFEST"), "corrupt").unwrap();
-    hosts.run(3);
-    let group = || GroupConfig::new("a").members([3]);
-    let error = hosts.ledger(3, group()).stopped().timeout(PATIENCE).wait().unwrap_err();
-    assert!(error.to_string().contains("this host has been repaired"), "{error}");
-
-    hosts.until(|| hosts.host(3).health().wait().is_ok_and(Health::is_ready));
-    hosts.stop(3);
-    for file in std::fs::read_dir(hosts.data(3)).unwrap().map(Result::unwrap) {
-        if file.file_name().to_string_lossy().starts_with("damaged.") {
-            std::fs::remove_file(file.path()).unwrap();
-        }
-    }
-    hosts.run(3);
-    assert_eq!(add(&hosts.ledger(3, group()), 1), 1);
-}
-
-#[test]
-fn a_corrupt_host_that_is_the_only_voter_of_a_group_does_not_start() {
-    let mut hosts = Hosts::start(3, |config| config);
-    add(&hosts.ledger(3, GroupConfig::new("only here").members([3])), 1);
-    hosts.stop(3);
-    std::fs::write(hosts.data(3).join("MANIFEST"), "corrupt").unwrap();
-    assert!(matches!(Runtime::start(hosts.config(3)), Err(Error::Store(it)) if it.is_corruption()));
 }
 
 #[test]
@@ -320,6 +138,7 @@ fn a_slow_or_failed_group_does_not_stall_the_others() {
     assert!(failed.write(Command::Panic).timeout(MOMENT).wait().is_err());
     hosts.until(|| failed.health().wait().unwrap() == Health::Failed);
     assert_eq!(add(&hosts.ledger(1, "sound"), 3), 3);
+    assert_eq!(hosts.host(1).health().wait().unwrap(), Health::Degraded);
     barrier.wait();
     writer.join().unwrap().unwrap();
 }
@@ -431,7 +250,7 @@ fn a_replica_that_missed_its_removal_learns_of_it_from_an_idle_group() {
 }
 
 #[test]
-fn a_group_that_is_created_again_ignores_a_replica_of_its_predecessor() {
+fn a_returning_host_deletes_its_replica_of_a_group_that_was_created_again() {
     let mut hosts = Hosts::start(3, with_snapshots);
     let (ledgers, client) = (hosts.ledgers("a"), hosts.client().handle("a").unwrap());
     assert_eq!(write_and_close(&client, Command::Add(5)), 5);
@@ -439,17 +258,12 @@ fn a_group_that_is_created_again_ignores_a_replica_of_its_predecessor() {
     hosts.until(|| local_total(&ledgers[2]) == Some(5));
     hosts.until(|| hosts.is_idle());
     hosts.stop(3);
-    (1..=2).for_each(|id| hosts.host(id).delete("a").wait().unwrap());
+    hosts.host(1).delete_group("a").wait().unwrap();
     hosts.ledgers(GroupConfig::new("a").members([1, 2]));
     assert_eq!(write_and_close(&client, Command::Add(1)), 1);
     hosts.run(3);
-    hosts.ledger(3, "a");
-    // The old replica asks for votes at least twice during these 50 checks.
-    let mut idle_checks = 0;
-    hosts.until(|| {
-        idle_checks = if hosts.are_idle([1, 2]) { idle_checks + 1 } else { 0 };
-        idle_checks == 50
-    });
+    hosts.until(|| hosts.groups(3).is_empty());
+    assert_eq!(hosts.files(3, "group-"), 0);
     assert_eq!(write_and_close(&client, Command::Add(1)), 2);
 }
 

@@ -3,11 +3,14 @@
 mod admin;
 mod callbacks;
 mod calls;
+mod catalogue;
 mod cluster;
 mod comparison;
 mod crowding;
 mod groups;
+mod hosts;
 mod log;
+mod lost_replicas;
 mod machine_types;
 mod recovery;
 mod sessions;

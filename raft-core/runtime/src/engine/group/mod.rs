@@ -149,6 +149,9 @@ pub(super) trait Group: Send {
     /// has accepted the proposal.
     fn propose_version(&mut self, now: Instant) -> bool;
 
+    /// Proposes an encoded command outside any session, and returns whether the node has accepted it.
+    fn propose_command(&mut self, now: Instant, command: Bytes) -> bool;
+
     /// Begins a change of the membership, or returns the reason why that is impossible.
     fn change(&mut self, now: Instant, change: ConfigChange) -> Result<(), ChangeError>;
 

@@ -647,6 +647,11 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.server.replica_mut().write(now, &Write::RaiseVersion(F::VERSION)).is_ok()
     }
 
+    fn propose_command(&mut self, now: Instant, command: Bytes) -> bool {
+        let Ok(command) = F::read_command(&mut Reader::new(&command)) else { return false };
+        self.server.replica_mut().write(now, &Write::Run(command)).is_ok()
+    }
+
     fn change(&mut self, now: Instant, change: ConfigChange) -> Result<(), ChangeError> {
         self.server.replica_mut().change(now, change).map(drop)
     }

@@ -14,6 +14,7 @@ impl Host {
                 .skip(now, *index, *digest)
                 .map_or_else(CommandReply::Declined, |()| CommandReply::Begun),
             Command::Compare(awaited) => self.group.compare(*awaited),
+            Command::Catalogue(command) => self.on_catalogue_command(command),
         }
     }
 }

@@ -9,6 +9,7 @@ use raft_core::{
     },
 };
 
+use super::rollback::find_loss;
 use super::{Host, handles};
 use crate::{
     engine::{
@@ -19,7 +20,7 @@ use crate::{
             frame::{self, Control, Greeting, PREFACE, kind},
         },
     },
-    request::command::{Command, CommandReply},
+    request::command::{CatalogueCommand, Command, CommandReply},
     store::is_named,
 };
 
@@ -93,7 +94,9 @@ impl Host {
             }
             (Incoming::Control(Control::Command(number, command)), None) => {
                 let reply = match (&command, network.access(connection)) {
-                    (Command::Status, _) => self.on_command(now, &command),
+                    (Command::Status | Command::Catalogue(CatalogueCommand::List(_)), _) => {
+                        self.on_command(now, &command)
+                    }
                     (_, Some(Access::Client)) => {
                         CommandReply::Declined(Never::Forbidden.to_string())
                     }
@@ -125,13 +128,40 @@ impl Host {
 
     fn on_peer_control(&mut self, now: Instant, from: NodeId, control: &Control) {
         match *control {
-            Control::Acknowledged(reminder) => self.on_reminder(from, reminder),
+            Control::Acknowledged(reminder) => {
+                if let Some(loss) = find_loss(self.group.as_ref(), from, reminder) {
+                    self.on_rollback(loss);
+                }
+            }
             Control::Rebuild(incarnation, seat) => self.on_rebuild(incarnation, seat),
             Control::Removed(ref removals) => self.on_removals(from, removals),
             Control::NeedsEntryAfter(index) if self.node().last().index <= index => {
                 self.group.propose_empty(now);
             }
             _ => {}
+        }
+    }
+
+    /// Reminds `node`, which has just connected, of what it has acknowledged.
+    fn remind(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        node: NodeId,
+        connection: ConnectionId,
+    ) {
+        let is_extended = self.peers.greeting(node).is_some_and(|it| it.extension.is_some());
+        if let Some(reminder) =
+            self.reminders.for_peer(self.group.node(), node).filter(|_| is_extended)
+        {
+            network.send(now, connection, &Control::Acknowledged(reminder).encode());
+        }
+    }
+
+    /// Treats the data directory as corrupt, because a replica lacks what it has acknowledged.
+    pub(super) fn on_rollback(&mut self, loss: String) {
+        if !self.has_ended() {
+            self.failure.get_or_insert(self.disk.corruption(loss).into());
         }
     }
 
@@ -207,7 +237,7 @@ impl Host {
         self.compare_frame_limits(network, node, &theirs);
         self.peers.on_open(now, network, connection, (node, theirs));
         self.on_link_changed(node);
-        self.remind(now, network, (node, connection));
+        self.remind(now, network, node, connection);
         self.send_removals(now, network, node, connection);
         if dialed.is_some() {
             // This server's greeting may have changed since it dialed.
@@ -383,7 +413,7 @@ impl Host {
         self.handles.remove(*connection);
         let peer = self.peers.node(*connection);
         if let Some(node) = self.peers.on_closed(now, network.timeout_ns(), *connection) {
-            self.note_acknowledged();
+            self.reminders.record(self.group.node());
             self.messages.forget(node);
             self.on_link_changed(node);
             let _not_the_leader = self.group.step(now, Input::Unreachable(node));

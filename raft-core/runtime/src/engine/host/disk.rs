@@ -13,7 +13,7 @@ use raft_core::{
 use super::saves::{Save, Saved};
 use crate::{
     engine::{Queue, Work, group::Group, metrics::Histogram},
-    store::{SnapshotScrub, Snapshots, Storage, StoreError},
+    store::{GroupDirectory, SnapshotScrub, Snapshots, Storage, StoreError, is_named},
     util::lock,
 };
 
@@ -29,9 +29,9 @@ pub(super) enum DiskDone {
     Saved(Saved),
     Read(Input),
     Scrubbed,
-    /// Whether the disk has room, the progress in the newest snapshot or its corrupt file, and the
+    /// Whether the disk has room, the progress in a group's snapshot or its corrupt file, and the
     /// size of the data directory if it was measured.
-    Checked(bool, Option<Result<SnapshotScrub, SnapshotFile>>, Option<u64>),
+    Checked(bool, Option<(GroupId, Result<SnapshotScrub, SnapshotFile>)>, Option<u64>),
     /// The replica that replaces the ended one during a repair.
     Replaced(crate::Result<Box<dyn Group>>),
     /// The work needs no reaction.
@@ -41,6 +41,7 @@ pub(super) enum DiskDone {
 pub(super) struct Disk {
     pub(super) storage: Arc<Mutex<Storage>>,
     files: Arc<Mutex<Snapshots>>,
+    directory: GroupDirectory,
     /// The path of the data directory.
     path: String,
     pub(super) is_quick: bool,
@@ -49,6 +50,8 @@ pub(super) struct Disk {
     /// When to scrub and to check the free space next. `None` while that work is in flight.
     scrub_at: Option<Instant>,
     check_at: Option<Instant>,
+    /// The lowest id of the group whose snapshot the scrub reads next, and its progress there.
+    pub(super) next_to_scrub: GroupId,
     snapshot_scrub: Option<SnapshotScrub>,
     measure_at: Instant,
     pub(super) used_bytes: Option<u64>,
@@ -59,6 +62,7 @@ impl Disk {
     pub(super) fn new(storage: Storage, group: GroupId) -> Self {
         Self {
             files: Arc::new(Mutex::new(storage.files(group))),
+            directory: storage.group_directory(),
             path: storage.path(),
             is_quick: !storage.blocks(),
             storage: Arc::new(Mutex::new(storage)),
@@ -66,6 +70,7 @@ impl Disk {
             saving_since: None,
             scrub_at: Some(Instant(CHECK_INTERVAL_NS)),
             check_at: Some(Instant(0)),
+            next_to_scrub: GroupId(0),
             snapshot_scrub: None,
             measure_at: Instant(0),
             used_bytes: None,
@@ -78,6 +83,7 @@ impl Disk {
         let storage = lock(&self.storage);
         (self.files, self.is_quick) =
             (Arc::new(Mutex::new(storage.files(group))), !storage.blocks());
+        self.directory = storage.group_directory();
         self.next_save = Save::default();
         self.saving_since = None;
         (self.scrub_at, self.check_at) = (Some(now.plus(CHECK_INTERVAL_NS)), Some(now));
@@ -137,28 +143,47 @@ impl Disk {
         self.scrub_at.into_iter().chain(self.check_at).min()
     }
 
-    /// Returns the next work that is due. `snapshot` is the newest one, which the scrub verifies.
-    pub(super) fn poll(&mut self, now: Instant, snapshot: Option<&StoredSnapshot>) -> Option<Work> {
+    /// Returns the next work on the log that is due.
+    pub(super) fn poll(&mut self, now: Instant) -> Option<Work> {
         if self.saving_since.is_none() && !self.next_save.is_empty() {
             self.saving_since = Some(now);
             let save = mem::take(&mut self.next_save);
             Some(self.on_log(|storage| save.run(storage).map(DiskDone::Saved)))
         } else if self.scrub_at.take_if(|at| *at <= now).is_some() {
             Some(self.on_log(|storage| storage.scrub().map(|()| DiskDone::Scrubbed)))
-        } else if self.check_at.take_if(|at| *at <= now).is_some() {
-            let scrub = snapshot.and_then(|it| SnapshotScrub::of(it, self.snapshot_scrub.take()));
-            let measures = self.measure_at <= now;
-            Some(self.on_files(move |files| {
-                let (has_room, scrub) = (files.has_room()?, scrub.map(|scrub| files.scrub(scrub)));
-                Ok(DiskDone::Checked(
-                    has_room,
-                    scrub,
-                    measures.then(|| files.used_bytes()).flatten(),
-                ))
-            }))
         } else {
             None
         }
+    }
+
+    pub(super) fn is_check_due(&self, now: Instant) -> bool {
+        self.check_at.is_some_and(|at| at <= now)
+    }
+
+    /// Returns the work that checks the free space, and verifies the next piece of `snapshot`.
+    pub(super) fn check(
+        &mut self,
+        now: Instant,
+        snapshot: Option<(GroupId, StoredSnapshot)>,
+    ) -> Work {
+        self.check_at = None;
+        let earlier = self.snapshot_scrub.take();
+        let scrub = snapshot.and_then(|(group, snapshot)| {
+            let earlier = earlier.filter(|_| group == self.next_to_scrub);
+            Some((group, SnapshotScrub::of(&snapshot, earlier)?))
+        });
+
+        let measures = self.measure_at <= now;
+        let directory = self.directory.clone();
+        self.on_files(move |files| {
+            let has_room = files.has_room()?;
+            let scrub = scrub.map(|(group, scrub)| match is_named(group) {
+                true => (group, directory.files(group).scrub(scrub)),
+                false => (group, files.scrub(scrub)),
+            });
+            let used_bytes = measures.then(|| files.used_bytes()).flatten();
+            Ok(DiskDone::Checked(has_room, scrub, used_bytes))
+        })
     }
 
     pub(super) fn on_done(&mut self, now: Instant, done: &DiskDone) {
@@ -174,7 +199,11 @@ impl Disk {
                         (*used_bytes, now.plus(MEASURE_INTERVAL_NS));
                 }
                 self.check_at = Some(now.plus(CHECK_INTERVAL_NS));
-                self.snapshot_scrub = scrub.clone().and_then(Result::ok);
+                if let Some((group, scrub)) = scrub {
+                    self.snapshot_scrub = scrub.clone().ok().filter(SnapshotScrub::has_begun);
+                    let is_done = self.snapshot_scrub.is_none();
+                    self.next_to_scrub = GroupId(group.0.wrapping_add(is_done.into()));
+                }
             }
             DiskDone::Read(_) | DiskDone::Replaced(_) | DiskDone::Other => {}
         }

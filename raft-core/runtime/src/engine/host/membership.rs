@@ -14,6 +14,7 @@ use crate::{
     Error, Result,
     engine::{
         Level,
+        catalogue::Update,
         network::{
             Network,
             frame::{ConfiguredTimeouts, Control, Extension, Greeting, LinkLimits, Removal, Seat},
@@ -37,7 +38,7 @@ pub(super) struct HostRecord {
     pub(super) repair: Option<RepairRecord>,
     /// The clusters from which this one was recovered, oldest first.
     pub(super) replaced: Vec<Replaced>,
-    /// Whether this host has ever been the only voter of a named group.
+    /// Whether this host has been the only voter of a named group, and has no catalogue.
     pub(super) has_sole_voter: bool,
     /// The latest removal of each node that operators have removed, oldest first.
     pub(super) removals: Vec<Removal>,
@@ -230,15 +231,24 @@ impl Host {
             }
             // The raise precedes the first book in the log, so only a new cluster has no book. A
             // restarted server knows the latest book only when it has applied its log.
-            let must_raise = self.starts_at_newest_version && replicated.is_empty();
+            let is_new = replicated.is_empty();
             let has_applied_log = node.term_at(node.applied()) == Some(node.term());
             if !self.has_bootstrapped && !has_applied_log {
                 self.refresh_at = Some(now.plus(node.options().heartbeat_ns));
-            } else if !must_raise || self.group.propose_version(now) {
+            } else if !is_new || self.propose_initial_version(now) {
                 self.group.propose_addresses(now, self.record.addresses.clone());
                 self.addresses_entry = Some(self.node().last());
             }
         }
+    }
+
+    /// Proposes the entries with which a new cluster begins. Returns `false` if that must be repeated.
+    fn propose_initial_version(&mut self, now: Instant) -> bool {
+        if self.can_begin_catalogue() {
+            return self.group.propose_version(now) && self.propose_update(now, &Update::Begin);
+        }
+        let has_catalogue = self.groups().is_some_and(|groups| groups.supports_catalogue());
+        !self.starts_at_newest_version || has_catalogue || self.group.propose_version(now)
     }
 
     fn advance_bootstrap(&mut self, now: Instant) -> Result<()> {

@@ -3,6 +3,7 @@
 mod access;
 mod addresses;
 mod bootstrap;
+mod catalogue;
 mod commands;
 mod comparison;
 mod configured;
@@ -22,6 +23,7 @@ mod replaced;
 mod report;
 mod rollback;
 mod saves;
+mod seats;
 mod space;
 mod start;
 mod stop;
@@ -32,7 +34,8 @@ use std::{
 };
 
 use raft_core::{
-    Incarnation, Instant, LogIndex, LogPosition, Node, NodeId, Term, driver::SnapshotFile,
+    GroupId, Incarnation, Instant, LogPosition, Node, Term,
+    driver::{SnapshotFile, StoredSnapshot},
 };
 
 pub(super) use self::groups::Groups;
@@ -55,6 +58,7 @@ use self::{
     rebuild::DamagedPeers,
     removals::Removals,
     repair::Repair,
+    rollback::Reminders,
     saves::Saved,
 };
 use super::{
@@ -62,7 +66,7 @@ use super::{
     group::{Caller, Group, GroupOutput},
     network::{
         Network,
-        frame::{Acknowledged, Control, Greeting},
+        frame::{Control, Greeting},
     },
 };
 use crate::{
@@ -108,12 +112,9 @@ pub(super) struct Host {
     repair: Repair,
     damaged: DamagedPeers,
     removals: Removals,
-    /// The progress that each follower has acknowledged while this node was the leader.
-    acknowledged: BTreeMap<NodeId, Acknowledged>,
-    /// The commit index at which `acknowledged` was last updated.
-    noted_commit: LogIndex,
+    reminders: Reminders,
     /// A corrupt snapshot file that the scrub has found since the last turn.
-    corrupt_snapshot: Option<SnapshotFile>,
+    corrupt_snapshot: Option<(GroupId, SnapshotFile)>,
 
     peers: Peers,
     messages: Messages,
@@ -216,11 +217,56 @@ impl Host {
     fn advance(&mut self, now: Instant, network: &mut Network) -> Result<()> {
         self.group.tick(now);
         self.group.begin_turn(now);
-        if let Some(file) = self.corrupt_snapshot.take() {
-            self.replace_snapshot(now, network, file);
+        match self.corrupt_snapshot.take() {
+            Some((group, file)) if is_named(group) => {
+                self.replace_named_snapshot(now, network, group, file)
+            }
+            Some((_, file)) => self.replace_snapshot(now, network, file),
+            None => {}
         }
         self.is_stale |= self.next_refresh().is_some_and(|at| at <= now);
-        self.is_stale |= self.is_joining() && self.group.node().commit() != self.noted_commit;
+        self.is_stale |= self.is_joining() && self.reminders.is_outdated(self.group.node());
+        self.run_group(now, network)?;
+        if self.reminders.is_outdated(self.group.node()) {
+            self.reminders.record(self.group.node());
+        }
+        self.compare_version();
+        self.latencies.update(now, self.group.node());
+        self.counters.note_leader(self.group.node());
+        self.close_revoked(now, network);
+        self.peers.dial(now, network, &self.addresses);
+        if self.named.is_some() {
+            self.read_catalogue(now, network);
+            self.turn_groups(now, network);
+            self.run_group(now, network)?;
+        }
+        while let Some(work) = self.disk.poll(now) {
+            self.run(work);
+        }
+        if self.disk.is_check_due(now) {
+            let snapshot = self.snapshot_to_scrub();
+            let work = self.disk.check(now, snapshot);
+            self.run(work);
+        }
+        Ok(())
+    }
+
+    /// Returns the newest snapshot of the replica whose turn it is. The replicas take turns in the
+    /// order of their ids.
+    fn snapshot_to_scrub(&self) -> Option<(GroupId, StoredSnapshot)> {
+        let find = |first: GroupId| {
+            let main = Some(self.group.as_ref()).filter(|it| it.node().origin().group >= first);
+            let named = self.groups().into_iter().flat_map(|groups| groups.replicas_from(first));
+            main.into_iter().chain(named).find_map(|replica| {
+                let snapshot = replica.newest_snapshot().filter(|it| it.file().is_some())?;
+                Some((replica.node().origin().group, snapshot.clone()))
+            })
+        };
+        find(self.disk.next_to_scrub).or_else(|| find(GroupId(0)))
+    }
+
+    /// Handles the outputs of the group, and all that follows from them.
+    fn run_group(&mut self, now: Instant, network: &mut Network) -> Result<()> {
         loop {
             while let Some(output) = self.group.poll(now)? {
                 self.on_output(now, network, output);
@@ -228,23 +274,10 @@ impl Host {
             self.is_stale |= self.configured.is_outdated(self.group.node());
             self.is_stale |= self.addresses.on_applied(self.group.node().applied());
             if !mem::take(&mut self.is_stale) {
-                break;
+                return Ok(());
             }
             self.refresh(now, network)?;
         }
-        if mem::replace(&mut self.noted_commit, self.group.node().commit()) != self.noted_commit {
-            self.note_acknowledged();
-        }
-        self.compare_version();
-        self.latencies.update(now, self.group.node());
-        self.counters.note_leader(self.group.node());
-        self.close_revoked(now, network);
-        self.peers.dial(now, network, &self.addresses);
-        self.turn_groups(now, network);
-        while let Some(work) = self.disk.poll(now, self.group.newest_snapshot()) {
-            self.run(work);
-        }
-        Ok(())
     }
 
     fn replace_snapshot(&mut self, now: Instant, network: &mut Network, file: SnapshotFile) {
@@ -334,7 +367,7 @@ impl Host {
             DiskDone::Saved(saved) => self.on_saved(now, network, saved),
             DiskDone::Read(input) => _ = self.group.step(now, input),
             DiskDone::Checked(has_room, scrub, _) => {
-                self.corrupt_snapshot = scrub.and_then(Result::err);
+                self.corrupt_snapshot = scrub.and_then(|(group, it)| Some((group, it.err()?)));
                 self.on_disk_checked(now, network, !has_room);
             }
             DiskDone::Scrubbed | DiskDone::Replaced(_) | DiskDone::Other => {}

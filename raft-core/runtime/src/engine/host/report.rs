@@ -2,7 +2,7 @@
 
 use raft_core::{Instant, Lifecycle, Membership, Role, Stall};
 
-use super::{Host, repair::OPTIONS};
+use super::{Groups, Host, repair::OPTIONS};
 use crate::{FailedEntry, Health, NodeStatus, engine::group::Group};
 
 /// The number of maximum election timeouts after which a pending write counts as a stalled disk.
@@ -62,7 +62,7 @@ impl Host {
     pub(super) fn health(&self, now: Instant) -> Health {
         if self.repair.is_stand_in || self.repair.has_next_step() {
             Health::Damaged
-        } else if self.is_repairing() {
+        } else if self.is_repairing() || self.groups().is_some_and(Groups::has_lost_replicas) {
             Health::Repairing
         } else if self.is_other_disk_member() {
             Health::NotMember
@@ -72,6 +72,7 @@ impl Host {
                 _ if self.disk.saving_ns(now) > self.timeouts_ns(WRITE_TIMEOUTS) => Health::Stalled,
                 Health::Diverged => Health::Diverged,
                 _ if !self.has_leader(now) => Health::NoLeader,
+                _ if self.groups().is_some_and(Groups::has_faulty_replicas) => Health::Degraded,
                 health => health,
             }
         }
@@ -96,8 +97,11 @@ impl Host {
         let (own, me) = (self.damage(), self.node().id());
         let own = own.iter().map(|damage| (me, damage.description.as_str()));
         let all = own.chain(self.damaged.descriptions());
-        let lines: Vec<_> =
+        let mut lines: Vec<_> =
             all.map(|(node, description)| format!("{node}: {description}")).collect();
+        lines.extend(
+            self.groups().into_iter().flat_map(Groups::problems).map(|it| format!("{me}: {it}")),
+        );
         let is_waiting = self.repair.is_stand_in || self.node().leader_hint().is_none();
         let options = if is_waiting { format!(". {OPTIONS}") } else { String::new() };
         (!lines.is_empty()).then(|| lines.join("; ") + &options)

@@ -1,69 +1,78 @@
 //! Detecting that a follower's disk has lost what it had acknowledged.
 //!
-//! A directory that is replaced with an older copy of itself passes all checks of the store. But the
-//! node has to connect again afterwards, so a present or former leader starts every connection with
-//! a reminder of what that incarnation has acknowledged. The node compares the reminder with its own
-//! log. A reminder stays true forever, so no delay can make it wrong.
+//! A directory that is replaced with an older copy of itself passes all checks of the store. So a
+//! present or former leader reminds a member that may have restarted of what that incarnation has
+//! acknowledged, and the member compares the reminder with its own log. A reminder stays true forever,
+//! so no delay can make it wrong.
 
-use raft_core::{Instant, LogIndex, NodeId, Role};
+use std::collections::BTreeMap;
 
-use super::{Host, Phase};
-use crate::engine::{
-    ConnectionId,
-    network::{
-        Network,
-        frame::{Acknowledged, Control},
-    },
-};
+use raft_core::{LogIndex, Node, NodeId, Role};
 
-impl Host {
+use crate::engine::{group::Group, network::frame::Acknowledged};
+
+/// The progress that each follower has acknowledged while this replica was the leader.
+#[derive(Default)]
+pub(super) struct Reminders {
+    acknowledged: BTreeMap<NodeId, Acknowledged>,
+    /// The commit index at which `acknowledged` was last updated.
+    commit: LogIndex,
+}
+
+impl Reminders {
+    /// Returns whether `node` has committed entries since the last call of [`Reminders::record`].
+    pub(super) fn is_outdated(&self, node: &Node) -> bool {
+        node.commit() != self.commit
+    }
+
     /// On the leader, records the followers' progress, which the node forgets when it steps down.
-    pub(super) fn note_acknowledged(&mut self) {
-        let node = self.group.node();
+    pub(super) fn record(&mut self, node: &Node) {
+        self.commit = node.commit();
         if node.role() != Role::Leader {
             return;
         }
+
         for peer in node.peers().filter(|peer| peer.matched > LogIndex::ZERO) {
-            let (incarnation, matched) = (peer.incarnation, peer.matched);
-            let earlier =
-                self.acknowledged.get(&peer.peer).filter(|it| it.incarnation == incarnation);
-            let committed = matched.min(node.commit());
-            let committed = earlier.map_or(committed, |earlier| earlier.committed.max(committed));
-            let (group, term) = (node.origin().group, node.term());
-            let acknowledged = Acknowledged { group, incarnation, term, matched, committed };
+            let earlier = self.acknowledged.get(&peer.peer);
+            let earlier = earlier.filter(|it| it.incarnation == peer.incarnation);
+            let committed = peer.matched.min(node.commit());
+            let acknowledged = Acknowledged {
+                group: node.origin().group,
+                incarnation: peer.incarnation,
+                term: node.term(),
+                matched: peer.matched,
+                committed: earlier.map_or(committed, |earlier| earlier.committed.max(committed)),
+            };
             self.acknowledged.insert(peer.peer, acknowledged);
         }
         self.acknowledged.retain(|peer, _| node.configuration_in_force_ref().is_member(*peer));
     }
 
-    /// Reminds `node`, which has just connected, of what it has acknowledged.
-    pub(super) fn remind(
-        &mut self,
-        now: Instant,
-        network: &mut Network,
-        (node, connection): (NodeId, ConnectionId),
-    ) {
-        self.note_acknowledged();
-        let is_extended = self.peers.greeting(node).is_some_and(|it| it.extension.is_some());
-        if let Some(acknowledged) = self.acknowledged.get(&node).filter(|_| is_extended) {
-            network.send(now, connection, &Control::Acknowledged(*acknowledged).encode());
-        }
+    /// Returns the reminder for `peer`, if it has acknowledged anything to `node`.
+    pub(super) fn for_peer(&mut self, node: &Node, peer: NodeId) -> Option<Acknowledged> {
+        self.record(node);
+        self.acknowledged.get(&peer).copied()
     }
+}
 
-    /// Fails the node if it lacks something that it has acknowledged to `leader`.
-    pub(super) fn on_reminder(&mut self, leader: NodeId, reminder: Acknowledged) {
-        let Acknowledged { group, incarnation, term, matched, committed } = reminder;
-        let (node, last) = (self.node(), self.node().last().index);
-        let needed = if node.term() > term { committed } else { matched.max(committed) };
-        let is_meant = (group, incarnation) == (node.origin().group, self.incarnation);
-        if is_meant && (node.term() < term || last < needed) && self.phase != Phase::Ended {
-            let cause = format!(
-                "it has gone back to an older state: {} acknowledged index {needed} to {leader} in \
-                 term {term}, but now has term {} and a log that ends at index {last}",
-                node.id(),
-                node.term()
-            );
-            self.failure.get_or_insert(self.disk.corruption(cause).into());
-        }
-    }
+/// Describes what `replica` lacks of the log that it has acknowledged to `leader`, if anything.
+pub(super) fn find_loss(
+    replica: &dyn Group,
+    leader: NodeId,
+    reminder: Acknowledged,
+) -> Option<String> {
+    let Acknowledged { group, incarnation, term, matched, committed } = reminder;
+    let node = replica.node();
+    let last = node.last().index;
+    let needed = if node.term() > term { committed } else { matched.max(committed) };
+
+    let is_meant = group == node.origin().group && incarnation == replica.incarnation();
+    (is_meant && (node.term() < term || last < needed)).then(|| {
+        format!(
+            "it has gone back to an older state: {} acknowledged index {needed} to {leader} in term \
+             {term}, but now has term {} and a log that ends at index {last}",
+            node.id(),
+            node.term()
+        )
+    })
 }

@@ -140,6 +140,10 @@ pub(in crate::engine) struct Seat {
     pub(in crate::engine) is_witness: bool,
 }
 
+impl Seat {
+    pub(in crate::engine) const VOTER: Self = Self { is_voter: true, is_witness: false };
+}
+
 /// The log that one disk has acknowledged as durable to the leader of `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Acknowledged {

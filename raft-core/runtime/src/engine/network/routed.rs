@@ -1,10 +1,10 @@
 //! The frames for named groups. `docs/WIRE.md` specifies them.
 
 use bytes::{Buf, Bytes, BytesMut};
-use raft_core::{GroupId, Incarnation, LogPosition, NodeId};
+use raft_core::{ClusterId, GroupId, Incarnation, LogIndex, LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::frame::{self, HEADER_BYTES, kind, write_frame};
+use super::frame::{self, Acknowledged, HEADER_BYTES, Seat, kind, write_frame};
 
 /// The number of bytes by which a [`Route`] lengthens the body of a frame.
 pub(in crate::engine) const ROUTE_BYTES: usize = 16 + HEADER_BYTES;
@@ -57,6 +57,8 @@ pub(in crate::engine) enum Signal {
     Group(GroupId, GroupSignal),
     /// Replaces the pulse while the sender has many groups awake.
     CrowdedPulse,
+    /// Asks the leader of the hosts to propose this encoded batch of changes to the catalogue.
+    Batch(Bytes),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +68,10 @@ pub(in crate::engine) enum GroupSignal {
     /// The response to the inquiry of the replica with this incarnation.
     Report(Incarnation, Report),
     /// The leader, whose log ends at `last`, offers to go idle.
-    Sleep { offer: u64, last: LogPosition },
+    Sleep {
+        offer: u64,
+        last: LogPosition,
+    },
     /// The follower has accepted this offer, and has stopped its timer.
     Asleep(u64),
     /// The receiver of this offer has no open replica.
@@ -75,8 +80,27 @@ pub(in crate::engine) enum GroupSignal {
     Wake,
     /// The sender's replica, which has this incarnation, asks the leader to make it a voter.
     Join(Incarnation),
-    /// The encoded schema of the sender's replica, in response to `Inquiry` and `Join`.
+    /// The encoded schema of the sender's replica, in response to each request of an empty one.
     Schema(Bytes),
+    /// The sender's empty replica, which has this incarnation, asks the leader for an invitation.
+    Application(Incarnation),
+    Invitation(Invitation),
+    /// Like `Join`, for any other role.
+    Claim(Incarnation, Seat),
+    /// A reminder of what the receiver's replica has acknowledged to the sender.
+    Acknowledged(Acknowledged),
+    /// The sender must replace its corrupt snapshot at this index, and needs a later entry for that.
+    NeedsEntryAfter(LogIndex),
+}
+
+/// A leader's response to an empty replica, which may then enter the group's row in the catalogue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Invitation {
+    pub(in crate::engine) applicant: Incarnation,
+    pub(in crate::engine) generation: LogIndex,
+    pub(in crate::engine) cluster: ClusterId,
+    /// The member that the leader's configuration has on the applicant's host.
+    pub(in crate::engine) listed: Option<(Incarnation, Seat)>,
 }
 
 /// The state of a host's replica of a group.

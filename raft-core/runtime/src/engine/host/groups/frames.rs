@@ -2,22 +2,24 @@
 
 use bytes::BytesMut;
 use raft_core::{
-    Envelope, GroupId, Instant, NodeId,
+    AppendResult, Envelope, GroupId, Instant, Message, NodeId,
     client::{
         Answer,
         protocol::{Frame, Operate, Operated},
     },
+    driver::SnapshotFile,
 };
 
-use super::{Groups, Io, log::Finished, member::Member, table::Table};
+use super::{Groups, Io, log::Finished, member::Member, registrar::Mode, table::Table};
 use crate::{
     engine::{
         Completion, ConnectionId,
+        catalogue::Batch,
         group::Caller,
         host::{Host, report::status_of, saves::Saved},
         network::{
             Failure, Network,
-            frame::{self, Control, UntypedFrame, kind},
+            frame::{self, Control, Seat, UntypedFrame, kind},
             routed::{GroupSignal, Report, Route, Signal},
         },
     },
@@ -36,14 +38,13 @@ impl Host {
         groups.shared.is_repaired |= self.repair.is_stand_in;
         // The state machines of named groups cannot be reset, so only a start begins a repair.
         self.repair.initial = None;
+        if groups.supports_catalogue() {
+            self.group.decline_backups(
+                "a backup of the hosts would contain none of their groups; call `backup` on the \
+                 `Admin` of each group's handle",
+            );
+        }
         self.named = Some(Box::new(groups));
-    }
-
-    pub(in crate::engine) fn decline_backups(&mut self) {
-        self.group.decline_backups(
-            "a backup of the hosts would contain none of their groups; call `backup` on the \
-             `Admin` of each group's handle",
-        );
     }
 
     pub(in crate::engine) fn groups(&self) -> Option<&Groups> {
@@ -84,9 +85,31 @@ impl Host {
 
     pub(in crate::engine::host) fn turn_groups(&mut self, now: Instant, network: &mut Network) {
         self.with_groups(now, network, Table::turn);
-        if self.groups().is_some_and(|groups| groups.shared.has_sole_voter) {
-            self.is_stale |= !std::mem::replace(&mut self.record.has_sole_voter, true);
+        if let Some(Some(batch)) = self.with_groups(now, network, |_, io| io.send_batch()) {
+            self.on_batch(now, batch.host, batch);
         }
+
+        let Some(Groups { shared, .. }) = self.named.as_deref() else { return };
+        let me = self.node().id();
+        let has_sole_voter = match shared.registrar.mode {
+            Mode::Legacy => self.record.has_sole_voter || shared.has_sole_voter,
+            Mode::Current if shared.registrar.read(|it| it.has_registered(me)) => false,
+            _ => self.record.has_sole_voter,
+        };
+        self.is_stale |= has_sole_voter != self.record.has_sole_voter;
+        self.record.has_sole_voter = has_sole_voter;
+    }
+
+    pub(in crate::engine::host) fn catch_up_with_catalogue(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        observed: Mode,
+    ) {
+        self.with_groups(now, network, |table, io| {
+            let news = io.shared.registrar.catch_up(io.hosts.id(), observed);
+            table.on_catalogue_news(news, io);
+        });
     }
 
     pub(in crate::engine::host) fn on_groups_saved(
@@ -96,6 +119,18 @@ impl Host {
         saved: Saved,
     ) {
         self.with_groups(now, network, |table, io| table.on_saved(saved, io));
+    }
+
+    pub(in crate::engine::host) fn replace_named_snapshot(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        group: GroupId,
+        file: SnapshotFile,
+    ) {
+        self.with_groups(now, network, |table, io| {
+            table.touch_member(group).into_iter().for_each(|it| it.replace_snapshot(file, io));
+        });
     }
 
     pub(in crate::engine::host) fn hand_over_groups(
@@ -145,7 +180,10 @@ impl Host {
     ) -> bool {
         let deliver = |table: &mut Table, io: &mut Io<'_>| {
             let Some(member) = table.touch_member(envelope.group) else { return true };
-            !member.admits_message(envelope.from, io) || member.on_message(envelope, io)
+            if may_follow_a_restart(&envelope.message) {
+                member.remind(envelope.from, io);
+            }
+            !member.admits_message(&envelope, io) || member.on_message(envelope, io)
         };
         self.with_groups(now, network, deliver).unwrap_or(false)
     }
@@ -158,19 +196,44 @@ impl Host {
         from: NodeId,
         mut frame: BytesMut,
     ) -> Result<(), Failure> {
-        let deliver = |table: &mut Table, io: &mut Io<'_>| {
-            if let (Some(kind::SIGNAL), body) = frame::split(&frame) {
-                if let Some((epoch, signal)) = Signal::decode(body) {
-                    table.on_signal((from, epoch), signal, io);
-                }
-                return Ok(());
+        if let (Some(kind::SIGNAL), body) = frame::split(&frame) {
+            if let Some((epoch, signal)) = Signal::decode(body) {
+                self.on_signal(now, network, from, epoch, signal);
             }
+            return Ok(());
+        }
+
+        let deliver = |table: &mut Table, io: &mut Io<'_>| {
             let route = Route::take(&mut frame).ok_or_else(no_route)?;
-            let Some(member) = table.touch_member(route.group) else { return Ok(()) };
+            let member = table.touch_member(route.group).filter(|member| member.admits_data());
+            let Some(member) = member else { return Ok(()) };
             member.on_activity(io);
             member.group.on_peer_frame(member.clock(now), from, frame)
         };
         self.with_groups(now, network, deliver).unwrap_or(Ok(()))
+    }
+
+    fn on_signal(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        from: NodeId,
+        epoch: u64,
+        signal: Signal,
+    ) {
+        if let Signal::Batch(batch) = &signal
+            && let Ok(batch) = postcard::from_bytes(batch)
+        {
+            self.on_batch(now, from, batch);
+        }
+
+        let deliver = |table: &mut Table, io: &mut Io<'_>| {
+            table.on_signal((from, epoch), signal, io);
+            io.shared.rollback.take()
+        };
+        if let Some(Some(loss)) = self.with_groups(now, network, deliver) {
+            self.on_rollback(loss);
+        }
     }
 
     /// Returns whether `frame` is a request for a named group.
@@ -197,6 +260,31 @@ impl Host {
             Ok(())
         };
         self.with_groups(now, network, deliver).unwrap_or(Ok(()))
+    }
+}
+
+/// Returns whether the sender of `message` may have lost entries that it has acknowledged.
+const fn may_follow_a_restart(message: &Message) -> bool {
+    match message {
+        Message::AppendReply(reply) => !matches!(reply.result, AppendResult::Matched { .. }),
+        Message::PreVote(_) | Message::RequestVote(_) | Message::PreVoteReply(_) => true,
+        _ => false,
+    }
+}
+
+impl Io<'_> {
+    /// Sends the batch of changes that is due to the leader of the hosts, or returns it on that leader.
+    fn send_batch(&mut self) -> Option<Batch> {
+        let leader = self.hosts.leader_hint().filter(|_| self.is_member_of_hosts())?;
+        let shared = &mut *self.shared;
+        let batch = shared.registrar.poll(self.now, self.hosts, leader, &mut shared.random)?;
+        if leader == self.hosts.id() {
+            return Some(batch.clone());
+        }
+
+        let signal = Signal::Batch(postcard::to_allocvec(batch).ok()?.into());
+        self.send_signal(leader, &signal);
+        None
     }
 }
 
@@ -253,6 +341,7 @@ impl Member {
                 skipped.map_or_else(CommandReply::Declined, |()| CommandReply::Begun)
             }
             Command::Compare(awaited) => self.group.compare(awaited),
+            Command::Catalogue(_) => CommandReply::NoCatalogue,
         };
         Ok(Some(Control::Reply(number, reply).encode()))
     }
@@ -263,8 +352,11 @@ impl Table {
     fn on_signal(&mut self, sender: (NodeId, u64), signal: Signal, io: &mut Io<'_>) {
         let (from, epoch) = sender;
         io.shared.liveness.on_signal(io.now, from, epoch, &mut io.shared.wakes);
-        let Signal::Group(id, signal) = signal else {
-            return io.shared.liveness.set_crowded(from, signal == Signal::CrowdedPulse);
+        let (id, signal) = match signal {
+            Signal::Group(id, signal) => (id, signal),
+            Signal::Pulse => return io.shared.liveness.set_crowded(from, false),
+            Signal::CrowdedPulse => return io.shared.liveness.set_crowded(from, true),
+            Signal::Batch(_) => return,
         };
         let Some(member) = self.touch_member(id) else {
             return self.respond_without_replica(from, id, &signal, io);
@@ -279,11 +371,20 @@ impl Table {
             GroupSignal::Sleep { offer, last } => member.on_sleep(sender, (offer, last), io),
             GroupSignal::Asleep(offer) => member.on_response(sender, offer, true),
             GroupSignal::Absent(offer) => member.on_response(sender, offer, false),
-            GroupSignal::Wake => member.on_wake(from, io),
-            GroupSignal::Join(incarnation) => {
-                member.state_schema(from, io);
-                member.on_join(from, incarnation, io);
+            GroupSignal::Wake => {
+                member.remind(from, io);
+                member.on_wake(from, io);
             }
+            GroupSignal::Join(theirs) => member.on_claim(from, theirs, Seat::VOTER, io),
+            GroupSignal::Claim(theirs, seat) => member.on_claim(from, theirs, seat, io),
+            GroupSignal::Application(theirs) => member.on_application(from, theirs, io),
+            GroupSignal::Invitation(invitation) => member.on_invitation(invitation, io),
+            GroupSignal::Acknowledged(reminder) => member.on_reminder(from, reminder, io),
+            GroupSignal::NeedsEntryAfter(index) if member.group.node().last().index <= index => {
+                member.on_activity(io);
+                member.group.propose_empty(member.clock(io.now));
+            }
+            GroupSignal::NeedsEntryAfter(_) => {}
         }
     }
 
@@ -294,8 +395,10 @@ impl Table {
         signal: &GroupSignal,
         io: &mut Io<'_>,
     ) {
+        // A host that has not applied the raise of the version yet must create nothing on its own.
+        let may_exist = self.stored.contains_key(&id) || io.shared.registrar.has_catalogue();
         let response = match *signal {
-            GroupSignal::Inquiry(theirs) if self.stored.contains_key(&id) => {
+            GroupSignal::Inquiry(theirs) if may_exist => {
                 GroupSignal::Report(theirs, Report::Unopened)
             }
             GroupSignal::Inquiry(theirs) => GroupSignal::Report(theirs, Report::Nothing),

@@ -17,7 +17,7 @@ use raft_core::{
 };
 use rand::RngExt;
 
-use super::{Io, creation::Entrance, member::Member};
+use super::{Io, member::Member};
 use crate::engine::network::routed::GroupSignal;
 
 /// The time without activity before a leader offers to go idle, and between its offers.
@@ -88,6 +88,11 @@ impl Idling {
 impl Member {
     pub(super) fn is_awake(&self) -> bool {
         self.idling.state == State::Awake
+    }
+
+    /// Returns whether the replica has had its turn in the queue of wakes since it was opened.
+    pub(super) fn has_woken(&self) -> bool {
+        self.idling.state != State::Opened
     }
 
     pub(super) const fn is_idle(&self) -> bool {
@@ -249,8 +254,8 @@ impl Member {
         }
     }
 
-    const fn may_idle(&self) -> bool {
-        self.config.idles && matches!(self.entrance, Entrance::Done | Entrance::Waiting)
+    fn may_idle(&self) -> bool {
+        self.config.idles && self.entrance.is_passive()
     }
 
     /// Returns whether this leader only needs a quiet period before its first offer.

@@ -1,67 +1,103 @@
-//! Adding an empty replica to an existing group, possibly in place of one whose data is lost.
-//!
-//! The replica repeats its request until it is a voter. For each request, the leader takes the next
-//! step: it removes an earlier incarnation, adds the new one as a learner, or promotes it. The step
-//! follows from the configuration alone, so any later leader continues.
+//! How a replica claims its role in an existing group. It repeats its request until it has the role,
+//! and the leader takes the next step of `seats.rs` for each request.
 
-use raft_core::{ConfigAction, ConfigChange, Incarnation, Input, Instant, NodeId, Role};
+use raft_core::{Incarnation, Instant, NodeId};
 
-use super::{Io, creation::Entrance, member::Member};
-use crate::engine::{Level, network::routed::GroupSignal};
+use super::{Io, entrance::Entrance, member::Member};
+use crate::engine::{
+    Level,
+    host::seats::{Claim, Probe, can_seat},
+    network::{frame::Seat, routed::GroupSignal},
+};
 
 /// The pause after a request is one heartbeat interval for each earlier request, up to this number.
 const PAUSE_HEARTBEATS_MAX: u64 = 20;
 
-#[derive(Default)]
 pub(super) struct Joining {
+    pub(super) seat: Seat,
     requests: u64,
     pub(super) ask_at: Instant,
 }
 
+impl Joining {
+    pub(super) const fn new(seat: Seat) -> Self {
+        Self { seat, requests: 0, ask_at: Instant(0) }
+    }
+}
+
 impl Member {
+    /// Returns the role that the replica is waiting for.
+    pub(super) fn claimed_seat(&self) -> Option<Seat> {
+        self.entrance.joining().map(|joining| joining.seat)
+    }
+
     pub(super) fn advance_joining(&mut self, io: &mut Io<'_>) {
-        let Entrance::Joining(joining) = &mut self.entrance else { return };
-        let (node, incarnation) = (self.group.node(), self.group.incarnation());
-        let (me, configuration) = (node.id(), node.configuration_in_force_ref());
-        // While the node catches up, it passes configurations in which a lost replica had its id.
-        let is_voter = configuration.is_voter(me) && configuration.incarnation(me) == incarnation;
-        if is_voter && node.configuration_index() <= node.commit() {
+        let (Entrance::Joining(joining) | Entrance::Admitted(_, Some(joining))) =
+            &mut self.entrance
+        else {
+            return;
+        };
+        let node = self.group.node();
+        let incarnation = self.group.incarnation();
+        let seat = joining.seat;
+
+        if (Claim { node: node.id(), incarnation, seat }).is_satisfied(node) {
             self.entrance = Entrance::Done;
+            self.must_check_row = true;
             return;
         } else if io.now < joining.ask_at {
             return;
         }
-        let pause = PAUSE_HEARTBEATS_MAX.min(joining.requests + 1);
-        joining.ask_at = io.now.plus(node.options().heartbeat_ns.saturating_mul(pause));
+
         joining.requests += 1;
-        // A host that only claims the id of another must not take its place in any group.
-        if io.hosts.configuration_in_force_ref().incarnation(me) == io.incarnation {
-            for (to, _) in io.peers.connected() {
-                io.signal(to, self.id, GroupSignal::Join(incarnation));
-            }
-        }
+        let pause = PAUSE_HEARTBEATS_MAX.min(joining.requests);
+        joining.ask_at = io.now.plus(node.options().heartbeat_ns.saturating_mul(pause));
         if joining.requests == PAUSE_HEARTBEATS_MAX {
-            let line = "this replica is not a voter yet; check that the group exists and has a \
-                        leader, and that this host is in the cluster of hosts";
+            let line = "this replica does not have its role yet; check that the group exists and \
+                        has a leader, and that this host is in the cluster of hosts";
             io.log(Level::Warn, &self.config.name, line);
+        }
+
+        // Earlier releases know only the request for a vote.
+        let request = match seat {
+            Seat::VOTER => GroupSignal::Join(incarnation),
+            seat => GroupSignal::Claim(incarnation, seat),
+        };
+        if io.is_member_of_hosts() {
+            for (to, _) in io.peers.connected() {
+                io.signal(to, self.id, request.clone());
+            }
         }
     }
 
     /// Handles the request of the replica with this `incarnation` on the host `node`.
-    pub(super) fn on_join(&mut self, node: NodeId, incarnation: Incarnation, io: &mut Io<'_>) {
+    pub(super) fn on_claim(
+        &mut self,
+        node: NodeId,
+        incarnation: Incarnation,
+        seat: Seat,
+        io: &mut Io<'_>,
+    ) {
+        self.state_schema(node, io);
         let leader = self.group.node();
-        let configuration = leader.configuration_in_force_ref();
-        let listed = configuration.is_member(node).then(|| configuration.incarnation(node));
-        let action = match listed {
-            _ if leader.role() != Role::Leader => return,
-            None => ConfigAction::AddLearner { node, incarnation, witness: false },
-            // Incarnations grow, so a delayed request of a lost replica cannot remove its successor.
-            Some(listed) if listed < incarnation => ConfigAction::Remove { node },
-            Some(listed) if listed > incarnation || configuration.is_voter(node) => return,
-            Some(_) => ConfigAction::Promote { node, if_ready: true },
-        };
+        // Incarnations grow, so a delayed request of a lost replica cannot remove its successor.
+        let is_outdated = incarnation < leader.configuration_in_force_ref().incarnation(node);
+        let is_doomed = io
+            .shared
+            .registrar
+            .read(|it| it.row(self.id)?.holders.get(&node).map(|it| it.is_doomed));
+        if is_outdated || is_doomed == Some(true) || !can_seat(leader) {
+            return;
+        }
         self.on_activity(io);
-        let change = ConfigChange { expect: None, action, force: false };
-        self.step(io.now, Input::ChangeConfig(change.into()));
+
+        let now = self.clock(io.now);
+        let (claimant, probe) = self.probes.entry(node).or_default();
+        if *claimant != incarnation {
+            *claimant = incarnation;
+            *probe = Probe::default();
+        }
+        let claim = Claim { node, incarnation, seat };
+        let _repeated_at_the_next_request = claim.advance(now, self.group.as_mut(), probe);
     }
 }

@@ -18,6 +18,7 @@ use super::{
     log::Done,
     member::Member,
     record::{Record, Stored},
+    registrar::Mode,
     table::Table,
 };
 use crate::{
@@ -25,6 +26,7 @@ use crate::{
     boundary::contain,
     engine::{
         Level, Queue,
+        catalogue::Change,
         group::{FinalStateJob, Group, Replica},
         host::{leadership::LeadershipEvents, repair::new_incarnation, saves::Saved},
         loopback::Loopback,
@@ -122,8 +124,12 @@ pub(super) enum Stage {
     Booting(Box<dyn Group>),
     Running(Box<Member>),
     Ended(Result<()>),
+    /// The catalogue records the deletion first, so that a restart completes it.
+    Dooming,
     DeletingLog,
     DeletingFiles,
+    /// The data is gone, and the catalogue still lists the replica.
+    Leaving,
 }
 
 pub(super) struct Entry {
@@ -140,6 +146,10 @@ pub(super) struct Entry {
     pub(super) has_requests: bool,
     pub(super) leadership: LeadershipEvents,
     pub(super) must_close: bool,
+    /// Whether the replica had no data at the end of its last turn.
+    is_blank: bool,
+    pub(super) must_delete: bool,
+    /// The callers that wait for the deletion.
     deletions: Vec<Reply<()>>,
 }
 
@@ -157,8 +167,14 @@ impl Entry {
             has_requests: false,
             leadership: LeadershipEvents::default(),
             must_close: false,
+            is_blank: true,
+            must_delete: false,
             deletions: Vec::new(),
         })
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.config.name
     }
 
     pub(super) fn member_mut(&mut self) -> Option<&mut Member> {
@@ -192,12 +208,17 @@ impl Entry {
                 stage if self.in_flight > 0 => break self.stage = stage,
                 Stage::Booting(group) => {
                     let record = stored.get(&id).and_then(|stored| stored.record.as_ref());
-                    let is_joining = record.is_some_and(|record| record.is_joining);
+                    let claim = record.and_then(Record::claim);
                     let handle = (self.config.clone(), self.channel.unwrap_or_default());
-                    Stage::Running(Box::new(Member::new(group, handle, is_joining, io)))
+                    Stage::Running(Box::new(Member::new(group, handle, claim, io)))
                 }
-                Stage::Ended(result) if self.deletions.is_empty() => return Some(result),
+                Stage::Ended(result) if !self.must_delete => return Some(result),
+                stage if io.must_wait_for_catalogue(id) => break self.stage = stage,
                 Stage::Ended(_) => {
+                    io.record_departure(id, Change::Doom);
+                    Stage::Dooming
+                }
+                Stage::Dooming => {
                     self.update(id, Update::removing(id), io);
                     Stage::DeletingLog
                 }
@@ -208,8 +229,10 @@ impl Entry {
                 }
                 Stage::DeletingFiles => {
                     stored.remove(&id);
-                    return Some(Ok(()));
+                    io.record_departure(id, Change::Leave);
+                    Stage::Leaving
                 }
+                Stage::Leaving => return Some(Ok(())),
             };
         }
         None
@@ -228,21 +251,26 @@ impl Entry {
         if self.must_close {
             member.retire(io);
         }
-        let was_joining = member.is_joining();
+        let earlier_claim = member.claimed_seat();
         if let Err(error) = member.turn(io, &mut self.in_flight) {
             return Some(Err(error));
         }
         self.leadership.update(member.group.node());
-        if member.is_joining() != was_joining {
-            let is_joining = member.is_joining();
-            self.change_record(member.id, stored, io, |it| it.is_joining = is_joining);
+        let claim = member.claimed_seat();
+        let is_blank = member.is_blank();
+        if claim != earlier_claim || is_blank != self.is_blank {
+            self.is_blank = is_blank;
+            self.change_record(member.id, stored, io, |record| {
+                record.set_claim(claim);
+                record.is_blank = is_blank;
+            });
         }
         (self.must_close && member.has_retired(io.now)).then_some(Ok(()))
     }
 
     /// Returns whether the next opening is to be compared with the state of a replica that has ended.
     const fn records_state(&self, result: &Result<()>, io: &Io<'_>) -> bool {
-        result.is_ok() && self.deletions.is_empty() && !io.is_disk_low
+        result.is_ok() && !self.must_delete && !io.is_disk_low
     }
 
     /// Drops a replica outside the engine, because freeing a large state or closing a database can
@@ -328,19 +356,29 @@ impl Table {
         Ok(())
     }
 
-    pub(super) fn delete(&mut self, name: &str, reply: Reply<()>) {
+    pub(super) fn delete(&mut self, name: &str, reply: Reply<()>, mode: Mode) {
         let id = group_id(name);
         let is_here = self.entries.contains_key(&id) || self.stored.contains_key(&id);
-        if !is_here || self.namesake(name).is_some() {
+        let may_be_lost =
+            self.lost.contains_key(&id) || matches!(mode, Mode::Unknown | Mode::Stale);
+        if !(is_here || may_be_lost) || self.namesake(name).is_some() {
             return complete(reply, Ok(()));
         }
+
+        let entry = self.entry_for_deletion(id, name);
+        entry.must_delete = true;
+        if entry.deletions.len() < DELETIONS_MAX {
+            entry.deletions.push(reply);
+        } else {
+            complete(reply, Err(Error::Overloaded));
+        }
+    }
+
+    /// Closes the replica `id` if it is open, and returns its entry.
+    pub(super) fn entry_for_deletion(&mut self, id: GroupId, name: &str) -> &mut Entry {
         let unopened = || Entry::new(GroupConfig::new(name), None, Stage::Ended(Ok(())));
-        self.entries.entry(id).or_insert_with(unopened);
-        let Some(entry) = self.touch(id).filter(|it| it.deletions.len() < DELETIONS_MAX) else {
-            return complete(reply, Err(Error::Overloaded));
-        };
-        entry.must_close = true;
-        entry.deletions.push(reply);
+        self.entries.entry(id).or_insert_with(unopened).must_close = true;
+        self.touch(id).expect("the entry has just been inserted")
     }
 
     pub(super) fn start_loading(&mut self, io: &mut Io<'_>) {
@@ -433,6 +471,8 @@ impl Table {
                 entry.change_record(id, &mut self.stored, io, |record| {
                     group.expect_state(&record.final_state);
                     record.record_types(types);
+                    record.incarnation = group.incarnation();
+                    record.is_blank = group.node().configuration_in_force_ref().is_blank();
                 });
                 Stage::Booting(group)
             }

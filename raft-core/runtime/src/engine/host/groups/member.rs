@@ -1,18 +1,26 @@
 //! One running replica of a named group.
 
-use std::mem;
+use std::{collections::BTreeMap, mem};
 
-use raft_core::{GroupId, Input, Instant, Lifecycle, NodeId};
+use raft_core::{GroupId, Incarnation, Input, Instant, Lifecycle, NodeId, driver::SnapshotFile};
 
-use super::{Io, creation::Entrance, crowding::Pace, idle::Idling};
+use super::{Io, crowding::Pace, entrance::Entrance, idle::Idling};
 use crate::{
     GroupConfig, Result,
     engine::{
         Level,
         client::ReplicaNews,
         group::{Group, GroupOutput},
-        host::{comparison::Courier, peers::Lane},
-        network::routed::Route,
+        host::{
+            comparison::Courier,
+            peers::Lane,
+            rollback::{Reminders, find_loss},
+            seats::Probe,
+        },
+        network::{
+            frame::{Acknowledged, Seat},
+            routed::{GroupSignal, Route},
+        },
     },
     util::earliest,
 };
@@ -34,20 +42,25 @@ pub(super) struct Member {
     is_retiring: bool,
     /// Whether this replica has created the group, and is to raise its version if it leads.
     pub(super) must_raise_version: bool,
+    /// Whether the replica or its row in the catalogue has changed since they were last compared.
+    pub(super) must_check_row: bool,
+    /// On a leader, the latest replica that has claimed a role on each host, with its probe.
+    pub(super) probes: BTreeMap<NodeId, (Incarnation, Probe)>,
+    reminders: Reminders,
 }
 
 impl Member {
     pub(super) fn new(
         mut group: Box<dyn Group>,
         (config, channel): (GroupConfig, u64),
-        is_joining: bool,
+        claim: Option<Seat>,
         io: &mut Io<'_>,
     ) -> Self {
         let id = group.node().origin().group;
         group.set_compare_interval(io.shared.comparisons.interval);
         Self {
             id,
-            entrance: Entrance::new(group.node(), &config, is_joining),
+            entrance: Entrance::new(group.node(), &config, claim),
             idling: Idling::new(id, io),
             pace: Pace::default(),
             config,
@@ -57,6 +70,9 @@ impl Member {
             leader: (None, None),
             is_retiring: false,
             must_raise_version: false,
+            must_check_row: true,
+            probes: BTreeMap::new(),
+            reminders: Reminders::default(),
         }
     }
 
@@ -102,9 +118,42 @@ impl Member {
                 break;
             }
         }
+        if self.reminders.is_outdated(self.group.node()) {
+            self.reminders.record(self.group.node());
+        }
+        self.update_row(io);
         self.advance_idling(io);
         self.notify_handle(io);
         Ok(())
+    }
+
+    /// Returns whether the replica runs, but its state is of no use.
+    pub(super) fn is_faulty(&self) -> bool {
+        self.group.node().apply_halted().is_some() || self.is_diverged()
+    }
+
+    /// Arranges for a new snapshot if the corrupt `file` holds the newest one.
+    pub(super) fn replace_snapshot(&mut self, file: SnapshotFile, io: &mut Io<'_>) {
+        self.on_activity(io);
+        self.group.replace_corrupt_snapshot(self.clock(io.now), file);
+
+        let newest = self.group.newest_snapshot().filter(|newest| newest.file() == Some(file));
+        if let Some((newest, leader)) = newest.zip(self.group.node().leader_hint()) {
+            io.signal(leader, self.id, GroupSignal::NeedsEntryAfter(newest.meta.index()));
+        }
+    }
+
+    /// Reminds the replica on `host`, which may have restarted, of what it has acknowledged.
+    pub(super) fn remind(&mut self, host: NodeId, io: &mut Io<'_>) {
+        if let Some(reminder) = self.reminders.for_peer(self.group.node(), host) {
+            io.signal(host, self.id, GroupSignal::Acknowledged(reminder));
+        }
+    }
+
+    pub(super) fn on_reminder(&self, from: NodeId, reminder: Acknowledged, io: &mut Io<'_>) {
+        if let Some(loss) = find_loss(self.group.as_ref(), from, reminder) {
+            io.shared.rollback = Some(format!("in the group `{}`, {loss}", self.config.name));
+        }
     }
 
     fn on_output(&mut self, output: GroupOutput, io: &mut Io<'_>, in_flight: &mut usize) {
@@ -155,6 +204,7 @@ impl Member {
             GroupOutput::Changed => {
                 let voters = node.configuration_in_force_ref().voters();
                 io.shared.has_sole_voter |= voters == [node.id()];
+                self.must_check_row = true;
                 self.record_difference(io);
                 self.raise_initial_version(io.now);
             }

@@ -5,7 +5,9 @@
 //! | `table`, `lifecycle` | all replicas, from their opening to their deletion |
 //! | `member` | one running replica |
 //! | `record` | the engine's durable data about a replica |
-//! | `creation`, `joining` | how an empty replica creates its group, or is added to it |
+//! | `registrar`, `rows` | reading the catalogue, and keeping it in agreement with the replicas |
+//! | `entrance`, `joining`, `rounds` | how an empty replica creates its group, or is added to it |
+//! | `inquiry` | the creation of a group in a cluster without a catalogue |
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
 //! | `crowding` | sending and expecting fewer heartbeats while many groups are awake |
 //! | `comparison` | the host's part in comparing the replicas of a group |
@@ -15,35 +17,45 @@
 //! A turn visits only the replicas that have an event or an expired timer.
 
 mod comparison;
-mod creation;
 mod crowding;
+mod entrance;
 mod frames;
 mod idle;
+mod inquiry;
 mod joining;
 mod lifecycle;
 mod liveness;
 mod log;
 mod member;
 mod record;
+mod registrar;
+mod rounds;
+mod rows;
 mod table;
 mod wakes;
 
-use std::{collections::VecDeque, mem};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    mem,
+};
 
-use raft_core::{GroupId, Incarnation, Instant, Node, NodeId, Options, driver::Figure};
+use raft_core::{GroupId, Incarnation, Instant, Membership, Node, NodeId, Options, driver::Figure};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::lifecycle::NewReplica;
+pub(super) use self::registrar::Mode;
 use self::{
     comparison::Comparisons,
     liveness::Liveness,
     log::Clearing,
     record::{FinalRecord, Stored},
+    registrar::Registrar,
     table::Table,
     wakes::Wakes,
 };
 use super::{
+    catalogue::list_names,
     configured::ConfiguredForGroups,
     disk::Disk,
     messages::Messages,
@@ -53,6 +65,7 @@ use crate::{
     GroupStatus, Result,
     engine::{
         Action, Level, ServerSettings, Settings, Work,
+        catalogue::{Catalogue, Change, SharedCatalogue},
         client::{ReplicaNews, ReplicaRequest},
         group::{Caller, Group},
         network::{
@@ -76,6 +89,11 @@ pub(in crate::engine) struct Groups {
 
 /// The state that all replicas use.
 struct Shared {
+    registrar: Registrar,
+    /// Whether the group of all hosts can replicate a catalogue.
+    supports_catalogue: bool,
+    /// The description of acknowledged entries that a replica has turned out to lack.
+    rollback: Option<String>,
     clearing: Clearing,
     liveness: Liveness,
     wakes: Wakes,
@@ -126,6 +144,13 @@ impl Io<'_> {
     fn run(&mut self, work: Work) {
         *self.work_in_flight += 1;
         self.actions.push_back(Action::Run(work));
+    }
+
+    /// Returns whether the cluster lists this host with this disk. A host that only claims the id of
+    /// another must not take its place in any group.
+    fn is_member_of_hosts(&self) -> bool {
+        self.hosts.configuration_in_force_ref().incarnation(self.hosts.id()) == self.incarnation
+            && self.hosts.membership() != Membership::Removed
     }
 
     fn log(&mut self, level: Level, group: &str, line: &str) {
@@ -208,11 +233,17 @@ fn for_many(mut options: Options, frame_bytes_max: u32) -> Options {
 
 impl Groups {
     pub(in crate::engine) fn new(
-        (settings, server): (&Settings, &ServerSettings),
+        settings: &Settings,
+        server: &ServerSettings,
         storage: &mut Storage,
-        (mut random, unix_ms): (ChaCha8Rng, u64),
+        catalogue: Option<SharedCatalogue>,
+        mut random: ChaCha8Rng,
+        unix_ms: u64,
     ) -> Result<Self> {
         let shared = Shared {
+            supports_catalogue: catalogue.is_some(),
+            registrar: Registrar::new(catalogue),
+            rollback: None,
             clearing: Clearing::default(),
             liveness: Liveness::new(random.random()),
             wakes: Wakes::new(),
@@ -248,7 +279,48 @@ impl Groups {
     }
 
     pub(in crate::engine) fn delete(&mut self, name: &str, reply: Reply<()>) {
-        self.table.delete(name, reply);
+        self.table.delete(name, reply, self.shared.registrar.mode);
+    }
+
+    /// Returns the running replicas whose ids are at least `first`, in ascending order.
+    pub(super) fn replicas_from(&self, first: GroupId) -> impl Iterator<Item = &dyn Group> {
+        let ids = self.table.entries.range(first..).map(|(id, _)| *id);
+        ids.filter_map(|id| Some(self.table.member(id)?.group.as_ref()))
+    }
+
+    pub(super) const fn supports_catalogue(&self) -> bool {
+        self.shared.supports_catalogue
+    }
+
+    /// Calls `read` if the cluster has a catalogue.
+    pub(super) fn read_catalogue<T>(&self, read: impl FnOnce(&Catalogue) -> T) -> Option<T> {
+        let registrar = &self.shared.registrar;
+        registrar.has_catalogue().then(|| registrar.read(read))
+    }
+
+    pub(super) fn submit(&mut self, id: GroupId, change: Change) {
+        self.shared.registrar.submit(id, change);
+    }
+
+    /// Returns whether this host has lost replicas, or has been repaired and does not know that yet.
+    pub(super) fn has_lost_replicas(&self) -> bool {
+        !self.table.lost.is_empty()
+            || self.shared.is_repaired && self.shared.registrar.mode == Mode::Stale
+    }
+
+    pub(super) fn has_faulty_replicas(&self) -> bool {
+        !self.table.faulty.is_empty()
+    }
+
+    /// Describes the replicas that are lost or faulty.
+    pub(super) fn problems(&self) -> impl Iterator<Item = String> {
+        let describe = |groups: &BTreeMap<GroupId, String>, problem: &str| {
+            let names = list_names(groups.values().map(String::as_str));
+            (!groups.is_empty()).then(|| format!("the replicas of the groups {names} {problem}"))
+        };
+        let lost = "are lost; open them to rebuild them, or give them up with `Runtime::delete`";
+        let faulty = "have failed or diverged; the host's log has the cause";
+        describe(&self.table.lost, lost).into_iter().chain(describe(&self.table.faulty, faulty))
     }
 
     pub(in crate::engine) fn list(&self) -> Vec<GroupStatus> {

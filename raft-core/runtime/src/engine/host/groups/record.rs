@@ -1,12 +1,12 @@
 //! The data that the engine stores about a named replica, in addition to its journal.
 
 use bytes::Bytes;
-use raft_core::GroupId;
+use raft_core::{GroupId, Incarnation};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Error, Result,
-    engine::{group::FinalStateJob, host::saves::Save},
+    engine::{group::FinalStateJob, host::saves::Save, network::frame::Seat},
     store::{MachineType, RecordedTypes, Update},
 };
 
@@ -14,15 +14,31 @@ use crate::{
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) name: String,
-    /// Whether the replica has asked to join, and is not a voter yet.
-    pub(super) is_joining: bool,
+    /// Whether the replica has asked to join, and does not have its role yet.
+    is_joining: bool,
     machine: MachineType,
     types: Bytes,
     /// The digests of the state when the replica was last closed, or nothing.
     pub(super) final_state: Bytes,
+    /// 0 if an earlier release has written the record.
+    pub(super) incarnation: Incarnation,
+    /// The role for which the replica has asked. Earlier releases always asked for a vote.
+    seat: Option<Seat>,
+    /// Whether the replica is known to have no data.
+    pub(super) is_blank: bool,
 }
 
 impl Record {
+    /// Returns the role that the replica is waiting for.
+    pub(super) fn claim(&self) -> Option<Seat> {
+        self.is_joining.then(|| self.seat.unwrap_or(Seat::VOTER))
+    }
+
+    pub(super) const fn set_claim(&mut self, claim: Option<Seat>) {
+        self.is_joining = claim.is_some();
+        self.seat = claim;
+    }
+
     pub(super) fn recorded_types(&self) -> RecordedTypes {
         RecordedTypes { machine: self.machine, history: self.types.clone() }
     }
@@ -50,7 +66,7 @@ pub(super) struct Stored {
 impl Stored {
     pub(super) fn decode(record: Option<Bytes>, files: Vec<String>) -> Result<Self> {
         // The zeros stand for the fields that were appended after the record was written.
-        let decode = |bytes: Bytes| postcard::from_bytes(&[&bytes[..], &[0; 3]].concat());
+        let decode = |bytes: Bytes| postcard::from_bytes(&[&bytes[..], &[0; 16]].concat());
         let record = record.map(decode).transpose().map_err(|_| {
             Error::Halted("a group's record has an unknown format; start a newer release".into())
         })?;

@@ -34,6 +34,10 @@ pub(super) struct Table {
     pub(super) entries: BTreeMap<GroupId, Box<Entry>>,
     /// The replicas in the data directory, whether or not they are open.
     pub(super) stored: BTreeMap<GroupId, Stored>,
+    /// The names of the groups whose replica this host has lost, until its successor has its role.
+    pub(super) lost: BTreeMap<GroupId, String>,
+    /// The names of the groups whose replica has failed or diverged, until it is closed or reopened.
+    pub(super) faulty: BTreeMap<GroupId, String>,
     pub(super) to_load: VecDeque<GroupId>,
     /// The number of replicas whose journal or snapshot is being loaded.
     pub(super) loading: usize,
@@ -95,15 +99,21 @@ impl Table {
     }
 
     pub(super) fn list(&self) -> Vec<GroupStatus> {
-        let status = |(id, stored): (&GroupId, &Stored)| {
+        let stored =
+            self.stored.iter().filter_map(|(id, it)| Some((id, &it.record.as_ref()?.name)));
+        let names: BTreeMap<_, _> = stored.chain(&self.lost).collect();
+
+        let status = |(id, name): (&GroupId, &String)| {
             let member = self.member(*id);
-            let role = member.map(|member| member.group.node().role());
-            let is_idle = member.is_some_and(Member::is_idle);
-            let is_diverged = member.is_some_and(Member::is_diverged);
-            let name = stored.record.as_ref()?.name.clone();
-            Some(GroupStatus { name, role, is_idle, is_diverged })
+            GroupStatus {
+                name: name.clone(),
+                role: member.map(|member| member.group.node().role()),
+                is_idle: member.is_some_and(Member::is_idle),
+                is_diverged: member.is_some_and(Member::is_diverged),
+                is_lost: self.lost.contains_key(id),
+            }
         };
-        let mut list: Vec<_> = self.stored.iter().filter_map(status).collect();
+        let mut list: Vec<_> = names.into_iter().map(status).collect();
         list.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         list
     }
@@ -152,6 +162,13 @@ impl Table {
         let (Some(entry), stored) = (self.entries.get_mut(&id), &mut self.stored) else { return };
         entry.is_ready = false;
         let outcome = entry.advance(id, stored, io);
+        let has_failed = outcome.as_ref().is_some_and(Result::is_err);
+        if has_failed || entry.member_mut().is_some_and(|member| member.is_faulty()) {
+            self.faulty.entry(id).or_insert_with(|| entry.name().into());
+        } else {
+            self.faulty.remove(&id);
+        }
+
         let deadline = entry.member_mut().and_then(|member| member.deadline(io));
         // A timer that fires too early is harmless, so ordinary traffic rarely moves it.
         if entry.timer.zip(deadline).is_none_or(|(timer, deadline)| deadline < timer) {

@@ -1,50 +1,33 @@
-//! How an empty replica becomes a member: it creates its group together with the other initial
-//! members, or it finds that the group exists and asks to join.
+//! How an empty replica creates its group in a cluster without a catalogue, or finds that the group
+//! exists. Such a cluster comes from an earlier release, and its version has not been raised yet.
 //!
-//! As for a cluster, the core derives the group's cluster id from the initial members' incarnations,
-//! and each incarnation is durable before it is announced. A replica that has lost its data
-//! therefore can never vote in place of its predecessor.
+//! The replica asks all other hosts that seem to run. That cannot rule out a group whose members are
+//! all down.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{
-    Bootstrap, BootstrapError, Configuration, Incarnation, Input, Instant, Lifecycle, Node, NodeId,
-    Role, Term,
-};
+use raft_core::{Bootstrap, Configuration, Incarnation, NodeId, Term};
 
-use super::{Io, joining::Joining, member::Member};
+use super::{Io, entrance::Entrance, joining::Joining, member::Member, rounds::Rounds};
 use crate::{
-    Error, GroupConfig, Result,
+    Error, Result,
     engine::{
         Level, Start,
-        network::routed::{GroupSignal, Report},
+        catalogue::Plan,
+        network::{
+            frame::Seat,
+            routed::{GroupSignal, Report},
+        },
     },
 };
-
-/// The number of rounds after which the pause between inquiries stops doubling.
-const BACKOFF_ROUNDS_MAX: u32 = 3;
-/// The round at which a replica logs why it still waits.
-const WARNING_ROUND: u32 = 4;
-
-pub(super) enum Entrance {
-    /// The replica is a member, or is about to be added by an operator.
-    Done,
-    /// The replica waits for an operator, and has not compared its types with those of a member yet.
-    Waiting,
-    Inquiring(Inquiry),
-    Joining(Joining),
-    /// The replica must not become a member, and stops with this error.
-    Barred(Box<Error>),
-}
 
 /// The question to all other hosts whether the group exists.
 #[derive(Default)]
 pub(super) struct Inquiry {
     /// The responses in the current round.
     reports: BTreeMap<NodeId, Report>,
-    rounds: u32,
-    next_round_at: Instant,
+    pub(super) rounds: Rounds,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -63,29 +46,6 @@ struct Intent {
     settings: Bytes,
     /// Whether a majority of the voting hosts is not known to be down.
     has_quorum_of_hosts: bool,
-}
-
-impl Entrance {
-    pub(super) fn new(node: &Node, config: &GroupConfig, is_joining: bool) -> Self {
-        let is_blank = node.configuration_in_force_ref().is_blank();
-        match config.start {
-            Start::Wait if is_blank => Self::Waiting,
-            Start::Wait => Self::Done,
-            _ if is_joining => Self::Joining(Joining::default()),
-            _ if is_blank => Self::Inquiring(Inquiry::default()),
-            // The replica may have received its predecessor's data before it has asked to join.
-            _ if node.lifecycle() == Lifecycle::Quarantined => Self::Joining(Joining::default()),
-            _ => Self::Done,
-        }
-    }
-
-    pub(super) const fn deadline(&self) -> Option<Instant> {
-        match self {
-            Self::Inquiring(inquiry) => Some(inquiry.next_round_at),
-            Self::Joining(joining) => Some(joining.ask_at),
-            Self::Done | Self::Waiting | Self::Barred(_) => None,
-        }
-    }
 }
 
 impl Inquiry {
@@ -147,41 +107,20 @@ impl Inquiry {
 }
 
 impl Member {
-    pub(super) const fn is_joining(&self) -> bool {
-        matches!(self.entrance, Entrance::Joining(_))
-    }
-
     fn intent(&self, io: &Io<'_>) -> Intent {
         let voters = io.hosts.configuration_in_force_ref().voters();
         let running = voters.iter().filter(|host| !io.peers.is_down(**host));
 
-        let mut members = self.config.members.clone().unwrap_or_else(|| voters.to_vec());
-        members.sort_unstable();
-
+        let Plan { members, settings } = self.plan(io);
         Intent {
             me: (io.hosts.id(), self.group.incarnation()),
             members,
-            settings: self.group.node().options().settings().encode(),
+            settings,
             has_quorum_of_hosts: 2 * running.count() > voters.len(),
         }
     }
 
-    pub(super) fn advance_entrance(&mut self, io: &mut Io<'_>) -> Result<()> {
-        let is_blank = || self.group.node().configuration_in_force_ref().is_blank();
-        match &self.entrance {
-            Entrance::Done | Entrance::Waiting => {}
-            Entrance::Barred(error) => return Err(Error::clone(error)),
-            Entrance::Inquiring(_) if is_blank() && self.config.start != Start::Join => {
-                return self.inquire(io);
-            }
-            // A leader also sends data to a replica that it takes for its lost predecessor.
-            Entrance::Inquiring(_) => self.entrance = Entrance::Joining(Joining::default()),
-            Entrance::Joining(_) => self.advance_joining(io),
-        }
-        Ok(())
-    }
-
-    fn inquire(&mut self, io: &mut Io<'_>) -> Result<()> {
+    pub(super) fn inquire(&mut self, io: &mut Io<'_>) -> Result<()> {
         let (intent, peers) = (self.intent(io), io.peers);
         let Entrance::Inquiring(inquiry) = &mut self.entrance else { return Ok(()) };
         let hosts = io.hosts.configuration_in_force_ref();
@@ -205,16 +144,12 @@ impl Member {
                 )));
             }
             Decision::Create(members) => return self.create(members, io),
-            Decision::Join => self.entrance = Entrance::Joining(Joining::default()),
-            Decision::Wait(node, why) if inquiry.next_round_at <= io.now => {
-                let backoff = 1 << inquiry.rounds.min(BACKOFF_ROUNDS_MAX);
-                let pause_ns = io.shared.options.election_min_ns.saturating_mul(backoff);
-                inquiry.next_round_at = io.now.plus(pause_ns);
-                inquiry.rounds = inquiry.rounds.saturating_add(1);
+            Decision::Join => self.entrance = Entrance::Joining(Joining::new(Seat::VOTER)),
+            Decision::Wait(node, why) if inquiry.rounds.begin(io.now, &io.shared.options) => {
                 inquiry.reports.clear();
                 connected()
                     .for_each(|to| io.signal(to, self.id, GroupSignal::Inquiry(intent.me.1)));
-                if inquiry.rounds == WARNING_ROUND {
+                if inquiry.rounds.is_time_to_warn() {
                     let line = format!("the group is not created yet, because {node} {why}");
                     io.log(Level::Warn, &self.config.name, &line);
                 }
@@ -222,34 +157,6 @@ impl Member {
             Decision::Wait(..) => {}
         }
         Ok(())
-    }
-
-    fn create(&mut self, members: Vec<(NodeId, Incarnation)>, io: &Io<'_>) -> Result<()> {
-        let failed = |why: String| Error::Halted(format!("cannot create the group: {why}"));
-        // Without a list, the group's id selects the first leader, which spreads the leaders evenly.
-        let by_id = members.get(self.id.0 as usize % members.len().max(1)).map(|(node, _)| *node);
-        let first = self.config.members.as_ref().map_or(by_id, |it| it.first().copied());
-        let members = Configuration::with_lives(members).map_err(|it| failed(it.to_string()))?;
-        self.entrance = Entrance::Done;
-        self.must_raise_version = io.shared.starts_at_newest_version;
-        match self.group.bootstrap(self.clock(io.now), Bootstrap::new(members)) {
-            Ok(()) if first == Some(io.hosts.id()) => {
-                self.step(io.now, Input::Campaign { min_term: Term::ZERO });
-            }
-            // A leader may have contacted this replica first, and will send it the initial state.
-            Ok(()) | Err(BootstrapError::NotEmpty(_) | BootstrapError::AlreadyBootstrapped) => {}
-            Err(error) => return Err(failed(error.to_string())),
-        }
-        Ok(())
-    }
-
-    /// Proposes the version of this code as the first command of a new leader, until a raise has been
-    /// applied.
-    pub(super) fn raise_initial_version(&mut self, now: Instant) {
-        self.must_raise_version &= self.group.cluster_version() < self.group.version();
-        if self.must_raise_version && self.group.node().role() == Role::Leader {
-            self.group.propose_version(self.clock(now));
-        }
     }
 
     /// Responds to the inquiry of the replica `theirs` on the host `from`.
@@ -260,37 +167,10 @@ impl Member {
         // The other replica may have been opened since this one has asked.
         let is_outdated =
             matches!(inquiry.reports.get(&from), None | Some(Report::Nothing | Report::Unopened));
-        if is_outdated && inquiry.rounds > 0 {
+        if is_outdated && inquiry.rounds.has_begun() {
             io.signal(from, self.id, GroupSignal::Inquiry(self.group.incarnation()));
         }
         self.on_activity(io);
-    }
-
-    /// Tells the empty replica on the host `to` which types this replica has.
-    pub(super) fn state_schema(&self, to: NodeId, io: &mut Io<'_>) {
-        io.signal(to, self.id, GroupSignal::Schema(self.group.stated_schema()));
-    }
-
-    /// Stops a replica that is not a member yet, if it would misread the replica on the host `from`.
-    pub(super) fn on_schema(&mut self, from: NodeId, theirs: &[u8]) {
-        if !matches!(self.entrance, Entrance::Done)
-            && let Some(conflict) = self.group.peer_conflict(theirs)
-        {
-            self.entrance = Entrance::Barred(Box::new(Error::Config(format!(
-                "the group `{}` has incompatible types on {from}: {conflict}; open it with the \
-                 same state machine on all hosts",
-                self.config.name
-            ))));
-        }
-    }
-
-    /// Returns whether the replica may accept a message from `from`. If it must first compare their
-    /// types, it asks for them, and the sender repeats its message.
-    pub(super) fn admits_message(&self, from: NodeId, io: &mut Io<'_>) -> bool {
-        if matches!(self.entrance, Entrance::Waiting) {
-            io.signal(from, self.id, GroupSignal::Inquiry(self.group.incarnation()));
-        }
-        !matches!(self.entrance, Entrance::Waiting | Entrance::Barred(_))
     }
 
     pub(super) fn on_report(&mut self, from: NodeId, asker: Incarnation, report: Report) {
@@ -315,6 +195,7 @@ impl Member {
                 (Entrance::Inquiring(_), Start::Bootstrap) if !io.shared.is_repaired => {
                     Report::Creating { incarnation, members, settings }
                 }
+                _ if io.shared.registrar.has_catalogue() => Report::Unopened,
                 _ => Report::Nothing,
             };
         }

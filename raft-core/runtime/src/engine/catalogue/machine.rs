@@ -1,0 +1,98 @@
+//! The catalogue as a state machine that its host can read.
+
+use std::{
+    collections::BTreeSet,
+    iter::{Once, once},
+    mem,
+    sync::{Arc, Mutex},
+};
+
+use bytes::Bytes;
+use raft_core::{
+    GroupId,
+    rsm::{Applying, Format, FormatError, Machine, Reader},
+};
+
+use super::{Catalogue, Update};
+use crate::{replicated::HOSTS_VERSION, util::lock};
+
+/// The state machine of the group of all hosts. Its clones share one catalogue.
+#[derive(Clone, Default)]
+pub(crate) struct SharedCatalogue(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    catalogue: Catalogue,
+    /// The groups whose rows have changed since the host last asked.
+    changed: BTreeSet<GroupId>,
+}
+
+impl SharedCatalogue {
+    pub(in crate::engine) fn read<T>(&self, read: impl FnOnce(&Catalogue) -> T) -> T {
+        read(&lock(&self.0).catalogue)
+    }
+
+    pub(in crate::engine) fn take_changed(&self) -> BTreeSet<GroupId> {
+        mem::take(&mut lock(&self.0).changed)
+    }
+}
+
+impl Machine for SharedCatalogue {
+    type Command = Update;
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    const VERSION: u32 = HOSTS_VERSION;
+
+    fn apply(&mut self, at: &Applying, update: Update) {
+        let State { catalogue, changed } = &mut *lock(&self.0);
+        catalogue.apply(at.index, update, changed);
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+/// At version 1, the group of all hosts had no commands, and its state had no bytes.
+impl Format for SharedCatalogue {
+    type Capture = Once<Bytes>;
+
+    fn write_command(update: &Update, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        out.extend(postcard::to_allocvec(update).map_err(|_| FormatError::Unsupported)?);
+        Ok(())
+    }
+
+    fn read_command(from: &mut Reader<'_>) -> Result<Update, FormatError> {
+        postcard::from_bytes(&from.rest()).map_err(|_| FormatError::OtherTypes)
+    }
+
+    fn write_reply((): &(), _: &mut Vec<u8>) -> Result<(), FormatError> {
+        Ok(())
+    }
+
+    fn read_reply(_: &mut Reader<'_>) -> Result<(), FormatError> {
+        Ok(())
+    }
+
+    fn capture(&self) -> Result<Self::Capture, FormatError> {
+        let bytes = self.read(postcard::to_allocvec).map_err(|_| FormatError::Unsupported)?;
+        Ok(once(bytes.into()))
+    }
+
+    fn capture_as(&self, _version: u32) -> Option<Self::Capture> {
+        self.read(|catalogue| *catalogue == Catalogue::default()).then(|| once(Bytes::new()))
+    }
+
+    fn restore(&mut self, version: u32, bytes: Bytes) -> Result<(), FormatError> {
+        let restored: Catalogue = if version < HOSTS_VERSION {
+            Catalogue::default()
+        } else {
+            postcard::from_bytes(&bytes).map_err(|_| FormatError::Corrupt)?
+        };
+
+        let State { catalogue, changed } = &mut *lock(&self.0);
+        changed.extend(catalogue.rows.keys().chain(restored.rows.keys()));
+        *catalogue = restored;
+        Ok(())
+    }
+}

@@ -1,0 +1,117 @@
+//! The catalogue of named groups, which the group of all hosts replicates.
+//!
+//! The catalogue knows every replica that may hold data of a group, because an empty replica commits
+//! itself to the group's row before it accepts anything. A group is created only if it has no row, and
+//! a row ends only when those replicas are deleted. A name therefore never has two histories.
+//!
+//! A group's own log remains the authority on its members, and a group that exists never waits for the
+//! catalogue. All types here are stored, so `docs/FORMATS.md` specifies them.
+
+mod machine;
+mod row;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::{GroupId, LogIndex, NodeId};
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::machine::SharedCatalogue;
+pub(super) use self::row::{Change, Holder, Phase, Plan, Row};
+
+/// A command of the catalogue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Update {
+    /// States that the cluster is new, so that no host has replicas to register.
+    Begin,
+    /// The changes of one host, and the members of the cluster as its leader has known them.
+    Batch { batch: Batch, hosts: Vec<NodeId> },
+}
+
+/// Changes that one host proposes together.
+///
+/// A batch takes effect only directly after the batch `previous`. The changes of a host are therefore
+/// applied once and in order, however often they are repeated and however long they are delayed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Batch {
+    pub(super) host: NodeId,
+    pub(super) previous: u64,
+    /// A random number that identifies this batch.
+    pub(super) id: u64,
+    /// Whether the catalogue knows all of the host's replicas after this batch.
+    pub(super) registers: bool,
+    pub(super) changes: Vec<(GroupId, Change)>,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Catalogue {
+    rows: BTreeMap<GroupId, Row>,
+    /// The id of the latest batch of each host.
+    batches: BTreeMap<NodeId, u64>,
+    /// The hosts that have registered the replicas that are older than the catalogue.
+    registered: BTreeSet<NodeId>,
+    /// Whether all hosts have registered. Until then, a group without a row may still exist.
+    is_complete: bool,
+}
+
+/// The circumstances of a change.
+struct Context<'a> {
+    host: NodeId,
+    hosts: &'a [NodeId],
+    index: LogIndex,
+    may_create: bool,
+}
+
+impl Catalogue {
+    pub(super) fn row(&self, id: GroupId) -> Option<&Row> {
+        self.rows.get(&id)
+    }
+
+    pub(super) const fn rows(&self) -> &BTreeMap<GroupId, Row> {
+        &self.rows
+    }
+
+    pub(super) fn latest_batch(&self, host: NodeId) -> u64 {
+        self.batches.get(&host).copied().unwrap_or_default()
+    }
+
+    pub(super) const fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    pub(super) fn has_registered(&self, host: NodeId) -> bool {
+        self.is_complete || self.registered.contains(&host)
+    }
+
+    /// Applies the entry at `index`, and adds the groups whose rows have changed to `changed`.
+    fn apply(&mut self, index: LogIndex, update: Update, changed: &mut BTreeSet<GroupId>) {
+        let Update::Batch { batch, hosts } = update else {
+            self.is_complete = true;
+            return;
+        };
+        if batch.previous != self.latest_batch(batch.host) {
+            return;
+        }
+        self.batches.insert(batch.host, batch.id);
+
+        let context =
+            Context { host: batch.host, hosts: &hosts, index, may_create: self.is_complete };
+        for (id, change) in batch.changes {
+            let before = self.rows.remove(&id);
+            let after = change.apply(before.clone(), &context);
+            if after != before {
+                changed.insert(id);
+            }
+            self.rows.extend(after.map(|row| (id, row)));
+        }
+
+        if batch.registers && !self.is_complete {
+            self.registered.insert(batch.host);
+        }
+        if hosts.iter().all(|host| self.has_registered(*host)) {
+            self.is_complete = true;
+            self.registered.clear();
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! One group in the catalogue, and the changes that hosts make to it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raft_core::{ClusterId, Incarnation, LogIndex, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::Context;
+use crate::engine::network::frame::Seat;
+
+/// The most lost replicas that a row remembers for one host.
+const PREDECESSORS_MAX: usize = 8;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Row {
+    pub(in crate::engine) name: String,
+    /// The index of the entry that has created the row, which tells groups with the same name apart.
+    pub(in crate::engine) generation: LogIndex,
+    pub(in crate::engine) phase: Phase,
+    /// The replicas that may hold data of the group. A lost one stays here until it is replaced.
+    pub(in crate::engine) holders: BTreeMap<NodeId, Holder>,
+    /// The members in the latest configuration that the group's leader has reported, if any.
+    pub(in crate::engine) members: BTreeMap<NodeId, Seat>,
+    pub(in crate::engine) configuration_index: LogIndex,
+    /// The group's cluster id, or 0 until a replica has reported it.
+    pub(in crate::engine) cluster: ClusterId,
+    /// Whether a replica has reported another cluster id. Earlier releases could create a name twice.
+    pub(in crate::engine) is_split: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) enum Phase {
+    /// The plan of each holder. No replica has data yet.
+    Creating(BTreeMap<NodeId, Plan>),
+    /// Only these replicas may bootstrap the group. There are none if it is older than its row.
+    Live { initial: Vec<(NodeId, Incarnation)> },
+    /// The row remains until its holders have deleted their data, or the next generation takes them over.
+    Deleted,
+}
+
+/// Everything that the initial members of a group must agree on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Plan {
+    /// The initial members, in ascending order.
+    pub(in crate::engine) members: Vec<NodeId>,
+    pub(in crate::engine) settings: Bytes,
+}
+
+/// The replica of a group on one host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Holder {
+    /// 0 if the replica has not been opened since an earlier release stored it.
+    pub(in crate::engine) incarnation: Incarnation,
+    /// The role that the replica is to get. It outlasts the loss of the replica, because the group's
+    /// configuration forgets a role while it replaces a member.
+    pub(in crate::engine) claim: Option<Seat>,
+    /// The lost replicas whose place this one takes, until it has its role.
+    pub(in crate::engine) predecessors: Vec<Incarnation>,
+    /// Whether the host must delete the replica, which may belong to an earlier generation.
+    pub(in crate::engine) is_doomed: bool,
+}
+
+/// A change of one row. It concerns the replica of the proposing host, unless it names none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) enum Change {
+    /// An empty replica offers to be an initial member.
+    Create { name: String, incarnation: Incarnation, plan: Plan },
+    /// An empty replica is about to receive data from the group's leader.
+    Enter { generation: LogIndex, incarnation: Incarnation, claim: Option<Seat> },
+    /// The replica has the role that it has claimed.
+    Settle(Incarnation),
+    /// The replica may have data that is older than the catalogue. Unknown values are 0.
+    Adopt { name: String, incarnation: Incarnation, cluster: ClusterId },
+    /// The replica is about to be deleted, even if its host crashes first.
+    Doom,
+    /// The replica has been deleted.
+    Leave,
+    /// The group's leader has committed the configuration at `index`.
+    Members { cluster: ClusterId, index: LogIndex, members: BTreeMap<NodeId, Seat> },
+    /// An operator deletes this generation of the group.
+    Delete(LogIndex),
+}
+
+impl Change {
+    /// Returns the row that results from this change of `row`.
+    pub(super) fn apply(self, row: Option<Row>, context: &Context<'_>) -> Option<Row> {
+        // A removed host cannot report that it has deleted its replica.
+        let row = row.filter(|row| !row.is_abandoned(context.hosts));
+        let mut row = match (row, &self) {
+            (Some(row), Self::Create { name, .. }) if context.may_create && row.has_ended() => {
+                Row { holders: row.holders, ..Row::new(name, context) }
+            }
+            (Some(row), _) => row,
+            (None, Self::Create { name, .. }) if context.may_create => Row::new(name, context),
+            (None, Self::Adopt { name, .. }) => Row::new(name, context),
+            (None, _) => return None,
+        };
+
+        let host = context.host;
+        let is_doomed = row.holders.get(&host).is_some_and(|holder| holder.is_doomed);
+        match self {
+            Self::Leave => row.leave(host),
+            Self::Delete(generation) if generation == row.generation => row.delete(),
+            // The replica may belong to an earlier generation.
+            _ if is_doomed => {}
+            Self::Create { name, .. } | Self::Adopt { name, .. } if name != row.name => {}
+            Self::Create { incarnation, plan, .. } => row.offer(host, incarnation, plan),
+            Self::Enter { generation, incarnation, claim } if generation == row.generation => {
+                row.enter(host, incarnation, claim);
+            }
+            Self::Settle(incarnation) => row.settle(host, incarnation),
+            Self::Adopt { incarnation, cluster, .. } => row.adopt(host, incarnation, cluster),
+            Self::Doom => row.doom(host),
+            Self::Members { cluster, index, members } => row.report(cluster, index, members),
+            Self::Enter { .. } | Self::Delete(_) => {}
+        }
+        (!row.is_abandoned(context.hosts)).then_some(row)
+    }
+}
+
+impl Row {
+    fn new(name: &str, context: &Context<'_>) -> Self {
+        Self {
+            name: name.into(),
+            generation: context.index,
+            phase: Phase::Creating(BTreeMap::new()),
+            holders: BTreeMap::new(),
+            members: BTreeMap::new(),
+            configuration_index: LogIndex::ZERO,
+            cluster: ClusterId(0),
+            is_split: false,
+        }
+    }
+
+    pub(in crate::engine) const fn is_live(&self) -> bool {
+        matches!(self.phase, Phase::Live { .. })
+    }
+
+    /// Returns whether the group has been deleted, and its remaining replicas cannot form a quorum.
+    pub(in crate::engine) fn has_ended(&self) -> bool {
+        let voters = || self.members.iter().filter(|(_, seat)| seat.is_voter);
+        let remaining = voters().filter(|(host, _)| self.holders.contains_key(host));
+        self.phase == Phase::Deleted
+            && !self.members.is_empty()
+            && 2 * remaining.count() <= voters().count()
+    }
+
+    /// Returns the holder on `host` if it has this incarnation, and is not about to be deleted.
+    pub(in crate::engine) fn holder(
+        &self,
+        host: NodeId,
+        incarnation: Incarnation,
+    ) -> Option<&Holder> {
+        self.holders.get(&host).filter(|it| it.incarnation == incarnation && !it.is_doomed)
+    }
+
+    /// Returns whether the group may count on the replica that `host` has or has lost.
+    pub(in crate::engine) fn needs(&self, host: NodeId) -> bool {
+        let Some(holder) = self.holders.get(&host) else { return false };
+        let may_be_member = self.members.is_empty() || self.members.contains_key(&host);
+        self.is_live() && !holder.is_doomed && (may_be_member || holder.claim.is_some())
+    }
+
+    /// Returns whether no host has a replica, and the group needs none of a former host. A host is
+    /// missing from `hosts` for a moment while it is repaired.
+    fn is_abandoned(&self, hosts: &[NodeId]) -> bool {
+        !self.holders.keys().any(|host| hosts.contains(host) || self.needs(*host))
+    }
+
+    fn offer(&mut self, host: NodeId, incarnation: Incarnation, plan: Plan) {
+        let Phase::Creating(plans) = &mut self.phase else { return };
+        self.holders.insert(host, Holder { incarnation, ..Holder::default() });
+        plans.insert(host, plan.clone());
+        if !plan.members.iter().all(|member| plans.get(member) == Some(&plan)) {
+            return;
+        }
+
+        self.holders.retain(|host, holder| plan.members.contains(host) || holder.is_doomed);
+        self.members = plan.members.iter().map(|host| (*host, Seat::VOTER)).collect();
+        let holders = self.holders.iter().filter(|(_, holder)| !holder.is_doomed);
+        let initial = holders.map(|(host, holder)| (*host, holder.incarnation)).collect();
+        self.phase = Phase::Live { initial };
+    }
+
+    fn enter(&mut self, host: NodeId, incarnation: Incarnation, claim: Option<Seat>) {
+        if !self.is_live() {
+            return;
+        }
+        let Some(holder) = self.holders.get_mut(&host) else {
+            self.holders.insert(host, Holder { incarnation, claim, ..Holder::default() });
+            return;
+        };
+
+        // Incarnations grow, so an old copy of a directory cannot displace the successor of its replica.
+        if incarnation <= holder.incarnation {
+            return;
+        }
+        if holder.predecessors.len() == PREDECESSORS_MAX {
+            holder.predecessors.remove(1); // A database most likely belongs to the first.
+        }
+        holder.predecessors.push(holder.incarnation);
+        holder.incarnation = incarnation;
+        holder.claim = holder.claim.or(claim);
+    }
+
+    fn settle(&mut self, host: NodeId, incarnation: Incarnation) {
+        let holder = self.holders.get_mut(&host).filter(|it| it.incarnation == incarnation);
+        let Some(holder) = holder else { return };
+        holder.predecessors.clear();
+
+        // The leader's report may arrive later, and the group counts on the replica from now on.
+        if let Some(seat) = holder.claim.take()
+            && !self.members.is_empty()
+        {
+            self.members.entry(host).or_insert(seat);
+        }
+    }
+
+    fn adopt(&mut self, host: NodeId, incarnation: Incarnation, cluster: ClusterId) {
+        match self.phase {
+            Phase::Creating(_) => {
+                self.holders.retain(|_, holder| holder.is_doomed);
+                self.phase = Phase::Live { initial: Vec::new() };
+            }
+            Phase::Live { .. } => {}
+            Phase::Deleted => return,
+        }
+
+        let holder = self.holders.entry(host).or_default();
+        holder.incarnation = holder.incarnation.max(incarnation);
+        self.note_cluster(cluster);
+    }
+
+    fn doom(&mut self, host: NodeId) {
+        if let Phase::Creating(plans) = &mut self.phase {
+            plans.remove(&host);
+        }
+        if let Some(holder) = self.holders.get_mut(&host) {
+            holder.is_doomed = true;
+        }
+    }
+
+    fn leave(&mut self, host: NodeId) {
+        self.doom(host);
+        self.holders.remove(&host);
+        if self.is_live() && self.holders.values().all(|holder| holder.is_doomed) {
+            self.phase = Phase::Deleted;
+        }
+    }
+
+    fn report(&mut self, cluster: ClusterId, index: LogIndex, members: BTreeMap<NodeId, Seat>) {
+        if !self.is_live() {
+            return;
+        }
+        self.note_cluster(cluster);
+        if cluster == self.cluster && index > self.configuration_index {
+            self.configuration_index = index;
+            self.members = members;
+        }
+    }
+
+    fn note_cluster(&mut self, cluster: ClusterId) {
+        if self.cluster == ClusterId(0) {
+            self.cluster = cluster;
+        }
+        self.is_split |= cluster != self.cluster && cluster != ClusterId(0);
+    }
+
+    fn delete(&mut self) {
+        self.phase = match self.phase {
+            Phase::Creating(_) => Phase::Creating(BTreeMap::new()),
+            Phase::Live { .. } | Phase::Deleted => Phase::Deleted,
+        };
+        self.holders.values_mut().for_each(|holder| holder.is_doomed = true);
+    }
+}

@@ -1,0 +1,182 @@
+use bytes::Bytes;
+use raft_core::{ClusterId, Incarnation};
+
+use super::*;
+use crate::engine::network::frame::Seat;
+
+const GROUP: GroupId = GroupId(7);
+
+/// A catalogue with the log position and the hosts of its cluster.
+struct Log {
+    catalogue: Catalogue,
+    index: LogIndex,
+    hosts: Vec<NodeId>,
+}
+
+impl Log {
+    fn upgraded() -> Self {
+        let hosts = (1..=3).map(NodeId).collect();
+        Self { catalogue: Catalogue::default(), index: LogIndex::ZERO, hosts }
+    }
+
+    fn new() -> Self {
+        let mut log = Self::upgraded();
+        log.apply(Update::Begin);
+        log
+    }
+
+    /// Returns a log in which the replicas 10 and 20 have created the group on the hosts 1 and 2.
+    fn with_group() -> Self {
+        let mut log = Self::new();
+        log.change(1, create(10, &[1, 2]));
+        log.change(2, create(20, &[1, 2]));
+        log
+    }
+
+    fn apply(&mut self, update: Update) {
+        self.index = self.index.next();
+        self.catalogue.apply(self.index, update, &mut BTreeSet::new());
+    }
+
+    fn batch(&self, host: u64, change: Change) -> Update {
+        let host = NodeId(host);
+        let previous = self.catalogue.latest_batch(host);
+        let changes = vec![(GROUP, change)];
+        let batch = Batch { host, previous, id: previous + 1, registers: true, changes };
+        Update::Batch { batch, hosts: self.hosts.clone() }
+    }
+
+    fn change(&mut self, host: u64, change: Change) {
+        self.apply(self.batch(host, change));
+    }
+
+    fn row(&self) -> &Row {
+        self.catalogue.row(GROUP).unwrap()
+    }
+
+    fn initial(&self) -> Option<Vec<u64>> {
+        let Phase::Live { initial } = &self.catalogue.row(GROUP)?.phase else { return None };
+        Some(initial.iter().map(|(_, incarnation)| incarnation.0).collect())
+    }
+}
+
+fn create(incarnation: u64, members: &[u64]) -> Change {
+    let members = members.iter().copied().map(NodeId).collect();
+    let plan = Plan { members, settings: Bytes::new() };
+    Change::Create { name: "g".into(), incarnation: Incarnation(incarnation), plan }
+}
+
+fn adopt(incarnation: u64, cluster: u64) -> Change {
+    let incarnation = Incarnation(incarnation);
+    Change::Adopt { name: "g".into(), incarnation, cluster: ClusterId(cluster) }
+}
+
+#[test]
+fn a_group_is_created_once_its_members_agree() {
+    let mut log = Log::new();
+    log.change(1, create(10, &[1, 2]));
+    log.change(2, create(20, &[2, 3]));
+    assert_eq!(log.initial(), None);
+
+    log.change(2, create(21, &[1, 2]));
+    assert_eq!(log.initial(), Some(vec![10, 21]));
+}
+
+#[test]
+fn the_successors_of_lost_replicas_cannot_create_the_group() {
+    let mut log = Log::with_group();
+    log.change(1, create(11, &[1, 2]));
+    log.change(2, create(21, &[1, 2]));
+    log.change(3, create(30, &[3]));
+    assert_eq!(log.initial(), Some(vec![10, 20]));
+}
+
+#[test]
+fn a_name_is_free_when_the_deleted_group_has_no_quorum_left() {
+    let mut log = Log::with_group();
+    log.change(3, Change::Delete(log.row().generation));
+    log.change(3, create(30, &[3]));
+    assert_eq!(log.row().phase, Phase::Deleted);
+
+    log.change(1, Change::Leave);
+    log.change(3, create(30, &[3]));
+    assert_eq!(log.initial(), Some(vec![30]));
+
+    log.change(2, adopt(20, 5));
+    assert!(log.row().holders[&NodeId(2)].is_doomed);
+    assert_eq!(log.row().cluster, ClusterId(0));
+}
+
+#[test]
+fn a_removed_host_keeps_its_seat_until_the_group_is_deleted() {
+    let mut log = Log::with_group();
+    log.hosts.retain(|host| host.0 != 2);
+    log.change(1, Change::Leave);
+    log.change(3, create(30, &[3]));
+    assert_eq!(log.initial(), Some(vec![10, 20]));
+
+    log.change(3, Change::Delete(log.row().generation));
+    assert_eq!(log.catalogue.row(GROUP), None);
+}
+
+#[test]
+fn a_delayed_batch_has_no_effect() {
+    let mut log = Log::new();
+    let creation = log.batch(1, create(10, &[1]));
+    log.apply(creation.clone());
+    log.change(1, Change::Leave);
+
+    log.apply(creation);
+    assert_eq!(log.catalogue.row(GROUP), None);
+}
+
+#[test]
+fn a_deletion_spares_the_next_generation() {
+    let mut log = Log::with_group();
+    let deletion = Change::Delete(log.row().generation);
+    log.change(1, Change::Leave);
+    log.change(2, Change::Leave);
+    log.change(1, create(11, &[1]));
+
+    log.change(3, deletion);
+    assert_eq!(log.initial(), Some(vec![11]));
+}
+
+#[test]
+fn a_claim_survives_a_second_loss() {
+    let mut log = Log::with_group();
+    let generation = log.row().generation;
+    let learner = Seat { is_voter: false, is_witness: false };
+    for (incarnation, seat) in [(21, Seat::VOTER), (22, learner), (21, learner)] {
+        let incarnation = Incarnation(incarnation);
+        log.change(2, Change::Enter { generation, incarnation, claim: Some(seat) });
+    }
+
+    let holder = log.row().holder(NodeId(2), Incarnation(22)).unwrap();
+    assert_eq!(holder.claim, Some(Seat::VOTER));
+    assert_eq!(holder.predecessors, [20, 21].map(Incarnation));
+}
+
+#[test]
+fn an_upgraded_cluster_creates_nothing_until_all_hosts_have_registered() {
+    let mut log = Log::upgraded();
+    log.change(1, create(10, &[1]));
+    log.change(2, create(20, &[2]));
+    assert_eq!(log.catalogue.row(GROUP), None);
+
+    log.change(3, adopt(30, 5));
+    log.change(1, create(10, &[1]));
+    assert_eq!(log.initial(), Some(Vec::new()));
+    assert!(log.catalogue.is_complete);
+}
+
+#[test]
+fn two_cluster_ids_for_one_name_are_reported() {
+    let mut log = Log::upgraded();
+    log.change(1, adopt(10, 5));
+    log.change(2, adopt(0, 0));
+    assert!(!log.row().is_split);
+
+    log.change(2, adopt(20, 6));
+    assert!(log.row().is_split);
+}

@@ -1,0 +1,200 @@
+//! The part of the group of all hosts in the catalogue: replicating it, and serving operators.
+
+use std::ops::Bound;
+
+use raft_core::{GroupId, Instant, NodeId, Role};
+
+use super::{Host, groups::Mode};
+use crate::{
+    GroupInfo, GroupPhase,
+    engine::{
+        catalogue::{Batch, Catalogue, Change, Phase, Row, Update},
+        network::Network,
+    },
+    replicated::HOSTS_VERSION,
+    request::command::{CatalogueCommand, CommandReply},
+    store::group_id,
+};
+
+/// The size at which a page of the list of groups ends, in bytes of names and members.
+const PAGE_BYTES_MAX: usize = 16 << 10;
+/// The most groups that a message names.
+const NAMES_MAX: usize = 5;
+
+/// Lists the first few `names` for a message.
+pub(super) fn list_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+    let others = names.len().saturating_sub(NAMES_MAX);
+    let first: Vec<_> = names.take(NAMES_MAX).map(|name| format!("`{name}`")).collect();
+    match others {
+        0 => first.join(", "),
+        _ => format!("{} and {others} more", first.join(", ")),
+    }
+}
+
+impl Host {
+    /// Returns what the entries that this host has applied show about the catalogue.
+    fn observe_mode(&mut self) -> Mode {
+        if self.group.cluster_version() >= HOSTS_VERSION {
+            return Mode::Stale;
+        }
+
+        // A new cluster raises its version before it replicates its first address book.
+        let node = self.group.node();
+        let has_caught_up = node.term_at(node.applied()) == Some(node.term());
+        let is_old = has_caught_up && !self.addresses.replicated().is_empty();
+        if is_old { Mode::Legacy } else { Mode::Unknown }
+    }
+
+    /// Passes the news of the catalogue to the named groups.
+    pub(super) fn read_catalogue(&mut self, now: Instant, network: &mut Network) {
+        let mode = self.observe_mode();
+        self.catch_up_with_catalogue(now, network, mode);
+    }
+
+    /// Returns whether this host replicates a catalogue that every connected host could follow.
+    pub(super) fn can_begin_catalogue(&self) -> bool {
+        let is_upgraded = |node| {
+            let extension = self.peers.greeting(node).and_then(|it| it.extension.as_ref());
+            extension.is_some_and(|extension| !extension.schema.is_empty())
+        };
+        self.groups().is_some_and(|groups| groups.supports_catalogue())
+            && self.peers.connected().all(|(node, _)| is_upgraded(node))
+    }
+
+    pub(super) fn propose_update(&mut self, now: Instant, update: &Update) -> bool {
+        let command = postcard::to_allocvec(update).unwrap_or_default();
+        self.group.propose_command(now, command.into())
+    }
+
+    /// On the leader, proposes the batch of the host `from`. That host repeats it if it is lost.
+    pub(super) fn on_batch(&mut self, now: Instant, from: NodeId, batch: Batch) {
+        let hosts = self.node().configuration_in_force_ref().members();
+        let is_current = |catalogue: &Catalogue| catalogue.latest_batch(from) != batch.id;
+        let is_wanted = self.groups().and_then(|it| it.read_catalogue(is_current)) == Some(true);
+
+        if is_wanted && batch.host == from && hosts.contains(&from) {
+            self.propose_update(now, &Update::Batch { batch, hosts });
+        }
+    }
+
+    pub(super) fn on_catalogue_command(&mut self, command: &CatalogueCommand) -> CommandReply {
+        let node = self.group.node();
+        let is_current = node.term_at(node.applied()) == Some(node.term());
+        let groups = self.groups().filter(|it| it.supports_catalogue());
+        let Some(groups) = groups else { return CommandReply::NoCatalogue };
+        if node.role() != Role::Leader || !is_current {
+            return CommandReply::NotLeader;
+        }
+
+        let reply = groups.read_catalogue(|catalogue| match command {
+            CatalogueCommand::List(after) => self.page(catalogue, *after),
+            CatalogueCommand::Describe(name) | CatalogueCommand::Delete(name, _) => {
+                let row = catalogue.row(group_id(name)).filter(|row| row.name == *name);
+                CommandReply::Groups(row.map(|row| self.describe(row)).into_iter().collect(), None)
+            }
+            CatalogueCommand::CheckRemoval(host) => {
+                self.objection(catalogue, *host).map_or(CommandReply::Begun, CommandReply::Declined)
+            }
+        });
+
+        if let (CatalogueCommand::Delete(name, generation), Some(_)) = (command, &reply)
+            && let Some(groups) = self.groups_mut()
+        {
+            groups.submit(group_id(name), Change::Delete(*generation));
+        }
+        reply.unwrap_or(CommandReply::NoCatalogue)
+    }
+
+    fn page(&self, catalogue: &Catalogue, after: Option<GroupId>) -> CommandReply {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let mut groups = Vec::new();
+        let mut bytes = 0;
+
+        for (id, row) in catalogue.rows().range((start, Bound::Unbounded)) {
+            groups.push(self.describe(row));
+            bytes += row.name.len() + 16 * (1 + row.members.len() + row.holders.len());
+            if bytes >= PAGE_BYTES_MAX {
+                return CommandReply::Groups(groups, Some(*id));
+            }
+        }
+        CommandReply::Groups(groups, None)
+    }
+
+    fn describe(&self, row: &Row) -> GroupInfo {
+        let members = |is_voter| {
+            let seats = row.members.iter().filter(|(_, seat)| seat.is_voter == is_voter);
+            seats.map(|(host, _)| *host).collect()
+        };
+        let is_available = |host: &NodeId| {
+            self.is_running(*host)
+                && row.holders.get(host).is_some_and(|it| it.predecessors.is_empty())
+        };
+        let mut unavailable: Vec<_> =
+            row.members.keys().chain(row.holders.keys()).copied().collect();
+        unavailable.retain(|host| !is_available(host));
+        unavailable.sort_unstable();
+        unavailable.dedup();
+
+        GroupInfo {
+            name: row.name.clone(),
+            generation: row.generation.0,
+            phase: match row.phase {
+                Phase::Creating(ref plans) if plans.is_empty() => GroupPhase::Deleting,
+                Phase::Creating(_) => GroupPhase::Creating,
+                Phase::Live { .. } => GroupPhase::Live,
+                Phase::Deleted => GroupPhase::Deleting,
+            },
+            voters: members(true),
+            learners: members(false),
+            hosts: row.holders.keys().copied().collect(),
+            unavailable,
+            is_split: row.is_split,
+        }
+    }
+
+    /// Returns whether the member `host` is this host or is connected to it, with its own disk.
+    fn is_running(&self, host: NodeId) -> bool {
+        host == self.node().id() || self.running_disk_is_listed(host) == Some(true)
+    }
+
+    /// Returns whether the cluster lists the disk with which `host` runs, or `None` if it is down.
+    fn running_disk_is_listed(&self, host: NodeId) -> Option<bool> {
+        let greeting = self.peers.greeting(host).filter(|_| !self.peers.is_down(host))?;
+        let listed = self.node().configuration_in_force_ref().incarnation(host);
+        Some(greeting.hello.disks.get(&host) == Some(&listed))
+    }
+
+    /// Returns why the removal of `host` from the cluster would harm its groups.
+    fn objection(&self, catalogue: &Catalogue, host: NodeId) -> Option<String> {
+        let hosts = self.node().configuration_in_force_ref();
+        // A host that runs with another disk has already lost its replicas.
+        if !hosts.is_member(host) || self.running_disk_is_listed(host) == Some(false) {
+            return None;
+        }
+
+        let keeps_quorum = |row: &Row| {
+            let voters = || row.members.iter().filter(|(_, seat)| seat.is_voter);
+            let remaining = voters().filter(|(it, _)| **it != host && hosts.is_member(**it));
+            2 * remaining.count() > voters().count()
+        };
+        let is_running = self.is_running(host);
+        let is_harmed = |row: &&Row| row.needs(host) && (is_running || !keeps_quorum(row));
+        let harmed: Vec<_> = catalogue.rows().values().filter(is_harmed).collect();
+        if harmed.is_empty() {
+            return None;
+        }
+
+        let names = list_names(harmed.iter().map(|row| row.name.as_str()));
+        Some(if is_running {
+            format!(
+                "{host} is a member of the groups {names}; remove it from them first, or stop it if \
+                 it is to be replaced"
+            )
+        } else {
+            format!(
+                "the groups {names} have no quorum without {host}; start it again or delete those \
+                 groups. If its disk is lost, remove it with `Admin::change` and `force`"
+            )
+        })
+    }
+}

@@ -1,0 +1,430 @@
+//! How an empty replica becomes a member.
+//!
+//! | the group's row | the replica |
+//! |---|---|
+//! | is missing or `Creating` | offers itself to the catalogue, if it is to be an initial member |
+//! | names it as an initial member | bootstraps the group |
+//! | is `Live` otherwise | gets an invitation from the leader, enters the row, and claims a role |
+//!
+//! The replica accepts no message before the row lists it. Its incarnation is durable before it is
+//! announced, so a replica that has lost its data can never vote in place of its predecessor.
+
+use raft_core::{
+    Bootstrap, BootstrapError, ClusterId, Configuration, Envelope, Incarnation, Input, Instant,
+    Lifecycle, Message, Node, NodeId, Role, Term,
+};
+
+use super::{
+    Io, inquiry::Inquiry, joining::Joining, member::Member, registrar::Mode, rounds::Rounds,
+};
+use crate::{
+    Error, GroupConfig, Result,
+    engine::{
+        Level, Start,
+        catalogue::{Change, Phase, Plan, Row},
+        network::{
+            frame::Seat,
+            routed::{GroupSignal, Invitation},
+        },
+    },
+};
+
+pub(super) enum Entrance {
+    /// The replica is a member, or is about to be added by an operator.
+    Done,
+    /// The replica is empty, and may not accept messages yet.
+    Outside(Box<Application>),
+    /// The replica is empty, and accepts messages of this cluster id. It then claims the role, if any.
+    Admitted(ClusterId, Option<Joining>),
+    Joining(Joining),
+    /// Without a catalogue: the replica waits for an operator, and has not compared its types with
+    /// those of a member yet.
+    Waiting,
+    /// Without a catalogue: the replica asks the other hosts whether the group exists.
+    Inquiring(Inquiry),
+    /// The replica must not become a member, and stops with this error.
+    Barred(Box<Error>),
+}
+
+#[derive(Default)]
+pub(super) struct Application {
+    /// `None` while the replica waits for nothing but a change of its row or a message.
+    rounds: Option<Rounds>,
+    invitation: Option<Invitation>,
+    /// A request for a vote from an initial member that has seen the row first.
+    early_request: Option<Envelope>,
+    /// Whether the replica has asked to join before a restart.
+    was_joining: bool,
+}
+
+impl Entrance {
+    /// `claim` is the role that the replica has claimed and not got before it was closed.
+    pub(super) fn new(node: &Node, config: &GroupConfig, claim: Option<Seat>) -> Self {
+        if node.configuration_in_force_ref().is_blank() {
+            let was_joining = claim.is_some();
+            return Self::Outside(Box::new(Application { was_joining, ..Application::default() }));
+        }
+
+        // The replica may have received its predecessor's data before it has asked to join.
+        let is_successor =
+            node.lifecycle() == Lifecycle::Quarantined && config.start != Start::Wait;
+        match claim.or(is_successor.then_some(Seat::VOTER)) {
+            Some(seat) => Self::Joining(Joining::new(seat)),
+            None => Self::Done,
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        match self {
+            Self::Outside(application) => application.rounds.as_ref().map(Rounds::next_at),
+            Self::Inquiring(inquiry) => Some(inquiry.rounds.next_at()),
+            _ => self.joining().map(|joining| joining.ask_at),
+        }
+    }
+
+    pub(super) const fn joining(&self) -> Option<&Joining> {
+        match self {
+            Self::Joining(joining) | Self::Admitted(_, Some(joining)) => Some(joining),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the replica needs no timer in order to become a member.
+    pub(super) fn is_passive(&self) -> bool {
+        !matches!(self, Self::Barred(_)) && self.deadline().is_none()
+    }
+}
+
+impl Member {
+    pub(super) fn is_blank(&self) -> bool {
+        self.group.node().configuration_in_force_ref().is_blank()
+    }
+
+    /// Returns the group that this replica would create.
+    pub(super) fn plan(&self, io: &Io<'_>) -> Plan {
+        let voters = io.hosts.configuration_in_force_ref().voters();
+        let mut members = self.config.members.clone().unwrap_or_else(|| voters.to_vec());
+        members.sort_unstable();
+        Plan { members, settings: self.group.node().options().settings().encode() }
+    }
+
+    pub(super) fn advance_entrance(&mut self, io: &mut Io<'_>) -> Result<()> {
+        self.follow_mode(io.shared.registrar.mode);
+        match &self.entrance {
+            Entrance::Outside(_) if io.shared.registrar.has_catalogue() => self.apply(io)?,
+            Entrance::Inquiring(_) => self.inquire(io)?,
+            Entrance::Barred(error) => return Err(Error::clone(error)),
+            _ => {}
+        }
+        self.advance_joining(io);
+        Ok(())
+    }
+
+    /// Moves the replica to the entrance that fits its data and the cluster's `mode`.
+    fn follow_mode(&mut self, mode: Mode) {
+        let is_blank = self.is_blank();
+        self.entrance = match (&mut self.entrance, mode) {
+            (Entrance::Admitted(_, joining), _) if !is_blank => {
+                joining.take().map_or(Entrance::Done, Entrance::Joining)
+            }
+            // Without a catalogue, a leader also sends data to a replica that it takes for a lost one.
+            (Entrance::Inquiring(_), _) if !is_blank => {
+                Entrance::Joining(Joining::new(Seat::VOTER))
+            }
+            (Entrance::Outside(application), Mode::Legacy) => match self.config.start {
+                Start::Wait => Entrance::Waiting,
+                Start::Bootstrap if !application.was_joining => {
+                    Entrance::Inquiring(Inquiry::default())
+                }
+                _ => Entrance::Joining(Joining::new(Seat::VOTER)),
+            },
+            (Entrance::Outside(_) | Entrance::Admitted(..) | Entrance::Barred(_), _) => return,
+            (_, Mode::Stale | Mode::Current) if is_blank => Entrance::Outside(Box::default()),
+            _ => return,
+        };
+    }
+
+    /// Takes the next step of a replica that is outside, in a cluster with a catalogue.
+    fn apply(&mut self, io: &mut Io<'_>) -> Result<()> {
+        let me = io.hosts.id();
+        let incarnation = self.group.incarnation();
+        let row = io.shared.registrar.row(self.id);
+
+        match &row {
+            Some(row) if row.name != self.config.name => Err(Error::Config(format!(
+                "the groups `{}` and `{}` have the same id; rename one",
+                self.config.name, row.name
+            ))),
+            Some(Row { phase: Phase::Live { initial }, .. })
+                if initial.contains(&(me, incarnation)) =>
+            {
+                self.create(initial.clone(), io)
+            }
+            Some(row) if row.is_live() => {
+                self.enter_row(row, io);
+                Ok(())
+            }
+            _ => {
+                self.offer_creation(row.as_ref(), io);
+                Ok(())
+            }
+        }
+    }
+
+    fn offer_creation(&mut self, row: Option<&Row>, io: &mut Io<'_>) {
+        let me = io.hosts.id();
+        let incarnation = self.group.incarnation();
+        let plan = self.plan(io);
+        let obstacle = match self.config.start {
+            Start::Bootstrap => obstacle_to_creation(row, &plan, io),
+            Start::Join => "the group does not exist, and this replica only joins it".into(),
+            Start::Wait => return self.rest(),
+        };
+
+        let is_offered = row.is_some_and(|row| match &row.phase {
+            Phase::Creating(plans) => {
+                plans.get(&me) == Some(&plan) && row.holder(me, incarnation).is_some()
+            }
+            _ => false,
+        });
+        let is_new_round = self.begin_round(&obstacle, io);
+        let is_deleted = row.is_some_and(|row| row.phase == Phase::Deleted && !row.has_ended());
+        let is_possible = !is_deleted && io.shared.registrar.read(|it| it.is_complete());
+
+        // The removal of a host can end the wait without any change of the catalogue.
+        let should_try = !is_offered && (is_possible || is_new_round);
+        if should_try && self.config.start == Start::Bootstrap && plan.members.contains(&me) {
+            let name = self.config.name.clone();
+            io.shared.registrar.submit(self.id, Change::Create { name, incarnation, plan });
+        }
+    }
+
+    /// Asks for an invitation to the existing group, and commits this replica to its row.
+    fn enter_row(&mut self, row: &Row, io: &mut Io<'_>) {
+        let me = io.hosts.id();
+        let incarnation = self.group.incarnation();
+        let Entrance::Outside(application) = &mut self.entrance else { return };
+        application.invitation.take_if(|it| it.generation != row.generation);
+        let invitation = application.invitation;
+
+        if let Some((invitation, holder)) = invitation.zip(row.holder(me, incarnation)) {
+            self.entrance = Entrance::Admitted(invitation.cluster, holder.claim.map(Joining::new));
+            return;
+        }
+
+        if let Some(invitation) = invitation {
+            let claim = self.claim(row, &invitation);
+            if claim.is_none() && invitation.listed.is_none() {
+                return self.rest();
+            }
+            let change = Change::Enter { generation: row.generation, incarnation, claim };
+            io.shared.registrar.submit(self.id, change);
+        } else if self.config.start == Start::Wait && !row.needs(me) {
+            return self.rest();
+        }
+
+        let obstacle = match invitation {
+            Some(_) => "the hosts have no quorum, or know a later replica on this host".into(),
+            None => format!(
+                "the group exists on {}, but no leader responds. Open it there, or call \
+                 `Runtime::delete_group` if its data is lost",
+                names(row.holders.keys())
+            ),
+        };
+        if self.begin_round(&obstacle, io) && invitation.is_none() {
+            for host in row.holders.keys() {
+                io.signal(*host, self.id, GroupSignal::Application(incarnation));
+            }
+        }
+    }
+
+    /// Returns the role for which this replica is to ask.
+    fn claim(&self, row: &Row, invitation: &Invitation) -> Option<Seat> {
+        let holder = row.holders.get(&self.group.node().id());
+        let is_successor = holder.is_some();
+        let waits = self.config.start == Start::Wait;
+
+        match (holder.and_then(|holder| holder.claim), invitation.listed) {
+            (Some(unfinished), _) => Some(unfinished),
+            (None, Some((listed, _))) if waits && listed == self.group.incarnation() => None,
+            (None, Some((_, seat))) if waits || is_successor => Some(seat),
+            (None, Some((_, seat))) => Some(Seat { is_voter: true, ..seat }),
+            (None, None) => (!waits).then_some(Seat::VOTER),
+        }
+    }
+
+    /// Stops the timer of a replica that waits for an operator.
+    fn rest(&mut self) {
+        if let Entrance::Outside(application) = &mut self.entrance {
+            application.rounds = None;
+            application.invitation = None;
+        }
+    }
+
+    /// Returns whether a new round of requests is due. Logs `obstacle` if the wait has become long.
+    fn begin_round(&mut self, obstacle: &str, io: &mut Io<'_>) -> bool {
+        let Entrance::Outside(application) = &mut self.entrance else { return false };
+        let rounds = application.rounds.get_or_insert_default();
+        let is_due = rounds.begin(io.now, &io.shared.options);
+
+        if is_due && rounds.is_time_to_warn() {
+            let line = format!("this replica is not a member yet, because {obstacle}");
+            io.log(Level::Warn, &self.config.name, &line);
+        }
+        is_due
+    }
+
+    /// Makes a replica that is outside act on its changed row immediately.
+    pub(super) fn restart_application(&mut self, io: &mut Io<'_>) {
+        if let Entrance::Outside(application) = &mut self.entrance {
+            application.rounds = None;
+        }
+        if self.is_blank() && self.has_woken() {
+            self.on_activity(io);
+        }
+    }
+
+    /// Bootstraps the group with these initial members.
+    pub(super) fn create(
+        &mut self,
+        members: Vec<(NodeId, Incarnation)>,
+        io: &mut Io<'_>,
+    ) -> Result<()> {
+        let failed = |why: String| Error::Halted(format!("cannot create the group: {why}"));
+        // Without a list, the group's id selects the first leader, which spreads the leaders evenly.
+        let by_id = members.get(self.id.0 as usize % members.len().max(1)).map(|(node, _)| *node);
+        let first = self.config.members.as_ref().map_or(by_id, |it| it.first().copied());
+        let members = Configuration::with_lives(members).map_err(|it| failed(it.to_string()))?;
+
+        let earlier = std::mem::replace(&mut self.entrance, Entrance::Done);
+        self.must_raise_version = io.shared.starts_at_newest_version;
+        match self.group.bootstrap(self.clock(io.now), Bootstrap::new(members)) {
+            Ok(()) if first == Some(io.hosts.id()) => {
+                self.step(io.now, Input::Campaign { min_term: Term::ZERO });
+            }
+            // A leader may have contacted this replica first, and will send it the initial state.
+            Ok(()) | Err(BootstrapError::NotEmpty(_) | BootstrapError::AlreadyBootstrapped) => {}
+            Err(error) => return Err(failed(error.to_string())),
+        }
+
+        if let Entrance::Outside(application) = earlier
+            && let Some(request) = application.early_request
+        {
+            self.on_message(request, io);
+        }
+        Ok(())
+    }
+
+    /// Proposes the version of this code as the first command of a new leader, until a raise has been
+    /// applied.
+    pub(super) fn raise_initial_version(&mut self, now: Instant) {
+        self.must_raise_version &= self.group.cluster_version() < self.group.version();
+        if self.must_raise_version && self.group.node().role() == Role::Leader {
+            self.group.propose_version(self.clock(now));
+        }
+    }
+
+    /// Tells the empty replica on the host `to` which types this replica has.
+    pub(super) fn state_schema(&self, to: NodeId, io: &mut Io<'_>) {
+        io.signal(to, self.id, GroupSignal::Schema(self.group.stated_schema()));
+    }
+
+    /// Stops a replica that is not a member yet, if it would misread the replica on the host `from`.
+    pub(super) fn on_schema(&mut self, from: NodeId, theirs: &[u8]) {
+        if !matches!(self.entrance, Entrance::Done)
+            && let Some(conflict) = self.group.peer_conflict(theirs)
+        {
+            self.entrance = Entrance::Barred(Box::new(Error::Config(format!(
+                "the group `{}` has incompatible types on {from}: {conflict}; open it with the \
+                 same state machine on all hosts",
+                self.config.name
+            ))));
+        }
+    }
+
+    /// On the leader, invites the empty replica `applicant` on the host `from`.
+    pub(super) fn on_application(&self, from: NodeId, applicant: Incarnation, io: &mut Io<'_>) {
+        let node = self.group.node();
+        let row = io.shared.registrar.row(self.id);
+        // A replica that the row does not list may be left over from an earlier generation.
+        let row = row.filter(|row| row.holder(node.id(), self.group.incarnation()).is_some());
+        let Some(row) = row.filter(|_| node.role() == Role::Leader) else { return };
+
+        let configuration = node.configuration_in_force_ref();
+        let invitation = Invitation {
+            applicant,
+            generation: row.generation,
+            cluster: node.origin().cluster,
+            listed: Seat::of(from, configuration).map(|it| (configuration.incarnation(from), it)),
+        };
+        self.state_schema(from, io);
+        io.signal(from, self.id, GroupSignal::Invitation(invitation));
+    }
+
+    pub(super) fn on_invitation(&mut self, invitation: Invitation, io: &mut Io<'_>) {
+        if let Entrance::Outside(application) = &mut self.entrance
+            && invitation.applicant == self.group.incarnation()
+        {
+            application.invitation = Some(invitation);
+            self.on_activity(io);
+        }
+    }
+
+    /// Returns whether the replica may accept parts of a snapshot.
+    pub(super) const fn admits_data(&self) -> bool {
+        !matches!(self.entrance, Entrance::Outside(_) | Entrance::Waiting | Entrance::Barred(_))
+    }
+
+    /// Returns whether the replica may accept `envelope`. If it may not do so yet, it asks the sender
+    /// for what it lacks, and the sender repeats its message.
+    pub(super) fn admits_message(&mut self, envelope: &Envelope, io: &mut Io<'_>) -> bool {
+        let incarnation = self.group.incarnation();
+        match (&mut self.entrance, &envelope.message) {
+            (Entrance::Outside(it), Message::PreVote(_) | Message::RequestVote(_)) => {
+                it.early_request = Some(envelope.clone());
+            }
+            (Entrance::Outside(it), _) if it.invitation.is_none() => {
+                io.signal(envelope.from, self.id, GroupSignal::Application(incarnation));
+            }
+            (Entrance::Waiting, _) => {
+                io.signal(envelope.from, self.id, GroupSignal::Inquiry(incarnation));
+            }
+            (Entrance::Admitted(cluster, _), _) => return envelope.cluster == *cluster,
+            _ => {}
+        }
+        self.admits_data()
+    }
+}
+
+/// Describes why the group of `row` is not created with `plan` yet.
+fn obstacle_to_creation(row: Option<&Row>, plan: &Plan, io: &Io<'_>) -> String {
+    let me = io.hosts.id();
+    let hosts = io.hosts.configuration_in_force_ref().members();
+    let is_unregistered =
+        |host: &&NodeId| !io.shared.registrar.read(|it| it.has_registered(**host));
+    if !plan.members.contains(&me) {
+        return format!("{me} is not a voting host");
+    } else if let Some(host) = hosts.iter().find(is_unregistered) {
+        return format!("{host} has not registered its replicas; start that host or remove it");
+    }
+
+    let plans = match row {
+        Some(Row { phase: Phase::Creating(plans), .. }) if plans.contains_key(&me) => plans,
+        Some(Row { phase: Phase::Deleted, holders, .. }) => {
+            let hosts = names(holders.keys());
+            return format!("the deleted group is still on {hosts}; start or remove those hosts");
+        }
+        _ => return "the hosts have no quorum".into(),
+    };
+    let difference = |host: &NodeId| match plans.get(host) {
+        None => Some(format!("{host} has not opened the group for creation")),
+        Some(it) if it.members != plan.members => Some(format!("{host} has other members for it")),
+        Some(it) if it != plan => Some(format!("{host} has other timeouts or limits")),
+        Some(_) => None,
+    };
+    plan.members.iter().find_map(difference).unwrap_or_else(|| "the hosts have no quorum".into())
+}
+
+fn names<'a>(hosts: impl Iterator<Item = &'a NodeId>) -> String {
+    hosts.map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,209 @@
+//! How a host reads the catalogue, and gets its changes committed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::{GroupId, Instant, Node, NodeId};
+use rand::{Rng, RngExt};
+
+use crate::engine::catalogue::{Batch, Catalogue, Change, Row, SharedCatalogue};
+
+/// The size at which a batch takes no further changes, unless the cluster's limits are lower.
+const BATCH_BYTES_MAX: u64 = 64 << 10;
+
+/// Whether the cluster has a catalogue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine::host) enum Mode {
+    /// This host has not caught up with the group of all hosts since its start.
+    Unknown,
+    /// An earlier release has created the cluster, and its version has not been raised.
+    Legacy,
+    /// The catalogue is in use, but this host's copy may be older than the host's start.
+    Stale,
+    /// This host's copy includes all changes that the host has ever made.
+    Current,
+}
+
+/// The kinds of change. A host queues one of each kind for a group, and proposes them in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Topic {
+    Departure,
+    Holder,
+    Members,
+    Deletion,
+}
+
+impl Topic {
+    const fn of(change: &Change) -> Self {
+        match change {
+            Change::Doom | Change::Leave => Self::Departure,
+            Change::Members { .. } => Self::Members,
+            Change::Delete(_) => Self::Deletion,
+            Change::Create { .. }
+            | Change::Enter { .. }
+            | Change::Settle(_)
+            | Change::Adopt { .. } => Self::Holder,
+        }
+    }
+}
+
+/// The batch that this host repeats until it has been applied.
+struct Flight {
+    batch: Batch,
+    /// The leader that has last been sent the batch.
+    leader: Option<NodeId>,
+    retry_at: Instant,
+}
+
+pub(super) struct Registrar {
+    catalogue: SharedCatalogue,
+    pub(super) mode: Mode,
+    queued: BTreeMap<(GroupId, Topic), Change>,
+    flight: Option<Flight>,
+    /// Whether the catalogue allowed the creation of groups when the host last looked.
+    was_complete: bool,
+}
+
+/// What has happened in the catalogue since the host last looked.
+#[derive(Default)]
+pub(super) struct News {
+    /// The groups whose rows have changed, or whose departure has been applied.
+    pub(super) groups: BTreeSet<GroupId>,
+    /// Whether something has changed that concerns every replica.
+    pub(super) concerns_all: bool,
+}
+
+impl Registrar {
+    /// Without a catalogue, the group of all hosts replicates something else.
+    pub(super) fn new(catalogue: Option<SharedCatalogue>) -> Self {
+        Self {
+            mode: if catalogue.is_some() { Mode::Unknown } else { Mode::Legacy },
+            catalogue: catalogue.unwrap_or_default(),
+            queued: BTreeMap::new(),
+            flight: None,
+            was_complete: false,
+        }
+    }
+
+    pub(super) const fn has_catalogue(&self) -> bool {
+        matches!(self.mode, Mode::Stale | Mode::Current)
+    }
+
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Catalogue) -> T) -> T {
+        self.catalogue.read(read)
+    }
+
+    pub(super) fn row(&self, id: GroupId) -> Option<Row> {
+        self.read(|catalogue| catalogue.row(id).cloned())
+    }
+
+    /// Queues `change` in place of any earlier one of its kind. It may turn out to have no effect.
+    pub(super) fn submit(&mut self, id: GroupId, change: Change) {
+        let topic = Topic::of(&change);
+        if topic == Topic::Departure {
+            self.queued.remove(&(id, Topic::Holder));
+        }
+
+        if self.in_flight(id).any(|other| *other == change) {
+            self.queued.remove(&(id, topic));
+        } else {
+            self.queued.insert((id, topic), change);
+        }
+    }
+
+    fn in_flight(&self, id: GroupId) -> impl Iterator<Item = &Change> {
+        let changes = self.flight.as_ref().map_or(&[][..], |flight| &flight.batch.changes);
+        let first = changes.partition_point(|(group, _)| *group < id);
+        changes[first..].iter().take_while(move |(group, _)| *group == id).map(|(_, it)| it)
+    }
+
+    /// Returns whether a `Doom` or a `Leave` for the group has not been applied yet.
+    pub(super) fn is_departing(&self, id: GroupId) -> bool {
+        self.queued.contains_key(&(id, Topic::Departure))
+            || self.in_flight(id).any(|change| Topic::of(change) == Topic::Departure)
+    }
+
+    /// Takes in the entries that have been applied. `observed` is the mode that they show.
+    pub(super) fn catch_up(&mut self, me: NodeId, observed: Mode) -> News {
+        let earlier = self.mode;
+        if observed != Mode::Unknown && !self.has_catalogue() {
+            self.mode = observed;
+        }
+        let mut news = News::default();
+        if !self.has_catalogue() {
+            news.concerns_all = self.mode != earlier;
+            return news;
+        }
+
+        let latest = self.read(|catalogue| catalogue.latest_batch(me));
+        if let Some(flight) = self.flight.take_if(|flight| flight.batch.id == latest) {
+            self.mode = Mode::Current;
+            let changes = flight.batch.changes.into_iter();
+            let departures = changes.filter(|(_, change)| Topic::of(change) == Topic::Departure);
+            news.groups.extend(departures.map(|(id, _)| id));
+        }
+        news.groups.append(&mut self.catalogue.take_changed());
+
+        let is_complete = self.read(Catalogue::is_complete);
+        news.concerns_all = self.mode != earlier || is_complete != self.was_complete;
+        self.was_complete = is_complete;
+        news
+    }
+
+    /// Returns the batch that is to be sent to `leader` now, if any.
+    pub(super) fn poll(
+        &mut self,
+        now: Instant,
+        hosts: &Node,
+        leader: NodeId,
+        random: &mut impl Rng,
+    ) -> Option<&Batch> {
+        if self.flight.is_none() {
+            let batch = self.next_batch(hosts, random)?;
+            self.flight = Some(Flight { batch, leader: None, retry_at: now });
+        }
+        let previous = self.read(|catalogue| catalogue.latest_batch(hosts.id()));
+        let flight = self.flight.as_mut()?;
+
+        // A stale copy learns of the batches from before the start. It can also be ahead of this turn.
+        let has_other_previous = previous != flight.batch.previous && previous != flight.batch.id;
+        if has_other_previous {
+            flight.batch.previous = previous;
+        }
+        if !has_other_previous && flight.leader == Some(leader) && now < flight.retry_at {
+            return None;
+        }
+
+        flight.leader = Some(leader);
+        flight.retry_at = now.plus(hosts.options().election_min_ns);
+        Some(&flight.batch)
+    }
+
+    /// The first batch after a start is empty. Once it has been applied, the host's copy is current.
+    fn next_batch(&mut self, hosts: &Node, random: &mut impl Rng) -> Option<Batch> {
+        let host = hosts.id();
+        let is_current = self.mode == Mode::Current;
+        let is_done = is_current && self.queued.is_empty();
+        if !self.has_catalogue() || is_done && self.read(|it| it.has_registered(host)) {
+            return None;
+        }
+
+        let bytes_max = BATCH_BYTES_MAX.min(hosts.options().entry_bytes_max / 4);
+        let mut bytes = 0;
+        let mut changes = Vec::new();
+        while is_current
+            && bytes < bytes_max
+            && let Some(((id, _), change)) = self.queued.pop_first()
+        {
+            bytes += postcard::to_allocvec(&(id, &change)).map_or(0, |it| it.len() as u64);
+            changes.push((id, change));
+        }
+
+        Some(Batch {
+            host,
+            previous: self.read(|catalogue| catalogue.latest_batch(host)),
+            id: random.random_range(1..=u64::MAX),
+            registers: is_current && self.queued.is_empty(),
+            changes,
+        })
+    }
+}

@@ -1,0 +1,155 @@
+//! Keeping the replicas of a host and their rows in the catalogue in agreement.
+
+use std::{collections::BTreeSet, mem};
+
+use raft_core::{ClusterId, GroupId, Incarnation, NodeId, Role};
+
+use super::{
+    Io,
+    entrance::Entrance,
+    member::Member,
+    record::Record,
+    registrar::{Mode, News},
+    table::Table,
+};
+use crate::engine::{
+    Level,
+    catalogue::{Change, Holder, Row},
+    network::frame::Seat,
+};
+
+impl Io<'_> {
+    /// Returns whether the deletion of the replica `id` needs the catalogue for its next step.
+    pub(super) fn must_wait_for_catalogue(&self, id: GroupId) -> bool {
+        let registrar = &self.shared.registrar;
+        self.is_member_of_hosts() && (registrar.mode == Mode::Unknown || registrar.is_departing(id))
+    }
+
+    /// Submits a step of a deletion. A host that is not a member cannot change the catalogue.
+    pub(super) fn record_departure(&mut self, id: GroupId, change: Change) {
+        if self.shared.registrar.has_catalogue() && self.is_member_of_hosts() {
+            self.shared.registrar.submit(id, change);
+        }
+    }
+}
+
+impl Table {
+    pub(super) fn on_catalogue_news(&mut self, news: News, io: &mut Io<'_>) {
+        let mut groups = news.groups;
+        if news.concerns_all {
+            groups.extend(self.entries.keys().chain(self.stored.keys()));
+            groups.extend(held_by(io.hosts.id(), io));
+        }
+
+        for id in groups {
+            if let Some(member) = self.touch_member(id) {
+                member.must_check_row = true;
+                member.restart_application(io);
+            }
+            if io.shared.registrar.mode == Mode::Current {
+                self.follow_row(id, io);
+            }
+        }
+    }
+
+    /// Acts on the row of the group `id`, as far as that does not need a running replica.
+    fn follow_row(&mut self, id: GroupId, io: &mut Io<'_>) {
+        let me = io.hosts.id();
+        let row = io.shared.registrar.row(id);
+        let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
+        self.lost.remove(&id);
+
+        let Some((row, holder)) = row.as_ref().and_then(|row| Some((row, row.holders.get(&me)?)))
+        else {
+            let is_registering = !io.shared.registrar.read(|it| it.has_registered(me));
+            if let Some(record) = record.filter(|it| is_registering && !it.is_blank) {
+                let name = record.name.clone();
+                let incarnation = record.incarnation;
+                let change = Change::Adopt { name, incarnation, cluster: ClusterId(0) };
+                io.shared.registrar.submit(id, change);
+            }
+            return;
+        };
+
+        let is_missing = record.is_none() && !self.entries.contains_key(&id);
+        if holder.is_doomed {
+            self.obey_deletion(id, &row.name, io);
+        } else if row.needs(me) && is_being_replaced(holder, record) {
+            self.lost.insert(id, row.name.clone());
+        } else if is_missing {
+            io.shared.registrar.submit(id, Change::Leave);
+        }
+    }
+
+    fn obey_deletion(&mut self, id: GroupId, name: &str, io: &mut Io<'_>) {
+        if !mem::replace(&mut self.entry_for_deletion(id, name).must_delete, true) {
+            io.log(Level::Info, name, "this host deletes its replica, as an operator has asked");
+        }
+    }
+}
+
+fn held_by(host: NodeId, io: &Io<'_>) -> BTreeSet<GroupId> {
+    io.shared.registrar.read(|catalogue| {
+        let rows = catalogue.rows().iter();
+        rows.filter(|(_, row)| row.holders.contains_key(&host)).map(|(id, _)| *id).collect()
+    })
+}
+
+/// Returns whether the host has lost a replica whose successor does not have its role yet.
+fn is_being_replaced(holder: &Holder, record: Option<&Record>) -> bool {
+    let is_known = holder.incarnation != Incarnation(0);
+    let is_lost = record.is_none_or(|it| is_known && it.incarnation > holder.incarnation);
+    is_lost || !holder.predecessors.is_empty()
+}
+
+impl Member {
+    /// Tells the catalogue what only a running replica knows.
+    pub(super) fn update_row(&mut self, io: &mut Io<'_>) {
+        let node = self.group.node();
+        let is_committed = node.configuration_index() <= node.commit();
+        let is_possible = io.shared.registrar.mode == Mode::Current && !self.is_blank();
+        if !(self.must_check_row && is_committed && is_possible) {
+            return;
+        }
+        self.must_check_row = false;
+
+        let row = io.shared.registrar.row(self.id);
+        let changes =
+            [self.holder_change(row.as_ref()), row.and_then(|it| self.members_change(&it))];
+        for change in changes.into_iter().flatten() {
+            io.shared.registrar.submit(self.id, change);
+        }
+    }
+
+    fn holder_change(&self, row: Option<&Row>) -> Option<Change> {
+        let node = self.group.node();
+        let incarnation = self.group.incarnation();
+        let cluster = node.origin().cluster;
+        let holder = row.and_then(|row| row.holders.get(&node.id()));
+
+        let is_unlisted = holder.is_none_or(|holder| holder.incarnation < incarnation);
+        let is_twin = |row: &Row| ![ClusterId(0), cluster].contains(&row.cluster) && !row.is_split;
+        if is_unlisted || row.is_some_and(is_twin) {
+            return Some(Change::Adopt { name: self.config.name.clone(), incarnation, cluster });
+        }
+
+        let is_unsettled =
+            holder.is_some_and(|it| it.claim.is_some() || !it.predecessors.is_empty());
+        let has_role = matches!(self.entrance, Entrance::Done);
+        (is_unsettled && has_role).then_some(Change::Settle(incarnation))
+    }
+
+    /// On the leader, returns the report of its committed configuration if `row` does not have it.
+    fn members_change(&self, row: &Row) -> Option<Change> {
+        let node = self.group.node();
+        let index = node.configuration_index();
+        if node.role() != Role::Leader || index <= row.configuration_index {
+            return None;
+        }
+
+        let configuration = node.configuration_in_force_ref();
+        let seat = |member| Some((member, Seat::of(member, configuration)?));
+        let members = configuration.members().into_iter().filter_map(seat).collect();
+        Some(Change::Members { cluster: node.origin().cluster, index, members })
+    }
+}

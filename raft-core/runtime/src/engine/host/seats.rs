@@ -1,0 +1,97 @@
+//! The leader's part in giving a new incarnation its role, possibly in place of a lost one.
+//!
+//! To the protocol, a lost replica is a member that never responds again, and its successor is a new
+//! member. The leader therefore removes the old incarnation, adds the new one as a learner, and
+//! promotes it once it has caught up. Each step follows from the configuration and the claim alone, so
+//! any later leader continues.
+
+use raft_core::{
+    ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogPosition, Node, NodeId, Role,
+};
+
+use crate::engine::{group::Group, network::frame::Seat};
+
+/// The request of a replica for a role.
+#[derive(Clone, Copy)]
+pub(super) struct Claim {
+    pub(super) node: NodeId,
+    pub(super) incarnation: Incarnation,
+    pub(super) seat: Seat,
+}
+
+/// An entry that the leader appends after the report of a loss. Its commit shows that the other members
+/// have a quorum, and so hold every committed entry.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Probe {
+    position: Option<LogPosition>,
+    not_before: Instant,
+}
+
+/// Returns whether `node` can take a step for a claim now.
+pub(super) fn can_seat(node: &Node) -> bool {
+    let configuration = node.configuration_in_force_ref();
+    // A witness that leads may lack data that only the lost replica had.
+    let leads = node.role() == Role::Leader && !configuration.is_witness(node.id());
+    leads && !configuration.is_joint() && node.configuration_index() <= node.commit()
+}
+
+impl Claim {
+    /// Returns whether a committed configuration of `node`, which is the claimant, satisfies the claim.
+    pub(super) fn is_satisfied(self, node: &Node) -> bool {
+        let configuration = node.configuration_in_force_ref();
+        // While a node catches up, it passes configurations in which a lost replica had its id.
+        configuration.incarnation(self.node) == self.incarnation
+            && node.configuration_index() <= node.commit()
+            && (configuration.is_voter(self.node) || !self.seat.is_voter)
+    }
+
+    /// Takes the next step on a leader for which [`can_seat`] holds.
+    pub(super) fn advance(
+        self,
+        now: Instant,
+        group: &mut dyn Group,
+        probe: &mut Probe,
+    ) -> Result<(), ChangeError> {
+        let Self { node, incarnation, seat } = self;
+        let configuration = group.node().configuration_in_force_ref();
+        let is_added = configuration.incarnation(node) == incarnation;
+
+        let action = match Seat::of(node, configuration) {
+            None => ConfigAction::AddLearner { node, incarnation, witness: seat.is_witness },
+            Some(listed) if is_added && seat.is_voter && !listed.is_voter => {
+                ConfigAction::Promote { node, if_ready: true }
+            }
+            Some(_) if !is_added && probe.has_passed(now, group) => ConfigAction::Remove { node },
+            Some(_) => return Ok(()),
+        };
+
+        // The old incarnation is gone for good, so its removal cannot cost a vote or a copy. The
+        // core's check would make two lost data voters in a group with witnesses wait for each other.
+        let force = matches!(action, ConfigAction::Remove { .. });
+        group.change(now, ConfigChange { expect: None, action, force })
+    }
+}
+
+impl Probe {
+    /// Returns whether the probe has just been committed. Proposes one if there is none.
+    pub(super) fn has_passed(&mut self, now: Instant, group: &mut dyn Group) -> bool {
+        let leader = group.node();
+        let retry_at = now.plus(leader.options().election_max_ns);
+
+        self.position.take_if(|probe| probe.term != leader.term());
+        if self.position.take_if(|probe| probe.index <= leader.commit()).is_some() {
+            // If the next step fails, further probes must not flood the log.
+            self.not_before = retry_at;
+            return true;
+        }
+
+        if self.not_before <= now {
+            // Any new entry will do, because a busy leader defers or rejects the proposal.
+            let next = LogPosition::new(leader.term(), leader.last().index.next());
+            if *self.position.get_or_insert(next) == next && group.propose_empty(now) {
+                self.not_before = retry_at;
+            }
+        }
+        false
+    }
+}

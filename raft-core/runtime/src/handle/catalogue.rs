@@ -1,0 +1,180 @@
+//! The requests of an operator about all groups of a cluster.
+
+use raft_core::{ConfigAction, ConfigChange, Instant, LogIndex, NodeId};
+
+use super::{Admin, Runtime, admin::unexpected_reply};
+use crate::{
+    Call, Error, GroupInfo, GroupPhase, Result,
+    replicated::HOSTS_VERSION,
+    request::{
+        call::Timeout,
+        command::{CatalogueCommand, Command, CommandReply},
+        group::check_name,
+        messages::{Operation, OperationReply},
+    },
+};
+
+fn no_catalogue() -> Error {
+    Error::Declined(
+        "this cluster has no catalogue of groups yet; upgrade all hosts, and then call \
+         `Runtime::admin().raise_version()`"
+            .into(),
+    )
+}
+
+/// Returns whether the hosts that still have a replica of the deleted `group` are all down.
+fn is_deleted_where_possible(group: &GroupInfo) -> bool {
+    group.phase == GroupPhase::Deleting
+        && group.hosts.iter().all(|host| group.unavailable.contains(host))
+}
+
+impl Runtime {
+    /// Lists all groups of the cluster by name, with their members and the replicas that are
+    /// unavailable. This works on a client too, and needs a quorum of the hosts.
+    pub fn all_groups(&self) -> Call<Vec<GroupInfo>> {
+        self.admin().call(|admin, deadline| async move {
+            let mut groups = Vec::new();
+            let mut after = None;
+            loop {
+                match admin.ask_catalogue(CatalogueCommand::List(after), deadline).await? {
+                    CommandReply::Groups(page, next) => {
+                        groups.extend(page);
+                        after = next;
+                    }
+                    CommandReply::NoCatalogue => return Err(no_catalogue()),
+                    _ => return Err(unexpected_reply()),
+                }
+
+                if after.is_none() {
+                    groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+                    return Ok(groups);
+                }
+            }
+        })
+    }
+
+    /// Deletes the group `name` with the data of all its replicas, if it exists. This works on a
+    /// client too, and needs a quorum of the hosts, but none of the group.
+    ///
+    /// The call completes when every running host has deleted its replica. A host that is down does so
+    /// when it returns. The name can be created again once the remaining replicas have no quorum.
+    pub fn delete_group(&self, name: &str) -> Call<()> {
+        let name = name.to_owned();
+        self.admin().call(|admin, deadline| async move {
+            check_name(&name)?;
+            let describe = CatalogueCommand::Describe(name.clone());
+            let Some(group) = admin.ask_about_group(describe, deadline).await? else {
+                return Ok(());
+            };
+
+            let deleted = admin.delete_generation(name, group.generation, deadline).await;
+            deleted.map_err(|error| Error::Unknown(format!("the group may be deleted: {error}")))
+        })
+    }
+}
+
+impl Admin {
+    async fn delete_generation(
+        &self,
+        name: String,
+        generation: u64,
+        deadline: Instant,
+    ) -> Result<()> {
+        let delete = CatalogueCommand::Delete(name, LogIndex(generation));
+        loop {
+            let group = self.ask_about_group(delete.clone(), deadline).await?;
+            if group.is_none_or(|it| it.generation != generation || is_deleted_where_possible(&it))
+            {
+                return Ok(());
+            } else if !self.port.pause(deadline).await? {
+                return Err(Error::TimedOut("some hosts still have their replicas".into()));
+            }
+        }
+    }
+
+    /// Fails if `change` removes a host that its groups need.
+    pub(super) async fn check_groups(
+        &self,
+        change: &ConfigChange,
+        deadline: Instant,
+    ) -> Result<()> {
+        if !self.administers_hosts || change.force {
+            return Ok(());
+        }
+        let removed: Vec<NodeId> = match &change.action {
+            ConfigAction::Remove { node } => vec![*node],
+            ConfigAction::ReplaceVoters { voters, .. } => {
+                let mut members = self.ask_members(Timeout::At(deadline)).await?;
+                members.retain(|member| !voters.contains(member));
+                members
+            }
+            _ => Vec::new(),
+        };
+
+        for host in removed {
+            // The catalogue learns of a change of a group's members shortly after its commit.
+            let retry_until = self.port.end_of_grace(deadline).await?;
+            let check = || self.ask_catalogue(CatalogueCommand::CheckRemoval(host), deadline);
+            while let Err(error) = check().await {
+                if !matches!(error, Error::Declined(_)) || !self.port.pause(retry_until).await? {
+                    return Err(error);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn ask_about_group(
+        &self,
+        command: CatalogueCommand,
+        deadline: Instant,
+    ) -> Result<Option<GroupInfo>> {
+        match self.ask_catalogue(command, deadline).await? {
+            CommandReply::Groups(mut groups, _) => Ok(groups.pop()),
+            CommandReply::NoCatalogue => Err(no_catalogue()),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    /// Sends `command` to the leader of the hosts, and follows changes of the leader.
+    async fn ask_catalogue(
+        &self,
+        command: CatalogueCommand,
+        deadline: Instant,
+    ) -> Result<CommandReply> {
+        loop {
+            let leader = self.leader(Timeout::At(deadline)).await?;
+            match self.ask_catalogue_at(leader, command.clone(), deadline).await {
+                Ok(CommandReply::NotLeader)
+                | Err(Error::Unreachable(_) | Error::TimedOut(_) | Error::Unknown(_)) => {}
+                result => return result,
+            }
+
+            if !self.port.pause(deadline).await? {
+                return Err(Error::TimedOut("the hosts have no leader that responds".into()));
+            }
+        }
+    }
+
+    async fn ask_catalogue_at(
+        &self,
+        leader: NodeId,
+        command: CatalogueCommand,
+        deadline: Instant,
+    ) -> Result<CommandReply> {
+        let send = |command| async {
+            let operation = Operation::Command(command);
+            match self.port.operate(Timeout::At(deadline), leader, operation).await? {
+                OperationReply::Command(reply) => Ok(reply),
+                _ => Err(unexpected_reply()),
+            }
+        };
+
+        // An older release would ignore the request.
+        let status = send(Command::Status).await?.into_status();
+        if status.is_none_or(|status| status.version < Some(HOSTS_VERSION)) {
+            return Ok(CommandReply::NoCatalogue);
+        }
+        send(Command::Catalogue(command)).await
+    }
+}

@@ -1,0 +1,116 @@
+//! Named groups on hosts whose data is damaged.
+
+use std::fs;
+
+use raft_runtime::{Error, GroupConfig, Health, NodeId};
+
+use crate::{
+    cluster::{Command, MOMENT, PATIENCE, Query},
+    hosts::{Hosts, add, local_total, with_snapshots, write_and_close},
+};
+
+fn lost_groups(hosts: &Hosts, id: u64) -> Vec<String> {
+    hosts.groups(id).into_iter().filter(|group| group.is_lost).map(|group| group.name).collect()
+}
+
+#[test]
+fn a_repaired_host_lists_its_groups_and_is_ready_when_it_has_them_back() {
+    let mut hosts = Hosts::start(3, with_snapshots);
+    for ledgers in ["a", "b"].map(|name| hosts.ledgers(name)) {
+        (0..3).for_each(|_| _ = write_and_close(&ledgers[0], Command::Add(2)));
+        hosts.until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(6)));
+    }
+
+    hosts.damage(3);
+    hosts.until(|| lost_groups(&hosts, 3) == ["a", "b"]);
+    assert!(hosts.has_health(3, Health::Repairing));
+    let status = hosts.host(3).admin().status().wait().unwrap().remove(2).status.unwrap();
+    assert!(status.damage.unwrap().contains("`a`"));
+
+    let ledgers = ["a", "b"].map(|name| hosts.ledger(3, name));
+    hosts.until(|| hosts.has_health(3, Health::Ready));
+    for ledger in ledgers {
+        hosts.until(|| local_total(&ledger) == Some(6));
+        hosts.until(|| ledger.admin().transfer_to(3).wait().is_ok());
+    }
+}
+
+#[test]
+fn a_rebuilt_replica_gets_its_former_role_however_it_is_opened() {
+    let mut hosts = Hosts::start(3, with_snapshots);
+    for name in ["learner", "voter"] {
+        let [ledger, _] = [1, 2].map(|id| hosts.ledger(id, GroupConfig::new(name).members([1, 2])));
+        let added = hosts.ledger(3, GroupConfig::new(name).wait_until_added());
+        write_and_close(&ledger, Command::Add(1));
+        hosts.until(|| ledger.admin().add_learner(3).wait().is_ok());
+        hosts.until(|| name == "learner" || ledger.admin().promote(3).wait().is_ok());
+        hosts.until(|| local_total(&added) == Some(1));
+    }
+
+    hosts.damage(3);
+    hosts.until(|| lost_groups(&hosts, 3) == ["learner", "voter"]);
+    let learner = hosts.ledger(3, GroupConfig::new("learner").join());
+    let voter = hosts.ledger(3, GroupConfig::new("voter").wait_until_added());
+    hosts.until(|| hosts.has_health(3, Health::Ready));
+
+    hosts.until(|| voter.admin().transfer_to(3).wait().is_ok());
+    hosts.until(|| local_total(&learner) == Some(1));
+    hosts.until(|| hosts.host(1).all_groups().wait().unwrap()[0].learners == [NodeId(3)]);
+}
+
+#[test]
+fn a_group_that_has_lost_all_its_data_stays_unavailable_until_it_is_given_up() {
+    let mut hosts = Hosts::start(3, |config| config);
+    let alone = |name| GroupConfig::new(name).members([3]);
+    add(&hosts.ledger(3, alone("lost")), 5);
+    hosts.until(|| (1..=3).all(|id| hosts.has_health(id, Health::Ready)));
+
+    hosts.damage(3);
+    let lost = hosts.ledger(3, alone("lost"));
+    assert_eq!(add(&hosts.ledger(3, alone("new")), 1), 1);
+    assert!(lost.read(Query::Total).timeout(10 * MOMENT).wait().is_err());
+    assert!(hosts.has_health(3, Health::Repairing));
+
+    hosts.host(3).delete("lost").wait().unwrap();
+    hosts.until(|| hosts.has_health(3, Health::Ready));
+    assert_eq!(add(&hosts.ledger(3, alone("lost")), 1), 1);
+}
+
+#[test]
+fn a_replica_that_has_gone_back_is_treated_as_corrupt() {
+    let mut hosts = Hosts::start(3, |config| config);
+    let ledgers = hosts.ledgers(GroupConfig::new("a").members([1, 2, 3]));
+    hosts.until(|| ledgers[0].admin().transfer_to(1).wait().is_ok());
+    hosts.until(|| local_total(&ledgers[1]) == Some(0));
+    hosts.stop(2);
+    let paths = hosts.data(2).read_dir().unwrap().map(|file| file.unwrap().path());
+    let copy: Vec<_> = paths.map(|path| (fs::read(&path).unwrap(), path)).collect();
+
+    hosts.run(2);
+    let replica = hosts.ledger(2, "a");
+    ledgers[2].shutdown().wait().unwrap(); // The write now needs the acknowledgement of host 2.
+    add(&ledgers[0], 1);
+    hosts.ledger(3, "a");
+    hosts.until(|| local_total(&replica) == Some(1));
+    hosts.stop(2);
+    copy.into_iter().for_each(|(bytes, path)| fs::write(path, bytes).unwrap());
+
+    hosts.run(2);
+    let _may_have_stopped = hosts.host(2).group("a", crate::cluster::Ledger::default());
+    let error = hosts.host(2).stopped().timeout(PATIENCE).wait().unwrap_err();
+    assert!(matches!(&error, Error::Store(error) if error.is_corruption()), "{error}");
+    assert!(error.to_string().contains("gone back to an older state"), "{error}");
+}
+
+#[test]
+fn the_scrub_replaces_the_corrupt_snapshot_of_a_named_group() {
+    let hosts = Hosts::start(3, with_snapshots);
+    let ledgers = hosts.ledgers("a");
+    (0..4).for_each(|_| _ = write_and_close(&ledgers[0], Command::Add(1)));
+    hosts.until(|| hosts.is_idle() && hosts.files(2, "group-") == 1);
+
+    let mut paths = hosts.data(2).read_dir().unwrap().map(|file| file.unwrap().path());
+    let snapshot = paths.find(|path| path.to_string_lossy().contains("/group-")).unwrap();
+    fs::write(&snapshot, "corrupt").unwrap();
+    hosts.until(|| !snapshot.exists() && hosts.files(2, "group-") == 1);
+}
