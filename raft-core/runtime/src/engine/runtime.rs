@@ -28,6 +28,7 @@ pub(crate) enum RuntimeRequest {
     /// Creates a handle for a group, with or without a replica on this host.
     Open(NewChannel, Option<NewReplica>),
     List(Reply<Vec<GroupStatus>>),
+    Wanted(Reply<Vec<String>>),
     Delete(String, Reply<()>),
 }
 
@@ -116,6 +117,8 @@ impl Engine {
                 }
                 (RuntimeRequest::List(reply), Some(groups)) => complete(reply, Ok(groups.list())),
                 (RuntimeRequest::Delete(name, reply), Some(groups)) => groups.delete(&name, reply),
+                (RuntimeRequest::Wanted(reply), Some(groups)) => groups.wait_for_wanted(reply),
+                (RuntimeRequest::Wanted(reply), None) => complete(reply, Err(Error::NotAServer)),
                 (RuntimeRequest::List(reply), None) => complete(reply, Err(Error::NotAServer)),
                 (RuntimeRequest::Delete(_, reply), None) => complete(reply, Err(Error::NotAServer)),
             }

@@ -11,6 +11,7 @@ use raft_core::{
     rsm::{Limits, Response, Write},
 };
 
+use super::Runtime;
 use crate::{
     Call, Error, Result,
     replicated::HOSTS_VERSION,
@@ -29,9 +30,9 @@ use crate::{
 pub struct Admin {
     pub(super) port: Port,
     /// The application version of this process's code.
-    version: u32,
-    /// Whether the members are the hosts of named groups.
-    pub(super) administers_hosts: bool,
+    pub(super) version: u32,
+    /// The access to the named groups, if the members are their hosts.
+    pub(super) hosts: Option<Runtime>,
 }
 
 pub(super) fn unexpected_reply() -> Error {
@@ -40,11 +41,15 @@ pub(super) fn unexpected_reply() -> Error {
 
 impl Admin {
     pub(crate) const fn new(port: Port, version: u32) -> Self {
-        Self { port, version, administers_hosts: false }
+        Self { port, version, hosts: None }
     }
 
-    pub(super) const fn of_hosts(port: Port) -> Self {
-        Self { port, version: HOSTS_VERSION, administers_hosts: true }
+    pub(super) fn of_hosts(hosts: &Runtime) -> Self {
+        Self {
+            port: hosts.hosts.0.port.clone(),
+            version: HOSTS_VERSION,
+            hosts: Some(hosts.clone()),
+        }
     }
 
     /// Creates a call whose steps share one deadline.
@@ -101,7 +106,7 @@ impl Admin {
     /// With TLS, this also revokes the node's certificates that have [`Access::Member`](crate::Access),
     /// even if the node is not a member.
     ///
-    /// The removal of a host from the cluster of a [`Runtime`](super::Runtime) is declined while the host
+    /// The removal of a host from the cluster of a [`Runtime`] is declined while the host
     /// runs as a member of a group, and if a group would have no quorum without it.
     pub fn remove(&self, node: impl Into<NodeId>) -> Call<()> {
         let node = node.into();
@@ -110,31 +115,32 @@ impl Admin {
             admin
                 .check_groups(&ConfigChange { expect: None, action, force: false }, deadline)
                 .await?;
+            admin.remove_member(node, deadline).await
+        })
+    }
 
-            let mut is_in_doubt = false;
-            let error = loop {
-                match admin.apply(ConfigAction::Remove { node }, Timeout::At(deadline)).await {
-                    Ok(_) => return Ok(()),
-                    Err(Error::Rejected(Never::Change(error)))
-                        if *error == ChangeError::CannotRemoveLeader =>
-                    {
-                        if let Err(error) = admin.transfer_from(node, None, deadline).await {
-                            break error;
-                        }
+    pub(super) async fn remove_member(&self, node: NodeId, deadline: Instant) -> Result<()> {
+        let mut is_in_doubt = false;
+        let error = loop {
+            match self.apply(ConfigAction::Remove { node }, Timeout::At(deadline)).await {
+                Ok(_) => return Ok(()),
+                Err(Error::Rejected(Never::Change(error)))
+                    if *error == ChangeError::CannotRemoveLeader =>
+                {
+                    if let Err(error) = self.transfer_from(node, None, deadline).await {
+                        break error;
                     }
-                    // The rejection of a repeated request is reported as unknown, without its reason.
-                    Err(Error::Unknown(_))
-                        if matches!(admin.port.pause(deadline).await, Ok(true)) =>
-                    {
-                        is_in_doubt = true;
-                    }
-                    Err(error) => break error,
                 }
-            };
-            Err(match error {
-                error if is_in_doubt && !error.is_unknown() => Error::Unknown(error.to_string()),
-                error => error,
-            })
+                // The rejection of a repeated request is reported as unknown, without its reason.
+                Err(Error::Unknown(_)) if matches!(self.port.pause(deadline).await, Ok(true)) => {
+                    is_in_doubt = true;
+                }
+                Err(error) => break error,
+            }
+        };
+        Err(match error {
+            error if is_in_doubt && !error.is_unknown() => Error::Unknown(error.to_string()),
+            error => error,
         })
     }
 
@@ -183,13 +189,15 @@ impl Admin {
     /// process, and starts to use the newest log records and snapshot format. The call fails
     /// without any effect unless every member is running and has been upgraded.
     pub fn raise_version(&self) -> Call<()> {
-        self.call(|admin, deadline| async move {
-            let addresses = admin.upgraded_members(deadline).await?;
-            admin.write(Write::RaiseVersion(admin.version), deadline).await?;
-            // A leader keeps the address book current from the moment that it is not empty.
-            let written = admin.write(Write::SetAddresses(addresses), deadline).await;
-            written.map_err(|error| Error::Unknown(format!("the second step failed: {error}")))
-        })
+        self.call(|admin, deadline| async move { admin.raise(deadline).await })
+    }
+
+    pub(super) async fn raise(&self, deadline: Instant) -> Result<()> {
+        let addresses = self.upgraded_members(deadline).await?;
+        self.write(Write::RaiseVersion(self.version), deadline).await?;
+        // A leader keeps the address book current from the moment that it is not empty.
+        let written = self.write(Write::SetAddresses(addresses), deadline).await;
+        written.map_err(|error| Error::Unknown(format!("the second step failed: {error}")))
     }
 
     /// Makes the cluster skip a command that crashes the state machine. Take the arguments from

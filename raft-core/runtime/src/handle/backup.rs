@@ -15,13 +15,25 @@ use crate::{Call, Error, Result, request::call::Timeout, store::BACKUP_MAGIC};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Backup {
-    /// The index of the last log entry that the backup includes.
+    /// The index of the last log entry that the backup includes, or the highest among its groups.
     pub index: LogIndex,
     /// The size of the replicated state, in bytes.
     pub size_bytes: u64,
 }
 
 impl Backup {
+    pub(super) const EMPTY: Self = Self { index: LogIndex::ZERO, size_bytes: 0 };
+
+    /// Describes an archive with the groups of both backups.
+    pub(super) fn and(self, other: Self) -> Self {
+        Self { index: self.index.max(other.index), size_bytes: self.size_bytes + other.size_bytes }
+    }
+
+    #[cfg(feature = "io")]
+    pub(crate) fn of_all(groups: &[SnapshotMeta]) -> Self {
+        groups.iter().map(Self::of).fold(Self::EMPTY, Self::and)
+    }
+
     pub(crate) const fn of(meta: &SnapshotMeta) -> Self {
         Self { index: meta.index(), size_bytes: meta.size_bytes }
     }
@@ -36,6 +48,8 @@ impl fmt::Display for Backup {
 impl Admin {
     /// Writes a backup to `out`, and returns `out` with a description. The backup includes every
     /// write that completed before the call. If the call fails, discard what it has written.
+    ///
+    /// The `Admin` of a [`Runtime`](super::Runtime) writes all its groups, one after the other.
     ///
     /// The timeout applies to each step, because the whole transfer may take much longer.
     pub fn backup_to<W: Write + Send + 'static>(&self, mut out: W) -> Call<(W, Backup)> {
@@ -53,14 +67,18 @@ impl Admin {
         name: &str,
         timeout: Timeout,
     ) -> Result<Backup> {
-        self.copy_snapshot(out, name, timeout).await.map_err(|error| match error {
+        let backup = match &self.hosts {
+            Some(hosts) => hosts.download_all(out, name, timeout).await,
+            None => self.copy_snapshot(out, name, timeout).await,
+        };
+        backup.map_err(|error| match error {
             // A backup changes nothing, so its outcome is never in doubt.
             Error::Unknown(why) => Error::TimedOut(why),
             error => error,
         })
     }
 
-    async fn copy_snapshot(
+    pub(super) async fn copy_snapshot(
         &self,
         out: &mut impl Write,
         name: &str,

@@ -32,25 +32,8 @@ impl Runtime {
     /// Lists all groups of the cluster by name, with their members and the replicas that are
     /// unavailable. This works on a client too, and needs a quorum of the hosts.
     pub fn all_groups(&self) -> Call<Vec<GroupInfo>> {
-        self.admin().call(|admin, deadline| async move {
-            let mut groups = Vec::new();
-            let mut after = None;
-            loop {
-                match admin.ask_catalogue(CatalogueCommand::List(after), deadline).await? {
-                    CommandReply::Groups(page, next) => {
-                        groups.extend(page);
-                        after = next;
-                    }
-                    CommandReply::NoCatalogue => return Err(no_catalogue()),
-                    _ => return Err(unexpected_reply()),
-                }
-
-                if after.is_none() {
-                    groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-                    return Ok(groups);
-                }
-            }
-        })
+        let admin = self.admin();
+        Call::steps(move |timeout| async move { admin.list_groups(timeout).await })
     }
 
     /// Deletes the group `name` with the data of all its replicas, if it exists. This works on a
@@ -67,27 +50,56 @@ impl Runtime {
                 return Ok(());
             };
 
-            let deleted = admin.delete_generation(name, group.generation, deadline).await;
-            deleted.map_err(|error| Error::Unknown(format!("the group may be deleted: {error}")))
+            let generation = LogIndex(group.generation);
+            let delete = CatalogueCommand::Delete(name, generation);
+            let problem = "some hosts still have their replicas";
+            let timeout = Timeout::At(deadline);
+            admin
+                .repeat_until(delete, generation, is_deleted_where_possible, problem, timeout)
+                .await
         })
     }
 }
 
 impl Admin {
-    async fn delete_generation(
-        &self,
-        name: String,
-        generation: u64,
-        deadline: Instant,
-    ) -> Result<()> {
-        let delete = CatalogueCommand::Delete(name, LogIndex(generation));
+    pub(super) async fn list_groups(&self, timeout: Timeout) -> Result<Vec<GroupInfo>> {
+        let deadline = self.port.deadline(timeout).await?;
+        let mut groups = Vec::new();
+        let mut after = None;
         loop {
-            let group = self.ask_about_group(delete.clone(), deadline).await?;
-            if group.is_none_or(|it| it.generation != generation || is_deleted_where_possible(&it))
-            {
+            match self.ask_catalogue(CatalogueCommand::List(after), deadline).await? {
+                CommandReply::Groups(page, next) => {
+                    groups.extend(page);
+                    after = next;
+                }
+                CommandReply::NoCatalogue => return Err(no_catalogue()),
+                _ => return Err(unexpected_reply()),
+            }
+
+            if after.is_none() {
+                groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+                return Ok(groups);
+            }
+        }
+    }
+
+    /// Repeats `command` until its group `is_done`, or until this `generation` of it has ended.
+    pub(super) async fn repeat_until(
+        &self,
+        command: CatalogueCommand,
+        generation: LogIndex,
+        is_done: impl Fn(&GroupInfo) -> bool,
+        problem: &str,
+        timeout: Timeout,
+    ) -> Result<()> {
+        let deadline = self.port.deadline(timeout).await?;
+        loop {
+            let group = self.ask_about_group(command.clone(), deadline).await;
+            let group = group.map_err(|error| Error::Unknown(format!("{problem}: {error}")))?;
+            if group.is_none_or(|group| group.generation != generation.0 || is_done(&group)) {
                 return Ok(());
             } else if !self.port.pause(deadline).await? {
-                return Err(Error::TimedOut("some hosts still have their replicas".into()));
+                return Err(Error::Unknown(problem.into()));
             }
         }
     }
@@ -98,7 +110,7 @@ impl Admin {
         change: &ConfigChange,
         deadline: Instant,
     ) -> Result<()> {
-        if !self.administers_hosts || change.force {
+        if self.hosts.is_none() || change.force {
             return Ok(());
         }
         let removed: Vec<NodeId> = match &change.action {

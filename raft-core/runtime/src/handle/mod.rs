@@ -4,6 +4,7 @@
 //! makes no decisions, so it runs unchanged in the simulator.
 
 mod admin;
+mod all_groups;
 mod backup;
 mod catalogue;
 mod comparison;

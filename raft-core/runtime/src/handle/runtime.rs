@@ -136,6 +136,20 @@ impl Runtime {
         self.call(Effect::None, RuntimeRequest::List)
     }
 
+    /// Waits until the cluster needs this host to open groups, and returns their names. These are the
+    /// replicas that the host has lost, that [`Runtime::drain`] moves here, and that a restore has left.
+    ///
+    /// Call this in a loop, and open each group. A name is returned until it has been opened once. The
+    /// call has no timeout unless you set one.
+    pub fn wanted_groups(&self) -> Call<Vec<String>> {
+        let requests = Arc::clone(&self.requests);
+        let port = self.hosts.0.port.clone();
+        Call::steps(move |timeout| async move {
+            let request = |it: &Mailbox<_>, reply| it.push(RuntimeRequest::Wanted(reply));
+            port.within(timeout.if_set(), Pending::submit(requests, Effect::None, request)).await?
+        })
+    }
+
     /// Closes this host's replica of the group `name`, if it has one, and deletes its data.
     ///
     /// To move a replica away, first remove the host from the group with [`Admin::remove`], because
@@ -161,11 +175,11 @@ impl Runtime {
         })
     }
 
-    /// Returns the interface for adding and removing hosts. Each group's handle has its own
+    /// Returns the interface for adding and removing hosts, and for a backup of all groups. Each group's handle has its own
     /// [`Handle::admin`] for the members of that group.
     #[must_use]
     pub fn admin(&self) -> Admin {
-        Admin::of_hosts(self.hosts.0.port.clone())
+        Admin::of_hosts(self)
     }
 
     /// Returns the id of this host, or `None` for a client.

@@ -89,7 +89,11 @@ impl Maintenance {
     /// # Errors
     /// Returns an error if the file cannot be read, is not a backup, or is corrupt or truncated.
     pub fn verify(&self, backup: impl AsRef<Path>) -> Result<Backup> {
-        Ok(Backup::of(&store::verify(backup.as_ref())?))
+        let path = backup.as_ref();
+        if store::is_archive(path)? {
+            return Ok(Backup::of_all(&store::verify_archive(path)?));
+        }
+        Ok(Backup::of(&store::verify(path)?))
     }
 
     /// Checks a backup like [`Maintenance::verify`], and then loads it into `machine` as a restored
@@ -113,13 +117,19 @@ impl Maintenance {
     }
 
     /// Prepares the empty directory `dir`, so that its server bootstraps a cluster from `backup`.
-    /// Do this for every initial member, with the same backup and gap.
+    /// Do this for every initial member, with the same backup and gap. The backup may be that of
+    /// all groups of a [`Runtime`](crate::Runtime).
     ///
     /// # Errors
     /// Returns an error if the backup is invalid, or if `dir` is not empty or cannot be written.
     pub fn restore(&self, backup: impl AsRef<Path>, dir: impl AsRef<Path>) -> Result<Restored> {
-        let meta = store::restore_file(backup.as_ref(), dir.as_ref(), self.gap)?;
-        Ok(Restored { backup: Backup::of(&meta), gap: self.gap })
+        let path = backup.as_ref();
+        let backup = if store::is_archive(path)? {
+            Backup::of_all(&store::restore_archive(path, dir.as_ref(), self.gap)?)
+        } else {
+            Backup::of(&store::restore_file(path, dir.as_ref(), self.gap)?)
+        };
+        Ok(Restored { backup, gap: self.gap })
     }
 
     /// Writes the state of the stopped server in `dir` to the file `backup`, and leaves `dir` as it

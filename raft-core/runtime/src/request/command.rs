@@ -33,6 +33,19 @@ pub(crate) enum CatalogueCommand {
     Delete(String, LogIndex),
     /// Is declined if the groups of this host need it.
     CheckRemoval(NodeId),
+    /// Proposes that the host `to` is to get the role of `from`, and describes the group.
+    Invite {
+        name: String,
+        generation: LogIndex,
+        from: NodeId,
+        to: NodeId,
+    },
+    /// Proposes that a former member is to delete its replica, and describes the group.
+    Evict {
+        name: String,
+        generation: LogIndex,
+        host: NodeId,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use std::{
 use raft_core::{NodeId, Role};
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, Result, util::lock};
+use crate::{Error, Result, store::BackupSource, util::lock};
 
 /// The maximum length of a group's name, in bytes.
 const NAME_BYTES_MAX: usize = 255;
@@ -41,12 +41,19 @@ pub struct GroupConfig {
     pub(crate) members: Option<Vec<NodeId>>,
     pub(crate) start: Start,
     pub(crate) idles: bool,
+    pub(crate) backup: Option<BackupSource>,
 }
 
 impl GroupConfig {
     /// Creates the default configuration for the group `name`, which has 1 to 255 bytes.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), members: None, start: Start::Bootstrap, idles: true }
+        Self {
+            name: name.into(),
+            members: None,
+            start: Start::Bootstrap,
+            idles: true,
+            backup: None,
+        }
     }
 
     /// Sets the ids of the hosts that create the group, including this one. The group is created
@@ -54,6 +61,14 @@ impl GroupConfig {
     /// election, so it usually becomes the leader.
     pub fn members(mut self, members: impl IntoIterator<Item = impl Into<NodeId>>) -> Self {
         self.members = Some(members.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Makes the group start with the state in the file `backup`, if it has to be created. Give all
+    /// initial members the same backup. A group that exists ignores it.
+    #[cfg(feature = "io")]
+    pub fn restore(mut self, backup: impl Into<std::path::PathBuf>) -> Self {
+        self.backup = Some(BackupSource::of_file(backup.into()));
         self
     }
 
@@ -145,10 +160,18 @@ pub struct GroupInfo {
     pub learners: Vec<NodeId>,
     /// The hosts that have a replica or have lost one. A former member remains until it deletes its data.
     pub hosts: Vec<NodeId>,
+    /// The hosts that are to become members, or are rebuilding a lost replica.
+    pub joining: Vec<NodeId>,
     /// The members and hosts that are down, have deleted their replica, or are rebuilding it.
     pub unavailable: Vec<NodeId>,
     /// Whether the replicas belong to two different groups, which an earlier release could create.
     pub is_split: bool,
+}
+
+impl GroupInfo {
+    pub(crate) fn is_member(&self, host: NodeId) -> bool {
+        self.voters.contains(&host) || self.learners.contains(&host)
+    }
 }
 
 /// The stage of its life in which a group is.
@@ -157,6 +180,8 @@ pub struct GroupInfo {
 pub enum GroupPhase {
     /// Some initial members have not opened the group yet.
     Creating,
+    /// The group waits to be created from a backup.
+    Restoring,
     /// The group has been created.
     Live,
     /// The group has been deleted, and some hosts still have their replicas.

@@ -7,8 +7,9 @@ use raft_core::{
 };
 
 use super::{
-    Fs, StoreError,
-    dir::{Dir, File, PIECE_BYTES},
+    Fs, FsLock, StoreError,
+    archive::ARCHIVE_MAGIC,
+    dir::{Dir, File, PIECE_BYTES, Reader},
 };
 
 /// The first bytes of a backup.
@@ -33,7 +34,7 @@ pub(crate) fn after_gap(kept: LogPosition, gap: u64) -> Result<LogPosition, Stor
 }
 
 #[cfg(feature = "io")]
-fn open_file(path: &std::path::Path) -> Result<std::fs::File, StoreError> {
+pub(super) fn open_file(path: &std::path::Path) -> Result<std::fs::File, StoreError> {
     std::fs::File::open(path).map_err(|error| StoreError::io("open", path.display(), error))
 }
 
@@ -101,10 +102,7 @@ pub fn restore_into(
     gap: u64,
 ) -> Result<SnapshotMeta, StoreError> {
     let dir = Dir(fs);
-    let _lock = dir.lock()?;
-    if let Some(name) = dir.list()?.into_iter().find(|name| name != RESTORING_FILE) {
-        return Err(StoreError::NotEmpty { dir: dir.0.path(), name });
-    }
+    let _lock = lock_empty(&dir)?;
     let backup = Backup::open(backup, name)?;
     let meta = backup.meta.clone();
     let mut start = meta.clone();
@@ -114,12 +112,23 @@ pub fn restore_into(
     Ok(meta)
 }
 
+/// Locks a directory that has nothing but the remains of an interrupted restore.
+pub(super) fn lock_empty(dir: &Dir) -> Result<FsLock, StoreError> {
+    let lock = dir.lock()?;
+    match dir.list()?.into_iter().find(|name| name != RESTORING_FILE) {
+        Some(name) => Err(StoreError::NotEmpty { dir: dir.0.path(), name }),
+        None => Ok(lock),
+    }
+}
+
 /// An iterator over the data of a backup, which ends with an error if the data is corrupt.
 pub(super) struct Backup<R> {
     pub(super) meta: SnapshotMeta,
     reader: R,
-    name: String,
+    pub(super) name: String,
     digest: SnapshotDigest,
+    /// Whether other data follows the backup.
+    is_embedded: bool,
 }
 
 pub(super) fn invalid(name: &str, why: NoBackup) -> StoreError {
@@ -127,7 +136,7 @@ pub(super) fn invalid(name: &str, why: NoBackup) -> StoreError {
 }
 
 /// Reads `len` bytes, or fewer at the end of the file.
-fn read_up_to(reader: impl Read, name: &str, len: u64) -> Result<Vec<u8>, StoreError> {
+pub(super) fn read_up_to(reader: impl Read, name: &str, len: u64) -> Result<Vec<u8>, StoreError> {
     let mut out = Vec::with_capacity(len.min(PIECE_BYTES) as usize);
     reader.take(len).read_to_end(&mut out).map_err(|error| StoreError::io("read", name, error))?;
     Ok(out)
@@ -136,17 +145,34 @@ fn read_up_to(reader: impl Read, name: &str, len: u64) -> Result<Vec<u8>, StoreE
 impl<R: Read> Backup<R> {
     pub(super) fn open(mut reader: R, name: &str) -> Result<Self, StoreError> {
         let head = read_up_to(&mut reader, name, BACKUP_MAGIC.len() as u64 + 4)?;
+        if head.starts_with(ARCHIVE_MAGIC) {
+            let cause = "it holds the named groups of a `Runtime`, and not a single group".into();
+            return Err(StoreError::Backup { file: name.into(), cause });
+        }
         let len =
             head.strip_prefix(BACKUP_MAGIC).ok_or_else(|| invalid(name, NoBackup::Unknown))?;
         let len = len.first_chunk().map_or(0, |len| u32::from_le_bytes(*len));
         let meta = read_up_to(&mut reader, name, u64::from(len).min(4 * PIECE_BYTES))?;
         let meta =
             SnapshotMeta::decode(meta.into()).map_err(|_| invalid(name, NoBackup::Damaged))?;
-        Ok(Self { meta, reader, name: name.into(), digest: SnapshotDigest::new() })
+        Ok(Self {
+            meta,
+            reader,
+            name: name.into(),
+            digest: SnapshotDigest::new(),
+            is_embedded: false,
+        })
+    }
+
+    /// Opens a backup within an archive, and reads no further than its end.
+    pub(super) fn embedded(reader: R, name: &str) -> Result<Self, StoreError> {
+        Ok(Self { is_embedded: true, ..Self::open(reader, name)? })
     }
 
     fn next_piece(&mut self) -> Result<Option<Vec<u8>>, StoreError> {
-        let piece = read_up_to(&mut self.reader, &self.name, PIECE_BYTES)?;
+        let left = self.meta.size_bytes.saturating_sub(self.digest.len_bytes());
+        let len = if self.is_embedded { left.min(PIECE_BYTES) } else { PIECE_BYTES };
+        let piece = read_up_to(&mut self.reader, &self.name, len)?;
         self.digest.update(&piece);
         let (found, meta) = ((self.digest.len_bytes(), self.digest.finish()), &self.meta);
         match piece.len() {
@@ -175,7 +201,7 @@ pub(super) fn no_cluster(dir: &Dir) -> StoreError {
 }
 
 /// Opens the backup that a restore has left in `dir`, if there is one.
-pub(super) fn restored(dir: &Dir) -> Result<Option<Backup<impl Read>>, StoreError> {
+pub(super) fn restored(dir: &Dir) -> Result<Option<Backup<Reader>>, StoreError> {
     let reader = dir.find(RESTORED_FILE)?.map(File::into_reader).transpose()?;
     reader.map(|reader| Backup::open(reader, &dir.path(RESTORED_FILE))).transpose()
 }

@@ -233,6 +233,16 @@ pub(super) struct Reader {
     size: u64,
 }
 
+impl Reader {
+    pub(super) const fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    pub(super) fn skip(&mut self, len: u64) {
+        self.offset = self.offset.saturating_add(len).min(self.size);
+    }
+}
+
 impl io::Read for Reader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let len = (self.size - self.offset).min(out.len() as u64) as usize;

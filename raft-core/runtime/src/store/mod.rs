@@ -9,6 +9,9 @@
 //! `raft_proptest::conform::Kit::runtime_store`. Snapshots are always files in the data directory. `docs/FORMATS.md`
 //! describes the files.
 
+mod archive;
+#[cfg(feature = "io")]
+mod archive_file;
 mod backup;
 mod dir;
 mod entries;
@@ -25,6 +28,7 @@ mod migrate;
 mod redb;
 mod repair;
 mod scrub;
+mod seed;
 mod snapshots;
 #[cfg(feature = "io")]
 mod stopped;
@@ -39,6 +43,7 @@ use raft_core::{Entries, GroupId, LogIndex};
 pub(crate) use self::redb::Backend;
 #[cfg(feature = "redb")]
 pub use self::redb::Redb;
+pub(crate) use archive::{ARCHIVE_END, ARCHIVE_MAGIC, Archive, archive_label};
 #[cfg(feature = "io")]
 pub use backup::restore;
 pub use backup::{BACKUP_MAGIC, DEFAULT_GAP, restore_into};
@@ -50,9 +55,11 @@ pub use fs::{Fs, FsFile, FsLock, MemoryFs};
 pub(crate) use groups::{GroupDirectory, group_id, is_named};
 pub(crate) use machine_type::{MachineType, RecordedTypes, StoredData, initial_digest};
 pub use memory::Memory;
+pub(crate) use seed::{BackupSource, Seed};
 pub use storage::StorageOptions;
 #[cfg(feature = "io")]
 pub(crate) use {
+    archive_file::{is_archive, restore_archive, verify_archive},
     backup::{after_gap, restore_file, try_backup, verify},
     stopped::Stopped,
 };

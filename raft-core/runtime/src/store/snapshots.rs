@@ -5,6 +5,8 @@
 
 use std::io::ErrorKind;
 
+use std::io::Read;
+
 use bytes::Bytes;
 use raft_core::{
     SnapshotMeta,
@@ -14,7 +16,7 @@ use raft_core::{
 
 use super::{
     SnapshotScrub, StorageOptions, StoreError,
-    backup::{self, RESTORED_FILE},
+    backup::{self, Backup, RESTORED_FILE},
     dir::{Dir, File},
     format::FORMAT_FILE,
     repair::check_present,
@@ -137,15 +139,24 @@ impl Snapshots {
     /// If a restore has left a backup, verifies it, copies its data to `file` for the log index
     /// after the gap, and returns the metadata of that copy.
     pub fn stage_backup(&mut self, file: SnapshotFile) -> Result<Option<SnapshotMeta>, StoreError> {
-        let Some(backup) = backup::restored(&self.dir)? else { return Ok(None) };
+        backup::restored(&self.dir)?.map(|backup| self.stage(file, backup)).transpose()
+    }
+
+    /// Does the same for any backup whose metadata has the position after the gap.
+    pub(super) fn stage(
+        &mut self,
+        file: SnapshotFile,
+        backup: Backup<impl Read>,
+    ) -> Result<SnapshotMeta, StoreError> {
+        let name = backup.name.clone();
         let mut meta = backup.meta.clone();
         let mut renumbering = Renumbering::new(meta.size_bytes, meta.index());
-        let corrupt = |_| backup::invalid(&self.dir.path(RESTORED_FILE), NoBackup::Damaged);
+        let corrupt = |_| backup::invalid(&name, NoBackup::Damaged);
         let pieces = backup.map(|piece| renumbering.convert(piece?.into()).map_err(corrupt));
         self.dir.write(&file.to_string(), pieces)?;
         let data = renumbering.digest();
         (meta.digest, meta.size_bytes) = (data.finish(), data.len_bytes());
-        Ok(Some(meta))
+        Ok(meta)
     }
 
     /// Removes the backup that a restore has left, once the cluster has been bootstrapped.

@@ -18,10 +18,14 @@ pub(crate) struct Hosts {
 }
 
 impl Hosts {
-    pub(crate) fn start(count: u64, configure: fn(Config) -> Config) -> Self {
+    pub(crate) fn stopped(count: u64, configure: fn(Config) -> Config) -> Self {
         let listeners = (1..=count).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
         let (listeners, directory) = (listeners.collect(), TempDir::new().unwrap());
-        let mut hosts = Self { listeners, running: BTreeMap::new(), configure, directory };
+        Self { listeners, running: BTreeMap::new(), configure, directory }
+    }
+
+    pub(crate) fn start(count: u64, configure: fn(Config) -> Config) -> Self {
+        let mut hosts = Self::stopped(count, configure);
         (1..=count).for_each(|id| hosts.run(id));
         hosts
     }

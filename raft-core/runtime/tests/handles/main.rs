@@ -1,6 +1,7 @@
 //! Tests of the handles, against servers on loopback sockets and real files.
 
 mod admin;
+mod all_groups;
 mod callbacks;
 mod calls;
 mod catalogue;

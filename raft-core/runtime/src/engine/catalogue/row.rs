@@ -27,6 +27,8 @@ pub(in crate::engine) struct Row {
     pub(in crate::engine) cluster: ClusterId,
     /// Whether a replica has reported another cluster id. Earlier releases could create a name twice.
     pub(in crate::engine) is_split: bool,
+    /// The backup from which the group has been created, or for which a restore has reserved the row.
+    pub(in crate::engine) backup_id: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,12 +47,13 @@ pub(in crate::engine) struct Plan {
     /// The initial members, in ascending order.
     pub(in crate::engine) members: Vec<NodeId>,
     pub(in crate::engine) settings: Bytes,
+    pub(in crate::engine) backup_id: Option<u64>,
 }
 
 /// The replica of a group on one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Holder {
-    /// 0 if the replica has not been opened since an earlier release stored it.
+    /// 0 if the replica has not been opened since an earlier release stored it, or since its invitation.
     pub(in crate::engine) incarnation: Incarnation,
     /// The role that the replica is to get. It outlasts the loss of the replica, because the group's
     /// configuration forgets a role while it replaces a member.
@@ -61,7 +64,7 @@ pub(in crate::engine) struct Holder {
     pub(in crate::engine) is_doomed: bool,
 }
 
-/// A change of one row. It concerns the replica of the proposing host, unless it names none.
+/// A change of one row. Its replica is the one on the proposing host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) enum Change {
     /// An empty replica offers to be an initial member.
@@ -80,6 +83,19 @@ pub(in crate::engine) enum Change {
     Members { cluster: ClusterId, index: LogIndex, members: BTreeMap<NodeId, Seat> },
     /// An operator deletes this generation of the group.
     Delete(LogIndex),
+    /// The cluster has been restored, and the group may be created only from this backup.
+    Reserve { name: String, backup_id: u64 },
+    /// An operator wants the host `to` to get the role of the member `from`.
+    Invite { generation: LogIndex, from: NodeId, to: NodeId },
+    /// An operator wants this former member to delete its replica.
+    Evict { generation: LogIndex, host: NodeId },
+}
+
+impl Holder {
+    /// Returns whether the host is to become a member, and has not opened the group yet.
+    pub(in crate::engine) fn is_invited(&self) -> bool {
+        self.incarnation == Incarnation(0) && self.claim.is_some()
+    }
 }
 
 impl Change {
@@ -94,6 +110,9 @@ impl Change {
             (Some(row), _) => row,
             (None, Self::Create { name, .. }) if context.may_create => Row::new(name, context),
             (None, Self::Adopt { name, .. }) => Row::new(name, context),
+            (None, Self::Reserve { name, backup_id }) if !context.may_create => {
+                Row { backup_id: Some(*backup_id), ..Row::new(name, context) }
+            }
             (None, _) => return None,
         };
 
@@ -102,6 +121,11 @@ impl Change {
         match self {
             Self::Leave => row.leave(host),
             Self::Delete(generation) if generation == row.generation => row.delete(),
+            Self::Invite { generation, from, to } if generation == row.generation => {
+                row.invite(from, to)
+            }
+            Self::Evict { generation, host } if generation == row.generation => row.evict(host),
+            Self::Create { .. } if !context.may_create => {}
             // The replica may belong to an earlier generation.
             _ if is_doomed => {}
             Self::Create { name, .. } | Self::Adopt { name, .. } if name != row.name => {}
@@ -113,7 +137,11 @@ impl Change {
             Self::Adopt { incarnation, cluster, .. } => row.adopt(host, incarnation, cluster),
             Self::Doom => row.doom(host),
             Self::Members { cluster, index, members } => row.report(cluster, index, members),
-            Self::Enter { .. } | Self::Delete(_) => {}
+            Self::Enter { .. }
+            | Self::Delete(_)
+            | Self::Reserve { .. }
+            | Self::Invite { .. }
+            | Self::Evict { .. } => {}
         }
         (!row.is_abandoned(context.hosts)).then_some(row)
     }
@@ -130,6 +158,7 @@ impl Row {
             configuration_index: LogIndex::ZERO,
             cluster: ClusterId(0),
             is_split: false,
+            backup_id: None,
         }
     }
 
@@ -165,17 +194,36 @@ impl Row {
     /// Returns whether no host has a replica, and the group needs none of a former host. A host is
     /// missing from `hosts` for a moment while it is repaired.
     fn is_abandoned(&self, hosts: &[NodeId]) -> bool {
-        !self.holders.keys().any(|host| hosts.contains(host) || self.needs(*host))
+        let has_replica = |host: &NodeId| hosts.contains(host) || self.needs(*host);
+        !self.is_reserved() && !self.holders.keys().any(has_replica)
+    }
+
+    pub(in crate::engine) const fn is_reserved(&self) -> bool {
+        matches!(self.phase, Phase::Creating(_)) && self.backup_id.is_some()
+    }
+
+    fn invite(&mut self, from: NodeId, to: NodeId) {
+        if let Some(seat) = self.members.get(&from).copied().filter(|_| self.is_live()) {
+            self.holders.entry(to).or_insert(Holder { claim: Some(seat), ..Holder::default() });
+        }
+    }
+
+    fn evict(&mut self, host: NodeId) {
+        if self.is_live() && !self.members.is_empty() && !self.members.contains_key(&host) {
+            self.doom(host);
+        }
     }
 
     fn offer(&mut self, host: NodeId, incarnation: Incarnation, plan: Plan) {
         let Phase::Creating(plans) = &mut self.phase else { return };
         self.holders.insert(host, Holder { incarnation, ..Holder::default() });
         plans.insert(host, plan.clone());
-        if !plan.members.iter().all(|member| plans.get(member) == Some(&plan)) {
+        let is_agreed = plan.members.iter().all(|member| plans.get(member) == Some(&plan));
+        if !is_agreed || self.backup_id.is_some_and(|reserved| plan.backup_id != Some(reserved)) {
             return;
         }
 
+        self.backup_id = plan.backup_id;
         self.holders.retain(|host, holder| plan.members.contains(host) || holder.is_doomed);
         self.members = plan.members.iter().map(|host| (*host, Seat::VOTER)).collect();
         let holders = self.holders.iter().filter(|(_, holder)| !holder.is_doomed);
@@ -199,7 +247,9 @@ impl Row {
         if holder.predecessors.len() == PREDECESSORS_MAX {
             holder.predecessors.remove(1); // A database most likely belongs to the first.
         }
-        holder.predecessors.push(holder.incarnation);
+        if !holder.is_invited() {
+            holder.predecessors.push(holder.incarnation);
+        }
         holder.incarnation = incarnation;
         holder.claim = holder.claim.or(claim);
     }
@@ -244,8 +294,8 @@ impl Row {
     fn leave(&mut self, host: NodeId) {
         self.doom(host);
         self.holders.remove(&host);
-        if self.is_live() && self.holders.values().all(|holder| holder.is_doomed) {
-            self.phase = Phase::Deleted;
+        if self.is_live() && self.holders.values().all(|it| it.is_doomed || it.is_invited()) {
+            self.delete();
         }
     }
 
@@ -272,6 +322,7 @@ impl Row {
             Phase::Creating(_) => Phase::Creating(BTreeMap::new()),
             Phase::Live { .. } | Phase::Deleted => Phase::Deleted,
         };
+        self.backup_id = None;
         self.holders.values_mut().for_each(|holder| holder.is_doomed = true);
     }
 }

@@ -62,7 +62,7 @@ impl Log {
 
 fn create(incarnation: u64, members: &[u64]) -> Change {
     let members = members.iter().copied().map(NodeId).collect();
-    let plan = Plan { members, settings: Bytes::new() };
+    let plan = Plan { members, settings: Bytes::new(), backup_id: None };
     Change::Create { name: "g".into(), incarnation: Incarnation(incarnation), plan }
 }
 

@@ -31,6 +31,22 @@ pub(super) fn list_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> S
     }
 }
 
+/// Returns the change that `command` asks for, with the name of its group.
+fn change_of(command: &CatalogueCommand) -> Option<(&str, Change)> {
+    Some(match *command {
+        CatalogueCommand::Delete(ref name, generation) => (name, Change::Delete(generation)),
+        CatalogueCommand::Invite { ref name, generation, from, to } => {
+            (name, Change::Invite { generation, from, to })
+        }
+        CatalogueCommand::Evict { ref name, generation, host } => {
+            (name, Change::Evict { generation, host })
+        }
+        CatalogueCommand::List(_)
+        | CatalogueCommand::Describe(_)
+        | CatalogueCommand::CheckRemoval(_) => return None,
+    })
+}
+
 impl Host {
     /// Returns what the entries that this host has applied show about the catalogue.
     fn observe_mode(&mut self) -> Mode {
@@ -88,7 +104,10 @@ impl Host {
 
         let reply = groups.read_catalogue(|catalogue| match command {
             CatalogueCommand::List(after) => self.page(catalogue, *after),
-            CatalogueCommand::Describe(name) | CatalogueCommand::Delete(name, _) => {
+            CatalogueCommand::Describe(name)
+            | CatalogueCommand::Delete(name, _)
+            | CatalogueCommand::Invite { name, .. }
+            | CatalogueCommand::Evict { name, .. } => {
                 let row = catalogue.row(group_id(name)).filter(|row| row.name == *name);
                 CommandReply::Groups(row.map(|row| self.describe(row)).into_iter().collect(), None)
             }
@@ -97,10 +116,10 @@ impl Host {
             }
         });
 
-        if let (CatalogueCommand::Delete(name, generation), Some(_)) = (command, &reply)
+        if let Some((name, change)) = change_of(command).filter(|_| reply.is_some())
             && let Some(groups) = self.groups_mut()
         {
-            groups.submit(group_id(name), Change::Delete(*generation));
+            groups.submit(group_id(name), change);
         }
         reply.unwrap_or(CommandReply::NoCatalogue)
     }
@@ -135,10 +154,12 @@ impl Host {
         unavailable.sort_unstable();
         unavailable.dedup();
 
+        let claimants = row.holders.iter().filter(|(_, holder)| holder.claim.is_some());
         GroupInfo {
             name: row.name.clone(),
             generation: row.generation.0,
             phase: match row.phase {
+                Phase::Creating(_) if row.is_reserved() => GroupPhase::Restoring,
                 Phase::Creating(ref plans) if plans.is_empty() => GroupPhase::Deleting,
                 Phase::Creating(_) => GroupPhase::Creating,
                 Phase::Live { .. } => GroupPhase::Live,
@@ -147,6 +168,7 @@ impl Host {
             voters: members(true),
             learners: members(false),
             hosts: row.holders.keys().copied().collect(),
+            joining: claimants.map(|(host, _)| *host).collect(),
             unavailable,
             is_split: row.is_split,
         }
@@ -187,7 +209,7 @@ impl Host {
         let names = list_names(harmed.iter().map(|row| row.name.as_str()));
         Some(if is_running {
             format!(
-                "{host} is a member of the groups {names}; remove it from them first, or stop it if \
+                "{host} is a member of the groups {names}; call `Runtime::drain` first, or stop it if \
                  it is to be replaced"
             )
         } else {

@@ -245,7 +245,10 @@ impl Host {
     /// Proposes the entries with which a new cluster begins. Returns `false` if that must be repeated.
     fn propose_initial_version(&mut self, now: Instant) -> bool {
         if self.can_begin_catalogue() {
-            return self.group.propose_version(now) && self.propose_update(now, &Update::Begin);
+            // The hosts of a restored cluster must first reserve the names of their groups.
+            let is_restored = self.groups().is_some_and(|groups| groups.archive_id().is_some());
+            return self.group.propose_version(now)
+                && (is_restored || self.propose_update(now, &Update::Begin));
         }
         let has_catalogue = self.groups().is_some_and(|groups| groups.supports_catalogue());
         !self.starts_at_newest_version || has_catalogue || self.group.propose_version(now)

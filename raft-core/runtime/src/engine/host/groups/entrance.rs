@@ -27,6 +27,7 @@ use crate::{
             routed::{GroupSignal, Invitation},
         },
     },
+    store::Seed,
 };
 
 pub(super) enum Entrance {
@@ -105,7 +106,17 @@ impl Member {
         let voters = io.hosts.configuration_in_force_ref().voters();
         let mut members = self.config.members.clone().unwrap_or_else(|| voters.to_vec());
         members.sort_unstable();
-        Plan { members, settings: self.group.node().options().settings().encode() }
+        let settings = self.group.node().options().settings().encode();
+
+        // The archive still has a group that has been restored and deleted.
+        let is_reserved =
+            || io.shared.registrar.read(|it| it.row(self.id).is_some_and(Row::is_reserved));
+        let backup_id = self.backup_id().filter(|_| self.config.backup.is_some() || is_reserved());
+        Plan { members, settings, backup_id }
+    }
+
+    fn backup_id(&self) -> Option<u64> {
+        self.seed.as_deref()?.as_ref().ok()?.as_ref().map(|seed| seed.backup_id)
     }
 
     pub(super) fn advance_entrance(&mut self, io: &mut Io<'_>) -> Result<()> {
@@ -155,16 +166,24 @@ impl Member {
                 "the groups `{}` and `{}` have the same id; rename one",
                 self.config.name, row.name
             ))),
-            Some(Row { phase: Phase::Live { initial }, .. })
-                if initial.contains(&(me, incarnation)) =>
+            // An initial member that no longer has the backup gets the data from the leader.
+            Some(Row { phase: Phase::Live { initial }, backup_id, .. })
+                if initial.contains(&(me, incarnation))
+                    && backup_id.is_none_or(|id| self.backup_id() == Some(id)) =>
             {
-                self.create(initial.clone(), io)
+                let seed = self.seed.take_if(|_| backup_id.is_some()).and_then(|it| it.ok()?);
+                self.create(initial.clone(), seed, io)
             }
             Some(row) if row.is_live() => {
                 self.enter_row(row, io);
                 Ok(())
             }
+            // A stale copy of the catalogue may lack the row of a group that needs no backup.
+            _ if io.shared.registrar.mode != Mode::Current => Ok(()),
             _ => {
+                if let Some(Err(error)) = self.seed.as_deref() {
+                    return Err(error.clone());
+                }
                 self.offer_creation(row.as_ref(), io);
                 Ok(())
             }
@@ -284,10 +303,11 @@ impl Member {
         }
     }
 
-    /// Bootstraps the group with these initial members.
+    /// Bootstraps the group with these initial members, and with the data of `seed` if there is one.
     pub(super) fn create(
         &mut self,
         members: Vec<(NodeId, Incarnation)>,
+        seed: Option<Seed>,
         io: &mut Io<'_>,
     ) -> Result<()> {
         let failed = |why: String| Error::Halted(format!("cannot create the group: {why}"));
@@ -296,9 +316,14 @@ impl Member {
         let first = self.config.members.as_ref().map_or(by_id, |it| it.first().copied());
         let members = Configuration::with_lives(members).map_err(|it| failed(it.to_string()))?;
 
+        let bootstrap = match seed {
+            Some(seed) => Bootstrap { configuration: members, ..seed.bootstrap },
+            None => Bootstrap::new(members),
+        };
+
         let earlier = std::mem::replace(&mut self.entrance, Entrance::Done);
         self.must_raise_version = io.shared.starts_at_newest_version;
-        match self.group.bootstrap(self.clock(io.now), Bootstrap::new(members)) {
+        match self.group.bootstrap(self.clock(io.now), bootstrap) {
             Ok(()) if first == Some(io.hosts.id()) => {
                 self.step(io.now, Input::Campaign { min_term: Term::ZERO });
             }
@@ -409,6 +434,10 @@ fn obstacle_to_creation(row: Option<&Row>, plan: &Plan, io: &Io<'_>) -> String {
     }
 
     let plans = match row {
+        Some(row) if row.is_reserved() && row.backup_id != plan.backup_id => {
+            return "the group must be created from the restored backup, which this host lacks"
+                .into();
+        }
         Some(Row { phase: Phase::Creating(plans), .. }) if plans.contains_key(&me) => plans,
         Some(Row { phase: Phase::Deleted, holders, .. }) => {
             let hosts = names(holders.keys());
@@ -419,6 +448,7 @@ fn obstacle_to_creation(row: Option<&Row>, plan: &Plan, io: &Io<'_>) -> String {
     let difference = |host: &NodeId| match plans.get(host) {
         None => Some(format!("{host} has not opened the group for creation")),
         Some(it) if it.members != plan.members => Some(format!("{host} has other members for it")),
+        Some(it) if it.backup_id != plan.backup_id => Some(format!("{host} has another backup")),
         Some(it) if it != plan => Some(format!("{host} has other timeouts or limits")),
         Some(_) => None,
     };

@@ -40,9 +40,12 @@ impl Host {
         self.repair.initial = None;
         if groups.supports_catalogue() {
             self.group.decline_backups(
-                "a backup of the hosts would contain none of their groups; call `backup` on the \
-                 `Admin` of each group's handle",
+                "a backup of the hosts would contain none of their groups; upgrade this client, \
+                 which then backs up all groups",
             );
+        }
+        if let Some((bootstrap, archive_id)) = self.bootstrap.as_mut().zip(groups.archive_id()) {
+            bootstrap.proposal.data.1 = archive_id;
         }
         self.named = Some(Box::new(groups));
     }

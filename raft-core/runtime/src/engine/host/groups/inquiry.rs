@@ -111,7 +111,7 @@ impl Member {
         let voters = io.hosts.configuration_in_force_ref().voters();
         let running = voters.iter().filter(|host| !io.peers.is_down(**host));
 
-        let Plan { members, settings } = self.plan(io);
+        let Plan { members, settings, .. } = self.plan(io);
         Intent {
             me: (io.hosts.id(), self.group.incarnation()),
             members,
@@ -143,7 +143,11 @@ impl Member {
                     self.config.name
                 )));
             }
-            Decision::Create(members) => return self.create(members, io),
+            Decision::Create(_) if self.config.backup.is_some() => {
+                let why = "a group is restored only after `Runtime::admin().raise_version()`";
+                return Err(Error::Declined(why.into()));
+            }
+            Decision::Create(members) => return self.create(members, None, io),
             Decision::Join => self.entrance = Entrance::Joining(Joining::new(Seat::VOTER)),
             Decision::Wait(node, why) if inquiry.rounds.begin(io.now, &io.shared.options) => {
                 inquiry.reports.clear();

@@ -37,7 +37,10 @@ use crate::{
         group::NameGuard,
     },
     schema::Schema,
-    store::{GroupDirectory, RecordedTypes, Storage, StoredData, Update, group_id, initial_digest},
+    store::{
+        Archive, GroupDirectory, RecordedTypes, Seed, Storage, StoredData, Update, group_id,
+        initial_digest,
+    },
     util::lock,
 };
 
@@ -56,6 +59,8 @@ pub(super) struct Starting {
     /// The log, which other types must be able to read.
     storage: Arc<Mutex<Storage>>,
     directory: GroupDirectory,
+    archive: Option<Archive>,
+    config: GroupConfig,
     options: Options,
     frame_bytes_max: u32,
     apply_inline: bool,
@@ -67,7 +72,11 @@ pub(super) struct Started {
     /// The update that records the replica's boot.
     boot: Update,
     types: RecordedTypes,
+    seed: SeedResult,
 }
+
+/// The backup from which a replica would create its group. A failure matters only if it does so.
+pub(super) type SeedResult = Result<Option<Seed>>;
 
 type Start = Box<dyn FnOnce(Starting) -> Result<Started> + Send>;
 
@@ -91,6 +100,8 @@ impl NewReplica {
                 previous,
                 storage,
                 directory,
+                archive,
+                config,
                 options,
                 frame_bytes_max,
                 apply_inline,
@@ -109,9 +120,19 @@ impl NewReplica {
             };
             let types = previous.succeed::<F>(&schema, data)?;
 
+            let id = server.node().origin().group;
+            let has_backup = archive.is_some() || config.backup.is_some();
+            let may_create = config.start == crate::engine::Start::Bootstrap
+                && server.node().configuration_in_force_ref().is_blank();
+            let mut seed = Ok(None);
+            if has_backup && may_create {
+                let file = server.new_file().map_err(|error| Error::Halted(error.to_string()))?;
+                seed = directory.stage_seed(id, file, archive.as_ref(), config.backup.as_ref());
+            }
+
             let (halves, files) = ((server, machine), |id| directory.files(id));
             let replica = Replica::new(halves, files, loopback, frame_bytes_max, apply_inline);
-            Ok(Started { group: Box::new(replica), boot, types })
+            Ok(Started { group: Box::new(replica), boot, types, seed: seed.map_err(Error::from) })
         });
         Self { config, guard, start }
     }
@@ -121,7 +142,7 @@ impl NewReplica {
 pub(super) enum Stage {
     /// The replica waits for its journal and then, without the function, for its snapshot.
     Loading(Option<Start>),
-    Booting(Box<dyn Group>),
+    Booting(Box<dyn Group>, Box<SeedResult>),
     Running(Box<Member>),
     Ended(Result<()>),
     /// The catalogue records the deletion first, so that a restart completes it.
@@ -206,11 +227,11 @@ impl Entry {
                 },
                 stage @ Stage::Loading(_) => break self.stage = stage,
                 stage if self.in_flight > 0 => break self.stage = stage,
-                Stage::Booting(group) => {
+                Stage::Booting(group, seed) => {
                     let record = stored.get(&id).and_then(|stored| stored.record.as_ref());
                     let claim = record.and_then(Record::claim);
                     let handle = (self.config.clone(), self.channel.unwrap_or_default());
-                    Stage::Running(Box::new(Member::new(group, handle, claim, io)))
+                    Stage::Running(Box::new(Member::new(group, handle, claim, seed, io)))
                 }
                 Stage::Ended(result) if !self.must_delete => return Some(result),
                 stage if io.must_wait_for_catalogue(id) => break self.stage = stage,
@@ -353,14 +374,16 @@ impl Table {
         let entry = Entry::new(config, Some((channel, guard)), Stage::Loading(Some(start)));
         self.entries.insert(id, entry);
         self.to_load.push_back(id);
+        self.wanted.remove(&id);
         Ok(())
     }
 
     pub(super) fn delete(&mut self, name: &str, reply: Reply<()>, mode: Mode) {
         let id = group_id(name);
         let is_here = self.entries.contains_key(&id) || self.stored.contains_key(&id);
-        let may_be_lost =
-            self.lost.contains_key(&id) || matches!(mode, Mode::Unknown | Mode::Stale);
+        let may_be_lost = self.lost.contains_key(&id)
+            || self.invited.contains_key(&id)
+            || matches!(mode, Mode::Unknown | Mode::Stale);
         if !(is_here || may_be_lost) || self.namesake(name).is_some() {
             return complete(reply, Ok(()));
         }
@@ -409,6 +432,8 @@ impl Table {
             Done::Started(id, started) => self.on_started(id, started, io),
             Done::Read(id, input) => _ = self.on_finished(id).map(|it| it.step(io.now, input)),
             Done::Dropped(id, final_state) => self.on_dropped(id, final_state, io),
+            Done::Finished(id) => _ = self.on_finished(id),
+            Done::Other => {}
             Done::Cleared(groups) => {
                 io.shared.clearing.is_in_flight = false;
                 groups.into_iter().for_each(|id| _ = self.on_finished(id));
@@ -440,9 +465,8 @@ impl Table {
     }
 
     fn on_loaded(&mut self, id: GroupId, journal: Journal, io: &mut Io<'_>) {
-        let Some(Stage::Loading(start)) = self.entries.get_mut(&id).map(|it| &mut it.stage) else {
-            return;
-        };
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        let Stage::Loading(start) = &mut entry.stage else { return };
         let Some(start) = start.take() else { return };
         let files = self.stored.get_mut(&id).map_or(Some(Vec::new()), |it| it.files.take());
         let record = self.stored.get(&id).and_then(|it| it.record.as_ref());
@@ -451,6 +475,8 @@ impl Table {
             previous: record.map(Record::recorded_types).unwrap_or_default(),
             storage: Arc::clone(&io.disk.storage),
             directory: io.shared.directory.clone(),
+            archive: io.shared.restore.as_ref().and_then(|restore| restore.archive_for(id)),
+            config: entry.config.clone(),
             options: io.shared.options.clone(),
             frame_bytes_max: io.shared.frame_bytes_max,
             apply_inline: io.shared.apply_inline,
@@ -466,7 +492,7 @@ impl Table {
         self.touch(id);
         let Some(entry) = self.entries.get_mut(&id) else { return };
         entry.stage = match started {
-            Ok(Started { mut group, boot, types }) => {
+            Ok(Started { mut group, boot, types, seed }) => {
                 entry.update(id, [boot], io);
                 entry.change_record(id, &mut self.stored, io, |record| {
                     group.expect_state(&record.final_state);
@@ -474,7 +500,7 @@ impl Table {
                     record.incarnation = group.incarnation();
                     record.is_blank = group.node().configuration_in_force_ref().is_blank();
                 });
-                Stage::Booting(group)
+                Stage::Booting(group, Box::new(seed))
             }
             Err(error) => entry.ended(Err(error), io),
         };

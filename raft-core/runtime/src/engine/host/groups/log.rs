@@ -26,6 +26,9 @@ pub(super) enum Done {
     Dropped(GroupId, Option<Bytes>),
     /// The files of these groups are gone.
     Cleared(Vec<GroupId>),
+    /// Another job of this replica has finished.
+    Finished(GroupId),
+    Other,
 }
 
 /// The deleted groups whose files are still to be removed.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, mem};
 
 use raft_core::{GroupId, Incarnation, Input, Instant, Lifecycle, NodeId, driver::SnapshotFile};
 
-use super::{Io, crowding::Pace, entrance::Entrance, idle::Idling};
+use super::{Io, crowding::Pace, entrance::Entrance, idle::Idling, lifecycle::SeedResult};
 use crate::{
     GroupConfig, Result,
     engine::{
@@ -35,6 +35,8 @@ pub(super) struct Member {
     /// previous boot from there.
     pub(super) opened_at: Instant,
     pub(super) entrance: Entrance,
+    /// `None` once the replica has no use for a backup.
+    pub(super) seed: Option<Box<SeedResult>>,
     pub(super) idling: Idling,
     pub(super) pace: Pace,
     /// The latest leader that the handle was told about, and the node's current belief.
@@ -54,6 +56,7 @@ impl Member {
         mut group: Box<dyn Group>,
         (config, channel): (GroupConfig, u64),
         claim: Option<Seat>,
+        seed: Box<SeedResult>,
         io: &mut Io<'_>,
     ) -> Self {
         let id = group.node().origin().group;
@@ -62,6 +65,7 @@ impl Member {
             id,
             entrance: Entrance::new(group.node(), &config, claim),
             idling: Idling::new(id, io),
+            seed: Some(seed),
             pace: Pace::default(),
             config,
             channel,
@@ -120,6 +124,13 @@ impl Member {
         }
         if self.reminders.is_outdated(self.group.node()) {
             self.reminders.record(self.group.node());
+        }
+        if self.seed.is_some()
+            && !self.is_blank()
+            && let Some(Ok(Some(unused))) = self.seed.take().as_deref()
+        {
+            *in_flight += 1;
+            io.discard_seed(self.id, unused);
         }
         self.update_row(io);
         self.advance_idling(io);

@@ -7,6 +7,7 @@
 //! | `record` | the engine's durable data about a replica |
 //! | `registrar`, `rows` | reading the catalogue, and keeping it in agreement with the replicas |
 //! | `entrance`, `joining`, `rounds` | how an empty replica creates its group, or is added to it |
+//! | `restore` | the groups of a restored archive, until they have been created |
 //! | `inquiry` | the creation of a group in a cluster without a catalogue |
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
 //! | `crowding` | sending and expecting fewer heartbeats while many groups are awake |
@@ -29,6 +30,7 @@ mod log;
 mod member;
 mod record;
 mod registrar;
+mod restore;
 mod rounds;
 mod rows;
 mod table;
@@ -51,6 +53,7 @@ use self::{
     log::Clearing,
     record::{FinalRecord, Stored},
     registrar::Registrar,
+    restore::Restore,
     table::Table,
     wakes::Wakes,
 };
@@ -90,6 +93,7 @@ pub(in crate::engine) struct Groups {
 /// The state that all replicas use.
 struct Shared {
     registrar: Registrar,
+    restore: Option<Restore>,
     /// Whether the group of all hosts can replicate a catalogue.
     supports_catalogue: bool,
     /// The description of acknowledged entries that a replica has turned out to lack.
@@ -243,6 +247,7 @@ impl Groups {
         let shared = Shared {
             supports_catalogue: catalogue.is_some(),
             registrar: Registrar::new(catalogue),
+            restore: storage.open_archive()?.map(Restore::new),
             rollback: None,
             clearing: Clearing::default(),
             liveness: Liveness::new(random.random()),
@@ -324,7 +329,16 @@ impl Groups {
     }
 
     pub(in crate::engine) fn list(&self) -> Vec<GroupStatus> {
-        self.table.list()
+        self.table.list(self.shared.restore.as_ref())
+    }
+
+    pub(in crate::engine) fn wait_for_wanted(&mut self, reply: Reply<Vec<String>>) {
+        self.table.wait_for_wanted(reply);
+    }
+
+    /// Returns the id of the restored archive, while some of its groups have not been created.
+    pub(super) fn archive_id(&self) -> Option<u64> {
+        self.shared.restore.as_ref().map(|restore| restore.archive.id())
     }
 
     /// Returns the node of a running replica, and whether it is idle.

@@ -26,9 +26,11 @@ pub(in crate::engine::host) enum Mode {
 /// The kinds of change. A host queues one of each kind for a group, and proposes them in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
+    Reservation,
     Departure,
     Holder,
     Members,
+    Move,
     Deletion,
 }
 
@@ -37,7 +39,9 @@ impl Topic {
         match change {
             Change::Doom | Change::Leave => Self::Departure,
             Change::Members { .. } => Self::Members,
+            Change::Invite { .. } | Change::Evict { .. } => Self::Move,
             Change::Delete(_) => Self::Deletion,
+            Change::Reserve { .. } => Self::Reservation,
             Change::Create { .. }
             | Change::Enter { .. }
             | Change::Settle(_)
@@ -59,8 +63,8 @@ pub(super) struct Registrar {
     pub(super) mode: Mode,
     queued: BTreeMap<(GroupId, Topic), Change>,
     flight: Option<Flight>,
-    /// Whether the catalogue allowed the creation of groups when the host last looked.
-    was_complete: bool,
+    /// Whether this host had registered, and whether all hosts had, when the host last looked.
+    registration: [bool; 2],
 }
 
 /// What has happened in the catalogue since the host last looked.
@@ -80,7 +84,7 @@ impl Registrar {
             catalogue: catalogue.unwrap_or_default(),
             queued: BTreeMap::new(),
             flight: None,
-            was_complete: false,
+            registration: [false; 2],
         }
     }
 
@@ -143,9 +147,9 @@ impl Registrar {
         }
         news.groups.append(&mut self.catalogue.take_changed());
 
-        let is_complete = self.read(Catalogue::is_complete);
-        news.concerns_all = self.mode != earlier || is_complete != self.was_complete;
-        self.was_complete = is_complete;
+        let registration = self.read(|it| [it.has_registered(me), it.is_complete()]);
+        news.concerns_all = self.mode != earlier || registration != self.registration;
+        self.registration = registration;
         news
     }
 

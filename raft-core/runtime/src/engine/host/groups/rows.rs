@@ -39,6 +39,7 @@ impl Table {
         if news.concerns_all {
             groups.extend(self.entries.keys().chain(self.stored.keys()));
             groups.extend(held_by(io.hosts.id(), io));
+            groups.extend(io.shared.restore.iter().flat_map(|it| it.archive.groups.keys()));
         }
 
         for id in groups {
@@ -47,20 +48,22 @@ impl Table {
                 member.restart_application(io);
             }
             if io.shared.registrar.mode == Mode::Current {
-                self.follow_row(id, io);
+                let row = io.shared.registrar.row(id);
+                io.follow_restore(id, row.as_ref());
+                self.follow_row(id, row.as_ref(), io);
+                self.update_wanted(id, row.as_ref(), io);
             }
         }
     }
 
     /// Acts on the row of the group `id`, as far as that does not need a running replica.
-    fn follow_row(&mut self, id: GroupId, io: &mut Io<'_>) {
+    fn follow_row(&mut self, id: GroupId, row: Option<&Row>, io: &mut Io<'_>) {
         let me = io.hosts.id();
-        let row = io.shared.registrar.row(id);
         let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
         self.lost.remove(&id);
+        self.invited.remove(&id);
 
-        let Some((row, holder)) = row.as_ref().and_then(|row| Some((row, row.holders.get(&me)?)))
-        else {
+        let Some((row, holder)) = row.and_then(|row| Some((row, row.holders.get(&me)?))) else {
             let is_registering = !io.shared.registrar.read(|it| it.has_registered(me));
             if let Some(record) = record.filter(|it| is_registering && !it.is_blank) {
                 let name = record.name.clone();
@@ -74,11 +77,23 @@ impl Table {
         let is_missing = record.is_none() && !self.entries.contains_key(&id);
         if holder.is_doomed {
             self.obey_deletion(id, &row.name, io);
+        } else if holder.is_invited() {
+            self.invited.insert(id, row.name.clone());
         } else if row.needs(me) && is_being_replaced(holder, record) {
             self.lost.insert(id, row.name.clone());
         } else if is_missing {
             io.shared.registrar.submit(id, Change::Leave);
         }
+    }
+
+    fn update_wanted(&mut self, id: GroupId, row: Option<&Row>, io: &Io<'_>) {
+        let is_restored = io.shared.restore.is_some() && row.is_some_and(Row::is_reserved);
+        let is_needed =
+            is_restored || self.lost.contains_key(&id) || self.invited.contains_key(&id);
+        match row.filter(|_| is_needed && !self.entries.contains_key(&id)) {
+            Some(row) => self.wanted.insert(id, row.name.clone()),
+            None => self.wanted.remove(&id),
+        };
     }
 
     fn obey_deletion(&mut self, id: GroupId, name: &str, io: &mut Io<'_>) {

@@ -12,19 +12,23 @@ use super::{
     lifecycle::{Entry, Stage},
     member::Member,
     record::Stored,
+    restore::Restore,
 };
 use crate::{
-    GroupStatus, Result,
+    Error, GroupStatus, Result,
     engine::{
         client::{ReplicaNews, ReplicaRequest},
         host::space,
     },
+    request::call::{Reply, complete},
     store::{Storage, StoreError},
     util::earliest,
 };
 
 /// The most replicas that transfer leadership at the same time.
 const TRANSFERS_MAX: usize = 256;
+/// The most calls that may wait for the groups that are to be opened.
+const WAITING_CALLERS_MAX: usize = 64;
 /// The minimum time for which a host that is shutting down waits for successors.
 const RETIRE_MIN_NS: u64 = 2_000_000_000;
 
@@ -38,6 +42,11 @@ pub(super) struct Table {
     pub(super) lost: BTreeMap<GroupId, String>,
     /// The names of the groups whose replica has failed or diverged, until it is closed or reopened.
     pub(super) faulty: BTreeMap<GroupId, String>,
+    /// The names of the groups that a drain moves to this host, until they are opened.
+    pub(super) invited: BTreeMap<GroupId, String>,
+    /// The groups that the application is to open, and the callers that wait to learn of them.
+    pub(super) wanted: BTreeMap<GroupId, String>,
+    waiting_callers: Vec<Reply<Vec<String>>>,
     pub(super) to_load: VecDeque<GroupId>,
     /// The number of replicas whose journal or snapshot is being loaded.
     pub(super) loading: usize,
@@ -98,10 +107,12 @@ impl Table {
         }
     }
 
-    pub(super) fn list(&self) -> Vec<GroupStatus> {
+    pub(super) fn list(&self, restore: Option<&Restore>) -> Vec<GroupStatus> {
         let stored =
             self.stored.iter().filter_map(|(id, it)| Some((id, &it.record.as_ref()?.name)));
-        let names: BTreeMap<_, _> = stored.chain(&self.lost).collect();
+        let restored = restore.into_iter().flat_map(Restore::waiting);
+        let names: BTreeMap<_, _> =
+            stored.chain(&self.lost).chain(&self.invited).chain(restored).collect();
 
         let status = |(id, name): (&GroupId, &String)| {
             let member = self.member(*id);
@@ -116,6 +127,23 @@ impl Table {
         let mut list: Vec<_> = names.into_iter().map(status).collect();
         list.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         list
+    }
+
+    pub(super) fn wait_for_wanted(&mut self, reply: Reply<Vec<String>>) {
+        self.waiting_callers.retain(|reply| !reply.is_canceled());
+        if self.waiting_callers.len() < WAITING_CALLERS_MAX {
+            self.waiting_callers.push(reply);
+        } else {
+            complete(reply, Err(Error::Overloaded));
+        }
+    }
+
+    fn report_wanted(&mut self) {
+        if !self.wanted.is_empty() {
+            for reply in self.waiting_callers.drain(..) {
+                complete(reply, Ok(self.wanted.values().cloned().collect()));
+            }
+        }
     }
 
     pub(super) fn on_request(&mut self, id: GroupId, request: ReplicaRequest) {
@@ -156,6 +184,7 @@ impl Table {
         }
         self.start_loading(io);
         io.start_clearing();
+        self.report_wanted();
     }
 
     fn run_entry(&mut self, id: GroupId, io: &mut Io<'_>) {

@@ -1,0 +1,81 @@
+//! The groups of a restored archive, until they have been created.
+//!
+//! The hosts of a restored cluster reserve a row for each of these groups when they register. No group
+//! can be created before that, and a reserved one can be created only from its backup.
+
+use std::collections::BTreeSet;
+
+use raft_core::{ClusterId, GroupId};
+
+use super::{Io, log::Done};
+use crate::{
+    engine::{
+        Queue,
+        catalogue::{Change, Row},
+    },
+    store::{Archive, Seed},
+};
+
+pub(super) struct Restore {
+    pub(super) archive: Archive,
+    /// The groups that may still need the archive.
+    waiting: BTreeSet<GroupId>,
+}
+
+impl Restore {
+    pub(super) fn new(archive: Archive) -> Self {
+        Self { waiting: archive.groups.keys().copied().collect(), archive }
+    }
+
+    /// Returns the archive, unless the group `id` no longer needs it.
+    pub(super) fn archive_for(&self, id: GroupId) -> Option<Archive> {
+        self.waiting.contains(&id).then(|| self.archive.clone())
+    }
+
+    pub(super) fn waiting(&self) -> impl Iterator<Item = (&GroupId, &String)> {
+        self.archive
+            .groups
+            .iter()
+            .filter(|(id, _)| self.waiting.contains(id))
+            .map(|(id, it)| (id, &it.name))
+    }
+}
+
+impl Io<'_> {
+    /// Reserves the row of the group `id`, or removes the archive once no group needs it.
+    pub(super) fn follow_restore(&mut self, id: GroupId, row: Option<&Row>) {
+        let me = self.hosts.id();
+        let shared = &mut *self.shared;
+        let Some(restore) = &mut shared.restore else { return };
+        let group = restore.archive.groups.get(&id);
+
+        if !shared.registrar.read(|catalogue| catalogue.has_registered(me)) {
+            if let Some(group) = group.filter(|_| row.is_none()) {
+                let name = group.name.clone();
+                shared.registrar.submit(id, Change::Reserve { name, backup_id: group.backup_id });
+            }
+            return;
+        }
+
+        // A leader that reports its cluster id can send the data to the other initial members.
+        if row.is_none_or(|row| row.backup_id.is_none() || row.cluster != ClusterId(0)) {
+            restore.waiting.remove(&id);
+        }
+        if let Some(restore) = shared.restore.take_if(|restore| restore.waiting.is_empty()) {
+            self.run_shared((Queue::Files, false), move || {
+                let _retried_at_the_next_start = restore.archive.remove();
+                Ok(Done::Other)
+            });
+        }
+    }
+
+    /// Removes the copy of a backup that the replica of the group `id` has not needed.
+    pub(super) fn discard_seed(&mut self, id: GroupId, seed: &Seed) {
+        let mut files = self.shared.directory.files(id);
+        let name = seed.file.to_string();
+        self.run_shared((Queue::Files, false), move || {
+            let _retried_at_the_next_start = files.remove(&name);
+            Ok(Done::Finished(id))
+        });
+    }
+}

@@ -1,0 +1,169 @@
+//! Operations that visit every group of a cluster: backups, raises of the version, and draining a host.
+
+use std::{collections::BTreeMap, io::Write};
+
+use raft_core::{Instant, LogIndex, NodeId};
+
+use super::{Admin, Backup, Runtime};
+use crate::{
+    Call, Error, GroupInfo, GroupPhase, Result,
+    replicated::Stateless,
+    request::{call::Timeout, command::CatalogueCommand},
+    store::{ARCHIVE_END, ARCHIVE_MAGIC, archive_label},
+};
+
+/// Names the group in the error of a call that concerns many.
+fn in_group(name: &str, error: &Error) -> Error {
+    let why = format!("in the group `{name}`: {error}");
+    match error {
+        Error::TimedOut(_) => Error::TimedOut(why),
+        Error::Unreachable(_) => Error::Unreachable(why),
+        error if error.is_unknown() => Error::Unknown(why),
+        _ => Error::Declined(why),
+    }
+}
+
+impl Runtime {
+    /// Completes a rolling upgrade in every group, like [`Admin::raise_version`] does in one. Each group
+    /// moves to the highest version that the code of all its members has.
+    ///
+    /// The timeout applies to each group. The call ends at the first group that fails, for example
+    /// because a member is down, and can be repeated.
+    pub fn raise_group_versions(&self) -> Call<()> {
+        let runtime = self.clone();
+        Call::steps(move |timeout| async move {
+            for group in runtime.live_groups(timeout).await? {
+                let admin = runtime.admin_of(&group.name)?;
+                let deadline = admin.port.deadline(timeout).await?;
+                let raised = admin.raise_to_common_version(deadline).await;
+                raised.map_err(|error| in_group(&group.name, &error))?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Moves all replicas and leaderships of `host` to other hosts, after which it can be removed.
+    ///
+    /// Each group gets a new member in the same role, on the running host with the fewest replicas. The
+    /// application there must open the group, which it learns from [`Runtime::wanted_groups`]. A group
+    /// that already has a member on every other running host only loses `host`.
+    ///
+    /// The timeout applies to each step. The call ends at the first group that fails, and can be repeated.
+    pub fn drain(&self, host: impl Into<NodeId>) -> Call<()> {
+        let runtime = self.clone();
+        let host = host.into();
+        Call::steps(move |timeout| async move {
+            let groups = runtime.live_groups(timeout).await?;
+            let mut loads = runtime.replica_counts(&groups, timeout).await?;
+            loads.remove(&host);
+
+            for group in groups.iter().filter(|it| it.hosts.contains(&host) || it.is_member(host)) {
+                let moved = runtime.move_replica(group, host, &mut loads, timeout).await;
+                moved.map_err(|error| in_group(&group.name, &error))?;
+            }
+            Ok(())
+        })
+    }
+
+    fn admin_of(&self, name: &str) -> Result<Admin> {
+        Ok(self.handle::<Stateless>(name)?.admin())
+    }
+
+    async fn live_groups(&self, timeout: Timeout) -> Result<Vec<GroupInfo>> {
+        let mut groups = self.admin().list_groups(timeout).await?;
+        groups.retain(|group| group.phase == GroupPhase::Live);
+        Ok(groups)
+    }
+
+    /// Returns the number of replicas on each running host.
+    async fn replica_counts(
+        &self,
+        groups: &[GroupInfo],
+        timeout: Timeout,
+    ) -> Result<BTreeMap<NodeId, usize>> {
+        let admin = self.admin();
+        let members = admin.ask_members(timeout).await?;
+        let mut servers = admin.statuses(timeout).await?;
+        servers.retain(|server| server.status.is_ok() && members.contains(&server.id));
+
+        let count = |host| groups.iter().filter(|group| group.is_member(host)).count();
+        Ok(servers.iter().map(|server| (server.id, count(server.id))).collect())
+    }
+
+    async fn move_replica(
+        &self,
+        group: &GroupInfo,
+        from: NodeId,
+        loads: &mut BTreeMap<NodeId, usize>,
+        timeout: Timeout,
+    ) -> Result<()> {
+        let hosts = self.admin();
+        let admin = self.admin_of(&group.name)?;
+        let name = group.name.clone();
+        let generation = LogIndex(group.generation);
+
+        // A host that an interrupted call has invited comes first.
+        let candidates = loads.iter_mut().filter(|(host, _)| {
+            !group.hosts.contains(host) && !group.is_member(**host) || group.joining.contains(host)
+        });
+        let target = candidates.min_by_key(|(host, load)| (!group.joining.contains(host), **load));
+        if let Some((&to, load)) = target.filter(|_| group.is_member(from)) {
+            *load += 1;
+            let invite = CatalogueCommand::Invite { name: name.clone(), generation, from, to };
+            let has_joined = |it: &GroupInfo| it.is_member(to) && !it.joining.contains(&to);
+            let problem = format!("{to} has not opened the group, or has not caught up");
+            hosts.repeat_until(invite, generation, has_joined, &problem, timeout).await?;
+        }
+
+        let deadline = admin.port.deadline(timeout).await?;
+        admin.remove_member(from, deadline).await?;
+        let evict = CatalogueCommand::Evict { name, generation, host: from };
+        let is_gone = |it: &GroupInfo| {
+            !it.is_member(from) && (!it.hosts.contains(&from) || it.unavailable.contains(&from))
+        };
+        let problem = format!("{from} has not deleted its replica");
+        hosts.repeat_until(evict, generation, is_gone, &problem, timeout).await
+    }
+
+    /// Writes an archive with a backup of each group to `out`, which errors call `file`.
+    pub(super) async fn download_all(
+        &self,
+        out: &mut impl Write,
+        file: &str,
+        timeout: Timeout,
+    ) -> Result<Backup> {
+        let cannot_write = |error| Error::io(format!("write {file}"), error);
+        let groups = self.admin().list_groups(timeout).await?;
+        let mut total = Backup::EMPTY;
+        out.write_all(ARCHIVE_MAGIC).map_err(cannot_write)?;
+
+        for group in groups {
+            match group.phase {
+                GroupPhase::Live => {}
+                GroupPhase::Restoring => return Err(in_group(&group.name, &not_restored())),
+                GroupPhase::Creating | GroupPhase::Deleting => continue,
+            }
+            out.write_all(&archive_label(&group.name)).map_err(cannot_write)?;
+            let backup = self.admin_of(&group.name)?.copy_snapshot(out, file, timeout).await;
+            total = total.and(backup.map_err(|error| in_group(&group.name, &error))?);
+        }
+
+        out.write_all(ARCHIVE_END).and_then(|()| out.flush()).map_err(cannot_write)?;
+        Ok(total)
+    }
+}
+
+fn not_restored() -> Error {
+    Error::Declined("it has not been created from its backup yet; open it or delete it".into())
+}
+
+impl Admin {
+    async fn raise_to_common_version(mut self, deadline: Instant) -> Result<()> {
+        let members = self.ask_members(Timeout::At(deadline)).await?;
+        let servers = self.statuses(Timeout::At(deadline)).await?;
+        let members = servers.into_iter().filter(|server| members.contains(&server.id));
+
+        self.version = members.filter_map(|it| it.status.ok()?.version).min().unwrap_or(1);
+        self.raise(deadline).await
+    }
+}

@@ -1,0 +1,74 @@
+//! Verifying and restoring an archive of named groups that is a file.
+
+use std::{fs::File, io::BufReader, path::Path, sync::Arc};
+
+use raft_core::SnapshotMeta;
+
+use super::{
+    BACKUP_MAGIC, OsFs, StoreError, after_gap,
+    archive::{ARCHIVE_END, ARCHIVE_MAGIC, archive_label, read_label, read_magic},
+    backup::{Backup, RESTORED_FILE, RESTORING_FILE, lock_empty, open_file},
+    dir::Dir,
+};
+
+pub(crate) fn is_archive(path: &Path) -> Result<bool, StoreError> {
+    read_magic(open_file(path)?, &path.display().to_string())
+}
+
+/// Calls `visit` with the name and the backup of each group. It must read the whole backup.
+fn for_each_group(
+    path: &Path,
+    mut visit: impl FnMut(&str, Backup<&mut BufReader<File>>) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let file = path.display().to_string();
+    let mut reader = BufReader::new(open_file(path)?);
+    read_magic(&mut reader, &file)?;
+
+    while let Some(name) = read_label(&mut reader, &file)? {
+        visit(&name, Backup::embedded(&mut reader, &file)?)?;
+    }
+    Ok(())
+}
+
+/// Checks the archive at `path`, and returns the metadata of its groups.
+pub(crate) fn verify_archive(path: &Path) -> Result<Vec<SnapshotMeta>, StoreError> {
+    let mut all = Vec::new();
+    for_each_group(path, |_, mut backup| {
+        all.push(backup.meta.clone());
+        backup.try_for_each(|piece| piece.map(drop))
+    })?;
+    Ok(all)
+}
+
+/// Copies the archive at `path` into the empty directory `dir`, with each group after the `gap`.
+pub(crate) fn restore_archive(
+    path: &Path,
+    dir: &Path,
+    gap: u64,
+) -> Result<Vec<SnapshotMeta>, StoreError> {
+    // Check the arguments first, so that bad ones leave no directory behind.
+    let all = verify_archive(path)?;
+    all.iter().try_for_each(|meta| after_gap(meta.position, gap).map(drop))?;
+    let dir = Dir(Arc::new(OsFs::new(dir)?));
+    let _lock = lock_empty(&dir)?;
+
+    let file = dir.create(RESTORING_FILE)?;
+    let mut offset = 0;
+    let mut append = |bytes: &[u8]| {
+        file.write(offset, bytes)?;
+        offset += bytes.len() as u64;
+        Ok(())
+    };
+    append(ARCHIVE_MAGIC)?;
+    for_each_group(path, |name, mut backup| {
+        let mut start = backup.meta.clone();
+        start.position = after_gap(start.position, gap)?;
+        append(&[archive_label(name), start.backup_head(BACKUP_MAGIC)].concat())?;
+        backup.try_for_each(|piece| append(&piece?))
+    })?;
+    append(ARCHIVE_END)?;
+
+    file.sync()?;
+    dir.rename(RESTORING_FILE, RESTORED_FILE)?;
+    Ok(all)
+}

@@ -1,0 +1,78 @@
+//! The backup from which an empty replica would create its named group.
+
+use std::{fmt, io::Read, sync::Arc};
+
+use raft_core::{Bootstrap, Configuration, GroupId, driver::SnapshotFile};
+
+use super::{
+    DEFAULT_GAP, GroupDirectory, StoreError,
+    archive::{Archive, backup_id},
+    backup::{Backup, after_gap},
+};
+
+type Open = dyn Fn() -> Result<Box<dyn Read>, StoreError> + Send + Sync;
+
+/// A backup of one group that the application has named.
+#[derive(Clone)]
+pub(crate) struct BackupSource {
+    name: String,
+    open: Arc<Open>,
+}
+
+impl BackupSource {
+    #[cfg(feature = "io")]
+    pub(crate) fn of_file(path: std::path::PathBuf) -> Self {
+        let name = path.display().to_string();
+        Self { name, open: Arc::new(move || Ok(Box::new(super::backup::open_file(&path)?))) }
+    }
+}
+
+// `GroupConfig` is unwind safe, and opening a file changes no state of this value.
+impl std::panic::UnwindSafe for BackupSource {}
+impl std::panic::RefUnwindSafe for BackupSource {}
+
+impl fmt::Debug for BackupSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.name.fmt(f)
+    }
+}
+
+/// The data of a backup in a snapshot file that no journal refers to yet.
+pub(crate) struct Seed {
+    pub(crate) backup_id: u64,
+    pub(crate) file: SnapshotFile,
+    /// The arguments for a bootstrap, without its members.
+    pub(crate) bootstrap: Bootstrap,
+}
+
+impl GroupDirectory {
+    /// Verifies the backup of the group `id`, if it has one, and copies its data to `file`.
+    pub(crate) fn stage_seed(
+        &self,
+        id: GroupId,
+        file: SnapshotFile,
+        archive: Option<&Archive>,
+        source: Option<&BackupSource>,
+    ) -> Result<Option<Seed>, StoreError> {
+        if let Some(backup) = archive.map(|archive| archive.open(id)).transpose()?.flatten() {
+            return self.stage(id, file, backup).map(Some);
+        }
+
+        let Some(source) = source else { return Ok(None) };
+        let mut backup = Backup::open((source.open)()?, &source.name)?;
+        backup.meta.position = after_gap(backup.meta.position, DEFAULT_GAP)?;
+        self.stage(id, file, backup).map(Some)
+    }
+
+    fn stage(
+        &self,
+        id: GroupId,
+        file: SnapshotFile,
+        backup: Backup<impl Read>,
+    ) -> Result<Seed, StoreError> {
+        let backup_id = backup_id(&backup.meta);
+        let meta = self.files(id).stage(file, backup)?;
+        let bootstrap = Bootstrap::new(Configuration::default()).with_data(file.0, &meta);
+        Ok(Seed { backup_id, file, bootstrap })
+    }
+}

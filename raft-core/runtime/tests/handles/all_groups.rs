@@ -1,0 +1,205 @@
+//! Backups, restores, upgrades and drains of all groups of a cluster.
+
+use std::{fs, path::Path};
+
+use raft_runtime::{
+    Applying, Error, GroupConfig, GroupPhase, Health, Machine, Maintenance, NodeId,
+    store::DEFAULT_GAP,
+};
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+use crate::{
+    cluster::{Command, Ledger, MOMENT, PATIENCE, Query},
+    hosts::{Hosts, add, local_total, members, with_snapshots, write_and_close},
+};
+
+/// Backs up a cluster whose groups `a` and `b` have the totals 1 and 2.
+fn back_up_two_groups(path: &Path) {
+    let hosts = Hosts::start(2, with_snapshots);
+    add(&hosts.ledgers("a")[0], 1);
+    add(&hosts.ledger(2, GroupConfig::new("b").members([2])), 2);
+
+    let backup = hosts.client().admin().backup(path).wait().unwrap();
+    assert_eq!(Maintenance::new().verify(path).unwrap(), backup);
+}
+
+fn restore(backup: &Path, count: u64, restored: &[u64]) -> Hosts {
+    let mut hosts = Hosts::stopped(count, with_snapshots);
+    for id in restored {
+        Maintenance::new().restore(backup, hosts.data(*id)).unwrap();
+    }
+    (1..=count).for_each(|id| hosts.run(id));
+    hosts
+}
+
+#[test]
+fn a_restored_cluster_has_all_groups_on_the_members_that_open_them() {
+    let directory = TempDir::new().unwrap();
+    let backup = directory.path().join("backup");
+    back_up_two_groups(&backup);
+
+    let mut hosts = restore(&backup, 3, &[1, 2, 3]);
+    let mut wanted = hosts.host(1).wanted_groups().timeout(PATIENCE).wait().unwrap();
+    wanted.sort_unstable();
+    assert_eq!(wanted, ["a", "b"]);
+    let first = hosts.ledgers("a").remove(0);
+    assert_eq!(add(&first, 10), 11);
+    assert!(first.admin().backup_to(Vec::new()).wait().unwrap().1.index.0 > DEFAULT_GAP);
+
+    (1..=3).for_each(|id| hosts.stop(id));
+    (1..=3).for_each(|id| hosts.run(id));
+    assert_eq!(hosts.host(1).all_groups().wait().unwrap()[1].phase, GroupPhase::Restoring);
+    assert_eq!(add(&hosts.ledger(1, GroupConfig::new("b").members([1])), 10), 12);
+    hosts.until(|| (1..=3).all(|id| hosts.files(id, "founding") == 0));
+    assert_eq!(hosts.groups(2).len(), 1);
+}
+
+#[test]
+fn a_restored_group_that_is_deleted_starts_empty() {
+    let directory = TempDir::new().unwrap();
+    let backup = directory.path().join("backup");
+    back_up_two_groups(&backup);
+
+    let hosts = restore(&backup, 1, &[1]);
+    assert_eq!(add(&hosts.ledger(1, "a"), 10), 11);
+    hosts.host(1).delete_group("a").wait().unwrap();
+    assert_eq!(add(&hosts.ledger(1, "a"), 10), 10);
+}
+
+#[test]
+fn hosts_of_which_only_some_are_restored_create_nothing() {
+    let directory = TempDir::new().unwrap();
+    let backup = directory.path().join("backup");
+    back_up_two_groups(&backup);
+
+    let hosts = restore(&backup, 3, &[1]);
+    let [ledger, _] = [2, 3].map(|id| hosts.ledger(id, GroupConfig::new("a").members([2, 3])));
+    assert!(ledger.read(Query::Total).timeout(10 * MOMENT).wait().is_err());
+}
+
+#[test]
+fn any_damage_to_an_archive_is_detected() {
+    let directory = TempDir::new().unwrap();
+    let backup = directory.path().join("backup");
+    back_up_two_groups(&backup);
+    let intact = fs::read(&backup).unwrap();
+
+    for at in 0..intact.len() {
+        let mut flipped = intact.clone();
+        flipped[at] ^= 1;
+        for damaged in [&flipped, &intact[..at]] {
+            fs::write(&backup, damaged).unwrap();
+            assert!(Maintenance::new().verify(&backup).is_err(), "at byte {at}");
+        }
+    }
+}
+
+#[test]
+fn a_backup_of_the_other_kind_does_not_start_a_server() {
+    let directory = TempDir::new().unwrap();
+    let backup = directory.path().join("backup");
+    back_up_two_groups(&backup);
+    let hosts = Hosts::stopped(1, |config| config);
+    Maintenance::new().restore(&backup, hosts.data(1)).unwrap();
+    let error = raft_runtime::start(hosts.config(1), Ledger::default()).unwrap_err();
+    assert!(error.to_string().contains("the named groups of a `Runtime`"), "{error}");
+
+    let source = Hosts::start(1, |config| config);
+    source.ledger(1, "a").admin().backup(&backup).wait().unwrap();
+    let hosts = Hosts::stopped(1, |config| config);
+    Maintenance::new().restore(&backup, hosts.data(1)).unwrap();
+    let error = raft_runtime::Runtime::start(hosts.config(1)).unwrap_err();
+    assert!(error.to_string().contains("GroupConfig::restore"), "{error}");
+}
+
+#[test]
+fn one_group_is_restored_into_a_running_cluster() {
+    let directory = TempDir::new().unwrap();
+    let backup = directory.path().join("backup");
+    let mut hosts = Hosts::start(3, with_snapshots);
+    let group = GroupConfig::new("a").restore(&backup);
+    let missing = hosts.ledger(1, group.clone()).stopped().timeout(PATIENCE).wait();
+    assert!(matches!(missing, Err(Error::Store(_))), "{missing:?}");
+
+    let ledger = hosts.ledgers("a").remove(0);
+    add(&ledger, 5);
+    ledger.admin().backup(&backup).wait().unwrap();
+    add(&ledger, 100);
+    hosts.host(1).delete_group("a").wait().unwrap();
+    let ledgers = hosts.ledgers(group.clone());
+    assert_eq!(add(&ledgers[0], 1), 6);
+
+    // A replica that is rebuilt does not need the file.
+    hosts.until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(6)));
+    fs::remove_file(&backup).unwrap();
+    hosts.damage(3);
+    let rebuilt = hosts.ledger(3, group);
+    hosts.until(|| local_total(&rebuilt) == Some(6));
+}
+
+/// Replies with the version of its group.
+#[derive(Serialize, Deserialize)]
+struct Versioned<const V: u32>;
+
+impl<const V: u32> Machine for Versioned<V> {
+    type Command = ();
+    type Reply = u32;
+    type Query = ();
+    type Answer = ();
+
+    const VERSION: u32 = V;
+
+    fn apply(&mut self, at: &Applying, (): ()) -> u32 {
+        at.version
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+#[test]
+fn each_group_is_raised_to_the_version_that_all_its_members_have() {
+    let hosts = Hosts::start(2, |config| config);
+    let upgraded = [1, 2].map(|id| hosts.host(id).group("upgraded", Versioned::<3>).unwrap());
+    let mixed = hosts.host(1).group("mixed", Versioned::<3>).unwrap();
+    hosts.host(2).group("mixed", Versioned::<2>).unwrap();
+    let versions = || [&upgraded[0], &mixed].map(|group| group.write(()).wait().unwrap());
+    assert_eq!(versions(), [1, 1]);
+
+    hosts.client().raise_group_versions().wait().unwrap();
+    assert_eq!(versions(), [3, 2]);
+}
+
+#[test]
+#[allow(clippy::disallowed_methods, reason = "each host opens its groups in a thread of its own")]
+fn a_drained_host_has_no_replicas_and_can_be_removed() {
+    let hosts = Hosts::start(3, with_snapshots);
+    let pair = GroupConfig::new("pair").members([3, 1]);
+    let ledgers = [
+        hosts.ledgers("all").remove(0),
+        [1, 3].map(|id| hosts.ledger(id, pair.clone()))[0].clone(),
+        hosts.ledger(3, GroupConfig::new("alone").members([3])),
+    ];
+    ledgers.iter().for_each(|ledger| _ = write_and_close(ledger, Command::Add(7)));
+
+    for host in [1, 2].map(|id| hosts.host(id).clone()) {
+        std::thread::spawn(move || {
+            while let Ok(names) = host.wanted_groups().wait() {
+                names.iter().for_each(|name| _ = host.group(name, Ledger::default()));
+            }
+        });
+    }
+    let client = hosts.client();
+    client.drain(3).wait().unwrap();
+
+    assert_eq!(hosts.groups(3), []);
+    client.admin().remove(3).wait().unwrap();
+    for (name, count) in [("all", 2), ("pair", 2), ("alone", 1)] {
+        let ledger = client.handle(name).unwrap();
+        assert_eq!(add(&ledger, 1), 8);
+        assert_eq!(members(&ledger).len(), count);
+    }
+    let groups = client.all_groups().wait().unwrap();
+    assert!(groups.iter().all(|group| !group.hosts.contains(&NodeId(3))));
+    hosts.until(|| (1..=2).all(|id| hosts.has_health(id, Health::Ready)));
+}
