@@ -46,6 +46,11 @@ pub trait Database {
     fn entry_failure(&self) -> Option<HostFailure> {
         None
     }
+
+    /// Returns whether the open transaction may have changed the state since the latest commit.
+    fn has_uncommitted_changes(&self) -> bool {
+        false
+    }
 }
 
 /// The result of a job for a [`Database`].
@@ -183,6 +188,42 @@ impl Codec for Owner {
     }
 }
 
+/// The contents of a database, as a replica finds them at its start.
+pub(crate) enum Contents {
+    /// The initial state, from which the log starts.
+    Initial,
+    /// The state of an earlier incarnation of the replica. Only an import makes it usable again.
+    Stale,
+    /// The replica's own state.
+    Own(Box<Checkpoint>),
+}
+
+impl Contents {
+    /// Examines `database`, which must belong to `expected` or to one of its `predecessors`.
+    pub(crate) fn of(
+        database: &mut dyn Database,
+        expected: Owner,
+        predecessors: &[Incarnation],
+    ) -> Result<Self, DatabaseError> {
+        let Some(bytes) = database.checkpoint().map_err(DatabaseError::Failed)? else {
+            // A predecessor in this process may have applied entries without ever committing.
+            let is_used = database.has_uncommitted_changes();
+            return Ok(if is_used { Self::Stale } else { Self::Initial });
+        };
+
+        let (owner, checkpoint) = Checkpoint::decode(&bytes)?;
+        if (owner.group, owner.node) != (expected.group, expected.node) {
+            Err(DatabaseError::Foreign { node: owner.node, group: owner.group })
+        } else if owner.incarnation == expected.incarnation {
+            Ok(Self::Own(Box::new(checkpoint)))
+        } else if predecessors.contains(&owner.incarnation) {
+            Ok(Self::Stale)
+        } else {
+            Err(DatabaseError::OtherIncarnation)
+        }
+    }
+}
+
 /// A checkpoint that was read from a database.
 pub(crate) struct Checkpoint {
     pub(crate) meta: SnapshotMeta,
@@ -193,23 +234,6 @@ pub(crate) struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Reads the checkpoint of `database`, which must belong to `expected`.
-    pub(crate) fn read(
-        database: &mut dyn Database,
-        expected: Owner,
-    ) -> Result<Option<Self>, DatabaseError> {
-        let Some(bytes) = database.checkpoint().map_err(DatabaseError::Failed)? else {
-            return Ok(None);
-        };
-        let (owner, checkpoint) = Self::decode(&bytes)?;
-        if (owner.group, owner.node) != (expected.group, expected.node) {
-            return Err(DatabaseError::Foreign { node: owner.node, group: owner.group });
-        } else if owner.incarnation != expected.incarnation {
-            return Err(DatabaseError::OtherIncarnation);
-        }
-        Ok(Some(checkpoint))
-    }
-
     fn decode(bytes: &Bytes) -> Result<(Owner, Self), DatabaseError> {
         let (checked, sum) = bytes.split_last_chunk().ok_or(DatabaseError::Corrupt)?;
         let is_intact = SnapshotDigest::of(checked) == u64::from_le_bytes(*sum);
@@ -229,9 +253,17 @@ impl Checkpoint {
 /// Begins to export the latest commit of `machine`. Returns `None` if there is none, or if the
 /// database fails.
 pub(super) fn export<M: Format>(machine: &mut M, owner: Owner) -> Option<Save<M>> {
-    let checkpoint = Checkpoint::read(machine.on_disk_database()?, owner).ok()??;
+    let Ok(Contents::Own(checkpoint)) = Contents::of(machine.on_disk_database()?, owner, &[])
+    else {
+        return None;
+    };
     let image = Image::of_commit(machine, checkpoint.prefix)?;
     Some(Save { id: SnapshotId::EXPORT, meta: checkpoint.meta, image })
+}
+
+/// Returns the failure of an attempt to continue from [`Contents::Stale`].
+pub(super) fn stale() -> HostFailure {
+    HostFailure("the database has the state of a replaced replica, and needs a snapshot".into())
 }
 
 impl<M: Format> State<M> {
@@ -241,6 +273,10 @@ impl<M: Format> State<M> {
         if !M::IS_ON_DISK {
             return Ok(());
         }
+        if self.is_stale {
+            return Err(stale());
+        }
+
         let mut out: Vec<u8> = MAGIC.iter().copied().chain(once(FORMAT)).collect();
         owner.write(&mut out);
         meta.clone().into_checkpoint().encode().write(&mut out);

@@ -309,6 +309,7 @@ impl<M: Format> State<M> {
             return Err(ImageError::Damaged);
         }
         self.is_torn = false;
+        self.is_stale = false;
         let changed_fields =
             |it: &Description| Some(it.fields.changed_in(&self.machine.field_digests()?));
         self.provenance = Some(Provenance {

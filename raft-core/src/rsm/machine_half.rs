@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::{
     boundary::Boundary,
-    checkpoint::{DatabaseEvent, Owner, export},
+    checkpoint::{DatabaseEvent, Owner, export, stale},
     comparison::{ComparisonPoint, DigestFailure, DigestRequest, PendingDigest, StateDigest},
     error::{ImageError, Stop},
     event::{Event, Save},
@@ -388,6 +388,13 @@ impl<M: Format> MachineHalf<M> {
         self.state.machine.on_disk_database()?.failure()
     }
 
+    /// Returns whether the database still has the state of an earlier incarnation.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_stale(&self) -> bool {
+        self.state.is_stale
+    }
+
     /// Commits the database, if there is one, or stops the state machine. Returns whether the
     /// commit has succeeded.
     fn commit(&mut self, meta: &SnapshotMeta) -> bool {
@@ -453,6 +460,15 @@ impl<M: Format> MachineHalf<M> {
             return;
         }
         match task {
+            task @ Task::Apply(_) if M::IS_ON_DISK && self.state.is_stale => {
+                self.stop_after_failure(stale());
+                self.fail_task(task);
+            }
+            Task::Answer(ReadyQuery { ticket, .. }) if M::IS_ON_DISK && self.state.is_stale => {
+                self.queries_done = self.queries_done.saturating_add(1);
+                let reason = ReadFailure::ApplyHalted;
+                self.events.push_back(Event::Output(Output::ReadFailed { ticket, reason }));
+            }
             Task::Apply(apply) => self.apply(apply),
             Task::Install(meta) => self.request_snapshot(meta),
             Task::Export(index) => self.export(index),

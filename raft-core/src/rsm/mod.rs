@@ -129,7 +129,7 @@ mod write;
 pub use self::serde::{Serde, serde_format};
 #[doc(hidden)]
 pub use boundary::Boundary;
-pub(crate) use checkpoint::{Checkpoint, Owner};
+pub(crate) use checkpoint::{Contents, Owner};
 pub use checkpoint::{Database, DatabaseError, DatabaseEvent};
 pub use codec::{Codec, Reader};
 pub use comparison::{ComparisonId, ComparisonPoint, DigestFailure, PendingDigest, StateDigest};

@@ -26,7 +26,9 @@ use crate::{
     Accepted, Bootstrap, BootstrapError, Change, ChangeError, ConfigChange, Input, Instant,
     LogIndex, LogPosition, Node, OperationTicket, Output, Proposal, ProposeError, ReadError,
     ReadRequest, ReadTicket, Rejected, Role, TakeSnapshotError, Term, Ticket, TransferError,
-    TransferRequest, driver::Happened,
+    TransferRequest,
+    driver::Happened,
+    message::{AppendEntries, Message},
 };
 
 /// An id that no session has, because no entry has index 0.
@@ -139,6 +141,9 @@ pub struct ProtocolHalf<M: Format> {
     /// A reusable encoding buffer, so that each payload needs one allocation of the exact size.
     scratch: Vec<u8>,
     pub(crate) boundary: Boundary,
+    /// Whether the replica has started with a stale database, so that it cannot apply a log that
+    /// starts from the initial state.
+    pub(super) lacks_initial_state: bool,
 }
 
 impl<M: Format> ProtocolHalf<M> {
@@ -163,6 +168,7 @@ impl<M: Format> ProtocolHalf<M> {
             now,
             scratch: Vec::new(),
             boundary: Boundary::OPEN,
+            lacks_initial_state: false,
         }
     }
 
@@ -209,6 +215,10 @@ impl<M: Format> ProtocolHalf<M> {
             }
             Input::Applied(upto) if upto > self.applied => return Err(Rejected::Malformed),
             Input::Tick => self.tick_clock(now),
+            Input::Receive(mut envelope) if self.lacks_initial_state => {
+                self.decline_initial_snapshot(&mut envelope.message);
+                return self.node.step(now, Input::Receive(envelope));
+            }
             // Defer `can_lead` until the state machine works again.
             Input::SetEligibility { priority, can_lead } if self.saved_can_lead.is_some() => {
                 let input = Input::SetEligibility { priority, can_lead: false };
@@ -219,6 +229,21 @@ impl<M: Format> ProtocolHalf<M> {
             _ => {}
         }
         self.node.step(now, input)
+    }
+
+    /// Replaces a snapshot that stands for the initial state with a heartbeat of the same round.
+    ///
+    /// A blank node responds to a heartbeat by requesting a snapshot. A leader whose snapshot has
+    /// not helped a few times takes a newer one, which has data.
+    #[cold]
+    fn decline_initial_snapshot(&self, message: &mut Message) {
+        if let Message::InstallMeta(install) = message
+            && !install.meta.lacks_data()
+            && self.node.configuration_in_force_ref().is_blank()
+        {
+            let heartbeat = AppendEntries { round: install.round, ..AppendEntries::default() };
+            *message = Message::AppendEntries(heartbeat);
+        }
     }
 
     /// Returns and clears the changes made by polling, like [`Node::take_settled`].
@@ -632,6 +657,10 @@ impl<M: Format> ProtocolHalf<M> {
         now: Instant,
         bootstrap: Bootstrap,
     ) -> Result<OperationTicket, BootstrapError> {
+        if self.lacks_initial_state && bootstrap.size_bytes == 0 {
+            // The database shows that an earlier incarnation was a member of the group.
+            return Err(BootstrapError::AlreadyBootstrapped);
+        }
         self.node.bootstrap(now, bootstrap)
     }
 

@@ -115,6 +115,25 @@ impl<M: Format> Replica<M> {
         Self::assemble(options, boot, state, now)
     }
 
+    /// Starts a replica whose database is [stale](super::Contents::Stale), and whose log has no
+    /// snapshot with data to replace it.
+    pub(crate) fn await_snapshot(
+        options: Options,
+        boot: Boot,
+        machine: M,
+        now: Instant,
+    ) -> Result<Self, StartError> {
+        let mut state = State::new(machine);
+        state.is_stale = true;
+        if let Some(meta) = &boot.snapshot {
+            state.begin_at(meta);
+        }
+
+        let mut replica = Self::assemble(options, boot, state, now)?;
+        replica.protocol.lacks_initial_state = true;
+        Ok(replica)
+    }
+
     fn assemble(
         options: Options,
         boot: Boot,

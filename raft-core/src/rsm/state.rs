@@ -54,6 +54,9 @@ pub(super) struct State<M> {
     pub(super) restored_at: LogIndex,
     /// Whether a load has failed after it began to replace `machine`.
     pub(super) is_torn: bool,
+    /// Whether `machine` has a database with the state of an earlier incarnation, which must not be
+    /// used until a snapshot has replaced it.
+    pub(super) is_stale: bool,
     /// How the latest snapshot was loaded, if this replica has loaded one. Not replicated.
     pub(super) provenance: Option<Provenance>,
     /// The description of the state's type that snapshots include. Not replicated.
@@ -76,6 +79,7 @@ impl<M: Format> State<M> {
             effects: Effects::default(),
             restored_at: LogIndex::ZERO,
             is_torn: false,
+            is_stale: false,
             provenance: None,
             description: None,
             encoder: ReplyEncoder::new(),

@@ -1,16 +1,23 @@
 //! The start of a server whose state machine keeps its state in a database.
 
 use crate::{
-    Options,
+    Incarnation, Options,
     driver::Journal,
-    rsm::{Checkpoint, Database, DatabaseError, Format, Owner},
+    rsm::{Contents, Database, DatabaseError, Format, Owner},
 };
 
 /// The default payload between two checkpoints. It bounds the size of a transaction, and the part
 /// of the log that is applied again after a restart.
 const CHECKPOINT_BYTES: u64 = 16 << 20;
 
-/// A state machine that is created as late as possible. One on disk is needed from the beginning.
+/// A state machine that a start takes as late as possible. Only its database is needed earlier.
+pub(super) trait Source<M> {
+    fn on_disk(&mut self) -> Option<&mut M>;
+
+    fn into_machine(self) -> M;
+}
+
+/// A state machine that is created when it is first needed.
 pub(super) enum Lazy<M, F> {
     OnDisk(M),
     InMemory(F),
@@ -20,17 +27,29 @@ impl<M: Format, F: FnOnce() -> M> Lazy<M, F> {
     pub(super) fn new(create: F) -> Self {
         if M::IS_ON_DISK { Self::OnDisk(create()) } else { Self::InMemory(create) }
     }
+}
 
-    pub(super) fn database(&mut self) -> Option<&mut dyn Database> {
+impl<M, F: FnOnce() -> M> Source<M> for Lazy<M, F> {
+    fn on_disk(&mut self) -> Option<&mut M> {
         let Self::OnDisk(machine) = self else { return None };
-        machine.on_disk_database()
+        Some(machine)
     }
 
-    pub(super) fn get(self) -> M {
+    fn into_machine(self) -> M {
         match self {
             Self::OnDisk(machine) => machine,
             Self::InMemory(create) => create(),
         }
+    }
+}
+
+impl<M: Format> Source<M> for &mut Option<M> {
+    fn on_disk(&mut self) -> Option<&mut M> {
+        self.as_mut().filter(|_| M::IS_ON_DISK)
+    }
+
+    fn into_machine(self) -> M {
+        self.take().expect("the caller passes a state machine")
     }
 }
 
@@ -45,35 +64,53 @@ pub(super) fn adjust(options: &mut Options) {
     }
 }
 
-/// Returns the checkpoint from which `database` continues, and makes it the journal's newest
-/// snapshot. Returns `None` if the state must be loaded from the newest snapshot instead.
+/// Compares `database` with the journal, and makes its checkpoint the journal's newest snapshot.
+/// Unless the result is [`Contents::Own`], the state must be loaded from the newest snapshot.
 pub(super) fn resume(
     database: Option<&mut dyn Database>,
     journal: &mut Journal,
-) -> Result<Option<Checkpoint>, DatabaseError> {
+    predecessors: &[Incarnation],
+) -> Result<Contents, DatabaseError> {
     let newest = journal.snapshot().map(|newest| newest.meta.clone());
     let needed = newest.as_ref().filter(|meta| meta.is_checkpoint()).map(|meta| meta.index());
     let Some(database) = database else {
-        return needed.map_or(Ok(None), |_| Err(DatabaseError::NotOnDisk));
+        return needed.map_or(Ok(Contents::Initial), |_| Err(DatabaseError::NotOnDisk));
     };
-    let Some(checkpoint) = Checkpoint::read(database, Owner::of(journal.log().hard_state()))?
-    else {
-        return needed.map_or(Ok(None), |needed| Err(DatabaseError::Missing { needed }));
+
+    let owner = Owner::of(journal.log().hard_state());
+    let checkpoint = match (Contents::of(database, owner, predecessors)?, needed) {
+        (Contents::Own(checkpoint), _) => checkpoint,
+        (Contents::Initial, Some(needed)) => return Err(DatabaseError::Missing { needed }),
+        (Contents::Stale, _) if relies_on_database(journal) => {
+            return Err(DatabaseError::OtherIncarnation);
+        }
+        (contents, _) => return Ok(contents),
     };
+
     let found = checkpoint.meta.index();
     if let Some(newest) = newest {
         if newest.position == checkpoint.meta.position {
-            return Ok(Some(checkpoint));
+            return Ok(Contents::Own(checkpoint));
         } else if found < newest.index() {
             // A snapshot with a file was received, and its import has not been committed.
-            return needed
-                .map_or(Ok(None), |needed| Err(DatabaseError::Outdated { found, needed }));
+            let outdated = |needed| Err(DatabaseError::Outdated { found, needed });
+            return needed.map_or(Ok(Contents::Stale), outdated);
         }
     }
+
     // The database commits first, so the journal may not have recorded the checkpoint. Only durable
     // entries are applied, so the log must contain its position.
     journal.adopt_checkpoint(&checkpoint.meta).map_err(|_| DatabaseError::AheadOfLog { found })?;
     // The process may have died before the commit was synced, and the log is about to rely on it.
     database.commit(&checkpoint.bytes).map_err(DatabaseError::Failed)?;
-    Ok(Some(checkpoint))
+    Ok(Contents::Own(checkpoint))
+}
+
+/// Returns whether the log continues from a checkpoint or from the initial state. A blank node and a
+/// witness apply nothing, and a snapshot file replaces whatever the database holds.
+fn relies_on_database(journal: &Journal) -> bool {
+    match journal.snapshot() {
+        Some(newest) => newest.file().is_none() && !newest.meta.lacks_data(),
+        None => !journal.log().configuration().is_blank(),
+    }
 }

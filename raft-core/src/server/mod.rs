@@ -33,7 +33,10 @@ use crate::{
         protocol::{Book, Frame, FrameOf, Hello},
     },
     driver::{Journal, Mistake, SnapshotFile, StoredSnapshot, TransferOutput, Transfers},
-    rsm::{DatabaseEvent, Event, Format, MachineHalf, ProtocolHalf, Replica, StartError, Work},
+    rsm::{
+        Contents, DatabaseEvent, Event, Format, MachineHalf, ProtocolHalf, Replica, StartError,
+        Work,
+    },
     wire,
 };
 use bootstrap::PendingBootstrap;
@@ -184,11 +187,42 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// # Errors
     /// Returns an error in the same cases as [`Server::start`].
     pub fn start_lazily<F: Folder>(
+        options: Options,
+        frame_bytes_max: u32,
+        hello: Hello,
+        journal: Journal,
+        machine: impl FnOnce() -> M,
+        folder: &mut F,
+    ) -> Result<(Self, MachineHalf<M>), F::Error> {
+        let machine = database::Lazy::new(machine);
+        Self::start_from(options, frame_bytes_max, hello, journal, machine, &[], folder)
+    }
+
+    /// Starts a server like [`Server::start`], in the place of the incarnations `predecessors`. The
+    /// state machine stays in `machine` if no snapshot is usable.
+    ///
+    /// A database that a predecessor has written is stale: the replica applies no entry and responds
+    /// to no query until a snapshot with data has replaced the database's contents.
+    #[doc(hidden)]
+    pub fn start_after<F: Folder>(
+        predecessors: &[Incarnation],
+        options: Options,
+        frame_bytes_max: u32,
+        journal: Journal,
+        machine: &mut Option<M>,
+        folder: &mut F,
+    ) -> Result<(Self, MachineHalf<M>), F::Error> {
+        let hello = Hello::default();
+        Self::start_from(options, frame_bytes_max, hello, journal, machine, predecessors, folder)
+    }
+
+    fn start_from<F: Folder>(
         mut options: Options,
         frame_bytes_max: u32,
         hello: Hello,
         mut journal: Journal,
-        machine: impl FnOnce() -> M,
+        mut machine: impl database::Source<M>,
+        predecessors: &[Incarnation],
         folder: &mut F,
     ) -> Result<(Self, MachineHalf<M>), F::Error> {
         // Look for a snapshot that an earlier boot received in part.
@@ -203,7 +237,6 @@ impl<M: Format, C: Clone> Server<M, C> {
         }
         folder.names()?.iter().for_each(|name| journal.found(name));
         let mut todo = VecDeque::new();
-        let mut machine = database::Lazy::new(machine);
         let exports = M::IS_ON_DISK.then(Box::default);
         if M::IS_ON_DISK {
             database::adjust(&mut options);
@@ -212,12 +245,13 @@ impl<M: Format, C: Clone> Server<M, C> {
             // Later releases may be unable to read the postcard that precedes a snapshot.
             options.snapshot_keep_entries = 0;
         }
-        let mut checkpoint;
+        let mut contents;
         let snapshot_file = loop {
-            checkpoint =
-                database::resume(machine.database(), &mut journal).map_err(StartError::from)?;
+            let database = machine.on_disk().and_then(M::on_disk_database);
+            contents =
+                database::resume(database, &mut journal, predecessors).map_err(StartError::from)?;
             let Some(file) = journal.snapshot().and_then(StoredSnapshot::file) else { break None };
-            if checkpoint.is_some() {
+            if matches!(contents, Contents::Own(_)) {
                 break None;
             }
             // Verify the file before loading it, because a failed load leaves no state machine to
@@ -250,10 +284,15 @@ impl<M: Format, C: Clone> Server<M, C> {
         let desk = Desk::new(&options);
         let peers = wire::Peers::new(options.level).with_limits(limits);
         let mut pieces = snapshot_file.map(|file| FilePieces::new(folder, file));
-        let machine = machine.get();
-        let booted = match checkpoint {
-            Some(checkpoint) => Replica::resume(options, boot, machine, checkpoint, Instant(0)),
-            None => Replica::boot_from_pieces(options, boot, machine, pieces.as_mut(), Instant(0)),
+        let machine = machine.into_machine();
+        let booted = match contents {
+            Contents::Own(checkpoint) => {
+                Replica::resume(options, boot, machine, *checkpoint, Instant(0))
+            }
+            Contents::Stale if pieces.is_none() => {
+                Replica::await_snapshot(options, boot, machine, Instant(0))
+            }
+            _ => Replica::boot_from_pieces(options, boot, machine, pieces.as_mut(), Instant(0)),
         };
         pieces.map(FilePieces::finish).transpose()?;
         let (replica, machine) = booted?.split();

@@ -21,6 +21,7 @@ pub struct OnDisk<M> {
     fuse: Fuse,
     /// Blows if an entry fails. The latest commit is intact, and an import replaces the transaction.
     entry_fuse: Fuse,
+    has_uncommitted_changes: bool,
 }
 
 /// The first failure of some operations of a database. It blocks the later ones, because a transaction
@@ -53,7 +54,12 @@ impl<M: DiskMachine> OnDisk<M> {
     /// Wraps `machine` for an engine. This is public only for the simulator.
     #[doc(hidden)]
     pub fn new(machine: M) -> Self {
-        Self { machine, fuse: Fuse::default(), entry_fuse: Fuse::default() }
+        Self {
+            machine,
+            fuse: Fuse::default(),
+            entry_fuse: Fuse::default(),
+            has_uncommitted_changes: false,
+        }
     }
 
     /// Makes a change for the current entry, unless anything has failed before.
@@ -62,6 +68,7 @@ impl<M: DiskMachine> OnDisk<M> {
         name: &str,
         call: impl FnOnce(&mut M) -> DiskResult<T>,
     ) -> Result<T, HostFailure> {
+        self.has_uncommitted_changes = true;
         match self.fuse.failure() {
             Some(failure) => Err(failure),
             None => self.entry_fuse.run(name, || call(&mut self.machine)),
@@ -143,7 +150,14 @@ impl<M: DiskMachine> Database for OnDisk<M> {
                 );
             }
             Ok(())
-        })
+        })?;
+
+        self.has_uncommitted_changes = false;
+        Ok(())
+    }
+
+    fn has_uncommitted_changes(&self) -> bool {
+        self.has_uncommitted_changes
     }
 
     fn entry_failure(&self) -> Option<HostFailure> {
@@ -195,6 +209,7 @@ impl<M: DiskMachine> Format for OnDisk<M> {
         version: u32,
         state: &mut Pieces<'_>,
     ) -> Result<(), FormatError> {
+        self.has_uncommitted_changes = true;
         let mut reader = Import { pieces: state, piece: Bytes::new() };
         // The fuse is separate, because corrupt input is not the database's failure.
         let result = Fuse::default().guard("import", || self.machine.import(version, &mut reader));

@@ -7,9 +7,8 @@ use std::{collections::BTreeMap, io, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{
-    Configuration, GroupId, HardState, Options,
+    Configuration, GroupId, HardState, Incarnation, Options,
     chunk::SnapshotDigest,
-    client::protocol::Hello,
     driver::{Batch, Folder, Journal, Server},
     rsm::{Format, MachineHalf},
 };
@@ -142,18 +141,29 @@ impl GroupDirectory {
 
     /// Starts the server of `journal`. `names` are the group's files, if they are known. The server
     /// must not be used before the returned update, which records its boot, is durable.
+    ///
+    /// `predecessors` are the incarnations of this replica that a repair has replaced. A database
+    /// that one of them has written stays unused until the leader's snapshot has replaced it.
     pub(crate) fn start_server<F: Format, C: Clone>(
         &self,
         (journal, names): (Journal, Option<Vec<String>>),
         options: Options,
         frame_bytes_max: u32,
         machine: F,
+        predecessors: &[Incarnation],
     ) -> Result<Started<F, C>, StoreError> {
         let id = journal.log().hard_state().group;
         let newest = journal.snapshot().and_then(|newest| newest.file());
         let mut folder = Starting { dir: self.dir(id), names, boot: Update::new(id) };
-        let hello = Hello::default();
-        let started = Server::start(options, frame_bytes_max, hello, journal, machine, &mut folder);
+        let machine = &mut Some(machine);
+        let started = Server::start_after(
+            predecessors,
+            options,
+            frame_bytes_max,
+            journal,
+            machine,
+            &mut folder,
+        );
         let (server, machine) = started.map_err(|failure| failure.explain(&folder.dir, newest))?;
         Ok((server, machine, folder.boot))
     }

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::{
-    ChooseError, Configuration, FetchFailure, GroupId, HardState, Input, LogIndex, Options,
-    ReadEntries,
-    client::protocol::Hello,
+    ChooseError, Configuration, FetchFailure, GroupId, HardState, Incarnation, Input, LogIndex,
+    Options, ReadEntries,
     driver::{Batch, Folder, Journal, JournalError, Mistake, Server, SnapshotFile},
     rsm::{self, MachineHalf, StartError},
 };
@@ -117,17 +116,18 @@ impl Storage {
         frame_bytes_max: u32,
         machine: F,
     ) -> Result<(Server<F, C>, MachineHalf<F>), StoreError> {
-        self.start_server_lazily(new, options, frame_bytes_max, || machine)
+        self.start_server_after(&[], new, options, frame_bytes_max, &mut Some(machine))
     }
 
-    /// Does the same as [`Storage::start_server`], but calls `machine` only after the log and the
-    /// snapshot have been verified.
-    pub fn start_server_lazily<F: rsm::Format, C: Clone>(
+    /// Does the same as [`Storage::start_server`], but takes `machine` only after the log and the
+    /// snapshot have been verified. A snapshot may replace a database of the `predecessors`.
+    pub(crate) fn start_server_after<F: rsm::Format, C: Clone>(
         &mut self,
+        predecessors: &[Incarnation],
         new: (HardState, u64),
         options: Options,
         frame_bytes_max: u32,
-        machine: impl FnOnce() -> F,
+        machine: &mut Option<F>,
     ) -> Result<(Server<F, C>, MachineHalf<F>), StoreError> {
         let (group, node) = (new.0.group, new.0.node);
         let journal = match self.store.groups()?.into_iter().find(|found| is_unnamed(*found)) {
@@ -140,9 +140,14 @@ impl Storage {
         }
         let newest = journal.snapshot().and_then(|newest| newest.file());
         let mut folder = Starting { storage: self, group };
-        let hello = Hello::default();
-        let started =
-            Server::start_lazily(options, frame_bytes_max, hello, journal, machine, &mut folder);
+        let started = Server::start_after(
+            predecessors,
+            options,
+            frame_bytes_max,
+            journal,
+            machine,
+            &mut folder,
+        );
         started.map_err(|failure| failure.explain(&self.dir, newest))
     }
 

@@ -112,13 +112,13 @@ fn a_stopped_directory_gives_no_backup_without_its_database() {
 }
 
 #[test]
-fn a_corrupt_data_directory_is_reported_and_not_repaired() {
+fn a_corrupt_data_directory_is_repaired() {
     let cluster = Cluster::new(3);
     let [first, _second, _third] = [1, 2, 3].map(|id| cluster.start(id).unwrap());
     add(&first, 3 * INTERVAL);
     await_total(&first, 3 * INTERVAL);
     cluster.crash(first);
     fs::write(cluster.path(1).join("MANIFEST"), "garbage").unwrap();
-    let started = cluster.start(1).map(drop);
-    assert!(matches!(&started, Err(Error::Store(error)) if error.is_corruption()), "{started:?}");
+    await_total(&cluster.start(1).unwrap(), 3 * INTERVAL);
+    assert!(cluster.disk(1).count("import") > 0);
 }

@@ -10,12 +10,13 @@ use std::{
 
 use raft_core::NodeId;
 use raft_runtime::{
-    Applying, Config, Handle, Health, Machine, NodeStatus, ReadLevel, Result,
+    Config, Handle, Health, NodeStatus, ReadLevel, Result,
     store::{Files, Redb},
     transport::InProcess,
 };
-use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
+
+use crate::list::Subject;
 
 pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(120);
 /// The time after which a test gives up. Only a failing test waits this long.
@@ -23,26 +24,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The names and contents of the files in a directory.
 pub(crate) type Contents = BTreeMap<String, Vec<u8>>;
-
-/// A list of numbers. It does not start empty, so a rebuilt server needs the initial state too.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct List(pub(crate) Vec<u32>);
-
-impl Machine for List {
-    /// A number, and padding that fills the log.
-    type Command = (u32, String);
-    type Reply = ();
-    type Query = ();
-    type Answer = Vec<u32>;
-
-    fn apply(&mut self, _: &Applying, (number, _): Self::Command) {
-        self.0.push(number);
-    }
-
-    fn query(&self, (): ()) -> Vec<u32> {
-        self.0.clone()
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
@@ -52,8 +33,8 @@ pub(crate) enum Kind {
 
 pub(crate) const KINDS: [Kind; 2] = [Kind::Files, Kind::Redb];
 
-pub(crate) struct Cluster {
-    servers: BTreeMap<u64, Handle<List>>,
+pub(crate) struct Cluster<M: Subject> {
+    servers: BTreeMap<u64, Handle<M>>,
     kind: Kind,
     network: InProcess,
     root: TempDir,
@@ -71,7 +52,11 @@ pub(crate) fn wait_until(what: &str, mut is_reached: impl FnMut() -> bool) {
     }
 }
 
-impl Cluster {
+pub(crate) fn lose_manifest(cluster: &Cluster<impl Subject>, id: u64) {
+    fs::remove_file(cluster.directory(id).join("MANIFEST")).unwrap();
+}
+
+impl<M: Subject> Cluster<M> {
     /// Creates a cluster whose servers are not running yet.
     pub(crate) fn new(kind: Kind) -> Self {
         let (network, root) = (InProcess::new(), tempfile::tempdir().unwrap());
@@ -88,6 +73,11 @@ impl Cluster {
 
     pub(crate) fn directory(&self, id: u64) -> PathBuf {
         self.root.path().join(format!("n{id}"))
+    }
+
+    /// Returns the file in which a state machine on disk keeps its state.
+    pub(crate) fn database(&self, id: u64) -> PathBuf {
+        self.root.path().join(format!("database{id}"))
     }
 
     pub(crate) fn config(&self, id: u64) -> Config {
@@ -115,7 +105,7 @@ impl Cluster {
     }
 
     pub(crate) fn start_with(&mut self, id: u64, config: Config) -> Result<()> {
-        self.servers.insert(id, raft_runtime::start(config, List(vec![0]))?);
+        self.servers.insert(id, M::start(config, &self.database(id))?);
         Ok(())
     }
 
@@ -127,7 +117,7 @@ impl Cluster {
         ids.iter().for_each(|id| self.servers.remove(id).unwrap().shutdown().wait().unwrap());
     }
 
-    pub(crate) fn server(&self, id: u64) -> &Handle<List> {
+    pub(crate) fn server(&self, id: u64) -> &Handle<M> {
         &self.servers[&id]
     }
 
@@ -197,7 +187,7 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl<M: Subject> Drop for Cluster<M> {
     fn drop(&mut self) {
         self.servers.values().for_each(|server| _ = server.shutdown().wait());
     }

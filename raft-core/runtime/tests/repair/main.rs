@@ -3,6 +3,8 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
 
 mod cluster;
+mod database;
+mod list;
 mod mistakes;
 mod scenarios;
 mod space;

@@ -5,27 +5,30 @@ use std::fs;
 use raft_core::rsm::Serde;
 use raft_runtime::{Health, Maintenance};
 
-use crate::cluster::{Cluster, Contents, Kind, List, wait_until};
+use crate::{
+    cluster::{Cluster, Contents, Kind, lose_manifest, wait_until},
+    list::{List, Subject, in_memory_and_on_disk},
+};
+
+in_memory_and_on_disk!(
+    a_directory_of_another_program_is_not_repaired,
+    a_repair_leaves_the_files_of_others_in_place,
+);
 
 fn files(names: &[&str]) -> Contents {
     names.iter().map(|name| (name.to_string(), b"not ours".to_vec())).collect()
 }
 
-fn lose_manifest(cluster: &Cluster, id: u64) {
-    fs::remove_file(cluster.directory(id).join("MANIFEST")).unwrap();
-}
-
 /// Stops the server `id`, corrupts its directory, and waits until it has been rebuilt.
-fn rebuild(cluster: &mut Cluster, id: u64) {
+fn rebuild(cluster: &mut Cluster<impl Subject>, id: u64) {
     cluster.stop(&[id]);
     lose_manifest(cluster, id);
     cluster.start(&[id]);
     cluster.wait_until_healed();
 }
 
-#[test]
-fn a_directory_of_another_program_is_not_repaired() {
-    let mut cluster = Cluster::new(Kind::Files);
+fn a_directory_of_another_program_is_not_repaired<M: Subject>() {
+    let mut cluster = Cluster::<M>::new(Kind::Files);
     for name in ["journal", "journal.txt", "MANIFEST", "MEMBERS", "snapshot-1"] {
         let theirs = files(&[name, "photo"]);
         cluster.set_contents(3, &theirs);
@@ -34,9 +37,8 @@ fn a_directory_of_another_program_is_not_repaired() {
     }
 }
 
-#[test]
-fn a_repair_leaves_the_files_of_others_in_place() {
-    let mut cluster = Cluster::running(Kind::Files, 1);
+fn a_repair_leaves_the_files_of_others_in_place<M: Subject>() {
+    let mut cluster = Cluster::<M>::running(Kind::Files, 1);
     let theirs = files(&["journal-1-1.copy", "group-photo", "damaged.notes"]);
     theirs.iter().for_each(|(name, it)| fs::write(cluster.directory(3).join(name), it).unwrap());
     rebuild(&mut cluster, 3);
@@ -48,7 +50,7 @@ fn a_repair_leaves_the_files_of_others_in_place() {
 
 #[test]
 fn a_disk_that_returns_after_its_repair_reports_that_it_is_no_member() {
-    let mut cluster = Cluster::running(Kind::Files, 1);
+    let mut cluster = Cluster::<List>::running(Kind::Files, 1);
     cluster.stop(&[3]);
     let replaced = cluster.contents(3);
     cluster.start(&[3]);
@@ -62,7 +64,7 @@ fn a_disk_that_returns_after_its_repair_reports_that_it_is_no_member() {
 
 #[test]
 fn a_recovery_explains_why_it_cannot_use_a_directory() {
-    let mut cluster = Cluster::running(Kind::Files, 1);
+    let mut cluster = Cluster::<List>::running(Kind::Files, 1);
     cluster.stop(&[1, 2, 3]);
     lose_manifest(&cluster, 2);
     let why = |dirs: &[_]| Maintenance::new().plan_recovery(dirs).unwrap_err().to_string();
@@ -75,7 +77,7 @@ fn a_recovery_explains_why_it_cannot_use_a_directory() {
 
 #[test]
 fn a_replaced_disk_does_not_count_toward_a_surviving_majority() {
-    let mut cluster = Cluster::running(Kind::Files, 1);
+    let mut cluster = Cluster::<List>::running(Kind::Files, 1);
     cluster.stop(&[3]);
     let replaced = cluster.contents(3);
     cluster.start(&[3]);
@@ -91,7 +93,7 @@ fn a_replaced_disk_does_not_count_toward_a_surviving_majority() {
 #[test]
 fn a_damaged_only_voter_stops_instead_of_waiting_for_its_former_peers() {
     for has_run in [false, true] {
-        let mut cluster = Cluster::running(Kind::Files, 1);
+        let mut cluster = Cluster::<List>::running(Kind::Files, 1);
         cluster.stop(&[1, 2, 3]);
         Maintenance::new().recover(&[cluster.directory(1)], Serde(List(vec![0]))).unwrap();
         if has_run {

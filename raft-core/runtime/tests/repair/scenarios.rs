@@ -9,7 +9,22 @@ use std::{
 use raft_core::NodeId;
 use raft_runtime::{Error, Health, store::StoreError};
 
-use crate::cluster::{Cluster, ELECTION_TIMEOUT, KINDS, Kind, wait_until};
+use crate::{
+    cluster::{Cluster, ELECTION_TIMEOUT, KINDS, Kind, lose_manifest, wait_until},
+    list::{List, Subject, in_memory_and_on_disk},
+};
+
+in_memory_and_on_disk!(
+    rot_under_a_running_leader_is_repaired_without_a_restart,
+    the_scrub_finds_rot_in_the_small_files,
+    a_directory_that_went_back_loses_its_vote_and_is_rebuilt,
+    with_two_damaged_nodes_the_cluster_stops_and_touches_nothing,
+    empty_nodes_do_not_bootstrap_with_a_damaged_one,
+    a_node_finds_its_peers_without_its_log_and_stays_a_learner,
+    without_repair_a_damaged_node_does_not_start,
+    #[cfg(unix)]
+    a_server_whose_directory_is_deleted_stops,
+);
 
 /// Overwrites a few bytes of a file in place, unless the server has removed the file.
 fn overwrite(file: &Path, offset: u64) {
@@ -17,12 +32,8 @@ fn overwrite(file: &Path, offset: u64) {
     file.seek(SeekFrom::Start(offset)).and_then(|_| file.write_all(b"rot")).unwrap();
 }
 
-fn lose_manifest(cluster: &Cluster, id: u64) {
-    fs::remove_file(cluster.directory(id).join("MANIFEST")).unwrap();
-}
-
 /// Checks that `id` has its vote back, by stopping another voter.
-fn assert_votes(cluster: &mut Cluster, id: u64) {
+fn assert_votes(cluster: &mut Cluster<impl Subject>, id: u64) {
     wait_until("the files were set aside", || cluster.was_rebuilt(id));
     cluster.wait_until_healed();
     cluster.stop(&[id % 3 + 1]);
@@ -30,10 +41,9 @@ fn assert_votes(cluster: &mut Cluster, id: u64) {
     cluster.wait_until_healed();
 }
 
-#[test]
-fn rot_under_a_running_leader_is_repaired_without_a_restart() {
+fn rot_under_a_running_leader_is_repaired_without_a_restart<M: Subject>() {
     for kind in KINDS {
-        let mut cluster = Cluster::new(kind);
+        let mut cluster = Cluster::<M>::new(kind);
         // Without a snapshot, the rebuilt server must return to its initial state.
         cluster.snapshot_entries = 1_000;
         cluster.start(&[1, 2, 3]);
@@ -50,7 +60,7 @@ fn rot_under_a_running_leader_is_repaired_without_a_restart() {
 
 #[test]
 fn a_follower_replaces_a_corrupt_snapshot_in_an_idle_cluster() {
-    let mut cluster = Cluster::new(Kind::Files);
+    let mut cluster = Cluster::<List>::new(Kind::Files);
     // The snapshot covers the last entry, so a newer one needs an entry from the leader.
     cluster.snapshot_entries = 1;
     cluster.start(&[1, 2, 3]);
@@ -64,10 +74,9 @@ fn a_follower_replaces_a_corrupt_snapshot_in_an_idle_cluster() {
     assert!(!cluster.was_rebuilt(id));
 }
 
-#[test]
-fn the_scrub_finds_rot_in_the_small_files() {
+fn the_scrub_finds_rot_in_the_small_files<M: Subject>() {
     for name in ["FORMAT", "MANIFEST"] {
-        let cluster = Cluster::running(Kind::Files, 0);
+        let cluster = Cluster::<M>::running(Kind::Files, 0);
         // A server rewrites its manifest with every save.
         wait_until("the rot was found", || {
             overwrite(&cluster.directory(2).join(name), 20);
@@ -76,14 +85,13 @@ fn the_scrub_finds_rot_in_the_small_files() {
     }
 }
 
-#[test]
-fn a_directory_that_went_back_loses_its_vote_and_is_rebuilt() {
-    let mut cluster = Cluster::running(Kind::Files, 1);
+fn a_directory_that_went_back_loses_its_vote_and_is_rebuilt<M: Subject>() {
+    let mut cluster = Cluster::<M>::running(Kind::Files, 1);
     cluster.stop(&[2, 3]);
     let older = cluster.contents(2);
     cluster.start(&[2]);
     // Whichever of the two leads first, node 1 must lead while node 2 acknowledges a write.
-    let leader = |cluster: &Cluster| cluster.server(1).admin().members().wait().unwrap()[0];
+    let leader = |cluster: &Cluster<M>| cluster.server(1).admin().members().wait().unwrap()[0];
     wait_until("node 1 has led a write", || {
         let _checked_below = cluster.server(1).admin().transfer_to(1).wait();
         let term = cluster.status(1).map(|status| status.term);
@@ -93,7 +101,7 @@ fn a_directory_that_went_back_loses_its_vote_and_is_rebuilt() {
     cluster.stop(&[2]);
     cluster.set_contents(2, &older);
     cluster.start(&[2]);
-    let report = |cluster: &Cluster, id| cluster.status(id).and_then(|status| status.damage);
+    let report = |cluster: &Cluster<M>, id| cluster.status(id).and_then(|status| status.damage);
     for id in [1, 2] {
         wait_until("the loss was reported", || {
             report(&cluster, id).is_some_and(|it| it.contains("n2 is damaged: it has gone back"))
@@ -108,9 +116,8 @@ fn a_directory_that_went_back_loses_its_vote_and_is_rebuilt() {
     assert_votes(&mut cluster, 2);
 }
 
-#[test]
-fn with_two_damaged_nodes_the_cluster_stops_and_touches_nothing() {
-    let mut cluster = Cluster::running(Kind::Files, 3);
+fn with_two_damaged_nodes_the_cluster_stops_and_touches_nothing<M: Subject>() {
+    let mut cluster = Cluster::<M>::running(Kind::Files, 3);
     cluster.stop(&[1, 2, 3]);
     let intact = cluster.contents(2);
     let damaged = [2, 3].map(|id| {
@@ -131,20 +138,21 @@ fn with_two_damaged_nodes_the_cluster_stops_and_touches_nothing() {
     assert_votes(&mut cluster, 3);
 }
 
-#[test]
-fn empty_nodes_do_not_bootstrap_with_a_damaged_one() {
-    let mut cluster = Cluster::running(Kind::Files, 1);
+fn empty_nodes_do_not_bootstrap_with_a_damaged_one<M: Subject>() {
+    let mut cluster = Cluster::<M>::running(Kind::Files, 1);
     cluster.stop(&[1, 2, 3]);
-    [1, 2].into_iter().for_each(|id| cluster.set_contents(id, &Default::default()));
+    for id in [1, 2] {
+        cluster.set_contents(id, &Default::default());
+        let _may_be_missing = fs::remove_file(cluster.database(id));
+    }
     lose_manifest(&cluster, 3);
     cluster.start(&[1, 2, 3]);
     assert!(cluster.server(1).read(()).timeout(10 * ELECTION_TIMEOUT).wait().is_err());
     assert!(!cluster.was_rebuilt(3));
 }
 
-#[test]
-fn a_node_finds_its_peers_without_its_log_and_stays_a_learner() {
-    let mut cluster = Cluster::running(Kind::Files, 1);
+fn a_node_finds_its_peers_without_its_log_and_stays_a_learner<M: Subject>() {
+    let mut cluster = Cluster::<M>::running(Kind::Files, 1);
     let admin = cluster.server(1).admin();
     admin.remove(3).wait().and_then(|()| admin.add_learner(3).wait()).unwrap();
     cluster.write(1);
@@ -159,9 +167,8 @@ fn a_node_finds_its_peers_without_its_log_and_stays_a_learner() {
     assert!(write.wait().is_err(), "node 3 has become a voter");
 }
 
-#[test]
-fn without_repair_a_damaged_node_does_not_start() {
-    let mut cluster = Cluster::running(Kind::Files, 1);
+fn without_repair_a_damaged_node_does_not_start<M: Subject>() {
+    let mut cluster = Cluster::<M>::running(Kind::Files, 1);
     cluster.stop(&[3]);
     lose_manifest(&cluster, 3);
     let damaged = cluster.contents(3);
@@ -171,10 +178,9 @@ fn without_repair_a_damaged_node_does_not_start() {
 }
 
 #[cfg(unix)]
-#[test]
-fn a_server_whose_directory_is_deleted_stops() {
+fn a_server_whose_directory_is_deleted_stops<M: Subject>() {
     for kind in KINDS {
-        let cluster = Cluster::running(kind, 1);
+        let cluster = Cluster::<M>::running(kind, 1);
         fs::rename(cluster.directory(3), cluster.directory(4)).unwrap();
         let Err(Error::Store(error)) = cluster.server(3).stopped().wait() else { panic!() };
         assert!(matches!(*error, StoreError::Gone { .. }), "{error}");

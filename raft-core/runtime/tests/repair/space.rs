@@ -11,7 +11,10 @@ use std::{
 
 use raft_runtime::store::{Fs, FsFile, FsLock, OsFs};
 
-use crate::cluster::{Cluster, Kind, wait_until};
+use crate::{
+    cluster::{Cluster, Kind, wait_until},
+    list::List,
+};
 
 /// A directory in which each snapshot file fails after it has been created, until there is room.
 #[derive(Debug)]
@@ -66,7 +69,7 @@ impl Fs for Full {
 
 #[test]
 fn failed_transfers_do_not_use_up_the_space_for_the_next_one() {
-    let mut cluster = Cluster::running(Kind::Files, 20);
+    let mut cluster = Cluster::<List>::running(Kind::Files, 20);
     cluster.stop(&[3]);
     fs::remove_file(cluster.directory(3).join("MANIFEST")).unwrap();
     let dir = OsFs::new(cluster.directory(3)).unwrap();

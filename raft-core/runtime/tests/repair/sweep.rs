@@ -15,7 +15,10 @@ use std::{
 
 use raft_runtime::Health;
 
-use crate::cluster::{Cluster, Contents, ELECTION_TIMEOUT, KINDS, Kind, wait_until};
+use crate::{
+    cluster::{Cluster, Contents, ELECTION_TIMEOUT, KINDS, Kind, wait_until},
+    list::List,
+};
 
 const SECTOR: usize = 512;
 
@@ -32,9 +35,9 @@ struct Scene {
 impl Scene {
     /// `is_clean` is whether the followers were shut down instead of killed.
     fn new(kind: Kind, is_clean: bool) -> Self {
-        let mut cluster = Cluster::running(kind, 18);
+        let mut cluster = Cluster::<List>::running(kind, 18);
         let older = [1, 2, 3].map(|id| cluster.contents(id));
-        let end = |cluster: &mut Cluster, id| {
+        let end = |cluster: &mut Cluster<List>, id| {
             let killed = cluster.contents(id);
             cluster.stop(&[id]);
             if is_clean && id != 1 { cluster.contents(id) } else { killed }
@@ -155,7 +158,7 @@ impl Case<'_> {
 
     /// Panics if a write is lost or the cluster does not heal. Returns whether the node was rebuilt.
     fn run(&self) -> bool {
-        let (mut cluster, id) = (Cluster::new(self.scene.kind), self.node as u64 + 1);
+        let (mut cluster, id) = (Cluster::<List>::new(self.scene.kind), self.node as u64 + 1);
         cluster.written = self.scene.written;
         let mut nodes = self.scene.nodes.clone();
         nodes[self.node].remove(self.name);

@@ -28,7 +28,6 @@ use raft_core::{
 use super::{
     Caller, Group, GroupOutput, Requester, Restart,
     comparison::{Comparer, Context},
-    restart::reset,
     retries::Retries,
     snapshot_policy::SnapshotPolicy,
     state_checks::{FinalState, FinalStateJob},
@@ -680,11 +679,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         lock(&loopback).subscribers.extend(self.subscribers.take().unwrap_or_default());
         Some(Box::new(move |storage, recipe| {
             let worker = worker.into_inner().unwrap_or_else(PoisonError::into_inner);
-            let mut machine = worker.machine.into_machine();
-            recipe.initial.map(|initial| reset(&mut machine, initial)).transpose()?;
-            let mut started =
-                storage.start_server(recipe.blank, recipe.options, frame_bytes_max, machine)?;
-            started.0.replica_mut().record(recipe.is_observed);
+            let started = recipe.start(storage, worker.machine.into_machine(), frame_bytes_max)?;
             let files = |id| storage.files(id);
             let mut replica = Self::new(started, files, loopback, frame_bytes_max, apply_inline);
             replica.set_compare_interval(compare_interval);

@@ -1,9 +1,13 @@
 //! Starting a replica again on an empty store, with the state machine of its predecessor.
 
 use bytes::Bytes;
-use raft_core::{HardState, Options, rsm::Format};
+use raft_core::{
+    HardState, Incarnation, Options,
+    driver::Server,
+    rsm::{Format, MachineHalf},
+};
 
-use super::Group;
+use super::{Group, Requester};
 use crate::{Error, Result, boundary::contain, store::Storage};
 
 /// Starts the new replica. This writes to the storage and calls the state machine, so it may block.
@@ -19,16 +23,46 @@ pub(in crate::engine) struct Recipe {
     pub(in crate::engine) initial: Option<Bytes>,
     /// Whether an observer needs the steps of the new node.
     pub(in crate::engine) is_observed: bool,
+    /// The incarnations whose database the new replica may replace.
+    pub(in crate::engine) predecessors: Vec<Incarnation>,
+}
+
+impl Recipe {
+    /// Starts a blank server in `storage`, with the state machine of its predecessor.
+    pub(super) fn start<F: Format>(
+        self,
+        storage: &mut Storage,
+        mut machine: F,
+        frame_bytes_max: u32,
+    ) -> Result<(Server<F, Requester>, MachineHalf<F>)> {
+        if let Some(initial) = self.initial.filter(|_| !F::IS_ON_DISK) {
+            reset(&mut machine, initial)?;
+        }
+
+        let (mut server, machine) = storage.start_server_after(
+            &self.predecessors,
+            self.blank,
+            self.options,
+            frame_bytes_max,
+            &mut Some(machine),
+        )?;
+        server.replica_mut().record(self.is_observed);
+        Ok((server, machine))
+    }
 }
 
 /// Serializes a state machine that has not run yet. The log may start from that state, so a replica
-/// that is rebuilt needs it again.
+/// that is rebuilt needs it again. The result is empty for a database, which cannot go back, and waits
+/// for a snapshot with data instead.
 pub(in crate::engine) fn capture_initial<F: Format>(machine: &F) -> Option<Bytes> {
+    if F::IS_ON_DISK {
+        return Some(Bytes::new());
+    }
     contain(|| Some(machine.capture().ok()?.collect::<Vec<_>>().concat().into())).ok().flatten()
 }
 
 /// Returns `machine` to the state that [`capture_initial`] has serialized.
-pub(super) fn reset<F: Format>(machine: &mut F, initial: Bytes) -> Result<()> {
+fn reset<F: Format>(machine: &mut F, initial: Bytes) -> Result<()> {
     match contain(|| machine.restore(F::VERSION, initial)) {
         Ok(Ok(())) => Ok(()),
         _ => Err(Error::Halted(

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raft_core::{
-    BootstrapError, ClusterId, Instant, LogPosition, NodeId, Role,
+    BootstrapError, ClusterId, Incarnation, Instant, LogPosition, NodeId, Role,
     client::protocol::{Book, Hello},
 };
 use serde::{Deserialize, Serialize};
@@ -51,6 +51,8 @@ pub(super) struct HostRecord {
     pub(super) timeouts: Option<ConfiguredTimeouts>,
     /// The digests of the state at the last clean stop, or nothing.
     pub(super) final_state: Bytes,
+    /// The incarnations of this node that may have written its database, oldest first.
+    pub(super) incarnations: Vec<Incarnation>,
 }
 
 impl HostRecord {

@@ -6,6 +6,10 @@
 //!    aside, so that nothing is touched if too many copies are corrupt.
 //! 3. A blank node with a new incarnation starts in the directory, and the leader replaces the old
 //!    incarnation with it. The host record keeps the node's role until that is committed.
+//!
+//! A state machine on disk keeps its database, which only the import of the leader's snapshot
+//! changes. The host record lists the incarnations whose database may be overwritten in this way,
+//! because the corrupt log no longer shows them, and a mistyped path must not destroy other data.
 
 use std::sync::Arc;
 
@@ -33,6 +37,9 @@ use crate::{
 
 /// The number of random bits in an incarnation, below those of its creation time.
 const RANDOM_BITS: u32 = 20;
+
+/// The most incarnations that a host record lists.
+const INCARNATIONS_MAX: usize = 64;
 
 /// The options of an operator while a damaged server waits.
 pub(super) const OPTIONS: &str = "The repair starts by itself once the other members have a quorum, \
@@ -69,6 +76,18 @@ pub(super) struct RepairRecord {
     description: String,
     /// The role that this node had before the first damage, once that is known.
     pub(super) seat: Option<Seat>,
+}
+
+impl HostRecord {
+    /// Records that `incarnation` may write the database from now on.
+    pub(super) fn add_incarnation(&mut self, incarnation: Incarnation) {
+        if !self.incarnations.contains(&incarnation) {
+            self.incarnations.push(incarnation);
+        }
+        if self.incarnations.len() > INCARNATIONS_MAX {
+            self.incarnations.remove(0);
+        }
+    }
 }
 
 enum Step {
@@ -240,6 +259,7 @@ impl Host {
             options: repair.options.clone(),
             initial: repair.initial.clone().filter(|_| !repair.is_stand_in),
             is_observed: self.observer.is_some() && repair.is_stand_in,
+            predecessors: self.record.incarnations.clone(),
         };
         let record = self.record.encode();
         self.run(self.disk.on_storage(move |storage| {
@@ -268,6 +288,7 @@ impl Host {
             return self.begin_waiting(&damage);
         }
         self.repair.is_stand_in = false;
+        self.record.add_incarnation(self.incarnation);
         if let Some(observer) = &mut self.observer {
             self.group.report_to(Instant(0), observer.as_mut());
         }

@@ -3,7 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use raft_core::{
-    Bootstrap, Configuration, Instant, client::protocol::Hello, driver::Server, rsm::Format,
+    Bootstrap, Configuration, HardState, Instant, Options,
+    client::protocol::Hello,
+    driver::Server,
+    rsm::{DatabaseError, Format, MachineHalf},
 };
 use rand::Rng;
 
@@ -39,32 +42,14 @@ impl Host {
             storage.keep_log_in_memory();
         }
         own.options.validate().map_err(|error| Error::Config(error.to_string()))?;
-        // A repair needs the initial state, which a database no longer has.
-        own.repairs &= !F::IS_ON_DISK;
         let initial = (own.repairs && storage.is_repairable()).then(|| capture_initial(&machine));
         let has_seeds = !settings.seeds.is_empty();
         let repair =
             Repair::new((&own, &storage), initial.flatten(), has_seeds, (blank.1, unix_ms));
         let schema = Schema::shared::<F>();
         let initial_state_digest = initial_digest(&schema, &machine);
-        let mut machine = Some(machine);
-        let (mut server, machine) = loop {
-            if let Some(damage) = storage.damage().filter(|_| F::IS_ON_DISK) {
-                return Err(Error::Store(Arc::clone(damage)));
-            }
-            let (options, frame_bytes_max) = (own.options.clone(), settings.frame_bytes_max);
-            let take = || machine.take().expect("the loop ends once the state machine is taken");
-            let start =
-                || storage.start_server_lazily(blank.clone(), options, frame_bytes_max, take);
-            match contain(start).map_err(|panic| loading_panicked(&panic))? {
-                Err(damage @ StoreError::Corrupt { .. })
-                    if machine.is_some() && storage.damage().is_none() =>
-                {
-                    storage.stand_in(Arc::new(damage))?;
-                }
-                started => break started?,
-            }
-        };
+        let (mut server, machine) =
+            start_server(&mut storage, &blank, &own.options, settings.frame_bytes_max, machine)?;
         let damage = storage.damage().cloned();
         server.replica_mut().record(own.observer.is_some() && damage.is_none());
 
@@ -83,6 +68,9 @@ impl Host {
         let types = saved_record.recorded_types().succeed::<F>(&schema, data)?;
         if is_blank {
             saved_record.record_types(types.clone()); // It is saved with the first membership.
+        }
+        if is_blank && damage.is_none() {
+            saved_record.add_incarnation(incarnation);
         }
         let seat = saved_record.repair.as_ref().map(|repair| repair.seat);
         let is_new = is_blank && damage.is_none() && seat.flatten().is_none();
@@ -108,6 +96,12 @@ impl Host {
 
         let mut record = HostRecord { is_joining, ..saved_record.clone() };
         record.record_types(types);
+        if !is_blank {
+            if !machine.is_stale() {
+                record.incarnations.clear();
+            }
+            record.add_incarnation(incarnation);
+        }
 
         let mut group = Replica::new(
             (server, machine),
@@ -180,6 +174,44 @@ impl Host {
             host.log(Level::Error, line);
         }
         Ok(host)
+    }
+}
+
+/// Starts the server from `storage`, or from a stand-in if that turns out to be corrupt.
+fn start_server<F: Format>(
+    storage: &mut Storage,
+    blank: &(HardState, u64),
+    options: &Options,
+    frame_bytes_max: u32,
+    machine: F,
+) -> Result<(Server<F, Requester>, MachineHalf<F>)> {
+    let mut machine = Some(machine);
+    loop {
+        let predecessors = read_record(storage)?.incarnations;
+        let start = || {
+            let options = options.clone();
+            storage.start_server_after(
+                &predecessors,
+                blank.clone(),
+                options,
+                frame_bytes_max,
+                &mut machine,
+            )
+        };
+        let started = contain(start).map_err(|panic| loading_panicked(&panic))?;
+
+        match (started, storage.damage()) {
+            (Err(damage @ StoreError::Corrupt { .. }), None) if machine.is_some() => {
+                storage.stand_in(Arc::new(damage))?;
+            }
+            // The record is lost too, so nothing shows whether the database is this node's.
+            (Err(StoreError::Database(DatabaseError::OtherIncarnation)), Some(damage))
+                if predecessors.is_empty() =>
+            {
+                return Err(Error::Store(Arc::clone(damage)));
+            }
+            (started, _) => return Ok(started?),
+        }
     }
 }
 

@@ -109,7 +109,7 @@ impl NewReplica {
             let schema = Schema::shared::<F>();
             let initial = initial_digest(&schema, &machine);
             let (mut server, machine, boot) =
-                directory.start_server(journal, options, frame_bytes_max, machine)?;
+                directory.start_server(journal, options, frame_bytes_max, machine, &[])?;
             let data = StoredData {
                 version: server.replica_mut().version(),
                 initial,
