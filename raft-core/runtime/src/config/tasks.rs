@@ -77,7 +77,32 @@ impl Task {
                 maintenance.gap(gap).recover(&directories, machine)?.to_string()
             }
         };
-        let printed = writeln!(std::io::stdout(), "{result}");
-        printed.map_err(|error| Error::io("write to standard output", error))
+        print(&result)
     }
+
+    /// Does the same for a host of named groups, whose state machines are not known yet.
+    pub(crate) fn run_for_groups(self, mut config: Config) -> Result<()> {
+        config.server.id = config.id.unwrap_or(config.server.id);
+        let maintenance = Maintenance::new();
+        let result = match self {
+            Self::Verify { file } => {
+                let backup = maintenance.verify(&file)?;
+                format!("{} is intact: {backup}; only a restore loads its groups", file.display())
+            }
+            Self::Restore(RestoreArgs { file, gap }) => {
+                maintenance.gap(gap).restore(file, config.directory())?.to_string()
+            }
+            Self::Backup { .. } | Self::Recover(_) => {
+                let why = "this subcommand needs the state machines of the groups; call \
+                           `Maintenance::backup` for each group, as docs/GROUPS.md describes";
+                return Err(Error::Config(why.into()));
+            }
+        };
+        print(&result)
+    }
+}
+
+fn print(result: &str) -> Result<()> {
+    let printed = writeln!(std::io::stdout(), "{result}");
+    printed.map_err(|error| Error::io("write to standard output", error))
 }

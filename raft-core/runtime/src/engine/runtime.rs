@@ -104,7 +104,9 @@ impl Engine {
     }
 
     pub(super) fn take_runtime_requests(&mut self) {
-        let Some(mailbox) = &self.runtime else { return };
+        // A host that has ended may continue as a stand-in or on an empty directory.
+        let has_ended = self.host.as_ref().is_some_and(|host| host.has_ended());
+        let Some(mailbox) = self.runtime.as_ref().filter(|_| !has_ended) else { return };
         let mut requests = Vec::new();
         mailbox.take(&mut requests);
         for request in requests {

@@ -103,11 +103,6 @@ fn launch<H: Send>(
     machine_threads: usize,
     create: impl FnOnce(Settings, ServerSettings, Storage, Entropy) -> Result<(Engine, H)> + Send,
 ) -> Result<H> {
-    if config.task.is_some() {
-        let why =
-            "the subcommands do not support a host with named groups; leave the subcommand out";
-        return Err(Error::Config(why.into()));
-    }
     config.settle()?;
     match config.log_level {
         Some(level) => log_to_stderr_at(level)?,

@@ -15,7 +15,12 @@ impl Runtime {
     ///
     /// # Errors
     /// Returns an error in the same cases as [`start`](crate::start).
-    pub fn start(config: Config) -> Result<Self> {
+    pub fn start(mut config: Config) -> Result<Self> {
+        if let Some(task) = config.task.take() {
+            task.run_for_groups(config)?;
+            std::process::exit(0);
+        }
+
         let processors = || available_parallelism().map_or(1, NonZero::get);
         let threads =
             config.machine_threads.unwrap_or_else(|| processors().max(MACHINE_THREADS_MIN));

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use raft_runtime::{Error, GroupConfig, Health, NodeId};
+use raft_runtime::{GroupConfig, Health, NodeId};
 
 use crate::{
     cluster::{Command, MOMENT, PATIENCE, Query},
@@ -77,7 +77,7 @@ fn a_group_that_has_lost_all_its_data_stays_unavailable_until_it_is_given_up() {
 }
 
 #[test]
-fn a_replica_that_has_gone_back_is_treated_as_corrupt() {
+fn a_replica_that_has_gone_back_is_rebuilt() {
     let mut hosts = Hosts::start(3, |config| config);
     let ledgers = hosts.ledgers(GroupConfig::new("a").members([1, 2, 3]));
     hosts.until(|| ledgers[0].admin().transfer_to(1).wait().is_ok());
@@ -96,10 +96,30 @@ fn a_replica_that_has_gone_back_is_treated_as_corrupt() {
     copy.into_iter().for_each(|(bytes, path)| fs::write(path, bytes).unwrap());
 
     hosts.run(2);
-    let _may_have_stopped = hosts.host(2).group("a", crate::cluster::Ledger::default());
-    let error = hosts.host(2).stopped().timeout(PATIENCE).wait().unwrap_err();
-    assert!(matches!(&error, Error::Store(error) if error.is_corruption()), "{error}");
-    assert!(error.to_string().contains("gone back to an older state"), "{error}");
+    let replica = hosts.ledger(2, "a");
+    hosts.until(|| hosts.files(2, "damaged.") > 0 && hosts.has_health(2, Health::Ready));
+    hosts.until(|| local_total(&replica) == Some(1));
+}
+
+#[test]
+fn a_running_host_is_repaired_and_its_handles_continue() {
+    let hosts = Hosts::start(3, with_snapshots);
+    let all = ["a", "b"].map(|name| hosts.ledgers(name));
+    for ledgers in &all {
+        write_and_close(&ledgers[2], Command::Add(5));
+        hosts.until(|| ledgers.iter().all(|ledger| local_total(ledger) == Some(5)));
+    }
+    all[1][2].shutdown().wait().unwrap();
+
+    fs::remove_file(hosts.data(3).join("FORMAT")).unwrap();
+    assert_eq!(hosts.host(3).wanted_groups().timeout(PATIENCE).wait().unwrap(), ["b"]);
+    let reopened = hosts.ledger(3, "b");
+    hosts.until(|| hosts.has_health(3, Health::Ready));
+
+    for ledger in [&all[0][2], &reopened] {
+        hosts.until(|| ledger.admin().transfer_to(3).wait().is_ok());
+        assert_eq!(add(ledger, 1), 6);
+    }
 }
 
 #[test]

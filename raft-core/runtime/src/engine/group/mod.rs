@@ -25,7 +25,7 @@ use raft_core::{
 use self::comparison::Comparer;
 pub(super) use self::{
     replica::Replica,
-    restart::{Recipe, Restart, capture_initial},
+    restart::{Recipe, Restart, capture_initial, reset},
     state_checks::FinalStateJob,
 };
 use super::{
@@ -79,7 +79,7 @@ pub(super) enum GroupOutput {
     Bootstrapped,
 }
 
-pub(super) trait Group: Send {
+pub(super) trait Group: Any + Send {
     fn node(&self) -> &Node;
 
     fn incarnation(&self) -> raft_core::Incarnation;

@@ -155,6 +155,17 @@ impl<F: Format + Replicated + Send> Replica<F> {
         }
     }
 
+    /// Gives up the state machine and the local handle's queues, unless work is still in flight.
+    pub(in crate::engine) fn take_machine(&mut self) -> Option<(F, Loopback<F>)> {
+        let worker = Arc::into_inner(self.machine.take()?)?;
+        let worker = worker.into_inner().unwrap_or_else(PoisonError::into_inner);
+
+        let mut queues = lock(&self.loopback);
+        queues.is_served = false;
+        queues.subscribers.extend(self.subscribers.take().unwrap_or_default());
+        Some((worker.machine.into_machine(), Arc::clone(&self.loopback)))
+    }
+
     fn take(&mut self, now: Instant, fact: Fact<F, Requester>) {
         if let Err(halted) = self.server.take(now, fact) {
             self.failure.get_or_insert(explain(halted));
@@ -672,14 +683,12 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn release(&mut self) -> Option<Restart> {
-        let worker = Arc::into_inner(self.machine.take()?)?;
-        let (loopback, apply_inline) = (Arc::clone(&self.loopback), self.apply_inline);
+        let (machine, loopback) = self.take_machine()?;
+        let apply_inline = self.apply_inline;
         let frame_bytes_max = self.frame_bytes_max as u32;
         let compare_interval = self.comparer.interval();
-        lock(&loopback).subscribers.extend(self.subscribers.take().unwrap_or_default());
         Some(Box::new(move |storage, recipe| {
-            let worker = worker.into_inner().unwrap_or_else(PoisonError::into_inner);
-            let started = recipe.start(storage, worker.machine.into_machine(), frame_bytes_max)?;
+            let started = recipe.start(storage, machine, frame_bytes_max)?;
             let files = |id| storage.files(id);
             let mut replica = Self::new(started, files, loopback, frame_bytes_max, apply_inline);
             replica.set_compare_interval(compare_interval);

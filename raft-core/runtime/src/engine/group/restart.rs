@@ -35,7 +35,7 @@ impl Recipe {
         mut machine: F,
         frame_bytes_max: u32,
     ) -> Result<(Server<F, Requester>, MachineHalf<F>)> {
-        if let Some(initial) = self.initial.filter(|_| !F::IS_ON_DISK) {
+        if let Some(initial) = self.initial {
             reset(&mut machine, initial)?;
         }
 
@@ -62,7 +62,10 @@ pub(in crate::engine) fn capture_initial<F: Format>(machine: &F) -> Option<Bytes
 }
 
 /// Returns `machine` to the state that [`capture_initial`] has serialized.
-fn reset<F: Format>(machine: &mut F, initial: Bytes) -> Result<()> {
+pub(in crate::engine) fn reset<F: Format>(machine: &mut F, initial: Bytes) -> Result<()> {
+    if F::IS_ON_DISK {
+        return Ok(());
+    }
     match contain(|| machine.restore(F::VERSION, initial)) {
         Ok(Ok(())) => Ok(()),
         _ => Err(Error::Halted(

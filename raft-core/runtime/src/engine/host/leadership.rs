@@ -30,6 +30,11 @@ impl LeadershipEvents {
         }
     }
 
+    /// Reports the end of the leadership, because the replica has ended.
+    pub(super) fn end_term(&mut self) {
+        self.current = None;
+    }
+
     pub(super) fn update(&mut self, node: &Node) {
         let term = (node.role() == Role::Leader && node.halted().is_none()).then(|| node.term());
         self.current.take_if(|(current, ..)| Some(*current) != term);

@@ -1,17 +1,16 @@
 //! The leader's part in the repair of a damaged peer, which states its needs in its greeting.
-//!
-//! To the protocol, a damaged disk is a member that never responds again, and its successor is a new
-//! member. The leader therefore removes the old incarnation, adds the new one as a learner, and
-//! promotes it once it has caught up. Each step follows from the configuration and the greeting
-//! alone, so any later leader continues the repair.
+//! `seats.rs` has the steps.
 
-use std::{collections::BTreeMap, mem};
+use std::collections::BTreeMap;
 
-use raft_core::{
-    ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogPosition, NodeId, Role,
+use raft_core::{ChangeError, Incarnation, Instant, NodeId, Role};
+
+use super::{
+    Host,
+    peers::Lane,
+    repair::OPTIONS,
+    seats::{Claim, Probe, can_seat},
 };
-
-use super::{Host, peers::Lane, repair::OPTIONS};
 use crate::engine::{
     Level,
     network::{
@@ -38,10 +37,7 @@ struct DamagedPeer {
     damage: Damage,
     /// The latest reason why the leader could not take the next step.
     obstacle: Option<ChangeError>,
-    /// The position of an entry that this node appends after the peer's report. Its commit shows that
-    /// the other members have a quorum, and so hold every committed entry.
-    probe: Option<LogPosition>,
-    probe_not_before: Instant,
+    probe: Probe,
 }
 
 impl DamagedPeers {
@@ -76,9 +72,8 @@ impl Host {
             self.record.seats.insert(node, seat);
         }
         let earlier = earlier.filter(|earlier| earlier.incarnation == incarnation);
-        let (probe, probe_not_before) =
-            earlier.map_or((None, Instant(0)), |it| (it.probe, it.probe_not_before));
-        let peer = DamagedPeer { incarnation, damage, obstacle: None, probe, probe_not_before };
+        let probe = earlier.map(|earlier| earlier.probe).unwrap_or_default();
+        let peer = DamagedPeer { incarnation, damage, obstacle: None, probe };
         self.damaged.peers.insert(node, peer);
     }
 
@@ -89,8 +84,7 @@ impl Host {
         let configuration = node.configuration_in_force_ref();
         let is_connected = |peer: &NodeId| peers.greeting(*peer).is_some();
         self.damaged.peers.retain(|peer, _| is_connected(peer) || configuration.is_member(*peer));
-        // A witness that leads may lack data that only the damaged disk had.
-        let leads = node.role() == Role::Leader && !configuration.is_witness(node.id());
+        let leads = node.role() == Role::Leader;
         let waiting = self.damaged.peers.keys().copied().filter(|peer| leads && is_connected(peer));
         let waiting: Vec<NodeId> = waiting.collect();
         let is_needed = !waiting.is_empty() || self.is_repairing() && !self.repair.is_stand_in;
@@ -101,69 +95,38 @@ impl Host {
     }
 
     fn rebuild(&mut self, now: Instant, network: &mut Network, node: NodeId) {
-        let (leader, Some(peer)) = (self.group.node(), self.damaged.peers.get(&node)) else {
+        let leader = self.group.node();
+        let Some(peer) = self.damaged.peers.get_mut(&node).filter(|_| can_seat(leader)) else {
             return;
         };
-        let (configuration, incarnation) = (leader.configuration_in_force_ref(), peer.incarnation);
-        if configuration.is_joint() || leader.configuration_index() > leader.commit() {
-            return;
-        }
-        let (listed, is_added) =
-            (Seat::of(node, configuration), configuration.incarnation(node) == incarnation);
-        let former = self.record.seats.get(&node).copied().or(listed);
-        let action = match (peer.damage.stage, listed) {
-            (RepairStage::Stopping, _) | (RepairStage::Rebuilding(None), None) => return,
-            (RepairStage::Rebuilding(seat), Some(listed)) if is_added => {
-                if listed.is_voter || !seat.is_some_and(|seat| seat.is_voter) {
-                    return;
-                }
-                ConfigAction::Promote { node, if_ready: true }
+        let incarnation = peer.incarnation;
+        let configuration = leader.configuration_in_force_ref();
+        let listed = Seat::of(node, configuration);
+        let is_added = listed.is_some() && configuration.incarnation(node) == incarnation;
+
+        let result = match peer.damage.stage {
+            RepairStage::Rebuilding(Some(seat)) => {
+                Claim { node, incarnation, seat }.advance(now, self.group.as_mut(), &mut peer.probe)
             }
-            (RepairStage::Rebuilding(Some(seat)), None) => {
-                ConfigAction::AddLearner { node, incarnation, witness: seat.is_witness }
-            }
-            _ if !self.has_quorum_without(now, node) => return,
-            (RepairStage::Rebuilding(Some(_)), Some(_)) => ConfigAction::Remove { node },
+            RepairStage::Stopping => return,
+            RepairStage::Rebuilding(None) if listed.is_none() || is_added => return,
             // The peer must know its role before the configuration forgets it.
-            (RepairStage::Waiting | RepairStage::Rebuilding(None), _) => {
-                if let Some(connection) = self.peers.connection(node, Lane::Urgent) {
+            RepairStage::Waiting | RepairStage::Rebuilding(None) => {
+                let former = self.record.seats.get(&node).copied().or(listed);
+                if peer.probe.has_passed(now, self.group.as_mut())
+                    && let Some(connection) = self.peers.connection(node, Lane::Urgent)
+                {
                     network.send(now, connection, &Control::Rebuild(incarnation, former).encode());
                 }
                 return;
             }
         };
-        // The old incarnation is gone for good, so its removal cannot cost a vote or a copy. The
-        // core's check would make two damaged data voters in a group with witnesses wait for each other.
-        let force = matches!(action, ConfigAction::Remove { .. });
-        let result = self.group.change(now, ConfigChange { expect: None, action, force });
-        let obstacle = result.err().filter(|why| !matches!(why, ChangeError::NotReady(_)));
-        if let Some(peer) = self.damaged.peers.get_mut(&node)
-            && mem::replace(&mut peer.obstacle, obstacle.clone()) != obstacle
-            && let Some(why) = obstacle
-        {
-            self.log(Level::Info, format!("the repair of {node} waits: {why}"));
-        }
-    }
 
-    /// Returns whether the probe for `node` has just been committed. Proposes one if there is none.
-    fn has_quorum_without(&mut self, now: Instant, node: NodeId) -> bool {
-        let (leader, Some(peer)) = (self.group.node(), self.damaged.peers.get_mut(&node)) else {
-            return false;
-        };
-        peer.probe.take_if(|probe| probe.term != leader.term());
-        if peer.probe.take_if(|probe| probe.index <= leader.commit()).is_some() {
-            // If the next step fails, further probes must not flood the log.
-            peer.probe_not_before = now.plus(leader.options().election_max_ns);
-            return true;
+        let obstacle = result.err().filter(|why| !matches!(why, ChangeError::NotReady(_)));
+        if let Some(why) = obstacle.filter(|why| peer.obstacle.as_ref() != Some(why)) {
+            let line = format!("the repair of {node} waits: {why}");
+            peer.obstacle = Some(why);
+            self.log(Level::Info, line);
         }
-        if peer.probe_not_before <= now {
-            // Any new entry will do, because a busy leader defers or rejects the proposal.
-            let next = LogPosition::new(leader.term(), leader.last().index.next());
-            let retry_at = now.plus(leader.options().election_max_ns);
-            if *peer.probe.get_or_insert(next) == next && self.group.propose_empty(now) {
-                peer.probe_not_before = retry_at;
-            }
-        }
-        false
     }
 }

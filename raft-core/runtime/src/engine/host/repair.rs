@@ -284,6 +284,7 @@ impl Host {
         self.incarnation = self.group.incarnation();
         (self.phase, self.failure, self.is_stale) = (Phase::Running, None, true);
         (self.is_disk_low, self.saved_record) = (false, HostRecord::default());
+        self.named.iter_mut().for_each(|groups| groups.start_over());
         if let Some(damage) = self.disk.reopen(now, self.group.node().origin().group) {
             return self.begin_waiting(&damage);
         }

@@ -10,7 +10,13 @@ use raft_core::{
     driver::SnapshotFile,
 };
 
-use super::{Groups, Io, log::Finished, member::Member, registrar::Mode, table::Table};
+use super::{
+    Groups, Io,
+    log::{Done, Finished},
+    member::Member,
+    registrar::Mode,
+    table::Table,
+};
 use crate::{
     engine::{
         Completion, ConnectionId,
@@ -36,8 +42,6 @@ impl Host {
             groups.table.stored.clear();
         }
         groups.shared.is_repaired |= self.repair.is_stand_in;
-        // The state machines of named groups cannot be reset, so only a start begins a repair.
-        self.repair.initial = None;
         if groups.supports_catalogue() {
             self.group.decline_backups(
                 "a backup of the hosts would contain none of their groups; upgrade this client, \
@@ -75,6 +79,7 @@ impl Host {
             incarnation: self.incarnation,
             is_disk_low: self.is_disk_low,
             is_stand_in: self.repair.is_stand_in,
+            is_repairing: self.record.repair.is_some(),
             network,
             peers: &self.peers,
             messages: &mut self.messages,
@@ -162,6 +167,11 @@ impl Host {
         completion: Completion,
     ) {
         match completion.result.downcast::<Finished>().map(|finished| *finished) {
+            Ok(Ok(Done::Started(id, started))) if self.has_ended() => {
+                if let Some(groups) = &mut self.named {
+                    groups.on_started_late(id, started);
+                }
+            }
             Ok(Ok(done)) => _ = self.with_groups(now, network, |table, io| table.on_done(done, io)),
             Ok(Err(error)) => _ = self.failure.get_or_insert(error.into()),
             Err(result) => {

@@ -1,20 +1,13 @@
-//! Opening, closing and deleting the replica of a named group.
-//!
-//! Nothing here blocks the engine. The log's thread reads the journal, the pool loads the snapshot,
-//! and the record of the boot joins the next shared save.
+//! The stages of a named replica, from its opening to its closing or deletion.
 
-use std::{
-    collections::BTreeMap,
-    mem,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, mem};
 
 use bytes::Bytes;
-use raft_core::{ClusterId, GroupId, HardState, Instant, Options, driver::Journal, rsm::Format};
-use rand::RngExt;
+use raft_core::{GroupId, Instant};
 
 use super::{
     Io,
+    dormant::{Dormant, NewReplica, Release, SeedResult},
     log::Done,
     member::Member,
     record::{Record, Stored},
@@ -22,126 +15,29 @@ use super::{
     table::Table,
 };
 use crate::{
-    Error, GroupConfig, Replicated, Result,
+    Error, GroupConfig, Result,
     boundary::contain,
     engine::{
         Level, Queue,
         catalogue::Change,
-        group::{FinalStateJob, Group, Replica},
-        host::{leadership::LeadershipEvents, repair::new_incarnation, saves::Saved},
-        loopback::Loopback,
+        group::{FinalStateJob, Group},
+        host::{leadership::LeadershipEvents, saves::Saved},
     },
-    error::loading_panicked,
     request::{
         call::{Reply, complete},
         group::NameGuard,
     },
-    schema::Schema,
-    store::{
-        Archive, GroupDirectory, RecordedTypes, Seed, Storage, StoredData, Update, group_id,
-        initial_digest,
-    },
-    util::lock,
+    store::{Update, group_id},
 };
 
-/// The most journals that one job reads, so that the saves of running groups are not delayed.
-const LOAD_GROUPS_MAX: usize = 64;
-/// The most replicas that are loaded at the same time.
-const LOADING_MAX: usize = 256;
 /// The most callers that may wait for one deletion.
 const DELETIONS_MAX: usize = 64;
 
-/// The arguments for starting a replica.
-pub(super) struct Starting {
-    journal: (Journal, Option<Vec<String>>),
-    /// The types that have last opened the replica.
-    previous: RecordedTypes,
-    /// The log, which other types must be able to read.
-    storage: Arc<Mutex<Storage>>,
-    directory: GroupDirectory,
-    archive: Option<Archive>,
-    config: GroupConfig,
-    options: Options,
-    frame_bytes_max: u32,
-    apply_inline: bool,
-}
-
-/// A replica that has loaded its snapshot.
-pub(super) struct Started {
-    group: Box<dyn Group>,
-    /// The update that records the replica's boot.
-    boot: Update,
-    types: RecordedTypes,
-    seed: SeedResult,
-}
-
-/// The backup from which a replica would create its group. A failure matters only if it does so.
-pub(super) type SeedResult = Result<Option<Seed>>;
-
-type Start = Box<dyn FnOnce(Starting) -> Result<Started> + Send>;
-
-/// A replica to open, without the types of its state machine.
-pub(crate) struct NewReplica {
-    config: GroupConfig,
-    guard: NameGuard,
-    start: Start,
-}
-
-impl NewReplica {
-    pub(crate) fn new<F: Format + Replicated + Send>(
-        config: GroupConfig,
-        guard: NameGuard,
-        machine: F,
-        loopback: Loopback<F>,
-    ) -> Self {
-        let start: Start = Box::new(move |starting| {
-            let Starting {
-                journal,
-                previous,
-                storage,
-                directory,
-                archive,
-                config,
-                options,
-                frame_bytes_max,
-                apply_inline,
-            } = starting;
-            let schema = Schema::shared::<F>();
-            let initial = initial_digest(&schema, &machine);
-            let (mut server, machine, boot) =
-                directory.start_server(journal, options, frame_bytes_max, machine, &[])?;
-            let data = StoredData {
-                version: server.replica_mut().version(),
-                initial,
-                dir: directory.path(),
-                journal: server.journal(),
-                snapshot: machine.provenance(),
-                read: |group, first| lock(&storage).read_from(group, first),
-            };
-            let types = previous.succeed::<F>(&schema, data)?;
-
-            let id = server.node().origin().group;
-            let has_backup = archive.is_some() || config.backup.is_some();
-            let may_create = config.start == crate::engine::Start::Bootstrap
-                && server.node().configuration_in_force_ref().is_blank();
-            let mut seed = Ok(None);
-            if has_backup && may_create {
-                let file = server.new_file().map_err(|error| Error::Halted(error.to_string()))?;
-                seed = directory.stage_seed(id, file, archive.as_ref(), config.backup.as_ref());
-            }
-
-            let (halves, files) = ((server, machine), |id| directory.files(id));
-            let replica = Replica::new(halves, files, loopback, frame_bytes_max, apply_inline);
-            Ok(Started { group: Box::new(replica), boot, types, seed: seed.map_err(Error::from) })
-        });
-        Self { config, guard, start }
-    }
-}
-
 /// Each stage after `Loading` ends only when the replica has no work in flight.
 pub(super) enum Stage {
-    /// The replica waits for its journal and then, without the function, for its snapshot.
-    Loading(Option<Start>),
+    Queued(Box<dyn Dormant>),
+    /// The replica waits for its journal and then, without its state machine, for its snapshot.
+    Loading(Option<Box<dyn Dormant>>),
     Booting(Box<dyn Group>, Box<SeedResult>),
     Running(Box<Member>),
     Ended(Result<()>),
@@ -154,11 +50,13 @@ pub(super) enum Stage {
 }
 
 pub(super) struct Entry {
-    config: GroupConfig,
+    pub(super) config: GroupConfig,
     /// The channel of the replica's handle. `None` if the entry exists only for a deletion.
     pub(super) channel: Option<u64>,
     guard: Option<NameGuard>,
     pub(super) stage: Stage,
+    /// `None` unless the replica has been started, and can start again during a repair.
+    pub(super) release: Option<Release>,
     /// The number of saves and other jobs of this replica that have not finished.
     pub(super) in_flight: usize,
     pub(super) is_ready: bool,
@@ -182,6 +80,7 @@ impl Entry {
             channel,
             guard,
             stage,
+            release: None,
             in_flight: 0,
             is_ready: false,
             timer: None,
@@ -192,6 +91,15 @@ impl Entry {
             must_delete: false,
             deletions: Vec::new(),
         })
+    }
+
+    /// Returns the entry with which the same handle continues on an empty store.
+    pub(super) fn restarted(self, machine: Box<dyn Dormant>) -> Box<Self> {
+        let mut entry =
+            Self::new(self.config, self.channel.zip(self.guard), Stage::Queued(machine));
+        entry.has_requests = true;
+        entry.leadership = self.leadership;
+        entry
     }
 
     pub(super) fn name(&self) -> &str {
@@ -225,7 +133,8 @@ impl Entry {
                         self.ended(result, io)
                     }
                 },
-                stage @ Stage::Loading(_) => break self.stage = stage,
+                Stage::Queued(_) if self.must_close => Stage::Ended(Ok(())),
+                stage @ (Stage::Queued(_) | Stage::Loading(_)) => break self.stage = stage,
                 stage if self.in_flight > 0 => break self.stage = stage,
                 Stage::Booting(group, seed) => {
                     let record = stored.get(&id).and_then(|stored| stored.record.as_ref());
@@ -314,20 +223,25 @@ impl Entry {
         });
     }
 
-    fn ended(&self, result: Result<()>, io: &mut Io<'_>) -> Stage {
+    pub(super) fn ended(&self, result: Result<()>, io: &mut Io<'_>) -> Stage {
         if let Err(error) = &result {
             io.log(Level::Error, &self.config.name, &format!("the replica has stopped: {error}"));
         }
         Stage::Ended(result)
     }
 
-    fn update(&mut self, id: GroupId, updates: impl IntoIterator<Item = Update>, io: &mut Io<'_>) {
+    pub(super) fn update(
+        &mut self,
+        id: GroupId,
+        updates: impl IntoIterator<Item = Update>,
+        io: &mut Io<'_>,
+    ) {
         self.in_flight += 1;
         io.disk.next_save.update(id, updates);
     }
 
     /// Applies `change` to the replica's record, and saves the record if it is new or has changed.
-    fn change_record(
+    pub(super) fn change_record(
         &mut self,
         id: GroupId,
         stored: &mut BTreeMap<GroupId, Stored>,
@@ -346,9 +260,9 @@ impl Entry {
     }
 
     /// Releases the name before the deletions complete, so that their callers can open it again.
-    pub(super) fn finish(self) {
+    pub(super) fn finish(self, deletion: &Result<()>) {
         drop(self.guard);
-        self.deletions.into_iter().for_each(|reply| complete(reply, Ok(())));
+        self.deletions.into_iter().for_each(|reply| complete(reply, deletion.clone()));
     }
 }
 
@@ -362,7 +276,7 @@ impl Table {
     }
 
     pub(super) fn open(&mut self, replica: NewReplica, channel: u64) -> Result<()> {
-        let NewReplica { config, guard, start } = replica;
+        let NewReplica { config, guard, machine } = replica;
         let (name, id) = (&config.name, group_id(&config.name));
         if let Some(other) = self.namesake(name) {
             let why = format!("the groups `{name}` and `{other}` have the same id; rename one");
@@ -371,11 +285,14 @@ impl Table {
             let why = format!("the group `{name}` is being deleted; open it when that has ended");
             return Err(Error::Config(why));
         }
-        let entry = Entry::new(config, Some((channel, guard)), Stage::Loading(Some(start)));
+        self.enqueue(id, Entry::new(config, Some((channel, guard)), Stage::Queued(machine)));
+        Ok(())
+    }
+
+    pub(super) fn enqueue(&mut self, id: GroupId, entry: Box<Entry>) {
         self.entries.insert(id, entry);
         self.to_load.push_back(id);
         self.wanted.remove(&id);
-        Ok(())
     }
 
     pub(super) fn delete(&mut self, name: &str, reply: Reply<()>, mode: Mode) {
@@ -402,28 +319,6 @@ impl Table {
         let unopened = || Entry::new(GroupConfig::new(name), None, Stage::Ended(Ok(())));
         self.entries.entry(id).or_insert_with(unopened).must_close = true;
         self.touch(id).expect("the entry has just been inserted")
-    }
-
-    pub(super) fn start_loading(&mut self, io: &mut Io<'_>) {
-        while !io.is_stand_in
-            && !self.to_load.is_empty()
-            && self.loading + LOAD_GROUPS_MAX <= LOADING_MAX
-        {
-            let count = self.to_load.len().min(LOAD_GROUPS_MAX);
-            let unix_ms = io.shared.unix_ms + io.now.0 / 1_000_000;
-            let blank = |id| {
-                // A replica that is deleted and created again has forgotten its votes, so each
-                // replica has its own incarnation.
-                let incarnation = new_incarnation(&mut io.shared.random, unix_ms);
-                (
-                    HardState::new(ClusterId(0), id, io.hosts.id(), incarnation),
-                    io.shared.random.random(),
-                )
-            };
-            let groups = self.to_load.drain(..count).map(blank).collect();
-            self.loading += count;
-            io.load(groups);
-        }
     }
 
     pub(super) fn on_done(&mut self, done: Done, io: &mut Io<'_>) {
@@ -462,47 +357,5 @@ impl Table {
         if let Some((entry, state)) = self.entries.get_mut(&id).zip(final_state) {
             entry.change_record(id, &mut self.stored, io, |it| it.final_state = state);
         }
-    }
-
-    fn on_loaded(&mut self, id: GroupId, journal: Journal, io: &mut Io<'_>) {
-        let Some(entry) = self.entries.get_mut(&id) else { return };
-        let Stage::Loading(start) = &mut entry.stage else { return };
-        let Some(start) = start.take() else { return };
-        let files = self.stored.get_mut(&id).map_or(Some(Vec::new()), |it| it.files.take());
-        let record = self.stored.get(&id).and_then(|it| it.record.as_ref());
-        let starting = Starting {
-            journal: (journal, files),
-            previous: record.map(Record::recorded_types).unwrap_or_default(),
-            storage: Arc::clone(&io.disk.storage),
-            directory: io.shared.directory.clone(),
-            archive: io.shared.restore.as_ref().and_then(|restore| restore.archive_for(id)),
-            config: entry.config.clone(),
-            options: io.shared.options.clone(),
-            frame_bytes_max: io.shared.frame_bytes_max,
-            apply_inline: io.shared.apply_inline,
-        };
-        io.run_shared((Queue::Machine(id), false), move || {
-            let started = contain(|| start(starting)).map_err(|panic| loading_panicked(&panic));
-            Ok(Done::Started(id, started.and_then(|started| started)))
-        });
-    }
-
-    fn on_started(&mut self, id: GroupId, started: Result<Started>, io: &mut Io<'_>) {
-        self.loading -= 1;
-        self.touch(id);
-        let Some(entry) = self.entries.get_mut(&id) else { return };
-        entry.stage = match started {
-            Ok(Started { mut group, boot, types, seed }) => {
-                entry.update(id, [boot], io);
-                entry.change_record(id, &mut self.stored, io, |record| {
-                    group.expect_state(&record.final_state);
-                    record.record_types(types);
-                    record.incarnation = group.incarnation();
-                    record.is_blank = group.node().configuration_in_force_ref().is_blank();
-                });
-                Stage::Booting(group, Box::new(seed))
-            }
-            Err(error) => entry.ended(Err(error), io),
-        };
     }
 }

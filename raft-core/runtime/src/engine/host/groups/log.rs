@@ -5,7 +5,7 @@ use std::{mem, sync::Arc};
 use bytes::Bytes;
 use raft_core::{GroupId, HardState, Input, ReadEntries, driver::Journal};
 
-use super::{Io, lifecycle::Started};
+use super::{Io, dormant::Started};
 use crate::{
     Result,
     engine::{Queue, Work},

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, mem};
 
 use raft_core::{GroupId, Incarnation, Input, Instant, Lifecycle, NodeId, driver::SnapshotFile};
 
-use super::{Io, crowding::Pace, entrance::Entrance, idle::Idling, lifecycle::SeedResult};
+use super::{Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling};
 use crate::{
     GroupConfig, Result,
     engine::{

@@ -3,6 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `table`, `lifecycle` | all replicas, from their opening to their deletion |
+//! | `dormant`, `loading`, `restart` | starting a replica, and starting it again during a repair |
 //! | `member` | one running replica |
 //! | `record` | the engine's durable data about a replica |
 //! | `registrar`, `rows` | reading the catalogue, and keeping it in agreement with the replicas |
@@ -19,6 +20,7 @@
 
 mod comparison;
 mod crowding;
+mod dormant;
 mod entrance;
 mod frames;
 mod idle;
@@ -26,10 +28,12 @@ mod inquiry;
 mod joining;
 mod lifecycle;
 mod liveness;
+mod loading;
 mod log;
 mod member;
 mod record;
 mod registrar;
+mod restart;
 mod restore;
 mod rounds;
 mod rows;
@@ -45,7 +49,7 @@ use raft_core::{GroupId, Incarnation, Instant, Membership, Node, NodeId, Options
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
-pub(crate) use self::lifecycle::NewReplica;
+pub(crate) use self::dormant::NewReplica;
 pub(super) use self::registrar::Mode;
 use self::{
     comparison::Comparisons,
@@ -94,8 +98,8 @@ pub(in crate::engine) struct Groups {
 struct Shared {
     registrar: Registrar,
     restore: Option<Restore>,
-    /// Whether the group of all hosts can replicate a catalogue.
-    supports_catalogue: bool,
+    /// Whether the host can be repaired while it runs.
+    may_restart: bool,
     /// The description of acknowledged entries that a replica has turned out to lack.
     rollback: Option<String>,
     clearing: Clearing,
@@ -135,6 +139,7 @@ struct Io<'a> {
     is_disk_low: bool,
     /// Whether the data directory is corrupt, and has not been replaced by an empty one yet.
     is_stand_in: bool,
+    is_repairing: bool,
     network: &'a mut Network,
     peers: &'a Peers,
     messages: &'a mut Messages,
@@ -245,7 +250,7 @@ impl Groups {
         unix_ms: u64,
     ) -> Result<Self> {
         let shared = Shared {
-            supports_catalogue: catalogue.is_some(),
+            may_restart: server.repairs && storage.is_repairable(),
             registrar: Registrar::new(catalogue),
             restore: storage.open_archive()?.map(Restore::new),
             rollback: None,
@@ -294,7 +299,7 @@ impl Groups {
     }
 
     pub(super) const fn supports_catalogue(&self) -> bool {
-        self.shared.supports_catalogue
+        self.shared.registrar.supports_catalogue
     }
 
     /// Calls `read` if the cluster has a catalogue.

@@ -26,6 +26,8 @@ pub(super) struct Record {
     seat: Option<Seat>,
     /// Whether the replica is known to have no data.
     pub(super) is_blank: bool,
+    /// The lost replicas whose database this one may replace.
+    pub(super) predecessors: Vec<Incarnation>,
 }
 
 impl Record {

@@ -60,6 +60,8 @@ struct Flight {
 
 pub(super) struct Registrar {
     catalogue: SharedCatalogue,
+    /// Whether the group of all hosts can replicate a catalogue.
+    pub(super) supports_catalogue: bool,
     pub(super) mode: Mode,
     queued: BTreeMap<(GroupId, Topic), Change>,
     flight: Option<Flight>,
@@ -81,11 +83,17 @@ impl Registrar {
     pub(super) fn new(catalogue: Option<SharedCatalogue>) -> Self {
         Self {
             mode: if catalogue.is_some() { Mode::Unknown } else { Mode::Legacy },
+            supports_catalogue: catalogue.is_some(),
             catalogue: catalogue.unwrap_or_default(),
             queued: BTreeMap::new(),
             flight: None,
             registration: [false; 2],
         }
+    }
+
+    /// Forgets everything, because the host is about to replay the log of the hosts from its start.
+    pub(super) fn start_over(&mut self) {
+        *self = Self::new(self.supports_catalogue.then(|| self.catalogue.clone()));
     }
 
     pub(super) const fn has_catalogue(&self) -> bool {

@@ -19,15 +19,20 @@ use crate::engine::{
 };
 
 impl Io<'_> {
+    /// Returns whether this host is a member of the cluster, or will be one again after its repair.
+    fn belongs_to_hosts(&self) -> bool {
+        self.is_repairing || self.is_member_of_hosts()
+    }
+
     /// Returns whether the deletion of the replica `id` needs the catalogue for its next step.
     pub(super) fn must_wait_for_catalogue(&self, id: GroupId) -> bool {
         let registrar = &self.shared.registrar;
-        self.is_member_of_hosts() && (registrar.mode == Mode::Unknown || registrar.is_departing(id))
+        self.belongs_to_hosts() && (registrar.mode == Mode::Unknown || registrar.is_departing(id))
     }
 
     /// Submits a step of a deletion. A host that is not a member cannot change the catalogue.
     pub(super) fn record_departure(&mut self, id: GroupId, change: Change) {
-        if self.shared.registrar.has_catalogue() && self.is_member_of_hosts() {
+        if self.shared.registrar.has_catalogue() && self.belongs_to_hosts() {
             self.shared.registrar.submit(id, change);
         }
     }

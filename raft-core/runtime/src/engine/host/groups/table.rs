@@ -46,8 +46,10 @@ pub(super) struct Table {
     pub(super) invited: BTreeMap<GroupId, String>,
     /// The groups that the application is to open, and the callers that wait to learn of them.
     pub(super) wanted: BTreeMap<GroupId, String>,
-    waiting_callers: Vec<Reply<Vec<String>>>,
+    pub(super) waiting_callers: Vec<Reply<Vec<String>>>,
     pub(super) to_load: VecDeque<GroupId>,
+    /// The replicas that wait for the catalogue before they are loaded.
+    pub(super) to_load_later: BTreeSet<GroupId>,
     /// The number of replicas whose journal or snapshot is being loaded.
     pub(super) loading: usize,
     ready: Vec<GroupId>,
@@ -209,7 +211,7 @@ impl Table {
         {
             self.retirement.as_mut().map(|it| it.closing.remove(&id));
             io.shared.news.extend(entry.channel.map(|it| (it, ReplicaNews::Closed(result))));
-            entry.finish();
+            entry.finish(&Ok(()));
         }
     }
 
@@ -257,5 +259,6 @@ impl Table {
         (self.ready, self.retirement) = (Vec::new(), None);
         let members = self.entries.values_mut().filter_map(|entry| entry.member_mut());
         members.filter(|member| !member.is_idle()).for_each(|member| member.end(io));
+        self.entries.values_mut().for_each(|entry| entry.leadership.end_term());
     }
 }

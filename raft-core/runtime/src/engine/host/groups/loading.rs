@@ -1,0 +1,149 @@
+//! Loading the replicas that have been opened.
+//!
+//! Nothing here blocks the engine. The log's thread reads the journal, the pool loads the snapshot,
+//! and the record of the boot joins the next shared save.
+
+use std::{mem, sync::Arc};
+
+use raft_core::{ClusterId, GroupId, HardState, Incarnation, driver::Journal};
+use rand::RngExt;
+
+use super::{
+    Io,
+    dormant::{Started, Starting},
+    lifecycle::Stage,
+    log::Done,
+    record::Record,
+    registrar::Mode,
+    table::Table,
+};
+use crate::{
+    Result,
+    boundary::contain,
+    engine::{Queue, host::repair::new_incarnation},
+    error::loading_panicked,
+};
+
+/// The most journals that one job reads, so that the saves of running groups are not delayed.
+const LOAD_GROUPS_MAX: usize = 64;
+/// The most replicas that are loaded at the same time.
+const LOADING_MAX: usize = 256;
+
+impl Io<'_> {
+    /// Returns the hard state and the secret with which the journal of the group `id` is created if
+    /// there is none. A replica that is created again has forgotten its votes, so each has its own
+    /// incarnation.
+    fn blank_journal(&mut self, id: GroupId) -> (HardState, u64) {
+        let unix_ms = self.shared.unix_ms + self.now.0 / 1_000_000;
+        let incarnation = new_incarnation(&mut self.shared.random, unix_ms);
+        (
+            HardState::new(ClusterId(0), id, self.hosts.id(), incarnation),
+            self.shared.random.random(),
+        )
+    }
+
+    /// Returns the replicas of the group `id` that the catalogue knows this host to have had.
+    fn lost_replicas(&self, id: GroupId) -> Vec<Incarnation> {
+        let holder =
+            self.shared.registrar.row(id).and_then(|mut it| it.holders.remove(&self.hosts.id()));
+        let Some(mut holder) = holder.filter(|holder| !holder.is_doomed) else { return Vec::new() };
+        holder.predecessors.push(holder.incarnation);
+        holder.predecessors
+    }
+}
+
+impl Table {
+    pub(super) fn start_loading(&mut self, io: &mut Io<'_>) {
+        let knows_losses = matches!(io.shared.registrar.mode, Mode::Legacy | Mode::Current);
+        if knows_losses {
+            self.to_load.extend(mem::take(&mut self.to_load_later));
+        }
+
+        while !io.is_stand_in && self.loading + LOAD_GROUPS_MAX <= LOADING_MAX {
+            let mut groups = Vec::new();
+            while groups.len() < LOAD_GROUPS_MAX
+                && let Some(id) = self.to_load.pop_front()
+            {
+                groups.extend(self.begin_loading(id, knows_losses).then(|| io.blank_journal(id)));
+            }
+            if groups.is_empty() {
+                return;
+            }
+            self.loading += groups.len();
+            io.load(groups);
+        }
+    }
+
+    /// Returns whether the journal of the replica `id` is to be read now.
+    fn begin_loading(&mut self, id: GroupId, knows_losses: bool) -> bool {
+        let is_new = self.stored.get(&id).is_none_or(|stored| stored.record.is_none());
+        let Some(entry) = self.entries.get_mut(&id) else { return false };
+
+        match mem::replace(&mut entry.stage, Stage::Loading(None)) {
+            // Only the catalogue shows whether the database belongs to a lost replica.
+            Stage::Queued(machine) if machine.is_on_disk() && is_new && !knows_losses => {
+                entry.stage = Stage::Queued(machine);
+                self.to_load_later.insert(id);
+            }
+            Stage::Queued(machine) => {
+                entry.stage = Stage::Loading(Some(machine));
+                return true;
+            }
+            other => entry.stage = other,
+        }
+        false
+    }
+
+    pub(super) fn on_loaded(&mut self, id: GroupId, journal: Journal, io: &mut Io<'_>) {
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        let Stage::Loading(machine) = &mut entry.stage else { return };
+        let Some(machine) = machine.take() else { return };
+        let files = self.stored.get_mut(&id).map_or(Some(Vec::new()), |it| it.files.take());
+        let record = self.stored.get(&id).and_then(|it| it.record.as_ref());
+        let predecessors = match record {
+            Some(record) => record.predecessors.clone(),
+            None if machine.is_on_disk() => io.lost_replicas(id),
+            None => Vec::new(),
+        };
+
+        let starting = Starting {
+            journal,
+            files,
+            previous: record.map(Record::recorded_types).unwrap_or_default(),
+            predecessors,
+            storage: Arc::clone(&io.disk.storage),
+            directory: io.shared.directory.clone(),
+            archive: io.shared.restore.as_ref().and_then(|restore| restore.archive_for(id)),
+            config: entry.config.clone(),
+            options: io.shared.options.clone(),
+            frame_bytes_max: io.shared.frame_bytes_max,
+            apply_inline: io.shared.apply_inline,
+            may_restart: io.shared.may_restart,
+        };
+        io.run_shared((Queue::Machine(id), false), move || {
+            let started = contain(|| machine.start(starting));
+            Ok(Done::Started(id, started.unwrap_or_else(|panic| Err(loading_panicked(&panic)))))
+        });
+    }
+
+    pub(super) fn on_started(&mut self, id: GroupId, started: Result<Started>, io: &mut Io<'_>) {
+        self.loading -= 1;
+        self.touch(id);
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        let Started { mut group, boot, types, predecessors, seed, release } = match started {
+            Ok(started) => started,
+            Err(error) => return entry.stage = entry.ended(Err(error), io),
+        };
+
+        entry.update(id, [boot], io);
+        entry.change_record(id, &mut self.stored, io, |record| {
+            group.expect_state(&record.final_state);
+            record.record_types(types);
+            record.incarnation = group.incarnation();
+            record.is_blank = group.node().configuration_in_force_ref().is_blank();
+            record.predecessors = predecessors;
+        });
+        entry.release = release;
+        entry.stage = Stage::Booting(group, Box::new(seed));
+    }
+}

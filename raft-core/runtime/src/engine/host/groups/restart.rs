@@ -1,0 +1,78 @@
+//! Starting all replicas again without their data, while their host is repaired.
+//!
+//! The handles stay valid. Each open replica returns to the queue of those that are to be loaded, and
+//! then takes the place of its predecessor like any empty replica.
+
+use std::mem;
+
+use raft_core::GroupId;
+use rand::RngExt;
+
+use super::{
+    Groups,
+    dormant::{Dormant, Started},
+    lifecycle::{Entry, Stage},
+    liveness::Liveness,
+    log::Clearing,
+    wakes::Wakes,
+};
+use crate::{Error, Result, engine::client::ReplicaNews};
+
+impl Groups {
+    /// Keeps a replica that has been loaded after the end of the host, which a repair may follow.
+    pub(super) fn on_started_late(&mut self, id: GroupId, started: Result<Started>) {
+        let Some(entry) = self.table.entries.get_mut(&id) else { return };
+        entry.stage = match started {
+            Ok(started) => {
+                entry.release = started.release;
+                Stage::Booting(started.group, Box::new(started.seed))
+            }
+            Err(error) => Stage::Ended(Err(error)),
+        };
+    }
+
+    /// Forgets the data of all replicas. The host must have ended, and must have no work in flight.
+    pub(in crate::engine::host) fn start_over(&mut self) {
+        let shared = &mut self.shared;
+        shared.registrar.start_over();
+        shared.restore = None;
+        shared.clearing = Clearing::default();
+        shared.liveness = Liveness::new(shared.random.random());
+        shared.wakes = Wakes::new();
+        shared.idle_count = 0;
+        shared.is_repaired = true;
+
+        let earlier = mem::take(&mut self.table);
+        self.table.waiting_callers = earlier.waiting_callers;
+        for (id, mut entry) in earlier.entries {
+            shared.comparisons.forget(id);
+            match entry.take_machine() {
+                Ok(machine) => self.table.enqueue(id, entry.restarted(machine)),
+                Err(result) => {
+                    shared.news.extend(entry.channel.map(|it| (it, ReplicaNews::Closed(result))));
+                    let why = "the host has found corrupt data; repeat the deletion";
+                    entry.finish(&Err(Error::Unknown(why.into())));
+                }
+            }
+        }
+    }
+}
+
+impl Entry {
+    /// Returns the state machine, or the result of a replica that does not start again.
+    fn take_machine(&mut self) -> Result<Box<dyn Dormant>, Result<()>> {
+        let group = match mem::replace(&mut self.stage, Stage::Leaving) {
+            Stage::Ended(result) => return Err(result),
+            _ if self.must_close => return Err(Ok(())),
+            Stage::Queued(machine) | Stage::Loading(Some(machine)) => return Ok(machine),
+            Stage::Booting(group, _) => Some(group),
+            Stage::Running(member) => Some(member.group),
+            _ => None,
+        };
+
+        let machine = self.release.take().zip(group).and_then(|(release, group)| release(group));
+        let why = "the host's data is corrupt, and the state machine cannot return to its initial \
+                   state; open the group again";
+        machine.ok_or_else(|| Err(Error::Halted(why.into())))
+    }
+}
