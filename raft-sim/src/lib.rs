@@ -148,7 +148,7 @@ pub mod world;
 
 pub use check::check;
 #[cfg(feature = "runtime")]
-pub use cluster::{Cluster, ClusterBuilder};
+pub use cluster::{Cluster, ClusterBuilder, NamedGroups};
 #[doc(inline)]
 pub use raft_lin as lin;
 pub use shipped::systems;

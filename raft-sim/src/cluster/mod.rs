@@ -1,5 +1,6 @@
 //! A deterministic cluster for unit tests.
 
+mod hosts;
 mod processes;
 
 use std::{
@@ -16,12 +17,13 @@ use std::{
 
 use raft_core::{Configuration, NodeId, Options, rsm::Serde};
 use raft_runtime::{
-    Format, Handle, Replicated,
+    DiskMachine, DiskResult, Error, Format, Handle, OnDisk, Replicated,
     engine::{Engine, ServerSettings, SimulatedThread},
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use self::processes::{Boot, Processes};
+pub use self::hosts::NamedGroups;
+use self::processes::{Access, Boot, Processes};
 use crate::units;
 
 /// The simulated time that a poll of the test's future takes, so that a busy loop reaches the limit.
@@ -90,7 +92,7 @@ impl ClusterBuilder {
         M: Replicated + Serialize + DeserializeOwned + Send,
     {
         self.start_servers(Box::new(move |settings, server, storage, entropy| {
-            Engine::server(settings, server, storage, Serde(machine()), entropy)
+            Engine::server(settings, server, storage, Serde(machine()), entropy).map(with_access)
         }))
     }
 
@@ -101,7 +103,21 @@ impl ClusterBuilder {
         M: Replicated + Format + Send,
     {
         self.start_servers(Box::new(move |settings, server, storage, entropy| {
-            Engine::server(settings, server, storage, machine(), entropy)
+            Engine::server(settings, server, storage, machine(), entropy).map(with_access)
+        }))
+    }
+
+    /// Starts the cluster with a state machine on disk. Every start of a server calls `open` for that
+    /// server's database. A crash drops the state machine, and the database itself is not simulated.
+    #[track_caller]
+    pub fn start_on_disk<M: DiskMachine>(
+        self,
+        open: impl Fn(NodeId) -> DiskResult<M> + 'static,
+    ) -> Cluster<OnDisk<M>> {
+        self.start_servers(Box::new(move |settings, server, storage, entropy| {
+            let cannot_open = |error| Error::Config(format!("cannot open the database: {error}"));
+            let machine = OnDisk::new(open(server.id).map_err(cannot_open)?);
+            Engine::server(settings, server, storage, machine, entropy).map(with_access)
         }))
     }
 
@@ -124,6 +140,10 @@ impl ClusterBuilder {
         });
         cluster
     }
+}
+
+fn with_access<M: Replicated>((engine, handle): (Engine, Handle<M>)) -> (Engine, Access<M>) {
+    (engine, Access::Group(handle))
 }
 
 fn nanos(duration: Duration) -> u64 {
@@ -155,7 +175,7 @@ impl<M: Replicated> Cluster<M> {
     /// client outlives servers and can reach all of them, even during a partition.
     #[must_use]
     pub fn handle(&self) -> Handle<M> {
-        self.processes.borrow_mut().start_client()
+        self.processes.borrow_mut().start_client(Engine::client)
     }
 
     /// Returns the handle of the running server `node`, as `raft_runtime::start` does. The handle
@@ -164,10 +184,11 @@ impl<M: Replicated> Cluster<M> {
     #[track_caller]
     pub fn handle_of(&self, node: NodeId) -> Handle<M> {
         self.expect_known(node);
-        let Some(handle) = self.processes.borrow().handle_of(node) else {
-            panic!("{node} is down, so it has no handle; call `restart` first");
-        };
-        handle
+        match self.processes.borrow().access_to(node) {
+            Some(Access::Group(handle)) => handle.clone(),
+            Some(Access::Host(_)) => panic!("{node} is a host of named groups; call `runtime_of`"),
+            None => panic!("{node} is down, so it has no handle; call `restart` first"),
+        }
     }
 
     /// Runs the cluster until `future` completes, and returns its output.

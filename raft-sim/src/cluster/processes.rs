@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{Instant, Node, NodeId, Options, Role};
 use raft_runtime::{
-    Handle, Replicated, Result,
+    Handle, Replicated, Result, Runtime,
     engine::{Action, Engine, Entropy, Event, Level, Queue, ServerSettings, Settings, Start, Work},
     store::{Storage, StorageOptions},
 };
@@ -22,9 +22,15 @@ use crate::{
 /// The host id of the first client. A server's host id is its node id.
 const FIRST_CLIENT: HostId = 1 << 32;
 
-/// Creates the engine of a server, with a fresh state machine.
+/// Creates the engine of a server, with fresh state machines.
 pub(super) type Boot<M> =
-    Box<dyn Fn(Settings, ServerSettings, Storage, Entropy) -> Result<(Engine, Handle<M>)>>;
+    Box<dyn Fn(Settings, ServerSettings, Storage, Entropy) -> Result<(Engine, Access<M>)>>;
+
+/// The value through which a server's own process uses it.
+pub(super) enum Access<M: Replicated> {
+    Group(Handle<M>),
+    Host(Runtime),
+}
 
 struct Process {
     engine: Engine,
@@ -37,7 +43,7 @@ struct Process {
 struct Server<M: Replicated> {
     disk: Disk,
     /// The handle of the running process, which also keeps it from shutting down.
-    handle: Option<Handle<M>>,
+    handle: Option<Access<M>>,
     /// The latest warning or error of the process.
     problem: Option<String>,
 }
@@ -89,8 +95,8 @@ impl<M: Replicated> Processes<M> {
         self.servers.keys().copied()
     }
 
-    pub(super) fn handle_of(&self, node: NodeId) -> Option<Handle<M>> {
-        self.servers.get(&node)?.handle.clone()
+    pub(super) fn access_to(&self, node: NodeId) -> Option<&Access<M>> {
+        self.servers.get(&node)?.handle.as_ref()
     }
 
     /// Creates the empty disk of the next server.
@@ -123,10 +129,13 @@ impl<M: Replicated> Processes<M> {
         Ok(())
     }
 
-    pub(super) fn start_client(&mut self) -> Handle<M> {
+    pub(super) fn start_client<H>(
+        &mut self,
+        create: impl FnOnce(Settings, Entropy) -> (Engine, H),
+    ) -> H {
         let mut settings = Settings::default();
         settings.seeds = self.nodes().map(address).collect();
-        let (engine, handle) = Engine::client(settings, self.entropy());
+        let (engine, handle) = create(settings, self.entropy());
         self.launch(self.next_client, engine);
         self.next_client += 1;
         handle

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use raft_runtime::{Applying, Error, Machine, NodeId, ReadLevel, SessionId};
+use raft_runtime::{Applying, Error, Machine, NodeId, ReadLevel, Runtime, SessionId};
 use raft_sim::{Cluster, ClusterBuilder};
 use serde::{Deserialize, Serialize};
 
@@ -171,4 +171,24 @@ fn nothing_waits_forever() {
     let text = panic_of(|| cluster.leader());
     assert!(text.contains("n1 is down") && text.contains("partitioned from n1, n3"), "{text}");
     assert!(panic_of(|| cluster.crash(NodeId(4))).contains("the ids are 1 to 3"));
+}
+
+#[test]
+fn named_groups_survive_a_power_loss_of_all_hosts() {
+    let names = ["a", "b"];
+    let open = move |host: &Runtime| {
+        names.iter().try_for_each(|name| host.group(*name, Queue::default()).map(drop))
+    };
+    let cluster = ClusterBuilder::new(3).start_with_groups(open);
+    let client = cluster.runtime();
+    let queues = names.map(|name| client.handle::<Queue>(name).unwrap());
+    cluster.run(queues[0].write(Command::Push(1))).unwrap();
+
+    cluster.nodes().into_iter().for_each(|node| cluster.power_loss(node));
+    cluster.nodes().into_iter().for_each(|node| cluster.restart(node));
+    assert_eq!(queues.each_ref().map(|queue| cluster.run(queue.read(())).unwrap()), [1, 0]);
+
+    let host = cluster.runtime_of(cluster.leader());
+    cluster.run(host.delete_group("a")).unwrap();
+    assert_eq!(cluster.run(client.all_groups()).unwrap().len(), 1);
 }

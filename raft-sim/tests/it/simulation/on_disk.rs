@@ -147,6 +147,21 @@ fn a_correct_state_machine_on_disk_passes() {
 }
 
 #[test]
+fn a_cluster_reopens_the_database_of_each_server() {
+    let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let open = move |node: raft_runtime::NodeId| {
+        Votes::<1>::open(directories[node.0 as usize - 1].path(), Flaw::None)
+    };
+    let cluster = raft_sim::ClusterBuilder::new(3).start_on_disk(open);
+    let votes = cluster.handle();
+    (0..50).for_each(|_| _ = cluster.run(votes.write(7)).unwrap());
+
+    cluster.nodes().into_iter().for_each(|node| cluster.crash(node));
+    cluster.nodes().into_iter().for_each(|node| cluster.restart(node));
+    assert_eq!(cluster.run(votes.read(7)).unwrap(), (50, 50));
+}
+
+#[test]
 fn each_mistake_is_explained_and_its_replay_passes_after_the_fix() {
     let advice = [
         (Flaw::ForgetsCheckpoint, "`commit` must store the checkpoint"),
