@@ -103,6 +103,9 @@ mod transfers;
 pub use crate::server::{
     Fact, Figure, FileTask, Folder, Halted, MachineTask, NOTE_FILE, Server, Todo, Who,
 };
+#[cfg(feature = "rsm")]
+#[doc(hidden)]
+pub use crate::server::{UNDO_FILE, resume_database};
 pub use crate::snapshot::stored::{NoSnapshotFile, SnapshotFile, StoredSnapshot};
 pub use backup::NoBackup;
 pub use callers::{AnyTicket, Callers, End, TurnedAway};

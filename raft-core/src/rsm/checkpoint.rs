@@ -3,6 +3,11 @@
 //! A checkpoint holds all replicated state except the application's own. The database commits it
 //! in the same transaction as the application's changes, because state without its sessions would
 //! execute a retried write twice. To the node, a checkpoint is a snapshot that has no file.
+//!
+//! A database exports only what it has committed, but an offline backup needs the state after the
+//! whole log, which may end with entries that the group discards. The backup therefore saves the
+//! latest commit to a file, makes a [`Provisional`] commit, exports that, and reverts it. If the
+//! backup is interrupted, the next start reverts the commit.
 
 use alloc::{boxed::Box, vec::Vec};
 use core::{fmt, iter::once};
@@ -10,11 +15,11 @@ use core::{fmt, iter::once};
 use bytes::Bytes;
 
 use super::{
-    codec::{Codec, Reader},
+    codec::{Codec, Reader, codec},
     error::{ImageError, StartError},
     event::Save,
     format::Format,
-    image::{Image, Prefix},
+    image::{Image, Prefix, written_by},
     machine::HostFailure,
     pieces::Pieces,
     state::State,
@@ -25,7 +30,12 @@ use crate::{
 };
 
 const MAGIC: &[u8; 8] = b"raft-chk";
-const FORMAT: u8 = 1;
+/// The format byte of a [`Checkpoint`].
+const CHECKPOINT: u8 = 1;
+/// The format byte of a commit that has the initial state, and no owner yet.
+const UNUSED: u8 = 2;
+/// The format byte of a [`Provisional`] commit, which is the newest format.
+const PROVISIONAL: u8 = 3;
 
 /// The database of a state machine on disk. Applications implement `raft_runtime::DiskMachine`
 /// instead of this trait, which is not part of the stable interface.
@@ -105,6 +115,9 @@ pub enum DatabaseError {
     OtherIncarnation,
     /// The log relies on a database, but the state machine keeps its state in memory.
     NotOnDisk,
+    /// An offline backup or a recovery was interrupted, and the file with which its changes to the
+    /// database are reverted is missing or corrupt.
+    NotReverted,
 }
 
 impl fmt::Display for DatabaseError {
@@ -125,7 +138,7 @@ impl fmt::Display for DatabaseError {
             Self::Newer(format) => write!(
                 f,
                 "the checkpoint in the state machine's database has format {format}, but this \
-                 release reads only format {FORMAT}; start a newer release"
+                 release reads only formats up to {PROVISIONAL}; start a newer release"
             ),
             Self::Missing { needed } => write!(
                 f,
@@ -156,6 +169,12 @@ impl fmt::Display for DatabaseError {
             Self::NotOnDisk => f.write_str(
                 "the data directory belongs to a state machine on disk, but this state machine is \
                  in memory; start the server with its database",
+            ),
+            Self::NotReverted => write!(
+                f,
+                "an interrupted backup or recovery has changed the state machine's database, and \
+                 the copy of the former state in the data directory is missing or corrupt; put \
+                 back that snapshot file. {REPLACE}"
             ),
         }
     }
@@ -189,10 +208,12 @@ impl Codec for Owner {
 }
 
 /// The contents of a database, as a replica finds them at its start.
-pub(crate) enum Contents {
+#[derive(Debug)]
+pub enum Contents {
     /// The initial state, from which the log starts.
     Initial,
-    /// The state of an earlier incarnation of the replica. Only an import makes it usable again.
+    /// A state from which the log does not continue, such as that of an earlier incarnation of the
+    /// replica. Only an import makes the database usable again.
     Stale,
     /// The replica's own state.
     Own(Box<Checkpoint>),
@@ -205,17 +226,18 @@ impl Contents {
         expected: Owner,
         predecessors: &[Incarnation],
     ) -> Result<Self, DatabaseError> {
-        let Some(bytes) = database.checkpoint().map_err(DatabaseError::Failed)? else {
+        let (owner, checkpoint) = match Commit::read(database)? {
             // A predecessor in this process may have applied entries without ever committing.
-            let is_used = database.has_uncommitted_changes();
-            return Ok(if is_used { Self::Stale } else { Self::Initial });
+            Commit::Unused if database.has_uncommitted_changes() => return Ok(Self::Stale),
+            Commit::Unused => return Ok(Self::Initial),
+            Commit::Checkpoint(owner, checkpoint) => (owner, Some(checkpoint)),
+            Commit::Provisional(provisional) => (provisional.owner, None),
         };
 
-        let (owner, checkpoint) = Checkpoint::decode(&bytes)?;
         if (owner.group, owner.node) != (expected.group, expected.node) {
             Err(DatabaseError::Foreign { node: owner.node, group: owner.group })
         } else if owner.incarnation == expected.incarnation {
-            Ok(Self::Own(Box::new(checkpoint)))
+            checkpoint.map(Self::Own).ok_or(DatabaseError::NotReverted)
         } else if predecessors.contains(&owner.incarnation) {
             Ok(Self::Stale)
         } else {
@@ -224,8 +246,66 @@ impl Contents {
     }
 }
 
+/// The meaning of the bytes that a database has stored with its latest commit.
+pub(crate) enum Commit {
+    /// The database has the initial state, whether or not it has ever committed.
+    Unused,
+    Checkpoint(Owner, Box<Checkpoint>),
+    Provisional(Provisional),
+}
+
+impl Commit {
+    pub(crate) fn read(database: &mut dyn Database) -> Result<Self, DatabaseError> {
+        let bytes = database.checkpoint().map_err(DatabaseError::Failed)?;
+        bytes.map_or(Ok(Self::Unused), |bytes| Self::decode(&bytes))
+    }
+
+    fn decode(bytes: &Bytes) -> Result<Self, DatabaseError> {
+        let (checked, sum) = bytes.split_last_chunk().ok_or(DatabaseError::Corrupt)?;
+        let is_intact = SnapshotDigest::of(checked) == u64::from_le_bytes(*sum);
+        let rest = checked.strip_prefix(MAGIC).filter(|_| is_intact);
+        let (format, body) = rest.and_then(<[u8]>::split_first).ok_or(DatabaseError::Corrupt)?;
+
+        let body = bytes.slice_ref(body);
+        let mut from = Reader::new(&body);
+        match *format {
+            CHECKPOINT => {
+                let (owner, meta) = from.read().map_err(|_| DatabaseError::Corrupt)?;
+                let meta = SnapshotMeta::decode(meta).map_err(|_| DatabaseError::Corrupt)?;
+                let prefix = body.slice_ref(from.as_slice());
+                let checkpoint = Checkpoint { meta, prefix, bytes: bytes.clone() };
+                Ok(Self::Checkpoint(owner, Box::new(checkpoint)))
+            }
+            UNUSED => Ok(Self::Unused),
+            PROVISIONAL => from.read().map(Self::Provisional).map_err(|_| DatabaseError::Corrupt),
+            format => Err(DatabaseError::Newer(format)),
+        }
+    }
+}
+
+/// Returns the first bytes of a commit in `format`.
+fn begin(format: u8) -> Vec<u8> {
+    MAGIC.iter().copied().chain(once(format)).collect()
+}
+
+/// Appends the checksum that ends the bytes of a commit.
+fn seal(mut bytes: Vec<u8>) -> Vec<u8> {
+    bytes.extend_from_slice(&SnapshotDigest::of(&bytes).to_le_bytes());
+    bytes
+}
+
+/// Commits the initial state if `database` has never committed, so that it can export. The commit
+/// names no owner, because nothing shows which node an empty database is meant for.
+pub(super) fn ensure_commit(database: &mut dyn Database) -> Result<(), HostFailure> {
+    match database.checkpoint()? {
+        Some(_) => Ok(()),
+        None => database.commit(&seal(begin(UNUSED))),
+    }
+}
+
 /// A checkpoint that was read from a database.
-pub(crate) struct Checkpoint {
+#[derive(Debug)]
+pub struct Checkpoint {
     pub(crate) meta: SnapshotMeta,
     /// The encoded [`Prefix`].
     prefix: Bytes,
@@ -233,21 +313,77 @@ pub(crate) struct Checkpoint {
     pub(crate) bytes: Bytes,
 }
 
-impl Checkpoint {
-    fn decode(bytes: &Bytes) -> Result<(Owner, Self), DatabaseError> {
-        let (checked, sum) = bytes.split_last_chunk().ok_or(DatabaseError::Corrupt)?;
-        let is_intact = SnapshotDigest::of(checked) == u64::from_le_bytes(*sum);
-        let rest = checked.strip_prefix(MAGIC).filter(|_| is_intact);
-        let body = match rest.and_then(<[u8]>::split_first) {
-            Some((&FORMAT, body)) => bytes.slice_ref(body),
-            Some((&format, _)) => return Err(DatabaseError::Newer(format)),
-            None => return Err(DatabaseError::Corrupt),
+/// A commit of entries that the group may never commit, and the means to revert it.
+pub(crate) struct Provisional {
+    /// The disk that has the *undo file*, which is an export of the previous commit.
+    pub(crate) owner: Owner,
+    /// The application version in whose format the undo file is.
+    version: u32,
+    size_bytes: u64,
+    digest: u64,
+    /// The bytes of the previous commit.
+    previous: Bytes,
+}
+
+codec!(struct Provisional { owner, version, size_bytes, digest, previous });
+
+impl Provisional {
+    /// Commits the open transaction of `machine`, after `save` has made the undo file durable.
+    /// `version` is the group's application version.
+    pub(super) fn commit<M: Format, E: From<DatabaseError>>(
+        machine: &mut M,
+        owner: Owner,
+        version: u32,
+        save: impl FnOnce(&mut Image<M>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let database = machine.on_disk_database().ok_or(DatabaseError::NotOnDisk)?;
+        let previous = database.checkpoint().map_err(DatabaseError::Failed)?.unwrap_or_default();
+        let version = match Commit::decode(&previous)? {
+            Commit::Checkpoint(_, checkpoint) => written_by(&checkpoint.prefix).unwrap_or(version),
+            Commit::Unused | Commit::Provisional(_) => version,
         };
-        let mut from = Reader::new(&body);
-        let (owner, meta) = from.read().map_err(|_| DatabaseError::Corrupt)?;
-        let meta = SnapshotMeta::decode(meta).map_err(|_| DatabaseError::Corrupt)?;
-        Ok((owner, Self { meta, prefix: body.slice_ref(from.as_slice()), bytes: bytes.clone() }))
+
+        let mut undo =
+            Image::of_export(machine, version, None).ok_or_else(|| not_exported(machine))?;
+        save(&mut undo)?;
+        let taken = undo.taken(SnapshotId::EXPORT).ok_or_else(|| not_exported(machine))?;
+        drop(undo);
+
+        let mut out = begin(PROVISIONAL);
+        Self { owner, version, size_bytes: taken.size_bytes, digest: taken.digest, previous }
+            .write(&mut out);
+        let database = machine.on_disk_database().ok_or(DatabaseError::NotOnDisk)?;
+        Ok(database.commit(&seal(out)).map_err(DatabaseError::Failed)?)
     }
+
+    /// Returns whether a file with this digest is the undo file.
+    pub(crate) fn is_undo_file(&self, found: &SnapshotDigest) -> bool {
+        found.len_bytes() == self.size_bytes && found.finish() == self.digest
+    }
+
+    /// Imports the pieces of the undo file into `machine`, and repeats the previous commit.
+    pub(crate) fn revert<M: Format>(
+        &self,
+        machine: &mut M,
+        undo: &mut dyn Iterator<Item = Bytes>,
+    ) -> Result<(), DatabaseError> {
+        let mut from = Pieces::of_image(undo, self.size_bytes);
+        let imported = machine.restore_from_pieces(self.version, &mut from);
+
+        let database = machine.on_disk_database().ok_or(DatabaseError::NotOnDisk)?;
+        if imported.is_err() || !from.is_intact() {
+            return Err(database
+                .failure()
+                .map_or(DatabaseError::NotReverted, DatabaseError::Failed));
+        }
+        database.commit(&self.previous).map_err(DatabaseError::Failed)
+    }
+}
+
+/// Returns the error for an export that has not begun, or has ended early.
+pub(super) fn not_exported<M: Format>(machine: &mut M) -> DatabaseError {
+    let failure = machine.on_disk_database().and_then(|database| database.failure());
+    DatabaseError::Failed(failure.unwrap_or_else(|| HostFailure("export: it has panicked".into())))
 }
 
 /// Begins to export the latest commit of `machine`. Returns `None` if there is none, or if the
@@ -257,7 +393,8 @@ pub(super) fn export<M: Format>(machine: &mut M, owner: Owner) -> Option<Save<M>
     else {
         return None;
     };
-    let image = Image::of_commit(machine, checkpoint.prefix)?;
+    let image =
+        Image::of_export(machine, written_by(&checkpoint.prefix)?, Some(checkpoint.prefix))?;
     Some(Save { id: SnapshotId::EXPORT, meta: checkpoint.meta, image })
 }
 
@@ -277,13 +414,12 @@ impl<M: Format> State<M> {
             return Err(stale());
         }
 
-        let mut out: Vec<u8> = MAGIC.iter().copied().chain(once(FORMAT)).collect();
+        let mut out = begin(CHECKPOINT);
         owner.write(&mut out);
         meta.clone().into_checkpoint().encode().write(&mut out);
         // Recording the group's version instead of the code's allows a rollback until it is raised.
         Prefix::of(self, meta.machine_id, self.version).write(&mut out);
-        out.extend_from_slice(&SnapshotDigest::of(&out).to_le_bytes());
-        self.machine.on_disk_database().map_or(Ok(()), |database| database.commit(&out))
+        self.machine.on_disk_database().map_or(Ok(()), |database| database.commit(&seal(out)))
     }
 
     /// Continues from `checkpoint`. The database already holds the application's state.

@@ -110,6 +110,12 @@ impl Prefix {
     }
 }
 
+/// Returns the application version in whose format the state after an encoded [`Prefix`] is.
+pub(super) fn written_by(prefix: &Bytes) -> Option<u32> {
+    let (_, head): (Preamble, Head) = Reader::new(prefix).read().ok()?;
+    Some(head.written_by)
+}
+
 /// The snapshot data of a state machine and its sessions at one index.
 ///
 /// Iterate over it and write the pieces in order. It is independent of the live state machine,
@@ -148,13 +154,13 @@ impl<M: Format> Image<M> {
         })
     }
 
-    /// Captures the latest commit of a state machine on disk, whose checkpoint contains `prefix`.
-    pub(super) fn of_commit(machine: &M, prefix: Bytes) -> Option<Self> {
-        let (_, head): (Preamble, Head) = Reader::new(&prefix).read().ok()?;
+    /// Captures the latest commit of a state machine on disk, in the format of application
+    /// `version`. Without an encoded `prefix`, the result is only the export and its checksum.
+    pub(super) fn of_export(machine: &M, version: u32, prefix: Option<Bytes>) -> Option<Self> {
         Some(Self {
             prefix: None,
-            stored_prefix: Some(prefix),
-            state: machine.capture_as(head.written_by)?,
+            stored_prefix: prefix,
+            state: machine.capture_as(version)?,
             digest: SnapshotDigest::new(),
             done: false,
         })

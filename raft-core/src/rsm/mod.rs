@@ -129,7 +129,9 @@ mod write;
 pub use self::serde::{Serde, serde_format};
 #[doc(hidden)]
 pub use boundary::Boundary;
-pub(crate) use checkpoint::{Contents, Owner};
+#[doc(hidden)]
+pub use checkpoint::{Checkpoint, Contents};
+pub(crate) use checkpoint::{Commit, Owner};
 pub use checkpoint::{Database, DatabaseError, DatabaseEvent};
 pub use codec::{Codec, Reader};
 pub use comparison::{ComparisonId, ComparisonPoint, DigestFailure, PendingDigest, StateDigest};

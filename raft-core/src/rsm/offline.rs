@@ -6,11 +6,12 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use super::{
+    checkpoint::{Contents, DatabaseError, Owner, Provisional, ensure_commit, not_exported},
     codec::{Codec, Reader},
     encoding::Encoding,
-    error::{ImageError, Stop},
+    error::{ImageError, StartError, Stop},
     format::{Format, FormatError},
-    image::{Image, Incoming, Preamble, Provenance},
+    image::{Image, Incoming, Preamble, Prefix, Provenance},
     pieces::SUM_BYTES,
     state::State,
     write::{EncodedCommand, NotDecoded, Record, Write},
@@ -30,6 +31,7 @@ pub struct Replay<M: Format> {
     /// The metadata as of the last applied entry, except for the configuration.
     meta: SnapshotMeta,
     skipped: Vec<LogIndex>,
+    owner: Owner,
 }
 
 impl<M: Format> Replay<M> {
@@ -48,9 +50,34 @@ impl<M: Format> Replay<M> {
             0 => state.begin_at(&meta),
             size => state.load(Incoming(pieces.into_iter(), size), meta.machine_id, &meta)?,
         }
+        Ok(Self::after(state, meta, boot))
+    }
+
+    /// Starts like [`Replay::new`], unless `machine` has a database whose `contents` are a checkpoint.
+    /// The replay then continues from that checkpoint, and ignores `pieces`.
+    #[doc(hidden)]
+    pub fn resume(
+        mut machine: M,
+        contents: Contents,
+        boot: &Boot,
+        pieces: impl IntoIterator<Item = Bytes>,
+    ) -> Result<Self, StartError> {
+        let Contents::Own(checkpoint) = contents else {
+            let committed = machine.on_disk_database().map(ensure_commit);
+            committed.transpose().map_err(DatabaseError::Failed)?;
+            return Ok(Self::new(machine, boot, pieces)?);
+        };
+
+        let meta = checkpoint.meta.clone();
+        let mut state = State::new(machine);
+        state.resume(*checkpoint, meta.machine_id)?;
+        Ok(Self::after(state, meta, boot))
+    }
+
+    fn after(state: State<M>, meta: SnapshotMeta, boot: &Boot) -> Self {
         let skips = boot.marks.iter().filter(|(_, entry)| entry.kind == EntryKind::SKIP);
         let skipped = skips.filter_map(|(_, entry)| Some(decode_skip(entry.payload.clone())?.0));
-        Ok(Self { state, meta, skipped: skipped.collect() })
+        Self { state, meta, skipped: skipped.collect(), owner: Owner::of(&boot.hard_state) }
     }
 
     /// Returns the index of the last applied entry.
@@ -103,11 +130,54 @@ impl<M: Format> Replay<M> {
     /// that of the loaded snapshot, and the caller must fill in its digest and size.
     ///
     /// # Errors
-    /// Returns a [`FormatError`] if the state cannot be serialized.
+    /// Returns a [`FormatError`] if the state cannot be serialized, or if it is on disk.
     pub fn finish(mut self, index: LogIndex) -> Result<(SnapshotMeta, Image<M>), FormatError> {
-        (self.state.index, self.meta.position.index) = (index, index);
-        let image = Image::of(&self.state, self.meta.machine_id)?;
-        Ok((self.meta, image))
+        // A database exports only its latest commit, which lacks the replayed entries.
+        if M::IS_ON_DISK {
+            return Err(FormatError::Unsupported);
+        }
+
+        let meta = self.renumber(index);
+        let image = Image::of(&self.state, meta.machine_id)?;
+        Ok((meta, image))
+    }
+
+    /// Returns the state of a database like [`Replay::finish`], and keeps the database open.
+    ///
+    /// If the replay has changed the database, `save_undo` must first write its argument to the file
+    /// `driver::UNDO_FILE` durably. The changes are then committed, until `driver::resume_database`
+    /// reverts them.
+    #[doc(hidden)]
+    pub fn export<E: From<DatabaseError>>(
+        &mut self,
+        index: LogIndex,
+        save_undo: impl FnOnce(&mut Image<M>) -> Result<(), E>,
+    ) -> Result<(SnapshotMeta, Image<M>), E> {
+        let meta = self.renumber(index);
+        let version = self.state.version;
+        let mut prefix = Vec::new();
+        Prefix::of(&self.state, meta.machine_id, version).write(&mut prefix);
+
+        let machine = &mut self.state.machine;
+        if machine.on_disk_database().is_some_and(|it| it.has_uncommitted_changes()) {
+            Provisional::commit(machine, self.owner, version, save_undo)?;
+        }
+
+        let image = Image::of_export(machine, version, Some(prefix.into()));
+        Ok((meta, image.ok_or_else(|| not_exported(machine))?))
+    }
+
+    /// Returns the state machine, and drops its sessions.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_machine(self) -> M {
+        self.state.machine
+    }
+
+    fn renumber(&mut self, index: LogIndex) -> SnapshotMeta {
+        self.state.index = index;
+        self.meta.position.index = index;
+        self.meta.clone()
     }
 }
 

@@ -1,10 +1,17 @@
 //! The start of a server whose state machine keeps its state in a database.
 
+use alloc::string::ToString;
+
+use super::{Folder, pieces::FilePieces};
 use crate::{
-    Incarnation, Options,
-    driver::Journal,
-    rsm::{Contents, Database, DatabaseError, Format, Owner},
+    Incarnation, Options, StageId,
+    driver::{Journal, SnapshotFile},
+    rsm::{Commit, Contents, Database, DatabaseError, Format, Owner, StartError},
 };
+
+/// The file that reverts a provisional commit. No journal refers to it, so a server removes it as
+/// garbage after its start.
+pub const UNDO_FILE: SnapshotFile = SnapshotFile(StageId(u64::MAX));
 
 /// The default payload between two checkpoints. It bounds the size of a transaction, and the part
 /// of the log that is applied again after a restart.
@@ -64,9 +71,60 @@ pub(super) fn adjust(options: &mut Options) {
     }
 }
 
+/// Prepares the database of `machine`, if it has one, to continue with the log in `journal`. Unless
+/// the result is [`Contents::Own`], the state must be loaded from the journal's newest snapshot.
+///
+/// # Errors
+/// Returns an error if `folder` or the database fails, or if the database does not match the log.
+pub fn resume_database<M: Format, F: Folder>(
+    mut machine: Option<&mut M>,
+    journal: &mut Journal,
+    predecessors: &[Incarnation],
+    folder: &mut F,
+) -> Result<Contents, F::Error> {
+    if let Some(machine) = &mut machine {
+        revert(*machine, Owner::of(journal.log().hard_state()), folder)?;
+    }
+
+    let database = machine.and_then(M::on_disk_database);
+    Ok(reconcile(database, journal, predecessors).map_err(StartError::from)?)
+}
+
+/// Reverts the latest commit of `machine` if it is a provisional one of `owner`. The undo file may
+/// be removed afterwards.
+fn revert<M: Format, F: Folder>(
+    machine: &mut M,
+    owner: Owner,
+    folder: &mut F,
+) -> Result<(), F::Error> {
+    let Some(database) = machine.on_disk_database() else { return Ok(()) };
+    if folder.read_piece(&UNDO_FILE.to_string(), 0)?.is_empty() {
+        return Ok(());
+    }
+
+    let reverted = match Commit::read(database).map_err(StartError::from)? {
+        Commit::Provisional(provisional) if provisional.owner == owner => {
+            if !provisional.is_undo_file(&FilePieces::new(folder, UNDO_FILE).digest()?) {
+                return Err(StartError::from(DatabaseError::NotReverted).into());
+            }
+            let mut pieces = FilePieces::new(folder, UNDO_FILE);
+            let reverted = provisional.revert(machine, &mut pieces);
+            pieces.finish()?;
+            reverted
+        }
+        // The process that has reverted the commit may have died before that was synced.
+        Commit::Checkpoint(found, checkpoint)
+            if found == owner && !database.has_uncommitted_changes() =>
+        {
+            database.commit(&checkpoint.bytes).map_err(DatabaseError::Failed)
+        }
+        _ => Ok(()),
+    };
+    Ok(reverted.map_err(StartError::from)?)
+}
+
 /// Compares `database` with the journal, and makes its checkpoint the journal's newest snapshot.
-/// Unless the result is [`Contents::Own`], the state must be loaded from the newest snapshot.
-pub(super) fn resume(
+fn reconcile(
     database: Option<&mut dyn Database>,
     journal: &mut Journal,
     predecessors: &[Incarnation],

@@ -33,13 +33,11 @@ use crate::{
         protocol::{Book, Frame, FrameOf, Hello},
     },
     driver::{Journal, Mistake, SnapshotFile, StoredSnapshot, TransferOutput, Transfers},
-    rsm::{
-        Contents, DatabaseEvent, Event, Format, MachineHalf, ProtocolHalf, Replica, StartError,
-        Work,
-    },
+    rsm::{Contents, DatabaseEvent, Event, Format, MachineHalf, ProtocolHalf, Replica, Work},
     wire,
 };
 use bootstrap::PendingBootstrap;
+pub use database::{UNDO_FILE, resume_database};
 use downloads::Downloads;
 use duplicates::Duplicates;
 use exports::Exports;
@@ -247,9 +245,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         }
         let mut contents;
         let snapshot_file = loop {
-            let database = machine.on_disk().and_then(M::on_disk_database);
-            contents =
-                database::resume(database, &mut journal, predecessors).map_err(StartError::from)?;
+            contents = resume_database(machine.on_disk(), &mut journal, predecessors, folder)?;
             let Some(file) = journal.snapshot().and_then(StoredSnapshot::file) else { break None };
             if matches!(contents, Contents::Own(_)) {
                 break None;

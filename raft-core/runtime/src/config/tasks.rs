@@ -66,10 +66,6 @@ impl Task {
                 maintenance.verify_with(&file, machine)?;
                 maintenance.gap(gap).restore(file, dir)?.to_string()
             }
-            Self::Recover(_) if F::IS_ON_DISK => {
-                let why = "a state machine on disk cannot be recovered; restore a backup instead";
-                return Err(Error::Config(why.into()));
-            }
             Self::Recover(RecoverArgs { directories, gap, dry_run: true }) => {
                 maintenance.gap(gap).plan_recovery(&directories)?.to_string()
             }

@@ -42,7 +42,7 @@ pub use self::{
 };
 #[cfg(feature = "io")]
 pub(crate) use self::{
-    host::{Replaced, recorded_types},
+    host::{Replaced, recorded_incarnations, recorded_types},
     network::typed::command_of,
     settings::group_of,
 };

@@ -1,5 +1,6 @@
 //! Backups, restores and disaster recovery on the files of stopped servers.
 
+mod capture;
 mod file;
 mod recover;
 mod report;
@@ -10,18 +11,15 @@ use std::{
     sync::Arc,
 };
 
+use bytes::Bytes;
+use capture::capture;
 use file::BackupFile;
-use raft_core::{
-    LogIndex, SnapshotMeta,
-    chunk::SnapshotDigest,
-    rsm::{Format, Image},
-};
+use raft_core::{SnapshotMeta, chunk::SnapshotDigest, rsm::Format};
 pub use report::{Recovery, Restored, Survivor};
 
 use crate::{
     Backup, Error, Result,
-    boundary::contain,
-    engine::{Settings, group_of, recorded_types},
+    engine::{Settings, group_of},
     stack::with_large_stack,
     store::{self, BACKUP_MAGIC, Fs, OpenStore, OsFs, Stopped, StoreError},
 };
@@ -31,7 +29,8 @@ use crate::{
 ///
 /// Where a method takes a `machine`, pass the state machine in its initial state, as for
 /// [`start_with_format`](crate::start_with_format). If the servers use [`start`](crate::start), wrap
-/// it in [`Serde`](raft_core::rsm::Serde).
+/// it in [`Serde`](raft_core::rsm::Serde). If they use [`start_on_disk`](crate::start_on_disk), open
+/// the server's database and wrap it in [`OnDisk`](crate::OnDisk).
 ///
 /// ```no_run
 /// use raft_runtime::{Maintenance, machines::Kv};
@@ -138,6 +137,10 @@ impl Maintenance {
     /// The backup has the server's whole log applied. It lacks the writes that had not reached that
     /// server, and may contain writes that were never acknowledged.
     ///
+    /// A state machine on disk commits the end of the log for the export, and then imports its
+    /// former state again, from a temporary file in `dir`. If that is interrupted, the server's next
+    /// start completes it.
+    ///
     /// # Errors
     /// Returns an error if the server is running, if its data is corrupt or belongs to a cluster of
     /// another name, or if the file cannot be written.
@@ -156,7 +159,10 @@ impl Maintenance {
             )));
         }
         let mut out = BackupFile::create(path)?;
-        let meta = with_large_stack(|| write_backup(&mut node, machine, &mut out))??;
+        let last = node.disk.last.index;
+        let meta = with_large_stack(|| {
+            capture(&mut node, machine, last, |_, meta, image| write_backup(meta, image, &mut out))
+        })??;
         store::verify(out.file.path())?;
         out.commit()?;
         Ok(Backup::of(&meta))
@@ -178,6 +184,9 @@ impl Maintenance {
     /// Afterwards, start the survivors with their usual configuration. If the call fails or is
     /// interrupted, repeat it with the same arguments. Never call it for other survivors of the same
     /// cluster as well, because each call creates a separate cluster.
+    ///
+    /// A state machine on disk must have the database of [`Recovery::source`], which
+    /// [`Maintenance::plan_recovery`] returns. Each survivor imports the data at its next start.
     ///
     /// # Errors
     /// Returns an error if a server is running, if a directory is corrupt, if the directories do not
@@ -244,13 +253,12 @@ fn is_same(one: &Path, other: &Path) -> bool {
     matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
-fn write_backup<F: Format>(
-    node: &mut Stopped<'_>,
-    machine: F,
+/// Writes `image` as a backup, and returns `meta` with the digest and size of the data.
+fn write_backup(
+    mut meta: SnapshotMeta,
+    image: impl Iterator<Item = Bytes>,
     out: &mut BackupFile<'_>,
 ) -> Result<SnapshotMeta> {
-    let last = node.disk.last.index;
-    let (mut meta, image) = capture(node, machine, last)?;
     // The header precedes the data but contains its digest, so the data is written twice.
     let write = || {
         let mut data = BufWriter::new(tempfile::tempfile_in(BackupFile::directory(out.path))?);
@@ -268,22 +276,4 @@ fn write_backup<F: Format>(
         Ok(meta)
     };
     write().map_err(|error| BackupFile::cannot_write(out.path, error))
-}
-
-/// Applies the whole log of `node`, and returns the state as a snapshot for `index`.
-fn capture<F: Format>(
-    node: &mut Stopped<'_>,
-    machine: F,
-    index: LogIndex,
-) -> Result<(SnapshotMeta, Image<F>), StoreError> {
-    let recorded = recorded_types(node.host_record.as_deref());
-    let replay = node.replay(machine, &recorded)?;
-    let why = match contain(|| replay.finish(index)) {
-        Ok(Ok(snapshot)) => return Ok(snapshot),
-        Ok(Err(error)) => error.to_string(),
-        Err(panic) => format!("the state machine panicked: {panic}"),
-    };
-
-    let dir = node.path();
-    Err(StoreError::other(format!("cannot serialize the state of {dir}: {why}")))
 }

@@ -3,6 +3,9 @@
 //! The survivors become the initial members of a new cluster, whose first snapshot is the state of
 //! the best survivor. Each directory changes atomically, and that of the best survivor changes
 //! first. It then describes the whole new cluster, so a repeated call can complete the others.
+//!
+//! The database of a state machine on disk then belongs to a former incarnation of its node, which
+//! the host record lists. The node's next start therefore replaces it with that first snapshot.
 
 use raft_core::{
     ClusterId, Configuration, HardState, Incarnation, NodeId, RecoveryPlan, SnapshotMeta, StageId,
@@ -11,7 +14,7 @@ use raft_core::{
 
 use super::{Recovery, Survivor, capture};
 use crate::{
-    Error, Result,
+    DatabaseError, Error, Result,
     engine::Replaced,
     store::{Stopped, StoreError, after_gap},
 };
@@ -66,8 +69,11 @@ impl<'a> Plan<'a> {
         let mut first = self.nodes.remove(0);
         if first.disk.cluster == old {
             let start = after_gap(self.replaced.kept, self.replaced.gap)?;
-            let (last, image) = capture(&mut first, machine, start.index)?;
-            let data = first.stage(self.file_of(&first), image.map(Ok))?;
+            let file = self.file_of(&first);
+            let staged = capture(&mut first, machine, start.index, |node, last, image| {
+                Ok((last, node.stage(file, image.map(Ok))?))
+            });
+            let (last, data) = staged.map_err(|error| self.explain(error))?;
             let mut meta =
                 SnapshotMeta::empty(start, self.members.clone(), last.settings, last.machine_id);
             (meta.digest, meta.size_bytes) = (data.finish(), data.len_bytes());
@@ -88,6 +94,20 @@ impl<'a> Plan<'a> {
         Ok(Recovery { is_done: true, ..report })
     }
 
+    /// Adds advice to `error` if the caller has passed the database of another survivor.
+    fn explain(&self, error: Error) -> Error {
+        let source = self.replaced.source;
+        match error {
+            Error::Database(DatabaseError::Foreign { node, .. }) if node != source => {
+                Error::Config(format!(
+                    "the recovery keeps the data of {source}, but the given database belongs to \
+                     {node}; repeat the command with the database of {source}"
+                ))
+            }
+            error => error,
+        }
+    }
+
     /// Returns the name of the first snapshot. A journal allocates only higher ids, and the low bits
     /// of the incarnation differ from those of an earlier recovery.
     fn file_of(&self, node: &Stopped<'_>) -> SnapshotFile {
@@ -103,7 +123,8 @@ impl<'a> Plan<'a> {
         let (id, file) = (node.disk.node, self.file_of(&node));
         let mut hard = HardState::new(cluster, node.disk.group, id, self.members.incarnation(id));
         hard.term = meta.position.term;
-        let record = self.replaced.add_to(node.host_record.as_deref(), &self.members);
+        let record =
+            self.replaced.add_to(node.host_record.as_deref(), &self.members, node.disk.incarnation);
         Ok(node.replace(hard, (file, meta), record)?)
     }
 }

@@ -51,8 +51,7 @@ impl Fuse {
 }
 
 impl<M: DiskMachine> OnDisk<M> {
-    /// Wraps `machine` for an engine. This is public only for the simulator.
-    #[doc(hidden)]
+    /// Wraps `machine` for the methods of `Maintenance` that take a state machine.
     pub fn new(machine: M) -> Self {
         Self {
             machine,

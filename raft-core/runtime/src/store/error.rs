@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt::Display, io};
 
-use raft_core::{LogIndex, NodeId};
+use raft_core::{LogIndex, NodeId, rsm::DatabaseError};
 
 /// The error returned when storage fails or a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -151,10 +151,16 @@ pub enum StoreError {
     },
     /// The database of a state machine on disk has failed, or does not fit the log.
     #[error(transparent)]
-    Database(raft_core::rsm::DatabaseError),
+    Database(DatabaseError),
     /// Any other failure, such as an error of the database behind a custom store.
     #[error(transparent)]
     Other(Box<dyn Error + Send + Sync>),
+}
+
+impl From<DatabaseError> for StoreError {
+    fn from(error: DatabaseError) -> Self {
+        Self::Database(error)
+    }
 }
 
 impl StoreError {

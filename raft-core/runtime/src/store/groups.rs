@@ -154,7 +154,7 @@ impl GroupDirectory {
     ) -> Result<Started<F, C>, StoreError> {
         let id = journal.log().hard_state().group;
         let newest = journal.snapshot().and_then(|newest| newest.file());
-        let mut folder = Starting { dir: self.dir(id), names, boot: Update::new(id) };
+        let mut folder = Starting::new(self.dir(id), names, id);
         let machine = &mut Some(machine);
         let started = Server::start_after(
             predecessors,
@@ -182,10 +182,16 @@ impl GroupDirectory {
 
 /// A group's files as [`Server::start`] sees them. The write is kept for later, so that the boots of
 /// many groups share one sync.
-struct Starting {
+pub(super) struct Starting {
     dir: Dir,
     names: Option<Vec<String>>,
     boot: Update,
+}
+
+impl Starting {
+    pub(super) const fn new(dir: Dir, names: Option<Vec<String>>, id: GroupId) -> Self {
+        Self { dir, names, boot: Update::new(id) }
+    }
 }
 
 impl Folder for Starting {

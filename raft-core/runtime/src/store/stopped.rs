@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::{
-    BootId, HardState, Inspection, LogIndex, SnapshotMeta,
+    BootId, HardState, Incarnation, Inspection, LogIndex, SnapshotMeta,
     chunk::SnapshotDigest,
-    driver::{Journal, NOTE_FILE, SnapshotFile, StoredSnapshot},
-    rsm::{self, Replay},
+    driver::{Journal, NOTE_FILE, SnapshotFile, StoredSnapshot, UNDO_FILE, resume_database},
+    rsm::{self, Contents, Replay, StartError},
 };
 
 use super::{
@@ -15,6 +15,7 @@ use super::{
     StoredData, Update,
     dir::{Dir, PIECE_BYTES},
     format::{self, FORMAT_FILE, Found},
+    groups::Starting,
     migrate, repair,
     storage::{self, HOST, is_snapshot},
 };
@@ -60,9 +61,6 @@ impl<'a> Stopped<'a> {
         if disk.snapshot.is_none() {
             return Err(unusable(&dir, "its node has not received any data from a cluster"));
         }
-        if journal.snapshot().is_some_and(|snapshot| snapshot.meta.is_checkpoint()) {
-            return Err(on_disk(&dir));
-        }
         let host_record = store.state(HOST)?;
         Ok(Self { dir, kind, store, journal, disk, host_record, _lock: lock })
     }
@@ -105,17 +103,20 @@ impl<'a> Stopped<'a> {
     }
 
     /// Loads the snapshot into `machine`, and applies the whole log after it. `recorded` are the
-    /// types that have last run the node.
+    /// types that have last run the node. A database may belong to one of the `predecessors`.
     pub(crate) fn replay<F: rsm::Format>(
         &mut self,
-        machine: F,
+        mut machine: F,
         recorded: &RecordedTypes,
+        predecessors: &[Incarnation],
     ) -> Result<Replay<F>, StoreError> {
-        // The database holds only its latest commit, and may not even have one.
-        if F::IS_ON_DISK {
-            return Err(on_disk(&self.dir));
-        }
-        let (snapshot, dir) = (self.snapshot()?, self.path());
+        // A checkpoint may make a corrupt snapshot unnecessary. Otherwise the log may fall back to
+        // an earlier snapshot, with which the database must be compared again.
+        self.resume(&mut machine, predecessors)?;
+        let snapshot = self.snapshot()?;
+        let contents = self.resume(&mut machine, predecessors)?;
+
+        let dir = self.path();
         let failed = |cause: String| {
             StoreError::other(format!(
                 "cannot rebuild the state of {dir}: {cause}; use the program that ran the node, \
@@ -126,9 +127,12 @@ impl<'a> Stopped<'a> {
         let initial = super::initial_digest(&schema, &machine);
         let boot = self.journal.log().clone().boot(BootId(1), 0);
         let pieces = self.pieces(&snapshot).map_while(Result::ok);
-        let replay = contain(|| Replay::new(machine, &boot, pieces));
+        let replay = contain(|| Replay::resume(machine, contents, &boot, pieces));
         let replay = replay.map_err(|_| failed("loading the snapshot panicked".into()))?;
-        let mut replay = replay.map_err(|why| failed(why.to_string()))?;
+        let mut replay = replay.map_err(|error| match error {
+            StartError::Database(error) => error.into(),
+            error => failed(error.to_string()),
+        })?;
 
         let data = StoredData {
             version: replay.version(),
@@ -153,6 +157,33 @@ impl<'a> Stopped<'a> {
                 .map_err(|why| failed(why.to_string()))?;
         }
         Ok(replay)
+    }
+
+    /// Prepares the database of `machine`, if it has one, as a start of the node would.
+    fn resume<F: rsm::Format>(
+        &mut self,
+        machine: &mut F,
+        predecessors: &[Incarnation],
+    ) -> Result<Contents, StoreError> {
+        let mut folder = Starting::new(self.dir.clone(), None, self.disk.group);
+        let contents = resume_database(Some(machine), &mut self.journal, predecessors, &mut folder);
+        contents.map_err(|failure| failure.explain(&self.dir, None))
+    }
+
+    /// Reverts a provisional commit of `machine`, and removes the file that has made that possible.
+    pub(crate) fn revert<F: rsm::Format>(
+        &mut self,
+        mut machine: F,
+        predecessors: &[Incarnation],
+    ) -> Result<(), StoreError> {
+        let name = UNDO_FILE.to_string();
+        if self.dir.find(&name)?.is_none() {
+            return Ok(());
+        }
+
+        self.resume(&mut machine, predecessors)?;
+        self.dir.remove(&name)?;
+        self.dir.sync()
     }
 
     /// Writes a snapshot file that the node ignores until [`Stopped::replace`] refers to it.
@@ -197,14 +228,6 @@ impl<'a> Stopped<'a> {
         let (store, host_record) = (in_memory(&dir)?, Some(host_record));
         Ok(Self { dir, kind, store, journal, disk, host_record, _lock })
     }
-}
-
-fn on_disk(dir: &Dir) -> StoreError {
-    StoreError::other(format!(
-        "cannot use {}: its state machine is on disk, which this operation does not support; back \
-         up the running cluster, and restore such a backup to recover",
-        dir.0.path()
-    ))
 }
 
 fn unusable(dir: &Dir, cause: &str) -> StoreError {

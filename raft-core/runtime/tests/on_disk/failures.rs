@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_runtime::{DatabaseError, Error, FailedEntry, Maintenance, Never, OnDisk};
+use raft_runtime::{DatabaseError, Error, FailedEntry, Never};
 
 use crate::cluster::{Cluster, INTERVAL, Server, until};
 
@@ -86,16 +86,6 @@ fn a_commit_that_drops_the_checkpoint_does_not_compact_the_log() {
 
     let error = server.stopped().wait().unwrap_err().to_string();
     assert!(error.contains("`checkpoint` does not return the bytes"), "{error}");
-}
-
-#[test]
-fn a_stopped_server_is_not_backed_up_before_its_first_commit() {
-    let cluster = Cluster::new(1);
-    cluster.start_with(1).shutdown().wait().unwrap();
-
-    let machine = OnDisk::new(cluster.disk(1).open());
-    let backup = Maintenance::new().backup(cluster.path(1), cluster.path("backup"), machine);
-    assert!(backup.unwrap_err().to_string().contains("its state machine is on disk"));
 }
 
 #[test]

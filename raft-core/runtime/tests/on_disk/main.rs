@@ -8,6 +8,7 @@ mod failures;
 mod groups;
 #[cfg(feature = "redb")]
 mod kv;
+mod offline;
 mod recorded;
 mod restarts;
 mod snapshots;

@@ -108,7 +108,7 @@ fn a_stopped_directory_gives_no_backup_without_its_database() {
     let cluster = Cluster::new(1);
     cluster.crash(cluster.start_with(3 * INTERVAL));
     let backup = Maintenance::new().backup(cluster.path(1), cluster.path("b"), Kv::default());
-    assert!(backup.unwrap_err().to_string().contains("its state machine is on disk"));
+    assert_eq!(database_error(backup), DatabaseError::NotOnDisk);
 }
 
 #[test]

@@ -14,6 +14,8 @@ pub(crate) struct Contents {
     pub(crate) calls: Vec<&'static str>,
     /// The name of an operation that fails.
     pub(crate) failing: &'static str,
+    /// The position in `calls` of an operation that fails.
+    pub(crate) failing_call: Option<usize>,
     /// Whether a commit stores an empty checkpoint instead of the given one.
     pub(crate) drops_checkpoints: bool,
     /// Whether the failing operation panics instead of returning an error.
@@ -44,8 +46,8 @@ impl Disk {
 
     fn call(&self, name: &'static str) -> DiskResult<()> {
         let mut contents = self.lock();
+        let fails = contents.failing == name || contents.failing_call == Some(contents.calls.len());
         contents.calls.push(name);
-        let fails = contents.failing == name;
         let panics = contents.panics;
         drop(contents);
 

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use raft_core::rsm::{Format, Serde};
 use raft_runtime::{
     Applying, Config, DiskMachine, DiskResult, Handle, Machine, OnDisk, Replicated, Result,
 };
@@ -35,6 +36,9 @@ pub(crate) trait Subject:
     Replicated<Command = (u32, String), Reply = (), Query = (), Answer = Vec<u32>> + Sized
 {
     fn start(config: Config, database: &Path) -> Result<Handle<Self>>;
+
+    /// Returns the argument for a call of `Maintenance`.
+    fn open(database: &Path) -> impl Format + Send + use<Self>;
 }
 
 /// A list of numbers. It does not start empty, so a rebuilt server needs the initial state too.
@@ -60,6 +64,10 @@ impl Machine for List {
 impl Subject for List {
     fn start(config: Config, _: &Path) -> Result<Handle<Self>> {
         raft_runtime::start(config, Self(vec![0]))
+    }
+
+    fn open(_: &Path) -> impl Format + Send + use<> {
+        Serde(Self(vec![0]))
     }
 }
 
@@ -131,5 +139,9 @@ impl DiskMachine for ListFile {
 impl Subject for ListOnDisk {
     fn start(config: Config, database: &Path) -> Result<Handle<Self>> {
         raft_runtime::start_on_disk(config, ListFile::open(database))
+    }
+
+    fn open(database: &Path) -> impl Format + Send + use<> {
+        Self::new(ListFile::open(database))
     }
 }

@@ -1,10 +1,11 @@
-//! Tests of damaged data directories, with real files and three servers in one process.
+//! Tests of damaged and lost data directories, with real files and three servers in one process.
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "real servers need time")]
 
 mod cluster;
 mod database;
 mod list;
+mod maintenance;
 mod mistakes;
 mod scenarios;
 mod space;

@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use raft_core::rsm::Serde;
 use raft_runtime::{Health, Maintenance};
 
 use crate::{
@@ -13,6 +12,8 @@ use crate::{
 in_memory_and_on_disk!(
     a_directory_of_another_program_is_not_repaired,
     a_repair_leaves_the_files_of_others_in_place,
+    a_replaced_disk_does_not_count_toward_a_surviving_majority,
+    a_damaged_only_voter_stops_instead_of_waiting_for_its_former_peers,
 );
 
 fn files(names: &[&str]) -> Contents {
@@ -75,27 +76,26 @@ fn a_recovery_explains_why_it_cannot_use_a_directory() {
     assert!(corrupt.contains("n2/MANIFEST") && corrupt.contains("leave it out"), "{corrupt}");
 }
 
-#[test]
-fn a_replaced_disk_does_not_count_toward_a_surviving_majority() {
-    let mut cluster = Cluster::<List>::running(Kind::Files, 1);
+fn a_replaced_disk_does_not_count_toward_a_surviving_majority<M: Subject>() {
+    let mut cluster = Cluster::<M>::running(Kind::Files, 1);
     cluster.stop(&[3]);
     let replaced = cluster.contents(3);
     cluster.start(&[3]);
     rebuild(&mut cluster, 3);
     cluster.stop(&[1, 2, 3]);
     cluster.set_contents(3, &replaced);
+    let _that_disk_had_no_checkpoint = fs::remove_file(cluster.database(3));
     let dirs = [1, 3].map(|id| cluster.directory(id));
-    Maintenance::new().recover(&dirs, Serde(List(vec![0]))).unwrap();
+    Maintenance::new().recover(&dirs, M::open(&cluster.database(1))).unwrap();
     cluster.start(&[1, 3]);
     cluster.wait_until_healed();
 }
 
-#[test]
-fn a_damaged_only_voter_stops_instead_of_waiting_for_its_former_peers() {
+fn a_damaged_only_voter_stops_instead_of_waiting_for_its_former_peers<M: Subject>() {
     for has_run in [false, true] {
-        let mut cluster = Cluster::<List>::running(Kind::Files, 1);
+        let mut cluster = Cluster::<M>::running(Kind::Files, 1);
         cluster.stop(&[1, 2, 3]);
-        Maintenance::new().recover(&[cluster.directory(1)], Serde(List(vec![0]))).unwrap();
+        Maintenance::new().recover(&[cluster.directory(1)], M::open(&cluster.database(1))).unwrap();
         if has_run {
             cluster.start(&[1]);
             cluster.write(1);

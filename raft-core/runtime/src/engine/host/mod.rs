@@ -40,8 +40,6 @@ use raft_core::{
 
 pub(super) use self::groups::Groups;
 pub(crate) use self::groups::NewReplica;
-#[cfg(feature = "io")]
-pub(crate) use self::membership::recorded_types;
 pub(crate) use self::replaced::Replaced;
 use self::{
     addresses::Addresses,
@@ -61,6 +59,8 @@ use self::{
     rollback::Reminders,
     saves::Saved,
 };
+#[cfg(feature = "io")]
+pub(crate) use self::{membership::recorded_types, repair::recorded_incarnations};
 use super::{
     Action, Completion, ConnectionId, Level, Observer, Work,
     group::{Caller, Group, GroupOutput},

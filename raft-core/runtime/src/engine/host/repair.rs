@@ -90,6 +90,12 @@ impl HostRecord {
     }
 }
 
+/// Returns the incarnations that may have written the database, according to a host record.
+#[cfg(feature = "io")]
+pub(crate) fn recorded_incarnations(record: Option<&[u8]>) -> Vec<Incarnation> {
+    record.and_then(HostRecord::decode).unwrap_or_default().incarnations
+}
+
 enum Step {
     StandIn(Arc<StoreError>),
     SetAside,

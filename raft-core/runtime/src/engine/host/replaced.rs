@@ -39,28 +39,37 @@ impl Replaced {
         record.replaced.into_iter().rfind(|it| it.cluster != own)
     }
 
-    /// Returns the host record of a survivor after this recovery, given its record before.
+    /// Returns the host record of a survivor after this recovery, given its record and its
+    /// incarnation before.
     pub(crate) fn add_to(
         &self,
         record: Option<&[u8]>,
         members: &raft_core::Configuration,
+        former: raft_core::Incarnation,
     ) -> bytes::Bytes {
         let record = record.and_then(super::HostRecord::decode);
         let super::HostRecord {
-            mut addresses, replicates_addresses, mut replaced, removals, ..
+            mut addresses,
+            replicates_addresses,
+            mut replaced,
+            removals,
+            incarnations,
+            ..
         } = record.unwrap_or_default();
         addresses.retain(|node, _| members.is_member(*node));
         replaced.retain(|it| it.cluster != self.cluster);
         replaced.push(self.clone());
         replaced.drain(..replaced.len().saturating_sub(Self::REMEMBERED));
-        let record = super::HostRecord {
+        let mut record = super::HostRecord {
             addresses,
             replicates_addresses,
             is_voter: true,
             replaced,
             removals,
+            incarnations,
             ..Default::default()
         };
+        record.add_incarnation(former);
         record.encode()
     }
 }

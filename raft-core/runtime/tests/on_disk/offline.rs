@@ -1,0 +1,154 @@
+//! What an offline backup does with the database, also if it is interrupted.
+
+use std::fs;
+
+use raft_runtime::{Backup, DatabaseError, Error, Maintenance, OnDisk, Result};
+
+use crate::cluster::{Cluster, INTERVAL, Server};
+
+const UNDO_FILE: &str = "snapshot-18446744073709551615";
+
+/// Starts a server that commits no checkpoint by itself.
+fn start(cluster: &Cluster) -> Server {
+    let config = cluster.config(1).options(|options| options.snapshot_entries = 1_000);
+    raft_runtime::start_on_disk(config, cluster.disk(1).open()).unwrap()
+}
+
+/// Returns a stopped server with the total `count`, whose last write is only in the log.
+fn stopped(count: u64) -> Cluster {
+    let cluster = Cluster::new(1);
+    cluster.start_with(count - 1).shutdown().wait().unwrap();
+
+    let server = start(&cluster);
+    server.write(1).wait().unwrap();
+    server.shutdown().wait().unwrap();
+    cluster
+}
+
+fn back_up(cluster: &Cluster) -> Result<Backup> {
+    let machine = OnDisk::new(cluster.disk(1).open());
+    Maintenance::new().backup(cluster.path(1), cluster.path("backup"), machine)
+}
+
+/// Backs up the server with a database whose operation number `call` fails.
+fn back_up_failing(cluster: &Cluster, call: usize) -> Result<Backup> {
+    cluster.disk(1).lock().calls.clear();
+    cluster.disk(1).lock().failing_call = Some(call);
+    let backup = back_up(cluster);
+    cluster.disk(1).lock().failing_call = None;
+    backup
+}
+
+fn total(cluster: &Cluster) -> u64 {
+    let server = start(cluster);
+    let total = server.read(()).wait().unwrap();
+    server.shutdown().wait().unwrap();
+    total
+}
+
+fn restored_total(cluster: &Cluster) -> u64 {
+    let restored = Cluster::new(1);
+    Maintenance::new().restore(cluster.path("backup"), restored.path(1)).unwrap();
+    total(&restored)
+}
+
+/// A failed operation blocks all later ones, so it leaves the database as a crash would.
+#[test]
+fn a_server_starts_with_its_state_wherever_a_backup_has_failed() {
+    for (count, panics) in [(2, false), (2 * INTERVAL, false), (2 * INTERVAL, true)] {
+        let cluster = stopped(count);
+        let committed = cluster.disk(1).lock().committed.clone();
+        cluster.disk(1).lock().panics = panics;
+
+        for call in 0..100 {
+            cluster.disk(1).lock().committed.clone_from(&committed);
+            let backup = back_up_failing(&cluster, call);
+            let has_failed = cluster.disk(1).lock().calls.len() > call;
+            assert_eq!(backup.is_err(), has_failed, "call {call}: {backup:?}");
+            assert_eq!(cluster.path("backup").exists(), !has_failed);
+
+            assert_eq!(total(&cluster), count, "call {call}");
+            assert!(!cluster.path(1).join(UNDO_FILE).exists(), "call {call}");
+            if !has_failed {
+                break;
+            }
+        }
+        assert_eq!(restored_total(&cluster), count);
+    }
+}
+
+/// Returns a stopped server whose database still has the commit of a backup.
+fn interrupted(count: u64) -> Cluster {
+    let cluster = stopped(count);
+    cluster.disk(1).lock().failing = "import";
+    back_up(&cluster).unwrap_err();
+    cluster.disk(1).lock().failing = "";
+    cluster
+}
+
+#[test]
+fn a_backup_completes_after_an_interrupted_one() {
+    let cluster = interrupted(2 * INTERVAL);
+    back_up(&cluster).unwrap();
+    assert_eq!(restored_total(&cluster), 2 * INTERVAL);
+    assert_eq!(total(&cluster), 2 * INTERVAL);
+}
+
+#[test]
+fn the_commit_of_a_backup_is_never_used_without_its_undo_file() {
+    let cluster = interrupted(2 * INTERVAL);
+    let file = cluster.path(1).join(UNDO_FILE);
+    let intact = fs::read(&file).unwrap();
+
+    for bytes in [&intact[1..], &[]] {
+        fs::write(&file, bytes).unwrap();
+        let started = cluster.start(1).map(drop);
+        assert!(matches!(started, Err(Error::Database(DatabaseError::NotReverted))), "{started:?}");
+    }
+
+    fs::write(&file, intact).unwrap();
+    assert_eq!(total(&cluster), 2 * INTERVAL);
+}
+
+#[test]
+fn a_database_that_has_the_whole_log_is_only_exported() {
+    let cluster = Cluster::new(1);
+    cluster.start_with(3).shutdown().wait().unwrap();
+    let server = start(&cluster);
+    server.admin().backup_to(Vec::new()).wait().unwrap();
+    server.shutdown().wait().unwrap();
+
+    cluster.disk(1).lock().calls.clear();
+    back_up(&cluster).unwrap();
+    assert_eq!(["commit", "export", "import"].map(|it| cluster.disk(1).count(it)), [0, 1, 0]);
+    assert_eq!(restored_total(&cluster), 3);
+}
+
+#[cfg(feature = "redb")]
+#[test]
+fn the_key_value_store_is_backed_up_and_continues() {
+    use raft_runtime::{
+        DiskKv,
+        machines::{Kv, KvAnswer, KvCommand, KvQuery},
+    };
+
+    for count in [2, 2 * INTERVAL + 3] {
+        let cluster = Cluster::new(1);
+        let open = || DiskKv::open(cluster.path("database"), 1 << 20).unwrap();
+        let server = raft_runtime::start_on_disk(cluster.config(1), open()).unwrap();
+        for key in 0..count {
+            server.write(KvCommand::put(key.to_string(), "value")).wait().unwrap();
+        }
+        server.shutdown().wait().unwrap();
+
+        let file = cluster.path("backup");
+        Maintenance::new().backup(cluster.path(1), &file, OnDisk::new(open())).unwrap();
+        let server = raft_runtime::start_on_disk(cluster.config(1), open()).unwrap();
+        assert_eq!(server.read(KvQuery::Count).wait().unwrap(), KvAnswer::Count(count));
+
+        let restored = Cluster::new(1);
+        Maintenance::new().restore(&file, restored.path(1)).unwrap();
+        let server = raft_runtime::start_with_format(restored.config(1), Kv::default()).unwrap();
+        assert_eq!(server.read(KvQuery::Count).wait().unwrap(), KvAnswer::Count(count));
+    }
+}
