@@ -10,7 +10,12 @@ use crate::{Error, Maintenance, Result, store::DEFAULT_GAP};
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
     /// Write a backup of the stopped server in --data
-    Backup { file: PathBuf },
+    Backup {
+        file: PathBuf,
+        /// The named group to back up, which must have this program's state machine
+        #[arg(long, value_name = "NAME")]
+        group: Option<String>,
+    },
     /// Check that a backup is intact and that this program can load it
     Verify { file: PathBuf },
     /// Prepare the empty directory in --data, so that its server bootstraps a cluster from a backup
@@ -53,7 +58,10 @@ impl Task {
         let mut maintenance = Maintenance::new().cluster(config.common.settings.cluster);
         maintenance.store = config.store;
         let result = match self {
-            Self::Backup { file } => {
+            Self::Backup { file, group } => {
+                if let Some(name) = group {
+                    maintenance = maintenance.group(name);
+                }
                 let backup = maintenance.backup(&dir, &file, machine)?;
                 format!("{}: {backup}; later writes may be missing", file.display())
             }

@@ -42,9 +42,9 @@ pub use self::{
 };
 #[cfg(feature = "io")]
 pub(crate) use self::{
-    host::{Replaced, recorded_incarnations, recorded_types},
+    host::{Replaced, recorded_for_group, recorded_incarnations, recorded_types},
     network::typed::command_of,
-    settings::group_of,
+    settings::{cluster_of_hosts, group_of},
 };
 pub use crate::request::{
     group::Start,

@@ -35,7 +35,7 @@ pub(crate) enum RuntimeRequest {
 /// Renames the cluster, so that the connections and data directories of a `Runtime` are never
 /// confused with those of a single group.
 fn with_groups(settings: Settings) -> Settings {
-    Settings { cluster: format!("{} (groups)", settings.cluster), ..settings }
+    Settings { cluster: super::settings::cluster_of_hosts(&settings.cluster), ..settings }
 }
 
 impl Engine {

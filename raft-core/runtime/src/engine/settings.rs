@@ -51,6 +51,11 @@ impl Default for Settings {
     }
 }
 
+/// Returns the name under which the hosts of a `Runtime` run the cluster called `name`.
+pub(crate) fn cluster_of_hosts(name: &str) -> String {
+    format!("{name} (groups)")
+}
+
 /// Returns the id of the group of the cluster called `name`.
 pub(crate) fn group_of(name: &str) -> GroupId {
     GroupId(SnapshotDigest::of(name.as_bytes()) >> 2)

@@ -9,7 +9,7 @@ use raft_core::{
 use crate::{
     Error, Result,
     boundary::contain,
-    engine::{recorded_incarnations, recorded_types},
+    engine::{recorded_for_group, recorded_incarnations, recorded_types},
     store::{Stopped, StoreError},
 };
 
@@ -21,8 +21,11 @@ pub(super) fn capture<F: Format, T>(
     index: LogIndex,
     write: impl FnOnce(&Stopped<'_>, SnapshotMeta, &mut Image<F>) -> Result<T>,
 ) -> Result<T> {
-    let types = recorded_types(node.host_record.as_deref());
-    let predecessors = recorded_incarnations(node.host_record.as_deref());
+    let host_record = node.host_record.as_deref();
+    let (types, predecessors) = match &node.group_record {
+        Some(record) => recorded_for_group(record.clone())?,
+        None => (recorded_types(host_record), recorded_incarnations(host_record)),
+    };
     let mut replay = node.replay(machine, &types, &predecessors)?;
 
     if !F::IS_ON_DISK {

@@ -19,7 +19,7 @@ pub use report::{Recovery, Restored, Survivor};
 
 use crate::{
     Backup, Error, Result,
-    engine::{Settings, group_of},
+    engine::{Settings, cluster_of_hosts, group_of},
     stack::with_large_stack,
     store::{self, BACKUP_MAGIC, Fs, OpenStore, OsFs, Stopped, StoreError},
 };
@@ -45,12 +45,18 @@ use crate::{
 pub struct Maintenance {
     cluster: String,
     gap: u64,
+    group: Option<String>,
     pub(crate) store: Option<Box<dyn OpenStore>>,
 }
 
 impl Default for Maintenance {
     fn default() -> Self {
-        Self { cluster: Settings::default().cluster, gap: store::DEFAULT_GAP, store: None }
+        Self {
+            cluster: Settings::default().cluster,
+            gap: store::DEFAULT_GAP,
+            group: None,
+            store: None,
+        }
     }
 }
 
@@ -73,6 +79,13 @@ impl Maintenance {
     /// of entries that the old cluster has written beyond the data that is kept.
     pub const fn gap(mut self, gap: u64) -> Self {
         self.gap = gap;
+        self
+    }
+
+    /// Makes [`Maintenance::backup`] read the named group `name` from the directory of a
+    /// [`Runtime`](crate::Runtime). A recovery fails with this setting.
+    pub fn group(mut self, name: impl Into<String>) -> Self {
+        self.group = Some(name.into());
         self
     }
 
@@ -173,8 +186,7 @@ impl Maintenance {
     /// # Errors
     /// Returns an error in the same cases as `recover`.
     pub fn plan_recovery(&self, dirs: &[impl AsRef<Path>]) -> Result<Recovery> {
-        let nodes = distinct(dirs)?.into_iter().map(|dir| self.open(dir));
-        Ok(recover::Plan::new(nodes.collect::<Result<_>>()?, self.gap)?.report())
+        Ok(self.plan(distinct(dirs)?)?.report())
     }
 
     /// Turns the directories of the stopped survivors of a lost majority into those of a new
@@ -209,15 +221,29 @@ impl Maintenance {
         machine: F,
     ) -> Result<Recovery> {
         let random = dirs.first().map_or(0, |dir| dir.random());
-        let nodes = dirs.into_iter().map(|dir| self.open(dir)).collect::<Result<_>>()?;
-        let plan = recover::Plan::new(nodes, self.gap)?;
+        let plan = self.plan(dirs)?;
         with_large_stack(|| plan.run(machine, random))?
     }
 
+    fn plan(&self, dirs: Vec<Arc<dyn Fs>>) -> Result<recover::Plan<'_>> {
+        if let Some(name) = &self.group {
+            return Err(Error::Config(format!(
+                "the named group {name:?} cannot be recovered by itself; take a backup of it instead"
+            )));
+        }
+
+        let nodes = dirs.into_iter().map(|dir| self.open(dir)).collect::<Result<_>>()?;
+        recover::Plan::new(nodes, self.gap)
+    }
+
     fn open(&self, fs: Arc<dyn Fs>) -> Result<Stopped<'_>> {
-        let node = Stopped::open(fs, self.store.as_deref())?;
+        let node = Stopped::open(fs, self.store.as_deref(), self.group.as_deref())?;
         // The name also keeps one application from rewriting the data of another.
-        if node.disk.group != group_of(&self.cluster) {
+        let expected = match self.group {
+            Some(_) => group_of(&cluster_of_hosts(&self.cluster)),
+            None => group_of(&self.cluster),
+        };
+        if node.main_group != expected {
             return Err(Error::Config(format!(
                 "{} does not belong to a cluster named {}; set the name with --cluster",
                 node.path(),

@@ -41,6 +41,16 @@ pub(super) const fn is_unnamed(key: GroupId) -> bool {
     key.0 >> KIND_SHIFT == 0
 }
 
+/// Returns the key of the engine's record of the named group `id`.
+pub(super) const fn record_key(id: GroupId) -> GroupId {
+    with_kind(RECORD, id)
+}
+
+/// Returns the files of the named group `id` in the data directory `fs`.
+pub(super) fn group_dir(fs: &Arc<dyn Fs>, id: GroupId) -> Dir {
+    Dir(Arc::new(GroupFs { fs: Arc::clone(fs), id }))
+}
+
 const fn with_kind(kind: u64, id: GroupId) -> GroupId {
     GroupId(kind << KIND_SHIFT | id.0 & u64::MAX >> 2)
 }
@@ -61,12 +71,12 @@ pub(crate) struct StoredGroup {
 impl Update {
     /// Returns the update that replaces the engine's record of the named group `id`.
     pub(crate) fn of_record(id: GroupId, record: Bytes) -> Self {
-        Self { state: Some(record), ..Self::new(with_kind(RECORD, id)) }
+        Self { state: Some(record), ..Self::new(record_key(id)) }
     }
 
     /// Returns the updates that delete the named group `id`.
     pub(crate) fn removing(id: GroupId) -> [Self; 2] {
-        [id, with_kind(RECORD, id)].map(|key| Self { remove: true, ..Self::new(key) })
+        [id, record_key(id)].map(|key| Self { remove: true, ..Self::new(key) })
     }
 }
 
@@ -128,7 +138,7 @@ pub(crate) struct GroupDirectory {
 
 impl GroupDirectory {
     fn dir(&self, id: GroupId) -> Dir {
-        Dir(Arc::new(GroupFs { fs: Arc::clone(&self.fs), id }))
+        group_dir(&self.fs, id)
     }
 
     pub(crate) fn path(&self) -> String {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::{
-    BootId, HardState, Incarnation, Inspection, LogIndex, SnapshotMeta,
+    BootId, GroupId, HardState, Incarnation, Inspection, LogIndex, SnapshotMeta,
     chunk::SnapshotDigest,
     driver::{Journal, NOTE_FILE, SnapshotFile, StoredSnapshot, UNDO_FILE, resume_database},
     rsm::{self, Contents, Replay, StartError},
@@ -15,32 +15,39 @@ use super::{
     StoredData, Update,
     dir::{Dir, PIECE_BYTES},
     format::{self, FORMAT_FILE, Found},
-    groups::Starting,
+    groups::{Starting, group_dir, group_id, is_unnamed, record_key},
     migrate, repair,
     storage::{self, HOST, is_snapshot},
 };
 use crate::{boundary::contain, schema::Schema};
 
-/// The locked data directory of a node that belongs to a cluster.
+/// One replica in the locked data directory of a node that belongs to a cluster.
 pub(crate) struct Stopped<'a> {
+    /// The files of the replica.
     dir: Dir,
     kind: Option<&'a dyn OpenStore>,
     store: Box<dyn Store>,
     journal: Journal,
     pub(crate) disk: Inspection,
+    /// The group of all hosts, whose id stands for the name of the cluster.
+    pub(crate) main_group: GroupId,
     pub(crate) host_record: Option<Bytes>,
+    /// The engine's record of the replica, if that belongs to a named group.
+    pub(crate) group_record: Option<Bytes>,
     _lock: FsLock,
 }
 
 impl<'a> Stopped<'a> {
-    /// Locks the directory, and reads and verifies its log.
+    /// Locks the directory, and reads and verifies the log of the group called `name`, or of the only
+    /// group.
     pub(crate) fn open(
         fs: Arc<dyn Fs>,
         kind: Option<&'a dyn OpenStore>,
+        name: Option<&str>,
     ) -> Result<Self, StoreError> {
         let dir = Dir(fs);
         // The usual advice for corruption assumes that the cluster is still available.
-        Self::read(dir.clone(), kind).map_err(|error| match error {
+        Self::read(dir.clone(), kind, name).map_err(|error| match error {
             StoreError::Corrupt { file, cause } => {
                 unusable(&dir, &format!("{file} is damaged: {cause}"))
             }
@@ -48,21 +55,54 @@ impl<'a> Stopped<'a> {
         })
     }
 
-    fn read(dir: Dir, kind: Option<&'a dyn OpenStore>) -> Result<Self, StoreError> {
+    fn read(
+        dir: Dir,
+        kind: Option<&'a dyn OpenStore>,
+        name: Option<&str>,
+    ) -> Result<Self, StoreError> {
         let lock = dir.lock()?;
         repair::check_markers(&dir)?;
         let mut store = open_to_read(&dir, kind)?;
         let groups: Vec<_> = store.groups()?.into_iter().filter(|group| *group != HOST).collect();
-        let [group] = groups[..] else {
-            return Err(unusable(&dir, "it holds no group, or the named groups of a `Runtime`"));
+        let main_group = groups.iter().copied().find(|group| is_unnamed(*group));
+        let main_group = main_group.ok_or_else(|| unusable(&dir, "it holds no group"))?;
+
+        let group = name.map_or(main_group, group_id);
+        let group_record = name.map(|_| store.state(record_key(group))).transpose()?.flatten();
+        let dir = match name {
+            None if groups.len() == 1 => dir,
+            None => {
+                return Err(StoreError::other(format!(
+                    "cannot use {} as a whole: it holds the named groups of a `Runtime`; to back \
+                     up one of them, give its name with --group",
+                    dir.0.path()
+                )));
+            }
+            Some(_) if groups.contains(&group) && group_record.is_some() => {
+                group_dir(&dir.0, group)
+            }
+            Some(name) => {
+                return Err(unusable(&dir, &format!("it has no replica of the group {name:?}")));
+            }
         };
+
         let journal = storage::read_journal(&mut *store, &dir, group, 0)?;
         let disk = journal.log().inspect().map_err(|why| StoreError::corrupt(dir.0.path(), why))?;
         if disk.snapshot.is_none() {
             return Err(unusable(&dir, "its node has not received any data from a cluster"));
         }
         let host_record = store.state(HOST)?;
-        Ok(Self { dir, kind, store, journal, disk, host_record, _lock: lock })
+        Ok(Self {
+            dir,
+            kind,
+            store,
+            journal,
+            disk,
+            main_group,
+            host_record,
+            group_record,
+            _lock: lock,
+        })
     }
 
     pub(crate) fn path(&self) -> String {
@@ -206,7 +246,7 @@ impl<'a> Stopped<'a> {
         (file, meta): (SnapshotFile, SnapshotMeta),
         host_record: Bytes,
     ) -> Result<Self, StoreError> {
-        let Self { dir, kind, store, journal, disk, _lock, .. } = self;
+        let Self { dir, kind, store, journal, disk, main_group, _lock, .. } = self;
         drop(store);
         let mut store = storage::open_store(&dir, kind, StorageOptions::default())?;
         // A partly received snapshot of the old cluster must not be resumed.
@@ -226,7 +266,17 @@ impl<'a> Stopped<'a> {
         dir.list()?.iter().filter(is_obsolete).try_for_each(|name| dir.remove(name))?;
         let disk = journal.log().inspect().map_err(StoreError::other)?;
         let (store, host_record) = (in_memory(&dir)?, Some(host_record));
-        Ok(Self { dir, kind, store, journal, disk, host_record, _lock })
+        Ok(Self {
+            dir,
+            kind,
+            store,
+            journal,
+            disk,
+            main_group,
+            host_record,
+            group_record: None,
+            _lock,
+        })
     }
 }
 

@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use raft_runtime::{Backup, DatabaseError, Error, Maintenance, OnDisk, Result};
+use raft_runtime::{
+    Backup, DatabaseError, Error, Maintenance, OnDisk, Result, Runtime,
+    machines::{Kv, KvAnswer, KvCommand, KvQuery},
+};
 
 use crate::cluster::{Cluster, INTERVAL, Server};
 
@@ -52,28 +55,38 @@ fn restored_total(cluster: &Cluster) -> u64 {
     total(&restored)
 }
 
+fn restored_keys(cluster: &Cluster) -> KvAnswer {
+    let restored = Cluster::new(1);
+    Maintenance::new().restore(cluster.path("backup"), restored.path(1)).unwrap();
+    let server = raft_runtime::start_with_format(restored.config(1), Kv::default()).unwrap();
+    server.read(KvQuery::Count).wait().unwrap()
+}
+
 /// A failed operation blocks all later ones, so it leaves the database as a crash would.
+fn check_failure(count: u64, call: usize, panics: bool) {
+    let cluster = stopped(count);
+    cluster.disk(1).lock().panics = panics;
+    back_up_failing(&cluster, call).unwrap_err();
+    assert!(!cluster.path("backup").exists(), "call {call}");
+
+    assert_eq!(total(&cluster), count, "call {call}");
+    assert!(!cluster.path(1).join(UNDO_FILE).exists(), "call {call}");
+}
+
 #[test]
 fn a_server_starts_with_its_state_wherever_a_backup_has_failed() {
     for (count, panics) in [(2, false), (2 * INTERVAL, false), (2 * INTERVAL, true)] {
         let cluster = stopped(count);
-        let committed = cluster.disk(1).lock().committed.clone();
-        cluster.disk(1).lock().panics = panics;
-
-        for call in 0..100 {
-            cluster.disk(1).lock().committed.clone_from(&committed);
-            let backup = back_up_failing(&cluster, call);
-            let has_failed = cluster.disk(1).lock().calls.len() > call;
-            assert_eq!(backup.is_err(), has_failed, "call {call}: {backup:?}");
-            assert_eq!(cluster.path("backup").exists(), !has_failed);
-
-            assert_eq!(total(&cluster), count, "call {call}");
-            assert!(!cluster.path(1).join(UNDO_FILE).exists(), "call {call}");
-            if !has_failed {
-                break;
-            }
-        }
+        back_up_failing(&cluster, usize::MAX).unwrap();
+        let calls = cluster.disk(1).lock().calls.len();
         assert_eq!(restored_total(&cluster), count);
+
+        // The cases mostly wait for their servers.
+        std::thread::scope(|scope| {
+            for call in 0..calls {
+                scope.spawn(move || check_failure(count, call, panics));
+            }
+        });
     }
 }
 
@@ -124,13 +137,46 @@ fn a_database_that_has_the_whole_log_is_only_exported() {
     assert_eq!(restored_total(&cluster), 3);
 }
 
+#[test]
+fn each_named_group_of_a_stopped_host_is_backed_up() {
+    let cluster = Cluster::new(1);
+    let host = Runtime::start(cluster.config(1)).unwrap();
+    let on_disk = host.group_on_disk("on disk", cluster.disk(1).open()).unwrap();
+    let in_memory = host.group_with_format("in memory", Kv::default()).unwrap();
+    let count = 2 * INTERVAL + 1;
+    for key in 0..count {
+        on_disk.write(1).wait().unwrap();
+        in_memory.write(KvCommand::put(key.to_string(), "value")).wait().unwrap();
+    }
+    host.shutdown().wait().unwrap();
+
+    let dir = cluster.path(1);
+    let file = cluster.path("backup");
+    let of = |name| Maintenance::new().group(name);
+    of("on disk").backup(&dir, &file, OnDisk::new(cluster.disk(1).open())).unwrap();
+    assert_eq!(restored_total(&cluster), count);
+
+    of("in memory").backup(&dir, &file, Kv::default()).unwrap();
+    assert_eq!(restored_keys(&cluster), KvAnswer::Count(count));
+
+    let why = |maintenance: Maintenance| {
+        maintenance.backup(&dir, &file, Kv::default()).unwrap_err().to_string()
+    };
+    assert!(why(Maintenance::new()).contains("--group"));
+    assert!(why(of("other")).contains("no replica of the group \"other\""));
+    assert!(why(of("on disk")).contains("belongs to a state machine on disk"));
+    assert!(why(of("in memory").cluster("other")).contains("--cluster"));
+    assert!(of("in memory").recover(&[&dir], Kv::default()).is_err());
+
+    let host = Runtime::start(cluster.config(1)).unwrap();
+    let on_disk = host.group_on_disk("on disk", cluster.disk(1).open()).unwrap();
+    assert_eq!(on_disk.read(()).wait().unwrap(), count);
+}
+
 #[cfg(feature = "redb")]
 #[test]
 fn the_key_value_store_is_backed_up_and_continues() {
-    use raft_runtime::{
-        DiskKv,
-        machines::{Kv, KvAnswer, KvCommand, KvQuery},
-    };
+    use raft_runtime::DiskKv;
 
     for count in [2, 2 * INTERVAL + 3] {
         let cluster = Cluster::new(1);
@@ -146,9 +192,6 @@ fn the_key_value_store_is_backed_up_and_continues() {
         let server = raft_runtime::start_on_disk(cluster.config(1), open()).unwrap();
         assert_eq!(server.read(KvQuery::Count).wait().unwrap(), KvAnswer::Count(count));
 
-        let restored = Cluster::new(1);
-        Maintenance::new().restore(&file, restored.path(1)).unwrap();
-        let server = raft_runtime::start_with_format(restored.config(1), Kv::default()).unwrap();
-        assert_eq!(server.read(KvQuery::Count).wait().unwrap(), KvAnswer::Count(count));
+        assert_eq!(restored_keys(&cluster), KvAnswer::Count(count));
     }
 }

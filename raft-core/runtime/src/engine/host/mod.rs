@@ -60,7 +60,9 @@ use self::{
     saves::Saved,
 };
 #[cfg(feature = "io")]
-pub(crate) use self::{membership::recorded_types, repair::recorded_incarnations};
+pub(crate) use self::{
+    groups::recorded_for_group, membership::recorded_types, repair::recorded_incarnations,
+};
 use super::{
     Action, Completion, ConnectionId, Level, Observer, Work,
     group::{Caller, Group, GroupOutput},

@@ -51,6 +51,8 @@ use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::dormant::NewReplica;
 pub(super) use self::registrar::Mode;
+#[cfg(feature = "io")]
+pub(crate) use self::record::recorded_for_group;
 use self::{
     comparison::Comparisons,
     liveness::Liveness,

@@ -76,6 +76,16 @@ impl Stored {
     }
 }
 
+/// Returns the types that have last run a replica, and the incarnations whose database it may
+/// replace, according to its `record`.
+#[cfg(feature = "io")]
+pub(crate) fn recorded_for_group(
+    record: Bytes,
+) -> Result<(RecordedTypes, Vec<Incarnation>)> {
+    let record = Stored::decode(Some(record), Vec::new())?.record.unwrap_or_default();
+    Ok((record.recorded_types(), record.predecessors))
+}
+
 /// The record of a replica that has ended with its host, and the job that describes its state.
 pub(in crate::engine::host) struct FinalRecord {
     pub(super) id: GroupId,
