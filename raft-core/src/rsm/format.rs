@@ -179,6 +179,18 @@ pub trait Format: Machine + Sized {
         None
     }
 
+    /// Encodes the state for [`Format::decode_copy`], if serde encodes it.
+    #[doc(hidden)]
+    fn encode_copy(&self) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// Returns the state machine that a snapshot with this `state` would restore.
+    #[doc(hidden)]
+    fn decode_copy(_state: &[u8]) -> Option<Self> {
+        None
+    }
+
     /// Returns a digest of the current state, by which replicas are compared. Equal states must have
     /// equal digests. Commands wait for this call, but not for the hashing of the pieces.
     ///

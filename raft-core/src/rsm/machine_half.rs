@@ -14,7 +14,9 @@ use bytes::Bytes;
 use super::{
     boundary::Boundary,
     checkpoint::{DatabaseEvent, Owner, export, stale},
-    comparison::{ComparisonPoint, DigestFailure, DigestRequest, PendingDigest, StateDigest},
+    comparison::{
+        ComparisonId, ComparisonPoint, DigestFailure, DigestRequest, PendingDigest, StateDigest,
+    },
     error::{ImageError, Stop},
     event::{Event, Save},
     event_queue::EventQueue,
@@ -49,6 +51,14 @@ impl<M: Format> Job<M> {
         let Task::Apply(batch) = self.0 else { return (self, None) };
         let (head, tail) = batch.split_after(index);
         (Self(Task::Apply(head)), tail.map(Task::Apply).map(Self))
+    }
+
+    /// Returns the comparison whose digest this job computes, if it computes one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn comparison(&self) -> Option<ComparisonId> {
+        let Task::Digest(request) = &self.0 else { return None };
+        Some(request.point.id)
     }
 
     /// Returns the node output that this job carries out, for scheduling or measurement, or `None`

@@ -183,6 +183,14 @@ where
         let state = self.0.to_older(version)?;
         FieldDigests::of(&read_older::<M>(version, &state)?)
     }
+
+    fn encode_copy(&self) -> Option<Vec<u8>> {
+        M::ENCODING.at(M::VERSION).encode(&self.0).ok()
+    }
+
+    fn decode_copy(state: &[u8]) -> Option<Self> {
+        M::ENCODING.at(M::VERSION).decode(state).ok().map(Self)
+    }
 }
 
 fn read_older<M: Machine + Serialize + DeserializeOwned>(version: u32, state: &[u8]) -> Option<M> {

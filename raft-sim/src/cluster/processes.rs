@@ -111,6 +111,7 @@ impl<M: Replicated> Processes<M> {
         let (mut settings, entropy) = (Settings::default(), self.entropy());
         let mut own = ServerSettings::new(node, address(node));
         own.options = self.options.clone();
+        own.compares_automatically = false;
         if node.0 <= self.initial_voters {
             own.peers =
                 (1..=self.initial_voters).map(|id| (NodeId(id), address(NodeId(id)))).collect();

@@ -61,9 +61,12 @@ struct RaftFlags {
     /// The maximum number of client connections [default: 16384]
     #[arg(long, value_name = "NUMBER")]
     clients_max: Option<usize>,
-    /// The interval at which the leader checks that all replicas have the same state [default: never]
+    /// A fixed interval at which the leader checks that all replicas have the same state
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     compare_interval: Option<Duration>,
+    /// Compare the replicas only at --compare-interval, and when an operator asks
+    #[arg(long)]
+    no_automatic_comparison: bool,
     /// The least severe lines to log [default: from RUST_LOG, or info]
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<LogLevel>,
@@ -105,6 +108,7 @@ impl RaftFlags {
         config.waits_until_added |= self.wait_until_added;
         config.may_bootstrap &= !self.no_bootstrap;
         config.server.repairs &= !self.no_repair;
+        config.server.compares_automatically &= !self.no_automatic_comparison;
         config.is_insecure |= self.insecure;
         config = match self.store {
             None => config,

@@ -86,6 +86,8 @@ pub struct ServerSettings {
     pub starts_at_newest_version: bool,
     /// The interval at which a leader compares the states of its group's replicas, if it does.
     pub compare_interval: Option<Duration>,
+    /// Whether a leader also compares serde states on its own, as commands are applied.
+    pub compares_automatically: bool,
     /// Whether the transport authenticates nodes, so that the removal of a node must be remembered.
     pub has_certificate: bool,
     /// Whether the timeouts in `options` were chosen, so that an existing cluster should adopt them.
@@ -122,6 +124,7 @@ impl ServerSettings {
             repairs: true,
             starts_at_newest_version: false,
             compare_interval: None,
+            compares_automatically: true,
             has_certificate: false,
             sets_timeouts: false,
             is_administrative: None,
@@ -129,6 +132,20 @@ impl ServerSettings {
             observer: None,
         }
     }
+
+    pub(super) const fn checks(&self) -> Checks {
+        Checks {
+            compare_interval: self.compare_interval,
+            compares_automatically: self.compares_automatically,
+        }
+    }
+}
+
+/// The part of [`ServerSettings`] that selects how each replica checks its state machine.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Checks {
+    pub(super) compare_interval: Option<Duration>,
+    pub(super) compares_automatically: bool,
 }
 
 /// Derives the limits on entries from the limit on frames. Returns a warning if the options

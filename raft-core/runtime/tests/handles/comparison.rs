@@ -94,12 +94,12 @@ fn compare_all<M: Replicated>(handle: &Handle<M>) -> Comparison {
     panic!("{}", compare(handle));
 }
 
-fn metric(page: &str, name: &str) -> u64 {
+pub(crate) fn metric(page: &str, name: &str) -> u64 {
     let value = page.lines().find_map(|line| line.strip_prefix(&format!("raft_{name} ")));
     value.unwrap_or_else(|| panic!("{name} is not in {page}")).parse().unwrap()
 }
 
-fn server_metric<M: Replicated>(server: &Handle<M>, name: &str) -> u64 {
+pub(crate) fn server_metric<M: Replicated>(server: &Handle<M>, name: &str) -> u64 {
     metric(&server.metrics().wait().unwrap(), name)
 }
 
@@ -250,7 +250,8 @@ fn a_restart_does_not_hide_a_diverged_replica_and_a_new_disk_repairs_it() {
 
 #[test]
 fn without_a_majority_the_difference_is_reported_and_all_keep_serving() {
-    let cluster = stocked(start);
+    // A comparison after the first change would find a majority.
+    let cluster = stocked(|config, stock| start(config.no_automatic_comparison(), stock));
     (1..=3).for_each(|id| plant(&cluster.server(id), Bug::Drift(id)));
 
     let comparison = compare_all(&cluster.server(1));

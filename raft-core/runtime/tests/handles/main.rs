@@ -2,6 +2,7 @@
 
 mod admin;
 mod all_groups;
+mod automatic_comparison;
 mod callbacks;
 mod calls;
 mod catalogue;

@@ -11,7 +11,7 @@ mod snapshot_policy;
 mod state_checks;
 mod work;
 
-use std::{any::Any, sync::Arc, time::Duration};
+use std::{any::Any, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use raft_core::{
@@ -31,6 +31,7 @@ pub(super) use self::{
 use super::{
     ConnectionId, Level, Observer, Work,
     network::{Failure, comparison::ComparisonMessage},
+    settings::Checks,
 };
 use crate::{Result, request::command::CommandReply};
 
@@ -176,8 +177,8 @@ pub(super) trait Group: Any + Send {
 
     fn comparer(&self) -> &Comparer;
 
-    /// Sets the interval at which this replica compares the group's replicas while it leads.
-    fn set_compare_interval(&mut self, interval: Option<Duration>);
+    /// Sets how this replica checks its state machine without an operator's request.
+    fn set_checks(&mut self, checks: Checks);
 
     /// Handles an operator's request for a new comparison, or for the result of `awaited`.
     fn compare(&mut self, awaited: Option<ComparisonId>) -> CommandReply;

@@ -5,7 +5,6 @@ use std::{
     collections::VecDeque,
     mem,
     sync::{Arc, Mutex, PoisonError},
-    time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
@@ -20,8 +19,8 @@ use raft_core::{
         Batch, Fact, Figure, Halted, MachineTask, Server, SnapshotFile, StoredSnapshot, Todo, Who,
     },
     rsm::{
-        ComparisonId, Encoding, Event, Format, Limits, Machine, MachineHalf, Ran, Reader, Stop,
-        Write,
+        ComparisonId, Encoding, Event, Format, Limits, Machine, MachineHalf, Ran, Reader, Response,
+        Stop, Write,
     },
 };
 
@@ -45,6 +44,7 @@ use crate::{
             frame::{self, Control, kind},
             typed::{self, AnswerOf, Delivery, RequestOf, Stamp},
         },
+        settings::Checks,
     },
     request::{command::CommandReply, feed::FeedSender, mailbox::CALLS_MAX},
     schema::{Interface, Schema},
@@ -89,6 +89,7 @@ pub(in crate::engine) struct Replica<F: Format> {
     scratch: Vec<u8>,
     frame_bytes_max: usize,
     snapshots: SnapshotPolicy,
+    checks: Checks,
     comparer: Comparer,
     outputs: VecDeque<GroupOutput>,
     failure: Option<Error>,
@@ -150,6 +151,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             scratch: Vec::new(),
             frame_bytes_max: frame_bytes_max as usize,
             snapshots: SnapshotPolicy::default(),
+            checks: Checks::default(),
             comparer: Comparer::default(),
             failure: None,
         }
@@ -296,8 +298,11 @@ impl<F: Format + Replicated + Send> Replica<F> {
     }
 
     fn on_progress(&mut self, now: Instant, progress: Progress<F>) {
-        let Progress { events, report, addresses, warnings } = progress;
+        let Progress { events, report, addresses, warnings, compared_state } = progress;
         self.is_machine_busy = false;
+        if let Some((id, state)) = compared_state {
+            self.comparer.keep_state(id, state);
+        }
         self.outputs.extend(warnings.into_iter().map(|line| GroupOutput::Log(Level::Warn, line)));
         if !Arc::ptr_eq(&addresses, &self.addresses) {
             self.addresses = Arc::clone(&addresses);
@@ -321,6 +326,9 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let Frame::Answer(tag, mut answer) = frame else {
             return Some((caller, frame.encode(frame_bytes_max).ok()?));
         };
+        if matches!(*answer, Answer::Written(Response::Reply(_))) {
+            self.comparer.on_command_applied();
+        }
         let tag = self.retries.on_answer(caller, tag, &answer);
         let delivery =
             Delivery { encoding: encoding.unwrap_or(Encoding::Postcard), frame_bytes_max };
@@ -361,7 +369,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             }
             Todo::Write(batch) => GroupOutput::Save(batch),
             Todo::Machine(task) => {
-                self.tasks.push(Task::Core(task));
+                self.queue_machine_task(task);
                 return None;
             }
             Todo::File(task) => {
@@ -377,6 +385,20 @@ impl<F: Format + Replicated + Send> Replica<F> {
             }
             Todo::Tell(event) => return self.on_event(event),
         })
+    }
+
+    fn queue_machine_task(&mut self, task: MachineTask<F>) {
+        let comparison = match &task {
+            MachineTask::Run(job) => job.comparison(),
+            MachineTask::Install(..) => {
+                self.comparer.on_state_loaded();
+                None
+            }
+        };
+
+        self.tasks.push(Task::Core(task));
+        let comparison = comparison.filter(|id| self.comparer.needs_state(*id));
+        self.tasks.extend(comparison.map(Task::EncodeState));
     }
 
     fn on_event(&mut self, event: Event<F>) -> Option<GroupOutput> {
@@ -561,6 +583,9 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             Done::Digest(done) => {
                 self.with_comparer(now, |it, context| it.on_digested(done, context))
             }
+            Done::Verified(done) => {
+                self.with_comparer(now, |it, context| it.on_verified(*done, context));
+            }
             Done::File { fact, response, warning } => {
                 self.outputs.extend(warning.map(|line| GroupOutput::Log(Level::Warn, line)));
                 if let Some((to, number, reply)) = response {
@@ -686,12 +711,12 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         let (machine, loopback) = self.take_machine()?;
         let apply_inline = self.apply_inline;
         let frame_bytes_max = self.frame_bytes_max as u32;
-        let compare_interval = self.comparer.interval();
+        let checks = self.checks;
         Some(Box::new(move |storage, recipe| {
             let started = recipe.start(storage, machine, frame_bytes_max)?;
             let files = |id| storage.files(id);
             let mut replica = Self::new(started, files, loopback, frame_bytes_max, apply_inline);
-            replica.set_compare_interval(compare_interval);
+            replica.set_checks(checks);
             Ok(Box::new(replica))
         }))
     }
@@ -704,8 +729,21 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         &self.comparer
     }
 
-    fn set_compare_interval(&mut self, interval: Option<Duration>) {
-        self.comparer.set_interval(interval);
+    fn set_checks(&mut self, checks: Checks) {
+        self.checks = checks;
+        self.comparer.set_interval(checks.compare_interval);
+
+        // Equal states of any other kind may have different bytes.
+        let has_comparable_state = self.schema.has_serde_state() && size_of::<F>() > 0;
+        if checks.compares_automatically && has_comparable_state {
+            // Only CBOR lets a release change a part of the state that its shape does not show.
+            let shows_upgrades =
+                F::ENCODING == Encoding::Postcard || self.schema.state.is_complete();
+            self.comparer.compare_automatically(shows_upgrades);
+        }
+        if has_comparable_state && self.log_end_at_start.index > LogIndex::ZERO {
+            self.comparer.on_state_loaded();
+        }
     }
 
     fn compare(&mut self, awaited: Option<ComparisonId>) -> CommandReply {

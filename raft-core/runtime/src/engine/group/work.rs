@@ -7,12 +7,12 @@ use raft_core::{
     LogIndex, LogPosition, SnapshotMeta,
     client::protocol::{Book, Operated},
     driver::{Fact, FileTask, MachineTask, SnapshotFile},
-    rsm::{DatabaseError, Event, Format, HostFailure, Job, MachineHalf, Report},
+    rsm::{ComparisonId, DatabaseError, Event, Format, HostFailure, Job, MachineHalf, Report},
 };
 
 use super::{
     Requester,
-    comparison::Digested,
+    comparison::{Digested, Verified},
     state_checks::{FinalState, check_loaded, check_older_format},
 };
 use crate::{
@@ -30,6 +30,8 @@ pub(super) enum Task<F: Format> {
     Core(MachineTask<F>),
     /// Starts to report the commands after this position.
     ReportCommands(LogPosition),
+    /// Encodes the state whose digest the previous task has computed for this comparison.
+    EncodeState(ComparisonId),
 }
 
 /// A state machine, with the files from which it loads snapshots.
@@ -50,6 +52,7 @@ pub(super) struct MachineWorker<F: Format> {
 pub(super) enum Done<F: Format> {
     Machine(Result<Progress<F>>),
     Digest(Digested),
+    Verified(Box<Verified>),
     File {
         fact: Option<Fact<F, Requester>>,
         response: Option<(Requester, u64, Operated)>,
@@ -62,6 +65,8 @@ pub(super) struct Progress<F: Format> {
     pub(super) report: Option<Report>,
     pub(super) addresses: Arc<Book>,
     pub(super) warnings: Vec<String>,
+    /// The result of [`Task::EncodeState`].
+    pub(super) compared_state: Option<(ComparisonId, Vec<u8>)>,
 }
 
 const fn database_error(failure: HostFailure) -> Error {
@@ -96,6 +101,7 @@ impl<F: Format> MachineWorker<F> {
 
     fn run_tasks(&mut self, tasks: Vec<Task<F>>) -> Result<Progress<F>> {
         let has_older_version = self.machine.version() < F::VERSION;
+        let mut compared_state = None;
         for task in tasks {
             match task {
                 Task::Core(MachineTask::Run(job)) => match &self.expected {
@@ -105,6 +111,10 @@ impl<F: Format> MachineWorker<F> {
                 Task::Core(MachineTask::Install(meta, file)) => self.install(&meta, file)?,
                 Task::ReportCommands(log_end) => {
                     self.machine.report_commands(COMMANDS_REPORTED_AGAIN, log_end);
+                }
+                Task::EncodeState(id) => {
+                    let state = contain(|| self.machine.machine().encode_copy());
+                    compared_state = state.ok().flatten().map(|state| (id, state));
                 }
             }
         }
@@ -118,6 +128,7 @@ impl<F: Format> MachineWorker<F> {
             report: self.machine.report(),
             addresses: Arc::clone(self.machine.addresses()),
             warnings: mem::take(&mut self.warnings),
+            compared_state,
         })
     }
 

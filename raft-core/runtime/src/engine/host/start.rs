@@ -110,7 +110,7 @@ impl Host {
             settings.frame_bytes_max,
             own.apply_inline,
         );
-        group.set_compare_interval(own.compare_interval);
+        group.set_checks(own.checks());
         group.expect_state(&record.final_state);
         if let Some(observer) = own.observer.as_mut().filter(|_| damage.is_none()) {
             group.report_to(Instant(0), observer.as_mut());

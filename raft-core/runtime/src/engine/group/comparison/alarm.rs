@@ -14,7 +14,7 @@ use crate::engine::{
     network::comparison::{ComparisonMessage, Findings, ReplicaId},
 };
 
-const ADVICE: &str = "see \"Compare the replicas\" in docs/OPERATIONS.md";
+pub(super) const ADVICE: &str = "see \"Compare the replicas\" in docs/OPERATIONS.md";
 
 #[derive(Default)]
 pub(in crate::engine) struct Alarm {
@@ -67,7 +67,8 @@ impl Alarm {
         context: &mut Context<'_, F>,
     ) {
         let Finished { comparison, replicas, .. } = finished;
-        let level = if comparison.has_difference() { Level::Error } else { Level::Info };
+        let usual_level = if finished.is_automatic { Level::Debug } else { Level::Info };
+        let level = if comparison.has_difference() { Level::Error } else { usual_level };
         context.log(level, comparison.to_string().replace('\n', "; "));
         if comparison.replicas.iter().all(|replica| replica.digest.is_err()) {
             return;

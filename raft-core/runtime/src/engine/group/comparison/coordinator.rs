@@ -10,6 +10,7 @@ use raft_core::{
 use super::{
     Context,
     round::{Finished, Round},
+    schedule::Schedule,
 };
 use crate::{engine::network::comparison::Outcome, request::command::CommandReply, util::nanos};
 
@@ -18,11 +19,13 @@ pub(super) struct Coordinator {
     pub(super) interval: Option<Duration>,
     /// On a leader with an interval, the time before which no periodic comparison starts.
     due_at: Option<Instant>,
+    pub(super) schedule: Schedule,
     /// The number of comparisons that this replica has started.
     started: u64,
     /// Whether an operator waits for a comparison that has not started.
     is_requested: bool,
     round: Option<Box<Round>>,
+    /// The latest result that an operator may wait for.
     latest: Option<Box<Finished>>,
 }
 
@@ -58,6 +61,9 @@ impl Coordinator {
             return CommandReply::Comparing(None);
         }
 
+        // An automatic comparison may end without a result.
+        self.round.take_if(|round| round.is_automatic);
+
         // The entry of a running comparison may precede writes that the operator has seen.
         let suits = |round: &&Round| Some(round.id) == awaited || !round.has_proposed();
         let running = self.round.as_deref().filter(suits).map(|round| round.id);
@@ -78,8 +84,23 @@ impl Coordinator {
         }
     }
 
-    /// Starts or continues a comparison, and returns its result when it ends.
-    pub(super) fn advance<F: Format>(&mut self, context: &mut Context<'_, F>) -> Option<Finished> {
+    pub(super) fn needs_state(&self, id: ComparisonId) -> bool {
+        self.round.as_ref().is_some_and(|round| round.id == id && round.is_automatic)
+    }
+
+    pub(super) fn keep_state(&mut self, id: ComparisonId, state: Vec<u8>) {
+        if let Some(round) = self.round.as_mut().filter(|round| round.id == id) {
+            round.leader_state = Some(state.into());
+        }
+    }
+
+    /// Starts or continues a comparison, and returns its result when it ends. `compared` is the index
+    /// of the group's latest comparison.
+    pub(super) fn advance<F: Format>(
+        &mut self,
+        compared: LogIndex,
+        context: &mut Context<'_, F>,
+    ) -> Option<Finished> {
         let now = context.now;
         let node = context.node();
         if node.role() != Role::Leader {
@@ -96,17 +117,30 @@ impl Coordinator {
 
         let is_due = self.is_requested || self.deadline(node).is_some_and(|at| at <= now);
         if self.round.is_none() && is_due {
-            self.started += 1;
             self.is_requested = false;
-            let id = ComparisonId { term: node.term(), number: self.started };
-            self.round = Some(Box::new(Round::new(id, now, node)));
+            self.start_round(now, node, false);
+        } else if self.round.is_none() && self.schedule.take_due(now, node, compared) {
+            self.start_round(now, node, true);
         }
 
         let finished = self.round.as_mut()?.advance(context)?;
-        self.round = None;
-        self.due_at = self.interval.map(|interval| now.plus(nanos(interval)));
-        self.latest = Some(Box::new(finished.clone()));
+        let round = self.round.take()?;
+        if round.is_automatic && !round.has_proposed() {
+            self.schedule.retry();
+            return None;
+        }
+
+        if !round.is_automatic {
+            self.due_at = self.interval.map(|interval| now.plus(nanos(interval)));
+            self.latest = Some(Box::new(finished.clone()));
+        }
         Some(finished)
+    }
+
+    fn start_round(&mut self, now: Instant, node: &Node, is_automatic: bool) {
+        self.started += 1;
+        let id = ComparisonId { term: node.term(), number: self.started };
+        self.round = Some(Box::new(Round::new(id, now, node, is_automatic)));
     }
 }
 

@@ -8,6 +8,8 @@
 //! | module | job |
 //! |---|---|
 //! | `coordinator` | when the leader compares, and the operators that wait for it |
+//! | `schedule` | when an automatic comparison is due |
+//! | `verification` | whether a difference that an automatic comparison has found is real |
 //! | `round` | the leader's view of one comparison, and its result |
 //! | `participant` | a replica's own digest |
 //! | `alarm` | the differences that are known, and their effect on this replica |
@@ -16,22 +18,29 @@ mod alarm;
 mod coordinator;
 mod participant;
 mod round;
+mod schedule;
+mod verification;
 
 use std::{collections::VecDeque, time::Duration};
 
 use raft_core::{
-    Instant, Node, NodeId,
+    Instant, LogIndex, Node, NodeId,
     rsm::{ComparisonId, Format, PendingDigest, ProtocolHalf},
 };
 
-pub(super) use self::participant::Digested;
-use self::{alarm::Alarm, coordinator::Coordinator, participant::Participant};
+use self::{
+    alarm::{ADVICE, Alarm},
+    coordinator::Coordinator,
+    participant::Participant,
+    round::Finished,
+};
+pub(super) use self::{participant::Digested, verification::Verified};
 use super::GroupOutput;
 use crate::{
     Replicated,
     engine::{
         Level,
-        network::comparison::{Code, ComparisonMessage},
+        network::comparison::{Code, ComparisonMessage, Findings},
     },
     request::command::CommandReply,
 };
@@ -71,6 +80,13 @@ pub(in crate::engine) struct Comparer {
     coordinator: Coordinator,
     participant: Participant,
     alarm: Alarm,
+    /// Whether this replica has rebuilt its state from stored data, and has not notified a leader.
+    has_loaded: bool,
+    /// Whether replicas with the same `Code` have the same types. Otherwise an automatic comparison
+    /// only warns, because a difference may be the harmless effect of a rolling upgrade.
+    code_shows_upgrades: bool,
+    /// Whether the latest automatic comparison has caused that warning.
+    has_warned: bool,
 }
 
 impl Comparer {
@@ -78,13 +94,32 @@ impl Comparer {
         &self.alarm
     }
 
-    /// Returns the interval at which this replica compares while it leads.
-    pub(super) const fn interval(&self) -> Option<Duration> {
-        self.coordinator.interval
-    }
-
     pub(super) const fn set_interval(&mut self, interval: Option<Duration>) {
         self.coordinator.interval = interval;
+    }
+
+    pub(super) const fn compare_automatically(&mut self, code_shows_upgrades: bool) {
+        self.code_shows_upgrades = code_shows_upgrades;
+        self.coordinator.schedule.enable();
+    }
+
+    /// Records that this replica has applied a client's command as the leader.
+    pub(super) const fn on_command_applied(&mut self) {
+        self.coordinator.schedule.on_command_applied();
+    }
+
+    /// Records a restart, or the installation of a snapshot.
+    pub(super) const fn on_state_loaded(&mut self) {
+        self.has_loaded = true;
+    }
+
+    /// Returns whether [`Comparer::keep_state`] must get the state at the entry of a comparison.
+    pub(super) fn needs_state(&self, id: ComparisonId) -> bool {
+        self.coordinator.needs_state(id)
+    }
+
+    pub(super) fn keep_state(&mut self, id: ComparisonId, state: Vec<u8>) {
+        self.coordinator.keep_state(id, state);
     }
 
     /// Returns when [`Comparer::advance`] has work to do, even if the group is idle.
@@ -106,15 +141,67 @@ impl Comparer {
         self.coordinator.on_command(node, id)
     }
 
-    pub(super) fn advance<F: Format>(&mut self, context: &mut Context<'_, F>) {
-        if let Some(comparison) = self.coordinator.advance(context) {
-            self.alarm.on_comparison(&comparison, context);
+    pub(super) fn advance<F: Format + Replicated>(&mut self, context: &mut Context<'_, F>) {
+        if let Some(finished) = self.coordinator.advance(self.alarm.compared_index(), context) {
+            self.on_finished(finished, context);
         }
         self.participant.advance(context);
         self.alarm.advance(context);
+
+        if self.has_loaded
+            && let Some(leader) = context.node().leader_hint()
+        {
+            self.has_loaded = false;
+            context.send(leader, ComparisonMessage::Findings(Findings::default()));
+        }
     }
 
-    pub(super) fn on_message<F: Format>(
+    fn on_finished<F: Format + Replicated>(
+        &mut self,
+        finished: Finished,
+        context: &mut Context<'_, F>,
+    ) {
+        let is_new_difference =
+            finished.comparison.has_difference() && !self.alarm.has_difference(context.node());
+        if !(finished.is_automatic && is_new_difference) {
+            self.has_warned = false;
+            return self.alarm.on_comparison(&finished, context);
+        }
+        if self.has_warned {
+            return self.warn(&finished, context);
+        }
+
+        // The schedule waits for the result, so that at most one encoded state is in memory.
+        if verification::start(finished, context) {
+            self.coordinator.schedule.disable();
+        }
+    }
+
+    pub(super) fn on_verified<F: Format>(&mut self, done: Verified, context: &mut Context<'_, F>) {
+        if !done.is_reproducible {
+            return context.log(Level::Info, verification::NOT_REPRODUCIBLE.into());
+        }
+
+        self.coordinator.schedule.enable();
+        if !self.code_shows_upgrades {
+            self.warn(&done.finished, context);
+        } else if done.finished.comparison.index > self.alarm.compared_index() {
+            self.alarm.on_comparison(&done.finished, context);
+        }
+    }
+
+    fn warn<F: Format>(&mut self, finished: &Finished, context: &mut Context<'_, F>) {
+        self.has_warned = true;
+
+        let result = finished.comparison.to_string().replace('\n', "; ");
+        let line = format!(
+            "{result}. Unless a rolling upgrade is changing the types of the state, the replicas \
+             have diverged; {ADVICE}"
+        );
+        context.log(Level::Warn, line);
+    }
+
+    pub(super) fn on_message<F: Format + Replicated>(
         &mut self,
         from: NodeId,
         message: ComparisonMessage,
@@ -129,6 +216,10 @@ impl Comparer {
                 self.advance(context);
             }
             ComparisonMessage::Findings(findings) => {
+                // Only a replica that has loaded its state sends findings without a comparison.
+                if findings.index == LogIndex::ZERO {
+                    self.coordinator.schedule.on_member_loaded(context.now, context.node());
+                }
                 self.alarm.on_findings(from, findings, context);
             }
         }

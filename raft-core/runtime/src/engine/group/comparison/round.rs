@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use raft_core::{
     Incarnation, Instant, LogIndex, Node, NodeId,
     rsm::{ComparisonId, Format},
@@ -19,6 +20,10 @@ const SLOWER_FACTOR: u64 = 3;
 
 pub(super) struct Round {
     pub(super) id: ComparisonId,
+    /// Whether neither an operator nor the interval has asked for this comparison.
+    pub(super) is_automatic: bool,
+    /// In an automatic comparison, the leader's encoded state at the entry.
+    pub(super) leader_state: Option<Bytes>,
     started_at: Instant,
     members: BTreeMap<NodeId, Member>,
     /// When to repeat the request to the members that have no outcome.
@@ -39,13 +44,15 @@ struct Member {
 #[derive(Clone)]
 pub(super) struct Finished {
     pub(super) id: ComparisonId,
+    pub(super) is_automatic: bool,
+    pub(super) leader_state: Option<Bytes>,
     pub(super) comparison: Comparison,
     /// The members at the start of the comparison, with their disks.
     pub(super) replicas: Vec<ReplicaId>,
 }
 
 impl Round {
-    pub(super) fn new(id: ComparisonId, now: Instant, node: &Node) -> Self {
+    pub(super) fn new(id: ComparisonId, now: Instant, node: &Node, is_automatic: bool) -> Self {
         let configuration = node.configuration_in_force_ref();
         let member = |id| {
             let is_witness = configuration.is_witness(id);
@@ -57,7 +64,16 @@ impl Round {
             }
         };
         let members = configuration.members().into_iter().map(|id| (id, member(id))).collect();
-        Self { id, started_at: now, members, request_at: now, proposed_at: None, ends_by: None }
+        Self {
+            id,
+            is_automatic,
+            leader_state: None,
+            started_at: now,
+            members,
+            request_at: now,
+            proposed_at: None,
+            ends_by: None,
+        }
     }
 
     pub(super) const fn deadline(&self) -> Instant {
@@ -79,7 +95,7 @@ impl Round {
     pub(super) fn advance<F: Format>(&mut self, context: &mut Context<'_, F>) -> Option<Finished> {
         let now = context.now;
         self.give_up_members(now, context.node());
-        if self.pending().next().is_none() {
+        if self.pending().next().is_none() || self.is_abandoned() {
             return Some(self.finish(context.node().last().index));
         }
 
@@ -95,6 +111,15 @@ impl Round {
             self.proposed_at = Some(now);
         }
         None
+    }
+
+    /// Returns whether an automatic comparison ends before its entry, because a member runs an older
+    /// release or because fewer than two members can take part.
+    fn is_abandoned(&self) -> bool {
+        let is_older = |member: &Member| member.outcome == Some(Err(NotCompared::OlderRelease));
+        self.is_automatic
+            && !self.has_proposed()
+            && (self.pending().count() < 2 || self.members.values().any(is_older))
     }
 
     fn pending(&self) -> impl Iterator<Item = (&NodeId, &Member)> {
@@ -122,7 +147,9 @@ impl Round {
 
     /// Ends the wait for the members that are silent, or much slower than the others.
     fn give_up_members(&mut self, now: Instant, node: &Node) {
-        let timeout_ns = timeout_ns(node);
+        // A named group stays awake during a comparison, and no operator needs a complete result.
+        let timeout_ns =
+            if self.is_automatic { node.options().election_max_ns } else { timeout_ns(node) };
         if self.ends_by.is_none() && self.digests().count() >= self.pending().count() {
             let slower_ns = now.since(self.started_at).saturating_mul(SLOWER_FACTOR);
             self.ends_by = Some(now.plus(slower_ns).plus(timeout_ns));
@@ -174,7 +201,13 @@ impl Round {
             replicas.push(ReplicaId { node: id, incarnation: member.incarnation });
         }
         let comparison = Comparison { index, replicas: digests, majority };
-        Finished { id: self.id, comparison, replicas }
+        Finished {
+            id: self.id,
+            is_automatic: self.is_automatic,
+            leader_state: self.leader_state.clone(),
+            comparison,
+            replicas,
+        }
     }
 }
 
@@ -195,16 +228,33 @@ mod tests {
         Digest { index: LogIndex(7), code: CODE, value }
     }
 
-    fn compare(members: impl IntoIterator<Item = Member>) -> Comparison {
-        let round = Round {
+    fn round(members: impl IntoIterator<Item = Member>) -> Round {
+        Round {
             id: ComparisonId { term: Term(1), number: 1 },
+            is_automatic: false,
+            leader_state: None,
             started_at: Instant(0),
             members: (1..).map(NodeId).zip(members).collect(),
             request_at: Instant(0),
             proposed_at: None,
             ends_by: None,
+        }
+    }
+
+    fn compare(members: impl IntoIterator<Item = Member>) -> Comparison {
+        round(members).finish(LogIndex(9)).comparison
+    }
+
+    #[test]
+    fn only_an_automatic_comparison_is_abandoned_for_an_older_release() {
+        let is_abandoned = |is_automatic, why| {
+            let pending = || Member { outcome: None, ..voter(Ok(digest(1))) };
+            Round { is_automatic, ..round([pending(), pending(), voter(Err(why))]) }.is_abandoned()
         };
-        round.finish(LogIndex(9)).comparison
+
+        assert!(is_abandoned(true, NotCompared::OlderRelease));
+        assert!(!is_abandoned(true, NotCompared::Unreachable));
+        assert!(!is_abandoned(false, NotCompared::OlderRelease));
     }
 
     #[test]

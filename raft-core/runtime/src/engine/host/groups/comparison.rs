@@ -1,21 +1,21 @@
 //! The comparisons of named groups, as far as their host takes part.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use raft_core::{GroupId, Instant};
 
 use super::{Groups, Io, member::Member};
-use crate::engine::{group::Group, metrics::Metric};
+use crate::engine::{group::Group, metrics::Metric, settings::Checks};
 
 pub(super) struct Comparisons {
-    pub(super) interval: Option<Duration>,
+    pub(super) checks: Checks,
     /// The groups whose replicas differ, so that the metrics need not visit every group.
     differing: BTreeSet<GroupId>,
 }
 
 impl Comparisons {
-    pub(super) const fn new(interval: Option<Duration>) -> Self {
-        Self { interval, differing: BTreeSet::new() }
+    pub(super) const fn new(checks: Checks) -> Self {
+        Self { checks, differing: BTreeSet::new() }
     }
 
     pub(super) fn forget(&mut self, id: GroupId) {

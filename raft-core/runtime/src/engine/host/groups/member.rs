@@ -60,7 +60,7 @@ impl Member {
         io: &mut Io<'_>,
     ) -> Self {
         let id = group.node().origin().group;
-        group.set_compare_interval(io.shared.comparisons.interval);
+        group.set_checks(io.shared.comparisons.checks);
         Self {
             id,
             entrance: Entrance::new(group.node(), &config, claim),

@@ -259,7 +259,7 @@ impl Groups {
             clearing: Clearing::default(),
             liveness: Liveness::new(random.random()),
             wakes: Wakes::new(),
-            comparisons: Comparisons::new(server.compare_interval),
+            comparisons: Comparisons::new(server.checks()),
             news: Vec::new(),
             idle_count: 0,
             crowded_above: server.crowded_above,

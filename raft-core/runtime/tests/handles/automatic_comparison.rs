@@ -1,0 +1,266 @@
+//! The comparisons that a leader starts without being asked.
+
+#![expect(clippy::disallowed_types, reason = "the order of a hash table is the subject")]
+
+use std::{collections::HashMap, time::Duration};
+
+use raft_runtime::{
+    Applying, Config, Encoding, Handle, Health, Machine, Replicated,
+    machines::{Kv, KvCommand},
+    start, start_with_format,
+    transport::InProcess,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::{
+    cluster::{Cluster, Command, Ledger, PATIENCE, Query},
+    comparison::server_metric,
+    hosts::Hosts,
+    log::Log,
+};
+
+/// Longer than the pause before the first comparison of a leader.
+const AFTER_FIRST_PAUSE: Duration = Duration::from_millis(1_500);
+const STEP: Duration = Duration::from_millis(20);
+
+/// Lists its items in the order of a hash table, which is a mistake.
+#[derive(Default, Serialize, Deserialize)]
+struct Picker<Extra = Option<Priority>> {
+    items: HashMap<u64, u64>,
+    route: Vec<u64>,
+    extra: Extra,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Priority {
+    Normal,
+    Until { hour: u8 },
+}
+
+/// The shape of a state does not show the fields of this type.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(tag = "kind")]
+enum Tagged {
+    #[default]
+    Only,
+}
+
+impl<Extra> Machine for Picker<Extra> {
+    type Command = u64;
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    const ENCODING: Encoding = Encoding::Cbor;
+
+    fn apply(&mut self, _: &Applying, count: u64) {
+        self.items.extend((0..count).map(|item| (item, 1)));
+        self.route = self.items.keys().copied().collect();
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+/// A correct state machine whose equal states serialize in different orders.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(from = "Vec<(u64, u64)>", into = "Vec<(u64, u64)>")]
+struct Pairs(HashMap<u64, u64>);
+
+impl From<Vec<(u64, u64)>> for Pairs {
+    fn from(pairs: Vec<(u64, u64)>) -> Self {
+        Self(pairs.into_iter().collect())
+    }
+}
+
+impl From<Pairs> for Vec<(u64, u64)> {
+    fn from(pairs: Pairs) -> Self {
+        pairs.0.into_iter().collect()
+    }
+}
+
+impl Machine for Pairs {
+    type Command = u64;
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &Applying, count: u64) {
+        self.0.extend((0..count).map(|item| (item, 1)));
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+/// Numbers its tickets with a counter that snapshots omit, which is a mistake.
+#[derive(Default, Serialize, Deserialize)]
+struct Tickets {
+    latest: u64,
+    #[serde(skip)]
+    issued: u64,
+}
+
+impl Machine for Tickets {
+    type Command = ();
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &Applying, (): ()) {
+        self.issued += 1;
+        self.latest = self.issued;
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+/// Starts three servers on the thread of the test, so that [`Log`] captures their lines.
+pub(crate) fn start_here<M>(configure: fn(Config) -> Config) -> [Handle<M>; 3]
+where
+    M: Replicated + Default + Serialize + DeserializeOwned + Send,
+{
+    let network = InProcess::default();
+    [1, 2, 3].map(|id| {
+        let config = Config::new()
+            .id(id)
+            .in_memory()
+            .transport(network.clone())
+            .peers([(1, "a:1"), (2, "b:1"), (3, "c:1")])
+            .election_timeout(Duration::from_millis(200))
+            .call_timeout(PATIENCE)
+            .executor(tokio::runtime::Handle::current());
+        start(configure(config), M::default()).unwrap()
+    })
+}
+
+async fn await_line<M: Replicated>(server: &Handle<M>, log: &Log, text: &str) -> String {
+    for _ in 0..PATIENCE.div_duration_f64(STEP) as u64 {
+        if let Some(line) = log.lines_with(text).pop() {
+            return line;
+        }
+        server.sleep(STEP).await.unwrap();
+    }
+    panic!("no line has `{text}`: {:#?}", log.lines_with(""));
+}
+
+async fn assert_no_alarm<M: Replicated>(servers: &[Handle<M>]) {
+    for server in servers {
+        assert!(server.metrics().await.unwrap().contains("\nraft_replicas_differ 0"));
+    }
+}
+
+fn compared_index<M: Replicated>(server: &Handle<M>) -> u64 {
+    server_metric(server, "compared_index")
+}
+
+#[test]
+fn one_command_that_depends_on_the_order_of_a_hash_table_is_noticed_by_default() {
+    let cluster = Cluster::<Picker>::start(3, start);
+    (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
+    cluster.server(1).write(50).wait().unwrap();
+
+    for id in 1..=3 {
+        cluster.until(|| server_metric(&cluster.server(id), "replicas_differ") == 1);
+    }
+}
+
+#[tokio::test]
+async fn a_hash_table_that_is_written_as_a_list_raises_no_alarm() {
+    let log = Log::capture();
+    let servers = start_here::<Pairs>(|config| config);
+    servers[0].write(50).await.unwrap();
+
+    await_line(&servers[0], &log, "no longer compares the replicas automatically").await;
+    assert_no_alarm(&servers).await;
+    assert_eq!(log.lines_with("replicas differ"), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_difference_that_an_upgrade_could_explain_only_causes_a_warning() {
+    let log = Log::capture();
+    let servers = start_here::<Picker<Tagged>>(|config| config);
+    servers[0].write(50).await.unwrap();
+
+    let line = await_line(&servers[0], &log, "the replicas differ").await;
+    assert!(line.contains("WARN") && line.contains("rolling upgrade"), "{line}");
+    assert_no_alarm(&servers).await;
+}
+
+#[test]
+fn a_replica_that_has_lost_a_field_in_a_restart_is_named_without_another_command() {
+    let mut cluster = Cluster::<Tickets>::start(3, start);
+    (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
+    let leader = cluster.server(1);
+    leader.admin().transfer_to(1).wait().unwrap();
+
+    // Only the third server takes a snapshot.
+    cluster.stop(3).unwrap();
+    let peers: Vec<_> = (1..=3).map(|id| (id, cluster.address(id))).collect();
+    cluster.run_with(3, |config| config.peers(peers).options(|it| it.snapshot_entries = 4));
+    let snapshots = || server_metric(&cluster.server(3), "snapshots_total");
+    cluster.until(|| leader.write(()).wait().is_ok() && snapshots() > 2);
+
+    // It misses a command, after which the others are compared.
+    cluster.stop(3).unwrap();
+    leader.write(()).wait().unwrap();
+    let applied = server_metric(&leader, "applied_index");
+    cluster.until(|| compared_index(&leader) >= applied);
+    assert_eq!(server_metric(&leader, "replicas_differ"), 0);
+
+    cluster.run(3);
+    cluster.await_health(3, Health::Diverged);
+}
+
+#[test]
+fn neither_a_custom_format_nor_a_server_that_opts_out_is_compared() {
+    let custom = Cluster::<Kv>::start(3, start_with_format);
+    let opted_out =
+        Cluster::<Picker>::start(3, |config, it| start(config.no_automatic_comparison(), it));
+
+    for _ in 0..2 {
+        custom.server(1).write(KvCommand::put("a", "b")).wait().unwrap();
+        opted_out.server(1).write(50).wait().unwrap();
+        custom.server(1).sleep(AFTER_FIRST_PAUSE).wait().unwrap();
+    }
+    assert_eq!(compared_index(&custom.server(1)), 0);
+    assert_eq!(compared_index(&opted_out.server(1)), 0);
+}
+
+#[test]
+fn a_cluster_without_new_commands_is_not_compared_again() {
+    let cluster = Cluster::ledger(3);
+    let server = cluster.server(1);
+    server.write(Command::Add(1)).wait().unwrap();
+    cluster.until(|| compared_index(&server) > 0);
+
+    let compared = compared_index(&server);
+    server.sleep(2 * AFTER_FIRST_PAUSE).wait().unwrap();
+    server.read(Query::Total).wait().unwrap();
+    assert_eq!(compared_index(&server), compared);
+}
+
+#[test]
+fn a_named_group_is_compared_while_it_is_awake_and_is_not_woken_for_that() {
+    let hosts = Hosts::start(3, |config| config);
+    let pickers = [1, 2, 3].map(|id| hosts.host(id).group("a", <Picker>::default()).unwrap());
+    let ledgers = [1, 2, 3].map(|id| hosts.host(id).group("b", Ledger::default()).unwrap());
+    let differing = || {
+        let page = hosts.host(1).metrics().wait().unwrap();
+        crate::comparison::metric(&page, "differing_groups")
+    };
+
+    let session = ledgers[0].session(PATIENCE).wait().unwrap();
+    session.write(Command::Add(1)).wait().unwrap();
+    session.close().wait().unwrap();
+    let session = pickers[0].session(PATIENCE).wait().unwrap();
+    session.write(50).wait().unwrap();
+    session.close().wait().unwrap();
+
+    // An election on a busy host wakes a group, so the check may need another attempt.
+    let stays_idle = |_| {
+        hosts.until(|| hosts.is_idle());
+        (0..100).all(|_| pickers[0].sleep(STEP).wait().is_ok() && hosts.is_idle())
+    };
+    assert!((0..8).any(stays_idle));
+
+    hosts.until(|| pickers[0].write(50).wait().is_ok() && differing() == 1);
+}
