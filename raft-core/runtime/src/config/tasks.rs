@@ -98,7 +98,7 @@ impl Task {
             }
             Self::Backup { .. } | Self::Recover(_) => {
                 let why = "this subcommand needs the state machines of the groups; call \
-                           `Maintenance::backup` for each group, as docs/GROUPS.md describes";
+                           `Maintenance::backup_groups`, as docs/GROUPS.md describes";
                 return Err(Error::Config(why.into()));
             }
         };

@@ -27,6 +27,13 @@ use raft_core::{Instant, Node, NodeId, rsm::Format};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
+#[cfg(feature = "io")]
+pub(crate) use self::{
+    catalogue::SharedCatalogue,
+    host::{Replaced, name_of_group, recorded_for_group, recorded_incarnations, recorded_types},
+    network::typed::command_of,
+    settings::{cluster_of_hosts, group_of},
+};
 use self::{
     client::Client,
     host::Host,
@@ -39,12 +46,6 @@ pub use self::{
     event::{Action, Completion, ConnectionId, Event, Level, Queue, Work},
     metrics::{Metric, MetricKind, Sample},
     settings::{Entropy, Observer, ServerSettings, Settings},
-};
-#[cfg(feature = "io")]
-pub(crate) use self::{
-    host::{Replaced, recorded_for_group, recorded_incarnations, recorded_types},
-    network::typed::command_of,
-    settings::{cluster_of_hosts, group_of},
 };
 pub use crate::request::{
     group::Start,

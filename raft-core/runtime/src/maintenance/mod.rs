@@ -2,6 +2,7 @@
 
 mod capture;
 mod file;
+mod groups;
 mod recover;
 mod report;
 
@@ -14,6 +15,7 @@ use std::{
 use bytes::Bytes;
 use capture::capture;
 use file::BackupFile;
+pub use groups::{GroupMachine, GroupsBackup};
 use raft_core::{SnapshotMeta, chunk::SnapshotDigest, rsm::Format};
 pub use report::{Recovery, Restored, Survivor};
 
@@ -21,7 +23,7 @@ use crate::{
     Backup, Error, Result,
     engine::{Settings, cluster_of_hosts, group_of},
     stack::with_large_stack,
-    store::{self, BACKUP_MAGIC, Fs, OpenStore, OsFs, Stopped, StoreError},
+    store::{self, BACKUP_MAGIC, Fs, OpenStore, OsFs, Part, Stopped, StoreError},
 };
 
 /// Operations on backups and on the data directories of stopped servers. All of them block.
@@ -163,19 +165,12 @@ impl Maintenance {
         backup: impl AsRef<Path>,
         machine: F,
     ) -> Result<Backup> {
-        let (mut node, path) = (self.open(existing(dir.as_ref())?)?, backup.as_ref());
-        if is_same(BackupFile::directory(path), dir.as_ref()) {
-            return Err(Error::Config(format!(
-                "{} is inside the data directory {}; write the backup to another directory",
-                path.display(),
-                node.path()
-            )));
-        }
+        let path = backup.as_ref();
+        let mut node = self.open(existing(dir.as_ref())?)?;
+        check_outside(path, dir.as_ref())?;
+
         let mut out = BackupFile::create(path)?;
-        let last = node.disk.last.index;
-        let meta = with_large_stack(|| {
-            capture(&mut node, machine, last, |_, meta, image| write_backup(meta, image, &mut out))
-        })??;
+        let meta = write_replica(&mut node, machine, &mut out)?;
         store::verify(out.file.path())?;
         out.commit()?;
         Ok(Backup::of(&meta))
@@ -228,7 +223,7 @@ impl Maintenance {
     fn plan(&self, dirs: Vec<Arc<dyn Fs>>) -> Result<recover::Plan<'_>> {
         if let Some(name) = &self.group {
             return Err(Error::Config(format!(
-                "the named group {name:?} cannot be recovered by itself; take a backup of it instead"
+                "the named group {name:?} is recovered by a backup and a restore; see docs/GROUPS.md"
             )));
         }
 
@@ -237,11 +232,15 @@ impl Maintenance {
     }
 
     fn open(&self, fs: Arc<dyn Fs>) -> Result<Stopped<'_>> {
-        let node = Stopped::open(fs, self.store.as_deref(), self.group.as_deref())?;
+        self.open_part(fs, self.group.as_deref().map_or(Part::Whole, Part::Group))
+    }
+
+    fn open_part(&self, fs: Arc<dyn Fs>, part: Part<'_>) -> Result<Stopped<'_>> {
+        let node = Stopped::open(fs, self.store.as_deref(), part)?;
         // The name also keeps one application from rewriting the data of another.
-        let expected = match self.group {
-            Some(_) => group_of(&cluster_of_hosts(&self.cluster)),
-            None => group_of(&self.cluster),
+        let expected = match part {
+            Part::Whole => group_of(&self.cluster),
+            Part::Hosts | Part::Group(_) => group_of(&cluster_of_hosts(&self.cluster)),
         };
         if node.main_group != expected {
             return Err(Error::Config(format!(
@@ -277,6 +276,29 @@ fn distinct(dirs: &[impl AsRef<Path>]) -> Result<Vec<Arc<dyn Fs>>> {
 
 fn is_same(one: &Path, other: &Path) -> bool {
     matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
+}
+
+fn check_outside(backup: &Path, dir: &Path) -> Result<()> {
+    if is_same(BackupFile::directory(backup), dir) {
+        return Err(Error::Config(format!(
+            "{} is inside the data directory {}; write the backup to another directory",
+            backup.display(),
+            dir.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Appends a backup of `node` with its whole log applied to `out`.
+fn write_replica<F: Format + Send>(
+    node: &mut Stopped<'_>,
+    machine: F,
+    out: &mut BackupFile<'_>,
+) -> Result<SnapshotMeta> {
+    let last = node.disk.last.index;
+    with_large_stack(|| {
+        capture(node, machine, last, |_, meta, image| write_backup(meta, image, out))
+    })?
 }
 
 /// Writes `image` as a backup, and returns `meta` with the digest and size of the data.

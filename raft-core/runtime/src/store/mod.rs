@@ -61,7 +61,7 @@ pub use storage::StorageOptions;
 pub(crate) use {
     archive_file::{is_archive, restore_archive, verify_archive},
     backup::{after_gap, restore_file, try_backup, verify},
-    stopped::Stopped,
+    stopped::{Part, Stopped},
 };
 #[doc(hidden)]
 pub use {scrub::SnapshotScrub, snapshots::Snapshots, storage::Storage};

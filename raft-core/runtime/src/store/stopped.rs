@@ -15,14 +15,25 @@ use super::{
     StoredData, Update,
     dir::{Dir, PIECE_BYTES},
     format::{self, FORMAT_FILE, Found},
-    groups::{Starting, group_dir, group_id, is_unnamed, record_key},
+    groups::{Starting, group_dir, group_id, is_named, is_unnamed, record_key},
     migrate, repair,
     storage::{self, HOST, is_snapshot},
 };
 use crate::{boundary::contain, schema::Schema};
 
+/// The replica that is to be read from a data directory.
+#[derive(Clone, Copy)]
+pub(crate) enum Part<'a> {
+    /// The only one.
+    Whole,
+    /// That of the group of all hosts.
+    Hosts,
+    Group(&'a str),
+}
+
 /// One replica in the locked data directory of a node that belongs to a cluster.
 pub(crate) struct Stopped<'a> {
+    home: Dir,
     /// The files of the replica.
     dir: Dir,
     kind: Option<&'a dyn OpenStore>,
@@ -38,16 +49,15 @@ pub(crate) struct Stopped<'a> {
 }
 
 impl<'a> Stopped<'a> {
-    /// Locks the directory, and reads and verifies the log of the group called `name`, or of the only
-    /// group.
+    /// Locks the directory, and reads and verifies the log of `part`.
     pub(crate) fn open(
         fs: Arc<dyn Fs>,
         kind: Option<&'a dyn OpenStore>,
-        name: Option<&str>,
+        part: Part<'_>,
     ) -> Result<Self, StoreError> {
         let dir = Dir(fs);
         // The usual advice for corruption assumes that the cluster is still available.
-        Self::read(dir.clone(), kind, name).map_err(|error| match error {
+        Self::read(dir.clone(), kind, part).map_err(|error| match error {
             StoreError::Corrupt { file, cause } => {
                 unusable(&dir, &format!("{file} is damaged: {cause}"))
             }
@@ -55,11 +65,7 @@ impl<'a> Stopped<'a> {
         })
     }
 
-    fn read(
-        dir: Dir,
-        kind: Option<&'a dyn OpenStore>,
-        name: Option<&str>,
-    ) -> Result<Self, StoreError> {
+    fn read(dir: Dir, kind: Option<&'a dyn OpenStore>, part: Part<'_>) -> Result<Self, StoreError> {
         let lock = dir.lock()?;
         repair::check_markers(&dir)?;
         let mut store = open_to_read(&dir, kind)?;
@@ -67,32 +73,18 @@ impl<'a> Stopped<'a> {
         let main_group = groups.iter().copied().find(|group| is_unnamed(*group));
         let main_group = main_group.ok_or_else(|| unusable(&dir, "it holds no group"))?;
 
-        let group = name.map_or(main_group, group_id);
-        let group_record = name.map(|_| store.state(record_key(group))).transpose()?.flatten();
-        let dir = match name {
-            None if groups.len() == 1 => dir,
-            None => {
-                return Err(StoreError::other(format!(
-                    "cannot use {} as a whole: it holds the named groups of a `Runtime`; to back \
-                     up one of them, give its name with --group",
-                    dir.0.path()
-                )));
-            }
-            Some(_) if groups.contains(&group) && group_record.is_some() => {
-                group_dir(&dir.0, group)
-            }
-            Some(name) => {
-                return Err(unusable(&dir, &format!("it has no replica of the group {name:?}")));
-            }
-        };
-
-        let journal = storage::read_journal(&mut *store, &dir, group, 0)?;
-        let disk = journal.log().inspect().map_err(|why| StoreError::corrupt(dir.0.path(), why))?;
-        if disk.snapshot.is_none() {
-            return Err(unusable(&dir, "its node has not received any data from a cluster"));
+        if matches!(part, Part::Whole) && groups.len() > 1 {
+            return Err(StoreError::other(format!(
+                "cannot use {} as a whole: it holds the named groups of a `Runtime`; to back up one \
+                 of them, give its name with --group",
+                dir.0.path()
+            )));
         }
+
+        let (journal, disk) = inspect(&mut *store, &dir, main_group)?;
         let host_record = store.state(HOST)?;
-        Ok(Self {
+        let mut node = Self {
+            home: dir.clone(),
             dir,
             kind,
             store,
@@ -100,9 +92,37 @@ impl<'a> Stopped<'a> {
             disk,
             main_group,
             host_record,
-            group_record,
+            group_record: None,
             _lock: lock,
-        })
+        };
+
+        if let Part::Group(name) = part
+            && !node.select(group_id(name))?
+        {
+            return Err(unusable(
+                &node.home,
+                &format!("it has no replica of the group {name:?} with data"),
+            ));
+        } else if node.disk.snapshot.is_none() {
+            return Err(unusable(&node.home, "its node has not received any data from a cluster"));
+        }
+        Ok(node)
+    }
+
+    pub(crate) fn named_groups(&mut self) -> Result<Vec<GroupId>, StoreError> {
+        Ok(self.store.groups()?.into_iter().filter(|id| is_named(*id)).collect())
+    }
+
+    /// Turns to the replica of the named group `id`, and returns whether there is one with data.
+    pub(crate) fn select(&mut self, id: GroupId) -> Result<bool, StoreError> {
+        self.group_record = self.store.state(record_key(id))?;
+        if self.group_record.is_none() || self.store.state(id)?.is_none() {
+            return Ok(false);
+        }
+
+        self.dir = group_dir(&self.home.0, id);
+        (self.journal, self.disk) = inspect(&mut *self.store, &self.dir, id)?;
+        Ok(self.disk.snapshot.is_some())
     }
 
     pub(crate) fn path(&self) -> String {
@@ -267,6 +287,7 @@ impl<'a> Stopped<'a> {
         let disk = journal.log().inspect().map_err(StoreError::other)?;
         let (store, host_record) = (in_memory(&dir)?, Some(host_record));
         Ok(Self {
+            home: dir.clone(),
             dir,
             kind,
             store,
@@ -278,6 +299,16 @@ impl<'a> Stopped<'a> {
             _lock,
         })
     }
+}
+
+fn inspect(
+    store: &mut dyn Store,
+    dir: &Dir,
+    group: GroupId,
+) -> Result<(Journal, Inspection), StoreError> {
+    let journal = storage::read_journal(store, dir, group, 0)?;
+    let disk = journal.log().inspect().map_err(|why| StoreError::corrupt(dir.0.path(), why))?;
+    Ok((journal, disk))
 }
 
 fn unusable(dir: &Dir, cause: &str) -> StoreError {

@@ -3,8 +3,8 @@
 use std::{fs, path::Path};
 
 use raft_runtime::{
-    Applying, Error, GroupConfig, GroupPhase, Health, Machine, Maintenance, NodeId,
-    store::DEFAULT_GAP,
+    Applying, Error, GroupConfig, GroupMachine, GroupPhase, Health, Machine, Maintenance, NodeId,
+    raft_core::rsm::Serde, store::DEFAULT_GAP,
 };
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -136,6 +136,37 @@ fn one_group_is_restored_into_a_running_cluster() {
     hosts.damage(3);
     let rebuilt = hosts.ledger(3, group);
     hosts.until(|| local_total(&rebuilt) == Some(6));
+}
+
+#[test]
+fn the_survivors_of_a_lost_majority_of_hosts_restore_their_latest_data() {
+    let directory = TempDir::new().unwrap();
+    let backup = directory.path().join("backup");
+    let mut hosts = Hosts::start(5, with_snapshots);
+    let ledgers = hosts.ledgers("everywhere");
+    add(&ledgers[0], 1);
+    add(&hosts.ledger(5, GroupConfig::new("lost").members([5])), 1);
+    add(&hosts.ledgers("deleted")[0], 1);
+    hosts.until(|| local_total(&ledgers[0]) == Some(1));
+
+    hosts.stop(1);
+    hosts.host(2).delete_group("deleted").wait().unwrap();
+    add(&ledgers[1], 1);
+    hosts.until(|| local_total(&ledgers[1]) == Some(2));
+    (2..=5).for_each(|id| hosts.stop(id));
+
+    let mut sources = Vec::new();
+    let machine = |name: &str, host: NodeId| {
+        sources.push((name.to_owned(), host.0));
+        Ok(GroupMachine::new(Serde(Ledger::default())))
+    };
+    let survivors = [hosts.data(1), hosts.data(2)];
+    let written = Maintenance::new().backup_groups(&survivors, &backup, machine).unwrap();
+    assert_eq!(sources, [("everywhere".into(), 2)]);
+    assert_eq!(written.missing, ["lost"]);
+
+    let restored = restore(&backup, 2, &[1, 2]);
+    assert_eq!(add(&restored.ledgers("everywhere")[0], 1), 3);
 }
 
 /// Replies with the version of its group.

@@ -37,6 +37,25 @@ impl SharedCatalogue {
     }
 }
 
+#[cfg(feature = "io")]
+impl SharedCatalogue {
+    /// Returns the ids and names of the groups that exist, or are to be restored.
+    pub(crate) fn groups_with_data(&self) -> Vec<(GroupId, String)> {
+        self.read(|catalogue| {
+            let rows = catalogue.rows.iter().filter(|(_, row)| row.is_live() || row.is_reserved());
+            rows.map(|(id, row)| (*id, row.name.clone())).collect()
+        })
+    }
+
+    /// Returns whether a replica of the group `id` on `host` belongs to a group that has been deleted.
+    pub(crate) fn has_dropped(&self, id: GroupId, host: raft_core::NodeId) -> bool {
+        self.read(|catalogue| match catalogue.row(id).and_then(|row| row.holders.get(&host)) {
+            Some(holder) => holder.is_doomed,
+            None => catalogue.has_registered(host),
+        })
+    }
+}
+
 impl Machine for SharedCatalogue {
     type Command = Update;
     type Reply = ();

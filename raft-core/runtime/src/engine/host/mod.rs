@@ -61,7 +61,9 @@ use self::{
 };
 #[cfg(feature = "io")]
 pub(crate) use self::{
-    groups::recorded_for_group, membership::recorded_types, repair::recorded_incarnations,
+    groups::{name_of_group, recorded_for_group},
+    membership::recorded_types,
+    repair::recorded_incarnations,
 };
 use super::{
     Action, Completion, ConnectionId, Level, Observer, Work,

@@ -50,9 +50,9 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::dormant::NewReplica;
-pub(super) use self::registrar::Mode;
 #[cfg(feature = "io")]
-pub(crate) use self::record::recorded_for_group;
+pub(crate) use self::record::{name_of_group, recorded_for_group};
+pub(super) use self::registrar::Mode;
 use self::{
     comparison::Comparisons,
     liveness::Liveness,

@@ -79,11 +79,14 @@ impl Stored {
 /// Returns the types that have last run a replica, and the incarnations whose database it may
 /// replace, according to its `record`.
 #[cfg(feature = "io")]
-pub(crate) fn recorded_for_group(
-    record: Bytes,
-) -> Result<(RecordedTypes, Vec<Incarnation>)> {
+pub(crate) fn recorded_for_group(record: Bytes) -> Result<(RecordedTypes, Vec<Incarnation>)> {
     let record = Stored::decode(Some(record), Vec::new())?.record.unwrap_or_default();
     Ok((record.recorded_types(), record.predecessors))
+}
+
+#[cfg(feature = "io")]
+pub(crate) fn name_of_group(record: Bytes) -> Result<String> {
+    Ok(Stored::decode(Some(record), Vec::new())?.record.unwrap_or_default().name)
 }
 
 /// The record of a replica that has ended with its host, and the job that describes its state.
