@@ -55,6 +55,7 @@ impl<M: Format> Source<M> for &mut Option<M> {
         self.as_mut().filter(|_| M::IS_ON_DISK)
     }
 
+    #[expect(clippy::expect_used, reason = "only a bug in the caller passes `None`")]
     fn into_machine(self) -> M {
         self.take().expect("the caller passes a state machine")
     }

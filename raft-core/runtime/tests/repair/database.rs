@@ -47,6 +47,17 @@ fn a_leader_that_has_only_the_initial_snapshot_takes_one_with_data() {
 }
 
 #[test]
+fn a_running_server_replaces_a_database_that_has_a_checkpoint() {
+    let mut cluster = OnDisk::running(Kind::Files, 20);
+    wait_until("node 3 had committed", || cluster.database(3).exists());
+    fs::write(cluster.directory(3).join("FORMAT"), "rot").unwrap();
+    wait_until("the files were set aside", || cluster.was_rebuilt(3));
+
+    cluster.write(1);
+    cluster.wait_until_healed();
+}
+
+#[test]
 fn a_stale_database_responds_to_no_query_and_stays_as_it_is() {
     let mut cluster = stopped();
     let before = database(&cluster, 3);
