@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, io::Write};
 
 use raft_core::{Instant, LogIndex, NodeId};
 
-use super::{Admin, Backup, Runtime};
+use super::{Admin, Backup, Runtime, ServerStatus};
 use crate::{
-    Call, Error, GroupInfo, GroupPhase, Result,
+    Call, Error, GroupInfo, GroupPhase, Health, Result,
     replicated::Stateless,
     request::{call::Timeout, command::CatalogueCommand},
     store::{ARCHIVE_END, ARCHIVE_MAGIC, archive_label},
@@ -102,13 +102,12 @@ impl Runtime {
         let name = group.name.clone();
         let generation = LogIndex(group.generation);
 
-        // A host that an interrupted call has invited comes first.
-        let candidates = loads.iter_mut().filter(|(host, _)| {
-            !group.hosts.contains(host) && !group.is_member(**host) || group.joining.contains(host)
-        });
-        let target = candidates.min_by_key(|(host, load)| (!group.joining.contains(host), **load));
-        if let Some((&to, load)) = target.filter(|_| group.is_member(from)) {
-            *load += 1;
+        let mut voters = group.voters.clone();
+        if let Some(to) = choose_successor(group, from, loads).filter(|_| group.is_member(from)) {
+            if voters.contains(&from) && !voters.contains(&to) {
+                voters.push(to);
+            }
+            *loads.entry(to).or_default() += 1;
             let invite = CatalogueCommand::Invite { name: name.clone(), generation, from, to };
             let has_joined = |it: &GroupInfo| it.is_member(to) && !it.joining.contains(&to);
             let problem = format!("{to} has not opened the group, or has not caught up");
@@ -116,7 +115,12 @@ impl Runtime {
         }
 
         let deadline = admin.port.deadline(timeout).await?;
+        if voters.contains(&from) {
+            voters.retain(|voter| *voter != from);
+            admin.await_quorum(&voters, deadline).await?;
+        }
         admin.remove_member(from, deadline).await?;
+
         let evict = CatalogueCommand::Evict { name, generation, host: from };
         let is_gone = |it: &GroupInfo| {
             !it.is_member(from) && (!it.hosts.contains(&from) || it.unavailable.contains(&from))
@@ -153,11 +157,44 @@ impl Runtime {
     }
 }
 
+/// Returns the running host that is to take the place of `from`, unless all are members already.
+fn choose_successor(
+    group: &GroupInfo,
+    from: NodeId,
+    loads: &BTreeMap<NodeId, usize>,
+) -> Option<NodeId> {
+    let begun = group.moves.iter().find(|(old, new)| *old == from && loads.contains_key(new));
+    let is_free = |host: &NodeId| !group.hosts.contains(host) && !group.is_member(*host);
+    let least_loaded =
+        loads.iter().filter(|(host, _)| is_free(host)).min_by_key(|(_, load)| **load);
+    begun.map(|(_, new)| *new).or(least_loaded.map(|(host, _)| *host))
+}
+
 fn not_restored() -> Error {
     Error::Declined("it has not been created from its backup yet; open it or delete it".into())
 }
 
 impl Admin {
+    /// Waits until a majority of `voters` has running replicas with data.
+    async fn await_quorum(&self, voters: &[NodeId], deadline: Instant) -> Result<()> {
+        let can_vote = |server: &&ServerStatus| {
+            let health = server.status.as_ref().ok().and_then(|status| status.health);
+            voters.contains(&server.id) && matches!(health, Some(Health::Ready | Health::DiskLow))
+        };
+
+        let retry_until = self.port.end_of_grace(deadline).await?;
+        loop {
+            let servers = self.statuses(Timeout::At(deadline)).await?;
+            if 2 * servers.iter().filter(can_vote).count() > voters.len() {
+                return Ok(());
+            } else if !self.port.pause(retry_until).await? {
+                let why =
+                    "the other voters have no quorum; start their hosts and open their replicas";
+                return Err(Error::Declined(why.into()));
+            }
+        }
+    }
+
     async fn raise_to_common_version(mut self, deadline: Instant) -> Result<()> {
         let members = self.ask_members(Timeout::At(deadline)).await?;
         let servers = self.statuses(Timeout::At(deadline)).await?;

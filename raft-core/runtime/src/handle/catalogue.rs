@@ -156,14 +156,14 @@ impl Admin {
     ) -> Result<CommandReply> {
         loop {
             let leader = self.leader(Timeout::At(deadline)).await?;
-            match self.ask_catalogue_at(leader, command.clone(), deadline).await {
-                Ok(CommandReply::NotLeader)
-                | Err(Error::Unreachable(_) | Error::TimedOut(_) | Error::Unknown(_)) => {}
+            let obstacle = match self.ask_catalogue_at(leader, command.clone(), deadline).await {
+                Ok(CommandReply::NotYet(why))
+                | Err(Error::Unreachable(why) | Error::TimedOut(why) | Error::Unknown(why)) => why,
                 result => return result,
-            }
+            };
 
             if !self.port.pause(deadline).await? {
-                return Err(Error::TimedOut("the hosts have no leader that responds".into()));
+                return Err(Error::TimedOut(obstacle));
             }
         }
     }

@@ -137,7 +137,8 @@ impl Runtime {
     }
 
     /// Waits until the cluster needs this host to open groups, and returns their names. These are the
-    /// replicas that the host has lost, that [`Runtime::drain`] moves here, and that a restore has left.
+    /// replicas that the host has lost, that [`Runtime::drain`] moves here, and that it has closed for a
+    /// deletion although the group is being created again with this host.
     ///
     /// Call this in a loop, and open each group. A name is returned until it has been opened once. The
     /// call has no timeout unless you set one.

@@ -82,13 +82,30 @@ impl Maintenance {
             out.file.write_all(&archive_label(name)).map_err(cannot_write)?;
             write(&mut hosts[*host], &mut out)?;
         }
+
+        let archive = hosts.iter().find_map(|host| host.archive().transpose()).transpose()?;
+        let mut missing = Vec::new();
+        for (id, name) in catalogue.groups_with_data() {
+            if replicas.contains_key(&id) {
+                continue;
+            }
+            let archive = archive.as_ref().filter(|_| catalogue.awaits_restore(id));
+            let Some(pieces) = archive.map(|archive| archive.copy(id)).transpose()?.flatten()
+            else {
+                missing.push(name);
+                continue;
+            };
+
+            out.file.write_all(&archive_label(&name)).map_err(cannot_write)?;
+            for piece in pieces {
+                out.file.write_all(&piece?).map_err(cannot_write)?;
+            }
+        }
         out.file.write_all(ARCHIVE_END).map_err(cannot_write)?;
 
         let backup = Backup::of_all(&store::verify_archive(out.file.path())?);
         out.commit()?;
-        let missing =
-            catalogue.groups_with_data().into_iter().filter(|(id, _)| !replicas.contains_key(id));
-        Ok(GroupsBackup { backup, missing: missing.map(|(_, name)| name).collect() })
+        Ok(GroupsBackup { backup, missing })
     }
 }
 

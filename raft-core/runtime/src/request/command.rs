@@ -60,7 +60,8 @@ pub(crate) enum CommandReply {
     /// Some groups, and the id after which the next page begins if there is one.
     Groups(Vec<GroupInfo>, Option<GroupId>),
     NoCatalogue,
-    NotLeader,
+    /// The request is to be repeated, possibly at another leader, for the given reason.
+    NotYet(String),
 }
 
 /// The part of a server's status that older clients could not decode in a [`NodeStatus`].

@@ -162,10 +162,12 @@ pub struct GroupInfo {
     pub hosts: Vec<NodeId>,
     /// The hosts that are to become members, or are rebuilding a lost replica.
     pub joining: Vec<NodeId>,
-    /// The members and hosts that are down, have deleted their replica, or are rebuilding it.
+    /// The members and hosts that are down, or that have deleted or lost their replica.
     pub unavailable: Vec<NodeId>,
     /// Whether the replicas belong to two different groups, which an earlier release could create.
     pub is_split: bool,
+    /// Each member that is being drained, with the host that takes its place.
+    pub(crate) moves: Vec<(NodeId, NodeId)>,
 }
 
 impl GroupInfo {

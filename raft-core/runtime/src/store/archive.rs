@@ -15,7 +15,8 @@ use super::{
 pub(crate) const ARCHIVE_MAGIC: &[u8] = b"kv-groups 1\n";
 /// The last bytes of an archive, which stand where the length of another name would.
 pub(crate) const ARCHIVE_END: &[u8] = &[0];
-/// A restored archive, from the first start of its host until its groups have been created.
+/// A restored archive, from the first start of its host until its groups have been created. A repair
+/// keeps it, because each group in it has its own checksum.
 pub(super) const ARCHIVE_FILE: &str = "founding.groups";
 
 /// Returns the bytes that precede the backup of the group `name`, which has 1 to 255 bytes.
@@ -67,7 +68,7 @@ pub(crate) struct Archive {
 impl Storage {
     /// Returns the archive that a restore has left, if any. Only the labels are verified here.
     pub(crate) fn open_archive(&self) -> Result<Option<Archive>, StoreError> {
-        let dir = &self.dir;
+        let dir = &self.home;
         // Under its first name, the file keeps the server of a single group from starting empty.
         if let Some(file) = dir.find(RESTORED_FILE)? {
             let path = dir.path(RESTORED_FILE);
@@ -77,6 +78,12 @@ impl Storage {
             }
             dir.rename(RESTORED_FILE, ARCHIVE_FILE)?;
         }
+        Archive::find(dir)
+    }
+}
+
+impl Archive {
+    pub(super) fn find(dir: &Dir) -> Result<Option<Self>, StoreError> {
         let Some(file) = dir.find(ARCHIVE_FILE)? else { return Ok(None) };
 
         let path = dir.path(ARCHIVE_FILE);
@@ -92,11 +99,9 @@ impl Storage {
                 ArchivedGroup { name, backup_id: backup_id(&meta), offset },
             );
         }
-        Ok(Some(Archive { fs: Arc::clone(&dir.0), groups: Arc::new(groups) }))
+        Ok(Some(Self { fs: Arc::clone(&dir.0), groups: Arc::new(groups) }))
     }
-}
 
-impl Archive {
     /// Returns a number that is equal on all hosts that have restored the same archive and gap.
     pub(crate) fn id(&self) -> u64 {
         let mut digest = SnapshotDigest::new();

@@ -1,15 +1,27 @@
 //! Verifying and restoring an archive of named groups that is a file.
 
-use std::{fs::File, io::BufReader, path::Path, sync::Arc};
+use std::{fs::File, io::BufReader, iter::once, path::Path, sync::Arc};
 
-use raft_core::SnapshotMeta;
+use raft_core::{GroupId, SnapshotMeta};
 
 use super::{
     BACKUP_MAGIC, OsFs, StoreError, after_gap,
-    archive::{ARCHIVE_END, ARCHIVE_MAGIC, archive_label, read_label, read_magic},
+    archive::{ARCHIVE_END, ARCHIVE_MAGIC, Archive, archive_label, read_label, read_magic},
     backup::{Backup, RESTORED_FILE, RESTORING_FILE, lock_empty, open_file},
     dir::Dir,
 };
+
+impl Archive {
+    /// Returns the pieces of the ordinary backup of the group `id`, if the archive has it.
+    pub(crate) fn copy(
+        &self,
+        id: GroupId,
+    ) -> Result<Option<impl Iterator<Item = Result<Vec<u8>, StoreError>> + use<>>, StoreError> {
+        let with_head =
+            |backup: Backup<_>| once(Ok(backup.meta.backup_head(BACKUP_MAGIC))).chain(backup);
+        Ok(self.open(id)?.map(with_head))
+    }
+}
 
 pub(crate) fn is_archive(path: &Path) -> Result<bool, StoreError> {
     read_magic(open_file(path)?, &path.display().to_string())

@@ -16,7 +16,6 @@ use raft_core::driver::NOTE_FILE;
 
 use super::{
     Files, Fs, Memory, MemoryFs, OpenStore, Store, StoreError, Update,
-    archive::ARCHIVE_FILE,
     backup::RESTORED_FILE,
     dir::{Dir, PIECE_BYTES, unless_busy},
     files::SegmentName,
@@ -199,7 +198,6 @@ pub(super) fn check_present(dir: &Dir) -> Result<(), StoreError> {
 fn is_data(name: &str) -> bool {
     [FORMAT_FILE, NEXT_FORMAT_FILE, MANIFEST_FILE, SINGLE_FILE, NOTE_FILE, RESTORED_FILE]
         .contains(&name)
-        || name == ARCHIVE_FILE
         || is_log(name)
         || is_snapshot(name)
         || split_name(name).is_some()

@@ -40,6 +40,8 @@ impl fmt::Debug for BackupSource {
 /// The data of a backup in a snapshot file that no journal refers to yet.
 pub(crate) struct Seed {
     pub(crate) backup_id: u64,
+    /// Whether the backup is a part of a restored archive.
+    pub(crate) is_archived: bool,
     pub(crate) file: SnapshotFile,
     /// The arguments for a bootstrap, without its members.
     pub(crate) bootstrap: Bootstrap,
@@ -55,7 +57,7 @@ impl GroupDirectory {
         source: Option<&BackupSource>,
     ) -> Result<Option<Seed>, StoreError> {
         if let Some(backup) = archive.map(|archive| archive.open(id)).transpose()?.flatten() {
-            return self.stage(id, file, backup).map(Some);
+            return Ok(Some(Seed { is_archived: true, ..self.stage(id, file, backup)? }));
         }
 
         let Some(source) = source else { return Ok(None) };
@@ -73,6 +75,6 @@ impl GroupDirectory {
         let backup_id = backup_id(&backup.meta);
         let meta = self.files(id).stage(file, backup)?;
         let bootstrap = Bootstrap::new(Configuration::default()).with_data(file.0, &meta);
-        Ok(Seed { backup_id, file, bootstrap })
+        Ok(Seed { backup_id, is_archived: false, file, bootstrap })
     }
 }

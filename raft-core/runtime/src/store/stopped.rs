@@ -109,6 +109,11 @@ impl<'a> Stopped<'a> {
         Ok(node)
     }
 
+    /// Returns the restored archive whose groups have not all been created yet, if there is one.
+    pub(crate) fn archive(&self) -> Result<Option<super::Archive>, StoreError> {
+        super::Archive::find(&self.home)
+    }
+
     pub(crate) fn named_groups(&mut self) -> Result<Vec<GroupId>, StoreError> {
         Ok(self.store.groups()?.into_iter().filter(|id| is_named(*id)).collect())
     }

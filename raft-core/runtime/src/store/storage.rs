@@ -12,6 +12,7 @@ use raft_core::{
 
 use super::{
     Files, Fs, FsLock, OpenStore, Opening, Snapshots, Store, StoreError, Update,
+    archive::ARCHIVE_FILE,
     backup::{RESTORED_FILE, RESTORING_FILE, no_cluster},
     dir::{Dir, PIECE_BYTES},
     format::{self, FORMAT_FILE, Format, Found, NEXT_FORMAT_FILE},
@@ -436,7 +437,8 @@ fn check_empty(dir: &Dir, has_format: bool) -> Result<(), StoreError> {
         _ => false,
     };
     let is_harmless = |name: &String| {
-        name == RESTORED_FILE || name == NEXT_FORMAT_FILE || was_interrupted && is_of_store(name)
+        [RESTORED_FILE, ARCHIVE_FILE, NEXT_FORMAT_FILE].contains(&name.as_str())
+            || was_interrupted && is_of_store(name)
     };
     let names: Vec<String> = names.into_iter().filter(|name| !is_harmless(name)).collect();
     let is_ours = |name: &&String| is_of_store(name) || is_snapshot(name) || *name == MEMBERS_FILE;

@@ -1,4 +1,4 @@
-//! Backups, restores, upgrades and drains of all groups of a cluster.
+//! Backups, restores and upgrades of all groups of a cluster.
 
 use std::{fs, path::Path};
 
@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use crate::{
-    cluster::{Command, Ledger, MOMENT, PATIENCE, Query},
-    hosts::{Hosts, add, local_total, members, with_snapshots, write_and_close},
+    cluster::{Ledger, MOMENT, PATIENCE, Query},
+    hosts::{Hosts, add, local_total, with_snapshots},
 };
 
 /// Backs up a cluster whose groups `a` and `b` have the totals 1 and 2.
@@ -40,9 +40,9 @@ fn a_restored_cluster_has_all_groups_on_the_members_that_open_them() {
     back_up_two_groups(&backup);
 
     let mut hosts = restore(&backup, 3, &[1, 2, 3]);
-    let mut wanted = hosts.host(1).wanted_groups().timeout(PATIENCE).wait().unwrap();
-    wanted.sort_unstable();
-    assert_eq!(wanted, ["a", "b"]);
+    let groups = hosts.host(1).all_groups().wait().unwrap();
+    let groups: Vec<_> = groups.iter().map(|group| (group.name.as_str(), group.phase)).collect();
+    assert_eq!(groups, [("a", GroupPhase::Restoring), ("b", GroupPhase::Restoring)]);
     let first = hosts.ledgers("a").remove(0);
     assert_eq!(add(&first, 10), 11);
     assert!(first.admin().backup_to(Vec::new()).wait().unwrap().1.index.0 > DEFAULT_GAP);
@@ -121,6 +121,9 @@ fn one_group_is_restored_into_a_running_cluster() {
     let group = GroupConfig::new("a").restore(&backup);
     let missing = hosts.ledger(1, group.clone()).stopped().timeout(PATIENCE).wait();
     assert!(matches!(missing, Err(Error::Store(_))), "{missing:?}");
+    hosts.until(|| hosts.has_health(1, Health::Degraded));
+    hosts.host(1).delete("a").wait().unwrap();
+    hosts.await_ready();
 
     let ledger = hosts.ledgers("a").remove(0);
     add(&ledger, 5);
@@ -202,35 +205,68 @@ fn each_group_is_raised_to_the_version_that_all_its_members_have() {
 }
 
 #[test]
-#[allow(clippy::disallowed_methods, reason = "each host opens its groups in a thread of its own")]
-fn a_drained_host_has_no_replicas_and_can_be_removed() {
-    let hosts = Hosts::start(3, with_snapshots);
-    let pair = GroupConfig::new("pair").members([3, 1]);
-    let ledgers = [
-        hosts.ledgers("all").remove(0),
-        [1, 3].map(|id| hosts.ledger(id, pair.clone()))[0].clone(),
-        hosts.ledger(3, GroupConfig::new("alone").members([3])),
-    ];
-    ledgers.iter().for_each(|ledger| _ = write_and_close(ledger, Command::Add(7)));
+fn a_named_backup_is_used_instead_of_the_archive_of_a_deleted_group() {
+    let directory = TempDir::new().unwrap();
+    let [archive, single] = ["archive", "single"].map(|name| directory.path().join(name));
+    back_up_two_groups(&archive);
+    let mut hosts = restore(&archive, 1, &[1]);
+    let ledger = hosts.ledger(1, "a");
+    assert_eq!(add(&ledger, 100), 101);
+    ledger.admin().backup(&single).wait().unwrap();
+    hosts.host(1).delete_group("a").wait().unwrap();
 
-    for host in [1, 2].map(|id| hosts.host(id).clone()) {
-        std::thread::spawn(move || {
-            while let Ok(names) = host.wanted_groups().wait() {
-                names.iter().for_each(|name| _ = host.group(name, Ledger::default()));
-            }
-        });
-    }
-    let client = hosts.client();
-    client.drain(3).wait().unwrap();
+    hosts.stop(1);
+    hosts.run(1);
+    assert_eq!(add(&hosts.ledger(1, GroupConfig::new("a").restore(&single)), 0), 101);
+}
 
-    assert_eq!(hosts.groups(3), []);
-    client.admin().remove(3).wait().unwrap();
-    for (name, count) in [("all", 2), ("pair", 2), ("alone", 1)] {
-        let ledger = client.handle(name).unwrap();
-        assert_eq!(add(&ledger, 1), 8);
-        assert_eq!(members(&ledger).len(), count);
-    }
-    let groups = client.all_groups().wait().unwrap();
-    assert!(groups.iter().all(|group| !group.hosts.contains(&NodeId(3))));
-    hosts.until(|| (1..=2).all(|id| hosts.has_health(id, Health::Ready)));
+#[test]
+fn a_backup_directly_after_a_restore_is_not_empty() {
+    let directory = TempDir::new().unwrap();
+    let [archive, next] = ["archive", "next"].map(|name| directory.path().join(name));
+    back_up_two_groups(&archive);
+    let hosts = restore(&archive, 3, &[1, 2, 3]);
+    let backup = hosts.host(1).admin().backup(&next).wait();
+    assert!(backup.is_err(), "{backup:?}");
+}
+
+#[test]
+fn a_deletion_directly_after_a_restore_takes_effect() {
+    let directory = TempDir::new().unwrap();
+    let archive = directory.path().join("archive");
+    back_up_two_groups(&archive);
+    let hosts = restore(&archive, 3, &[1, 2, 3]);
+    hosts.host(1).delete_group("a").wait().unwrap();
+    assert_eq!(add(&hosts.ledgers("a")[0], 0), 0);
+}
+
+#[test]
+fn a_restore_survives_the_repair_of_one_host() {
+    let directory = TempDir::new().unwrap();
+    let archive = directory.path().join("archive");
+    back_up_two_groups(&archive);
+    let mut hosts = restore(&archive, 3, &[1, 2, 3]);
+    add(&hosts.ledgers("a")[0], 1);
+    hosts.await_ready();
+    hosts.damage(3);
+    hosts.ledger(3, "a");
+    hosts.await_ready();
+    let ledgers = hosts.ledgers("b");
+    assert_eq!(ledgers[0].read(Query::Total).timeout(PATIENCE).wait().unwrap(), 2);
+}
+
+#[test]
+fn a_stopped_backup_includes_the_groups_that_wait_in_the_archive() {
+    let directory = TempDir::new().unwrap();
+    let [archive, next] = ["archive", "next"].map(|name| directory.path().join(name));
+    back_up_two_groups(&archive);
+    let mut hosts = restore(&archive, 1, &[1]);
+    add(&hosts.ledger(1, "a"), 1);
+    hosts.stop(1);
+    let machine = |_: &str, _| Ok(GroupMachine::new(Serde(Ledger::default())));
+    let written = Maintenance::new().backup_groups(&[hosts.data(1)], &next, machine);
+    assert!(written.unwrap().missing.is_empty());
+
+    let restored = restore(&next, 1, &[1]);
+    assert_eq!(["a", "b"].map(|name| add(&restored.ledger(1, name), 0)), [2, 2]);
 }

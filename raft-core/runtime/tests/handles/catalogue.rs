@@ -1,12 +1,10 @@
 //! What an operator can do with all groups of a cluster.
 
-use raft_runtime::{
-    ConfigAction, ConfigChange, Error, GroupConfig, GroupInfo, GroupPhase, Health, NodeId,
-};
+use raft_runtime::{Error, GroupConfig, GroupInfo, GroupPhase, Health, NodeId};
 
 use crate::{
-    cluster::{Command, MOMENT, Query},
-    hosts::{Hosts, add, local_total, write_and_close},
+    cluster::{Command, MOMENT, PATIENCE, Query},
+    hosts::{Hosts, add, local_total, with_snapshots, write_and_close},
 };
 
 fn ids<const N: usize>(ids: [u64; N]) -> Vec<NodeId> {
@@ -122,7 +120,38 @@ fn a_host_is_removed_only_if_its_groups_can_do_without_it() {
     hosts.stop(5);
     hosts.until(|| is_declined(5, "the groups `a` have no quorum without"));
 
-    let action = ConfigAction::Remove { node: NodeId(5) };
-    admin.change(ConfigChange { expect: None, action, force: true }).wait().unwrap();
+    hosts.remove_with_force(5);
     assert_eq!(admin.members().wait().unwrap().len(), 3);
+}
+
+#[test]
+fn a_name_is_created_again_with_a_host_that_was_down_during_the_deletion() {
+    let mut hosts = Hosts::start(3, with_snapshots);
+    let old = hosts.ledgers("a");
+    add(&old[0], 5);
+    hosts.until(|| local_total(&old[2]) == Some(5));
+    hosts.stop(3);
+    hosts.host(1).delete_group("a").wait().unwrap();
+    let new = hosts.ledgers("a");
+    hosts.run(3);
+    hosts.ledger(3, "a");
+    hosts.open_wanted(3);
+    assert_eq!(new[0].read(Query::Total).timeout(PATIENCE).wait().unwrap(), 0);
+}
+
+#[test]
+fn a_name_can_be_opened_directly_after_its_deletion() {
+    let hosts = Hosts::start(3, with_snapshots);
+    let client = hosts.client();
+    for round in 0..10 {
+        let ledgers = hosts.ledgers("a");
+        let total = ledgers[round % 3].write(Command::Add(1)).timeout(PATIENCE).wait();
+        assert_eq!(total.unwrap(), 1, "round {round}");
+        client.delete_group("a").wait().unwrap();
+    }
+}
+
+#[test]
+fn a_new_cluster_lists_its_groups() {
+    assert_eq!(all_groups(&Hosts::start(3, |config| config)), []);
 }

@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, net::TcpListener, path::PathBuf, time::Duration};
 
 use raft_runtime::{
-    ClientConfig, Config, GroupConfig, GroupStatus, Handle, Health, ReadLevel, Role, Runtime,
+    ClientConfig, Config, ConfigAction, ConfigChange, GroupConfig, GroupInfo, GroupStatus, Handle,
+    Health, ReadLevel, Role, Runtime,
 };
 use tempfile::TempDir;
 
@@ -67,6 +68,33 @@ impl Hosts {
 
     pub(crate) fn has_health(&self, id: u64, health: Health) -> bool {
         self.host(id).health().wait().is_ok_and(|found| found == health)
+    }
+
+    pub(crate) fn await_ready(&self) {
+        self.until(|| self.running.keys().all(|id| self.has_health(*id, Health::Ready)));
+    }
+
+    /// Returns the catalogue's description of the group `name`.
+    pub(crate) fn info(&self, name: &str) -> GroupInfo {
+        let groups = self.host(1).all_groups().wait().unwrap();
+        groups.into_iter().find(|group| group.name == name).unwrap()
+    }
+
+    /// Makes a host open a ledger for each group that the cluster wants it to open.
+    #[allow(clippy::disallowed_methods, reason = "the loop blocks until its host stops")]
+    pub(crate) fn open_wanted(&self, id: u64) {
+        let host = self.host(id).clone();
+        std::thread::spawn(move || {
+            while let Ok(names) = host.wanted_groups().wait() {
+                names.iter().for_each(|name| _ = host.group(name, Ledger::default()));
+            }
+        });
+    }
+
+    pub(crate) fn remove_with_force(&self, id: u64) {
+        let action = ConfigAction::Remove { node: id.into() };
+        let change = ConfigChange { expect: None, action, force: true };
+        self.until(|| self.host(1).admin().change(change.clone()).wait().is_ok());
     }
 
     pub(crate) fn host(&self, id: u64) -> &Runtime {

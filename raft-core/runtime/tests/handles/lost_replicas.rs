@@ -70,6 +70,7 @@ fn a_group_that_has_lost_all_its_data_stays_unavailable_until_it_is_given_up() {
     assert_eq!(add(&hosts.ledger(3, alone("new")), 1), 1);
     assert!(lost.read(Query::Total).timeout(10 * MOMENT).wait().is_err());
     assert!(hosts.has_health(3, Health::Repairing));
+    hosts.until(|| hosts.info("lost").unavailable == [NodeId(3)]);
 
     hosts.host(3).delete("lost").wait().unwrap();
     hosts.until(|| hosts.has_health(3, Health::Ready));

@@ -15,6 +15,7 @@ mod log;
 mod lost_replicas;
 mod machine_types;
 mod recovery;
+mod removals;
 mod sessions;
 mod timers;
 mod upgrades;

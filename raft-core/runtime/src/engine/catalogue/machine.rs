@@ -47,6 +47,10 @@ impl SharedCatalogue {
         })
     }
 
+    pub(crate) fn awaits_restore(&self, id: GroupId) -> bool {
+        self.read(|catalogue| catalogue.row(id).is_some_and(super::Row::is_reserved))
+    }
+
     /// Returns whether a replica of the group `id` on `host` belongs to a group that has been deleted.
     pub(crate) fn has_dropped(&self, id: GroupId, host: raft_core::NodeId) -> bool {
         self.read(|catalogue| match catalogue.row(id).and_then(|row| row.holders.get(&host)) {

@@ -53,6 +53,8 @@ pub(super) struct Catalogue {
     registered: BTreeSet<NodeId>,
     /// Whether all hosts have registered. Until then, a group without a row may still exist.
     is_complete: bool,
+    /// The hosts as of the latest batch.
+    hosts: Vec<NodeId>,
 }
 
 /// The circumstances of a change.
@@ -76,6 +78,10 @@ impl Catalogue {
         self.batches.get(&host).copied().unwrap_or_default()
     }
 
+    pub(super) fn hosts(&self) -> &[NodeId] {
+        &self.hosts
+    }
+
     pub(super) const fn is_complete(&self) -> bool {
         self.is_complete
     }
@@ -95,11 +101,23 @@ impl Catalogue {
         }
         self.batches.insert(batch.host, batch.id);
 
+        if hosts != self.hosts {
+            self.hosts.clone_from(&hosts);
+            self.forget_removed_hosts(changed);
+        }
+
         let context =
             Context { host: batch.host, hosts: &hosts, index, may_create: self.is_complete };
         for (id, change) in batch.changes {
             let before = self.rows.remove(&id);
             let after = change.apply(before.clone(), &context);
+            if let Some((before, after)) = before.as_ref().zip(after.as_ref()) {
+                assert!(after.generation >= before.generation, "generations only grow");
+                assert!(
+                    !before.is_live() || after.generation == before.generation,
+                    "a live group is never replaced"
+                );
+            }
             if after != before {
                 changed.insert(id);
             }
@@ -113,5 +131,17 @@ impl Catalogue {
             self.is_complete = true;
             self.registered.clear();
         }
+    }
+
+    /// A removed host cannot report that it has deleted its replicas.
+    fn forget_removed_hosts(&mut self, changed: &mut BTreeSet<GroupId>) {
+        self.rows.retain(|id, row| {
+            let holders = row.holders.len();
+            let is_needed = row.forget_removed_hosts(&self.hosts);
+            if row.holders.len() != holders {
+                changed.insert(*id);
+            }
+            is_needed
+        });
     }
 }

@@ -62,6 +62,10 @@ pub(in crate::engine) struct Holder {
     pub(in crate::engine) predecessors: Vec<Incarnation>,
     /// Whether the host must delete the replica, which may belong to an earlier generation.
     pub(in crate::engine) is_doomed: bool,
+    /// Whether the host has lost this incarnation.
+    pub(in crate::engine) is_lost: bool,
+    /// The member whose place a drain gives to this replica, until that member has been removed.
+    pub(in crate::engine) replaces: Option<NodeId>,
 }
 
 /// A change of one row. Its replica is the one on the proposing host.
@@ -89,9 +93,16 @@ pub(in crate::engine) enum Change {
     Invite { generation: LogIndex, from: NodeId, to: NodeId },
     /// An operator wants this former member to delete its replica.
     Evict { generation: LogIndex, host: NodeId },
+    /// The host has lost the replica.
+    Lose(Incarnation),
 }
 
 impl Holder {
+    /// Returns whether the replica has its data and its role, as far as the catalogue knows.
+    pub(in crate::engine) const fn is_intact(&self) -> bool {
+        !self.is_doomed && !self.is_lost && self.claim.is_none() && self.predecessors.is_empty()
+    }
+
     /// Returns whether the host is to become a member, and has not opened the group yet.
     pub(in crate::engine) fn is_invited(&self) -> bool {
         self.incarnation == Incarnation(0) && self.claim.is_some()
@@ -101,15 +112,13 @@ impl Holder {
 impl Change {
     /// Returns the row that results from this change of `row`.
     pub(super) fn apply(self, row: Option<Row>, context: &Context<'_>) -> Option<Row> {
-        // A removed host cannot report that it has deleted its replica.
-        let row = row.filter(|row| !row.is_abandoned(context.hosts));
         let mut row = match (row, &self) {
             (Some(row), Self::Create { name, .. }) if context.may_create && row.has_ended() => {
                 Row { holders: row.holders, ..Row::new(name, context) }
             }
             (Some(row), _) => row,
             (None, Self::Create { name, .. }) if context.may_create => Row::new(name, context),
-            (None, Self::Adopt { name, .. }) => Row::new(name, context),
+            (None, Self::Adopt { name, .. }) if !context.may_create => Row::new(name, context),
             (None, Self::Reserve { name, backup_id }) if !context.may_create => {
                 Row { backup_id: Some(*backup_id), ..Row::new(name, context) }
             }
@@ -128,13 +137,16 @@ impl Change {
             Self::Create { .. } if !context.may_create => {}
             // The replica may belong to an earlier generation.
             _ if is_doomed => {}
+            Self::Adopt { incarnation, .. }
+                if context.may_create && !row.lists(host, incarnation) => {}
             Self::Create { name, .. } | Self::Adopt { name, .. } if name != row.name => {}
-            Self::Create { incarnation, plan, .. } => row.offer(host, incarnation, plan),
+            Self::Create { incarnation, plan, .. } => row.offer(context, incarnation, plan),
             Self::Enter { generation, incarnation, claim } if generation == row.generation => {
                 row.enter(host, incarnation, claim);
             }
             Self::Settle(incarnation) => row.settle(host, incarnation),
             Self::Adopt { incarnation, cluster, .. } => row.adopt(host, incarnation, cluster),
+            Self::Lose(incarnation) => row.lose(host, incarnation),
             Self::Doom => row.doom(host),
             Self::Members { cluster, index, members } => row.report(cluster, index, members),
             Self::Enter { .. }
@@ -143,7 +155,7 @@ impl Change {
             | Self::Invite { .. }
             | Self::Evict { .. } => {}
         }
-        (!row.is_abandoned(context.hosts)).then_some(row)
+        row.forget_removed_hosts(context.hosts).then_some(row)
     }
 }
 
@@ -175,6 +187,19 @@ impl Row {
             && 2 * remaining.count() <= voters().count()
     }
 
+    /// Returns whether the replica with this `incarnation` on `host` may hold data of this group.
+    pub(in crate::engine) fn lists(&self, host: NodeId, incarnation: Incarnation) -> bool {
+        let holder = self.holders.get(&host).filter(|holder| !holder.is_invited());
+        holder.is_some_and(|it| it.incarnation == Incarnation(0) || it.incarnation >= incarnation)
+    }
+
+    /// Returns the plan of another host that has `host` among its initial members.
+    pub(in crate::engine) fn plan_with(&self, host: NodeId) -> Option<&Plan> {
+        let Phase::Creating(plans) = &self.phase else { return None };
+        let others = plans.iter().filter(|(other, _)| **other != host);
+        others.map(|(_, plan)| plan).find(|plan| plan.members.contains(&host))
+    }
+
     /// Returns the holder on `host` if it has this incarnation, and is not about to be deleted.
     pub(in crate::engine) fn holder(
         &self,
@@ -191,11 +216,14 @@ impl Row {
         self.is_live() && !holder.is_doomed && (may_be_member || holder.claim.is_some())
     }
 
-    /// Returns whether no host has a replica, and the group needs none of a former host. A host is
-    /// missing from `hosts` for a moment while it is repaired.
-    fn is_abandoned(&self, hosts: &[NodeId]) -> bool {
-        let has_replica = |host: &NodeId| hosts.contains(host) || self.needs(*host);
-        !self.is_reserved() && !self.holders.keys().any(has_replica)
+    /// Drops the holders that are not among `hosts`, unless the group counts on them. A host is also
+    /// missing there for a moment while it is repaired. Returns whether the row is still needed.
+    pub(super) fn forget_removed_hosts(&mut self, hosts: &[NodeId]) -> bool {
+        let holders = self.holders.keys().copied();
+        let removed: Vec<_> =
+            holders.filter(|host| !hosts.contains(host) && !self.needs(*host)).collect();
+        removed.into_iter().for_each(|host| self.leave(host));
+        self.is_reserved() || !self.holders.is_empty()
     }
 
     pub(in crate::engine) const fn is_reserved(&self) -> bool {
@@ -203,9 +231,18 @@ impl Row {
     }
 
     fn invite(&mut self, from: NodeId, to: NodeId) {
-        if let Some(seat) = self.members.get(&from).copied().filter(|_| self.is_live()) {
-            self.holders.entry(to).or_insert(Holder { claim: Some(seat), ..Holder::default() });
+        let Some(seat) = self.members.get(&from).copied().filter(|_| self.is_live()) else {
+            return;
+        };
+        if self.holders.contains_key(&to) {
+            return;
         }
+
+        // An earlier invitation has gone to a host that no longer runs.
+        self.holders.retain(|_, holder| holder.replaces != Some(from) || !holder.is_invited());
+        self.holders.values_mut().for_each(|it| _ = it.replaces.take_if(|old| *old == from));
+        self.holders
+            .insert(to, Holder { claim: Some(seat), replaces: Some(from), ..Holder::default() });
     }
 
     fn evict(&mut self, host: NodeId) {
@@ -214,8 +251,20 @@ impl Row {
         }
     }
 
-    fn offer(&mut self, host: NodeId, incarnation: Incarnation, plan: Plan) {
+    fn lose(&mut self, host: NodeId, incarnation: Incarnation) {
+        if let Some(holder) = self.holders.get_mut(&host).filter(|it| it.incarnation == incarnation)
+        {
+            holder.is_lost = true;
+        }
+    }
+
+    fn offer(&mut self, context: &Context<'_>, incarnation: Incarnation, plan: Plan) {
         let Phase::Creating(plans) = &mut self.phase else { return };
+        if plans.is_empty() && self.backup_id.is_none() {
+            self.generation = context.index; // The earlier attempt may have been deleted.
+        }
+
+        let host = context.host;
         self.holders.insert(host, Holder { incarnation, ..Holder::default() });
         plans.insert(host, plan.clone());
         let is_agreed = plan.members.iter().all(|member| plans.get(member) == Some(&plan));
@@ -251,6 +300,7 @@ impl Row {
             holder.predecessors.push(holder.incarnation);
         }
         holder.incarnation = incarnation;
+        holder.is_lost = false;
         holder.claim = holder.claim.or(claim);
     }
 
@@ -306,6 +356,9 @@ impl Row {
         self.note_cluster(cluster);
         if cluster == self.cluster && index > self.configuration_index {
             self.configuration_index = index;
+            for holder in self.holders.values_mut() {
+                holder.replaces.take_if(|old| !members.contains_key(old));
+            }
             self.members = members;
         }
     }

@@ -180,3 +180,15 @@ fn two_cluster_ids_for_one_name_are_reported() {
     log.change(2, adopt(20, 6));
     assert!(log.row().is_split);
 }
+
+#[test]
+fn a_name_that_is_deleted_during_its_creation_gets_a_new_generation() {
+    let mut log = Log::new();
+    log.change(1, create(10, &[1, 2]));
+    let deletion = Change::Delete(log.row().generation);
+    log.change(3, deletion.clone());
+    log.change(2, create(20, &[2]));
+
+    log.change(3, deletion);
+    assert_eq!(log.initial(), Some(vec![20]));
+}

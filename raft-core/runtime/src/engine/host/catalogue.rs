@@ -4,11 +4,11 @@ use std::ops::Bound;
 
 use raft_core::{GroupId, Instant, NodeId, Role};
 
-use super::{Host, groups::Mode};
+use super::{Groups, Host, groups::Mode};
 use crate::{
     GroupInfo, GroupPhase,
     engine::{
-        catalogue::{Batch, Catalogue, Change, Phase, Row, Update},
+        catalogue::{Batch, Catalogue, Change, Holder, Phase, Row, Update},
         network::Network,
     },
     replicated::HOSTS_VERSION,
@@ -99,7 +99,9 @@ impl Host {
         let groups = self.groups().filter(|it| it.supports_catalogue());
         let Some(groups) = groups else { return CommandReply::NoCatalogue };
         if node.role() != Role::Leader || !is_current {
-            return CommandReply::NotLeader;
+            return CommandReply::NotYet("the hosts have no leader that has caught up".into());
+        } else if let Some(why) = self.why_incomplete(groups, command) {
+            return CommandReply::NotYet(why);
         }
 
         let reply = groups.read_catalogue(|catalogue| match command {
@@ -124,6 +126,21 @@ impl Host {
         reply.unwrap_or(CommandReply::NoCatalogue)
     }
 
+    /// Returns why the catalogue may still lack groups that `command` concerns.
+    fn why_incomplete(&self, groups: &Groups, command: &CatalogueCommand) -> Option<String> {
+        if groups.mode() == Mode::Unknown {
+            return Some("the cluster is still being bootstrapped".into());
+        }
+
+        let mut hosts = self.node().configuration_in_force_ref().members();
+        if let CatalogueCommand::CheckRemoval(host) = command {
+            hosts.retain(|it| it == host && self.is_running(*it));
+        }
+        let host = groups
+            .read_catalogue(|it| hosts.into_iter().find(|host| !it.has_registered(*host)))??;
+        Some(format!("{host} has not registered its replicas; start that host or remove it"))
+    }
+
     fn page(&self, catalogue: &Catalogue, after: Option<GroupId>) -> CommandReply {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut groups = Vec::new();
@@ -146,7 +163,7 @@ impl Host {
         };
         let is_available = |host: &NodeId| {
             self.is_running(*host)
-                && row.holders.get(host).is_some_and(|it| it.predecessors.is_empty())
+                && row.holders.get(host).is_some_and(|it| !it.is_lost && it.predecessors.is_empty())
         };
         let mut unavailable: Vec<_> =
             row.members.keys().chain(row.holders.keys()).copied().collect();
@@ -171,6 +188,7 @@ impl Host {
             joining: claimants.map(|(host, _)| *host).collect(),
             unavailable,
             is_split: row.is_split,
+            moves: row.holders.iter().filter_map(|(new, it)| Some((it.replaces?, *new))).collect(),
         }
     }
 
@@ -196,7 +214,10 @@ impl Host {
 
         let keeps_quorum = |row: &Row| {
             let voters = || row.members.iter().filter(|(_, seat)| seat.is_voter);
-            let remaining = voters().filter(|(it, _)| **it != host && hosts.is_member(**it));
+            let has_data = |it: &NodeId| {
+                hosts.is_member(*it) && row.holders.get(it).is_some_and(Holder::is_intact)
+            };
+            let remaining = voters().filter(|(it, _)| **it != host && has_data(it));
             2 * remaining.count() > voters().count()
         };
         let is_running = self.is_running(host);

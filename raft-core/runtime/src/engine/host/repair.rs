@@ -303,9 +303,10 @@ impl Host {
             Some(_) => "is being rebuilt from its peers",
             None => "waits to be added, because it is not a member",
         };
+        let when = if self.named.is_some() { " once this host is ready again" } else { "" };
         let line = format!(
             "the other members have a quorum, so this node has set its files aside and {next}; the \
-             files have the prefix `damaged.` and may be deleted"
+             files have the prefix `damaged.` and may be deleted{when}"
         );
         self.log(Level::Warn, line);
     }

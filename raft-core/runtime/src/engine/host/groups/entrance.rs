@@ -103,20 +103,21 @@ impl Member {
 
     /// Returns the group that this replica would create.
     pub(super) fn plan(&self, io: &Io<'_>) -> Plan {
-        let voters = io.hosts.configuration_in_force_ref().voters();
-        let mut members = self.config.members.clone().unwrap_or_else(|| voters.to_vec());
+        let row = io.shared.registrar.row(self.id);
+        let voters = || io.hosts.configuration_in_force_ref().voters().to_vec();
+        let proposed = || Some(row.as_ref()?.plan_with(io.hosts.id())?.members.clone());
+        let mut members = self.config.members.clone().or_else(proposed).unwrap_or_else(voters);
         members.sort_unstable();
-        let settings = self.group.node().options().settings().encode();
 
-        // The archive still has a group that has been restored and deleted.
-        let is_reserved =
-            || io.shared.registrar.read(|it| it.row(self.id).is_some_and(Row::is_reserved));
-        let backup_id = self.backup_id().filter(|_| self.config.backup.is_some() || is_reserved());
-        Plan { members, settings, backup_id }
+        // The reservation may have been deleted since the replica was opened.
+        let is_reserved = row.as_ref().is_some_and(Row::is_reserved);
+        let seed = self.seed().filter(|seed| is_reserved || !seed.is_archived);
+        let settings = self.group.node().options().settings().encode();
+        Plan { members, settings, backup_id: seed.map(|seed| seed.backup_id) }
     }
 
-    fn backup_id(&self) -> Option<u64> {
-        self.seed.as_deref()?.as_ref().ok()?.as_ref().map(|seed| seed.backup_id)
+    fn seed(&self) -> Option<&Seed> {
+        self.seed.as_deref()?.as_ref().ok()?.as_ref()
     }
 
     pub(super) fn advance_entrance(&mut self, io: &mut Io<'_>) -> Result<()> {
@@ -169,7 +170,8 @@ impl Member {
             // An initial member that no longer has the backup gets the data from the leader.
             Some(Row { phase: Phase::Live { initial }, backup_id, .. })
                 if initial.contains(&(me, incarnation))
-                    && backup_id.is_none_or(|id| self.backup_id() == Some(id)) =>
+                    && backup_id
+                        .is_none_or(|id| self.seed().is_some_and(|seed| seed.backup_id == id)) =>
             {
                 let seed = self.seed.take_if(|_| backup_id.is_some()).and_then(|it| it.ok()?);
                 self.create(initial.clone(), seed, io)
@@ -183,6 +185,13 @@ impl Member {
             _ => {
                 if let Some(Err(error)) = self.seed.as_deref() {
                     return Err(error.clone());
+                } else if self.config.backup.is_some()
+                    && self.seed().is_some()
+                    && self.plan(io).backup_id.is_none()
+                {
+                    let why =
+                        "the restored group has been deleted; open it again to use your backup";
+                    return Err(Error::Declined(why.into()));
                 }
                 self.offer_creation(row.as_ref(), io);
                 Ok(())
@@ -321,6 +330,7 @@ impl Member {
             None => Bootstrap::new(members),
         };
 
+        assert!(self.is_blank(), "only an empty replica creates its group");
         let earlier = std::mem::replace(&mut self.entrance, Entrance::Done);
         self.must_raise_version = io.shared.starts_at_newest_version;
         match self.group.bootstrap(self.clock(io.now), bootstrap) {

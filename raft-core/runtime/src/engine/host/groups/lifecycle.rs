@@ -20,6 +20,7 @@ use crate::{
     engine::{
         Level, Queue,
         catalogue::Change,
+        client::ReplicaNews,
         group::{FinalStateJob, Group},
         host::{leadership::LeadershipEvents, saves::Saved},
     },
@@ -159,6 +160,7 @@ impl Entry {
                 }
                 Stage::DeletingFiles => {
                     stored.remove(&id);
+                    self.release_name(io);
                     io.record_departure(id, Change::Leave);
                     Stage::Leaving
                 }
@@ -259,6 +261,13 @@ impl Entry {
         }
     }
 
+    /// Ends the handle of a deleted replica. Another host may learn of the departure before this one,
+    /// and the application may then open the name again.
+    fn release_name(&mut self, io: &mut Io<'_>) {
+        self.guard = None;
+        io.shared.news.extend(self.channel.take().map(|it| (it, ReplicaNews::Closed(Ok(())))));
+    }
+
     /// Releases the name before the deletions complete, so that their callers can open it again.
     pub(super) fn finish(self, deletion: &Result<()>) {
         drop(self.guard);
@@ -281,7 +290,12 @@ impl Table {
         if let Some(other) = self.namesake(name) {
             let why = format!("the groups `{name}` and `{other}` have the same id; rename one");
             return Err(Error::Config(why));
-        } else if self.entries.contains_key(&id) {
+        }
+
+        // The catalogue applies this host's departure before anything that the new replica proposes.
+        let has_left =
+            |entry: &Entry| matches!(entry.stage, Stage::Leaving) && entry.deletions.is_empty();
+        if self.entries.get(&id).is_some_and(|entry| !has_left(entry)) {
             let why = format!("the group `{name}` is being deleted; open it when that has ended");
             return Err(Error::Config(why));
         }
@@ -293,11 +307,14 @@ impl Table {
         self.entries.insert(id, entry);
         self.to_load.push_back(id);
         self.wanted.remove(&id);
+        self.displaced.remove(&id);
     }
 
     pub(super) fn delete(&mut self, name: &str, reply: Reply<()>, mode: Mode) {
         let id = group_id(name);
-        let is_here = self.entries.contains_key(&id) || self.stored.contains_key(&id);
+        let is_here = self.entries.contains_key(&id)
+            || self.stored.contains_key(&id)
+            || self.faulty.contains_key(&id);
         let may_be_lost = self.lost.contains_key(&id)
             || self.invited.contains_key(&id)
             || matches!(mode, Mode::Unknown | Mode::Stale);

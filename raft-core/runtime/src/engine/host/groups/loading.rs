@@ -54,8 +54,13 @@ impl Io<'_> {
 
 impl Table {
     pub(super) fn start_loading(&mut self, io: &mut Io<'_>) {
-        let knows_losses = matches!(io.shared.registrar.mode, Mode::Legacy | Mode::Current);
-        if knows_losses {
+        let registrar = &io.shared.registrar;
+        let knows_rows = match registrar.mode {
+            Mode::Legacy => true,
+            Mode::Unknown | Mode::Stale => false,
+            Mode::Current => registrar.read(|it| it.has_registered(io.hosts.id())),
+        };
+        if knows_rows {
             self.to_load.extend(mem::take(&mut self.to_load_later));
         }
 
@@ -64,7 +69,7 @@ impl Table {
             while groups.len() < LOAD_GROUPS_MAX
                 && let Some(id) = self.to_load.pop_front()
             {
-                groups.extend(self.begin_loading(id, knows_losses).then(|| io.blank_journal(id)));
+                groups.extend(self.begin_loading(id, knows_rows, io).then(|| io.blank_journal(id)));
             }
             if groups.is_empty() {
                 return;
@@ -75,13 +80,19 @@ impl Table {
     }
 
     /// Returns whether the journal of the replica `id` is to be read now.
-    fn begin_loading(&mut self, id: GroupId, knows_losses: bool) -> bool {
-        let is_new = self.stored.get(&id).is_none_or(|stored| stored.record.is_none());
+    fn begin_loading(&mut self, id: GroupId, knows_rows: bool, io: &Io<'_>) -> bool {
+        let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
+        let is_new = record.is_none();
+        let is_archived = io.shared.restore.as_ref().is_some_and(|restore| restore.is_waiting(id));
+        let may_restore = is_archived && record.is_none_or(|record| record.is_blank);
         let Some(entry) = self.entries.get_mut(&id) else { return false };
 
         match mem::replace(&mut entry.stage, Stage::Loading(None)) {
-            // Only the catalogue shows whether the database belongs to a lost replica.
-            Stage::Queued(machine) if machine.is_on_disk() && is_new && !knows_losses => {
+            // Only the catalogue shows whether the database belongs to a lost replica, and whether
+            // the group in the archive has been deleted.
+            Stage::Queued(machine)
+                if !knows_rows && (may_restore || machine.is_on_disk() && is_new) =>
+            {
                 entry.stage = Stage::Queued(machine);
                 self.to_load_later.insert(id);
             }
@@ -113,7 +124,11 @@ impl Table {
             predecessors,
             storage: Arc::clone(&io.disk.storage),
             directory: io.shared.directory.clone(),
-            archive: io.shared.restore.as_ref().and_then(|restore| restore.archive_for(id)),
+            archive: io
+                .shared
+                .restore
+                .as_ref()
+                .and_then(|restore| restore.archive_for(id, &io.shared.registrar.row(id)?)),
             config: entry.config.clone(),
             options: io.shared.options.clone(),
             frame_bytes_max: io.shared.frame_bytes_max,
@@ -127,6 +142,7 @@ impl Table {
     }
 
     pub(super) fn on_started(&mut self, id: GroupId, started: Result<Started>, io: &mut Io<'_>) {
+        assert!(self.loading > 0, "only a replica that is being loaded can start");
         self.loading -= 1;
         self.touch(id);
         let Some(entry) = self.entries.get_mut(&id) else { return };

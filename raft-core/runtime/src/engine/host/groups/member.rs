@@ -132,7 +132,7 @@ impl Member {
             *in_flight += 1;
             io.discard_seed(self.id, unused);
         }
-        self.update_row(io);
+        self.update_row(io)?;
         self.advance_idling(io);
         self.notify_handle(io);
         Ok(())

@@ -300,6 +300,10 @@ impl Groups {
         ids.filter_map(|id| Some(self.table.member(id)?.group.as_ref()))
     }
 
+    pub(super) const fn mode(&self) -> Mode {
+        self.shared.registrar.mode
+    }
+
     pub(super) const fn supports_catalogue(&self) -> bool {
         self.shared.registrar.supports_catalogue
     }
@@ -336,7 +340,7 @@ impl Groups {
     }
 
     pub(in crate::engine) fn list(&self) -> Vec<GroupStatus> {
-        self.table.list(self.shared.restore.as_ref())
+        self.table.list()
     }
 
     pub(in crate::engine) fn wait_for_wanted(&mut self, reply: Reply<Vec<String>>) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::{GroupId, Instant, Node, NodeId};
+use raft_core::{GroupId, Instant, Node, NodeId, Role};
 use rand::{Rng, RngExt};
 
 use crate::engine::catalogue::{Batch, Catalogue, Change, Row, SharedCatalogue};
@@ -26,7 +26,7 @@ pub(in crate::engine::host) enum Mode {
 /// The kinds of change. A host queues one of each kind for a group, and proposes them in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
-    Reservation,
+    Discovery,
     Departure,
     Holder,
     Members,
@@ -41,7 +41,7 @@ impl Topic {
             Change::Members { .. } => Self::Members,
             Change::Invite { .. } | Change::Evict { .. } => Self::Move,
             Change::Delete(_) => Self::Deletion,
-            Change::Reserve { .. } => Self::Reservation,
+            Change::Reserve { .. } | Change::Lose(_) => Self::Discovery,
             Change::Create { .. }
             | Change::Enter { .. }
             | Change::Settle(_)
@@ -194,8 +194,15 @@ impl Registrar {
     fn next_batch(&mut self, hosts: &Node, random: &mut impl Rng) -> Option<Batch> {
         let host = hosts.id();
         let is_current = self.mode == Mode::Current;
+        // Even an empty batch tells the catalogue who the hosts are.
+        let knows_hosts = |catalogue: &Catalogue| {
+            hosts.role() != Role::Leader
+                || catalogue.hosts() == hosts.configuration_in_force_ref().members()
+        };
         let is_done = is_current && self.queued.is_empty();
-        if !self.has_catalogue() || is_done && self.read(|it| it.has_registered(host)) {
+        if !self.has_catalogue()
+            || is_done && self.read(|it| it.has_registered(host) && knows_hosts(it))
+        {
             return None;
         }
 

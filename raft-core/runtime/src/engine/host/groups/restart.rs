@@ -35,7 +35,6 @@ impl Groups {
     pub(in crate::engine::host) fn start_over(&mut self) {
         let shared = &mut self.shared;
         shared.registrar.start_over();
-        shared.restore = None;
         shared.clearing = Clearing::default();
         shared.liveness = Liveness::new(shared.random.random());
         shared.wakes = Wakes::new();

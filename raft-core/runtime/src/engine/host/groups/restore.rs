@@ -27,17 +27,14 @@ impl Restore {
         Self { waiting: archive.groups.keys().copied().collect(), archive }
     }
 
-    /// Returns the archive, unless the group `id` no longer needs it.
-    pub(super) fn archive_for(&self, id: GroupId) -> Option<Archive> {
-        self.waiting.contains(&id).then(|| self.archive.clone())
+    pub(super) fn is_waiting(&self, id: GroupId) -> bool {
+        self.waiting.contains(&id)
     }
 
-    pub(super) fn waiting(&self) -> impl Iterator<Item = (&GroupId, &String)> {
-        self.archive
-            .groups
-            .iter()
-            .filter(|(id, _)| self.waiting.contains(id))
-            .map(|(id, it)| (id, &it.name))
+    /// Returns the archive if the group `id` is to be created from it, according to its `row`.
+    pub(super) fn archive_for(&self, id: GroupId, row: &Row) -> Option<Archive> {
+        let group = self.archive.groups.get(&id)?;
+        (row.backup_id == Some(group.backup_id)).then(|| self.archive.clone())
     }
 }
 

@@ -12,10 +12,13 @@ use super::{
     registrar::{Mode, News},
     table::Table,
 };
-use crate::engine::{
-    Level,
-    catalogue::{Change, Holder, Row},
-    network::frame::Seat,
+use crate::{
+    Error, Result,
+    engine::{
+        Level,
+        catalogue::{Change, Holder, Row},
+        network::frame::Seat,
+    },
 };
 
 impl Io<'_> {
@@ -67,6 +70,9 @@ impl Table {
         let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
         self.lost.remove(&id);
         self.invited.remove(&id);
+        if io.shared.registrar.is_departing(id) {
+            return; // The row describes a replica that is about to be deleted, or has been.
+        }
 
         let Some((row, holder)) = row.and_then(|row| Some((row, row.holders.get(&me)?))) else {
             let is_registering = !io.shared.registrar.read(|it| it.has_registered(me));
@@ -86,15 +92,24 @@ impl Table {
             self.invited.insert(id, row.name.clone());
         } else if row.needs(me) && is_being_replaced(holder, record) {
             self.lost.insert(id, row.name.clone());
+            if !holder.is_lost && record.is_none_or(|it| it.incarnation != holder.incarnation) {
+                io.shared.registrar.submit(id, Change::Lose(holder.incarnation));
+            }
         } else if is_missing {
             io.shared.registrar.submit(id, Change::Leave);
         }
     }
 
-    fn update_wanted(&mut self, id: GroupId, row: Option<&Row>, io: &Io<'_>) {
-        let is_restored = io.shared.restore.is_some() && row.is_some_and(Row::is_reserved);
-        let is_needed =
-            is_restored || self.lost.contains_key(&id) || self.invited.contains_key(&id);
+    pub(super) fn update_wanted(&mut self, id: GroupId, row: Option<&Row>, io: &Io<'_>) {
+        let me = io.hosts.id();
+        let is_planned = row.is_some_and(|row| row.plan_with(me).is_some());
+        if row.is_none_or(|row| row.is_live() && !row.holders.contains_key(&me)) {
+            self.displaced.remove(&id);
+        }
+
+        let is_needed = self.lost.contains_key(&id)
+            || self.invited.contains_key(&id)
+            || is_planned && self.displaced.contains(&id);
         match row.filter(|_| is_needed && !self.entries.contains_key(&id)) {
             Some(row) => self.wanted.insert(id, row.name.clone()),
             None => self.wanted.remove(&id),
@@ -102,7 +117,11 @@ impl Table {
     }
 
     fn obey_deletion(&mut self, id: GroupId, name: &str, io: &mut Io<'_>) {
-        if !mem::replace(&mut self.entry_for_deletion(id, name).must_delete, true) {
+        let entry = self.entry_for_deletion(id, name);
+        if !mem::replace(&mut entry.must_delete, true) {
+            if entry.channel.is_some() {
+                self.displaced.insert(id);
+            }
             io.log(Level::Info, name, "this host deletes its replica, as an operator has asked");
         }
     }
@@ -123,22 +142,33 @@ fn is_being_replaced(holder: &Holder, record: Option<&Record>) -> bool {
 }
 
 impl Member {
-    /// Tells the catalogue what only a running replica knows.
-    pub(super) fn update_row(&mut self, io: &mut Io<'_>) {
+    /// Tells the catalogue what only a running replica knows. Fails if the replica is a leftover.
+    pub(super) fn update_row(&mut self, io: &mut Io<'_>) -> Result<()> {
         let node = self.group.node();
-        let is_committed = node.configuration_index() <= node.commit();
-        let is_possible = io.shared.registrar.mode == Mode::Current && !self.is_blank();
-        if !(self.must_check_row && is_committed && is_possible) {
-            return;
+        if !self.must_check_row || io.shared.registrar.mode != Mode::Current || self.is_blank() {
+            return Ok(());
         }
-        self.must_check_row = false;
 
         let row = io.shared.registrar.row(self.id);
+        let is_listed =
+            row.as_ref().is_some_and(|it| it.lists(node.id(), self.group.incarnation()));
+        if !is_listed && io.shared.registrar.read(|catalogue| catalogue.is_complete()) {
+            return Err(Error::Declined(format!(
+                "the cluster has given up this replica of the group `{}` while its host was \
+                 removed; call `Runtime::delete` before you open the group here again",
+                self.config.name
+            )));
+        } else if node.configuration_index() > node.commit() {
+            return Ok(());
+        }
+
+        self.must_check_row = false;
         let changes =
             [self.holder_change(row.as_ref()), row.and_then(|it| self.members_change(&it))];
         for change in changes.into_iter().flatten() {
             io.shared.registrar.submit(self.id, change);
         }
+        Ok(())
     }
 
     fn holder_change(&self, row: Option<&Row>) -> Option<Change> {

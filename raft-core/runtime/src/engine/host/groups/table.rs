@@ -12,7 +12,7 @@ use super::{
     lifecycle::{Entry, Stage},
     member::Member,
     record::Stored,
-    restore::Restore,
+    registrar::Mode,
 };
 use crate::{
     Error, GroupStatus, Result,
@@ -44,6 +44,8 @@ pub(super) struct Table {
     pub(super) faulty: BTreeMap<GroupId, String>,
     /// The names of the groups that a drain moves to this host, until they are opened.
     pub(super) invited: BTreeMap<GroupId, String>,
+    /// The groups whose open replica a deletion has closed, while the name may be created again.
+    pub(super) displaced: BTreeSet<GroupId>,
     /// The groups that the application is to open, and the callers that wait to learn of them.
     pub(super) wanted: BTreeMap<GroupId, String>,
     pub(super) waiting_callers: Vec<Reply<Vec<String>>>,
@@ -109,12 +111,10 @@ impl Table {
         }
     }
 
-    pub(super) fn list(&self, restore: Option<&Restore>) -> Vec<GroupStatus> {
+    pub(super) fn list(&self) -> Vec<GroupStatus> {
         let stored =
             self.stored.iter().filter_map(|(id, it)| Some((id, &it.record.as_ref()?.name)));
-        let restored = restore.into_iter().flat_map(Restore::waiting);
-        let names: BTreeMap<_, _> =
-            stored.chain(&self.lost).chain(&self.invited).chain(restored).collect();
+        let names: BTreeMap<_, _> = stored.chain(&self.lost).chain(&self.invited).collect();
 
         let status = |(id, name): (&GroupId, &String)| {
             let member = self.member(*id);
@@ -211,6 +211,9 @@ impl Table {
         {
             self.retirement.as_mut().map(|it| it.closing.remove(&id));
             io.shared.news.extend(entry.channel.map(|it| (it, ReplicaNews::Closed(result))));
+            if entry.must_delete && io.shared.registrar.mode == Mode::Current {
+                self.update_wanted(id, io.shared.registrar.row(id).as_ref(), io);
+            }
             entry.finish(&Ok(()));
         }
     }

@@ -1,0 +1,124 @@
+//! Draining hosts, and removing them from their cluster.
+
+use raft_runtime::{Error, GroupConfig, Health, NodeId};
+
+use crate::{
+    cluster::{Command, MOMENT, PATIENCE},
+    hosts::{Hosts, add, members, with_snapshots, write_and_close},
+};
+
+#[test]
+fn a_drained_host_has_no_replicas_and_can_be_removed() {
+    let hosts = Hosts::start(3, with_snapshots);
+    let pair = GroupConfig::new("pair").members([3, 1]);
+    let ledgers = [
+        hosts.ledgers("all").remove(0),
+        [1, 3].map(|id| hosts.ledger(id, pair.clone()))[0].clone(),
+        hosts.ledger(3, GroupConfig::new("alone").members([3])),
+    ];
+    ledgers.iter().for_each(|ledger| _ = write_and_close(ledger, Command::Add(7)));
+
+    (1..=2).for_each(|id| hosts.open_wanted(id));
+    let client = hosts.client();
+    client.drain(3).wait().unwrap();
+
+    assert_eq!(hosts.groups(3), []);
+    client.admin().remove(3).wait().unwrap();
+    for (name, count) in [("all", 2), ("pair", 2), ("alone", 1)] {
+        let ledger = client.handle(name).unwrap();
+        assert_eq!(add(&ledger, 1), 8);
+        assert_eq!(members(&ledger).len(), count);
+    }
+    let groups = client.all_groups().wait().unwrap();
+    assert!(groups.iter().all(|group| !group.hosts.contains(&NodeId(3))));
+    hosts.until(|| (1..=2).all(|id| hosts.has_health(id, Health::Ready)));
+}
+
+#[test]
+fn a_repeated_drain_adds_only_one_member() {
+    let hosts = Hosts::start(4, with_snapshots);
+    let [ledger, _] = [1, 4].map(|id| hosts.ledger(id, GroupConfig::new("a").members([1, 4])));
+    add(&ledger, 1);
+    hosts.await_ready();
+    assert!(hosts.host(1).drain(4).timeout(5 * MOMENT).wait().is_err());
+    [2, 3].into_iter().for_each(|id| hosts.open_wanted(id));
+    hosts.until(|| hosts.info("a").voters.len() == 3 && hosts.info("a").joining.is_empty());
+    hosts.host(1).drain(4).wait().unwrap();
+    assert_eq!(members(&ledger).len(), 2);
+}
+
+#[test]
+fn a_drain_does_not_take_a_rebuilding_member_for_the_new_one() {
+    let mut hosts = Hosts::start(4, with_snapshots);
+    let group = GroupConfig::new("a").members([1, 2, 3]);
+    let [ledger, ..] = [1, 2, 3].map(|id| hosts.ledger(id, group.clone()));
+    add(&ledger, 1);
+    hosts.await_ready();
+    hosts.open_wanted(4);
+    hosts.damage(2);
+    hosts.ledger(2, "a");
+    hosts.until(|| !hosts.info("a").joining.is_empty());
+    hosts.host(1).drain(3).wait().unwrap();
+    hosts.await_ready();
+    assert_eq!(members(&ledger), [1, 2, 4]);
+}
+
+#[test]
+fn a_drain_keeps_the_quorum_of_a_group_with_a_closed_replica() {
+    let hosts = Hosts::start(3, with_snapshots);
+    let ledgers = hosts.ledgers("a");
+    add(&ledgers[0], 1);
+    hosts.await_ready();
+    ledgers[1].shutdown().wait().unwrap();
+    let drained = hosts.host(1).drain(3).timeout(PATIENCE).wait();
+    let total = ledgers[0].write(Command::Add(1)).timeout(PATIENCE).wait();
+    assert!(total.is_ok(), "{drained:?} {total:?}");
+}
+
+#[test]
+fn a_host_is_not_removed_if_the_quorum_without_it_has_no_data() {
+    let mut hosts = Hosts::start(4, |config| config);
+    let group = GroupConfig::new("a").members([1, 2, 3]);
+    let [ledger, ..] = [1, 2, 3].map(|id| hosts.ledger(id, group.clone()));
+    add(&ledger, 5);
+    hosts.await_ready();
+    hosts.host(2).delete("a").wait().unwrap();
+    hosts.stop(3);
+    hosts.until(|| hosts.info("a").unavailable == [NodeId(2), NodeId(3)]);
+    let removed = hosts.host(1).admin().remove(3).wait();
+    assert!(matches!(removed, Err(Error::Declined(_))), "{removed:?}");
+}
+
+#[test]
+fn a_drained_and_removed_host_leaves_the_list_of_groups() {
+    let mut hosts = Hosts::start(4, with_snapshots);
+    let group = GroupConfig::new("a").members([1, 2, 4]);
+    let [ledger, ..] = [1, 2, 4].map(|id| hosts.ledger(id, group.clone()));
+    add(&ledger, 1);
+    hosts.await_ready();
+    hosts.open_wanted(3);
+    hosts.stop(4);
+    hosts.until(|| hosts.host(1).admin().remove(4).wait().is_ok());
+    hosts.host(1).drain(4).wait().unwrap();
+    assert_eq!(members(&ledger), [1, 2, 3]);
+    hosts.until(|| hosts.info("a").unavailable.is_empty());
+}
+
+#[test]
+fn a_removed_host_that_is_added_again_does_not_bring_a_second_history() {
+    let mut hosts = Hosts::start(3, with_snapshots);
+    let old = GroupConfig::new("a").members([3]);
+    write_and_close(&hosts.ledger(3, old.clone()), Command::Add(500));
+    hosts.await_ready();
+    hosts.stop(3);
+    hosts.remove_with_force(3);
+    hosts.host(1).delete_group("a").wait().unwrap();
+    assert_eq!(add(&hosts.ledger(1, GroupConfig::new("a").members([1])), 1), 1);
+
+    hosts.run(3);
+    hosts.host(1).admin().add(3).timeout(PATIENCE).wait().unwrap();
+    let stale = hosts.ledger(3, old);
+    let stopped = stale.stopped().timeout(PATIENCE).wait();
+    assert!(matches!(stopped, Err(Error::Declined(_))), "{stopped:?}");
+    assert_eq!(hosts.info("a").hosts, [NodeId(1)]);
+}
