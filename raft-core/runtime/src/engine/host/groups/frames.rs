@@ -169,7 +169,7 @@ impl Host {
         match completion.result.downcast::<Finished>().map(|finished| *finished) {
             Ok(Ok(Done::Started(id, started))) if self.has_ended() => {
                 if let Some(groups) = &mut self.named {
-                    groups.on_started_late(id, started);
+                    groups.on_started_late(id, *started);
                 }
             }
             Ok(Ok(done)) => _ = self.with_groups(now, network, |table, io| table.on_done(done, io)),

@@ -341,7 +341,7 @@ impl Table {
     pub(super) fn on_done(&mut self, done: Done, io: &mut Io<'_>) {
         match done {
             Done::Loaded(all) => all.into_iter().for_each(|(id, it)| self.on_loaded(id, it, io)),
-            Done::Started(id, started) => self.on_started(id, started, io),
+            Done::Started(id, started) => self.on_started(id, *started, io),
             Done::Read(id, input) => _ = self.on_finished(id).map(|it| it.step(io.now, input)),
             Done::Dropped(id, final_state) => self.on_dropped(id, final_state, io),
             Done::Finished(id) => _ = self.on_finished(id),

@@ -137,7 +137,8 @@ impl Table {
         };
         io.run_shared((Queue::Machine(id), false), move || {
             let started = contain(|| machine.start(starting));
-            Ok(Done::Started(id, started.unwrap_or_else(|panic| Err(loading_panicked(&panic)))))
+            let started = started.unwrap_or_else(|panic| Err(loading_panicked(&panic)));
+            Ok(Done::Started(id, Box::new(started)))
         });
     }
 

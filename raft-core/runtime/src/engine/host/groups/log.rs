@@ -20,7 +20,7 @@ pub(super) type Finished = Result<Done, StoreError>;
 pub(super) enum Done {
     Loaded(Vec<(GroupId, Journal)>),
     /// The replica has loaded its snapshot, and may run once the update is durable.
-    Started(GroupId, Result<Started>),
+    Started(GroupId, Box<Result<Started>>),
     Read(GroupId, Input),
     /// The state machine of a replica that has ended is gone. The bytes describe its final state.
     Dropped(GroupId, Option<Bytes>),
