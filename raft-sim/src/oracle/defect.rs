@@ -151,6 +151,10 @@ defects! {
     ChangeMisreported, StatusAccuracy, "membership change reported wrongly";
     MatchBeyondLog, CommittedDurable, "match index beyond the follower's log";
     FailureWithoutFault, Live, "failure in a run without faults";
+    GroupCreatedTwice, NothingLost, "group created again without a deletion";
+    ReplicaVanished, NothingLost, "replica deleted without a request";
+    TwoGenerationsServe, Linearizable, "two generations of a group serve";
+    LearnerPromoted, MembershipRoleSafety, "learner of a group promoted without a request";
 }
 
 impl Defect {

@@ -55,15 +55,27 @@ impl<M: Format> Probe<M> {
     }
 
     fn report(&mut self, at: &Applying, input: Input, reply: Vec<u8>) {
-        self.ledger.lock().on_step((self.node, self.steps), at, input, reply);
+        if self.ledger.is_current() {
+            self.ledger.lock().on_step((self.node, self.steps), at, input, reply);
+        } else {
+            self.ledger.lock().on_foreign_step(self.node, &input);
+        }
         self.steps += 1;
+    }
+
+    fn report_sample(&self, sample: Sample) {
+        if self.ledger.is_current() {
+            self.ledger.lock().on_sample((self.node, self.steps), sample);
+        } else {
+            self.ledger.lock().on_foreign_sample(sample);
+        }
     }
 
     /// Reports the state as the application serializes it.
     fn report_state(&self) {
         if let Ok(pieces) = self.machine.capture() {
             let state = Sample::State { version: M::VERSION, digest: digest_of(pieces) };
-            self.ledger.lock().on_sample((self.node, self.steps), state);
+            self.report_sample(state);
         }
     }
 
@@ -113,7 +125,7 @@ impl<M: Format + Replicated> Machine for Probe<M> {
         let encoded = encode(&query);
         let answer = Self::guard(&self.ledger, self.node, || self.machine.query(query));
         let sample = Sample::Query { call, query: encoded, answer: encode(&answer) };
-        self.ledger.lock().on_sample((self.node, self.steps), sample);
+        self.report_sample(sample);
         answer
     }
 

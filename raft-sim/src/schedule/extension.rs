@@ -35,6 +35,9 @@ pub struct PlanExtension {
     /// a random node, to expose stale reads.
     #[serde(skip_serializing_if = "is_default")]
     pub reads_at_leader: bool,
+    /// Whether the hosts of named groups run without a catalogue. Otherwise the run key decides.
+    #[serde(skip_serializing_if = "is_default")]
+    pub without_catalogue: bool,
     /// A setting without any effect, so that tests can follow a new setting.
     #[cfg(test)]
     #[serde(skip_serializing_if = "is_default")]
@@ -48,6 +51,7 @@ impl PlanExtension {
             ("regions", json!(self.regions)),
             ("until_heal", json!(self.until_heal)),
             ("reads_at_leader", json!(self.reads_at_leader)),
+            ("without_catalogue", json!(self.without_catalogue)),
             #[cfg(test)]
             ("example", json!(self.example)),
         ]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Disk, Inode, State, choices,
+    DATABASE_PREFIX, Disk, Inode, State, choices,
     file::{SECTOR, padded},
 };
 use crate::random::stream::Stream;
@@ -101,7 +101,9 @@ impl State {
     /// Chooses a file and an offset, mostly before the zeros with which a file may be preallocated.
     fn choose_place(&self, random: &mut Stream) -> Option<(String, Inode, usize)> {
         // Files that a repair has set aside are never read again.
-        let mut names = self.names.iter().filter(|(name, _)| !name.starts_with("damaged."));
+        let is_spared =
+            |name: &str| name.starts_with("damaged.") || name.starts_with(DATABASE_PREFIX);
+        let mut names = self.names.iter().filter(|(name, _)| !is_spared(name));
         let (name, inode) = names.nth(random.below(names.clone().count() as u64) as usize)?;
         let data = &self.files.get(inode)?.cache;
         let last = data.iter().rposition(|byte| *byte != 0).filter(|_| random.one_in(7, 8));

@@ -25,6 +25,10 @@ use self::{
 };
 use crate::random::stream::{Purpose, Stream};
 
+/// The start of the names of an application's databases. They have no checksums, so they are never
+/// corrupted.
+pub(crate) const DATABASE_PREFIX: &str = "database-";
+
 /// The kind of operation that fails with an I/O error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {

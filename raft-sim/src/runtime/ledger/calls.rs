@@ -33,6 +33,8 @@ pub(super) struct Call {
     rejection: Option<String>,
     /// Each answer that a state machine has given to the call's query, after so many steps.
     pub(super) answers: Vec<(usize, Vec<u8>)>,
+    /// The answers that other generations of a named group have given.
+    pub(super) foreign_answers: Vec<Vec<u8>>,
     /// The answer that a watch has returned last.
     latest: Option<Vec<u8>>,
     pub(super) is_poison: bool,
@@ -66,6 +68,7 @@ impl Ledger {
             step: None,
             rejection: None,
             answers: Vec::new(),
+            foreign_answers: Vec::new(),
             latest: None,
             is_poison: false,
             is_unknown: false,
@@ -161,6 +164,7 @@ impl Ledger {
         let step = self.calls[id].step;
         match result {
             Err(Error::Unknown(_)) => {}
+            Ok(_) | Err(Error::ReplyLost) if self.is_inherited(id) => {}
             Ok(_) | Err(Error::ReplyLost) => {
                 let missing =
                     || format!("operation {id} succeeded, but no state machine applied it");
@@ -214,6 +218,13 @@ impl Ledger {
     ) {
         self.end(id, result.as_ref().err());
         let Ok(answer) = result else { return };
+        if self.is_inherited(id) {
+            return;
+        } else if self.is_foreign_answer(id, answer) {
+            let problem = is_ordered.then(|| format!("a deleted group answered operation {id}"));
+            return self.check(Defect::TwoGenerationsServe, None, problem);
+        }
+
         match self.source_of(id, answer) {
             Ok(steps) => {
                 self.seen = self.seen.max(if is_ordered { steps } else { 0 });
@@ -225,6 +236,9 @@ impl Ledger {
 
     /// Checks an answer of a watch, which must be newer than the previous one and differ from it.
     pub(in crate::runtime) fn on_watch_answer(&mut self, id: CallId, answer: Vec<u8>) {
+        if self.is_inherited(id) {
+            return;
+        }
         let problem = match self.source_of(id, &answer) {
             Err((_, details)) => Some(details),
             Ok(steps) => {
@@ -239,14 +253,14 @@ impl Ledger {
 
     /// Returns whether the last answer of the watch `id` is `answer`.
     pub(in crate::runtime) fn watch_has(&self, id: CallId, answer: &[u8]) -> bool {
-        self.calls[id].latest.as_deref() == Some(answer)
+        self.is_inherited(id) || self.calls[id].latest.as_deref() == Some(answer)
     }
 
     /// Checks that a backup that ends at `index` has every write that completed before its call.
     pub(in crate::runtime) fn check_backup(&mut self, id: CallId, index: LogIndex) {
         self.note(|_| format!("call {id} operation {id} returns a backup up to index {index}"));
         let known = self.index_after(self.calls[id].floor);
-        let problem = (index < known).then(|| {
+        let problem = (index < known && !self.is_inherited(id)).then(|| {
             format!("operation {id} saved the log up to index {index}, but a client had seen index {known}")
         });
         self.check(Defect::BackupIncomplete, None, problem);

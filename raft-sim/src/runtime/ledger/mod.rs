@@ -6,6 +6,7 @@
 //! runs a fresh state machine through them.
 
 mod calls;
+mod generations;
 mod leaders;
 mod members;
 mod replay;
@@ -121,6 +122,9 @@ pub(super) struct Ledger {
     /// Each sample, with the number of steps before it.
     samples: Vec<(usize, Origin, Sample)>,
     calls: Vec<Call>,
+    /// The generation of a named group that has taken the steps, and the first call since its creation.
+    generation: usize,
+    first_call: CallId,
     /// The highest number of steps that the result of a completed call reflects.
     seen: usize,
     sessions: BTreeMap<SessionId, SessionRecord>,
@@ -140,7 +144,11 @@ pub(super) struct Ledger {
 
 /// The ledger of a run, which its state machines, clients and world share.
 #[derive(Clone)]
-pub(super) struct SharedLedger(Arc<Mutex<Ledger>>);
+pub(super) struct SharedLedger {
+    ledger: Arc<Mutex<Ledger>>,
+    /// The generation of the replica that holds this value.
+    generation: usize,
+}
 
 impl SharedLedger {
     pub(super) fn new<M: Replicated>(is_tracing: bool) -> Self {
@@ -150,7 +158,7 @@ impl SharedLedger {
             query: show::<M::Query>,
             answer: show::<M::Answer>,
         };
-        Self(Arc::new(Mutex::new(Ledger {
+        let ledger = Ledger {
             clock: (0, 0),
             checks: Vec::new(),
             notes: is_tracing.then(Vec::new),
@@ -159,6 +167,8 @@ impl SharedLedger {
             steps: Vec::new(),
             samples: Vec::new(),
             calls: Vec::new(),
+            generation: 0,
+            first_call: 0,
             seen: 0,
             sessions: BTreeMap::new(),
             leaders: BTreeMap::new(),
@@ -169,11 +179,12 @@ impl SharedLedger {
             poisons_next: false,
             poisoned: BTreeSet::new(),
             breaking: BTreeSet::new(),
-        })))
+        };
+        Self { ledger: Arc::new(Mutex::new(ledger)), generation: 0 }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Ledger> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,7 +9,7 @@ use core::{
 use std::{collections::VecDeque, rc::Rc};
 
 use raft_core::{LogPosition, NodeId, ReadLevel, Term, client::SessionEnd, rsm::SessionId};
-use raft_runtime::{Call, Error, Handle, Result, Session};
+use raft_runtime::{Admin, Call, Error, Handle, Health, Result, Runtime, Session};
 
 use super::{
     operator::BackupFile,
@@ -44,6 +44,9 @@ pub(super) type Script<'a> = Rc<RefCell<VecDeque<&'a ClientOp>>>;
 pub(super) struct Caller<'a, A: Application> {
     pub(super) application: &'a A,
     pub(super) handle: Handle<Machine<A>>,
+    /// The hosts, if this caller administers a cluster with a catalogue. It then uses `handle` only to
+    /// sleep, because a `Runtime` has no timer.
+    pub(super) hosts: Option<Runtime>,
     pub(super) ledger: SharedLedger,
     pub(super) tasks: Tasks<'a>,
     pub(super) sizes: Sizes,
@@ -62,6 +65,7 @@ pub(super) struct Caller<'a, A: Application> {
 /// A session that its client relies on until this value is dropped or `ended` completes.
 pub(super) struct HeldSession<A: Application>(Reliance, Session<Machine<A>>);
 
+/// A session, and the ledger of the generation that has opened it.
 struct Reliance(SessionId, SharedLedger);
 
 impl Drop for Reliance {
@@ -82,6 +86,22 @@ pub(super) fn extra_operation(client: usize, number: u32, call: kv::Call) -> Cli
 }
 
 impl<'a, A: Application> Caller<'a, A> {
+    pub(super) fn admin(&self) -> Admin {
+        self.hosts.as_ref().map_or_else(|| self.handle.admin(), Runtime::admin)
+    }
+
+    pub(super) fn health(&self) -> Call<Health> {
+        self.hosts.as_ref().map_or_else(|| self.handle.health(), Runtime::health)
+    }
+
+    pub(super) fn shutdown(&self) -> Call<()> {
+        self.hosts.as_ref().map_or_else(|| self.handle.shutdown(), Runtime::shutdown)
+    }
+
+    pub(super) fn stopped(&self) -> Call<()> {
+        self.hosts.as_ref().map_or_else(|| self.handle.stopped(), Runtime::stopped)
+    }
+
     /// Records the start of a call that has `timeout_ns`, or else the default timeout.
     pub(super) fn begin(&self, purpose: &Purpose<'_>, timeout_ns: Option<Ns>) -> CallId {
         let timeout =
@@ -228,10 +248,12 @@ impl<'a, A: Application> Caller<'a, A> {
     }
 
     pub(super) async fn open_session(&self) -> Option<HeldSession<A>> {
+        let generation = self.ledger.lock().generation();
+        let opener = self.ledger.of_generation(generation);
         let open = self.handle.session(Duration::from_nanos(self.sizes.session_ttl_ns));
         let session = self.call(|| "opens a session".to_owned(), open).await.ok()?;
         let (id, mut ended) = (session.id(), session.ended());
-        if has_completed(&mut ended) {
+        if has_completed(&mut ended) || !opener.is_current() {
             return None;
         }
         let (ledger, name) = (self.ledger.clone(), self.name.clone());
@@ -244,7 +266,7 @@ impl<'a, A: Application> Caller<'a, A> {
             ledger.lock().note(|_| format!("runtime: {name} is notified of the end of {id}"));
             ledger.lock().distrust(id);
         });
-        Some(HeldSession(Reliance(id, self.ledger.clone()), session))
+        Some(HeldSession(Reliance(id, opener), session))
     }
 
     /// Closes a session, and returns whether the cluster has confirmed that.
@@ -253,9 +275,10 @@ impl<'a, A: Application> Caller<'a, A> {
         HeldSession(reliance, session): HeldSession<A>,
     ) -> bool {
         let id = session.id();
+        let opener = reliance.1.clone();
         drop(reliance);
         let is_closed = self.call(|| format!("closes {id}"), session.close()).await.is_ok();
-        if is_closed {
+        if is_closed && opener.is_current() {
             self.ledger.lock().on_closed(id);
         }
         is_closed
@@ -317,7 +340,9 @@ impl<'a, A: Application> Caller<'a, A> {
         let caller = Rc::clone(self);
         self.tasks.spawn(Duty::Background, async move {
             while let Ok(leadership) = caller.handle.leadership().await {
-                caller.ledger.lock().on_leadership(node, leadership.term());
+                if caller.ledger.is_current() {
+                    caller.ledger.lock().on_leadership(node, leadership.term());
+                }
                 caller.leadership.set(Some(leadership.term()));
                 let _stopped = leadership.lost().await;
                 caller.leadership.set(None);

@@ -57,7 +57,8 @@ impl<A: Application> World<'_, A> {
         let can_copy = has_shut_down && self.servers[host].damage.is_none();
         // Damage to a server that is being repaired takes no further copy away.
         let is_repeated = self.servers[host].is_being_repaired;
-        let is_chosen = is_tolerated || can_copy || is_repeated || word >> 40 & 63 == 0;
+        let is_risked = !self.groups.spares_hosts && (can_copy || word >> 40 & 63 == 0);
+        let is_chosen = is_tolerated || is_repeated || is_risked;
         if self.phase != Some(Phase::Chaos) || !is_chosen || self.highest_commit == LogIndex::ZERO {
             return false;
         }

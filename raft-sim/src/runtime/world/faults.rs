@@ -154,12 +154,14 @@ impl<A: Application> World<'_, A> {
             Fault::LoseDisk { node } => (AxisId::Replace, self.lose_disk(host_of(node))),
             Fault::WipeRemoved { node } => (AxisId::Replace, self.wipe_removed(host_of(node))),
             Fault::LoseMajority { .. } => (AxisId::Recovery, self.restore()),
+            // The operator skips commands only in the group that the oracles of Raft check.
+            Fault::Poison {} if self.groups.has_catalogue => (AxisId::Poison, false),
             Fault::Poison {} => {
                 self.ledger.lock().poisons_next = true;
                 (AxisId::Poison, true)
             }
             Fault::BreakMachine { node, .. } => {
-                (AxisId::Poison, self.ledger.lock().breaking.insert(NodeId(node)))
+                (AxisId::Poison, self.client_ledger().lock().breaking.insert(NodeId(node)))
             }
             Fault::AtMoment { moment, node, after_outputs, strike, for_ns } => {
                 self.triggers.push(Trigger {
@@ -225,7 +227,7 @@ impl<A: Application> World<'_, A> {
                 self.watch.note(|| format!("runtime: this hits {}", self.hosts[client].name));
                 return match what {
                     Incident::KillClient if word >> 33 & 1 == 0 => {
-                        self.spawn(client, Duty::Background, |caller| caller.handle.shutdown())
+                        self.spawn(client, Duty::Background, |caller| caller.shutdown())
                     }
                     Incident::KillClient => self.crash(client, word >> 32 & 1 == 0, for_ns),
                     _ => self.cut(self.links_of(client, self.hosts.len()), for_ns),

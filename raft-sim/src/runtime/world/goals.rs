@@ -44,6 +44,13 @@ impl<A: Application> Caller<'_, A> {
         self.repeat(async |_| is_final(&self.read(query.clone(), level).await)).await
     }
 
+    /// Lists the named groups, which needs a leader of the hosts.
+    pub(super) async fn list_groups(&self) -> Result<()> {
+        let Some(hosts) = &self.hosts else { return Ok(()) };
+        let phrase = || "lists the groups".to_owned();
+        self.repeat(async |_| self.call(phrase, hosts.all_groups()).await.is_ok()).await
+    }
+
     /// Opens and closes a session.
     pub(super) async fn use_session(&self) -> Result<()> {
         self.repeat(async |_| match self.open_session().await {
@@ -74,7 +81,11 @@ impl<A: Application> Caller<'_, A> {
 
     /// Waits until this server reports that it is ready, and can read its own state.
     pub(super) async fn await_ready(&self) -> Result<()> {
-        self.repeat(async |_| matches!(self.handle.health().await, Ok(Health::Ready))).await?;
+        self.repeat(async |_| matches!(self.health().await, Ok(Health::Ready))).await?;
+        if self.hosts.is_some() {
+            return Ok(());
+        }
+
         let op = extra_operation(self.process, 0, kv::Call::Get { key: 0 });
         let Some(query) = self.application.query(&op, self.word(&op, 1)) else { return Ok(()) };
         self.repeat(async |_| is_final(&self.read(query.clone(), ReadLevel::Local).await)).await
@@ -82,7 +93,7 @@ impl<A: Application> Caller<'_, A> {
 
     /// Waits until the cluster's status shows that each of its members responds.
     pub(super) async fn await_status(&self) -> Result<()> {
-        let admin = self.handle.admin();
+        let admin = self.admin();
         self.repeat(async |_| {
             let members = self.call(|| "asks for the members".to_owned(), admin.members()).await;
             // The call waits for all known servers, including those that have gone.

@@ -23,7 +23,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
-use core::cell::RefCell;
+use core::cell::{Cell, RefCell};
 use std::{collections::BTreeMap, rc::Rc};
 
 use raft_core::{LogIndex, NodeId};
@@ -122,6 +122,8 @@ struct World<'a, A: Application> {
     groups: Groups,
     triggers: Vec<Trigger>,
     backup: Rc<RefCell<Option<BackupFile>>>,
+    /// Whether the hosts have declined the removal of a lost disk unless it is forced.
+    needs_force: Rc<Cell<bool>>,
     /// Whether an operator has asked to raise the version, which forbids downgrades.
     is_version_raised: bool,
     /// The highest commit index that any node of the current cluster has had.
@@ -230,6 +232,7 @@ impl<'a, A: Application> World<'a, A> {
             groups: Groups::new::<A>(schedule, &fates, options.trace),
             triggers: Vec::new(),
             backup: Rc::default(),
+            needs_force: Rc::default(),
             is_version_raised: false,
             highest_commit: LogIndex::ZERO,
             phase: Some(Phase::Chaos),
@@ -411,8 +414,8 @@ impl<'a, A: Application> World<'a, A> {
         }
         let drifting = self.schedule.drift_ppb.iter().filter(|ppb| **ppb != 0);
         stats.axes[AxisId::Drift as usize].injected += drifting.count() as u64;
-        (stats.ops, stats.unknown_ops) = self.ledger.lock().call_counts();
-        stats.commits = self.ledger.lock().commands();
+        (stats.ops, stats.unknown_ops) = self.client_ledger().lock().call_counts();
+        stats.commits = self.client_ledger().lock().commands();
         (stats.events, stats.virtual_ns) = (self.watch.events, self.watch.now);
         if self.watch.oracles.is_on(OracleId::Linearizable) {
             stats.lin = LinHow::Witness;

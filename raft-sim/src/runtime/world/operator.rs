@@ -6,7 +6,7 @@ use std::rc::Rc;
 use raft_core::{
     ConfigAction, ConfigChange, Configuration, Input, LogIndex, Node, NodeId, Role, TransferRequest,
 };
-use raft_runtime::{Call, Limits, engine::Start, store::restore_into};
+use raft_runtime::{Call, Error, Limits, engine::Start, store::restore_into};
 
 use super::{
     Event, World, choose, oracles,
@@ -87,7 +87,7 @@ impl<'a, A: Application> World<'a, A> {
         configuration.is_member(id)
             && configuration.outgoing().is_empty()
             && !is_changing
-            && self.groups_tolerate_loss_of(host)
+            && self.may_groups_lose(host)
             && 2 * voters.iter().filter(can_vote).count() > voters.len()
     }
 
@@ -106,17 +106,20 @@ impl<'a, A: Application> World<'a, A> {
         action: ConfigAction,
         call: Call<()>,
     ) -> bool {
+        let needs_force = Rc::clone(&self.needs_force);
         self.spawn(self.operator(), duty, |caller| async move {
             let id = caller.begin(&Purpose::Other(&|| format!("asks to {phrase}")), None);
             caller.ledger.lock().begin_change(id, &action);
             let result = call.await;
+            needs_force
+                .set(matches!(&result, Err(Error::Declined(why)) if why.contains("`force`")));
             caller.ledger.lock().end_without_result(id, result.as_ref().err());
         })
     }
 
     /// Carries out a request of the schedule for the server on `host`, if the runtime supports it.
     pub(super) fn operate(&mut self, host: usize, what: &Operation, word: u64) -> bool {
-        let Some(admin) = self.caller(self.operator()).map(|it| it.handle.admin()) else {
+        let Some(admin) = self.caller(self.operator()).map(|it| it.admin()) else {
             return false;
         };
         let Some(node) = self.servers[host].node() else { return false };
@@ -190,7 +193,7 @@ impl<'a, A: Application> World<'a, A> {
         if self.caller(host).is_some() {
             self.servers[host].restart = Some((down_ns, corruption));
         }
-        self.spawn(host, Duty::Background, |caller| caller.handle.shutdown())
+        self.spawn(host, Duty::Background, |caller| caller.shutdown())
     }
 
     /// In some runs, tightens the limits on sessions so that clients reach them.
@@ -206,7 +209,7 @@ impl<'a, A: Application> World<'a, A> {
             4 => limits.window = 3,
             _ => return,
         }
-        let call = caller.handle.admin().set_limits(limits);
+        let call = caller.admin().set_limits(limits);
         self.ask(Duty::Background, "tighten the limits on sessions".to_owned(), call);
     }
 
@@ -222,12 +225,12 @@ impl<'a, A: Application> World<'a, A> {
             return false;
         }
         self.is_version_raised = true;
-        self.ask(Duty::Calls, "raise the version".to_owned(), caller.handle.admin().raise_version())
+        self.ask(Duty::Calls, "raise the version".to_owned(), caller.admin().raise_version())
     }
 
     pub(super) fn back_up(&mut self) -> bool {
         let file = Rc::clone(&self.backup);
-        self.spawn(self.operator(), Duty::Background, |caller| async move {
+        self.spawn_client(self.operator(), Duty::Background, |caller| async move {
             if let Some(backup) = caller.take_backup().await {
                 file.replace(Some(backup));
             }
@@ -355,7 +358,7 @@ impl<'a, A: Application> World<'a, A> {
         else {
             return;
         };
-        let (admin, is_healed) = (caller.handle.admin(), self.phase != Some(Phase::Chaos));
+        let (admin, is_healed) = (caller.admin(), self.phase != Some(Phase::Chaos));
         if let Some(index) = poison {
             self.spawn(self.operator(), Duty::Repair, |caller| async move {
                 let status =
@@ -374,7 +377,14 @@ impl<'a, A: Application> World<'a, A> {
             self.ask(Duty::Repair, words::operation(&Operation::LeaveJoint), admin.change(change));
         } else if let Some(node) = lost {
             let phrase = format!("remove {node}, whose disk is lost");
-            self.ask_for(Duty::Repair, phrase, ConfigAction::Remove { node }, admin.remove(node));
+            let action = ConfigAction::Remove { node };
+            let call = match self.needs_force.take() {
+                true => {
+                    admin.change(ConfigChange { expect: None, action: action.clone(), force: true })
+                }
+                false => admin.remove(node),
+            };
+            self.ask_for(Duty::Repair, phrase, action, call);
         } else if let Some(node) = evicted {
             self.ask(Duty::Repair, format!("add {node} again"), admin.add(node));
         } else if self.lacks_sessions && is_healed && self.phase != Some(Phase::Quiesce) {

@@ -155,6 +155,9 @@ impl<A: Application> World<'_, A> {
                 None => write!(text, "; {} is down", server.id),
             };
         }
+        if self.groups.has_catalogue {
+            let _infallible = write!(text, ". {}", self.describe_groups());
+        }
         text
     }
 
@@ -185,14 +188,24 @@ impl<A: Application> World<'_, A> {
                 // The watches of a faulty state machine may never catch up.
                 self.check_replay();
                 for host in 0..self.hosts.len() {
-                    self.spawn(host, Duty::Watch, |it| async move { it.catch_up_watches().await });
+                    self.spawn_client(host, Duty::Watch, |it| async move {
+                        it.catch_up_watches().await
+                    });
                 }
                 let (operator, takes_backup) =
                     (self.operator(), self.schedule.key.k0 >> 12 & 1 == 0);
-                self.spawn(operator, Duty::Calls, |it| async move { it.use_session().await });
-                self.spawn(operator, Duty::Calls, |it| async move {
-                    if takes_backup { it.complete_backup().await } else { it.await_status().await }
-                });
+                self.spawn_client(
+                    operator,
+                    Duty::Calls,
+                    |it| async move { it.use_session().await },
+                );
+                if takes_backup {
+                    self.spawn_client(operator, Duty::Calls, |it| async move {
+                        it.complete_backup().await
+                    });
+                } else {
+                    self.spawn(operator, Duty::Calls, |it| async move { it.await_status().await });
+                }
             }
             Phase::Quiesce => self.stop_clients(),
         }
@@ -225,7 +238,7 @@ impl<A: Application> World<'_, A> {
         self.triggers.clear();
         self.ledger.lock().is_calm = false;
         self.ledger.lock().poisons_next = false;
-        self.ledger.lock().breaking.clear();
+        self.client_ledger().lock().breaking.clear();
         for server in &self.servers {
             server.disk.fail(None);
             server.disk.set_free_bytes(None);
@@ -242,8 +255,16 @@ impl<A: Application> World<'_, A> {
 
     pub(super) fn demand_progress(&mut self, host: usize) {
         let is_client = host == self.operator() || !self.hosts[host].scripts.is_empty();
-        if is_client && !self.isolated.contains(&host) {
-            self.spawn(host, Duty::Progress, |caller| async move { caller.write_and_read().await });
+        if !is_client || self.isolated.contains(&host) {
+            return;
+        }
+
+        if self.groups.has_catalogue {
+            self.spawn(host, Duty::Progress, |caller| async move { caller.list_groups().await });
+        }
+        // A majority of the hosts need not include a majority of a named group.
+        if !self.groups.has_catalogue || self.isolated.is_empty() {
+            self.spawn_client(host, Duty::Progress, |it| async move { it.write_and_read().await });
         }
     }
 
@@ -289,7 +310,7 @@ impl<A: Application> World<'_, A> {
             self.ledger.lock().excuse(host);
             self.groups.excuse(host);
             if host > self.operator() {
-                self.spawn(host, Duty::Background, |caller| caller.handle.shutdown());
+                self.spawn(host, Duty::Background, |caller| caller.shutdown());
             }
             self.drive(host);
         }

@@ -119,6 +119,16 @@ impl<'a, A: Application> World<'a, A> {
         true
     }
 
+    /// Runs `task` like [`World::spawn`], with the handle that takes the schedule's operations.
+    pub(super) fn spawn_client<F: Future + 'a>(
+        &mut self,
+        host: usize,
+        duty: Duty,
+        task: impl FnOnce(Rc<Caller<'a, A>>) -> F,
+    ) -> bool {
+        self.client(host).is_some_and(|client| self.spawn(host, duty, |_| task(client)))
+    }
+
     /// Returns the randomness for the next process on `host`.
     pub(super) fn entropy(&self, host: usize) -> Entropy {
         let mut seed = [0; 32];
@@ -155,12 +165,14 @@ impl<'a, A: Application> World<'a, A> {
         &self,
         host: usize,
         handle: Handle<Machine<A>>,
+        hosts: Option<Runtime>,
         ledger: SharedLedger,
         tasks: Tasks<'a>,
     ) -> Rc<Caller<'a, A>> {
         Rc::new(Caller {
             application: self.application,
             handle,
+            hosts,
             ledger,
             tasks,
             sizes: self.sizes,
@@ -175,17 +187,13 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Makes `engine` the process on `host`, and starts its clients.
     pub(super) fn launch(&mut self, host: usize, (engine, handle, runtime): Started<A>) {
-        let Host { clock, scripts, .. } = &self.hosts[host];
-        let caller = self.new_caller(host, handle, self.ledger.clone(), Tasks::default());
-        for script in scripts {
-            let client = Rc::clone(&caller).follow(Rc::clone(script));
-            caller.tasks.spawn(Duty::Background, async move { drop(client.await) });
+        let hosts = runtime.clone().filter(|_| self.groups.has_catalogue);
+        let caller = self.new_caller(host, handle, hosts, self.ledger.clone(), Tasks::default());
+        if !self.groups.has_catalogue {
+            self.start_clients(host, &engine, &caller);
         }
-        caller.watch_leadership();
-        // Without a subscriber, commands are applied on a faster path.
-        if let Some(node) = engine.node().filter(|_| self.schedule.key.k1 >> (8 + host) & 1 == 0) {
-            caller.subscribe(node.id(), node.last());
-        }
+
+        let clock = &self.hosts[host].clock;
         self.hosts[host].process = Some(Process {
             engine,
             _tasks: OwnedTasks(caller.tasks.clone()),
@@ -204,6 +212,19 @@ impl<'a, A: Application> World<'a, A> {
         });
         runtime.into_iter().for_each(|runtime| self.open_groups(host, runtime));
         self.drive(host);
+    }
+
+    fn start_clients(&self, host: usize, engine: &Engine, caller: &Rc<Caller<'a, A>>) {
+        for script in &self.hosts[host].scripts {
+            let client = Rc::clone(caller).follow(Rc::clone(script));
+            caller.tasks.spawn(Duty::Background, async move { drop(client.await) });
+        }
+        caller.watch_leadership();
+
+        // Without a subscriber, commands are applied on a faster path.
+        if let Some(node) = engine.node().filter(|_| self.schedule.key.k1 >> (8 + host) & 1 == 0) {
+            caller.subscribe(node.id(), node.last());
+        }
     }
 
     /// Drops the process on `host` without notifying the network or the disk.
@@ -320,8 +341,7 @@ impl<'a, A: Application> World<'a, A> {
                 let Some(caller) = self.caller(host) else { return };
                 self.drop_process(host);
                 self.net.kill(self.watch.now, host as u64);
-                let stopped =
-                    pin!(caller.handle.stopped()).poll(&mut Context::from_waker(Waker::noop()));
+                let stopped = pin!(caller.stopped()).poll(&mut Context::from_waker(Waker::noop()));
                 if let Poll::Ready(result) = stopped
                     && host < self.servers.len()
                 {
@@ -396,7 +416,7 @@ impl<'a, A: Application> World<'a, A> {
             for queue in core::mem::take(&mut process.stalled) {
                 self.push_at(now, Event::WorkDone { host, boot, queue });
             }
-            if let Some((paused_at, caller)) = paused_at.zip(self.caller(host)) {
+            if let Some((paused_at, caller)) = paused_at.zip(self.client(host)) {
                 // The pause may have begun between the engine's reading of the clock and its turn,
                 // and another thread may wake up first.
                 caller.start_lease_read();

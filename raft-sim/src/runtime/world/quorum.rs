@@ -46,7 +46,11 @@ impl<A: Application> World<'_, A> {
             self.note(|| "the remaining servers are reconnected".to_owned());
             self.cuts.clear();
             self.net.heal(self.watch.now);
-            core::mem::take(&mut self.isolated).into_iter().for_each(|it| self.demand_progress(it));
+            let mut hosts = core::mem::take(&mut self.isolated);
+            if self.groups.has_catalogue {
+                hosts = (0..self.hosts.len()).collect(); // No process has used a named group yet.
+            }
+            hosts.into_iter().for_each(|host| self.demand_progress(host));
             self.set_limit(Phase::Settle);
         }
     }

@@ -62,7 +62,10 @@ impl<A: Application> World<'_, A> {
     /// applied all entries of earlier terms.
     pub(super) fn check_leadership(&mut self, host: usize) {
         let Some(process) = &self.hosts[host].process else { return };
-        let Some(node) = process.engine.node() else { return };
+        // A `Runtime` does not report the leadership of the hosts.
+        let Some(node) = process.engine.node().filter(|_| !self.groups.has_catalogue) else {
+            return;
+        };
         let (id, held) = (node.id(), process.caller.leadership.get());
         let is_leader = node.role() == Role::Leader && node.halted().is_none();
         let term = is_leader.then(|| node.term());

@@ -18,6 +18,7 @@ use super::{
     Event, World, choose,
     damage::{Damage, Role},
     faults::Trigger,
+    groups::FIRST_GROUP,
     process::Started,
 };
 use crate::{
@@ -26,7 +27,7 @@ use crate::{
     runtime::{
         Application,
         application::{AnswerOf, CommandOf, QueryOf, ReplyOf},
-        fs::Disk,
+        fs::{DATABASE_PREFIX, Disk},
         probe::Probe,
     },
     schedule::{Fault, Incident, Schedule, strike::Moment},
@@ -260,6 +261,11 @@ impl<A: Application> World<'_, A> {
         let mut seeds = self.hosts[host].seeds.clone();
         seeds.remove(host);
         let (settings, entropy) = (self.sizes.engine(seeds), self.entropy(host));
+        if self.groups.has_catalogue {
+            let (engine, runtime) = Engine::runtime(settings, own, storage, entropy)?;
+            return Ok((engine, runtime.handle(FIRST_GROUP)?, Some(runtime)));
+        }
+
         let (id, ledger) = (server.id, self.ledger.clone());
         let has_groups = !self.groups.is_empty();
         if server.is_upgraded {
@@ -354,6 +360,7 @@ impl<A: Application> World<'_, A> {
 
     /// Records that the server on `host`, which is down, has lost the data of its incarnation.
     pub(super) fn forget_disk(&mut self, host: usize) {
+        self.groups.forget_disk(host);
         let server = &mut self.servers[host];
         (server.replica, server.damage) = (None, None);
         if server.incarnation.take().is_some() {
@@ -517,7 +524,7 @@ impl<A: Application> World<'_, A> {
         let Some(node) = server.node() else { return };
         let entries = node.last().index.since(node.log_base().index) + self.group_entries(host);
         let (id, mut names) = (server.id, server.disk.fork().mount().list().unwrap_or_default());
-        names.retain(|name| !name.starts_with("damaged."));
+        names.retain(|name| !name.starts_with("damaged.") && !name.starts_with(DATABASE_PREFIX));
         let names: Vec<_> = names.into_iter().filter(|it| !it.starts_with("group-")).collect();
         let snapshots = names.iter().filter(|name| name.parse::<SnapshotFile>().is_ok()).count();
         let is_excessive = snapshots > SNAPSHOTS_MAX || names.len() as u64 > FILES_MAX + entries;

@@ -26,6 +26,8 @@ pub enum ProfileId {
     Corruption,
     /// Runs like those of `runtime`, with several named groups on each host.
     Groups,
+    /// Runs like those of `groups`, in which files are also corrupted.
+    GroupsCorruption,
 }
 
 impl ProfileId {
@@ -40,6 +42,7 @@ impl ProfileId {
         Self::Runtime,
         Self::Corruption,
         Self::Groups,
+        Self::GroupsCorruption,
     ];
 
     /// Returns the name and the run length of this profile.
@@ -63,13 +66,15 @@ impl ProfileId {
             Self::Runtime | Self::Groups => {
                 &[AxisId::Connections, AxisId::ClientFaults, AxisId::Operations]
             }
-            Self::Corruption => &[AxisId::Connections, AxisId::Operations, AxisId::Corruption],
+            Self::Corruption | Self::GroupsCorruption => {
+                &[AxisId::Connections, AxisId::Operations, AxisId::Corruption]
+            }
         }
     }
 
     /// Returns whether this profile is for the system `runtime`.
     pub(super) const fn is_for_runtime(self) -> bool {
-        matches!(self, Self::Runtime | Self::Corruption | Self::Groups)
+        matches!(self, Self::Runtime | Self::Corruption | Self::Groups | Self::GroupsCorruption)
     }
 
     /// Returns whether this profile has all faults of the `harsh` profile.
@@ -175,6 +180,14 @@ pub const PROFILES: &[Profile] = &[
     Profile {
         name: "groups",
         about: "like runtime, with named groups on each host that go idle",
+        ops: 60,
+        chaos_elections: 100,
+        events_max: 600_000,
+        calm: false,
+    },
+    Profile {
+        name: "groups-corruption",
+        about: "like groups, and files are corrupted",
         ops: 60,
         chaos_elections: 100,
         events_max: 600_000,

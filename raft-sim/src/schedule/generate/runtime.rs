@@ -1,4 +1,4 @@
-//! The profiles `runtime`, `corruption` and `groups`, which extend `harsh` by the faults of a whole server.
+//! The profiles of the system `runtime`, which extend `harsh` by the faults of a whole server.
 
 use crate::{
     random::stream::{Purpose, Stream},
@@ -49,7 +49,7 @@ pub(super) fn adjust_axes(axes: &mut Vec<Axis>, profile: ProfileId, seed: u64) {
     let frequent = [(Axis::Snapshots, 6), (Axis::StorePressure, 1), (Axis::MixedVersions, 1)];
     axes.extend(frequent.into_iter().filter(|(_, times)| s.one_in(*times, 8)).map(|it| it.0));
     axes.retain(|axis| !INAPPLICABLE.contains(axis));
-    if profile == ProfileId::Groups {
+    if matches!(profile, ProfileId::Groups | ProfileId::GroupsCorruption) {
         // The named groups need all hosts, and have only one version of their state machine.
         let fixed = [Axis::Membership, Axis::ConditionalChanges, Axis::MixedVersions];
         axes.retain(|axis| !fixed.contains(axis));

@@ -395,7 +395,7 @@ mod tests {
         assert_eq!(
             plan("defualt", 1).unwrap_err().to_string(),
             "unknown profile \"defualt\"; use one of: smoke, default, deep, soak, calm, harsh, runtime, \
-             corruption, groups"
+             corruption, groups, groups-corruption"
         );
     }
 

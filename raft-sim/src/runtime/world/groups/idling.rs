@@ -2,7 +2,7 @@
 
 use raft_core::{LogPosition, Node, Role};
 
-use super::super::World;
+use super::{super::World, changes::Stage};
 use crate::{oracle::Defect, runtime::Application, units::Ns};
 
 /// A replica as of its host's last turn.
@@ -16,29 +16,28 @@ pub(super) struct Observed {
 }
 
 impl<A: Application> World<'_, A> {
-    /// Checks each leader on `host` that has just gone idle.
-    pub(in crate::runtime::world) fn observe_groups(&mut self, host: usize) {
+    /// Checks the replica on `host` if it leads and has just gone idle.
+    pub(super) fn observe_idling(&mut self, group: usize, host: usize) {
         let now = self.now();
-        for group in
-            (0..self.groups.all.len()).filter(|_| host < self.servers.len()).collect::<Vec<_>>()
-        {
-            let Some((node, is_idle)) = self.replica(group, host) else {
-                self.groups.all[group].observed[host] = None;
-                continue;
-            };
-            let (last, is_leader) = (node.last(), node.role() == Role::Leader);
-            let mut observed = Observed { last, is_idle, running_since: now, active_at: now };
-            let earlier = self.groups.all[group].observed[host];
-            if let Some(earlier) = earlier {
-                observed.running_since = earlier.running_since;
-                if earlier.last == last && (is_idle || !earlier.is_idle) {
-                    observed.active_at = earlier.active_at;
-                }
+        let Some((node, is_idle)) = self.replica(group, host) else {
+            self.groups.all[group].places[host].observed = None;
+            return;
+        };
+        let last = node.last();
+        let is_leader = node.role() == Role::Leader;
+
+        let mut observed = Observed { last, is_idle, running_since: now, active_at: now };
+        let earlier = self.groups.all[group].places[host].observed;
+        if let Some(earlier) = earlier {
+            observed.running_since = earlier.running_since;
+            if earlier.last == last && (is_idle || !earlier.is_idle) {
+                observed.active_at = earlier.active_at;
             }
-            self.groups.all[group].observed[host] = Some(observed);
-            if is_leader && is_idle && earlier.is_some_and(|earlier| !earlier.is_idle) {
-                self.check_idle_leader(group, host, observed);
-            }
+        }
+        self.groups.all[group].places[host].observed = Some(observed);
+
+        if is_leader && is_idle && earlier.is_some_and(|earlier| !earlier.is_idle) {
+            self.check_idle_leader(group, host, observed);
         }
     }
 
@@ -53,9 +52,9 @@ impl<A: Application> World<'_, A> {
         let is_live = |other: usize, member: &Node| {
             node.configuration_in_force_ref().is_member(member.id())
                 && process.engine.is_host_alive(member.id())
-                && all.observed[other].is_some_and(|it| it.running_since < leader.active_at)
+                && all.places[other].observed.is_some_and(|it| it.running_since < leader.active_at)
         };
-        let lagging = all.members.iter().find_map(|other| {
+        let lagging = all.layout.members().iter().find_map(|other| {
             let (member, _) = self.replica(group, *other)?;
             (is_live(*other, member) && member.applied() < leader.last.index).then_some(member)
         });
@@ -72,27 +71,53 @@ impl<A: Application> World<'_, A> {
         self.check(Defect::IdleWhileLagging, Some(id), problem);
     }
 
-    /// Returns whether all members of all groups are voters, have applied everything and are idle.
+    /// Returns whether the operator has nothing left to do for the groups, and all their members have
+    /// their roles, have applied everything and are idle.
     pub(super) fn are_groups_at_rest(&self) -> bool {
-        (0..self.groups.all.len()).all(|group| {
-            let Some((_, leader)) = self.group_leader(group) else { return false };
-            let (last, configuration) = (leader.last(), leader.configuration_in_force_ref());
-            self.groups.all[group].members.iter().all(|host| {
-                self.replica(group, *host).is_some_and(|(node, is_idle)| {
-                    is_idle && node.applied() == last.index && configuration.is_voter(node.id())
+        self.groups.all.iter().enumerate().all(|(index, group)| {
+            let Some((_, leader)) = self.group_leader(index) else { return false };
+            let configuration = leader.configuration_in_force_ref();
+            let members = group.layout.members();
+            let is_at_rest = |host: &usize| {
+                self.replica(index, *host).is_some_and(|(node, is_idle)| {
+                    is_idle
+                        && node.applied() == leader.last().index
+                        && configuration.incarnation(node.id()) == node.status().incarnation
+                        && configuration.is_voter(node.id()) == group.layout.voters.contains(host)
                 })
-            })
+            };
+
+            group.stage == Stage::Serving
+                && group.places.iter().all(|place| place.leftover.is_none())
+                && configuration.members().len() == members.len()
+                && members.iter().all(is_at_rest)
         })
     }
 
     /// Describes the replicas of the given group.
-    pub(super) fn describe_group(&self, group: usize) -> String {
-        let describe = |host: &usize| match self.replica(group, *host) {
-            Some((node, true)) => format!("{}, idle", node.status()),
-            Some((node, false)) => format!("{}, awake", node.status()),
-            None => format!("{} has no running replica", self.servers[*host].id),
+    pub(super) fn describe_group(&self, index: usize) -> String {
+        let group = &self.groups.all[index];
+        let describe = |host: usize| {
+            let id = self.servers[host].id;
+            let is_deleted = group.places[host].leftover.is_some();
+            let deleted = if is_deleted { ", in a deleted generation" } else { "" };
+            match self.any_replica(index, host) {
+                Some((node, true)) => Some(format!("{}, idle{deleted}", node.status())),
+                Some((node, false)) => Some(format!("{}, awake{deleted}", node.status())),
+                None if is_deleted || group.layout.has_member(host) => {
+                    Some(format!("{id} has no running replica{deleted}"))
+                }
+                None => None,
+            }
         };
-        let replicas: Vec<_> = self.groups.all[group].members.iter().map(describe).collect();
-        format!("group {}: {}", self.groups.all[group].name, replicas.join("; "))
+
+        let replicas: Vec<_> = (0..self.servers.len()).filter_map(describe).collect();
+        let stage = match group.stage {
+            Stage::Serving => "",
+            Stage::AddingLearner(_) => ", which is to get a learner",
+            Stage::Joining { .. } | Stage::Removing(_) | Stage::Clearing(_) => ", which is moving",
+            Stage::Closing(_) | Stage::Deleting(_) => ", which is being deleted",
+        };
+        format!("group {}{stage}: {}", group.name, replicas.join("; "))
     }
 }

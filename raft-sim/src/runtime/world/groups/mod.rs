@@ -1,52 +1,74 @@
-//! The named groups of the profile `groups`.
+//! The named groups of the profiles `groups` and `groups-corruption`.
 //!
-//! The servers then run like a `Runtime`, except that their common group still replicates the
-//! application, so all faults and oracles of the other profiles apply unchanged. Each named group has
-//! its own ledger and its own clients, which pause long enough for it to go idle.
+//! The servers are the hosts of a `Runtime`, and the oracles of Raft check their common group, which
+//! replicates the catalogue. In some runs that group replicates the application instead, so that the
+//! hosts behave as they do before their version is raised. Each named group has its own ledger and its
+//! own clients, which pause long enough for it to go idle.
+//!
+//! | module | job |
+//! |---|---|
+//! | `layout` | the hosts and roles that the operator wants for a group |
+//! | `handles` | opening and closing the groups in each process |
+//! | `changes`, `errand` | learners, moves, deletion and re-creation |
+//! | `losses` | the losses that a group tolerates |
+//! | `history`, `idling`, `trial` | the oracles, in addition to the ledgers |
 
+mod changes;
+mod errand;
+mod handles;
+mod history;
 mod idling;
+mod layout;
+mod losses;
 mod trial;
 
-use core::{
-    cell::Cell,
-    pin::pin,
-    task::{Context, Poll, Waker},
-};
+use core::cell::Cell;
 use std::rc::Rc;
 
-use raft_core::{ConfigAction, Incarnation, Node, NodeId, Role};
-use raft_runtime::{DatabaseError, Error, GroupConfig, Result, Runtime};
-
-use self::{idling::Observed, trial::Trial};
-use super::{
-    World,
-    clients::{Caller, extra_operation},
-    tasks::Duty,
+use raft_core::{
+    ClusterId, ConfigAction, Configuration, Incarnation, LogIndex, Node, NodeId, Role,
 };
+
+pub(super) use self::handles::GroupClients;
+use self::{
+    changes::Stage, errand::Errand, handles::Opening, history::KnownReplica, idling::Observed,
+    layout::Layout, trial::Trial,
+};
+use super::{World, clients::Caller, tasks::Duty};
 use crate::{
     evidence::Evidence,
     fault::fates::Fates,
-    oracle::{Defect, Phase},
-    runtime::{Application, ledger::SharedLedger, probe::Probe, stored::Stored},
+    oracle::Phase,
+    runtime::{Application, ledger::SharedLedger},
     schedule::{Schedule, swarm::ProfileId},
-    workload::{kv, reads::Level},
+    units::Ns,
 };
 
+/// The name of the group that gets the schedule's operations.
+pub(super) const FIRST_GROUP: &str = "g0";
 /// The key domains of the random choices.
 const CHOOSE_LAYOUT: u64 = 0x58;
 const CHOOSE_OPERATION: u64 = 0x59;
 const CHOOSE_TRIAL: u64 = 0x5a;
+const CHOOSE_CHANGE: u64 = 0x5b;
 /// The number of named groups in a run.
 const GROUPS: u64 = 3;
 /// The number of the group whose state machine is on disk.
-const ON_DISK: usize = 2;
+const ON_DISK: u64 = 2;
 /// One in this many looks of the operator closes, deletes or deposes a replica.
 const OPERATION_ONE_IN: u64 = 16;
+/// One in this many looks of the operator begins a longer procedure, if the hosts have a catalogue.
+const CHANGE_ONE_IN: u64 = 12;
 
 /// The named groups of a run, of which other profiles have none.
 #[derive(Default)]
 pub(super) struct Groups {
     all: Vec<Group>,
+    pub(super) has_catalogue: bool,
+    /// Whether a group may lose more replicas than it tolerates.
+    may_lose_quorums: bool,
+    /// Whether corruption always leaves the hosts their own quorum, whose loss ends a run early.
+    pub(super) spares_hosts: bool,
     /// Whether the clients of the groups must stop.
     has_healed: Rc<Cell<bool>>,
     trial: Trial,
@@ -54,21 +76,57 @@ pub(super) struct Groups {
 
 struct Group {
     name: String,
-    config: GroupConfig,
-    /// The hosts of the members.
-    members: Vec<usize>,
+    is_on_disk: bool,
     ledger: SharedLedger,
+    layout: Layout,
+    stage: Stage,
+    /// The operator's pending call for the stage.
+    errand: Option<Errand>,
+    /// The cluster id of each generation so far, once a replica has shown it.
+    clusters: Vec<Option<ClusterId>>,
+    /// The newest committed configuration of the last generation, and its index.
+    committed: Option<(LogIndex, Configuration)>,
+    /// Whether a replica of the last generation has been lost or deleted.
+    has_lost_replica: bool,
+    /// The time after healing since which the group has had too few intact replicas.
+    lost_since: Option<Ns>,
     /// The replicas that the operator has asked to delete.
     doomed: Vec<Incarnation>,
-    /// The observations of the replica on each server.
-    observed: Vec<Option<Observed>>,
+    /// The group's part on each server.
+    places: Vec<Place>,
 }
 
-/// The handles of one process.
-pub(super) struct GroupClients<'a, A: Application> {
-    runtime: Runtime,
-    /// `None` for a group whose database could not be opened.
-    callers: Vec<Option<Rc<Caller<'a, A>>>>,
+#[derive(Default)]
+struct Place {
+    observed: Option<Observed>,
+    replica: Option<KnownReplica>,
+    /// The time until which the application keeps the group closed, unless the faults end first.
+    closed_until: Ns,
+    /// Whether the replica does not open, so that the operator must delete it.
+    is_broken: bool,
+    /// The generation that the operator deletes or has deleted, while the host may have a replica of it.
+    leftover: Option<usize>,
+    /// The pending call of `Runtime::delete`.
+    deletion: Option<Errand>,
+    /// The number of databases that the operator has discarded.
+    discarded_databases: u32,
+}
+
+impl Place {
+    /// Records that the host has deleted its replica, which makes any database useless.
+    const fn clear(&mut self) {
+        self.replica = None;
+        self.is_broken = false;
+        self.leftover = None;
+        self.discarded_databases += 1;
+    }
+}
+
+impl Group {
+    /// Returns the number of times that the operator has deleted the group.
+    const fn generation(&self) -> usize {
+        self.clusters.len() - 1
+    }
 }
 
 impl Groups {
@@ -77,22 +135,42 @@ impl Groups {
         fates: &Fates,
         is_tracing: bool,
     ) -> Self {
-        let (voters, nodes) = (u64::from(schedule.plan.voters), schedule.plan.nodes() as usize);
+        let plan = &schedule.plan;
+        let has_corruption = plan.profile == ProfileId::GroupsCorruption.name();
+        if !has_corruption && plan.profile != ProfileId::Groups.name() {
+            return Self::default();
+        }
+
+        // Without a catalogue, corruption can make hosts create a group a second time.
+        let word = schedule.key.k1 >> 32;
+        let is_forbidden = schedule.plan_extension().is_ok_and(|it| it.without_catalogue);
+        let has_catalogue = !is_forbidden && (has_corruption || word & 7 != 0);
+
         let group = |number: u64| {
-            let (name, word) =
-                (format!("g{number}"), fates.choose(CHOOSE_LAYOUT, number, u64::MAX));
-            let size = [voters, voters, 3, 3, 3, 2, 1, voters][word as usize % 8].min(voters);
-            let ids: Vec<u64> = (0..size).map(|nth| ((word >> 8) + nth) % voters + 1).collect();
-            let config = match size == voters && word >> 32 & 1 == 0 {
-                true => GroupConfig::new(&name),
-                false => GroupConfig::new(&name).members(ids.clone()),
-            };
-            let members = ids.iter().map(|id| *id as usize - 1).collect();
-            let ledger = SharedLedger::new::<A::Machine>(is_tracing);
-            Group { name, config, members, ledger, doomed: Vec::new(), observed: vec![None; nodes] }
+            let name = format!("g{number}");
+            let word = fates.choose(CHOOSE_LAYOUT, number, u64::MAX);
+            Group {
+                is_on_disk: number == ON_DISK,
+                ledger: SharedLedger::new::<A::Machine>(is_tracing),
+                layout: Layout::new(&name, plan.voters.into(), has_catalogue, word),
+                name,
+                stage: Stage::Serving,
+                errand: None,
+                clusters: vec![None],
+                committed: None,
+                has_lost_replica: false,
+                lost_since: None,
+                doomed: Vec::new(),
+                places: (0..plan.nodes()).map(|_| Place::default()).collect(),
+            }
         };
-        let count = if schedule.plan.profile == ProfileId::Groups.name() { GROUPS } else { 0 };
-        Self { all: (0..count).map(group).collect(), ..Self::default() }
+        Self {
+            all: (0..GROUPS).map(group).collect(),
+            has_catalogue,
+            may_lose_quorums: has_catalogue && word >> 8 & 3 != 0,
+            spares_hosts: word >> 12 & 7 != 0,
+            ..Self::default()
+        }
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -101,8 +179,8 @@ impl Groups {
 
     /// Returns whether `action` would remove a host that has replicas, which the manual forbids.
     pub(super) fn lose_a_host_by(&self, action: &ConfigAction) -> bool {
-        let hosts = self.all.iter().flat_map(|group| &group.members);
-        hosts.map(|host| NodeId(*host as u64 + 1)).any(|host| match action {
+        let hosts = self.all.iter().flat_map(|group| group.layout.members());
+        hosts.map(|host| NodeId(host as u64 + 1)).any(|host| match action {
             ConfigAction::Remove { node } => *node == host,
             ConfigAction::ReplaceVoters { voters, .. } => !voters.contains(&host),
             _ => false,
@@ -117,102 +195,44 @@ impl Groups {
     /// Forgets the observations of the process on `host`, which has ended.
     pub(super) fn forget(&mut self, host: usize) {
         self.excuse(host);
-        self.all.iter_mut().filter_map(|it| it.observed.get_mut(host)).for_each(|it| *it = None);
-    }
-}
-
-impl<A: Application> Caller<'_, A> {
-    /// Makes a few calls, and then pauses for up to 40 election timeouts, until the faults end.
-    async fn visit(self: Rc<Self>, client: usize, has_healed: Rc<Cell<bool>>) -> Result<()> {
-        for number in 0.. {
-            let mut op = extra_operation(client, number, kv::Call::Get { key: 0 });
-            let word = self.word(&op, 7);
-            let quarters = [0, 1, 8, 24, 60, 100, 160, 160][word as usize % 8];
-            self.sleep(self.sizes.round_ns / 4 * quarters + (word >> 32) % self.sizes.round_ns)
-                .await?;
-            if has_healed.get() {
-                break;
-            }
-            match (word >> 8) % 8 {
-                0 => op.how.level = Level::Linearizable,
-                1 | 2 => op.how.level = Level::Lease,
-                3 => op.how.level = Level::Local,
-                _ => op.call = kv::Call::Append { key: 0, value: word >> 16 },
-            }
-            Rc::clone(&self).perform(&op, None).await;
-        }
-        Ok(())
+        let places = self.all.iter_mut().filter_map(|group| group.places.get_mut(host));
+        places.for_each(|place| place.observed = None);
     }
 }
 
 impl<'a, A: Application> World<'a, A> {
-    /// Returns the running replica of group number `group` on `host`, and whether it is idle.
+    /// Returns the caller on `host` whose handle takes the schedule's operations.
+    pub(super) fn client(&self, host: usize) -> Option<Rc<Caller<'a, A>>> {
+        if self.groups.has_catalogue { self.group_caller(0, host) } else { self.caller(host) }
+    }
+
+    /// Returns the ledger of the schedule's operations.
+    pub(super) fn client_ledger(&self) -> &SharedLedger {
+        if self.groups.has_catalogue { &self.groups.all[0].ledger } else { &self.ledger }
+    }
+
+    /// Returns the running replica of the group's last generation on `host`, and whether it is idle.
     fn replica(&self, group: usize, host: usize) -> Option<(&Node, bool)> {
-        self.hosts[host].process.as_ref()?.engine.group_node(&self.groups.all[group].name)
+        let current = Opening::Member(self.groups.all[group].generation());
+        self.any_replica(group, host).filter(|_| self.opening(group, host) == Some(current))
     }
 
     /// Returns the host and the node of the group's leader with the highest term.
     fn group_leader(&self, group: usize) -> Option<(usize, &Node)> {
-        let members = self.groups.all[group].members.iter();
-        let nodes = members.filter_map(|host| Some((*host, self.replica(group, *host)?.0)));
+        let hosts = 0..self.servers.len();
+        let nodes = hosts.filter_map(|host| Some((host, self.replica(group, host)?.0)));
         nodes.filter(|(_, node)| node.role() == Role::Leader).max_by_key(|(_, node)| node.term())
     }
 
-    fn group_clients(&self, host: usize) -> Option<&GroupClients<'a, A>> {
-        self.hosts[host].process.as_ref()?.groups.as_ref()
-    }
-
-    fn group_caller(&self, group: usize, host: usize) -> Option<Rc<Caller<'a, A>>> {
-        self.group_clients(host)?.callers.get(group)?.clone()
-    }
-
-    /// Gives the new process on `host` a handle for each group.
-    pub(super) fn open_groups(&mut self, host: usize, runtime: Runtime) {
-        let groups = 0..self.groups.all.len();
-        let callers = groups.map(|group| self.open_group(group, host, &runtime)).collect();
-        if let Some(process) = &mut self.hosts[host].process {
-            process.groups = Some(GroupClients { runtime, callers });
+    /// Checks the replicas on `host` after a turn.
+    pub(super) fn observe_groups(&mut self, host: usize) {
+        if host >= self.servers.len() {
+            return;
         }
-    }
-
-    /// Opens a replica, or only a handle if `host` is not a member, and starts its clients.
-    fn open_group(
-        &self,
-        group: usize,
-        host: usize,
-        runtime: &Runtime,
-    ) -> Option<Rc<Caller<'a, A>>> {
-        let Group { name, config, members, ledger, .. } = &self.groups.all[group];
-        let id = NodeId(host as u64 + 1);
-        let handle = if members.contains(&host) {
-            let machine = Probe::new(self.application.machine(), id, ledger.clone());
-            if group == ON_DISK {
-                let fs = self.servers[host].disk.mount();
-                let stored = Stored::open(machine, fs, &format!("database-{name}"));
-                stored.and_then(|machine| runtime.group_as(config.clone(), machine))
-            } else {
-                runtime.group_with_format(config.clone(), machine)
-            }
-        } else {
-            runtime.handle(name)
-        };
-        let tasks = self.caller(host)?.tasks.clone();
-        let caller = self.new_caller(host, handle.ok()?, ledger.clone(), tasks);
-        if members.contains(&host) {
-            caller.watch_leadership();
+        for group in 0..self.groups.all.len() {
+            self.observe_history(group, host);
+            self.observe_idling(group, host);
         }
-        // With more than two clients, a group would hardly ever be without a session.
-        if host == members[0] || host == self.operator() {
-            let client = (self.hosts[host].boots as usize) << 16 | host << 8 | group;
-            let visits = Rc::clone(&caller).visit(client, Rc::clone(&self.groups.has_healed));
-            caller.tasks.spawn(Duty::Background, async move { drop(visits.await) });
-        }
-        // The first group shares the schedule's operations, with their sessions and watches.
-        for script in self.hosts[host].scripts.iter().take(usize::from(group == 0)) {
-            let client = Rc::clone(&caller).follow(Rc::clone(script));
-            caller.tasks.spawn(Duty::Background, async move { drop(client.await) });
-        }
-        Some(caller)
     }
 
     /// Does for the ledgers of the groups what [`World::sync_ledger`] does.
@@ -239,121 +259,99 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Compares the state machines of each group with a fresh one.
     pub(super) fn replay_groups(&mut self) {
-        for group in 0..self.groups.all.len() {
-            let Group { name, ledger, .. } = &self.groups.all[group];
-            let replayed = ledger.lock().replay(self.application);
-            if let Err((origin, defect, details)) = replayed {
-                self.check(defect, Some(origin.node), Some(format!("in group {name}, {details}")));
-            }
+        (0..self.groups.all.len()).for_each(|group| self.replay_group(group));
+    }
+
+    fn replay_group(&mut self, group: usize) {
+        let Group { name, ledger, .. } = &self.groups.all[group];
+        let replayed = ledger.lock().replay(self.application);
+        if let Err((origin, defect, details)) = replayed {
+            self.check(defect, Some(origin.node), Some(format!("in group {name}, {details}")));
         }
     }
 
-    /// Reopens the replicas that have stopped, and takes the operator's next step.
+    /// Reopens the replicas that have stopped, and takes the operator's next steps.
     pub(super) fn look_at_groups(&mut self) {
         if self.groups.is_empty() {
             return;
         }
         self.groups.has_healed.set(self.phase != Some(Phase::Chaos));
-        for group in 0..self.groups.all.len() {
-            self.groups.all[group].ledger.lock().check_pending();
-            for host in self.groups.all[group].members.clone() {
-                // A state machine stops at an error of its database, until it is opened again.
-                let has_failed =
-                    self.replica(group, host).is_some_and(|it| it.0.apply_halted().is_some());
-                if let Some(caller) = self.group_caller(group, host).filter(|_| has_failed) {
-                    self.spawn(host, Duty::Background, |_| caller.handle.shutdown());
-                }
-                self.reopen(group, host);
-            }
-        }
-        let word = self.fates.choose(CHOOSE_OPERATION, self.now(), u64::MAX);
+        (0..self.groups.all.len()).for_each(|group| self.look_at_group(group));
+
         match self.phase {
             Some(Phase::Quiesce) => self.advance_trial(),
-            Some(Phase::Chaos) if !self.sizes.is_calm && word.is_multiple_of(OPERATION_ONE_IN) => {
-                self.operate_group(word >> 8);
-            }
+            Some(Phase::Chaos) if !self.sizes.is_calm => self.disturb_groups(),
             _ => {}
         }
     }
 
-    fn reopen(&mut self, group: usize, host: usize) {
-        let Some(runtime) = self.group_clients(host).map(|it| it.runtime.clone()) else { return };
-        let stopped = self.group_caller(group, host).map_or(Poll::Ready(Ok(())), |caller| {
-            pin!(caller.handle.stopped()).poll(&mut Context::from_waker(Waker::noop()))
-        });
-        let Poll::Ready(result) = stopped else { return };
-        let (id, name) = (self.servers[host].id, self.groups.all[group].name.clone());
-        let problem = match result {
-            Ok(()) => None,
-            // A disk error, or an opening that has come too early after a deletion.
-            Err(Error::Store(error)) if !error.is_corruption() => None,
-            Err(Error::Database(DatabaseError::Failed(_)) | Error::Config(_)) => None,
-            Err(error) => Some(format!("the replica of group {name} on {id} has stopped: {error}")),
-        };
-        self.check(Defect::StateMachineStopped, Some(id), problem);
-        self.begin_event("operator", host);
-        self.note(|| format!("{id} opens group {name} again"));
-        let caller = self.open_group(group, host, &runtime);
-        if let Some(clients) = self.hosts[host].process.as_mut().and_then(|it| it.groups.as_mut()) {
-            clients.callers[group] = caller;
+    fn look_at_group(&mut self, group: usize) {
+        self.groups.all[group].ledger.lock().check_pending();
+        if !self.groups.has_catalogue {
+            let members = self.groups.all[group].layout.members();
+            return members.into_iter().for_each(|host| self.tend_handle(group, host));
         }
-        self.drive(host);
+
+        if self.phase != Some(Phase::Chaos) {
+            self.give_up_if_lost(group);
+        }
+        for host in 0..self.servers.len() {
+            self.advance_deletion(group, host);
+            self.tend_handle(group, host);
+        }
+        self.advance_change(group);
+    }
+
+    fn disturb_groups(&mut self) {
+        let word = self.fates.choose(CHOOSE_OPERATION, self.now(), u64::MAX);
+        if word.is_multiple_of(OPERATION_ONE_IN) {
+            self.operate_group(word >> 8);
+        }
+
+        let word = self.fates.choose(CHOOSE_CHANGE, self.now(), u64::MAX);
+        if self.groups.has_catalogue && word.is_multiple_of(CHANGE_ONE_IN) {
+            self.begin_change(word >> 8);
+        }
     }
 
     /// Closes a replica, deletes it, or makes it the leader.
     fn operate_group(&mut self, word: u64) {
-        let group = (word % GROUPS) as usize;
-        let Group { name, members, .. } = &self.groups.all[group];
-        let (name, host) = (name.clone(), members[(word >> 8) as usize % members.len()]);
-        let (Some(caller), Some(clients)) =
-            (self.group_caller(group, host), self.group_clients(host))
+        let index = (word % GROUPS) as usize;
+        let group = &self.groups.all[index];
+        let name = group.name.clone();
+        let members = group.layout.members();
+        let Some(nth) = (word >> 8).checked_rem(members.len() as u64) else { return };
+        let host = members[nth as usize];
+        let Some((caller, clients)) = self.group_caller(index, host).zip(self.group_clients(host))
         else {
             return;
         };
-        let incarnation = self.replica(group, host).map(|(node, _)| node.status().incarnation);
+
+        let incarnation = self.replica(index, host).map(|(node, _)| node.status().incarnation);
         let id = self.servers[host].id;
         let (what, call) = match ((word >> 16) % 3, incarnation) {
             (0, Some(incarnation))
-                if group != ON_DISK && self.group_tolerates_loss(group, host) =>
+                if !group.is_on_disk && self.group_tolerates_loss(index, host) =>
             {
                 let call = clients.runtime.delete(&name);
-                self.groups.all[group].doomed.push(incarnation);
-                ("deletes its replica of", call)
+                self.groups.all[index].doomed.push(incarnation);
+                ("deletes its replica of", Some(call))
             }
-            (1, _) => ("asks for the leadership of", caller.handle.admin().transfer_to(id)),
-            _ => ("closes its replica of", caller.handle.shutdown()),
+            (1, _) => ("asks for the leadership of", Some(caller.handle.admin().transfer_to(id))),
+            _ => ("closes its replica of", None),
         };
+
         self.begin_event("operator", host);
         self.note(|| format!("{id} {what} group {name}"));
-        self.spawn(host, Duty::Background, |_| call);
-    }
-
-    /// Returns whether a majority of the group's voters keeps its data without the replica on `host`.
-    fn group_tolerates_loss(&self, group: usize, host: usize) -> bool {
-        let Group { members, doomed, .. } = &self.groups.all[group];
-        let Some((_, leader)) = self.group_leader(group) else { return false };
-        let configuration = leader.configuration_in_force_ref();
-        let is_intact = |other: &&usize| {
-            self.replica(group, **other).is_some_and(|(node, _)| {
-                let incarnation = node.status().incarnation;
-                node.configuration_index() == leader.configuration_index()
-                    && node.configuration_index() <= node.commit()
-                    && configuration.incarnation(node.id()) == incarnation
-                    && !doomed.contains(&incarnation)
-            })
-        };
-        let is_whole = members.iter().all(|it| is_intact(&it))
-            && configuration.voters().len() == members.len();
-        is_whole && (members.len() >= 3 || !members.contains(&host))
-    }
-
-    pub(super) fn groups_tolerate_loss_of(&self, host: usize) -> bool {
-        (0..self.groups.all.len()).all(|group| self.group_tolerates_loss(group, host))
+        match call {
+            Some(call) => _ = self.spawn(host, Duty::Background, |_| call),
+            None => self.close_group(index, host),
+        }
     }
 
     /// Returns the number of log entries that the named groups keep on `host`.
     pub(super) fn group_entries(&self, host: usize) -> u64 {
-        let replicas = (0..self.groups.all.len()).filter_map(|group| self.replica(group, host));
+        let replicas = (0..self.groups.all.len()).filter_map(|group| self.any_replica(group, host));
         replicas.map(|(node, _)| node.last().index.since(node.log_base().index)).sum()
     }
 }

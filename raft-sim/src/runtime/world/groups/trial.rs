@@ -48,9 +48,13 @@ impl<A: Application> World<'_, A> {
 
     /// Reports the groups if they have not passed their trial in time.
     pub(in crate::runtime::world) fn report_groups(&mut self) {
-        let groups: Vec<_> = (0..self.groups.all.len()).map(|it| self.describe_group(it)).collect();
-        let problem = (!self.have_groups_passed()).then(|| groups.join(". "));
+        let problem = (!self.have_groups_passed()).then(|| self.describe_groups());
         self.check(Defect::GroupNeverRests, None, problem);
+    }
+
+    pub(in crate::runtime::world) fn describe_groups(&self) -> String {
+        let groups: Vec<_> = (0..self.groups.all.len()).map(|it| self.describe_group(it)).collect();
+        groups.join(". ")
     }
 
     pub(super) fn advance_trial(&mut self) {
@@ -82,7 +86,7 @@ impl<A: Application> World<'_, A> {
         let group = (word % GROUPS) as usize;
         let (host, leader) = self.group_leader(group)?;
         let (id, term, name) = (leader.id(), leader.term(), self.groups.all[group].name.clone());
-        let kind = if self.groups.all[group].members.len() < 3 { 0 } else { (word >> 8) % 4 };
+        let kind = if self.groups.all[group].layout.voters.len() < 3 { 0 } else { (word >> 8) % 4 };
         self.begin_event("operator", host);
         let what = ["stays up", "is killed", "loses power", "is partitioned"][kind as usize];
         self.note(|| format!("{id}, which leads the idle group {name}, {what}"));
@@ -105,26 +109,43 @@ impl<A: Application> World<'_, A> {
     fn run_experiment(&mut self, mut experiment: Experiment) -> Option<Experiment> {
         let Experiment { group, leader: (leader, _), write: (write_at, has_written), .. } =
             experiment;
+        // A host that finds corruption only now is a second failure.
+        let is_disturbed = (0..self.servers.len()).any(|host| {
+            let server = &self.servers[host];
+            server.is_being_repaired
+                || host != leader && server.damage.is_some() && self.node(host).is_none()
+        });
+        if is_disturbed {
+            self.end_experiment(leader);
+            return None;
+        }
+
         let problem = self.delay_of(experiment);
         let problem = problem.map(|delay| format!("{delay}; {}", self.describe_group(group)));
         self.check(Defect::IdleGroupSlow, None, problem);
         if !has_written && write_at <= self.now() {
-            let member = self.groups.all[group].members.iter().copied().find(|it| *it != leader);
+            let members = self.groups.all[group].layout.members();
+            let member = members.into_iter().find(|it| *it != leader);
             self.use_group(group, member.filter(|_| write_at % 2 == 0).unwrap_or(self.operator()));
             experiment.write = (self.now(), true);
         } else if has_written && !self.has_tasks(Duty::Progress) {
-            self.cuts.clear();
-            self.net.heal(self.watch.now);
-            self.start(leader);
+            self.end_experiment(leader);
             return None;
         }
         Some(experiment)
     }
 
+    /// Brings the host of the former `leader` back.
+    fn end_experiment(&mut self, leader: usize) {
+        self.cuts.clear();
+        self.net.heal(self.watch.now);
+        self.start(leader);
+    }
+
     /// Describes how the group is slower than an active group could be, if it is.
     fn delay_of(&self, experiment: Experiment) -> Option<String> {
         let Experiment { group, leader: (leader, term), has_failed, began_at, write } = experiment;
-        let members = self.groups.all[group].members.iter().filter(|it| **it != leader);
+        let members = self.groups.all[group].layout.voters.iter().filter(|it| **it != leader);
         let others: Vec<_> = members.filter_map(|it| Some(self.replica(group, *it)?.0)).collect();
         let (id, options) = (NodeId(leader as u64 + 1), others.first()?.options());
         let terms = others.iter().map(|node| node.term().0 - term.0).max()?;

@@ -1,0 +1,264 @@
+//! The operator's procedures for a named group in a cluster with a catalogue: adding a learner, moving
+//! a replica, and deleting the group in order to create it again. Each call is repeated until it
+//! succeeds, and a group has one procedure at a time.
+
+use raft_core::NodeId;
+
+use super::{super::World, CHOOSE_LAYOUT, GROUPS, errand::Errand, layout::Layout};
+use crate::runtime::Application;
+
+/// The longest time for which a replica stays closed, in rounds of an election.
+const CLOSED_ROUNDS_MAX: u64 = 40;
+
+/// The step that the operator takes for a group. The numbers are hosts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    Serving,
+    AddingLearner(usize),
+    /// The first step of a move, in which the new replica asks for a vote.
+    Joining {
+        from: usize,
+        to: usize,
+    },
+    Removing(usize),
+    /// The last step of a move, in which the old host deletes its replica.
+    Clearing(usize),
+    /// The empty replicas are closed, because they would create the group again after its deletion.
+    Closing(Deletion),
+    Deleting(Deletion),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Deletion {
+    /// With `Runtime::delete_group`.
+    Everywhere,
+    /// With `Runtime::delete` on each member.
+    OneByOne,
+}
+
+impl Deletion {
+    pub(super) const fn of(word: u64) -> Self {
+        if word.is_multiple_of(3) { Self::OneByOne } else { Self::Everywhere }
+    }
+}
+
+impl<A: Application> World<'_, A> {
+    /// Begins a procedure or closes replicas for a while, as the random `word` selects.
+    pub(super) fn begin_change(&mut self, word: u64) {
+        let index = (word % GROUPS) as usize;
+        let group = &self.groups.all[index];
+        let kind = (word >> 8) % 8;
+        if group.stage != Stage::Serving || group.committed.is_none() {
+            return;
+        }
+
+        let voters = group.layout.voters.clone();
+        let from = voters[(word >> 16) as usize % voters.len()];
+        let to = self.free_host(index, word >> 24);
+        match (kind, to) {
+            (0, _) => self.close_for_a_while(index, &[from], word >> 32),
+            (1, _) => self.close_for_a_while(index, &group.layout.members(), word >> 32),
+            (2 | 3, Some(host)) => {
+                let group = &mut self.groups.all[index];
+                group.layout.learners.push(host);
+                group.stage = Stage::AddingLearner(host);
+            }
+            (4 | 5, Some(to)) => {
+                let group = &mut self.groups.all[index];
+                group.layout.voters.push(to);
+                group.stage = Stage::Joining { from, to };
+            }
+            (5.., _) => self.begin_deletion(index, Deletion::of(word >> 32)),
+            _ => {}
+        }
+    }
+
+    /// Returns a host that can get a replica of the group.
+    fn free_host(&self, group: usize, word: u64) -> Option<usize> {
+        let group = &self.groups.all[group];
+        let is_free = |host: &usize| {
+            !group.layout.has_member(*host)
+                && !group.layout.former.contains(host)
+                && group.places[*host].leftover.is_none()
+        };
+
+        let free: Vec<_> = (0..self.schedule.plan.voters as usize).filter(is_free).collect();
+        Some(free[word.checked_rem(free.len() as u64)? as usize])
+    }
+
+    fn close_for_a_while(&mut self, group: usize, hosts: &[usize], word: u64) {
+        let until = self.now() + word % CLOSED_ROUNDS_MAX * self.sizes.round_ns;
+        let name = self.groups.all[group].name.clone();
+
+        for &host in hosts {
+            let id = self.servers[host].id;
+            self.begin_event("operator", host);
+            self.note(|| format!("{id} keeps group {name} closed for a while"));
+            self.groups.all[group].places[host].closed_until = until;
+            self.close_group(group, host);
+        }
+    }
+
+    pub(super) fn begin_deletion(&mut self, group: usize, how: Deletion) {
+        let group = &mut self.groups.all[group];
+        let generation = group.generation();
+        let mut hosts = group.layout.members();
+        if let Stage::Removing(host) | Stage::Clearing(host) = group.stage {
+            hosts.push(host);
+        }
+
+        for host in hosts {
+            group.places[host].leftover.get_or_insert(generation);
+        }
+        group.layout.voters.clear();
+        group.layout.learners.clear();
+        group.stage = Stage::Closing(how);
+
+        let name = group.name.clone();
+        self.begin_event("operator", self.operator());
+        self.note(|| format!("the operator decides to delete group {name}"));
+    }
+
+    /// Takes the next step of the group's procedure, unless a call for it is pending.
+    pub(super) fn advance_change(&mut self, index: usize) {
+        let has_succeeded = Errand::take_success(&mut self.groups.all[index].errand);
+        let group = &self.groups.all[index];
+        if group.errand.is_some() {
+            return;
+        }
+
+        let has_leftovers = group.places.iter().any(|place| place.leftover.is_some());
+        let next = match group.stage {
+            Stage::Serving => self.returned_member(index).map(Stage::Removing),
+            Stage::AddingLearner(_) if has_succeeded => Some(Stage::Serving),
+            Stage::Joining { from, to } if self.has_joined(index, to) => {
+                let layout = &mut self.groups.all[index].layout;
+                layout.voters.retain(|host| *host != from);
+                layout.former.push(from);
+                Some(Stage::Removing(from))
+            }
+            Stage::Removing(host) if has_succeeded => Some(Stage::Clearing(host)),
+            Stage::Closing(how) if !self.may_have_applicant(index) => Some(Stage::Deleting(how)),
+            Stage::Deleting(Deletion::Everywhere) if has_succeeded => return self.recreate(index),
+            Stage::Deleting(Deletion::OneByOne) if !has_leftovers => return self.recreate(index),
+            _ => None,
+        };
+
+        let group = &mut self.groups.all[index];
+        group.stage = next.unwrap_or(group.stage);
+        self.groups.all[index].errand = self.start_step(index);
+    }
+
+    /// Makes the operator's call for the group's stage, if the stage has one.
+    fn start_step(&mut self, group: usize) -> Option<Errand> {
+        let operator = self.operator();
+        let admin = self.group_caller(group, operator)?.handle.admin();
+        let name = &self.groups.all[group].name;
+
+        let (phrase, call) = match self.groups.all[group].stage {
+            Stage::AddingLearner(host) => {
+                let id = self.servers[host].id;
+                (format!("add {id} to group {name} as a learner"), admin.add_learner(id))
+            }
+            Stage::Removing(host) => {
+                let id = self.servers[host].id;
+                (format!("remove {id} from group {name}"), admin.remove(id))
+            }
+            Stage::Deleting(Deletion::Everywhere) => {
+                let call = self.group_clients(operator)?.runtime.delete_group(name);
+                (format!("delete group {name}"), call)
+            }
+            _ => return None,
+        };
+        Some(self.start_errand(operator, phrase, call))
+    }
+
+    /// Returns whether the committed configuration gives the replica on `host` a vote.
+    fn has_joined(&self, group: usize, host: usize) -> bool {
+        let group = &self.groups.all[group];
+        let id = self.servers[host].id;
+        let both = group.committed.as_ref().zip(group.places[host].replica);
+        both.is_some_and(|((_, configuration), replica)| {
+            configuration.is_voter(id) && configuration.incarnation(id) == replica.incarnation
+        })
+    }
+
+    /// Returns a former member that the group lists again. That happens if its replica was being
+    /// rebuilt during its removal, because such a replica keeps asking for its role.
+    fn returned_member(&self, group: usize) -> Option<usize> {
+        let group = &self.groups.all[group];
+        let (_, configuration) = group.committed.as_ref()?;
+        let is_listed = |host: &usize| configuration.is_member(NodeId(*host as u64 + 1));
+        group.layout.former.iter().copied().find(is_listed)
+    }
+
+    /// Returns whether a replica that would create or join the group may be open and empty.
+    fn may_have_applicant(&self, group: usize) -> bool {
+        (0..self.servers.len()).any(|host| {
+            matches!(self.opening(group, host), Some(super::Opening::Member(_)))
+                && self.may_start_empty(group, host)
+        })
+    }
+
+    /// Lets the applications open the name of the deleted group on a new set of hosts.
+    fn recreate(&mut self, index: usize) {
+        let group = &mut self.groups.all[index];
+        group.clusters.push(None);
+        let key = (group.generation() << 8 | index) as u64;
+        let word = self.fates.choose(CHOOSE_LAYOUT, key, u64::MAX);
+
+        group.layout = Layout::new(&group.name, self.schedule.plan.voters.into(), true, word);
+        group.stage = Stage::Serving;
+        group.committed = None;
+        group.has_lost_replica = false;
+        group.lost_since = None;
+        group.places.iter_mut().for_each(|place| place.replica = None);
+
+        let name = group.name.clone();
+        let ids: Vec<_> = group.layout.voters.iter().map(|it| format!("n{}", it + 1)).collect();
+        self.begin_event("operator", self.operator());
+        self.note(|| format!("group {name} is to be created again on {}", ids.join(", ")));
+    }
+
+    /// Calls `Runtime::delete` on `host` until it succeeds, if its replica is to be deleted.
+    pub(super) fn advance_deletion(&mut self, index: usize, host: usize) {
+        let group = &mut self.groups.all[index];
+        if Errand::take_success(&mut group.places[host].deletion) {
+            group.places[host].clear();
+            if group.stage == Stage::Clearing(host) {
+                group.stage = Stage::Serving;
+            }
+        }
+
+        // A host that is being repaired does not know its replicas yet.
+        let is_member = self.node(host).is_some_and(|it| it.can_vote() && it.commit().0 > 0);
+        let is_ready = is_member && !self.servers[host].is_being_repaired;
+        let is_pending = self.groups.all[index].places[host].deletion.is_some();
+        if !is_ready || is_pending || !self.must_delete(index, host) {
+            return;
+        }
+
+        let Some(runtime) = self.group_clients(host).map(|it| it.runtime.clone()) else { return };
+        let group = &mut self.groups.all[index];
+        group.doomed.extend(group.places[host].replica.map(|it| it.incarnation));
+        let call = runtime.delete(&group.name);
+        let phrase = format!("delete its replica of group {}", group.name);
+        self.groups.all[index].places[host].deletion = Some(self.start_errand(host, phrase, call));
+    }
+
+    fn must_delete(&self, index: usize, host: usize) -> bool {
+        let group = &self.groups.all[index];
+        let place = &group.places[host];
+        match place.leftover {
+            Some(_) if group.stage == Stage::Deleting(Deletion::OneByOne) => true,
+            // After `delete_group`, a host must delete a replica with data by itself.
+            Some(generation) => {
+                let is_useless =
+                    place.is_broken || self.is_replica_blank(index, host) == Some(true);
+                generation < group.generation() && is_useless
+            }
+            None if group.stage == Stage::Clearing(host) => true,
+            None => place.is_broken && self.group_leader(index).is_some() && !self.is_lost(index),
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Checks that each generation of a named group has one history, that no replica loses its data without
+//! a cause, and that learners stay learners.
+
+use raft_core::{ClusterId, Incarnation, LogIndex, Node, NodeId, Term};
+
+use super::super::World;
+use crate::{oracle::Defect, runtime::Application};
+
+/// The replica that a host has stored.
+#[derive(Clone, Copy)]
+pub(super) struct KnownReplica {
+    pub(super) incarnation: Incarnation,
+    has_data: bool,
+    term: Term,
+    durable: LogIndex,
+}
+
+impl KnownReplica {
+    fn of(node: &Node) -> Self {
+        Self::with_incarnation(node, node.status().incarnation)
+    }
+
+    /// Avoids `Node::status`, which is too slow to be called after every turn.
+    fn with_incarnation(node: &Node, incarnation: Incarnation) -> Self {
+        let has_data = !node.configuration_in_force_ref().is_blank();
+        Self { incarnation, has_data, term: node.term(), durable: node.durable() }
+    }
+}
+
+impl<A: Application> World<'_, A> {
+    /// Checks the replica on `host` after a turn.
+    pub(super) fn observe_history(&mut self, group: usize, host: usize) {
+        let generation = self.opening(group, host).and_then(|opening| opening.generation());
+        let Some((generation, (node, _))) = generation.zip(self.any_replica(group, host)) else {
+            return;
+        };
+        let id = node.id();
+        let cluster = node.origin().cluster;
+        let has_data = !node.configuration_in_force_ref().is_blank();
+        let place = &self.groups.all[group].places[host];
+        let is_deleted = place.leftover.is_some();
+
+        if !is_deleted && place.observed.is_none() && !self.check_opened_replica(group, host) {
+            return;
+        }
+        if has_data && self.groups.all[group].clusters[generation] != Some(cluster) {
+            self.on_new_history(group, generation, id, cluster);
+        }
+        if !is_deleted {
+            self.observe_progress(group, host);
+            self.observe_configuration(group, host);
+        }
+    }
+
+    /// Handles a replica whose cluster id is new to its generation.
+    fn on_new_history(&mut self, index: usize, generation: usize, id: NodeId, cluster: ClusterId) {
+        let group = &mut self.groups.all[index];
+        let name = group.name.clone();
+        let is_inherited = group.clusters.contains(&Some(cluster));
+        let is_second = group.clusters[generation].replace(cluster).is_some();
+        let ledger = group.ledger.clone();
+
+        let problem = is_inherited.then(|| format!("{id} has joined another generation of {name}"));
+        self.check(Defect::TwoGenerationsServe, Some(id), problem);
+        let problem = is_second.then(|| format!("{id} has begun a second history of {name}"));
+        self.check(Defect::GroupCreatedTwice, Some(id), problem);
+
+        if ledger.lock().generation() < generation {
+            self.replay_group(index);
+            self.note(|| format!("group {name} has been created again"));
+            ledger.lock().begin_generation(generation);
+        }
+    }
+
+    /// Compares the replica that `host` has just opened with the one that it had before. Returns
+    /// `false` if an undetectable rollback of the disk has ended the run.
+    fn check_opened_replica(&mut self, index: usize, host: usize) -> bool {
+        let Some((node, _)) = self.replica(index, host) else { return true };
+        let id = node.id();
+        let opened = KnownReplica::of(node);
+        let group = &mut self.groups.all[index];
+        let name = group.name.clone();
+        let earlier = group.places[host].replica.replace(opened);
+
+        let same = earlier.filter(|earlier| earlier.incarnation == opened.incarnation);
+        let other = earlier.filter(|_| same.is_none());
+        group.has_lost_replica |= other.is_some();
+        let has_vanished =
+            other.is_some_and(|it| it.has_data && !group.doomed.contains(&it.incarnation));
+        let has_gone_back = match same {
+            Some(earlier) => opened.term < earlier.term || opened.durable < earlier.durable,
+            None => has_vanished || opened.has_data,
+        };
+
+        if has_gone_back && self.excuse_rollback(host, &format!("group {name} has gone back")) {
+            return false;
+        }
+        let problem = has_vanished.then(|| format!("{id} has an empty replica of group {name}"));
+        self.check(Defect::ReplicaVanished, Some(id), problem);
+        true
+    }
+
+    fn observe_progress(&mut self, group: usize, host: usize) {
+        let known = self.groups.all[group].places[host].replica;
+        let Some((known, (node, _))) = known.zip(self.replica(group, host)) else { return };
+        let replica = KnownReplica::with_incarnation(node, known.incarnation);
+        self.groups.all[group].places[host].replica = Some(replica);
+    }
+
+    /// Records the configuration of the replica on `host` if it is the newest committed one.
+    fn observe_configuration(&mut self, index: usize, host: usize) {
+        let Some((node, _)) = self.replica(index, host) else { return };
+        let group = &self.groups.all[index];
+        let at = node.configuration_index();
+        let configuration = node.configuration_in_force_ref();
+        let is_newer = group.committed.as_ref().is_none_or(|(newest, _)| *newest < at);
+        if !is_newer || at > node.commit() || configuration.is_blank() {
+            return;
+        }
+
+        let mut learners = group.layout.learners.iter().map(|host| self.servers[*host].id);
+        let promoted = learners.find(|id| configuration.is_voter(*id));
+        let problem =
+            promoted.map(|id| format!("{id} votes in group {} from index {at}", group.name));
+        self.groups.all[index].committed = Some((at, configuration.clone()));
+        self.check(Defect::LearnerPromoted, promoted, problem);
+    }
+}

@@ -1,0 +1,118 @@
+//! Which losses of replicas a named group tolerates, and the end of a group that has lost too many.
+
+use raft_core::{Configuration, NodeId};
+
+use super::{
+    super::World,
+    CHOOSE_CHANGE, Groups,
+    changes::{Deletion, Stage},
+};
+use crate::runtime::Application;
+
+/// The time for which a group stays without its quorum after healing, before the operator deletes it,
+/// in rounds of an election. An empty replica that would create the group again does so in this time.
+const LOST_ROUNDS: u64 = 20;
+
+impl Groups {
+    /// Records that `host` has lost the data of all its replicas.
+    pub(in crate::runtime::world) fn forget_disk(&mut self, host: usize) {
+        for group in &mut self.all {
+            let place = &mut group.places[host];
+            group.has_lost_replica |= place.replica.take().is_some();
+            place.is_broken = false;
+        }
+    }
+}
+
+impl<A: Application> World<'_, A> {
+    /// Returns whether a majority of the group's voters keeps its data without the replica on `host`.
+    pub(super) fn group_tolerates_loss(&self, index: usize, host: usize) -> bool {
+        let group = &self.groups.all[index];
+        let voters = &group.layout.voters;
+        let Some((_, leader)) = self.group_leader(index) else { return false };
+        let configuration = leader.configuration_in_force_ref();
+        let is_intact = |other: &usize| {
+            self.replica(index, *other).is_some_and(|(node, _)| {
+                let incarnation = node.status().incarnation;
+                node.configuration_index() == leader.configuration_index()
+                    && node.configuration_index() <= node.commit()
+                    && configuration.incarnation(node.id()) == incarnation
+                    && !group.doomed.contains(&incarnation)
+            })
+        };
+
+        let is_whole = group.stage == Stage::Serving
+            && voters.iter().all(is_intact)
+            && configuration.voters().len() == voters.len();
+        is_whole && (voters.len() >= 3 || !voters.contains(&host))
+    }
+
+    /// Returns whether this run lets the groups lose their replicas on `host` now.
+    pub(in crate::runtime::world) fn may_groups_lose(&self, host: usize) -> bool {
+        let mut groups = 0..self.groups.all.len();
+        self.groups.may_lose_quorums || groups.all(|group| self.group_tolerates_loss(group, host))
+    }
+
+    /// Returns whether the intact replicas lack a quorum of a configuration that may be in effect.
+    pub(super) fn is_lost(&self, index: usize) -> bool {
+        let group = &self.groups.all[index];
+        let Some((oldest, committed)) = &group.committed else {
+            // The catalogue may list initial members that were lost before they began.
+            return group.has_lost_replica || group.places.iter().any(|place| place.is_broken);
+        };
+
+        let nodes = (0..self.servers.len()).filter_map(|host| Some(self.replica(index, host)?.0));
+        let newer = nodes.filter(|node| node.configuration_index() > *oldest);
+        let mut configurations =
+            newer.map(|node| node.configuration_in_force_ref()).chain([committed]);
+        !configurations.all(|configuration| self.has_intact_quorum(index, configuration))
+    }
+
+    fn has_intact_quorum(&self, index: usize, configuration: &Configuration) -> bool {
+        let group = &self.groups.all[index];
+        let has_leader = self.group_leader(index).is_some();
+        let node_of = |id: NodeId| self.replica(index, id.0 as usize - 1).map(|(node, _)| node);
+        let is_intact = |id: &&NodeId| {
+            let place = &group.places[id.0 as usize - 1];
+            let listed = configuration.incarnation(**id);
+            let may_be_deleted = group.doomed.contains(&listed) && node_of(**id).is_none();
+            place.replica.is_some_and(|it| it.incarnation == listed)
+                && !place.is_broken
+                && !may_be_deleted
+        };
+        // A voter that has not caught up yet cannot stand in for a lost one.
+        let is_able = |id: &&NodeId| has_leader || node_of(**id).is_none_or(|it| it.can_vote());
+
+        [configuration.voters(), configuration.outgoing()].into_iter().all(|voters| {
+            let intact = voters.iter().filter(is_intact);
+            intact.clone().count() == voters.len()
+                || 2 * intact.filter(is_able).count() > voters.len()
+        })
+    }
+
+    /// After healing, deletes the group if it has been without its quorum for long enough.
+    pub(super) fn give_up_if_lost(&mut self, index: usize) {
+        let now = self.now();
+        let is_lost = self.is_lost(index);
+        let group = &mut self.groups.all[index];
+        let is_deleted = matches!(group.stage, Stage::Closing(_) | Stage::Deleting(_));
+        if !is_lost || is_deleted {
+            group.lost_since = None;
+            return;
+        }
+
+        let since = *group.lost_since.get_or_insert(now);
+        if now - since < LOST_ROUNDS * self.sizes.round_ns {
+            return;
+        }
+
+        let name = group.name.clone();
+        self.begin_event("operator", self.operator());
+        self.note(|| format!("group {name} has lost its quorum for good"));
+        self.begin_deletion(index, Deletion::of(self.fates.choose(CHOOSE_CHANGE, now, 3)));
+        // A generation that fails without a new loss is not given up, so the phase still ends.
+        if let Some(phase) = self.phase {
+            self.set_limit(phase);
+        }
+    }
+}
