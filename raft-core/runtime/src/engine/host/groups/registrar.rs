@@ -137,7 +137,8 @@ impl Registrar {
     /// Takes in the entries that have been applied. `observed` is the mode that they show.
     pub(super) fn catch_up(&mut self, me: NodeId, observed: Mode) -> News {
         let earlier = self.mode;
-        if observed != Mode::Unknown && !self.has_catalogue() {
+        // The version of an application in place of the catalogue means nothing here.
+        if self.supports_catalogue && observed != Mode::Unknown && !self.has_catalogue() {
             self.mode = observed;
         }
         let mut news = News::default();
