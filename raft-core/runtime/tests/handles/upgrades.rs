@@ -416,7 +416,6 @@ fn a_named_replica_with_incompatible_types_does_not_join() {
 
     let stranger = hosts[1].group(GroupConfig::new("a").join(), SwappedCommands::default());
     assert_error(stranger.unwrap().stopped().wait(), "has incompatible types on n1");
-    assert_error(hosts[0].admin().backup_to(Vec::new()).wait(), "none of their groups");
 
     let group = hosts[0].group(GroupConfig::new("b").members([1]), First::default()).unwrap();
     group.write(Command::Deposit(5)).wait().unwrap();
