@@ -156,6 +156,12 @@ impl Disk {
         }
     }
 
+    /// Moves the scrub past `group`, which has no snapshot file.
+    pub(super) const fn skip_scrub(&mut self, group: GroupId) {
+        self.next_to_scrub = GroupId(group.0.wrapping_add(1));
+        self.snapshot_scrub = None;
+    }
+
     pub(super) fn is_check_due(&self, now: Instant) -> bool {
         self.check_at.is_some_and(|at| at <= now)
     }

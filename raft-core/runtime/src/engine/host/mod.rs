@@ -80,6 +80,9 @@ use crate::{
     util::earliest,
 };
 
+/// The most replicas that the scrub examines per step, so that thousands of idle groups cost little.
+const SCRUB_SEARCH_MAX: usize = 256;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Running,
@@ -257,16 +260,22 @@ impl Host {
 
     /// Returns the newest snapshot of the replica whose turn it is. The replicas take turns in the
     /// order of their ids.
-    fn snapshot_to_scrub(&self) -> Option<(GroupId, StoredSnapshot)> {
-        let find = |first: GroupId| {
+    fn snapshot_to_scrub(&mut self) -> Option<(GroupId, StoredSnapshot)> {
+        let replicas_from = |first: GroupId| {
             let main = Some(self.group.as_ref()).filter(|it| it.node().origin().group >= first);
-            let named = self.groups().into_iter().flat_map(|groups| groups.replicas_from(first));
-            main.into_iter().chain(named).find_map(|replica| {
-                let snapshot = replica.newest_snapshot().filter(|it| it.file().is_some())?;
-                Some((replica.node().origin().group, snapshot.clone()))
-            })
+            let named = self.named.iter().flat_map(move |groups| groups.replicas_from(first));
+            main.into_iter().chain(named)
         };
-        find(self.disk.next_to_scrub).or_else(|| find(GroupId(0)))
+        let replicas = replicas_from(self.disk.next_to_scrub).chain(replicas_from(GroupId(0)));
+
+        for replica in replicas.take(SCRUB_SEARCH_MAX) {
+            let id = replica.node().origin().group;
+            if let Some(snapshot) = replica.newest_snapshot().filter(|it| it.file().is_some()) {
+                return Some((id, snapshot.clone()));
+            }
+            self.disk.skip_scrub(id);
+        }
+        None
     }
 
     /// Handles the outputs of the group, and all that follows from them.
