@@ -437,7 +437,9 @@ fn obstacle_to_creation(row: Option<&Row>, plan: &Plan, io: &Io<'_>) -> String {
     let hosts = io.hosts.configuration_in_force_ref().members();
     let is_unregistered =
         |host: &&NodeId| !io.shared.registrar.read(|it| it.has_registered(**host));
-    if !plan.members.contains(&me) {
+    if let Some(host) = plan.members.iter().find(|host| !hosts.contains(host)) {
+        return format!("its initial member {host} is not in the cluster of hosts");
+    } else if !plan.members.contains(&me) {
         return format!("{me} is not a voting host");
     } else if let Some(host) = hosts.iter().find(is_unregistered) {
         return format!("{host} has not registered its replicas; start that host or remove it");
