@@ -1,4 +1,4 @@
-//! What an operator can do with all groups of a cluster.
+//! Listing, creating and deleting groups through the catalogue.
 
 use raft_runtime::{Error, GroupConfig, GroupInfo, GroupPhase, Health, NodeId};
 

@@ -21,7 +21,8 @@ pub(crate) struct Hosts {
 impl Hosts {
     pub(crate) fn stopped(count: u64, configure: fn(Config) -> Config) -> Self {
         let listeners = (1..=count).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
-        let (listeners, directory) = (listeners.collect(), TempDir::new().unwrap());
+        let listeners = listeners.collect();
+        let directory = TempDir::new().unwrap();
         Self { listeners, running: BTreeMap::new(), configure, directory }
     }
 

@@ -1,4 +1,4 @@
-//! What an offline backup does with the database, also if it is interrupted.
+//! The effect of an offline backup on the database, including an interrupted backup.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! What a repair does with the database of a state machine on disk.
+//! The effect of a repair on the database of a state machine on disk.
 
 use std::fs;
 

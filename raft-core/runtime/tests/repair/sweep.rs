@@ -158,7 +158,8 @@ impl Case<'_> {
 
     /// Panics if a write is lost or the cluster does not heal. Returns whether the node was rebuilt.
     fn run(&self) -> bool {
-        let (mut cluster, id) = (Cluster::<List>::new(self.scene.kind), self.node as u64 + 1);
+        let mut cluster = Cluster::<List>::new(self.scene.kind);
+        let id = self.node as u64 + 1;
         cluster.written = self.scene.written;
         let mut nodes = self.scene.nodes.clone();
         nodes[self.node].remove(self.name);

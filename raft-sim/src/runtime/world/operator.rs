@@ -358,7 +358,8 @@ impl<'a, A: Application> World<'a, A> {
         else {
             return;
         };
-        let (admin, is_healed) = (caller.admin(), self.phase != Some(Phase::Chaos));
+        let admin = caller.admin();
+        let is_healed = self.phase != Some(Phase::Chaos);
         if let Some(index) = poison {
             self.spawn(self.operator(), Duty::Repair, |caller| async move {
                 let status =

@@ -69,7 +69,7 @@ pub(super) struct Registrar {
     registration: [bool; 2],
 }
 
-/// What has happened in the catalogue since the host last looked.
+/// The changes of the catalogue since the host last read it.
 #[derive(Default)]
 pub(super) struct News {
     /// The groups whose rows have changed, or whose departure has been applied.
