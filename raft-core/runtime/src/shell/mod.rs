@@ -117,6 +117,13 @@ fn launch<H: Send>(
     // If a server is started twice, the locked directory explains more than the occupied port.
     let storage = open_storage(&mut config)?;
     let listener = executor.enter(|| config.bind())?;
+    if config.is_in_memory {
+        tracing::warn!(
+            node = config.server.id.0,
+            "this server keeps its data in memory, and loses it when it stops; give it a data \
+             directory unless this is a test"
+        );
+    }
 
     let Config { common, mut server, handshake_timeout, .. } = config;
     let (id, bound) = (server.id, listener.address());

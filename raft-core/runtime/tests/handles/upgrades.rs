@@ -280,6 +280,36 @@ fn a_start_fails_if_the_log_would_be_applied_to_another_initial_state() {
     assert_eq!(start(1_000).unwrap().read(()).wait().unwrap(), 1_001);
 }
 
+const NEW_CLUSTER: &str = "a new, empty cluster has been created";
+
+#[tokio::test]
+async fn a_restart_without_the_data_causes_a_warning() {
+    let log = Log::capture();
+    let site = Site::new(1);
+    let deposit = async || {
+        let server = raft_runtime::start(site.logged(1), First::default()).unwrap();
+        let balance = server.write(Command::Deposit(1)).await.unwrap();
+        server.shutdown().await.unwrap();
+        (balance, log.lines_with(NEW_CLUSTER).len())
+    };
+    assert_eq!(deposit().await, (1, 1));
+    assert_eq!(deposit().await, (2, 1));
+
+    std::fs::remove_dir_all(site.directory.path().join("n1")).unwrap();
+    assert_eq!(deposit().await, (1, 2));
+}
+
+#[tokio::test]
+async fn a_server_without_a_data_directory_causes_a_warning() {
+    let log = Log::capture();
+    let config = Config::new().in_memory().listen("127.0.0.1:0");
+    let server = raft_runtime::start(config, First::default()).unwrap();
+    server.shutdown().await.unwrap();
+
+    let lines = log.lines_with("keeps its data in memory");
+    assert!(matches!(&lines[..], [line] if line.contains("WARN")), "{lines:?}");
+}
+
 const DIFFERS: &str = "differs from the one that this server had before its restart, in `balance`.";
 
 #[tokio::test]
@@ -291,7 +321,7 @@ async fn a_restart_that_gives_old_commands_another_effect_causes_a_warning() {
         assert_eq!(server.write(Command::Deposit(1_000)).await.unwrap(), expected);
         server.shutdown().await.unwrap();
     }
-    assert_eq!(log.lines_with("WARN"), [""; 0]);
+    assert_eq!(log.lines_with("WARN"), log.lines_with(NEW_CLUSTER));
 
     for warnings in [1, 2] {
         let server = raft_runtime::start(site.logged(1), ChargesAFee::default()).unwrap();
@@ -302,7 +332,7 @@ async fn a_restart_that_gives_old_commands_another_effect_causes_a_warning() {
 
     let server = raft_runtime::start(site.logged(1), First::default()).unwrap();
     assert_eq!(server.read(()).await.unwrap(), 2_000);
-    assert_eq!(log.lines_with("WARN").len(), 2, "a rollback causes no warning");
+    assert_eq!(log.lines_with("WARN").len(), 3, "a rollback causes no warning");
 }
 
 #[tokio::test]

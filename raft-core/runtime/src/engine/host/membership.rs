@@ -23,6 +23,12 @@ use crate::{
     store::{MachineType, RecordedTypes},
 };
 
+/// The warning at a bootstrap, which looks the same whether it is the first or follows a loss of data.
+const NEW_CLUSTER: &str = "a new, empty cluster has been created, because no initial member has \
+                           data. If this is not the cluster's first start, stop the servers and \
+                           check their data directories. Pass `--no-bootstrap` at later starts to \
+                           prevent this";
+
 /// The part of a host's durable state that is not specific to a group. New fields may only be appended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HostRecord {
@@ -275,8 +281,14 @@ impl Host {
             ),
             Decision::Bootstrap(arguments, are_all_extended) => {
                 self.has_bootstrapped = true;
+                let is_restored = arguments.digest != 0;
                 match self.group.bootstrap(now, arguments) {
-                    Ok(()) => self.record.replicates_addresses |= are_all_extended,
+                    Ok(()) => {
+                        self.record.replicates_addresses |= are_all_extended;
+                        if !is_restored {
+                            self.log(Level::Warn, NEW_CLUSTER.into());
+                        }
+                    }
                     // A leader has contacted this node first, and will send it the initial state.
                     Err(BootstrapError::NotEmpty(_) | BootstrapError::AlreadyBootstrapped) => {}
                     Err(error) => {
