@@ -184,6 +184,13 @@ impl<M: Format> ProtocolHalf<M> {
         self.boundary = boundary;
     }
 
+    /// Divides `retained_bytes_max` among this group and `others` on the same host. A recording does
+    /// not contain this call.
+    #[doc(hidden)]
+    pub fn share_retention_with(&mut self, others: u32) {
+        self.node.share_retention_with(others);
+    }
+
     /// Starts or stops recording the node's steps and polls for replay.
     pub fn record(&mut self, on: bool) {
         self.node.record(on);

@@ -133,6 +133,9 @@ pub(crate) struct Snapshots {
     /// and by any event other than steady-state replication.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) supply_due: bool,
+    /// The number of other groups with which this node shares `retained_bytes_max`.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) other_groups: u32,
 }
 
 impl Snapshots {
@@ -163,6 +166,7 @@ impl Snapshots {
             founding: false,
             not_due: Cached::default(),
             unwanted: Lazy::default(),
+            other_groups: 0,
             supply_due: false,
         }
     }
@@ -278,4 +282,4 @@ pub(crate) struct SnapshotThreshold {
 digest_fields!(Snapshots {
     newest: whole, minted, handed_out: whole, sizes: whole, taking: whole, wanted, retry_at,
     pending: whole, publishing: whole, installing, install_again, founding, unwanted: whole
-} skip { not_due, supply_due });
+} skip { not_due, supply_due, other_groups });

@@ -318,6 +318,34 @@ fn a_group_keeps_little_of_its_log_below_a_snapshot() {
     });
 }
 
+#[test]
+fn the_leaders_on_a_host_share_the_log_that_they_keep_for_lagging_members() {
+    let mut hosts = Hosts::start(3, |config| {
+        let config = config.options(|options| options.retained_bytes_max = 16 << 20);
+        config.storage_options(|options| options.segment_bytes = 256 << 10)
+    });
+    let ledgers: Vec<_> = (0..16).map(|n| hosts.ledgers(format!("g{n}")).remove(0)).collect();
+    ledgers.iter().for_each(|ledger| _ = write_and_close(ledger, Command::Add(1)));
+    hosts.stop(3);
+
+    let ledger = &ledgers[0];
+    hosts.until(|| ledger.admin().transfer_to(1).wait().is_ok());
+    for _ in 0..100 {
+        ledger.write(Command::Ignore("x".repeat(128 << 10))).wait().unwrap();
+    }
+
+    // The commands have filled about 50 segments, and the group's share is 4.
+    let mut attempts = 0..500;
+    hosts.until(|| {
+        assert!(attempts.next().is_some(), "the log has {} files", hosts.files(1, "journal"));
+        add(ledger, 0) == 1 && hosts.files(1, "journal") < 20
+    });
+
+    hosts.run(3);
+    let lagging = hosts.ledger(3, "g0");
+    hosts.until(|| local_total(&lagging) == Some(1));
+}
+
 /// Has the requests of a [`Ledger`], but cannot decode its results.
 struct Misread;
 

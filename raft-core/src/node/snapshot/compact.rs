@@ -30,6 +30,8 @@ struct CompactionInputs {
     window: LogIndex,
     /// The index after which the whole log fits within `retained_bytes_max`.
     bound: LogIndex,
+    /// The index after which the whole log fits within this group's share of `retained_bytes_max`.
+    share: LogIndex,
     /// Whether the storage or the term index is nearly full, in which case no optional entries are
     /// kept.
     press: bool,
@@ -45,7 +47,8 @@ fn compaction_limits(options: &Options, needs: CompactionInputs) -> (LogIndex, L
     let window = LogIndex(needs.snapshot.0.saturating_sub(options.snapshot_keep_entries));
     let most = covered.min(window.max(needs.window));
     let Some(trim) = needs.trim else { return (most, most) };
-    let mut bound = LogIndex(needs.last.0.saturating_sub(options.retained_entries_max));
+    let by_count = LogIndex(needs.last.0.saturating_sub(options.retained_entries_max));
+    let mut bound = by_count.max(needs.share);
     if let Some(from) = needs.transfers {
         bound = bound.min(from);
     }
@@ -54,6 +57,12 @@ fn compaction_limits(options: &Options, needs: CompactionInputs) -> (LogIndex, L
 }
 
 impl Node {
+    /// Divides `retained_bytes_max` among this group and `others` on the same host. The entries that
+    /// are written during a snapshot transfer keep the whole limit, so that the peer can catch up.
+    pub(crate) fn share_retention_with(&mut self, others: u32) {
+        self.snapshots.other_groups = others;
+    }
+
     /// Returns whether the term index has room for another term. A snapshot is requested well
     /// before it fills up. If that frees nothing, entries of new terms are not appended.
     pub(crate) fn has_room_for_a_term(&self) -> bool {
@@ -84,6 +93,8 @@ impl Node {
         };
         let leads = self.role() == Role::Leader;
         let (sut, options) = (&self.snapshots, &self.options);
+        let groups = u64::from(sut.other_groups).saturating_add(1);
+        let share = options.retained_bytes_max.checked_div(groups).unwrap_or(0);
         let needs = CompactionInputs {
             snapshot: sut.newest_index(),
             applied: self.machine.applied,
@@ -92,6 +103,7 @@ impl Node {
             transfers: leads.then(|| self.needed_behind_transfers()).flatten(),
             window: sut.sizes.above(sut.sizes.newest(), options.snapshot_keep_bytes),
             bound: sut.sizes.above(sut.handed_out.bytes, options.retained_bytes_max),
+            share: sut.sizes.above(sut.handed_out.bytes, share),
             press: self.term_index_needs_snapshot() || self.capacity != Capacity::All,
         };
         let (target, most) = compaction_limits(&self.options, needs);
@@ -131,7 +143,7 @@ mod tests {
             let in_window = at + options.snapshot_keep_entries > needs.snapshot.0 && at > 0;
             let small = options.snapshot_keep_entries == 0 || at <= needs.window.0;
             let peers = needs.trim.is_none_or(|trim| {
-                let many = at + options.retained_entries_max <= needs.last.0;
+                let many = at + options.retained_entries_max <= needs.last.0 || at <= needs.share.0;
                 let behind_transfer = needs.transfers.is_some_and(|from| at > from.0);
                 at <= trim.0 || many && !behind_transfer || at <= needs.bound.0
             });
@@ -148,7 +160,9 @@ mod tests {
             for applied in [0, 3, 7, 9] {
                 for trim in [None, Some(0), Some(3), Some(7), Some(20)] {
                     for transfers in [None, Some(0), Some(2), Some(5)] {
-                        for (window, bound) in [(0, 0), (4, 0), (0, 6), (4, 6)] {
+                        for (window, bound, share) in
+                            [(0, 0, 0), (4, 0, 0), (0, 6, 6), (4, 6, 7), (4, 0, 6)]
+                        {
                             cases.push(CompactionInputs {
                                 snapshot: LogIndex(snapshot),
                                 applied: LogIndex(applied),
@@ -158,6 +172,7 @@ mod tests {
                                 // The byte-based limits never lie above the newest snapshot.
                                 window: LogIndex(window.min(snapshot)),
                                 bound: LogIndex(bound.min(snapshot)),
+                                share: LogIndex(share.min(snapshot)),
                                 press: false,
                             });
                         }

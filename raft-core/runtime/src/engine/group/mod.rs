@@ -188,6 +188,9 @@ pub(super) trait Group: Any + Send {
     /// Sets whether only the commands that free space are accepted.
     fn set_out_of_space(&mut self, is_out_of_space: bool);
 
+    /// Divides the log that a leader keeps for lagging members among this group and `others`.
+    fn share_retention_with(&mut self, others: u32);
+
     /// Makes every request for a backup fail with `reason`.
     fn decline_backups(&mut self, reason: &'static str);
 

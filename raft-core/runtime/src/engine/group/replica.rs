@@ -759,6 +759,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.server.set_out_of_space(is_out_of_space);
     }
 
+    fn share_retention_with(&mut self, others: u32) {
+        self.server.replica_mut().share_retention_with(others);
+    }
+
     fn decline_backups(&mut self, reason: &'static str) {
         self.why_no_backups = Some(reason);
     }

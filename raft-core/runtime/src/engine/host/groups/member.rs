@@ -102,6 +102,7 @@ impl Member {
     pub(super) fn turn(&mut self, io: &mut Io<'_>, in_flight: &mut usize) -> Result<()> {
         let now = self.clock(io.now);
         self.group.set_out_of_space(io.is_disk_low);
+        self.group.share_retention_with(io.shared.open_count.saturating_sub(1));
         if io.shared.allows_descriptions {
             self.group.allow_descriptions();
         }

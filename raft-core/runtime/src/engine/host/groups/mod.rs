@@ -110,6 +110,8 @@ struct Shared {
     comparisons: Comparisons,
     /// The news for the replicas' handles, by channel.
     news: Vec<(u64, ReplicaNews)>,
+    /// The number of open replicas at the start of the turn.
+    open_count: u32,
     idle_count: u64,
     crowded_above: u64,
     /// Whether this host or another live one has more than `crowded_above` groups awake.
@@ -200,7 +202,8 @@ impl Io<'_> {
     }
 
     /// Sends the pulses that are due, and queues the idle groups that depend on a lost host.
-    fn watch_hosts(&mut self, replicas: u64) {
+    fn watch_hosts(&mut self) {
+        let replicas = u64::from(self.shared.open_count);
         // The timeouts of the named groups apply, because an operator can change those of the hosts.
         let Shared { liveness, wakes, options, idle_count, crowded_above, is_crowded, .. } =
             self.shared;
@@ -261,6 +264,7 @@ impl Groups {
             wakes: Wakes::new(),
             comparisons: Comparisons::new(server.checks()),
             news: Vec::new(),
+            open_count: 0,
             idle_count: 0,
             crowded_above: server.crowded_above,
             is_crowded: false,

@@ -168,7 +168,8 @@ impl Table {
     }
 
     pub(super) fn turn(&mut self, io: &mut Io<'_>) {
-        io.watch_hosts(self.len() as u64);
+        io.shared.open_count = u32::try_from(self.len()).unwrap_or(u32::MAX);
+        io.watch_hosts();
         if let Some((due, _)) = self.timers.first() {
             io.shared.wakes.on_timer(io.now, *due, &io.shared.options);
         }
