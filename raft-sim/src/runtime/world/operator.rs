@@ -139,7 +139,7 @@ impl<'a, A: Application> World<'a, A> {
         // A careful operator changes nothing else while a disk is being replaced.
         if self.servers.iter().any(|server| server.is_lost)
             || !self.names_known_disks(&mut change.action)
-            || self.groups.lose_a_host_by(&change.action)
+            || !self.groups.prepare_for(&change.action)
         {
             return false;
         }

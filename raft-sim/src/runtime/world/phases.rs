@@ -289,7 +289,11 @@ impl<A: Application> World<'_, A> {
                     .note(|| format!("runtime: {} gets new addresses", self.hosts[host].name));
                 self.crash(host, false, 0);
                 self.start(host);
-                self.demand_progress(host);
+                // The experiment may have stopped a host that another group cannot do without.
+                match self.groups.in_experiment() {
+                    Some(group) => self.use_group(group, host),
+                    None => self.demand_progress(host),
+                }
             }
         }
     }

@@ -82,7 +82,7 @@ impl<A: Application> World<'_, A> {
                 && group.places[*host].leftover.is_none()
         };
 
-        let free: Vec<_> = (0..self.schedule.plan.voters as usize).filter(is_free).collect();
+        let free: Vec<_> = self.groups.pool.hosts.iter().copied().filter(is_free).collect();
         Some(free[word.checked_rem(free.len() as u64)? as usize])
     }
 
@@ -207,7 +207,7 @@ impl<A: Application> World<'_, A> {
         let key = (group.generation() << 8 | index) as u64;
         let word = self.fates.choose(CHOOSE_LAYOUT, key, u64::MAX);
 
-        group.layout = Layout::new(&group.name, self.schedule.plan.voters.into(), true, word);
+        group.layout = Layout::new(&group.name, &self.groups.pool, true, word);
         group.stage = Stage::Serving;
         group.committed = None;
         group.has_lost_replica = false;

@@ -2,6 +2,33 @@
 
 use raft_runtime::GroupConfig;
 
+/// The hosts that the operator may give a replica.
+#[derive(Default)]
+pub(super) struct Pool {
+    /// The initial hosts whose removal the operator has never asked for. A request may take effect
+    /// long after its call has ended, so a host does not return to the pool.
+    pub(super) hosts: Vec<usize>,
+    is_complete: bool,
+}
+
+impl Pool {
+    pub(super) fn new(hosts: usize) -> Self {
+        Self { hosts: (0..hosts).collect(), is_complete: true }
+    }
+
+    /// Takes out the hosts that `is_removed` selects. Returns `false` instead if none would be left.
+    pub(super) fn remove(&mut self, is_removed: impl Fn(usize) -> bool) -> bool {
+        let rest: Vec<usize> = self.hosts.iter().copied().filter(|it| !is_removed(*it)).collect();
+        if rest.is_empty() {
+            return false;
+        }
+
+        self.is_complete &= rest.len() == self.hosts.len();
+        self.hosts = rest;
+        true
+    }
+}
+
 pub(super) struct Layout {
     /// The configuration with which the initial members open the group.
     config: GroupConfig,
@@ -15,14 +42,16 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Places the group `name` on some of the first `hosts` hosts, as the random `word` selects.
-    pub(super) fn new(name: &str, hosts: u64, has_catalogue: bool, word: u64) -> Self {
+    /// Places the group `name` on some of the hosts in `pool`, as the random `word` selects.
+    pub(super) fn new(name: &str, pool: &Pool, has_catalogue: bool, word: u64) -> Self {
+        let hosts = pool.hosts.len() as u64;
         let last = if has_catalogue { (hosts - 1) / 2 } else { hosts };
         let size = [hosts, hosts, 3, 3, 3, 2, 1, last][word as usize % 8].clamp(1, hosts);
-        let ids: Vec<u64> = (0..size).map(|nth| ((word >> 8) + nth) % hosts + 1).collect();
-        let voters: Vec<usize> = ids.iter().map(|id| *id as usize - 1).collect();
+        let positions = (0..size).map(|nth| ((word >> 8) + nth) % hosts);
+        let voters: Vec<usize> = positions.map(|at| pool.hosts[at as usize]).collect();
+        let ids = voters.iter().map(|host| *host as u64 + 1);
 
-        let config = match size == hosts && word >> 32 & 1 == 0 {
+        let config = match size == hosts && pool.is_complete && word >> 32 & 1 == 0 {
             true => GroupConfig::new(name),
             false => GroupConfig::new(name).members(ids),
         };

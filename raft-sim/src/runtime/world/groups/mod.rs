@@ -31,8 +31,13 @@ use raft_core::{
 
 pub(super) use self::handles::GroupClients;
 use self::{
-    changes::Stage, errand::Errand, handles::Opening, history::KnownReplica, idling::Observed,
-    layout::Layout, trial::Trial,
+    changes::Stage,
+    errand::Errand,
+    handles::Opening,
+    history::KnownReplica,
+    idling::Observed,
+    layout::{Layout, Pool},
+    trial::Trial,
 };
 use super::{World, clients::Caller, tasks::Duty};
 use crate::{
@@ -64,6 +69,7 @@ const CHANGE_ONE_IN: u64 = 12;
 #[derive(Default)]
 pub(super) struct Groups {
     all: Vec<Group>,
+    pool: Pool,
     pub(super) has_catalogue: bool,
     /// Whether a group may lose more replicas than it tolerates.
     may_lose_quorums: bool,
@@ -146,13 +152,14 @@ impl Groups {
         let is_forbidden = schedule.plan_extension().is_ok_and(|it| it.without_catalogue);
         let has_catalogue = !is_forbidden && (has_corruption || word & 7 != 0);
 
+        let pool = Pool::new(plan.voters as usize);
         let group = |number: u64| {
             let name = format!("g{number}");
             let word = fates.choose(CHOOSE_LAYOUT, number, u64::MAX);
             Group {
                 is_on_disk: number == ON_DISK,
                 ledger: SharedLedger::new::<A::Machine>(is_tracing),
-                layout: Layout::new(&name, plan.voters.into(), has_catalogue, word),
+                layout: Layout::new(&name, &pool, has_catalogue, word),
                 name,
                 stage: Stage::Serving,
                 errand: None,
@@ -166,6 +173,7 @@ impl Groups {
         };
         Self {
             all: (0..GROUPS).map(group).collect(),
+            pool,
             has_catalogue,
             may_lose_quorums: has_catalogue && word >> 8 & 3 != 0,
             spares_hosts: word >> 12 & 7 != 0,
@@ -177,14 +185,20 @@ impl Groups {
         self.all.is_empty()
     }
 
-    /// Returns whether `action` would remove a host that has replicas, which the manual forbids.
-    pub(super) fn lose_a_host_by(&self, action: &ConfigAction) -> bool {
-        let hosts = self.all.iter().flat_map(|group| group.layout.members());
-        hosts.map(|host| NodeId(host as u64 + 1)).any(|host| match action {
-            ConfigAction::Remove { node } => *node == host,
-            ConfigAction::ReplaceVoters { voters, .. } => !voters.contains(&host),
-            _ => false,
-        })
+    /// Stops placing replicas on the hosts that `action` removes. Returns `false` instead if one of
+    /// them has replicas, because the manual forbids that removal.
+    pub(super) fn prepare_for(&mut self, action: &ConfigAction) -> bool {
+        let is_removed = |host: usize| {
+            let id = NodeId(host as u64 + 1);
+            match action {
+                ConfigAction::Remove { node } => *node == id,
+                ConfigAction::ReplaceVoters { voters, .. } => !voters.contains(&id),
+                _ => false,
+            }
+        };
+
+        let has_replicas = self.all.iter().flat_map(|group| group.layout.members()).any(is_removed);
+        self.is_empty() || !has_replicas && self.pool.remove(is_removed)
     }
 
     /// Releases the process on `host` from the deadlines of its calls.

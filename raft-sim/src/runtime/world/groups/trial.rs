@@ -9,7 +9,7 @@
 
 use raft_core::{NodeId, Term};
 
-use super::{super::World, CHOOSE_TRIAL, Duty, GROUPS};
+use super::{super::World, CHOOSE_TRIAL, Duty, GROUPS, Groups};
 use crate::{
     oracle::{Defect, Phase},
     runtime::Application,
@@ -39,6 +39,16 @@ pub(super) struct Experiment {
     began_at: Ns,
     /// When the write is to start, and whether it has.
     write: (Ns, bool),
+}
+
+impl Groups {
+    /// Returns the group of the experiment, while that runs.
+    pub(in crate::runtime::world) const fn in_experiment(&self) -> Option<usize> {
+        match self.trial {
+            Trial::Running(experiment) => Some(experiment.group),
+            _ => None,
+        }
+    }
 }
 
 impl<A: Application> World<'_, A> {
@@ -75,7 +85,7 @@ impl<A: Application> World<'_, A> {
         self.set_limit(Phase::Quiesce);
     }
 
-    fn use_group(&mut self, group: usize, host: usize) {
+    pub(in crate::runtime::world) fn use_group(&mut self, group: usize, host: usize) {
         if let Some(caller) = self.group_caller(group, host) {
             self.spawn(host, Duty::Progress, |_| async move { caller.write_and_read().await });
         }
