@@ -79,7 +79,7 @@ impl Host {
         mut frame: BytesMut,
     ) -> Result<(), Failure> {
         // A client that predates the runtime could not decode the reason, and would keep retrying.
-        let is_extended = self.clients.get(&connection) == Some(&true);
+        let is_extended = self.clients.is_extended(connection);
         let never = if is_extended { Never::Forbidden } else { Never::Unwritable };
         let route = Route::take(&mut frame);
         let response = rejection(&frame, never)

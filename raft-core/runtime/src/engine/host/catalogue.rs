@@ -1,35 +1,17 @@
 //! The part of the group of all hosts in the catalogue: replicating it, and serving operators.
 
-use std::ops::Bound;
+use raft_core::{Instant, NodeId, Role};
 
-use raft_core::{GroupId, Instant, NodeId, Role};
-
-use super::{Groups, Host, groups::Mode};
+use super::{Host, groups::Mode, survey::Survey};
 use crate::{
-    GroupInfo, GroupPhase,
     engine::{
-        catalogue::{Batch, Catalogue, Change, Holder, Phase, Row, Update},
+        catalogue::{Batch, Catalogue, Change, Update},
         network::Network,
     },
     replicated::HOSTS_VERSION,
     request::command::{CatalogueCommand, CommandReply},
     store::group_id,
 };
-
-/// The size at which a page of the list of groups ends, in bytes of names and members.
-const PAGE_BYTES_MAX: usize = 16 << 10;
-/// The most groups that a message names.
-const NAMES_MAX: usize = 5;
-
-/// Lists the first few `names` for a message.
-pub(super) fn list_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
-    let others = names.len().saturating_sub(NAMES_MAX);
-    let first: Vec<_> = names.take(NAMES_MAX).map(|name| format!("`{name}`")).collect();
-    match others {
-        0 => first.join(", "),
-        _ => format!("{} and {others} more", first.join(", ")),
-    }
-}
 
 /// Returns the change that `command` asks for, with the name of its group.
 fn change_of(command: &CatalogueCommand) -> Option<(&str, Change)> {
@@ -98,24 +80,28 @@ impl Host {
         let is_current = node.term_at(node.applied()) == Some(node.term());
         let groups = self.groups().filter(|it| it.supports_catalogue());
         let Some(groups) = groups else { return CommandReply::NoCatalogue };
+        let survey = Survey { node, peers: &self.peers };
         if node.role() != Role::Leader || !is_current {
             return CommandReply::NotYet("the hosts have no leader that has caught up".into());
-        } else if let Some(why) = self.why_incomplete(groups, command) {
+        } else if let Some(why) = survey.why_incomplete(groups, command) {
             return CommandReply::NotYet(why);
         }
 
         let reply = groups.read_catalogue(|catalogue| match command {
-            CatalogueCommand::List(after) => self.page(catalogue, *after),
+            CatalogueCommand::List(after) => survey.page(catalogue, *after),
             CatalogueCommand::Describe(name)
             | CatalogueCommand::Delete(name, _)
             | CatalogueCommand::Invite { name, .. }
             | CatalogueCommand::Evict { name, .. } => {
                 let row = catalogue.row(group_id(name)).filter(|row| row.name == *name);
-                CommandReply::Groups(row.map(|row| self.describe(row)).into_iter().collect(), None)
+                CommandReply::Groups(
+                    row.map(|row| survey.describe(row)).into_iter().collect(),
+                    None,
+                )
             }
-            CatalogueCommand::CheckRemoval(host) => {
-                self.objection(catalogue, *host).map_or(CommandReply::Begun, CommandReply::Declined)
-            }
+            CatalogueCommand::CheckRemoval(host) => survey
+                .objection(catalogue, *host)
+                .map_or(CommandReply::Begun, CommandReply::Declined),
         });
 
         if let Some((name, change)) = change_of(command).filter(|_| reply.is_some())
@@ -124,120 +110,5 @@ impl Host {
             groups.submit(group_id(name), change);
         }
         reply.unwrap_or(CommandReply::NoCatalogue)
-    }
-
-    /// Returns why the catalogue may still lack groups that `command` concerns.
-    fn why_incomplete(&self, groups: &Groups, command: &CatalogueCommand) -> Option<String> {
-        if groups.mode() == Mode::Unknown {
-            return Some("the cluster is still being bootstrapped".into());
-        }
-
-        let mut hosts = self.node().configuration_in_force_ref().members();
-        if let CatalogueCommand::CheckRemoval(host) = command {
-            hosts.retain(|it| it == host && self.is_running(*it));
-        }
-        let host = groups
-            .read_catalogue(|it| hosts.into_iter().find(|host| !it.has_registered(*host)))??;
-        Some(format!("{host} has not registered its replicas; start that host or remove it"))
-    }
-
-    fn page(&self, catalogue: &Catalogue, after: Option<GroupId>) -> CommandReply {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut groups = Vec::new();
-        let mut bytes = 0;
-
-        for (id, row) in catalogue.rows().range((start, Bound::Unbounded)) {
-            groups.push(self.describe(row));
-            bytes += row.name.len() + 16 * (1 + row.members.len() + row.holders.len());
-            if bytes >= PAGE_BYTES_MAX {
-                return CommandReply::Groups(groups, Some(*id));
-            }
-        }
-        CommandReply::Groups(groups, None)
-    }
-
-    fn describe(&self, row: &Row) -> GroupInfo {
-        let members = |is_voter| {
-            let seats = row.members.iter().filter(|(_, seat)| seat.is_voter == is_voter);
-            seats.map(|(host, _)| *host).collect()
-        };
-        let is_available = |host: &NodeId| {
-            self.is_running(*host)
-                && row.holders.get(host).is_some_and(|it| !it.is_lost && it.predecessors.is_empty())
-        };
-        let mut unavailable: Vec<_> =
-            row.members.keys().chain(row.holders.keys()).copied().collect();
-        unavailable.retain(|host| !is_available(host));
-        unavailable.sort_unstable();
-        unavailable.dedup();
-
-        let claimants = row.holders.iter().filter(|(_, holder)| holder.claim.is_some());
-        GroupInfo {
-            name: row.name.clone(),
-            generation: row.generation.0,
-            phase: match row.phase {
-                Phase::Creating(_) if row.is_reserved() => GroupPhase::Restoring,
-                Phase::Creating(ref plans) if plans.is_empty() => GroupPhase::Deleting,
-                Phase::Creating(_) => GroupPhase::Creating,
-                Phase::Live { .. } => GroupPhase::Live,
-                Phase::Deleted => GroupPhase::Deleting,
-            },
-            voters: members(true),
-            learners: members(false),
-            hosts: row.holders.keys().copied().collect(),
-            joining: claimants.map(|(host, _)| *host).collect(),
-            unavailable,
-            is_split: row.is_split,
-            moves: row.holders.iter().filter_map(|(new, it)| Some((it.replaces?, *new))).collect(),
-        }
-    }
-
-    /// Returns whether the member `host` is this host or is connected to it, with its own disk.
-    fn is_running(&self, host: NodeId) -> bool {
-        host == self.node().id() || self.running_disk_is_listed(host) == Some(true)
-    }
-
-    /// Returns whether the cluster lists the disk with which `host` runs, or `None` if it is down.
-    fn running_disk_is_listed(&self, host: NodeId) -> Option<bool> {
-        let greeting = self.peers.greeting(host).filter(|_| !self.peers.is_down(host))?;
-        let listed = self.node().configuration_in_force_ref().incarnation(host);
-        Some(greeting.hello.disks.get(&host) == Some(&listed))
-    }
-
-    /// Returns why the removal of `host` from the cluster would harm its groups.
-    fn objection(&self, catalogue: &Catalogue, host: NodeId) -> Option<String> {
-        let hosts = self.node().configuration_in_force_ref();
-        // A host that runs with another disk has already lost its replicas.
-        if !hosts.is_member(host) || self.running_disk_is_listed(host) == Some(false) {
-            return None;
-        }
-
-        let keeps_quorum = |row: &Row| {
-            let voters = || row.members.iter().filter(|(_, seat)| seat.is_voter);
-            let has_data = |it: &NodeId| {
-                hosts.is_member(*it) && row.holders.get(it).is_some_and(Holder::is_intact)
-            };
-            let remaining = voters().filter(|(it, _)| **it != host && has_data(it));
-            2 * remaining.count() > voters().count()
-        };
-        let is_running = self.is_running(host);
-        let is_harmed = |row: &&Row| row.needs(host) && (is_running || !keeps_quorum(row));
-        let harmed: Vec<_> = catalogue.rows().values().filter(is_harmed).collect();
-        if harmed.is_empty() {
-            return None;
-        }
-
-        let names = list_names(harmed.iter().map(|row| row.name.as_str()));
-        Some(if is_running {
-            format!(
-                "{host} is a member of the groups {names}; call `Runtime::drain` first, or stop it if \
-                 it is to be replaced"
-            )
-        } else {
-            format!(
-                "the groups {names} have no quorum without {host}; start it again or delete those \
-                 groups. If its disk is lost, remove it with `Admin::change` and `force`"
-            )
-        })
     }
 }

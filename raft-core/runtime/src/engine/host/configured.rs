@@ -9,7 +9,7 @@ use std::{mem, time::Duration};
 
 use raft_core::{ConfigAction, ConfigChange, Instant, Node, NodeId, Role, Settings, Term};
 
-use super::Host;
+use super::{outbox::Outbox, peers::Peers};
 use crate::engine::{
     Level, ServerSettings,
     group::Group,
@@ -27,7 +27,7 @@ pub(super) struct Configured {
     /// The term and the version of the group's settings at the latest comparison.
     compared: Option<(Term, u64)>,
     /// When the leader next tries to change the timeouts.
-    pub(super) retry_at: Option<Instant>,
+    retry_at: Option<Instant>,
     has_warned: bool,
     /// Whether the server starts new clusters at its version, and has not compared that yet.
     must_compare_version: bool,
@@ -59,6 +59,162 @@ impl Configured {
     pub(super) fn is_outdated(&self, node: &Node) -> bool {
         self.compared != Some((node.term(), node.settings().version)) && knows_settings(node)
     }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    /// Applies the configured timeouts if that is due, and warns of settings that have no effect.
+    /// `recorded` is the part of the host record that describes the configured timeouts.
+    pub(super) fn compare(
+        &mut self,
+        now: Instant,
+        group: &mut dyn Group,
+        peers: &Peers,
+        recorded: &mut Option<ConfiguredTimeouts>,
+        outbox: &mut Outbox,
+    ) {
+        let node = group.node();
+        self.retry_at.take_if(|at| *at <= now);
+
+        // Without a record, the earlier configuration is unknown, so any change that an operator has
+        // made counts as newer than this one.
+        if recorded.is_none() && !node.configuration_in_force_ref().is_blank() {
+            *recorded = Some(ConfiguredTimeouts { timeouts: self.timeouts, since_version: 0 });
+        }
+        if !knows_settings(node) {
+            self.compared = None;
+            return;
+        }
+
+        let settings = *node.settings();
+        let new = ConfiguredTimeouts { timeouts: self.timeouts, since_version: settings.version };
+        let own = self.current(*recorded).unwrap_or(new);
+        *recorded = Some(own);
+        self.compared = Some((node.term(), settings.version));
+
+        if !self.has_warned {
+            self.has_warned = true;
+            self.warn_of_settings(&settings, own, outbox);
+            self.warn_of_peers(node, outbox);
+        }
+        if self.retry_at.is_none()
+            && let Some(timeouts) = agreed_timeouts(node, own, peers)
+        {
+            self.propose(now, group, timeouts.applied_to(settings), outbox);
+        }
+    }
+
+    fn propose(
+        &mut self,
+        now: Instant,
+        group: &mut dyn Group,
+        settings: Settings,
+        outbox: &mut Outbox,
+    ) {
+        // The node rejects the change while another is in progress, and an election may lose it.
+        self.retry_at = Some(now.plus(group.node().options().heartbeat_ns));
+
+        if group.change(now, change_to(settings)).is_ok() {
+            let differences = differences(group.node().settings(), &settings).unwrap_or_default();
+            let line = format!("all voters are configured with new timeouts, so {differences}");
+            outbox.log(Level::Info, line);
+        }
+    }
+
+    fn warn_of_settings(&self, group: &Settings, own: ConfiguredTimeouts, outbox: &mut Outbox) {
+        let configured = self.settings;
+        let group_timeouts = Timeouts::of(group);
+
+        let own_timeouts = Timeouts::of(&configured).applied_to(*group);
+        if let Some(differences) = differences(&own_timeouts, group) {
+            let advice = match own.timeouts.is_some() && own.since_version == group.version {
+                true => "they change as soon as all voters are running with this server's timeouts",
+                false => "they change when all voters restart with the same new --election-timeout",
+            };
+            let line = format!(
+                "the cluster uses its stored timeouts, so {differences}; {advice}, or when you \
+                 {HOW_TO_CHANGE}"
+            );
+            outbox.log(Level::Warn, line);
+        }
+
+        if let Some(differences) = differences(&group_timeouts.applied_to(configured), group) {
+            let line = format!(
+                "an existing cluster keeps its stored settings, so {differences}; to change them, \
+                 {HOW_TO_CHANGE}"
+            );
+            outbox.log(Level::Warn, line);
+        }
+    }
+
+    /// Warns once if the server would start a new cluster at a higher version than its cluster has.
+    pub(super) fn compare_version(
+        &mut self,
+        group: &mut dyn Group,
+        has_book: bool,
+        outbox: &mut Outbox,
+    ) {
+        // A new cluster raises its version before it replicates the first address book.
+        if !self.must_compare_version || !has_book {
+            return;
+        }
+        let node = group.node();
+        if node.leader_hint().is_none() || node.term_at(node.applied()) != Some(node.term()) {
+            return;
+        }
+
+        self.must_compare_version = false;
+        let own = group.version();
+        let used = group.cluster_version();
+        if used < own {
+            let line = format!(
+                "this code has version {own}, but the existing cluster stays at version {used}; \
+                 upgrade all servers, and then call `Admin::raise_version`"
+            );
+            outbox.log(Level::Warn, line);
+        }
+    }
+
+    fn warn_of_peers(&self, node: &Node, outbox: &mut Outbox) {
+        let members = node.configuration_in_force_ref();
+        if !members.is_member(node.id()) {
+            return;
+        }
+
+        let absent = self.peers.iter().filter(|peer| !members.is_member(**peer));
+        let absent: Vec<String> = absent.map(ToString::to_string).collect();
+        if !absent.is_empty() {
+            let line = format!(
+                "--peers lists {}, but does not add members to an existing cluster; to add a \
+                 server, start it with --join or call `Admin::add`",
+                absent.join(", ")
+            );
+            outbox.log(Level::Warn, line);
+        }
+    }
+}
+
+/// On the leader, returns the timeouts that should replace the group's.
+fn agreed_timeouts(node: &Node, own: ConfiguredTimeouts, peers: &Peers) -> Option<Timeouts> {
+    let settings = node.settings();
+    let wanted = own.timeouts.filter(|it| *it != Timeouts::of(settings))?;
+    if node.role() != Role::Leader {
+        return None;
+    }
+
+    let mut is_new = false;
+    for voter in node.configuration_in_force_ref().voters().iter().copied() {
+        let configured = match voter == node.id() {
+            true => own,
+            false => peers.greeting(voter)?.extension.as_ref()?.timeouts?,
+        };
+        if configured.timeouts != Some(wanted) {
+            return None;
+        }
+        is_new |= configured.since_version == settings.version;
+    }
+    is_new.then_some(wanted)
 }
 
 /// Returns whether the node has committed an entry of its term, so that its settings are current.
@@ -163,146 +319,5 @@ impl ConfiguredForGroups {
              on the group's handle. Other groups may differ too",
             differences(&configured, &stored)?
         ))
-    }
-}
-
-impl Host {
-    /// Applies the configured timeouts if that is due, and warns of settings that have no effect.
-    pub(super) fn compare_configuration(&mut self, now: Instant) {
-        let is_pausing = self.configured.retry_at.is_some_and(|at| now < at);
-        if !is_pausing {
-            self.configured.retry_at = None;
-        }
-        // Without a record, the earlier configuration is unknown, so any change that an operator has
-        // made counts as newer than this one.
-        if self.record.timeouts.is_none() && !self.node().configuration_in_force_ref().is_blank() {
-            self.record_timeouts(0);
-        }
-        if !knows_settings(self.node()) {
-            self.configured.compared = None;
-            return;
-        }
-
-        let settings = *self.node().settings();
-        self.configured.compared = Some((self.node().term(), settings.version));
-        self.record_timeouts(settings.version);
-
-        if !self.configured.has_warned {
-            self.configured.has_warned = true;
-            self.warn_of_settings(&settings);
-            self.warn_of_peers();
-        }
-        if !is_pausing && let Some(timeouts) = self.agreed_timeouts(&settings) {
-            self.propose_timeouts(now, timeouts.applied_to(settings));
-        }
-    }
-
-    fn record_timeouts(&mut self, since_version: u64) {
-        let timeouts = self.configured.timeouts;
-        if self.configured.current(self.record.timeouts).is_some() {
-            return;
-        }
-        self.record.timeouts = Some(ConfiguredTimeouts { timeouts, since_version });
-    }
-
-    /// On the leader, returns the timeouts that should replace those in `settings`.
-    fn agreed_timeouts(&self, settings: &Settings) -> Option<Timeouts> {
-        let node = self.node();
-        let wanted = self.configured.timeouts.filter(|it| *it != Timeouts::of(settings))?;
-        if node.role() != Role::Leader {
-            return None;
-        }
-
-        let mut is_new = false;
-        for voter in node.configuration_in_force_ref().voters().iter().copied() {
-            let configured = match voter == node.id() {
-                true => self.record.timeouts?,
-                false => self.peers.greeting(voter)?.extension.as_ref()?.timeouts?,
-            };
-            if configured.timeouts != Some(wanted) {
-                return None;
-            }
-            is_new |= configured.since_version == settings.version;
-        }
-        is_new.then_some(wanted)
-    }
-
-    fn propose_timeouts(&mut self, now: Instant, settings: Settings) {
-        // The node rejects the change while another is in progress, and an election may lose it.
-        self.configured.retry_at = Some(now.plus(self.node().options().heartbeat_ns));
-
-        if self.group.change(now, change_to(settings)).is_ok() {
-            let differences = differences(self.node().settings(), &settings).unwrap_or_default();
-            let line = format!("all voters are configured with new timeouts, so {differences}");
-            self.log(Level::Info, line);
-        }
-    }
-
-    fn warn_of_settings(&mut self, group: &Settings) {
-        let configured = self.configured.settings;
-        let group_timeouts = Timeouts::of(group);
-
-        let own_timeouts = Timeouts::of(&configured).applied_to(*group);
-        if let Some(differences) = differences(&own_timeouts, group) {
-            let recorded = self.record.timeouts.filter(|it| it.timeouts.is_some());
-            let advice = match recorded.is_some_and(|it| it.since_version == group.version) {
-                true => "they change as soon as all voters are running with this server's timeouts",
-                false => "they change when all voters restart with the same new --election-timeout",
-            };
-            let line = format!(
-                "the cluster uses its stored timeouts, so {differences}; {advice}, or when you \
-                 {HOW_TO_CHANGE}"
-            );
-            self.log(Level::Warn, line);
-        }
-
-        if let Some(differences) = differences(&group_timeouts.applied_to(configured), group) {
-            let line = format!(
-                "an existing cluster keeps its stored settings, so {differences}; to change them, \
-                 {HOW_TO_CHANGE}"
-            );
-            self.log(Level::Warn, line);
-        }
-    }
-
-    /// Warns once if the server would start a new cluster at a higher version than its cluster has.
-    pub(super) fn compare_version(&mut self) {
-        // A new cluster raises its version before it replicates the first address book.
-        if !self.configured.must_compare_version || self.addresses.replicated().is_empty() {
-            return;
-        }
-        let node = self.node();
-        if node.leader_hint().is_none() || node.term_at(node.applied()) != Some(node.term()) {
-            return;
-        }
-
-        self.configured.must_compare_version = false;
-        let own = self.group.version();
-        let used = self.group.cluster_version();
-        if used < own {
-            let line = format!(
-                "this code has version {own}, but the existing cluster stays at version {used}; \
-                 upgrade all servers, and then call `Admin::raise_version`"
-            );
-            self.log(Level::Warn, line);
-        }
-    }
-
-    fn warn_of_peers(&mut self) {
-        let members = self.node().configuration_in_force_ref();
-        if !members.is_member(self.node().id()) {
-            return;
-        }
-
-        let absent = self.configured.peers.iter().filter(|peer| !members.is_member(**peer));
-        let absent: Vec<String> = absent.map(ToString::to_string).collect();
-        if !absent.is_empty() {
-            let line = format!(
-                "--peers lists {}, but does not add members to an existing cluster; to add a \
-                 server, start it with --join or call `Admin::add`",
-                absent.join(", ")
-            );
-            self.log(Level::Warn, line);
-        }
     }
 }

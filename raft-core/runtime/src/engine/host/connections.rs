@@ -9,8 +9,7 @@ use raft_core::{
     },
 };
 
-use super::rollback::find_loss;
-use super::{Host, handles};
+use super::{Host, handles, rollback::find_loss};
 use crate::{
     engine::{
         Access, ConnectionId, Identity, Level,
@@ -24,9 +23,6 @@ use crate::{
     store::is_named,
 };
 
-/// The number of handshakes that may be in progress even when all client slots are taken, so that
-/// peers can always connect.
-const SPARE_HANDSHAKES: usize = 16;
 /// The maximum number of connected nodes that are not members, such as those about to join.
 const VISITORS_MAX: usize = 64;
 
@@ -36,14 +32,7 @@ impl Host {
         network: &mut Network,
         connection: ConnectionId,
     ) {
-        self.handshakes.insert(connection);
-        if self.handshakes.len() + self.counted_clients()
-            > self.clients_max.saturating_add(SPARE_HANDSHAKES)
-            && let Some(oldest) = self.handshakes.pop_first()
-        {
-            let why = "too many connections are open, and this one has not completed its handshake";
-            network.close(oldest, Failure::new(FailureKind::Excess, why));
-        }
+        self.clients.on_accepted(network, connection);
     }
 
     pub(in crate::engine) fn on_connected(
@@ -77,9 +66,9 @@ impl Host {
                 self.on_routed_request(now, network, Some(connection), frame)
             }
             (Incoming::Frame(frame), None) => {
-                let caller = match self.clients.get(&connection) {
-                    Some(true) => Caller::Remote(connection),
-                    _ => Caller::Legacy(connection),
+                let caller = match self.clients.is_extended(connection) {
+                    true => Caller::Remote(connection),
+                    false => Caller::Legacy(connection),
                 };
                 self.on_request(now, network, caller, frame)
             }
@@ -126,6 +115,53 @@ impl Host {
         }
     }
 
+    /// Passes a request to the group, and records the removals that it causes.
+    fn on_request(
+        &mut self,
+        now: Instant,
+        network: &Network,
+        from: Caller,
+        frame: BytesMut,
+    ) -> Result<(), Failure> {
+        let requested = self.removals.requested_by(&frame, now, network, self.node(), &self.peers);
+        self.group.on_request(now, from, frame)?;
+
+        if let Some(requested) = requested {
+            self.removals.on_request_handled(requested, self.group.node());
+            self.is_stale = true;
+        }
+        Ok(())
+    }
+
+    fn on_command(&mut self, now: Instant, command: &Command) -> CommandReply {
+        match command {
+            Command::Status => CommandReply::status(self.status(now)),
+            Command::Skip { index, digest } => self
+                .group
+                .skip(now, *index, *digest)
+                .map_or_else(CommandReply::Declined, |()| CommandReply::Begun),
+            Command::Compare(awaited) => self.group.compare(*awaited),
+            Command::Catalogue(command) => self.on_catalogue_command(command),
+        }
+    }
+
+    /// Fails if a removal has revoked the certificate.
+    pub(in crate::engine) fn check_certificate(
+        &self,
+        identity: Identity,
+        access: Access,
+    ) -> Result<(), Failure> {
+        self.removals.check_certificate(self.node(), identity, access)
+    }
+
+    pub(in crate::engine) fn check_connection(
+        &self,
+        network: &Network,
+        connection: ConnectionId,
+    ) -> Result<(), Failure> {
+        self.removals.check_connection(self.node(), network, connection)
+    }
+
     fn on_peer_control(&mut self, now: Instant, from: NodeId, control: &Control) {
         match *control {
             Control::Acknowledged(reminder) => {
@@ -134,7 +170,10 @@ impl Host {
                 }
             }
             Control::Rebuild(incarnation, seat) => self.on_rebuild(incarnation, seat),
-            Control::Removed(ref removals) => self.on_removals(from, removals),
+            Control::Removed(ref removals) => {
+                self.removals.on_received(from, removals);
+                self.is_stale = true;
+            }
             Control::NeedsEntryAfter(index) if self.node().last().index <= index => {
                 self.group.propose_empty(now);
             }
@@ -179,7 +218,7 @@ impl Host {
             (Some(kind::CONTROL), body) => {
                 if let Some(Control::Command(number, command)) = Control::decode(body) {
                     let reply = Control::Reply(number, self.on_command(now, &command));
-                    self.local_responses.push(reply.encode());
+                    self.outbox.respond_locally(reply.encode());
                 }
             }
             _ => _ = self.on_request(now, network, Caller::Admin, frame.into()),
@@ -195,7 +234,7 @@ impl Host {
         dialed: Option<NodeId>,
         theirs: Greeting,
     ) -> Result<(), Failure> {
-        self.handshakes.remove(&connection);
+        self.clients.on_handshake(connection);
         let identity = network.identity(connection).filter(|_| theirs.hello.node.is_none());
         let handle_of = identity.and_then(|identity| handles::server_of(&theirs, identity));
         if dialed.is_some() {
@@ -216,12 +255,8 @@ impl Host {
         self.check_not_replaced(&theirs, dialed.and(network.identity(connection)))?;
         let Some(node) = dialed.or(theirs.hello.node) else {
             self.greeting.check_same_cluster(&theirs)?;
-            if let Some(server) = handle_of {
-                self.reserve_place(network, connection, server);
-            }
             let is_extended = theirs.extension.is_some();
-            network.serve(connection, is_extended);
-            self.clients.insert(connection, is_extended);
+            self.clients.serve(network, self.group.node(), connection, handle_of, is_extended);
             return Ok(());
         };
         self.check_peer(&theirs, node)?;
@@ -238,31 +273,12 @@ impl Host {
         self.peers.on_open(now, network, connection, (node, theirs));
         self.on_link_changed(node);
         self.remind(now, network, node, connection);
-        self.send_removals(now, network, node, connection);
+        self.removals.send(now, network, &self.peers, node, connection);
         if dialed.is_some() {
             // This server's greeting may have changed since it dialed.
             self.peers.update(now, network, node, &self.greeting);
         }
         Ok(())
-    }
-
-    /// Returns the number of client connections that count against the limit.
-    fn counted_clients(&self) -> usize {
-        self.clients.len().saturating_sub(self.handles.len())
-    }
-
-    /// Exempts the handle of `server` from the limit on clients. If the reserved places are taken, an
-    /// older connection becomes an ordinary client, or is closed if there is no room for that.
-    fn reserve_place(&mut self, network: &mut Network, connection: ConnectionId, server: NodeId) {
-        if let Some(rival) = self.handles.rival(server, self.node().configuration_in_force_ref()) {
-            if let Some(why) = self.limit_reached(None) {
-                network.close(rival, Failure::new(FailureKind::Excess, why));
-            }
-            self.handles.remove(rival);
-            network.set_server_handle(rival, false);
-        }
-        self.handles.insert(connection, server);
-        network.set_server_handle(connection, true);
     }
 
     /// Warns if the size limit of a command depends on whether this server or `node` leads.
@@ -286,11 +302,7 @@ impl Host {
         let me = self.node().id();
         let is_member = |node| self.node().configuration_in_force_ref().is_member(node);
         match node {
-            None if self.counted_clients() >= self.clients_max => Some(format!(
-                "{me} has reached its limit of {} client connections; retry later, or raise the \
-                 limit and the number of files that the server may open",
-                self.clients_max
-            )),
+            None => self.clients.limit_reached(me),
             Some(node)
                 if !is_member(node)
                     && self.peers.visitors().filter(|it| !is_member(*it)).count()
@@ -351,7 +363,7 @@ impl Host {
     }
 
     fn learn_from(&mut self, node: NodeId, greeting: &Greeting) {
-        self.note_damage(node, greeting);
+        self.damaged.on_greeting(node, greeting, &mut self.record.seats, &mut self.outbox);
         self.addresses.hear(&greeting.hello.book);
         if let Some(address) = greeting.hello.book.get(&node) {
             self.addresses.claim(node, address);
@@ -408,9 +420,7 @@ impl Host {
         closed: &Closed,
     ) {
         let Closed { connection, address, failure, .. } = closed;
-        self.handshakes.remove(connection);
-        self.clients.remove(connection);
-        self.handles.remove(*connection);
+        self.clients.on_closed(*connection);
         let peer = self.peers.node(*connection);
         if let Some(node) = self.peers.on_closed(now, network.timeout_ns(), *connection) {
             self.reminders.record(self.group.node());

@@ -1,15 +1,13 @@
 //! How a server keeps up with the membership: its greeting, its address book and its bootstrap.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use raft_core::{
-    BootstrapError, ClusterId, Incarnation, Instant, LogPosition, NodeId, Role,
+    BootstrapError, Instant, LogPosition, NodeId, Role,
     client::protocol::{Book, Hello},
 };
-use serde::{Deserialize, Serialize};
 
-use super::{Host, Replaced, bootstrap::Decision, repair::RepairRecord};
+use super::{Host, bootstrap::Decision};
 use crate::{
     Error, Result,
     engine::{
@@ -17,10 +15,9 @@ use crate::{
         catalogue::Update,
         network::{
             Network,
-            frame::{ConfiguredTimeouts, Control, Extension, Greeting, LinkLimits, Removal, Seat},
+            frame::{Control, Extension, Greeting, LinkLimits},
         },
     },
-    store::{MachineType, RecordedTypes},
 };
 
 /// The warning at a bootstrap, which looks the same whether it is the first or follows a loss of data.
@@ -28,64 +25,6 @@ const NEW_CLUSTER: &str = "a new, empty cluster has been created, because no ini
                            data. If this is not the cluster's first start, stop the servers and \
                            check their data directories. Pass `--no-bootstrap` at later starts to \
                            prevent this";
-
-/// The part of a host's durable state that is not specific to a group. New fields may only be appended.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct HostRecord {
-    /// The addresses of the members, which a restart needs before it has applied the log.
-    pub(super) addresses: Book,
-    /// Whether all members understand the log record for addresses.
-    pub(super) replicates_addresses: bool,
-    /// Whether this node has asked to join, and has not been promoted yet.
-    pub(super) is_joining: bool,
-    /// The cluster's id and whether this node votes in it, which a repair needs without the log.
-    pub(super) cluster: ClusterId,
-    pub(super) is_voter: bool,
-    pub(super) repair: Option<RepairRecord>,
-    /// The clusters from which this one was recovered, oldest first.
-    pub(super) replaced: Vec<Replaced>,
-    /// Whether this host has been the only voter of a named group, and has no catalogue.
-    pub(super) has_sole_voter: bool,
-    /// The latest removal of each node that operators have removed, oldest first.
-    pub(super) removals: Vec<Removal>,
-    pub(super) machine: MachineType,
-    /// The roles that peers have reported during their repairs. A peer may lose its own record if it
-    /// is damaged again.
-    pub(super) seats: BTreeMap<NodeId, Seat>,
-    pub(super) types: Bytes,
-    /// The timeouts with which this server was last configured.
-    pub(super) timeouts: Option<ConfiguredTimeouts>,
-    /// The digests of the state at the last clean stop, or nothing.
-    pub(super) final_state: Bytes,
-    /// The incarnations of this node that may have written its database, oldest first.
-    pub(super) incarnations: Vec<Incarnation>,
-}
-
-impl HostRecord {
-    pub(super) fn encode(&self) -> Bytes {
-        postcard::to_allocvec(self).unwrap_or_default().into()
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        // The zeros stand for the fields that were appended after the record was written.
-        postcard::from_bytes(&[bytes, &[0; 32]].concat()).ok()
-    }
-
-    pub(super) fn recorded_types(&self) -> RecordedTypes {
-        RecordedTypes { machine: self.machine, history: self.types.clone() }
-    }
-
-    pub(super) fn record_types(&mut self, types: RecordedTypes) {
-        self.machine = types.machine;
-        self.types = types.history;
-    }
-}
-
-/// Returns the types of the state machine that has last run with this host record.
-#[cfg(feature = "io")]
-pub(crate) fn recorded_types(record: Option<&[u8]>) -> RecordedTypes {
-    record.and_then(HostRecord::decode).unwrap_or_default().recorded_types()
-}
 
 impl Host {
     /// Adds addresses that this process's client has learned from a server.
@@ -103,8 +42,12 @@ impl Host {
         self.advance_bootstrap(now)?;
         self.advance_repairs(now, network);
         self.learn_of_recoveries();
-        self.exchange_removals(now, network);
-        self.compare_configuration(now);
+        if self.removals.exchange(now, network, self.group.node(), &self.peers) {
+            self.record.removals = self.removals.known().to_vec();
+        }
+        let timeouts = &mut self.record.timeouts;
+        self.configured.compare(now, self.group.as_mut(), &self.peers, timeouts, &mut self.outbox);
+
         let (me, configuration) =
             (self.node().id(), self.node().configuration_in_force_ref().clone());
         let members: BTreeSet<NodeId> = configuration.members().into_iter().collect();
@@ -214,11 +157,12 @@ impl Host {
             || greeting.cluster_id() != self.greeting.cluster_id()
         {
             let frame = Control::Greeting(greeting.clone().into()).encode();
-            for (client, _) in self.clients.iter().filter(|(_, is_extended)| **is_extended) {
-                network.respond(now, *client, &frame);
+            for client in self.clients.served().filter(|it| self.clients.is_extended(*it)) {
+                network.respond(now, client, &frame);
             }
         }
-        (self.greeting, self.has_new_greeting) = (greeting, true);
+        self.greeting = greeting;
+        self.has_new_greeting = true;
     }
 
     /// On the leader, proposes the members' addresses if the replicated book differs from them.

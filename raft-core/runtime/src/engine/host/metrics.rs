@@ -223,8 +223,7 @@ impl Host {
         }
         let gauge = |name, help, value| Figure { name, help, grows: false, value };
         let counter = |name, help, value| Figure { name, help, grows: true, value };
-        let connections =
-            self.clients.len() + self.handshakes.len() + self.peers.visitors().count();
+        let connections = self.clients.len() + self.peers.visitors().count();
         figures.extend([
             gauge(
                 "ready",

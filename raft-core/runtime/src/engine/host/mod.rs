@@ -4,7 +4,7 @@ mod access;
 mod addresses;
 mod bootstrap;
 mod catalogue;
-mod commands;
+mod clients;
 mod comparison;
 mod configured;
 mod connections;
@@ -15,8 +15,10 @@ mod leadership;
 mod membership;
 mod messages;
 mod metrics;
+mod outbox;
 mod peers;
 mod rebuild;
+mod record;
 mod removals;
 mod repair;
 mod replaced;
@@ -27,11 +29,9 @@ mod seats;
 mod space;
 mod start;
 mod stop;
+mod survey;
 
-use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    mem,
-};
+use std::mem;
 
 use raft_core::{
     GroupId, Incarnation, Instant, LogPosition, Node, Term,
@@ -44,16 +44,17 @@ pub(crate) use self::replaced::Replaced;
 use self::{
     addresses::Addresses,
     bootstrap::PendingBootstrap,
+    clients::Clients,
     comparison::Courier,
     configured::Configured,
     disk::{Disk, DiskDone, DiskResult},
-    handles::Handles,
     leadership::LeadershipEvents,
-    membership::HostRecord,
     messages::Messages,
     metrics::{Counters, Latencies},
+    outbox::Outbox,
     peers::{Lane, Peers},
     rebuild::DamagedPeers,
+    record::HostRecord,
     removals::Removals,
     repair::Repair,
     rollback::Reminders,
@@ -62,11 +63,10 @@ use self::{
 #[cfg(feature = "io")]
 pub(crate) use self::{
     groups::{name_of_group, recorded_for_group},
-    membership::recorded_types,
-    repair::recorded_incarnations,
+    record::{recorded_incarnations, recorded_types},
 };
 use super::{
-    Action, Completion, ConnectionId, Level, Observer, Work,
+    Action, Completion, Level, Observer,
     group::{Caller, Group, GroupOutput},
     network::{
         Network,
@@ -125,15 +125,7 @@ pub(super) struct Host {
 
     peers: Peers,
     messages: Messages,
-    /// The accepted connections whose handshake has not arrived, oldest first.
-    handshakes: BTreeSet<ConnectionId>,
-    /// The connections of clients, and whether each knows the runtime's frames.
-    clients: BTreeMap<ConnectionId, bool>,
-    /// The clients that do not count against `clients_max`.
-    handles: Handles,
-    clients_max: usize,
-    /// The encoded responses to this process's administrative requests.
-    local_responses: Vec<Vec<u8>>,
+    clients: Clients,
 
     disk: Disk,
     is_disk_low: bool,
@@ -146,8 +138,7 @@ pub(super) struct Host {
     pub(super) certificate_expiry: Option<u64>,
     phase: Phase,
     failure: Option<Error>,
-    work_in_flight: usize,
-    actions: VecDeque<Action>,
+    outbox: Outbox,
 }
 
 impl Host {
@@ -165,7 +156,7 @@ impl Host {
     }
 
     pub(super) fn take_local_responses(&mut self) -> Vec<Vec<u8>> {
-        mem::take(&mut self.local_responses)
+        self.outbox.take_local_responses()
     }
 
     pub(super) fn wait_for_leadership(&mut self, reply: Reply<(Term, End)>) {
@@ -173,11 +164,11 @@ impl Host {
     }
 
     pub(super) fn log(&mut self, level: Level, line: String) {
-        self.actions.push_back(Action::Log(level, line));
+        self.outbox.log(level, line);
     }
 
     pub(super) fn poll(&mut self) -> Option<Action> {
-        self.actions.pop_front()
+        self.outbox.poll()
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -190,14 +181,14 @@ impl Host {
             self.disk.deadline(),
             self.peers.deadline(),
             self.next_refresh(),
-            self.removals.close_peers_at,
+            self.removals.deadline(),
             self.groups().and_then(Groups::deadline),
         ])
     }
 
     fn next_refresh(&self) -> Option<Instant> {
         let report_at = self.bootstrap.as_ref().map(|bootstrap| bootstrap.report_at);
-        earliest([self.refresh_at, report_at, self.damaged.check_at, self.configured.retry_at])
+        earliest([self.refresh_at, report_at, self.damaged.deadline(), self.configured.deadline()])
     }
 
     /// Handles the timers, and everything that follows from the events since the last turn.
@@ -237,10 +228,11 @@ impl Host {
         if self.reminders.is_outdated(self.group.node()) {
             self.reminders.record(self.group.node());
         }
-        self.compare_version();
+        let has_book = !self.addresses.replicated().is_empty();
+        self.configured.compare_version(self.group.as_mut(), has_book, &mut self.outbox);
         self.latencies.update(now, self.group.node());
         self.counters.note_leader(self.group.node());
-        self.close_revoked(now, network);
+        self.removals.close_revoked(now, network, self.group.node(), &self.clients);
         self.peers.dial(now, network, &self.addresses);
         if self.named.is_some() {
             self.read_catalogue(now, network);
@@ -248,12 +240,12 @@ impl Host {
             self.run_group(now, network)?;
         }
         while let Some(work) = self.disk.poll(now) {
-            self.run(work);
+            self.outbox.run(work);
         }
         if self.disk.is_check_due(now) {
             let snapshot = self.snapshot_to_scrub();
             let work = self.disk.check(now, snapshot);
-            self.run(work);
+            self.outbox.run(work);
         }
         Ok(())
     }
@@ -323,15 +315,16 @@ impl Host {
             }
             GroupOutput::Response(to, frame) => self.respond(now, network, to, frame),
             GroupOutput::Save(batch) => self.disk.next_save.push(group, batch),
-            GroupOutput::Read(ask) => self.run(self.disk.read(group, ask)),
-            GroupOutput::Run(work) => self.run(work),
+            GroupOutput::Read(ask) => self.outbox.run(self.disk.read(group, ask)),
+            GroupOutput::Run(work) => self.outbox.run(work),
             GroupOutput::Log(level, line) => self.log(level, line),
             GroupOutput::Addresses(book) => {
                 self.addresses.replicate(book, |node| self.peers.greeting(node).is_some());
-                (self.is_stale, self.refresh_at) = (true, None);
+                self.is_stale = true;
+                self.refresh_at = None;
             }
             GroupOutput::Changed => self.is_stale = true,
-            GroupOutput::Bootstrapped => self.run(self.disk.remove_backup()),
+            GroupOutput::Bootstrapped => self.outbox.run(self.disk.remove_backup()),
         }
     }
 
@@ -340,13 +333,10 @@ impl Host {
             Caller::Remote(connection) | Caller::Legacy(connection) => {
                 network.respond(now, connection, &frame)
             }
-            Caller::Admin | Caller::Handle | Caller::Routed(..) => self.local_responses.push(frame),
+            Caller::Admin | Caller::Handle | Caller::Routed(..) => {
+                self.outbox.respond_locally(frame)
+            }
         }
-    }
-
-    fn run(&mut self, work: Work) {
-        self.work_in_flight += 1;
-        self.actions.push_back(Action::Run(work));
     }
 
     pub(super) fn on_finished(
@@ -355,7 +345,7 @@ impl Host {
         network: &mut Network,
         completion: Completion,
     ) {
-        self.work_in_flight = self.work_in_flight.saturating_sub(1);
+        self.outbox.on_finished();
         if completion.group.is_some_and(is_named) {
             self.on_groups_finished(now, network, completion);
         } else if completion.group.is_some() {
@@ -423,7 +413,7 @@ impl Host {
 
     /// Returns the result of the host, once it has ended and has no work in flight.
     pub(super) fn outcome(&self) -> Option<Result<()>> {
-        (self.has_ended() && self.work_in_flight == 0 && !self.repair.has_next_step())
+        (self.has_ended() && !self.outbox.has_work_in_flight() && !self.repair.has_next_step())
             .then(|| self.failure.clone().map_or(Ok(()), Err))
     }
 }

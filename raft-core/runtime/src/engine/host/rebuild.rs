@@ -3,20 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{ChangeError, Incarnation, Instant, NodeId, Role};
+use raft_core::{ChangeError, Incarnation, Instant, Node, NodeId, Role};
 
 use super::{
-    Host,
-    peers::Lane,
+    outbox::Outbox,
+    peers::Peers,
     repair::OPTIONS,
     seats::{Claim, Probe, can_seat},
 };
 use crate::engine::{
     Level,
-    network::{
-        Network,
-        frame::{Control, Damage, Greeting, RepairStage, Seat},
-    },
+    group::Group,
+    network::frame::{Control, Damage, Greeting, RepairStage, Seat},
 };
 
 /// The maximum length of a peer's description of its damage, in characters.
@@ -24,12 +22,15 @@ const DESCRIPTION_CHARS_MAX: usize = 1_000;
 /// The most peers whose role a host remembers.
 const SEATS_MAX: usize = 64;
 
+/// The roles that peers have reported during their repairs.
+type Seats = BTreeMap<NodeId, Seat>;
+
 /// The peers whose latest greeting has reported damage.
 #[derive(Default)]
 pub(super) struct DamagedPeers {
     peers: BTreeMap<NodeId, DamagedPeer>,
     /// When to check again whether a repair, of a peer or of this node, can take its next step.
-    pub(super) check_at: Option<Instant>,
+    check_at: Option<Instant>,
 }
 
 struct DamagedPeer {
@@ -44,16 +45,24 @@ impl DamagedPeers {
     pub(super) fn descriptions(&self) -> impl Iterator<Item = (NodeId, &str)> {
         self.peers.iter().map(|(node, peer)| (*node, peer.damage.description.as_str()))
     }
-}
 
-impl Host {
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.check_at
+    }
+
     /// Records the damage that the greeting of `node` reports, and logs it if it is new.
-    pub(super) fn note_damage(&mut self, node: NodeId, greeting: &Greeting) {
-        let earlier = self.damaged.peers.remove(&node);
+    pub(super) fn on_greeting(
+        &mut self,
+        node: NodeId,
+        greeting: &Greeting,
+        seats: &mut Seats,
+        outbox: &mut Outbox,
+    ) {
+        let earlier = self.peers.remove(&node);
         let Some(mut damage) = greeting.extension.as_ref().and_then(|it| it.damage.clone()) else {
-            self.record.seats.remove(&node);
+            seats.remove(&node);
             if earlier.is_some() {
-                self.log(Level::Info, format!("{node} is no longer damaged"));
+                outbox.log(Level::Info, format!("{node} is no longer damaged"));
             }
             return;
         };
@@ -63,42 +72,53 @@ impl Host {
             let description = &damage.description;
             let line =
                 format!("the vote of {node} no longer counts, because {description}. {OPTIONS}");
-            self.log(Level::Warn, line);
+            outbox.log(Level::Warn, line);
         }
         let incarnation = greeting.hello.disks.get(&node).copied().unwrap_or_default();
         if let RepairStage::Rebuilding(Some(seat)) = damage.stage
-            && self.record.seats.len() < SEATS_MAX
+            && seats.len() < SEATS_MAX
         {
-            self.record.seats.insert(node, seat);
+            seats.insert(node, seat);
         }
         let earlier = earlier.filter(|earlier| earlier.incarnation == incarnation);
         let probe = earlier.map(|earlier| earlier.probe).unwrap_or_default();
         let peer = DamagedPeer { incarnation, damage, obstacle: None, probe };
-        self.damaged.peers.insert(node, peer);
+        self.peers.insert(node, peer);
     }
 
-    /// Takes the next step in the repair of this node and, on the leader, in that of each peer.
-    pub(super) fn advance_repairs(&mut self, now: Instant, network: &mut Network) {
-        self.finish_repair();
-        let (node, peers) = (self.group.node(), &self.peers);
-        let configuration = node.configuration_in_force_ref();
+    /// Forgets the peers that have left, and returns those whose repair `own` must advance as the
+    /// leader. `is_rebuilding` is set while this node's own repair needs regular checks.
+    pub(super) fn due(
+        &mut self,
+        now: Instant,
+        own: &Node,
+        peers: &Peers,
+        is_rebuilding: bool,
+    ) -> Vec<NodeId> {
+        let configuration = own.configuration_in_force_ref();
         let is_connected = |peer: &NodeId| peers.greeting(*peer).is_some();
-        self.damaged.peers.retain(|peer, _| is_connected(peer) || configuration.is_member(*peer));
-        let leads = node.role() == Role::Leader;
-        let waiting = self.damaged.peers.keys().copied().filter(|peer| leads && is_connected(peer));
+        self.peers.retain(|peer, _| is_connected(peer) || configuration.is_member(*peer));
+
+        let leads = own.role() == Role::Leader;
+        let waiting = self.peers.keys().copied().filter(|peer| leads && is_connected(peer));
         let waiting: Vec<NodeId> = waiting.collect();
-        let is_needed = !waiting.is_empty() || self.is_repairing() && !self.repair.is_stand_in;
-        self.damaged.check_at = is_needed.then(|| now.plus(node.options().heartbeat_ns));
-        for peer in waiting {
-            self.rebuild(now, network, peer);
-        }
+
+        let is_needed = !waiting.is_empty() || is_rebuilding;
+        self.check_at = is_needed.then(|| now.plus(own.options().heartbeat_ns));
+        waiting
     }
 
-    fn rebuild(&mut self, now: Instant, network: &mut Network, node: NodeId) {
-        let leader = self.group.node();
-        let Some(peer) = self.damaged.peers.get_mut(&node).filter(|_| can_seat(leader)) else {
-            return;
-        };
+    /// Takes the next step in the repair of `node`. Returns the notice that it needs, if any.
+    pub(super) fn advance(
+        &mut self,
+        now: Instant,
+        group: &mut dyn Group,
+        node: NodeId,
+        seats: &Seats,
+        outbox: &mut Outbox,
+    ) -> Option<Control> {
+        let leader = group.node();
+        let peer = self.peers.get_mut(&node).filter(|_| can_seat(leader))?;
         let incarnation = peer.incarnation;
         let configuration = leader.configuration_in_force_ref();
         let listed = Seat::of(node, configuration);
@@ -106,19 +126,15 @@ impl Host {
 
         let result = match peer.damage.stage {
             RepairStage::Rebuilding(Some(seat)) => {
-                Claim { node, incarnation, seat }.advance(now, self.group.as_mut(), &mut peer.probe)
+                Claim { node, incarnation, seat }.advance(now, group, &mut peer.probe)
             }
-            RepairStage::Stopping => return,
-            RepairStage::Rebuilding(None) if listed.is_none() || is_added => return,
+            RepairStage::Stopping => return None,
+            RepairStage::Rebuilding(None) if listed.is_none() || is_added => return None,
             // The peer must know its role before the configuration forgets it.
             RepairStage::Waiting | RepairStage::Rebuilding(None) => {
-                let former = self.record.seats.get(&node).copied().or(listed);
-                if peer.probe.has_passed(now, self.group.as_mut())
-                    && let Some(connection) = self.peers.connection(node, Lane::Urgent)
-                {
-                    network.send(now, connection, &Control::Rebuild(incarnation, former).encode());
-                }
-                return;
+                let former = seats.get(&node).copied().or(listed);
+                let has_quorum = peer.probe.has_passed(now, group);
+                return has_quorum.then_some(Control::Rebuild(incarnation, former));
             }
         };
 
@@ -126,7 +142,8 @@ impl Host {
         if let Some(why) = obstacle.filter(|why| peer.obstacle.as_ref() != Some(why)) {
             let line = format!("the repair of {node} waits: {why}");
             peer.obstacle = Some(why);
-            self.log(Level::Info, line);
+            outbox.log(Level::Info, line);
         }
+        None
     }
 }

@@ -6,16 +6,18 @@
 
 use std::collections::BTreeMap;
 
-use bytes::BytesMut;
 use raft_core::{
-    ConfigAction, ConfigLevel, Instant, LogIndex, NodeId, Role,
+    ConfigAction, ConfigLevel, Instant, LogIndex, Node, NodeId, Role,
     client::{Request, protocol::Frame},
 };
 
-use super::{Host, access::is_change, peers::Lane};
+use super::{
+    access::is_change,
+    clients::Clients,
+    peers::{Lane, Peers},
+};
 use crate::engine::{
     Access, ConnectionId, Identity,
-    group::Caller,
     network::{
         Failure, FailureKind, Network,
         frame::{self, Control, Removal},
@@ -29,6 +31,8 @@ const REMOVALS_PER_FRAME: usize = 128;
 
 #[derive(Default)]
 pub(super) struct Removals {
+    /// The latest removal of each node, oldest first.
+    known: Vec<Removal>,
     /// The wall clock at the start of the engine, if this server has a certificate.
     unix_ms: Option<u64>,
     /// The records from each connected node. They count only once that node is known to be a member.
@@ -37,13 +41,14 @@ pub(super) struct Removals {
     /// The indexes of the newest and the committed configuration at the last check of connections.
     checked_at: Option<[LogIndex; 2]>,
     /// When to close the connections with revoked peers, including those of this server's handle.
-    pub(super) close_peers_at: Option<Instant>,
+    close_peers_at: Option<Instant>,
 }
 
-impl Removals {
-    pub(super) fn new(unix_ms: Option<u64>) -> Self {
-        Self { unix_ms, ..Self::default() }
-    }
+/// The removals that a request asks for.
+pub(super) struct Requested {
+    removals: Vec<Removal>,
+    /// The index of the leader's configuration before the request.
+    configuration_index: LogIndex,
 }
 
 /// Adds `new` to `known`, and returns whether that has changed. The order of the additions does not
@@ -59,38 +64,36 @@ fn merge(known: &mut Vec<Removal>, new: &[Removal]) -> bool {
     std::mem::replace(known, all) != *known
 }
 
-impl Host {
-    /// Passes a request to the group, and records the removals that it causes.
-    pub(super) fn on_request(
-        &mut self,
-        now: Instant,
-        network: &Network,
-        from: Caller,
-        frame: BytesMut,
-    ) -> Result<(), Failure> {
-        let mut removals = self.removals_in(now, network, &frame).unwrap_or_default();
-        let before = self.node().configuration_index();
-        self.group.on_request(now, from, frame)?;
-        if !removals.is_empty() {
-            let node = self.group.node();
-            let is_accepted = node.configuration_index() != before;
-            removals
-                .retain(|it| is_accepted || !node.configuration_in_force_ref().is_member(it.node));
-            self.removals.has_news |= merge(&mut self.record.removals, &removals);
-            self.is_stale = true;
-        }
-        Ok(())
+impl Removals {
+    pub(super) fn new(known: Vec<Removal>, unix_ms: Option<u64>) -> Self {
+        Self { known, unix_ms, ..Self::default() }
     }
 
-    /// Returns the removals that the request `frame` asks this leader for.
-    fn removals_in(&self, now: Instant, network: &Network, frame: &[u8]) -> Option<Vec<Removal>> {
-        let started_ms = self.removals.unix_ms?;
-        if !is_change(frame) || self.node().role() != Role::Leader {
+    pub(super) fn known(&self) -> &[Removal] {
+        &self.known
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.close_peers_at
+    }
+
+    /// Returns the removals that the request `frame` asks for, if `own` is the leader.
+    pub(super) fn requested_by(
+        &self,
+        frame: &[u8],
+        now: Instant,
+        network: &Network,
+        own: &Node,
+        peers: &Peers,
+    ) -> Option<Requested> {
+        let started_ms = self.unix_ms?;
+        if !is_change(frame) || own.role() != Role::Leader {
             return None;
         }
+
         let Frame::Ask(_, request) = frame::decode_untyped(frame.into())? else { return None };
         let Request::Change(change) = *request else { return None };
-        let configuration = self.node().configuration_in_force_ref();
+        let configuration = own.configuration_in_force_ref();
         let nodes = match change.action {
             ConfigAction::Remove { node } => vec![node],
             ConfigAction::ReplaceVoters { voters, .. } => {
@@ -99,78 +102,100 @@ impl Host {
             }
             _ => return None,
         };
+
         let removal = |node| {
             // The clock that dated the node's certificate may be ahead of this server's.
-            let issued = self.peers.open_connections(node).map(|it| match network.access(it) {
+            let issued = peers.open_connections(node).map(|it| match network.access(it) {
                 Some(Access::Member { issued_unix_ms }) => issued_unix_ms,
                 _ => 0,
             });
             let unix_ms = issued.fold(started_ms + now.0 / 1_000_000, u64::max);
             // A retry finds the node only in the committed configuration.
-            let (committed, ..) = self.node().configuration(ConfigLevel::Committed);
+            let (committed, ..) = own.configuration(ConfigLevel::Committed);
             let listing = if configuration.is_member(node) { configuration } else { committed };
             Removal { node, incarnation: listing.incarnation(node), unix_ms }
         };
-        Some(nodes.into_iter().map(removal).collect())
+        let removals = nodes.into_iter().map(removal).collect();
+        Some(Requested { removals, configuration_index: own.configuration_index() })
     }
 
-    pub(super) fn on_removals(&mut self, from: NodeId, removals: &[Removal]) {
-        merge(self.removals.received.entry(from).or_default(), removals);
-        self.is_stale = true;
+    /// Records those of the `requested` removals that the leader `own` has not rejected.
+    pub(super) fn on_request_handled(&mut self, requested: Requested, own: &Node) {
+        let Requested { mut removals, configuration_index } = requested;
+        let is_accepted = own.configuration_index() != configuration_index;
+        removals.retain(|it| is_accepted || !own.configuration_in_force_ref().is_member(it.node));
+        self.has_news |= merge(&mut self.known, &removals);
     }
 
-    /// Adopts the records from members, and sends any news to all connected nodes.
-    pub(super) fn exchange_removals(&mut self, now: Instant, network: &mut Network) {
-        let Removals { received, has_news, .. } = &mut self.removals;
-        received.retain(|from, removals| {
-            let is_member = self.group.node().configuration_in_force_ref().is_member(*from);
-            *has_news |= is_member && merge(&mut self.record.removals, removals);
-            !is_member && self.peers.greeting(*from).is_some()
+    pub(super) fn on_received(&mut self, from: NodeId, removals: &[Removal]) {
+        merge(self.received.entry(from).or_default(), removals);
+    }
+
+    /// Adopts the records from members, and sends any news to all connected nodes. Returns whether
+    /// the known removals have changed since the last call.
+    pub(super) fn exchange(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        own: &Node,
+        peers: &Peers,
+    ) -> bool {
+        self.received.retain(|from, removals| {
+            let is_member = own.configuration_in_force_ref().is_member(*from);
+            self.has_news |= is_member && merge(&mut self.known, removals);
+            !is_member && peers.greeting(*from).is_some()
         });
-        if std::mem::take(has_news) {
-            self.removals.checked_at = None;
-            for (node, _) in self.peers.connected() {
-                if let Some(connection) = self.peers.connection(node, Lane::Urgent) {
-                    self.send_removals(now, network, node, connection);
-                }
+        if !std::mem::take(&mut self.has_news) {
+            return false;
+        }
+
+        self.checked_at = None;
+        for (node, _) in peers.connected() {
+            if let Some(connection) = peers.connection(node, Lane::Urgent) {
+                self.send(now, network, peers, node, connection);
             }
         }
+        true
     }
 
-    pub(super) fn send_removals(
+    pub(super) fn send(
         &self,
         now: Instant,
         network: &mut Network,
+        peers: &Peers,
         to: NodeId,
         connection: ConnectionId,
     ) {
-        if self.peers.greeting(to).is_some_and(|greeting| greeting.extension.is_some()) {
-            for removals in self.record.removals.chunks(REMOVALS_PER_FRAME) {
+        if peers.greeting(to).is_some_and(|greeting| greeting.extension.is_some()) {
+            for removals in self.known.chunks(REMOVALS_PER_FRAME) {
                 network.send(now, connection, &Control::Removed(removals.to_vec()).encode());
             }
         }
     }
 
     /// Fails if a removal has revoked the certificate.
-    pub(in crate::engine) fn check_certificate(
+    pub(super) fn check_certificate(
         &self,
+        own: &Node,
         identity: Identity,
         access: Access,
     ) -> Result<(), Failure> {
         let (Identity::Node(node), Access::Member { issued_unix_ms }) = (identity, access) else {
             return Ok(());
         };
+
         // A removal that is not committed may still be truncated, and may need the node's vote.
         let is_committed = |removal: &Removal| {
             [ConfigLevel::InForce, ConfigLevel::Committed].into_iter().all(|level| {
-                let (it, ..) = self.node().configuration(level);
+                let (it, ..) = own.configuration(level);
                 !it.is_member(node) || it.incarnation(node) != removal.incarnation
             })
         };
-        let removal = self.record.removals.iter().find(|removal| removal.node == node);
+        let removal = self.known.iter().find(|removal| removal.node == node);
         if !removal.is_some_and(|it| issued_unix_ms <= it.unix_ms && is_committed(it)) {
             return Ok(());
         }
+
         let why = format!(
             "the certificate of {node} is revoked, because {node} was removed from the cluster; to \
              join again, the node needs a newly issued certificate"
@@ -178,37 +203,44 @@ impl Host {
         Err(Failure::new(FailureKind::Unauthenticated, why))
     }
 
-    pub(in crate::engine) fn check_connection(
+    pub(super) fn check_connection(
         &self,
+        own: &Node,
         network: &Network,
         connection: ConnectionId,
     ) -> Result<(), Failure> {
         let peer = network.identity(connection).zip(network.access(connection));
-        peer.map_or(Ok(()), |(identity, access)| self.check_certificate(identity, access))
+        peer.map_or(Ok(()), |(identity, access)| self.check_certificate(own, identity, access))
     }
 
     /// Closes the connections whose certificates have been revoked since the last call.
-    pub(super) fn close_revoked(&mut self, now: Instant, network: &mut Network) {
-        if self.record.removals.is_empty() {
-            self.removals.close_peers_at = None;
+    pub(super) fn close_revoked(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        own: &Node,
+        clients: &Clients,
+    ) {
+        if self.known.is_empty() {
             return;
         }
+
         let levels = [ConfigLevel::InForce, ConfigLevel::Committed];
-        let indexes = levels.map(|level| self.node().configuration(level).1);
-        let has_changed = self.removals.checked_at.replace(indexes) != Some(indexes);
-        let is_due = self.removals.close_peers_at.take_if(|at| *at <= now).is_some();
+        let indexes = levels.map(|level| own.configuration(level).1);
+        let has_changed = self.checked_at.replace(indexes) != Some(indexes);
+        let is_due = self.close_peers_at.take_if(|at| *at <= now).is_some();
         if has_changed {
             // A removed node needs its connections for a moment, to learn that it is out.
-            let at = now.plus(self.node().options().election_max_ns);
-            self.removals.close_peers_at.get_or_insert(at);
+            self.close_peers_at.get_or_insert(now.plus(own.options().election_max_ns));
         }
+
         let connections: Vec<_> = match (is_due, has_changed) {
             (true, _) => network.connections().collect(),
-            (false, true) => self.clients.keys().copied().collect(),
+            (false, true) => clients.served().collect(),
             (false, false) => return,
         };
         for connection in connections {
-            if let Err(failure) = self.check_connection(network, connection) {
+            if let Err(failure) = self.check_connection(own, network, connection) {
                 network.finish(now, connection, failure);
             }
         }

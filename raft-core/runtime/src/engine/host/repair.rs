@@ -21,7 +21,7 @@ use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-use super::{Host, HostRecord, Phase, disk::DiskDone};
+use super::{Host, HostRecord, Phase, disk::DiskDone, peers::Lane, seats::Claim};
 use crate::{
     Error,
     engine::{
@@ -37,9 +37,6 @@ use crate::{
 
 /// The number of random bits in an incarnation, below those of its creation time.
 const RANDOM_BITS: u32 = 20;
-
-/// The most incarnations that a host record lists.
-const INCARNATIONS_MAX: usize = 64;
 
 /// The options of an operator while a damaged server waits.
 pub(super) const OPTIONS: &str = "The repair starts by itself once the other members have a quorum, \
@@ -76,24 +73,6 @@ pub(super) struct RepairRecord {
     description: String,
     /// The role that this node had before the first damage, once that is known.
     pub(super) seat: Option<Seat>,
-}
-
-impl HostRecord {
-    /// Records that `incarnation` may write the database from now on.
-    pub(super) fn add_incarnation(&mut self, incarnation: Incarnation) {
-        if !self.incarnations.contains(&incarnation) {
-            self.incarnations.push(incarnation);
-        }
-        if self.incarnations.len() > INCARNATIONS_MAX {
-            self.incarnations.remove(0);
-        }
-    }
-}
-
-/// Returns the incarnations that may have written the database, according to a host record.
-#[cfg(feature = "io")]
-pub(crate) fn recorded_incarnations(record: Option<&[u8]>) -> Vec<Incarnation> {
-    record.and_then(HostRecord::decode).unwrap_or_default().incarnations
 }
 
 enum Step {
@@ -197,7 +176,7 @@ impl Host {
         greeting.extension.get_or_insert_default().damage =
             Some(Damage { description: describe(&damage), stage: RepairStage::Stopping });
         self.publish_greeting(now, network, greeting);
-        self.run(self.disk.mark_damaged(Arc::clone(&damage)));
+        self.outbox.run(self.disk.mark_damaged(Arc::clone(&damage)));
         if may_go_on && self.can_repair() && self.repair.initial.is_some() {
             self.repair.next = Some(Step::StandIn(damage));
         }
@@ -224,7 +203,9 @@ impl Host {
         let seat = self.record.repair.take().and_then(|earlier| earlier.seat);
         let seat = seat.or(self.record.is_joining.then_some(as_joined));
         self.record.repair = Some(RepairRecord { description, seat });
-        (self.record.is_joining, self.bootstrap, self.repair.is_stand_in) = (false, None, true);
+        self.record.is_joining = false;
+        self.bootstrap = None;
+        self.repair.is_stand_in = true;
         self.observer.iter_mut().for_each(|observer| observer.on_damage());
     }
 
@@ -242,8 +223,7 @@ impl Host {
 
     /// Closes all connections, because the other ends know this server by its old incarnation.
     pub(super) fn disconnect(&self, now: Instant, network: &mut Network) {
-        let accepted = self.handshakes.iter().chain(self.clients.keys()).copied();
-        for connection in accepted.chain(self.peers.connections()) {
+        for connection in self.clients.all().chain(self.peers.connections()) {
             let why = Failure::new(FailureKind::Ended, "this node is being repaired");
             network.finish(now, connection, why);
         }
@@ -251,7 +231,9 @@ impl Host {
 
     /// Starts to replace the ended node, once its work has finished.
     pub(super) fn replace_node(&mut self, now: Instant) {
-        let Some(step) = self.repair.next.take_if(|_| self.work_in_flight == 0) else { return };
+        let Some(step) = self.repair.next.take_if(|_| !self.outbox.has_work_in_flight()) else {
+            return;
+        };
         let Some(restart) = self.group.release() else {
             self.failure.get_or_insert(Error::Halted("the state machine is still in use".into()));
             return;
@@ -268,7 +250,7 @@ impl Host {
             predecessors: self.record.incarnations.clone(),
         };
         let record = self.record.encode();
-        self.run(self.disk.on_storage(move |storage| {
+        self.outbox.run(self.disk.on_storage(move |storage| {
             let changed = match step {
                 Step::StandIn(damage) => storage.stand_in(damage),
                 Step::SetAside => storage.set_aside(record),
@@ -287,9 +269,15 @@ impl Host {
                 return;
             }
         };
+        debug_assert!(self.has_ended(), "only an ended node is replaced");
+        debug_assert!(!self.outbox.has_work_in_flight(), "no work of the old node is left");
+
         self.incarnation = self.group.incarnation();
-        (self.phase, self.failure, self.is_stale) = (Phase::Running, None, true);
-        (self.is_disk_low, self.saved_record) = (false, HostRecord::default());
+        self.phase = Phase::Running;
+        self.failure = None;
+        self.is_stale = true;
+        self.is_disk_low = false;
+        self.saved_record = HostRecord::default();
         self.named.iter_mut().for_each(|groups| groups.start_over());
         if let Some(damage) = self.disk.reopen(now, self.group.node().origin().group) {
             return self.begin_waiting(&damage);
@@ -311,15 +299,30 @@ impl Host {
         self.log(Level::Warn, line);
     }
 
+    /// Takes the next step in the repair of this node and, on the leader, in that of each peer.
+    pub(super) fn advance_repairs(&mut self, now: Instant, network: &mut Network) {
+        self.finish_repair();
+
+        let is_rebuilding = self.is_repairing() && !self.repair.is_stand_in;
+        for peer in self.damaged.due(now, self.group.node(), &self.peers, is_rebuilding) {
+            let seats = &self.record.seats;
+            let notice =
+                self.damaged.advance(now, self.group.as_mut(), peer, seats, &mut self.outbox);
+            if let Some((notice, connection)) =
+                notice.zip(self.peers.connection(peer, Lane::Urgent))
+            {
+                network.send(now, connection, &notice.encode());
+            }
+        }
+    }
+
     /// Ends the repair once a committed configuration has this incarnation in its former role.
-    pub(super) fn finish_repair(&mut self) {
-        let (node, Some(repair)) = (self.group.node(), &self.record.repair) else { return };
-        let configuration = node.configuration_in_force_ref();
-        let needs_vote = repair.seat.is_some_and(|seat| seat.is_voter);
-        if configuration.incarnation(node.id()) == self.incarnation
-            && node.configuration_index() <= node.commit()
-            && (configuration.is_voter(node.id()) || !needs_vote)
-        {
+    fn finish_repair(&mut self) {
+        let Some(repair) = &self.record.repair else { return };
+        let seat = repair.seat.unwrap_or(Seat { is_voter: false, is_witness: false });
+        let claim = Claim { node: self.node().id(), incarnation: self.incarnation, seat };
+
+        if claim.is_satisfied(self.node()) {
             self.record.repair = None;
             self.log(Level::Info, "the repair is complete".into());
         }

@@ -11,8 +11,8 @@ use raft_core::{
 use rand::Rng;
 
 use super::{
-    Addresses, Configured, Disk, Host, HostRecord, Messages, PendingBootstrap, Phase, Removals,
-    Repair, repair::blank_disk,
+    Addresses, Clients, Configured, Disk, Host, HostRecord, Messages, PendingBootstrap, Phase,
+    Removals, Repair, repair::blank_disk,
 };
 use crate::{
     Error, Replicated, Result,
@@ -117,6 +117,8 @@ impl Host {
         }
         let hello = Hello { cluster: settings.cluster.clone(), ..Hello::default() };
         let configured = Configured::new(&own);
+        let removals =
+            Removals::new(record.removals.clone(), own.has_certificate.then_some(unix_ms));
         let mut host = Self {
             group: Box::new(group),
             named: None,
@@ -138,16 +140,12 @@ impl Host {
             has_warned_of_disk: false,
             repair,
             damaged: Default::default(),
-            removals: Removals::new(own.has_certificate.then_some(unix_ms)),
+            removals,
             reminders: Default::default(),
             corrupt_snapshot: None,
             peers: Default::default(),
             messages: Messages::new(own.options.level),
-            handshakes: Default::default(),
-            clients: Default::default(),
-            handles: Default::default(),
-            clients_max: own.clients_max,
-            local_responses: Vec::new(),
+            clients: Clients::new(own.clients_max),
             disk: Disk::new(storage, id),
             is_disk_low: false,
             leadership: Default::default(),
@@ -158,8 +156,7 @@ impl Host {
             metrics_prefix: own.metrics_prefix,
             phase: Phase::Running,
             failure: None,
-            work_in_flight: 0,
-            actions: Default::default(),
+            outbox: Default::default(),
         };
         match damage {
             Some(damage) if host.can_repair() => host.begin_waiting(&damage),

@@ -27,6 +27,6 @@ impl Host {
             }
             storage.close().map(|()| DiskDone::Other)
         });
-        self.run(work);
+        self.outbox.run(work);
     }
 }

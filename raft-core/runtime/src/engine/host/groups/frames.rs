@@ -84,9 +84,7 @@ impl Host {
             peers: &self.peers,
             messages: &mut self.messages,
             disk: &mut self.disk,
-            actions: &mut self.actions,
-            work_in_flight: &mut self.work_in_flight,
-            local_responses: &mut self.local_responses,
+            outbox: &mut self.outbox,
         };
         Some(function(table, &mut io))
     }

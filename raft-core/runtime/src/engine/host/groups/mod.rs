@@ -40,10 +40,7 @@ mod rows;
 mod table;
 mod wakes;
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    mem,
-};
+use std::{collections::BTreeMap, mem};
 
 use raft_core::{GroupId, Incarnation, Instant, Membership, Node, NodeId, Options, driver::Figure};
 use rand::RngExt;
@@ -64,16 +61,17 @@ use self::{
     wakes::Wakes,
 };
 use super::{
-    catalogue::list_names,
     configured::ConfiguredForGroups,
     disk::Disk,
     messages::Messages,
+    outbox::Outbox,
     peers::{Lane, Peers},
+    survey::list_names,
 };
 use crate::{
     GroupStatus, Result,
     engine::{
-        Action, Level, ServerSettings, Settings, Work,
+        Level, ServerSettings, Settings, Work,
         catalogue::{Catalogue, Change, SharedCatalogue},
         client::{ReplicaNews, ReplicaRequest},
         group::{Caller, Group},
@@ -148,15 +146,12 @@ struct Io<'a> {
     peers: &'a Peers,
     messages: &'a mut Messages,
     disk: &'a mut Disk,
-    actions: &'a mut VecDeque<Action>,
-    work_in_flight: &'a mut usize,
-    local_responses: &'a mut Vec<Vec<u8>>,
+    outbox: &'a mut Outbox,
 }
 
 impl Io<'_> {
     fn run(&mut self, work: Work) {
-        *self.work_in_flight += 1;
-        self.actions.push_back(Action::Run(work));
+        self.outbox.run(work);
     }
 
     /// Returns whether the cluster lists this host with this disk. A host that only claims the id of
@@ -167,7 +162,7 @@ impl Io<'_> {
     }
 
     fn log(&mut self, level: Level, group: &str, line: &str) {
-        self.actions.push_back(Action::Log(level, format!("group `{group}`: {line}")));
+        self.outbox.log(level, format!("group `{group}`: {line}"));
     }
 
     /// Compares the settings of the group `name` with the host's options. `now` is the group's time.
@@ -182,7 +177,7 @@ impl Io<'_> {
         let frame = Route { group, channel }.wrap(frame);
         match connection {
             Some(connection) => self.network.respond(self.now, connection, &frame),
-            None => self.local_responses.push(frame),
+            None => self.outbox.respond_locally(frame),
         }
     }
 

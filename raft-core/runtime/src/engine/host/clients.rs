@@ -1,0 +1,129 @@
+//! The accepted connections that are not with peers, and the limit on their number.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::{Node, NodeId};
+
+use super::handles::Handles;
+use crate::engine::{
+    ConnectionId,
+    network::{Failure, FailureKind, Network},
+};
+
+/// The number of handshakes that may be in progress even when all client slots are taken, so that
+/// peers can always connect.
+const SPARE_HANDSHAKES: usize = 16;
+
+pub(super) struct Clients {
+    /// The connections whose handshake has not arrived, oldest first.
+    handshakes: BTreeSet<ConnectionId>,
+    /// The connections of clients, and whether each knows the runtime's frames.
+    served: BTreeMap<ConnectionId, bool>,
+    /// The clients that do not count against `max`.
+    handles: Handles,
+    max: usize,
+}
+
+impl Clients {
+    pub(super) fn new(max: usize) -> Self {
+        Self {
+            handshakes: BTreeSet::new(),
+            served: BTreeMap::new(),
+            handles: Handles::default(),
+            max,
+        }
+    }
+
+    /// Returns the number of connections, including those in their handshake.
+    pub(super) fn len(&self) -> usize {
+        self.served.len() + self.handshakes.len()
+    }
+
+    /// Returns all connections, including those in their handshake.
+    pub(super) fn all(&self) -> impl Iterator<Item = ConnectionId> {
+        self.handshakes.iter().copied().chain(self.served())
+    }
+
+    pub(super) fn served(&self) -> impl Iterator<Item = ConnectionId> {
+        self.served.keys().copied()
+    }
+
+    /// Returns whether the client knows the runtime's frames.
+    pub(super) fn is_extended(&self, connection: ConnectionId) -> bool {
+        self.served.get(&connection) == Some(&true)
+    }
+
+    /// Returns the reason why the server `me` has no room for another client.
+    pub(super) fn limit_reached(&self, me: NodeId) -> Option<String> {
+        (self.counted() >= self.max).then(|| {
+            format!(
+                "{me} has reached its limit of {} client connections; retry later, or raise the \
+                 limit and the number of files that the server may open",
+                self.max
+            )
+        })
+    }
+
+    /// Returns the number of clients that count against the limit.
+    fn counted(&self) -> usize {
+        debug_assert!(
+            self.handles.len() <= self.served.len(),
+            "only a client has a reserved place"
+        );
+        self.served.len().saturating_sub(self.handles.len())
+    }
+
+    pub(super) fn on_accepted(&mut self, network: &mut Network, connection: ConnectionId) {
+        self.handshakes.insert(connection);
+
+        if self.handshakes.len() + self.counted() > self.max.saturating_add(SPARE_HANDSHAKES)
+            && let Some(oldest) = self.handshakes.pop_first()
+        {
+            let why = "too many connections are open, and this one has not completed its handshake";
+            network.close(oldest, Failure::new(FailureKind::Excess, why));
+        }
+    }
+
+    pub(super) fn on_handshake(&mut self, connection: ConnectionId) {
+        self.handshakes.remove(&connection);
+    }
+
+    /// Starts to serve a client. The handle of another server is exempt from the limit.
+    pub(super) fn serve(
+        &mut self,
+        network: &mut Network,
+        own: &Node,
+        connection: ConnectionId,
+        handle_of: Option<NodeId>,
+        is_extended: bool,
+    ) {
+        if let Some(server) = handle_of {
+            self.make_place(network, own, server);
+            self.handles.insert(connection, server);
+            network.set_server_handle(connection, true);
+        }
+
+        network.serve(connection, is_extended);
+        self.served.insert(connection, is_extended);
+    }
+
+    /// If the places for `server` are taken, turns an older connection into an ordinary client, or
+    /// closes it if there is no room for that.
+    fn make_place(&mut self, network: &mut Network, own: &Node, server: NodeId) {
+        let Some(rival) = self.handles.rival(server, own.configuration_in_force_ref()) else {
+            return;
+        };
+
+        if let Some(why) = self.limit_reached(own.id()) {
+            network.close(rival, Failure::new(FailureKind::Excess, why));
+        }
+        self.handles.remove(rival);
+        network.set_server_handle(rival, false);
+    }
+
+    pub(super) fn on_closed(&mut self, connection: ConnectionId) {
+        self.handshakes.remove(&connection);
+        self.served.remove(&connection);
+        self.handles.remove(connection);
+    }
+}

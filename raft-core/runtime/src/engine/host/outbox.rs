@@ -1,0 +1,44 @@
+//! The actions and responses that a host has produced, and the count of its unfinished work.
+
+use std::{collections::VecDeque, mem};
+
+use crate::engine::{Action, Level, Work};
+
+#[derive(Default)]
+pub(super) struct Outbox {
+    actions: VecDeque<Action>,
+    work_in_flight: usize,
+    /// The encoded responses to this process's administrative requests.
+    local_responses: Vec<Vec<u8>>,
+}
+
+impl Outbox {
+    pub(super) fn log(&mut self, level: Level, line: String) {
+        self.actions.push_back(Action::Log(level, line));
+    }
+
+    pub(super) fn run(&mut self, work: Work) {
+        self.work_in_flight += 1;
+        self.actions.push_back(Action::Run(work));
+    }
+
+    pub(super) const fn on_finished(&mut self) {
+        self.work_in_flight = self.work_in_flight.saturating_sub(1);
+    }
+
+    pub(super) const fn has_work_in_flight(&self) -> bool {
+        self.work_in_flight > 0
+    }
+
+    pub(super) fn respond_locally(&mut self, frame: Vec<u8>) {
+        self.local_responses.push(frame);
+    }
+
+    pub(super) fn take_local_responses(&mut self) -> Vec<Vec<u8>> {
+        mem::take(&mut self.local_responses)
+    }
+
+    pub(super) fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+}

@@ -1,0 +1,90 @@
+//! The host's own record in its data directory.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raft_core::{ClusterId, Incarnation, NodeId, client::protocol::Book};
+use serde::{Deserialize, Serialize};
+
+use super::{Replaced, repair::RepairRecord};
+use crate::{
+    engine::network::frame::{ConfiguredTimeouts, Removal, Seat},
+    store::{MachineType, RecordedTypes},
+};
+
+/// The most incarnations that a host record lists.
+const INCARNATIONS_MAX: usize = 64;
+
+/// The part of a host's durable state that is not specific to a group. New fields may only be appended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct HostRecord {
+    /// The addresses of the members, which a restart needs before it has applied the log.
+    pub(super) addresses: Book,
+    /// Whether all members understand the log record for addresses.
+    pub(super) replicates_addresses: bool,
+    /// Whether this node has asked to join, and has not been promoted yet.
+    pub(super) is_joining: bool,
+    /// The cluster's id and whether this node votes in it, which a repair needs without the log.
+    pub(super) cluster: ClusterId,
+    pub(super) is_voter: bool,
+    pub(super) repair: Option<RepairRecord>,
+    /// The clusters from which this one was recovered, oldest first.
+    pub(super) replaced: Vec<Replaced>,
+    /// Whether this host has been the only voter of a named group, and has no catalogue.
+    pub(super) has_sole_voter: bool,
+    /// The latest removal of each node that operators have removed, oldest first.
+    pub(super) removals: Vec<Removal>,
+    pub(super) machine: MachineType,
+    /// The roles that peers have reported during their repairs. A peer may lose its own record if it
+    /// is damaged again.
+    pub(super) seats: BTreeMap<NodeId, Seat>,
+    pub(super) types: Bytes,
+    /// The timeouts with which this server was last configured.
+    pub(super) timeouts: Option<ConfiguredTimeouts>,
+    /// The digests of the state at the last clean stop, or nothing.
+    pub(super) final_state: Bytes,
+    /// The incarnations of this node that may have written its database, oldest first.
+    pub(super) incarnations: Vec<Incarnation>,
+}
+
+impl HostRecord {
+    pub(super) fn encode(&self) -> Bytes {
+        postcard::to_allocvec(self).unwrap_or_default().into()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        // The zeros stand for the fields that were appended after the record was written.
+        postcard::from_bytes(&[bytes, &[0; 32]].concat()).ok()
+    }
+
+    pub(super) fn recorded_types(&self) -> RecordedTypes {
+        RecordedTypes { machine: self.machine, history: self.types.clone() }
+    }
+
+    pub(super) fn record_types(&mut self, types: RecordedTypes) {
+        self.machine = types.machine;
+        self.types = types.history;
+    }
+
+    /// Records that `incarnation` may write the database from now on.
+    pub(super) fn add_incarnation(&mut self, incarnation: Incarnation) {
+        if !self.incarnations.contains(&incarnation) {
+            self.incarnations.push(incarnation);
+        }
+        if self.incarnations.len() > INCARNATIONS_MAX {
+            self.incarnations.remove(0);
+        }
+    }
+}
+
+/// Returns the types of the state machine that has last run with this host record.
+#[cfg(feature = "io")]
+pub(crate) fn recorded_types(record: Option<&[u8]>) -> RecordedTypes {
+    record.and_then(HostRecord::decode).unwrap_or_default().recorded_types()
+}
+
+/// Returns the incarnations that may have written the database, according to a host record.
+#[cfg(feature = "io")]
+pub(crate) fn recorded_incarnations(record: Option<&[u8]>) -> Vec<Incarnation> {
+    record.and_then(HostRecord::decode).unwrap_or_default().incarnations
+}
