@@ -79,6 +79,8 @@ pub struct Engine {
     runtime: Option<Arc<Mailbox<RuntimeRequest>>>,
     doorbell: Arc<Doorbell>,
     needs_turn: bool,
+    /// Whether the handles have stopped, so that the host is to shut down.
+    is_stopping: bool,
     /// Whether the latest turn has left work that only needs the clock to advance.
     needs_fresh_time: bool,
     deadline: Option<Instant>,
@@ -158,6 +160,7 @@ impl Engine {
             runtime: None,
             doorbell,
             needs_turn: true,
+            is_stopping: false,
             needs_fresh_time: false,
             deadline: None,
             outcome: None,
@@ -373,7 +376,9 @@ impl Engine {
             .take_local_requests()
             .iter()
             .for_each(|frame| host.on_local_request(now, &mut self.network, frame));
-        if self.client.has_stopped() {
+        // A handle that is opened during the shutdown makes the client busy again.
+        self.is_stopping |= self.client.has_stopped();
+        if self.is_stopping {
             host.retire(now);
         }
         host.turn(now, &mut self.network);
