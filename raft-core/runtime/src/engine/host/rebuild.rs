@@ -108,6 +108,18 @@ impl DamagedPeers {
         waiting
     }
 
+    /// Returns the notices for the peers that have lost the record of their role after their removal
+    /// for a repair. Any member may send them, because the leader may never have learned that role.
+    pub(super) fn forgotten_seats(&self, own: &Node, seats: &Seats) -> Vec<(NodeId, Control)> {
+        let notice = |(node, peer): (&NodeId, &DamagedPeer)| {
+            let has_forgotten = matches!(peer.damage.stage, RepairStage::Rebuilding(None))
+                && !own.configuration_in_force_ref().is_member(*node);
+            let seat = seats.get(node).copied().filter(|_| has_forgotten)?;
+            Some((*node, Control::Rebuild(peer.incarnation, Some(seat))))
+        };
+        self.peers.iter().filter_map(notice).collect()
+    }
+
     /// Takes the next step in the repair of `node`. Returns the notice that it needs, if any.
     pub(super) fn advance(
         &mut self,

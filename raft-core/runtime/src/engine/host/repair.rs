@@ -209,7 +209,8 @@ impl Host {
         self.observer.iter_mut().for_each(|observer| observer.on_damage());
     }
 
-    /// Handles a leader's notice that the other members have a quorum.
+    /// Handles a notice of this node's former role. A stand-in gets it only from a leader, and only once
+    /// the other members have a quorum.
     pub(super) fn on_rebuild(&mut self, incarnation: Incarnation, seat: Option<Seat>) {
         let is_meant = incarnation == self.incarnation && self.phase == Phase::Running;
         let Some(repair) = self.record.repair.as_mut().filter(|_| is_meant) else { return };
@@ -303,14 +304,17 @@ impl Host {
     pub(super) fn advance_repairs(&mut self, now: Instant, network: &mut Network) {
         self.finish_repair();
 
+        let seats = &self.record.seats;
+        let mut notices = self.damaged.forgotten_seats(self.group.node(), seats);
         let is_rebuilding = self.is_repairing() && !self.repair.is_stand_in;
         for peer in self.damaged.due(now, self.group.node(), &self.peers, is_rebuilding) {
-            let seats = &self.record.seats;
             let notice =
                 self.damaged.advance(now, self.group.as_mut(), peer, seats, &mut self.outbox);
-            if let Some((notice, connection)) =
-                notice.zip(self.peers.connection(peer, Lane::Urgent))
-            {
+            notices.extend(notice.map(|notice| (peer, notice)));
+        }
+
+        for (peer, notice) in notices {
+            if let Some(connection) = self.peers.connection(peer, Lane::Urgent) {
                 network.send(now, connection, &notice.encode());
             }
         }
