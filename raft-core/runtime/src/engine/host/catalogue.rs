@@ -2,7 +2,7 @@
 
 use raft_core::{Instant, NodeId, Role};
 
-use super::{Host, groups::Mode, survey::Survey};
+use super::{Host, groups::Mode, proposals::Subject, survey::Survey};
 use crate::{
     engine::{
         catalogue::{Batch, Catalogue, Change, Update},
@@ -70,8 +70,14 @@ impl Host {
         let is_current = |catalogue: &Catalogue| catalogue.latest_batch(from) != batch.id;
         let is_wanted = self.groups().and_then(|it| it.read_catalogue(is_current)) == Some(true);
 
-        if is_wanted && batch.host == from && hosts.contains(&from) {
-            self.propose_update(now, &Update::Batch { batch, hosts });
+        let is_valid = batch.host == from && hosts.contains(&from);
+        let subject = Subject::Batch(from);
+        if is_wanted
+            && is_valid
+            && !self.proposals.is_pending(subject, self.node())
+            && self.propose_update(now, &Update::Batch { batch, hosts })
+        {
+            self.proposals.record(subject, self.group.node());
         }
     }
 

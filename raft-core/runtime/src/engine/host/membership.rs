@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use raft_core::{
-    BootstrapError, Instant, LogPosition, NodeId, Role,
+    BootstrapError, Instant, NodeId, Role,
     client::protocol::{Book, Hello},
 };
 
-use super::{Host, bootstrap::Decision};
+use super::{Host, bootstrap::Decision, proposals::Subject};
 use crate::{
     Error, Result,
     engine::{
@@ -175,10 +175,8 @@ impl Host {
         } else if self.refresh_at.is_none_or(|at| at <= now) {
             // The next refresh repeats the proposal if it was lost.
             self.refresh_at = Some(now.plus(self.node().options().election_max_ns));
-            // A proposal in this leader's log is not lost, and copies would flood a slow log.
             let node = self.group.node();
-            let is_pending = |at: LogPosition| at.term == node.term() && at.index > node.applied();
-            if self.addresses_entry.is_some_and(is_pending) {
+            if self.proposals.is_pending(Subject::Addresses, node) {
                 return;
             }
             // The raise precedes the first book in the log, so only a new cluster has no book. A
@@ -189,7 +187,7 @@ impl Host {
                 self.refresh_at = Some(now.plus(node.options().heartbeat_ns));
             } else if !is_new || self.propose_initial_version(now) {
                 self.group.propose_addresses(now, self.record.addresses.clone());
-                self.addresses_entry = Some(self.node().last());
+                self.proposals.record(Subject::Addresses, self.group.node());
             }
         }
     }

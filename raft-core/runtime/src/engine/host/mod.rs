@@ -17,6 +17,7 @@ mod messages;
 mod metrics;
 mod outbox;
 mod peers;
+mod proposals;
 mod rebuild;
 mod record;
 mod removals;
@@ -34,7 +35,7 @@ mod survey;
 use std::mem;
 
 use raft_core::{
-    GroupId, Incarnation, Instant, LogPosition, Node, Term,
+    GroupId, Incarnation, Instant, Node, Term,
     driver::{SnapshotFile, StoredSnapshot},
 };
 
@@ -53,6 +54,7 @@ use self::{
     metrics::{Counters, Latencies},
     outbox::Outbox,
     peers::{Lane, Peers},
+    proposals::Proposals,
     rebuild::DamagedPeers,
     record::HostRecord,
     removals::Removals,
@@ -104,8 +106,7 @@ pub(super) struct Host {
     /// Whether something has happened that [`Host::refresh`] must consider.
     is_stale: bool,
     refresh_at: Option<Instant>,
-    /// The end of the log when this leader last proposed the members' addresses.
-    addresses_entry: Option<LogPosition>,
+    proposals: Proposals,
     starts_at_newest_version: bool,
     /// Whether this process has taken part in the bootstrap of the cluster.
     has_bootstrapped: bool,

@@ -128,7 +128,7 @@ impl Host {
             has_new_greeting: false,
             is_stale: true,
             refresh_at: None,
-            addresses_entry: None,
+            proposals: Default::default(),
             starts_at_newest_version: own.starts_at_newest_version,
             has_bootstrapped: false,
             is_administrative: own.is_administrative,
