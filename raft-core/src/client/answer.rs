@@ -143,8 +143,7 @@ impl fmt::Display for Never {
             ),
             Self::Unwritable => f.write_str(
                 "the request, or the result of the query, cannot be encoded or sent; check \
-                 its size, its nesting depth and its serde attributes. For example, a variant of \
-                 an `untagged` enum must not also fit an earlier variant",
+                 its size, its nesting depth and its serde attributes",
             ),
             Self::Version { needs, version } => {
                 write!(

@@ -234,8 +234,6 @@ pub enum FormatError {
     UnknownField,
     /// The type expects CBOR, but the bytes have another encoding.
     NotCbor,
-    /// The value is an `untagged` enum, and its encoding also fits an earlier variant.
-    OtherVariant,
 }
 
 impl From<CursorError> for FormatError {
@@ -268,10 +266,6 @@ impl fmt::Display for FormatError {
             Self::NotCbor => f.write_str(
                 "the bytes are not CBOR; a group that has used postcard needs `Encoding::CborSince` \
                  with a new application version",
-            ),
-            Self::OtherVariant => f.write_str(
-                "the value would be read as an earlier variant of its `untagged` enum; use `tag`, \
-                 or give the variants different fields",
             ),
         }
     }

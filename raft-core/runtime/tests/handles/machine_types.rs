@@ -4,7 +4,7 @@ use std::path::Path;
 
 use raft_core::rsm::Serde;
 use raft_runtime::{
-    Applying, Config, Encoding, Error, Machine, Maintenance, Result, Runtime, store::StoreError,
+    Applying, Config, Error, Machine, Maintenance, Result, Runtime, store::StoreError,
 };
 use serde::{Deserialize, Serialize};
 
@@ -101,60 +101,5 @@ fn a_command_that_its_own_type_cannot_decode_does_not_prevent_a_restart() {
         }
         server.shutdown().wait().unwrap();
         host.shutdown().wait().unwrap();
-    }
-}
-
-/// The bytes of a `Debit` also fit a `Credit`, which is a mistake.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(untagged)]
-enum Booking {
-    Credit { amount: i64 },
-    Debit { amount: i64 },
-    Correction { balance: i64 },
-}
-
-#[derive(Default, Serialize, Deserialize)]
-struct Account(i64);
-
-impl Machine for Account {
-    type Command = Booking;
-    type Reply = i64;
-    type Query = Booking;
-    type Answer = i64;
-
-    const ENCODING: Encoding = Encoding::Cbor;
-
-    fn apply(&mut self, _: &Applying, booking: Booking) -> i64 {
-        self.0 = self.query(booking);
-        self.0
-    }
-
-    fn query(&self, booking: Booking) -> i64 {
-        match booking {
-            Booking::Credit { amount } => self.0 + amount,
-            Booking::Debit { amount } => self.0 - amount,
-            Booking::Correction { balance } => balance,
-        }
-    }
-}
-
-#[test]
-fn a_request_that_would_be_read_as_another_variant_is_rejected() {
-    let network = raft_runtime::transport::InProcess::new();
-    let config = Config::new().in_memory().listen("n1").transport(network.clone());
-    let server = raft_runtime::start(config.call_timeout(PATIENCE), Account::default()).unwrap();
-    let config = raft_runtime::ClientConfig::new(["n1"]).transport(network);
-    let client = raft_runtime::connect_with::<Account>(config.call_timeout(PATIENCE)).unwrap();
-
-    for handle in [&server, &client] {
-        assert_eq!(handle.write(Booking::Correction { balance: 10 }).wait().unwrap(), 10);
-
-        let debit = Booking::Debit { amount: 3 };
-        let write = handle.write(debit.clone()).wait().unwrap_err();
-        assert!(write.to_string().contains("`untagged`"), "{write}");
-        let read = handle.read(debit).wait().unwrap_err();
-        assert!(read.to_string().contains("`untagged`"), "{read}");
-
-        assert_eq!(handle.write(Booking::Credit { amount: 1 }).wait().unwrap(), 11);
     }
 }

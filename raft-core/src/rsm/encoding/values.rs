@@ -1,7 +1,6 @@
 //! Encoding and decoding one value, in either encoding.
 
 use alloc::vec::Vec;
-use core::mem::discriminant;
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -12,7 +11,6 @@ use super::{
 use crate::rsm::{
     FormatError,
     nesting::{COMMAND_DEPTH_MAX, LOGGED_DEPTH_MAX, STATE_DEPTH_MAX},
-    shape::Shape,
 };
 
 /// The part that a value plays for its state machine, which sets the limits on it.
@@ -81,34 +79,9 @@ impl Encoding {
         value: &T,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
-        if self == Self::Postcard {
-            return self.write_to(role, value, out);
-        }
-
-        let start = out.len();
-        defaults::write_request(value, out, role.levels())?;
-        self.check_variant(value, out.get(start..).unwrap_or_default())
-    }
-
-    /// Checks that the encoded request `bytes` is not read as another variant than `value` has.
-    ///
-    /// The bytes of an `untagged` enum do not name their variant, so only the writer can notice that.
-    /// Serde shows the enums inside of a value as unsized types, whose variants cannot be compared.
-    fn check_variant<T: Serialize + DeserializeOwned>(
-        self,
-        value: &T,
-        bytes: &[u8],
-    ) -> Result<(), FormatError> {
-        if !Shape::is_untyped::<T>() {
-            return Ok(());
-        }
-
-        // The leader rejects a request that does not decode at all, with a more precise error.
-        match self.read::<T>(Role::Request, bytes) {
-            Ok(copy) if discriminant(&copy) != discriminant(value) => {
-                Err(FormatError::OtherVariant)
-            }
-            _ => Ok(()),
+        match self {
+            Self::Postcard => self.write_to(role, value, out),
+            _ => defaults::write_request(value, out, role.levels()),
         }
     }
 

@@ -78,11 +78,6 @@ impl Shape {
         Explorer::default().explore(probe::find::<T>)
     }
 
-    /// Returns whether the data decides the form of `T` itself, as it does for an `untagged` enum.
-    pub(super) fn is_untyped<T: DeserializeOwned>() -> bool {
-        matches!(probe::find::<T>(&[], None), Finding::Form(form) if form.kind == Kind::Untyped)
-    }
-
     /// Returns whether a part of the type needs an encoding that describes itself.
     #[must_use]
     pub fn needs_names(&self) -> bool {

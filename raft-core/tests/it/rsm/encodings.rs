@@ -12,8 +12,7 @@ use raft_core::{
     Entries, Entry, EntryKind, LogIndex, Options, Run, Term,
     rsm::{
         Applying, Encoding, Format, FormatError, LogSurvey, Machine, Refusal, Response, Serde,
-        Write,
-        serde_format::{Role, value_digest},
+        Write, serde_format::value_digest,
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -57,35 +56,6 @@ struct Flattened {
     tags: Vec<char>,
     #[serde(flatten)]
     rest: BTreeMap<String, Untagged>,
-}
-
-#[test]
-fn a_request_whose_form_depends_on_its_data_can_be_written_unless_it_is_ambiguous() {
-    fn write<T: Serialize + DeserializeOwned>(request: T) -> Result<(), FormatError> {
-        Encoding::Cbor.write_request(Role::Request, &request, &mut Vec::new())
-    }
-
-    /// A type that is read like an `untagged` enum, but has no variants.
-    #[derive(Serialize, Deserialize)]
-    #[serde(transparent)]
-    struct Document(Value);
-
-    #[derive(Serialize, Deserialize)]
-    #[serde(untagged)]
-    enum Ambiguous {
-        Annotated { id: u64, note: Option<String> },
-        Plain { id: u64 },
-    }
-
-    assert_eq!(write(Untagged::Text("1".into())), Ok(()));
-    assert_eq!(write(Tagged::Ping), Ok(()));
-    for value in [json!(null), json!(2.0), json!([]), json!({ "a": null })] {
-        assert_eq!(write(value.clone()), Ok(()));
-        assert_eq!(write(Document(value)), Ok(()));
-    }
-
-    assert_eq!(write(Ambiguous::Annotated { id: 1, note: None }), Ok(()));
-    assert_eq!(write(Ambiguous::Plain { id: 1 }), Err(FormatError::OtherVariant));
 }
 
 #[test]
