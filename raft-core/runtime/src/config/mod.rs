@@ -58,7 +58,6 @@ pub struct Config {
     pub(crate) handshake_timeout: Duration,
     pub(crate) fs: Option<Arc<dyn Fs>>,
     pub(crate) store: Option<Box<dyn OpenStore>>,
-    pub(crate) is_in_memory: bool,
     pub(crate) storage: StorageOptions,
     pub(crate) logs_to_stderr: bool,
     pub(crate) log_level: Option<LogLevel>,
@@ -91,7 +90,6 @@ impl Default for Config {
             handshake_timeout: Duration::from_secs(5),
             fs: None,
             store: None,
-            is_in_memory: false,
             storage: StorageOptions::default(),
             logs_to_stderr: false,
             log_level: None,
@@ -234,8 +232,7 @@ impl Config {
 
     /// Keeps the log and the snapshots in memory, for tests and benchmarks. Such a node loses its
     /// data when it stops, and logs a warning about that when it starts.
-    pub fn in_memory(mut self) -> Self {
-        self.is_in_memory = true;
+    pub fn in_memory(self) -> Self {
         self.store(Memory::new()).fs(Arc::new(MemoryFs::new()))
     }
 

@@ -117,11 +117,11 @@ fn launch<H: Send>(
     // If a server is started twice, the locked directory explains more than the occupied port.
     let storage = open_storage(&mut config)?;
     let listener = executor.enter(|| config.bind())?;
-    if config.is_in_memory {
+    if !storage.blocks() && storage.damage().is_none() {
         tracing::warn!(
             node = config.server.id.0,
-            "this server keeps its data in memory, and loses it when it stops; give it a data \
-             directory unless this is a test"
+            "this server keeps its log in memory, and loses it when it stops; use a store on \
+             disk unless this is a test"
         );
     }
 

@@ -300,14 +300,17 @@ async fn a_restart_without_the_data_causes_a_warning() {
 }
 
 #[tokio::test]
-async fn a_server_without_a_data_directory_causes_a_warning() {
+async fn a_log_in_memory_causes_a_warning() {
     let log = Log::capture();
-    let config = Config::new().in_memory().listen("127.0.0.1:0");
-    let server = raft_runtime::start(config, First::default()).unwrap();
-    server.shutdown().await.unwrap();
+    let site = Site::new(1);
+    let without_directory = Config::new().in_memory().listen("127.0.0.1:0");
+    let with_directory = site.config(1).store(raft_runtime::store::Memory::new());
 
-    let lines = log.lines_with("keeps its data in memory");
-    assert!(matches!(&lines[..], [line] if line.contains("WARN")), "{lines:?}");
+    for config in [without_directory, with_directory] {
+        raft_runtime::start(config, First::default()).unwrap().shutdown().await.unwrap();
+    }
+    let lines = log.lines_with("keeps its log in memory");
+    assert!(lines.len() == 2 && lines.iter().all(|line| line.contains("WARN")), "{lines:?}");
 }
 
 const DIFFERS: &str = "differs from the one that this server had before its restart, in `balance`.";
