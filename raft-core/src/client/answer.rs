@@ -143,7 +143,8 @@ impl fmt::Display for Never {
             ),
             Self::Unwritable => f.write_str(
                 "the request, or the result of the query, cannot be encoded or sent; check \
-                 its size, its nesting depth and its serde attributes",
+                 its size, its nesting depth and its serde attributes. For example, a field must \
+                 have its default whenever `skip_serializing_if` omits it",
             ),
             Self::Version { needs, version } => {
                 write!(

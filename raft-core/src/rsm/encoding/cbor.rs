@@ -31,6 +31,8 @@ const SOME: [u8; 3] = [0xd9, 0xd3, 0x4f];
 /// The tag and the head of a pair: the names of the fields that the reader must know, and the value.
 const REQUIRED: [u8; 4] = [0xd9, 0xd3, 0x50, 0x82];
 const NULL: [u8; 1] = [0xf6];
+/// The head of a variant with content, which its name follows.
+const MAP_OF_ONE: [u8; 1] = [0xa1];
 
 pub(super) type Name = &'static str;
 
@@ -82,7 +84,7 @@ pub(super) fn read<T: Serialize + DeserializeOwned>(
         writer.write_item(&value, &mut kept, role.levels())?;
 
         // A new `skip_serializing_if` may leave out a default that is not blank.
-        let may_be_shorter = writer.has_skipped.get() && !has_unseen_loss;
+        let may_be_shorter = writer.skipped() > 0 && !has_unseen_loss;
         if !may_be_shorter && !kept.covers(&Census::of(item)) {
             return Err(FormatError::UnknownField);
         }
@@ -103,7 +105,8 @@ pub(super) fn read_known_fields<T: DeserializeOwned>(
 pub(super) struct Writer<'a> {
     /// The number of `Some`s that have begun since the last byte was written.
     open_somes: Cell<u32>,
-    has_skipped: Cell<bool>,
+    /// The number of fields that `skip_serializing_if` has omitted.
+    skipped: Cell<usize>,
     rename: Option<&'a dyn Fn(Name) -> Name>,
 }
 
@@ -111,6 +114,10 @@ impl<'a> Writer<'a> {
     /// Returns a writer that passes the name of each field through `rename`.
     pub(super) fn renaming(rename: &'a dyn Fn(Name) -> Name) -> Self {
         Self { rename: Some(rename), ..Self::default() }
+    }
+
+    pub(super) const fn skipped(&self) -> usize {
+        self.skipped.get()
     }
 
     pub(super) fn write(
@@ -147,7 +154,7 @@ impl Dialect for &Writer<'_> {
     }
 
     fn on_skipped_field(self) {
-        self.has_skipped.set(true);
+        self.skipped.set(self.skipped().saturating_add(1));
     }
 }
 
@@ -220,10 +227,13 @@ impl Dialect for &Input<'_> {
         self.needs_census.set(true);
     }
 
-    /// `#[serde(other)]` would replace an unknown unit variant with another one.
+    /// `#[serde(other)]` would replace an unknown unit variant with another one, and of two variants
+    /// with the same name or alias, serde would always take the first.
     fn begin_enum(self, variants: &[&str]) {
-        let Some(name) = short_text(self.rest.get()) else { return };
-        if !variants.is_empty() && !variants.iter().any(|it| it.as_bytes() == name) {
+        let rest = self.rest.get();
+        let Some(name) = short_text(rest.strip_prefix(&MAP_OF_ONE).unwrap_or(rest)) else { return };
+        let matches = variants.iter().filter(|it| it.as_bytes() == name).count();
+        if !variants.is_empty() && matches != 1 {
             self.has_ignored.set(true);
         }
     }

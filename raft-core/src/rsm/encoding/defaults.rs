@@ -3,6 +3,8 @@
 //! Old code drops a blank field that it does not know, which is the same as leaving it out. That
 //! changes the request if the field's default is not blank, as with a flag that defaults to `true`.
 //! Only the writer knows the default, so it lists such fields in front of the request.
+//!
+//! Likewise, only the writer can notice that a field which it has omitted would be read as another value.
 
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 use core::cell::RefCell;
@@ -14,7 +16,7 @@ use super::{
     census::{Census, is_blank},
     sink::{Matcher, Sink},
 };
-use crate::rsm::FormatError;
+use crate::rsm::{FormatError, nesting::COMMAND_DEPTH_MAX};
 
 /// The name of a field that a trial hides from the decoder.
 const HIDDEN: Name = "";
@@ -26,12 +28,18 @@ pub(super) fn write_request<T: Serialize + DeserializeOwned>(
     levels: u32,
 ) -> Result<(), FormatError> {
     let start = out.len();
-    let names = write_and_name(value, out, levels)?;
+    let Fields { names, skipped } = write_and_name(value, out, levels)?;
     let bytes = out.get(start..).unwrap_or_default();
     let blank: Vec<Name> = names.into_iter().filter(|name| may_be_blank(name, bytes)).collect();
 
+    // The trials run on the caller's stack, which may be small.
+    let trials = Trials { value, bytes, levels: levels.min(COMMAND_DEPTH_MAX) };
+    if skipped > 0 && trials.skipped_in_copy().is_some_and(|in_copy| in_copy < skipped) {
+        return Err(FormatError::Unreadable);
+    }
+
     let mut significant = Vec::new();
-    Trials { value, bytes, levels }.find_significant(&blank, &mut significant);
+    trials.find_significant(&blank, &mut significant);
     if significant.is_empty() {
         return Ok(());
     }
@@ -50,24 +58,32 @@ pub(super) fn check_known(
         return Ok(());
     }
 
-    let known = write_and_name(value, &mut Census::default(), levels)?;
+    let known = write_and_name(value, &mut Census::default(), levels)?.names;
     let knows_all = required.iter().all(|name| known.contains(name.as_str()));
     if knows_all { Ok(()) } else { Err(FormatError::UnknownField) }
 }
 
-/// Encodes `value`, and returns the names of its fields.
+struct Fields {
+    /// The names of the fields that have been written.
+    names: BTreeSet<Name>,
+    /// The number of fields that `skip_serializing_if` has omitted.
+    skipped: usize,
+}
+
+/// Encodes `value`, and describes its fields.
 fn write_and_name(
     value: &impl Serialize,
     out: &mut impl Sink,
     levels: u32,
-) -> Result<BTreeSet<Name>, FormatError> {
+) -> Result<Fields, FormatError> {
     let names = RefCell::new(BTreeSet::new());
     let record = |name| {
         names.borrow_mut().insert(name);
         name
     };
-    Writer::renaming(&record).write(value, out, levels)?;
-    Ok(names.into_inner())
+    let writer = Writer::renaming(&record);
+    writer.write(value, out, levels)?;
+    Ok(Fields { skipped: writer.skipped(), names: names.take() })
 }
 
 /// Returns whether a blank item follows `name` anywhere. A false match only costs a trial.
@@ -85,6 +101,15 @@ struct Trials<'a, T> {
 }
 
 impl<T: Serialize + DeserializeOwned> Trials<'_, T> {
+    /// Returns the number of fields that a decoded copy omits. A field that it does not omit any more
+    /// has taken a default that differs from its value.
+    fn skipped_in_copy(&self) -> Option<usize> {
+        let copy: T = cbor::read_known_fields(self.bytes, self.levels).ok()?;
+        let writer = Writer::default();
+        writer.write(&copy, &mut Census::default(), self.levels).ok()?;
+        Some(writer.skipped())
+    }
+
     /// Adds those of `names` whose default is not blank. One trial usually clears them all.
     fn find_significant(&self, names: &[Name], significant: &mut Vec<Name>) {
         match names {

@@ -12,7 +12,8 @@ use raft_core::{
     Entries, Entry, EntryKind, LogIndex, Options, Run, Term,
     rsm::{
         Applying, Encoding, Format, FormatError, LogSurvey, Machine, Refusal, Response, Serde,
-        Write, serde_format::value_digest,
+        Write,
+        serde_format::{Role, value_digest},
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -56,6 +57,48 @@ struct Flattened {
     tags: Vec<char>,
     #[serde(flatten)]
     rest: BTreeMap<String, Untagged>,
+}
+
+#[test]
+fn a_request_is_not_written_if_an_omitted_field_would_take_another_value() {
+    const fn yes() -> bool {
+        true
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Post {
+        #[serde(default = "yes", skip_serializing_if = "core::ops::Not::not")]
+        is_public: bool,
+        #[serde(default, skip_serializing_if = "bool::clone")]
+        is_draft: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        title: Option<String>,
+    }
+
+    let write = |is_public, is_draft| {
+        let posts = vec![Post { is_public, is_draft, title: None }];
+        Encoding::Cbor.write_request(Role::Request, &posts, &mut Vec::new())
+    };
+    assert_eq!(write(true, false), Ok(()));
+    assert_eq!(write(false, false), Err(FormatError::Unreadable));
+    assert_eq!(write(true, true), Err(FormatError::Unreadable));
+}
+
+#[test]
+#[allow(unreachable_patterns, reason = "the mistake is the subject")]
+fn a_name_that_two_variants_share_is_not_read() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Booking {
+        #[serde(alias = "Debit")]
+        Credit(u64),
+        Debit(u64),
+        #[serde(alias = "Reset")]
+        Reset,
+    }
+
+    let bytes = Encoding::Cbor.encode(&[Booking::Debit(3)]).unwrap();
+    assert_eq!(Encoding::Cbor.decode::<[Booking; 1]>(&bytes), Err(FormatError::UnknownField));
+    assert_round_trip([Booking::Credit(3), Booking::Reset]);
 }
 
 #[test]
