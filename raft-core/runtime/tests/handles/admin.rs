@@ -1,8 +1,8 @@
 //! Administration through a handle.
 
-use raft_runtime::{Call, Config, Error, Health, NodeId, Role, store};
+use raft_runtime::{Call, Config, Error, Health, NodeId};
 
-use crate::cluster::{Cluster, Command, Ledger, MOMENT, Query};
+use crate::cluster::{Cluster, Command, Ledger, MOMENT};
 
 #[test]
 fn a_client_follows_a_cluster_whose_members_are_all_replaced() {
@@ -45,38 +45,6 @@ fn a_member_is_found_after_it_has_moved_and_the_others_have_restarted() {
 }
 
 #[test]
-fn the_status_shows_every_server_and_an_upgrade_needs_them_all() {
-    let mut cluster = Cluster::ledger(3);
-    let admin = cluster.client(1).admin();
-    admin.raise_version().wait().unwrap();
-    cluster.stop(3).unwrap();
-    let error = admin.raise_version().wait().unwrap_err();
-    assert!(matches!(&error, Error::Declined(why) if why.contains("n3")), "{error}");
-    cluster.until(|| {
-        let servers = admin.status().wait().unwrap();
-        let roles: Vec<_> =
-            servers.iter().map(|it| it.status.as_ref().ok().map(|it| it.role)).collect();
-        roles.len() == 3 && roles.contains(&Some(Role::Leader)) && roles[2].is_none()
-    });
-}
-
-#[test]
-fn a_backup_has_all_completed_writes() {
-    let cluster = Cluster::ledger(3);
-    let client = cluster.client(1);
-    for total in 1..=2 {
-        client.write(Command::Add(1)).wait().unwrap();
-        let (bytes, _) = client.admin().backup_to(Vec::new()).wait().unwrap();
-        let mut restored = Cluster::<Ledger>::stopped(1, raft_runtime::start);
-        let file = restored.data(0);
-        std::fs::write(&file, bytes).unwrap();
-        store::restore(&file, restored.data(1)).unwrap();
-        restored.run(1);
-        assert_eq!(restored.server(1).read(Query::Total).wait().unwrap(), total);
-    }
-}
-
-#[test]
 fn members_that_disagree_on_their_settings_do_not_bootstrap() {
     let mut cluster = Cluster::<Ledger>::stopped(2, raft_runtime::start);
     let peers = [1, 2].map(|id| (id, cluster.address(id)));
@@ -87,25 +55,6 @@ fn members_that_disagree_on_their_settings_do_not_bootstrap() {
     cluster.stop(2).unwrap();
     cluster.run(2);
     assert_eq!(cluster.server(1).write(Command::Add(1)).wait().unwrap(), 1);
-}
-
-#[test]
-fn a_command_that_panics_is_skipped() {
-    let mut cluster = Cluster::ledger(1);
-    let client = cluster.client(1);
-    client.write(Command::Add(1)).wait().unwrap();
-    assert!(client.write(Command::Panic).timeout(MOMENT).wait().unwrap_err().is_unknown());
-    let failed_entry =
-        || client.admin().status().wait().unwrap().remove(0).status.unwrap().failed_entry;
-    cluster.until(|| failed_entry().is_some());
-    cluster.await_health(1, Health::Failed);
-
-    let entry = failed_entry().unwrap();
-    let skipped = client.admin().skip(entry.index, entry.digest).wait();
-    assert!(skipped.as_ref().err().is_none_or(Error::is_unknown), "{skipped:?}");
-    assert!(matches!(cluster.server(1).stopped().wait(), Err(Error::Halted(_))));
-    cluster.run(1);
-    assert_eq!(client.write(Command::Add(1)).wait().unwrap(), 2);
 }
 
 #[test]
@@ -137,18 +86,6 @@ fn a_second_server_with_the_id_of_a_running_member_does_not_displace_it() {
     }
     assert_eq!(cluster.client(1).write(Command::Add(1)).wait().unwrap(), 1);
     assert_eq!(cluster.server(4).health().wait().unwrap(), Health::NotMember);
-}
-
-#[test]
-fn the_leader_is_removed_while_another_change_is_in_progress() {
-    let cluster = Cluster::ledger(3);
-    let admin = cluster.server(3).admin();
-    admin.transfer_to(1).wait().unwrap();
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let (follower, leader) =
-        runtime.block_on(async { tokio::join!(admin.remove(2), admin.remove(1)) });
-    follower.and(leader).unwrap();
-    assert_eq!(admin.members().wait().unwrap(), [NodeId(3)]);
 }
 
 #[test]

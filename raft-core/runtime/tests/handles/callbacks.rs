@@ -10,7 +10,7 @@ use std::{
 
 use raft_core::rsm::{HostFailure, Refusal, Serde};
 use raft_runtime::{
-    Applying, Error, Handle, Health, Machine, Maintenance, Never, ReadLevel, Result, Scope,
+    Applying, Error, Handle, Health, Machine, Maintenance, Never, ReadLevel, Result,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
@@ -23,9 +23,6 @@ static SLOW_EVALUATIONS: AtomicU64 = AtomicU64::new(0);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 enum Faulty {
     Fine,
-    PanicsInNeeds,
-    PanicsInScope,
-    PanicsInQuery,
     Fails,
     Slow,
     Keep(Box<Self>),
@@ -107,29 +104,11 @@ impl Machine for Mirror {
     }
 
     fn query(&self, query: Faulty) -> Faulty {
-        assert!(query != Faulty::PanicsInQuery, "this panic is part of the test");
         if query == Faulty::Slow {
             SLOW_EVALUATIONS.fetch_add(1, SeqCst);
             std::thread::sleep(Duration::from_secs(2));
         }
         result_of(query)
-    }
-
-    fn try_query(&self, query: Faulty) -> Result<Faulty, HostFailure> {
-        match query {
-            Faulty::Fails => Err(HostFailure("no such row".into())),
-            query => Ok(self.query(query)),
-        }
-    }
-
-    fn needs(command: &Faulty) -> u32 {
-        assert!(*command != Faulty::PanicsInNeeds, "this panic is part of the test");
-        1
-    }
-
-    fn scope(query: &Faulty) -> Scope {
-        assert!(*query != Faulty::PanicsInScope, "this panic is part of the test");
-        Scope::Everything
     }
 }
 
@@ -152,17 +131,6 @@ fn on_every_handle(check: impl Fn(&Handle<Mirror>)) {
 fn assert_machine_failed(result: Result<Faulty>, cause: &str) {
     let Err(Error::Rejected(Never::MachineFailed(why))) = result else { panic!("{result:?}") };
     assert!(why.contains(cause), "{why}");
-}
-
-#[test]
-fn a_failed_query_or_callback_goes_to_its_caller() {
-    on_every_handle(|handle| {
-        assert_machine_failed(handle.read(Faulty::Fails).wait(), "no such row");
-        assert_machine_failed(handle.read(Faulty::PanicsInQuery).wait(), "part of the test");
-        assert_machine_failed(handle.watch(Faulty::Fails).next().wait(), "no such row");
-        assert_machine_failed(handle.watch(Faulty::PanicsInScope).next().wait(), "panicked");
-        assert_machine_failed(handle.write(Faulty::PanicsInNeeds).wait(), "panicked");
-    });
 }
 
 #[test]

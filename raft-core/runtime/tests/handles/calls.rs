@@ -1,33 +1,8 @@
-//! Writes, reads, and the events for leaders.
+//! Calls under load, before a bootstrap, and from a client that does not match its cluster.
 
-use std::thread;
-
-use raft_runtime::{Applying, ClientConfig, Error, Health, Machine, Never, ReadLevel};
+use raft_runtime::{Applying, ClientConfig, Error, Health, Machine};
 
 use crate::cluster::{Cluster, Command, Ledger, MOMENT, Query};
-
-#[test]
-fn each_write_is_applied_once_while_leaders_change_and_restart() {
-    const WRITES: u64 = 150;
-    let mut cluster = Cluster::ledger(3);
-    let writers = [cluster.server(1), cluster.client(2), cluster.client(3)];
-    let mut totals: Vec<u64> = thread::scope(|scope| {
-        let writers = writers.iter().map(|writer| {
-            scope.spawn(|| {
-                Vec::from_iter((0..WRITES).map(|_| writer.write(Command::Add(1)).wait().unwrap()))
-            })
-        });
-        let writers: Vec<_> = writers.collect();
-        for id in [2, 3, 2] {
-            let _may_lag = cluster.server(1).admin().transfer_to(id).timeout(MOMENT).wait();
-            cluster.stop(id).unwrap();
-            cluster.run(id);
-        }
-        writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect()
-    });
-    totals.sort_unstable();
-    assert_eq!(totals, Vec::from_iter(1..=3 * WRITES));
-}
 
 #[test]
 fn one_handle_carries_thousands_of_concurrent_writes() {
@@ -44,24 +19,6 @@ fn one_handle_carries_thousands_of_concurrent_writes() {
 }
 
 #[test]
-fn reads_work_at_every_level_and_only_local_ones_without_a_quorum() {
-    let mut cluster = Cluster::ledger(3);
-    let (server, client) = (cluster.server(1), cluster.client(1));
-    client.write(Command::Add(7)).wait().unwrap();
-    for level in [ReadLevel::Linearizable, ReadLevel::Lease, ReadLevel::ThroughLog] {
-        assert_eq!(server.read(Query::Total).level(level).wait().unwrap(), 7);
-        assert_eq!(client.read(Query::Total).level(level).wait().unwrap(), 7);
-    }
-    cluster.until(|| server.read(Query::Total).level(ReadLevel::Local).wait().unwrap() == 7);
-    cluster.stop(2).unwrap();
-    cluster.stop(3).unwrap();
-    cluster.await_health(1, Health::NoLeader);
-    assert_eq!(server.read(Query::Total).level(ReadLevel::Local).wait().unwrap(), 7);
-    assert!(matches!(server.read(Query::Total).timeout(MOMENT).wait(), Err(Error::TimedOut(_))));
-    assert_eq!(client.health().timeout(MOMENT).wait().unwrap(), Health::NoLeader);
-}
-
-#[test]
 fn a_write_that_timed_out_without_effect_is_not_applied_later() {
     let mut cluster = Cluster::<Ledger>::stopped(3, raft_runtime::start);
     cluster.run(1);
@@ -75,18 +32,6 @@ fn a_write_that_timed_out_without_effect_is_not_applied_later() {
     cluster.run(3);
     assert_eq!(server.write(Command::Add(1)).wait().unwrap(), 1);
     assert_eq!(client.write(Command::Add(1)).wait().unwrap(), 2);
-}
-
-#[test]
-fn an_oversized_command_is_rejected_and_later_writes_succeed() {
-    let cluster = Cluster::ledger(1);
-    for handle in [cluster.server(1), cluster.client(1)] {
-        for bytes in [600 << 10, 2 << 20] {
-            let error = handle.write(Command::Ignore("x".repeat(bytes))).wait().unwrap_err();
-            assert!(matches!(error, Error::Rejected(Never::TooLarge { .. })), "{error}");
-        }
-        handle.write(Command::Ignore("x".repeat(400 << 10))).wait().unwrap();
-    }
 }
 
 #[test]
@@ -115,37 +60,6 @@ fn a_client_rejects_a_new_cluster_at_the_same_address() {
         let error = client.read(Query::Total).timeout(MOMENT).wait().unwrap_err();
         error.to_string().contains("bootstrapped separately")
     });
-}
-
-#[test]
-fn calls_fail_without_effect_after_a_shutdown() {
-    let mut cluster = Cluster::ledger(1);
-    let server = cluster.server(1);
-    let mut watch = server.watch(Query::Total);
-    assert_eq!(watch.next().wait().unwrap(), 0);
-    cluster.stop(1).unwrap();
-    assert!(matches!(server.write(Command::Add(1)).wait(), Err(Error::Stopped)));
-    assert!(matches!(watch.next().wait(), Err(Error::Stopped)));
-    server.stopped().wait().unwrap();
-}
-
-#[test]
-fn the_leader_is_told_of_its_term_and_of_applied_commands() {
-    let cluster = Cluster::ledger(2);
-    let (first, second) = (cluster.server(1), cluster.server(2));
-    first.admin().transfer_to(1).wait().unwrap();
-    let (mut at_first, mut at_second) = (first.applied(), second.applied());
-    let leadership = first.leadership().wait().unwrap();
-    assert!(matches!(second.leadership().timeout(MOMENT).wait(), Err(Error::TimedOut(_))));
-
-    second.write(Command::Add(3)).wait().unwrap();
-    let applied = at_first.next().wait().unwrap();
-    assert_eq!((applied.command, applied.reply), (Command::Add(3), 3));
-
-    first.admin().transfer_to(2).wait().unwrap();
-    leadership.lost().wait().unwrap();
-    assert!(second.leadership().wait().unwrap().term() > leadership.term());
-    assert_eq!(at_second.next().wait().unwrap().index, applied.index, "the new leader repeats it");
 }
 
 #[test]

@@ -1,0 +1,274 @@
+//! One state machine in two forms, in memory and on disk.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    io::{ErrorKind, Read},
+    iter,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+};
+
+use raft_core::rsm::{HostFailure, Serde};
+use raft_runtime::{
+    Applying, Config, DiskMachine, DiskResult, Format, GroupConfig, Handle, Machine, OnDisk,
+    Replicated, Result, Runtime, Scope, SessionId,
+};
+use serde::{Deserialize, Serialize};
+
+/// A form of the account. Only the form on disk uses `database`.
+pub(super) trait Form:
+    Replicated<Command = Command, Reply = u64, Query = Query, Answer = u64> + Sized
+{
+    const HAS_DATABASE: bool;
+
+    /// Starts a server whose main group replicates the account.
+    fn start(config: Config, database: &Database) -> Result<Handle<Self>>;
+
+    /// Opens a replica of a named group that replicates the account.
+    fn open(host: &Runtime, group: GroupConfig, database: &Database) -> Result<Handle<Self>>;
+
+    /// Returns the state machine that the methods of `Maintenance` take.
+    fn for_maintenance(database: &Database) -> impl Format + Send + 'static;
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Command {
+    Add(u64),
+    /// Counts the session as present until it ends.
+    Enter,
+    /// Resets the total after this many milliseconds.
+    ResetIn(u64),
+    Ignore(String),
+    /// Needs application version 2, and replies with the group's version instead of the total.
+    ReportVersion,
+    PanicInApply,
+    PanicInNeeds,
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(super) enum Query {
+    Total,
+    Present,
+    Fail,
+    PanicInQuery,
+    PanicInScope,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Account {
+    total: u64,
+    present: BTreeSet<SessionId>,
+    reset_at_ns: Option<u64>,
+}
+
+impl Machine for Account {
+    type Command = Command;
+    type Reply = u64;
+    type Query = Query;
+    type Answer = u64;
+
+    const VERSION: u32 = 2;
+
+    fn apply(&mut self, at: &Applying, command: Command) -> u64 {
+        match command {
+            Command::Add(amount) => self.total += amount,
+            Command::Enter => self.present.extend(at.session),
+            Command::ResetIn(ms) => self.reset_at_ns = Some(at.now_ns + ms * 1_000_000),
+            Command::Ignore(_) | Command::PanicInNeeds => {}
+            Command::ReportVersion => return at.version.into(),
+            Command::PanicInApply => panic!("this panic is part of the test"),
+        }
+        self.total
+    }
+
+    fn query(&self, query: Query) -> u64 {
+        match query {
+            Query::Total | Query::Fail | Query::PanicInScope => self.total,
+            Query::Present => self.present.len() as u64,
+            Query::PanicInQuery => panic!("this panic is part of the test"),
+        }
+    }
+
+    fn try_query(&self, query: Query) -> Result<u64, HostFailure> {
+        match query {
+            Query::Fail => Err(HostFailure("no such row".into())),
+            query => Ok(self.query(query)),
+        }
+    }
+
+    fn session_ended(&mut self, _: &Applying, session: SessionId) {
+        self.present.remove(&session);
+    }
+
+    fn replicated_deadline_ns(&self) -> Option<u64> {
+        self.reset_at_ns
+    }
+
+    fn replicated_tick(&mut self, _: &Applying) {
+        self.total = 0;
+        self.reset_at_ns = None;
+    }
+
+    fn needs(command: &Command) -> u32 {
+        match command {
+            Command::ReportVersion => 2,
+            Command::PanicInNeeds => panic!("this panic is part of the test"),
+            _ => 1,
+        }
+    }
+
+    fn scope(query: &Query) -> Scope {
+        assert!(*query != Query::PanicInScope, "this panic is part of the test");
+        Scope::Everything
+    }
+}
+
+impl Form for Account {
+    const HAS_DATABASE: bool = false;
+
+    fn start(config: Config, _: &Database) -> Result<Handle<Self>> {
+        raft_runtime::start(config, Self::default())
+    }
+
+    fn open(host: &Runtime, group: GroupConfig, _: &Database) -> Result<Handle<Self>> {
+        host.group(group, Self::default())
+    }
+
+    fn for_maintenance(_: &Database) -> impl Format + Send + 'static {
+        Serde(Self::default())
+    }
+}
+
+/// The file that holds the latest commit of an account on disk.
+#[derive(Clone)]
+pub(super) struct Database {
+    path: PathBuf,
+    imports: Arc<AtomicUsize>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Commit {
+    account: Account,
+    checkpoint: Vec<u8>,
+}
+
+impl Database {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, imports: Arc::default() }
+    }
+
+    /// Returns how often an export has been imported into this database.
+    pub(super) fn imports(&self) -> usize {
+        self.imports.load(SeqCst)
+    }
+
+    /// Returns the contents of the file, or `None` before the first commit.
+    pub(super) fn bytes(&self) -> Option<Vec<u8>> {
+        match fs::read(&self.path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            bytes => Some(bytes.unwrap()),
+        }
+    }
+
+    fn latest_commit(&self) -> Option<Commit> {
+        self.bytes().map(|bytes| postcard::from_bytes(&bytes).unwrap())
+    }
+
+    fn begin(&self) -> Transaction {
+        let account = self.latest_commit().map(|commit| commit.account).unwrap_or_default();
+        Transaction { account, database: self.clone() }
+    }
+}
+
+pub(super) type AccountOnDisk = OnDisk<Transaction>;
+
+/// The open transaction of a [`Database`].
+pub(super) struct Transaction {
+    account: Account,
+    database: Database,
+}
+
+impl DiskMachine for Transaction {
+    type Command = Command;
+    type Reply = u64;
+    type Query = Query;
+    type Answer = u64;
+    type Export = iter::Once<DiskResult<Vec<u8>>>;
+
+    const VERSION: u32 = Account::VERSION;
+
+    fn apply(&mut self, at: &Applying, command: Command) -> DiskResult<u64> {
+        Ok(self.account.apply(at, command))
+    }
+
+    fn query(&self, query: Query) -> DiskResult<u64> {
+        self.account.try_query(query).map_err(|failure| failure.0.into())
+    }
+
+    fn commit(&mut self, checkpoint: &[u8]) -> DiskResult<()> {
+        let commit = Commit { account: self.account.clone(), checkpoint: checkpoint.into() };
+        let temporary = self.database.path.with_extension("new");
+        fs::write(&temporary, postcard::to_allocvec(&commit)?)?;
+        Ok(fs::rename(temporary, &self.database.path)?)
+    }
+
+    fn checkpoint(&self) -> DiskResult<Option<Vec<u8>>> {
+        Ok(self.database.latest_commit().map(|commit| commit.checkpoint))
+    }
+
+    fn export(&self, _: u32) -> DiskResult<Self::Export> {
+        let commit = self.database.latest_commit().ok_or("there has been no commit")?;
+        Ok(iter::once(Ok(postcard::to_allocvec(&commit.account)?)))
+    }
+
+    fn import(&mut self, _: u32, export: &mut dyn Read) -> DiskResult<()> {
+        let mut bytes = Vec::new();
+        export.read_to_end(&mut bytes)?;
+
+        self.account = postcard::from_bytes(&bytes)?;
+        self.database.imports.fetch_add(1, SeqCst);
+        Ok(())
+    }
+
+    fn session_ended(&mut self, at: &Applying, session: SessionId) -> DiskResult<()> {
+        self.account.session_ended(at, session);
+        Ok(())
+    }
+
+    fn replicated_deadline_ns(&self) -> Option<u64> {
+        self.account.replicated_deadline_ns()
+    }
+
+    fn replicated_tick(&mut self, at: &Applying) -> DiskResult<()> {
+        self.account.replicated_tick(at);
+        Ok(())
+    }
+
+    fn needs(command: &Command) -> u32 {
+        Account::needs(command)
+    }
+
+    fn scope(query: &Query) -> Scope {
+        Account::scope(query)
+    }
+}
+
+impl Form for AccountOnDisk {
+    const HAS_DATABASE: bool = true;
+
+    fn start(config: Config, database: &Database) -> Result<Handle<Self>> {
+        raft_runtime::start_on_disk(config, database.begin())
+    }
+
+    fn open(host: &Runtime, group: GroupConfig, database: &Database) -> Result<Handle<Self>> {
+        host.group_on_disk(group, database.begin())
+    }
+
+    fn for_maintenance(database: &Database) -> impl Format + Send + 'static {
+        Self::new(database.begin())
+    }
+}
