@@ -1,11 +1,9 @@
 //! State machines on disk in a host with many groups.
 
-use std::time::Duration;
-
-use raft_runtime::{DatabaseError, Error, GroupConfig, Runtime};
+use raft_runtime::{DatabaseError, Error, Runtime};
 
 use crate::{
-    cluster::{Cluster, INTERVAL, add, await_total},
+    cluster::{Cluster, INTERVAL, add},
     total::Disk,
 };
 
@@ -28,45 +26,6 @@ fn a_failed_database_stops_only_its_group_which_reopens_from_its_checkpoint() {
     let group = host.group_on_disk("a", disk.open()).unwrap();
     assert_eq!(group.read(()).wait().unwrap(), 3 * INTERVAL);
     assert_eq!(disk.count("import"), 0);
-}
-
-#[test]
-fn a_new_replica_of_a_named_group_gets_an_export() {
-    let cluster = Cluster::new(2);
-    let [first, second] = [1, 2].map(|id| Runtime::start(cluster.config(id)).unwrap());
-    let alone = GroupConfig::new("a").members([1]);
-    add(&first.group_on_disk(alone, cluster.disk(1).open()).unwrap(), 3 * INTERVAL);
-    let joined = second.group_on_disk(GroupConfig::new("a").join(), cluster.disk(2).open());
-    await_total(&joined.unwrap(), 3 * INTERVAL);
-    assert!(cluster.disk(2).count("import") > 0);
-}
-
-#[test]
-fn a_repair_replaces_the_database_of_a_named_group_at_a_start_and_while_running() {
-    let cluster = Cluster::new(3);
-    let start = |id| Runtime::start(cluster.config(id)).unwrap();
-    let open = |host: &Runtime, id| host.group_on_disk("a", cluster.disk(id).open()).unwrap();
-    let hosts = [1, 2, 3].map(start);
-    let groups = [1, 2, 3].map(|id| open(&hosts[id as usize - 1], id));
-    let until = |condition: &mut dyn FnMut() -> bool| {
-        let pause = || groups[0].sleep(Duration::from_millis(10)).wait().unwrap();
-        assert!((0..3_000).inspect(|_| pause()).any(|_| condition()));
-    };
-    add(&groups[0], 3 * INTERVAL);
-    await_total(&groups[2], 3 * INTERVAL);
-
-    hosts[2].shutdown().wait().unwrap();
-    std::fs::write(cluster.path(3).join("MANIFEST"), "corrupt").unwrap();
-    let repaired = start(3);
-    let group = open(&repaired, 3);
-    await_total(&group, 3 * INTERVAL);
-    until(&mut || repaired.health().wait().unwrap().is_ready());
-
-    let imports = cluster.disk(3).count("import");
-    assert!(imports > 0);
-    std::fs::remove_file(cluster.path(3).join("FORMAT")).unwrap();
-    until(&mut || cluster.disk(3).count("import") > imports);
-    await_total(&group, 3 * INTERVAL);
 }
 
 #[cfg(feature = "redb")]

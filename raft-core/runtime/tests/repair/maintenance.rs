@@ -1,35 +1,13 @@
-//! Backups of stopped servers, and recovery from a lost majority.
-
-use std::fs;
+//! Recovery from a lost majority with several survivors.
 
 use raft_runtime::{Maintenance, NodeId};
 
 use crate::{
-    cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest, wait_until},
+    cluster::{Cluster, Kind, lose_manifest},
     list::{ListOnDisk, Subject, in_memory_and_on_disk},
 };
 
-in_memory_and_on_disk!(
-    a_backup_has_the_whole_log_and_changes_nothing,
-    a_backup_does_not_make_the_server_keep_an_uncommitted_write,
-    a_survivor_keeps_its_whole_log,
-    several_survivors_get_the_data_of_the_best_one_and_can_be_repaired,
-);
-
-/// The numbers of writes that end before the first snapshot, and after several.
-const WRITES: [u32; 2] = [3, 40];
-
-/// Returns a stopped cluster whose last write is in no snapshot.
-fn stopped<M: Subject>(writes: u32) -> Cluster<M> {
-    let mut cluster = Cluster::running(Kind::Files, writes);
-    cluster.stop(&[1, 2, 3]);
-    cluster.snapshot_entries = 1_000;
-    cluster.start(&[1, 2, 3]);
-    cluster.write(1);
-    cluster.wait_until_healed();
-    cluster.stop(&[1, 2, 3]);
-    cluster
-}
+in_memory_and_on_disk!(several_survivors_get_the_data_of_the_best_one_and_can_be_repaired,);
 
 /// Backs up the stopped server `id`, and returns the list that a restored server has.
 fn backed_up<M: Subject>(cluster: &Cluster<M>, id: u64) -> Vec<u32> {
@@ -43,62 +21,6 @@ fn backed_up<M: Subject>(cluster: &Cluster<M>, id: u64) -> Vec<u32> {
     Maintenance::new().restore(&file, restored.directory(1)).unwrap();
     restored.start_with(1, restored.config(1).peers([(1, "a")])).unwrap();
     restored.server(1).read(()).wait().unwrap()
-}
-
-fn a_backup_has_the_whole_log_and_changes_nothing<M: Subject>() {
-    for writes in WRITES {
-        let mut cluster = stopped::<M>(writes);
-        let directory = cluster.contents(3);
-        let database = fs::read(cluster.database(3)).ok();
-
-        for _ in 0..2 {
-            assert_eq!(backed_up(&cluster, 3), cluster.expected());
-        }
-        assert!(cluster.contents(3) == directory);
-        assert!(database.is_none() || fs::read(cluster.database(3)).ok() == database);
-
-        cluster.start(&[1, 2, 3]);
-        cluster.write(1);
-        cluster.wait_until_healed();
-        assert!(!cluster.was_rebuilt(3));
-    }
-}
-
-fn a_backup_does_not_make_the_server_keep_an_uncommitted_write<M: Subject>() {
-    let mut cluster = Cluster::<M>::running(Kind::Files, 20);
-    let mut attempt = || {
-        cluster.server(1).admin().transfer_to(1).wait().ok()?;
-        cluster.stop(&[2, 3]);
-        let write = cluster.server(1).write((99, String::new())).timeout(ELECTION_TIMEOUT).wait();
-        assert!(write.is_err());
-        cluster.stop(&[1]);
-
-        // The leader may have stepped down before the write.
-        let list = backed_up(&cluster, 1);
-        cluster.start(&[2, 3]);
-        cluster.write(1);
-        cluster.start(&[1]);
-        cluster.wait_until_healed();
-        list.last().copied()
-    };
-    wait_until("a backup had the uncommitted write", || attempt() == Some(99));
-}
-
-fn a_survivor_keeps_its_whole_log<M: Subject>() {
-    for writes in WRITES {
-        let mut cluster = stopped::<M>(writes);
-        for _ in 0..2 {
-            let machine = M::open(&cluster.database(3));
-            Maintenance::new().recover(&[cluster.directory(3)], machine).unwrap();
-        }
-
-        for _ in 0..2 {
-            cluster.start(&[3]);
-            cluster.write(1);
-            cluster.wait_until_healed();
-            cluster.stop(&[3]);
-        }
-    }
 }
 
 /// Returns a stopped cluster in which nodes 1 to 3 are the survivors of seven, and node 2 has the

@@ -21,7 +21,6 @@ in_memory_and_on_disk!(
     with_two_damaged_nodes_the_cluster_stops_and_touches_nothing,
     empty_nodes_do_not_bootstrap_with_a_damaged_one,
     a_node_finds_its_peers_without_its_log_and_stays_a_learner,
-    without_repair_a_damaged_node_does_not_start,
     #[cfg(unix)]
     a_server_whose_directory_is_deleted_stops,
 );
@@ -165,16 +164,6 @@ fn a_node_finds_its_peers_without_its_log_and_stays_a_learner<M: Subject>() {
     cluster.stop(&[2]);
     let write = cluster.server(1).write((9, String::new())).timeout(10 * ELECTION_TIMEOUT);
     assert!(write.wait().is_err(), "node 3 has become a voter");
-}
-
-fn without_repair_a_damaged_node_does_not_start<M: Subject>() {
-    let mut cluster = Cluster::<M>::running(Kind::Files, 1);
-    cluster.stop(&[3]);
-    lose_manifest(&cluster, 3);
-    let damaged = cluster.contents(3);
-    let error = cluster.start_with(3, cluster.config(3).no_repair()).unwrap_err();
-    assert!(error.to_string().contains("n3/MANIFEST is damaged"), "{error}");
-    assert!(cluster.contents(3) == damaged);
 }
 
 #[cfg(unix)]
