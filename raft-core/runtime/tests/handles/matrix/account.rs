@@ -54,7 +54,7 @@ pub(super) enum Query {
     Total,
     Present,
     Fail,
-    PanicInQuery,
+    Panic,
     PanicInScope,
 }
 
@@ -89,7 +89,7 @@ impl Machine for Account {
         match query {
             Query::Total | Query::Fail | Query::PanicInScope => self.total,
             Query::Present => self.present.len() as u64,
-            Query::PanicInQuery => panic!("this panic is part of the test"),
+            Query::Panic => panic!("this panic is part of the test"),
         }
     }
 

@@ -108,7 +108,7 @@ fn a_failed_query_or_callback_goes_to_its_caller<M: Form>(kind: Kind) {
 
     for (total, handle) in (1..).zip(handles) {
         assert_machine_failed(handle.read(Query::Fail).wait(), "no such row");
-        assert_machine_failed(handle.read(Query::PanicInQuery).wait(), "part of the test");
+        assert_machine_failed(handle.read(Query::Panic).wait(), "part of the test");
         assert_machine_failed(handle.watch(Query::Fail).next().wait(), "no such row");
         assert_machine_failed(handle.watch(Query::PanicInScope).next().wait(), "panicked");
         assert_machine_failed(handle.write(Command::PanicInNeeds).wait(), "panicked");
