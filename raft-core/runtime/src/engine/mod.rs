@@ -118,9 +118,9 @@ impl Engine {
         let (id, loopback) = (server.id, Loopback::<M>::default());
         let own = Some((id, server.advertise.clone()));
         let mut random = ChaCha8Rng::from_seed(entropy.seed);
-        let machine = (machine, Arc::clone(&loopback));
+        let queues = Arc::clone(&loopback);
         let mut host =
-            Host::start((&settings, server), storage, machine, (&mut random, entropy.unix_ms))?;
+            Host::start(&settings, server, storage, machine, queues, &mut random, entropy.unix_ms)?;
         if let Some(warning) = warning {
             host.log(Level::Warn, warning);
         }
@@ -188,7 +188,7 @@ impl Engine {
     /// Sets when the server's certificate expires, in seconds since 1970, for its metrics.
     pub fn set_certificate_expiry(&mut self, unix_seconds: Option<u64>) {
         if let Some(host) = &mut self.host {
-            host.certificate_expiry = unix_seconds;
+            host.set_certificate_expiry(unix_seconds);
         }
     }
 
@@ -348,7 +348,7 @@ impl Engine {
             match (request, &mut self.host) {
                 (EngineRequest::Lead(reply), Some(host)) => host.wait_for_leadership(reply),
                 (EngineRequest::Metrics(reply), Some(host)) => {
-                    complete(reply, Ok(host.metrics_page(now, false)));
+                    complete(reply, Ok(host.metrics_page(now)));
                 }
                 (EngineRequest::IsRevoked(identity, access, reply), Some(host)) => {
                     complete(reply, Ok(host.check_certificate(identity, access).is_err()));

@@ -1,25 +1,21 @@
 //! Keeps a client with [`Access::Client`](crate::Access) from administering the cluster.
 
 use bytes::BytesMut;
-use raft_core::{
-    Instant,
-    client::{
-        Answer, Never,
-        protocol::{Frame, Operate, Operated},
-    },
+use raft_core::client::{
+    Answer, Never,
+    protocol::{Frame, Operate, Operated},
 };
 
-use super::Host;
 use crate::{
     engine::{
-        ConnectionId, Level,
         network::{
-            Failure, Network,
+            Failure,
             frame::{self, Control, UntypedFrame, kind, request_head, variant},
             routed::{ROUTE_BYTES, Route},
         },
+        settings::FrameTest,
     },
-    request::command::{Command, CommandReply},
+    request::command::{CatalogueCommand, Command, CommandReply},
 };
 
 /// Returns whether `frame` asks for a change of membership or settings.
@@ -61,38 +57,39 @@ fn rejection(frame: &[u8], never: Never) -> Option<Vec<u8>> {
     response.encode(usize::MAX).ok()
 }
 
-impl Host {
-    /// Returns whether every client may send `frame`.
-    pub(super) fn is_for_all(&self, frame: &[u8]) -> bool {
-        if self.is_routed(frame) {
+pub(super) struct AccessControl {
+    /// The application's own test for administrative requests to the main group.
+    is_administrative: Option<FrameTest>,
+}
+
+impl AccessControl {
+    pub(super) const fn new(is_administrative: Option<FrameTest>) -> Self {
+        Self { is_administrative }
+    }
+
+    /// Returns whether every client may send `frame`, which `is_routed` if it is for a named group.
+    pub(super) fn is_for_all(&self, frame: &[u8], is_routed: bool) -> bool {
+        if is_routed {
             return frame.get(ROUTE_BYTES..).is_some_and(is_for_all);
         }
         is_for_all(frame) && !self.is_administrative.as_ref().is_some_and(|test| test(frame))
     }
+}
 
-    /// Responds to an administrative request from a client that may not make it.
-    pub(super) fn forbid(
-        &mut self,
-        now: Instant,
-        network: &mut Network,
-        connection: ConnectionId,
-        mut frame: BytesMut,
-    ) -> Result<(), Failure> {
-        // A client that predates the runtime could not decode the reason, and would keep retrying.
-        let is_extended = self.clients.is_extended(connection);
-        let never = if is_extended { Never::Forbidden } else { Never::Unwritable };
-        let route = Route::take(&mut frame);
-        let response = rejection(&frame, never)
-            .ok_or_else(|| Failure::garbage("a client sent a frame that is not a request"))?;
-        network.respond(now, connection, &route.map(|it| it.wrap(&response)).unwrap_or(response));
-        self.counters.forbidden += 1;
-        if self.counters.forbidden <= 4 || self.counters.forbidden.is_power_of_two() {
-            let line = "rejected an administrative request, because the client's certificate was \
-                        not issued for administration";
-            self.log(Level::Warn, line.into());
-        }
-        Ok(())
-    }
+/// Returns whether every client may send `command`.
+pub(super) const fn is_public(command: &Command) -> bool {
+    matches!(command, Command::Status | Command::Catalogue(CatalogueCommand::List(_)))
+}
+
+/// Returns the response to an administrative request from a client that may not make it.
+pub(super) fn forbid(mut frame: BytesMut, is_extended: bool) -> Result<Vec<u8>, Failure> {
+    // A client that predates the runtime could not decode the reason, and would keep retrying.
+    let never = if is_extended { Never::Forbidden } else { Never::Unwritable };
+    let route = Route::take(&mut frame);
+
+    let response = rejection(&frame, never)
+        .ok_or_else(|| Failure::garbage("a client sent a frame that is not a request"))?;
+    Ok(route.map(|route| route.wrap(&response)).unwrap_or(response))
 }
 
 #[cfg(test)]

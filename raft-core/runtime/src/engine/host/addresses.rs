@@ -15,6 +15,8 @@ const ADDRESS_BYTES_MAX: usize = 300;
 
 #[derive(Default)]
 pub(super) struct Addresses {
+    /// The address that this server advertises.
+    own: String,
     /// The addresses from this server's configuration.
     configured: Book,
     /// The address that each node has stated for itself.
@@ -30,8 +32,8 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    pub(super) fn new(configured: Book, stored: Book, log_end: LogIndex) -> Self {
-        Self { configured, stored, replays_until: Some(log_end), ..Self::default() }
+    pub(super) fn new(own: String, configured: Book, stored: Book, log_end: LogIndex) -> Self {
+        Self { own, configured, stored, replays_until: Some(log_end), ..Self::default() }
     }
 
     /// Records the applied index, and returns whether that may have changed a public address.
@@ -51,12 +53,18 @@ impl Addresses {
     }
 
     /// Returns the address of `node` that is most likely to work for others.
-    pub(super) fn public(&self, node: NodeId) -> Option<&String> {
+    fn public(&self, node: NodeId) -> Option<&String> {
         let books = [&self.replicated, &self.stored, &self.hearsay, &self.configured];
         let before_restart = self.stored.get(&node).filter(|_| self.replays_until.is_some());
 
         let newest = self.claimed.get(&node).or(before_restart);
         newest.or_else(|| books.into_iter().find_map(|book| book.get(&node)))
+    }
+
+    /// Returns the public addresses of `nodes`, as the server `me` knows them.
+    pub(super) fn book_of(&self, nodes: impl IntoIterator<Item = NodeId>, me: NodeId) -> Book {
+        let address = |node| if node == me { Some(&self.own) } else { self.public(node) };
+        nodes.into_iter().filter_map(|node| Some((node, address(node)?.clone()))).collect()
     }
 
     pub(super) fn replicated(&self) -> &Book {
@@ -110,7 +118,8 @@ mod tests {
 
     #[test]
     fn every_known_address_is_tried_once_per_round() {
-        let mut addresses = Addresses::new(book("route"), book("stored"), LogIndex(5));
+        let mut addresses =
+            Addresses::new(String::new(), book("route"), book("stored"), LogIndex(5));
         addresses.replicate(book("route").into(), |_| false);
         addresses.hear(&book("heard"));
         let tried: Vec<_> =
@@ -121,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_replayed_book_replaces_the_stored_one_only_when_the_whole_log_is_applied() {
-        let mut addresses = Addresses::new(Book::new(), book("stored"), LogIndex(5));
+        let mut addresses = Addresses::new(String::new(), Book::new(), book("stored"), LogIndex(5));
         addresses.replicate(book("replicated").into(), |_| false);
 
         assert!(!addresses.on_applied(LogIndex(5)));

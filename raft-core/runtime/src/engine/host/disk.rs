@@ -21,13 +21,15 @@ use crate::{
 const CHECK_INTERVAL_NS: u64 = 1_000_000_000;
 /// The interval between measurements of the data directory, which may have thousands of files.
 const MEASURE_INTERVAL_NS: u64 = 5 * CHECK_INTERVAL_NS;
+/// The most replicas that the scrub examines per step, so that thousands of idle groups cost little.
+const SCRUB_SEARCH_MAX: usize = 256;
 
 /// The result of work that [`Disk`] has created.
 pub(super) type DiskResult = Result<DiskDone, StoreError>;
 
 pub(super) enum DiskDone {
     Saved(Saved),
-    Read(Input),
+    Read(GroupId, Input),
     Scrubbed,
     /// Whether the disk has room, the progress in a group's snapshot or its corrupt file, and the
     /// size of the data directory if it was measured.
@@ -51,8 +53,11 @@ pub(super) struct Disk {
     scrub_at: Option<Instant>,
     check_at: Option<Instant>,
     /// The lowest id of the group whose snapshot the scrub reads next, and its progress there.
-    pub(super) next_to_scrub: GroupId,
+    next_to_scrub: GroupId,
     snapshot_scrub: Option<SnapshotScrub>,
+    /// A corrupt snapshot file that the scrub has found, until its replica has been notified.
+    corrupt_snapshot: Option<(GroupId, SnapshotFile)>,
+    is_low: bool,
     measure_at: Instant,
     pub(super) used_bytes: Option<u64>,
     pub(super) saves: Histogram,
@@ -72,6 +77,8 @@ impl Disk {
             check_at: Some(Instant(0)),
             next_to_scrub: GroupId(0),
             snapshot_scrub: None,
+            corrupt_snapshot: None,
+            is_low: false,
             measure_at: Instant(0),
             used_bytes: None,
             saves: Histogram::default(),
@@ -81,13 +88,16 @@ impl Disk {
     /// Starts over after a repair has changed the storage. Returns its damage if it is a stand-in.
     pub(super) fn reopen(&mut self, now: Instant, group: GroupId) -> Option<Arc<StoreError>> {
         let storage = lock(&self.storage);
-        (self.files, self.is_quick) =
-            (Arc::new(Mutex::new(storage.files(group))), !storage.blocks());
+        self.files = Arc::new(Mutex::new(storage.files(group)));
+        self.is_quick = !storage.blocks();
         self.directory = storage.group_directory();
         self.next_save = Save::default();
         self.saving_since = None;
-        (self.scrub_at, self.check_at) = (Some(now.plus(CHECK_INTERVAL_NS)), Some(now));
+
+        self.scrub_at = Some(now.plus(CHECK_INTERVAL_NS));
+        self.check_at = Some(now);
         self.snapshot_scrub = None;
+        self.is_low = false;
         storage.damage().cloned()
     }
 
@@ -110,10 +120,7 @@ impl Disk {
         Work::new(Queue::Log, None, false, move || job(&mut lock(&storage)))
     }
 
-    pub(super) fn on_log(
-        &self,
-        job: impl FnOnce(&mut Storage) -> DiskResult + Send + 'static,
-    ) -> Work {
+    fn on_log(&self, job: impl FnOnce(&mut Storage) -> DiskResult + Send + 'static) -> Work {
         let storage = Arc::clone(&self.storage);
         Work::new(Queue::Log, None, self.is_quick, move || job(&mut lock(&storage)))
     }
@@ -124,7 +131,7 @@ impl Disk {
     }
 
     pub(super) fn read(&self, group: GroupId, ask: ReadEntries) -> Work {
-        self.on_log(move |storage| storage.read(group, &ask).map(DiskDone::Read))
+        self.on_log(move |storage| Ok(DiskDone::Read(group, storage.read(group, &ask)?)))
     }
 
     pub(super) fn remove_backup(&self) -> Work {
@@ -132,6 +139,24 @@ impl Disk {
             let _retried_at_the_next_start = files.remove_backup();
             Ok(DiskDone::Other)
         })
+    }
+
+    /// Returns the work that saves the waiting changes and those that `complete` adds, and then
+    /// records a clean shutdown. No other work may follow.
+    pub(super) fn close(&mut self, complete: impl FnOnce(&mut Save) + Send + 'static) -> Work {
+        let mut save = mem::take(&mut self.next_save);
+        self.on_log(move |storage| {
+            complete(&mut save);
+            if !save.is_empty() {
+                save.run(storage)?;
+            }
+            storage.close().map(|()| DiskDone::Other)
+        })
+    }
+
+    /// Returns whether the disk was nearly full at the latest check.
+    pub(super) const fn is_low(&self) -> bool {
+        self.is_low
     }
 
     /// Returns how long the save in flight has taken so far.
@@ -156,27 +181,50 @@ impl Disk {
         }
     }
 
-    /// Moves the scrub past `group`, which has no snapshot file.
-    pub(super) const fn skip_scrub(&mut self, group: GroupId) {
-        self.next_to_scrub = GroupId(group.0.wrapping_add(1));
-        self.snapshot_scrub = None;
+    pub(super) const fn next_to_scrub(&self) -> GroupId {
+        self.next_to_scrub
+    }
+
+    pub(super) const fn take_corrupt_snapshot(&mut self) -> Option<(GroupId, SnapshotFile)> {
+        self.corrupt_snapshot.take()
+    }
+
+    /// Moves the scrub to the first of `replicas` that has a snapshot file, and returns that snapshot.
+    fn snapshot_to_scrub<'a>(
+        &mut self,
+        replicas: impl Iterator<Item = &'a dyn Group>,
+    ) -> Option<(GroupId, &'a StoredSnapshot)> {
+        for replica in replicas.take(SCRUB_SEARCH_MAX) {
+            let id = replica.node().origin().group;
+            if let Some(snapshot) = replica.newest_snapshot().filter(|it| it.file().is_some()) {
+                return Some((id, snapshot));
+            }
+
+            self.next_to_scrub = GroupId(id.0.wrapping_add(1));
+            self.snapshot_scrub = None;
+        }
+        None
     }
 
     pub(super) fn is_check_due(&self, now: Instant) -> bool {
         self.check_at.is_some_and(|at| at <= now)
     }
 
-    /// Returns the work that checks the free space, and verifies the next piece of `snapshot`.
-    pub(super) fn check(
+    /// Returns the work that checks the free space, and verifies the next piece of a snapshot.
+    /// `replicas` must begin at [`Disk::next_to_scrub`], so that they take turns.
+    pub(super) fn check<'a>(
         &mut self,
         now: Instant,
-        snapshot: Option<(GroupId, StoredSnapshot)>,
+        replicas: impl Iterator<Item = &'a dyn Group>,
     ) -> Work {
+        assert!(self.is_check_due(now), "only one check is in flight");
         self.check_at = None;
+
+        let snapshot = self.snapshot_to_scrub(replicas);
         let earlier = self.snapshot_scrub.take();
         let scrub = snapshot.and_then(|(group, snapshot)| {
             let earlier = earlier.filter(|_| group == self.next_to_scrub);
-            Some((group, SnapshotScrub::of(&snapshot, earlier)?))
+            Some((group, SnapshotScrub::of(snapshot, earlier)?))
         });
 
         let measures = self.measure_at <= now;
@@ -195,23 +243,26 @@ impl Disk {
     pub(super) fn on_done(&mut self, now: Instant, done: &DiskDone) {
         match done {
             DiskDone::Saved(_) => {
-                let took_ns = self.saving_since.take().map_or(0, |since| now.since(since));
-                self.saves.observe(took_ns, 1);
+                let since = self.saving_since.take().expect("only the save in flight can finish");
+                self.saves.observe(now.since(since), 1);
             }
             DiskDone::Scrubbed => self.scrub_at = Some(now.plus(CHECK_INTERVAL_NS)),
-            DiskDone::Checked(_, scrub, used_bytes) => {
+            DiskDone::Checked(has_room, scrub, used_bytes) => {
+                self.is_low = !has_room;
                 if used_bytes.is_some() {
-                    (self.used_bytes, self.measure_at) =
-                        (*used_bytes, now.plus(MEASURE_INTERVAL_NS));
+                    self.used_bytes = *used_bytes;
+                    self.measure_at = now.plus(MEASURE_INTERVAL_NS);
                 }
                 self.check_at = Some(now.plus(CHECK_INTERVAL_NS));
+
                 if let Some((group, scrub)) = scrub {
+                    self.corrupt_snapshot = scrub.as_ref().err().map(|file| (*group, *file));
                     self.snapshot_scrub = scrub.clone().ok().filter(SnapshotScrub::has_begun);
                     let is_done = self.snapshot_scrub.is_none();
                     self.next_to_scrub = GroupId(group.0.wrapping_add(is_done.into()));
                 }
             }
-            DiskDone::Read(_) | DiskDone::Replaced(_) | DiskDone::Other => {}
+            DiskDone::Read(..) | DiskDone::Replaced(_) | DiskDone::Other => {}
         }
     }
 }

@@ -4,17 +4,20 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raft_core::{
-    AppendEntries, Entries, Envelope, Instant, LogPosition, Message, Node, NodeId, ProgressState,
-    wire,
+    AppendEntries, Entries, Envelope, Instant, LogPosition, Message, Node, NodeId, PeerStatus,
+    ProgressState, wire,
 };
 
 use super::peers::{Lane, Peers};
-use crate::engine::{
-    Settings,
-    network::{
-        Network,
-        frame::{kind, write_frame},
+use crate::{
+    engine::{
+        Settings,
+        network::{
+            Network,
+            frame::{kind, write_frame},
+        },
     },
+    store::is_named,
 };
 
 pub(super) struct Messages {
@@ -23,6 +26,8 @@ pub(super) struct Messages {
     heartbeat_at: BTreeMap<NodeId, Instant>,
     /// The number of messages that no connection could take.
     pub(super) dropped: u64,
+    /// Whether this host or another live one has many named groups awake.
+    pub(super) is_crowded: bool,
 }
 
 impl Messages {
@@ -35,6 +40,7 @@ impl Messages {
             codec: wire::Peers::new(level).with_limits(limits),
             heartbeat_at: BTreeMap::new(),
             dropped: 0,
+            is_crowded: false,
         }
     }
 
@@ -50,76 +56,44 @@ impl Messages {
         self.codec.forget(peer);
     }
 
-    /// Sends a message of `node`, or drops it.
+    /// Sends a message of `node`, or drops it. `local` is the time on the clock of `node`.
     pub(super) fn send(
         &mut self,
         now: Instant,
+        local: Instant,
         network: &mut Network,
         peers: &Peers,
         node: &Node,
         envelope: &Envelope,
     ) {
-        let mut lane = Lane::Urgent;
-        if let Message::AppendEntries(append) = &envelope.message {
-            let peer = || node.peers().find(|peer| peer.peer == envelope.to);
+        let is_named = is_named(envelope.group);
+        let peer = || node.peers().find(|peer| peer.peer == envelope.to);
+
+        let lane = match &envelope.message {
+            // Pulses protect the groups of a crowded host from late heartbeats. Their appends and
+            // replies therefore share one system call, and do not delay the pulses.
+            Message::AppendEntries(_) | Message::AppendReply(_) if is_named && self.is_crowded => {
+                Lane::Bulk
+            }
             // An append must not overtake earlier entries, or the follower would report a gap.
-            if !append.entries.is_empty() || peer().is_some_and(|peer| peer.inflight > 0) {
-                lane = Lane::Bulk;
-                if self.is_heartbeat_due(now, peers, node, envelope.to)
-                    && let Some(heartbeat) = urgent_heartbeat(node, envelope, append)
+            Message::AppendEntries(append)
+                if !append.entries.is_empty() || peer().is_some_and(|peer| peer.inflight > 0) =>
+            {
+                // Regular extra heartbeats would double the messages of groups with few writes.
+                let needs_heartbeat = if is_named {
+                    peer().is_some_and(|peer| is_late(&peer, local, node, append))
+                } else {
+                    self.is_heartbeat_due(now, peers, node, envelope.to)
+                };
+                if needs_heartbeat && let Some(heartbeat) = urgent_heartbeat(node, envelope, append)
                 {
                     self.send_on(now, network, peers, Lane::Urgent, &heartbeat);
                 }
+                Lane::Bulk
             }
-        }
-        self.send_on(now, network, peers, lane, envelope);
-    }
-
-    /// Sends a message of a named group, or drops it. `local` is the time on the clock of `node`.
-    ///
-    /// Only a follower that is late with its reply gets an extra heartbeat, because one with every
-    /// append would double the messages of groups with few writes.
-    pub(super) fn send_named(
-        &mut self,
-        (now, local): (Instant, Instant),
-        network: &mut Network,
-        peers: &Peers,
-        node: &Node,
-        envelope: &Envelope,
-    ) {
-        let mut lane = Lane::Urgent;
-        if let Message::AppendEntries(append) = &envelope.message
-            && let Some(peer) = node.peers().find(|peer| peer.peer == envelope.to)
-            && (!append.entries.is_empty() || peer.inflight > 0)
-        {
-            lane = Lane::Bulk;
-            let has_earlier = peer.inflight > u64::from(!append.entries.is_empty());
-            let is_late = |at| local.since(at) >= node.options().heartbeat_ns / 2;
-            if has_earlier
-                && peer.answered_at.is_none_or(is_late)
-                && let Some(heartbeat) = urgent_heartbeat(node, envelope, append)
-            {
-                self.send_on(now, network, peers, Lane::Urgent, &heartbeat);
-            }
-        }
-        self.send_on(now, network, peers, lane, envelope);
-    }
-
-    /// Sends a message of a named group on a crowded host, or drops it.
-    ///
-    /// Pulses then protect the groups from late heartbeats. Appends and replies therefore share one
-    /// connection and one system call, and do not delay the pulses on the other connection.
-    pub(super) fn send_crowded(
-        &mut self,
-        now: Instant,
-        network: &mut Network,
-        peers: &Peers,
-        envelope: &Envelope,
-    ) {
-        let lane = match envelope.message {
-            Message::AppendEntries(_) | Message::AppendReply(_) => Lane::Bulk,
             _ => Lane::Urgent,
         };
+
         self.send_on(now, network, peers, lane, envelope);
     }
 
@@ -149,6 +123,13 @@ impl Messages {
             self.dropped += 1;
         }
     }
+}
+
+/// Returns whether `peer` is late with its reply to an append before this one.
+fn is_late(peer: &PeerStatus, local: Instant, node: &Node, append: &AppendEntries) -> bool {
+    let has_earlier = peer.inflight > u64::from(!append.entries.is_empty());
+    let is_long_ago = |at| local.since(at) >= node.options().heartbeat_ns / 2;
+    has_earlier && peer.answered_at.is_none_or(is_long_ago)
 }
 
 /// Returns a copy of `append` without entries that may overtake those in flight, because it refers

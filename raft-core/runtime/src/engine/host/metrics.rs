@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use raft_core::{Instant, LogIndex, Node, NodeId, Role, Term, driver::Figure};
 
-use super::Host;
+use super::{comparison, report::Report};
 use crate::engine::{
     metrics::{Histogram, Metric, page},
     network::FailureKind,
@@ -18,7 +18,7 @@ const BATCHES_MAX: usize = 1_024;
 pub(super) struct Counters {
     pub(super) invalid_frames: u64,
     pub(super) rejected_messages: u64,
-    pub(super) forbidden: u64,
+    forbidden: u64,
     garbage: u64,
     slow: u64,
     unauthenticated: u64,
@@ -30,14 +30,20 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    pub(super) fn note_leader(&mut self, node: &Node) {
+    fn note_leader(&mut self, node: &Node) {
         if node.term() != self.led_term && node.leader_hint().is_some() {
-            (self.led_term, self.leader_changes) = (node.term(), self.leader_changes + 1);
+            self.led_term = node.term();
+            self.leader_changes += 1;
         }
     }
 
-    /// Counts a failed connection, and returns whether it deserves a log line. The first failures of
-    /// each kind do, and ever fewer after that.
+    /// Counts a forbidden request, and returns whether it deserves a log line.
+    pub(super) const fn count_forbidden(&mut self) -> bool {
+        self.forbidden += 1;
+        deserves_log_line(self.forbidden)
+    }
+
+    /// Counts a failed connection, and returns whether it deserves a log line.
     pub(super) fn count_failure(&mut self, kind: FailureKind) -> bool {
         let count = match kind {
             FailureKind::Ended => return false,
@@ -48,8 +54,13 @@ impl Counters {
             FailureKind::Excess => &mut self.excess,
         };
         *count += 1;
-        *count <= 4 || count.is_power_of_two()
+        deserves_log_line(*count)
     }
+}
+
+/// The first events of each kind are logged, and ever fewer after that.
+const fn deserves_log_line(count: u64) -> bool {
+    count <= 4 || count.is_power_of_two()
 }
 
 /// Measures the time that entries take between two indexes, such as from appended to committed.
@@ -86,13 +97,13 @@ impl Stage {
 
 /// The latencies of log entries. They are measured per batch, so that a request pays nothing.
 #[derive(Default)]
-pub(super) struct Latencies {
+struct Latencies {
     commit: Stage,
     apply: Stage,
 }
 
 impl Latencies {
-    pub(super) fn update(&mut self, now: Instant, node: &Node) {
+    fn update(&mut self, now: Instant, node: &Node) {
         match node.role() {
             Role::Leader if self.commit.done >= node.log_base().index => {
                 self.commit.update(now, node.last().index, node.commit());
@@ -107,17 +118,38 @@ impl Latencies {
     }
 }
 
-impl Host {
-    pub(in crate::engine) fn metrics(&self, now: Instant) -> Vec<Metric> {
-        let (mut metrics, mut deprecated) = (Vec::new(), Vec::new());
-        for Figure { name, help, grows, value } in self.figures(now) {
+/// The measurements that exist only for the metrics.
+#[derive(Default)]
+pub(super) struct Meters {
+    prefix: String,
+    pub(super) counters: Counters,
+    latencies: Latencies,
+    /// When this server's certificate expires, in seconds since 1970.
+    pub(super) certificate_expiry: Option<u64>,
+}
+
+impl Meters {
+    pub(super) fn new(prefix: String) -> Self {
+        Self { prefix, ..Self::default() }
+    }
+
+    pub(super) fn update(&mut self, now: Instant, node: &Node) {
+        self.latencies.update(now, node);
+        self.counters.note_leader(node);
+    }
+
+    pub(super) fn read(&self, host: &Report<'_>) -> Vec<Metric> {
+        let mut metrics = Vec::new();
+        let mut deprecated = Vec::new();
+        for Figure { name, help, grows, value } in self.figures(host) {
             metrics.push(if grows { Metric::counter } else { Metric::gauge }(name, help, value));
             deprecated.extend(grows.then(|| Metric::deprecated(name, value)));
         }
-        metrics.extend(self.cluster_metrics(now));
-        metrics.extend(self.comparison_metrics());
-        metrics.extend(self.groups().into_iter().flat_map(|groups| groups.comparison_metrics()));
-        metrics.extend(self.storage_metrics());
+
+        metrics.extend(self.cluster_metrics(host));
+        metrics.extend(comparison::metrics(host.main.group.as_ref()));
+        metrics.extend(host.groups.into_iter().flat_map(|groups| groups.comparison_metrics()));
+        metrics.extend(self.storage_metrics(host));
         metrics.extend(self.certificate_expiry.map(|at| {
             let help = "When this node's certificate or its authority expires, since 1970.";
             Metric::gauge("certificate_expiry_timestamp_seconds", help, at)
@@ -128,28 +160,28 @@ impl Host {
 
     /// Returns the metrics in the text format of Prometheus. `has_microseconds` adds the one
     /// deprecated metric whose name `promtool` objects to.
-    pub(in crate::engine) fn metrics_page(&self, now: Instant, has_microseconds: bool) -> String {
-        let mut metrics = self.metrics(now);
-        let microseconds = self.disk.saves.sum_ns() / 1_000;
+    pub(super) fn page(&self, host: &Report<'_>, has_microseconds: bool) -> String {
+        let mut metrics = self.read(host);
+        let microseconds = host.resources.disk.saves.sum_ns() / 1_000;
         metrics.extend(
             has_microseconds.then(|| Metric::deprecated("disk_microseconds", microseconds)),
         );
-        page(&self.metrics_prefix, &metrics)
+        page(&self.prefix, &metrics)
     }
 
-    fn cluster_metrics(&self, now: Instant) -> [Metric; 7] {
-        let node = self.node();
-        let leader = node.leader_hint().filter(|_| self.has_leader(now));
+    fn cluster_metrics(&self, host: &Report<'_>) -> [Metric; 7] {
+        let node = host.main.node();
+        let leader = node.leader_hint().filter(|_| host.has_leader());
         let others = node.configuration_in_force_ref().members();
         let others = others.into_iter().filter(|member| *member != node.id());
         let followers =
             node.peers().filter(|it| node.configuration_in_force_ref().is_member(it.peer));
-        let is_connected = |peer: NodeId| self.peers.greeting(peer).is_some();
+        let is_connected = |peer: NodeId| host.resources.peers.greeting(peer).is_some();
         [
             Metric::gauge(
                 "live",
                 "1 unless this node has failed or stalled.",
-                self.health(now).is_live().into(),
+                host.health().is_live().into(),
             ),
             Metric::gauge(
                 "has_leader",
@@ -180,9 +212,9 @@ impl Host {
         ]
     }
 
-    fn storage_metrics(&self) -> impl Iterator<Item = Metric> {
-        let snapshot_bytes = self.group.newest_snapshot().map_or(0, |it| it.meta.size_bytes);
-        let data = self.disk.used_bytes.map(|bytes| {
+    fn storage_metrics(&self, host: &Report<'_>) -> impl Iterator<Item = Metric> {
+        let snapshot_bytes = host.main.group.newest_snapshot().map_or(0, |it| it.meta.size_bytes);
+        let data = host.resources.disk.used_bytes.map(|bytes| {
             Metric::gauge("data_size_bytes", "The size of the data directory.", bytes)
         });
         data.into_iter().chain([
@@ -194,7 +226,7 @@ impl Host {
             Metric::histogram(
                 "log_write_duration_seconds",
                 "The time of a write to the log, including its sync.",
-                &self.disk.saves,
+                &host.resources.disk.saves,
             ),
             Metric::histogram(
                 "commit_duration_seconds",
@@ -210,41 +242,46 @@ impl Host {
     }
 
     /// Returns the metrics that are single numbers, with counters under their deprecated names.
-    fn figures(&self, now: Instant) -> Vec<Figure> {
+    fn figures(&self, host: &Report<'_>) -> Vec<Figure> {
         let counters = &self.counters;
-        let mut figures = self.group.figures();
+        let mut figures = host.main.group.figures();
         for figure in &mut figures {
             match figure.name {
                 "refused_frames" => figure.value += counters.invalid_frames,
                 "refused_messages" => figure.value += counters.rejected_messages,
-                "disk_low" => figure.value = self.is_disk_low.into(),
+                "disk_low" => figure.value = host.resources.disk.is_low().into(),
                 _ => {}
             }
         }
+
         let gauge = |name, help, value| Figure { name, help, grows: false, value };
         let counter = |name, help, value| Figure { name, help, grows: true, value };
-        let connections = self.clients.len() + self.peers.visitors().count();
+        let connections = host.clients.len() + host.resources.peers.visitors().count();
         figures.extend([
             gauge(
                 "ready",
                 "1 while this node can serve requests.",
-                self.health(now).is_ready().into(),
+                host.health().is_ready().into(),
             ),
             gauge(
                 "damaged",
                 "1 from the discovery of corrupt data until its repair is complete.",
-                self.is_repairing().into(),
+                host.record.repair.is_some().into(),
             ),
             gauge(
                 "connections",
                 "Connections that others have open to this node.",
                 connections as u64,
             ),
-            counter("batches", "Writes to the log, each with one sync.", self.disk.saves.count()),
+            counter(
+                "batches",
+                "Writes to the log, each with one sync.",
+                host.resources.disk.saves.count(),
+            ),
             counter(
                 "dropped_frames",
                 "Messages to other nodes that no connection could take.",
-                self.messages.dropped,
+                host.resources.messages.dropped,
             ),
             counter(
                 "garbage_connections",
@@ -272,7 +309,7 @@ impl Host {
                 counters.excess,
             ),
         ]);
-        figures.extend(self.groups().into_iter().flat_map(|groups| groups.figures()));
+        figures.extend(host.groups.into_iter().flat_map(|groups| groups.figures()));
         figures
     }
 }

@@ -23,7 +23,8 @@ impl Outbox {
     }
 
     pub(super) const fn on_finished(&mut self) {
-        self.work_in_flight = self.work_in_flight.saturating_sub(1);
+        assert!(self.work_in_flight > 0, "only work that has been started can finish");
+        self.work_in_flight -= 1;
     }
 
     pub(super) const fn has_work_in_flight(&self) -> bool {

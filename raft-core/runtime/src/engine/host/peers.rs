@@ -14,7 +14,7 @@ use crate::engine::{
     ConnectionId,
     network::{
         Failure, FailureKind, Network, Owner, Watchdog,
-        frame::{self, Control, Greeting},
+        frame::{self, Control, Extension, Greeting},
     },
 };
 
@@ -75,6 +75,16 @@ impl Peers {
 
     pub(super) fn greeting(&self, node: NodeId) -> Option<&Greeting> {
         self.peers.get(&node)?.greeting.as_ref()
+    }
+
+    /// Returns the runtime's part of the greeting, unless `node` is down or predates the runtime.
+    pub(super) fn extension(&self, node: NodeId) -> Option<&Extension> {
+        self.greeting(node)?.extension.as_ref()
+    }
+
+    /// Returns whether `node` is connected, and runs a release that describes its types.
+    pub(super) fn states_schema(&self, node: NodeId) -> bool {
+        self.extension(node).is_some_and(|extension| !extension.schema.is_empty())
     }
 
     /// Returns the connected nodes and their greetings.

@@ -1,14 +1,20 @@
-//! The entries that the leader of the main group has proposed for the host itself.
+//! The entries that the leader of the main group proposes for the hosts themselves.
 //!
 //! Such proposals are repeated until they are applied. A proposal in the leader's own log is not lost,
 //! however, and its copies would flood a slow log faster than that can apply them.
 
 use std::collections::BTreeMap;
 
-use raft_core::{LogPosition, Node, NodeId};
+use raft_core::{Instant, LogPosition, Node, NodeId, Role, client::protocol::Book};
+
+use super::{groups::Groups, peers::Peers, record::HostRecord};
+use crate::engine::{
+    catalogue::{Batch, Update},
+    group::Group,
+};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Subject {
+enum Subject {
     Addresses,
     /// The batch of changes to the catalogue from this host.
     Batch(NodeId),
@@ -18,18 +24,119 @@ pub(super) enum Subject {
 pub(super) struct Proposals {
     /// The end of the log after the latest proposal of each subject.
     ends: BTreeMap<Subject, LogPosition>,
+    /// When to propose the address book again.
+    retry_at: Option<Instant>,
+    starts_at_newest_version: bool,
+    /// Whether this process has taken part in the bootstrap of the cluster.
+    has_bootstrapped: bool,
 }
 
 impl Proposals {
+    pub(super) fn new(starts_at_newest_version: bool) -> Self {
+        Self { starts_at_newest_version, ..Self::default() }
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    pub(super) const fn on_bootstrapped(&mut self) {
+        self.has_bootstrapped = true;
+    }
+
+    pub(super) const fn on_addresses_applied(&mut self) {
+        self.retry_at = None;
+    }
+
+    /// Returns whether `node` must propose the addresses in `record` now, in place of `replicated`.
+    pub(super) fn are_addresses_due(
+        &mut self,
+        now: Instant,
+        node: &Node,
+        record: &HostRecord,
+        replicated: &Book,
+    ) -> bool {
+        let is_enabled = record.replicates_addresses || !replicated.is_empty();
+        if !is_enabled || node.role() != Role::Leader || *replicated == record.addresses {
+            self.retry_at = None;
+            return false;
+        } else if self.retry_at.is_some_and(|at| now < at) {
+            return false;
+        }
+
+        self.retry_at = Some(now.plus(node.options().election_max_ns));
+        if self.is_pending(Subject::Addresses, node) {
+            return false;
+        }
+
+        // A restarted server knows the latest book only when it has applied its log.
+        let knows_book = self.has_bootstrapped || node.term_at(node.applied()) == Some(node.term());
+        if !knows_book {
+            self.retry_at = Some(now.plus(node.options().heartbeat_ns));
+        }
+        knows_book
+    }
+
+    pub(super) fn propose_addresses(&mut self, now: Instant, main: &mut dyn Group, book: Book) {
+        main.propose_addresses(now, book);
+        self.record(Subject::Addresses, main.node());
+    }
+
+    /// Proposes the entries with which a new cluster begins. Returns `false` if that must be repeated.
+    pub(super) fn propose_initial_version(
+        &self,
+        now: Instant,
+        main: &mut dyn Group,
+        groups: Option<&Groups>,
+        peers: &Peers,
+    ) -> bool {
+        let Some(groups) = groups.filter(|groups| groups.supports_catalogue()) else {
+            return !self.starts_at_newest_version || main.propose_version(now);
+        };
+        if !peers.connected().all(|(node, _)| peers.states_schema(node)) {
+            return true; // An older host could not follow a catalogue.
+        }
+
+        // The hosts of a restored cluster must first reserve the names of their groups.
+        let is_restored = groups.archive_id().is_some();
+        main.propose_version(now) && (is_restored || propose_update(now, main, &Update::Begin))
+    }
+
+    /// On the leader, proposes the batch of a host. That host repeats it if it is lost.
+    pub(super) fn propose_batch(
+        &mut self,
+        now: Instant,
+        main: &mut dyn Group,
+        groups: &Groups,
+        batch: Batch,
+    ) {
+        let hosts = main.node().configuration_in_force_ref().members();
+        let latest = groups.read_catalogue(|catalogue| catalogue.latest_batch(batch.host));
+        let subject = Subject::Batch(batch.host);
+
+        if latest.is_some_and(|latest| latest != batch.id)
+            && hosts.contains(&batch.host)
+            && !self.is_pending(subject, main.node())
+            && propose_update(now, main, &Update::Batch { batch, hosts })
+        {
+            self.record(subject, main.node());
+        }
+    }
+
     /// Returns whether `leader` has yet to apply a proposal that it has made in its term.
-    pub(super) fn is_pending(&self, subject: Subject, leader: &Node) -> bool {
+    fn is_pending(&self, subject: Subject, leader: &Node) -> bool {
         self.ends.get(&subject).is_some_and(|end| is_unapplied(*end, leader))
     }
 
-    pub(super) fn record(&mut self, subject: Subject, leader: &Node) {
+    fn record(&mut self, subject: Subject, leader: &Node) {
         self.ends.retain(|_, end| is_unapplied(*end, leader));
         self.ends.insert(subject, leader.last());
     }
+}
+
+fn propose_update(now: Instant, main: &mut dyn Group, update: &Update) -> bool {
+    let command = postcard::to_allocvec(update).unwrap_or_default();
+    main.propose_command(now, command.into())
 }
 
 fn is_unapplied(end: LogPosition, leader: &Node) -> bool {

@@ -10,6 +10,7 @@ use super::{
     peers::Peers,
     repair::OPTIONS,
     seats::{Claim, Probe, can_seat},
+    services::Services,
 };
 use crate::engine::{
     Level,
@@ -86,15 +87,29 @@ impl DamagedPeers {
         self.peers.insert(node, peer);
     }
 
-    /// Forgets the peers that have left, and returns those whose repair `own` must advance as the
-    /// leader. `is_rebuilding` is set while this node's own repair needs regular checks.
-    pub(super) fn due(
+    /// Takes the next step in the repair of each peer. `is_rebuilding` is set while this node's own
+    /// repair needs regular checks.
+    pub(super) fn advance(
         &mut self,
-        now: Instant,
-        own: &Node,
-        peers: &Peers,
+        main: &mut dyn Group,
+        seats: &Seats,
         is_rebuilding: bool,
-    ) -> Vec<NodeId> {
+        services: &mut Services<'_>,
+    ) {
+        let mut notices = self.forgotten_seats(main.node(), seats);
+        for peer in self.due(services.now, main.node(), services.peers, is_rebuilding) {
+            let notice = self.advance_peer(services.now, main, peer, seats, services.outbox);
+            notices.extend(notice.map(|notice| (peer, notice)));
+        }
+
+        for (peer, notice) in notices {
+            services.notify(peer, &notice);
+        }
+    }
+
+    /// Forgets the peers that have left, and returns those whose repair `own` must advance as the
+    /// leader.
+    fn due(&mut self, now: Instant, own: &Node, peers: &Peers, is_rebuilding: bool) -> Vec<NodeId> {
         let configuration = own.configuration_in_force_ref();
         let is_connected = |peer: &NodeId| peers.greeting(*peer).is_some();
         self.peers.retain(|peer, _| is_connected(peer) || configuration.is_member(*peer));
@@ -110,7 +125,7 @@ impl DamagedPeers {
 
     /// Returns the notices for the peers that have lost the record of their role after their removal
     /// for a repair. Any member may send them, because the leader may never have learned that role.
-    pub(super) fn forgotten_seats(&self, own: &Node, seats: &Seats) -> Vec<(NodeId, Control)> {
+    fn forgotten_seats(&self, own: &Node, seats: &Seats) -> Vec<(NodeId, Control)> {
         let notice = |(node, peer): (&NodeId, &DamagedPeer)| {
             let has_forgotten = matches!(peer.damage.stage, RepairStage::Rebuilding(None))
                 && !own.configuration_in_force_ref().is_member(*node);
@@ -121,7 +136,7 @@ impl DamagedPeers {
     }
 
     /// Takes the next step in the repair of `node`. Returns the notice that it needs, if any.
-    pub(super) fn advance(
+    fn advance_peer(
         &mut self,
         now: Instant,
         group: &mut dyn Group,

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{ClusterId, Incarnation, NodeId, client::protocol::Book};
+use raft_core::{ClusterId, Incarnation, Node, NodeId, client::protocol::Book};
 use serde::{Deserialize, Serialize};
 
-use super::{Replaced, repair::RepairRecord};
+use super::Replaced;
 use crate::{
     engine::network::frame::{ConfiguredTimeouts, Removal, Seat},
     store::{MachineType, RecordedTypes},
@@ -47,6 +47,14 @@ pub(super) struct HostRecord {
     pub(super) incarnations: Vec<Incarnation>,
 }
 
+/// The durable state of a repair that is not complete.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RepairRecord {
+    pub(super) description: String,
+    /// The role that this node had before the first damage, once that is known.
+    pub(super) seat: Option<Seat>,
+}
+
 impl HostRecord {
     pub(super) fn encode(&self) -> Bytes {
         postcard::to_allocvec(self).unwrap_or_default().into()
@@ -64,6 +72,25 @@ impl HostRecord {
     pub(super) fn record_types(&mut self, types: RecordedTypes) {
         self.machine = types.machine;
         self.types = types.history;
+    }
+
+    /// Follows the configuration of `node`, whose members have these `addresses`.
+    pub(super) fn follow(&mut self, node: &Node, incarnation: Incarnation, addresses: Book) {
+        let configuration = node.configuration_in_force_ref();
+        if configuration.is_blank() {
+            return;
+        }
+
+        // While the node catches up, it passes configurations in which a lost disk had its id.
+        let is_this_disk = [0, incarnation.0].contains(&configuration.incarnation(node.id()).0);
+        self.is_voter = configuration.is_voter(node.id()) && is_this_disk;
+        self.addresses = addresses;
+        self.cluster = node.origin().cluster;
+
+        // A new leader may still truncate a promotion that is not committed.
+        if self.is_voter && node.configuration_index() <= node.commit() {
+            self.is_joining = false;
+        }
     }
 
     /// Records that `incarnation` may write the database from now on.

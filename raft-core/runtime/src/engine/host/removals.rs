@@ -166,7 +166,7 @@ impl Removals {
         to: NodeId,
         connection: ConnectionId,
     ) {
-        if peers.greeting(to).is_some_and(|greeting| greeting.extension.is_some()) {
+        if peers.extension(to).is_some() {
             for removals in self.known.chunks(REMOVALS_PER_FRAME) {
                 network.send(now, connection, &Control::Removed(removals.to_vec()).encode());
             }

@@ -4,16 +4,15 @@
 //! form a majority among themselves if they return. The new members therefore name the old cluster
 //! in their greetings, and an old member stops when one of its peers' addresses responds that way.
 
-use raft_core::{ClusterId, LogPosition, NodeId};
+use raft_core::{ClusterId, LogIndex, LogPosition, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::Host;
+use super::peers::Peers;
+#[cfg(feature = "io")]
+use super::record::HostRecord;
 use crate::{
     Error,
-    engine::{
-        Identity,
-        network::{Failure, FailureKind, frame::Greeting},
-    },
+    engine::network::{Failure, FailureKind, frame::Greeting},
 };
 
 /// A cluster that a recovery has replaced.
@@ -35,7 +34,7 @@ impl Replaced {
 
     /// Returns the recovery that has created the cluster `own`, according to a host record.
     pub(crate) fn latest(record: &[u8], own: ClusterId) -> Option<Self> {
-        let record = super::HostRecord::decode(record)?;
+        let record = HostRecord::decode(record)?;
         record.replaced.into_iter().rfind(|it| it.cluster != own)
     }
 
@@ -47,8 +46,8 @@ impl Replaced {
         members: &raft_core::Configuration,
         former: raft_core::Incarnation,
     ) -> bytes::Bytes {
-        let record = record.and_then(super::HostRecord::decode);
-        let super::HostRecord {
+        let record = record.and_then(HostRecord::decode);
+        let HostRecord {
             mut addresses,
             replicates_addresses,
             mut replaced,
@@ -60,7 +59,7 @@ impl Replaced {
         replaced.retain(|it| it.cluster != self.cluster);
         replaced.push(self.clone());
         replaced.drain(..replaced.len().saturating_sub(Self::REMEMBERED));
-        let mut record = super::HostRecord {
+        let mut record = HostRecord {
             addresses,
             replicates_addresses,
             is_voter: true,
@@ -80,61 +79,52 @@ fn replacement<'a>(new: &'a Greeting, old: &Greeting) -> Option<&'a Replaced> {
     replaced.find(|it| Some(it.cluster) == old.cluster_id())
 }
 
-impl Host {
-    /// Copies the list of replaced clusters from a peer, so that later members also announce it.
-    pub(super) fn learn_of_recoveries(&mut self) {
-        let own = self.node().origin().cluster;
-        // An interrupted recovery can leave a record that names the node's own cluster.
-        self.record.replaced.retain(|it| it.cluster != own);
-        let peers = self.peers.connected().filter_map(|(_, it)| it.extension.as_ref());
-        for peer in peers.filter(|peer| peer.cluster == own) {
-            if peer.replaced.len() > self.record.replaced.len() {
-                self.record.replaced.clone_from(&peer.replaced);
-            }
-        }
-    }
+/// Copies the list of replaced clusters from a peer, so that later members also announce it.
+pub(super) fn learn_from_peers(known: &mut Vec<Replaced>, own: ClusterId, peers: &Peers) {
+    // An interrupted recovery can leave a record that names the node's own cluster.
+    known.retain(|replaced| replaced.cluster != own);
 
-    /// Rejects a server of a replaced cluster, and stops this server if its own cluster is replaced.
-    ///
-    /// Only a connection that this server has dialed can stop it. A recovered copy of a directory,
-    /// as in a drill, is therefore harmless at any address that is not a member's.
-    pub(super) fn check_not_replaced(
-        &mut self,
-        theirs: &Greeting,
-        dialed: Option<Identity>,
-    ) -> Result<(), Failure> {
-        let Some(node) = theirs.hello.node else { return Ok(()) };
-        if [Some(Identity::Unverified), Some(Identity::Node(node))].contains(&dialed)
-            && let Some(replaced) = replacement(theirs, &self.greeting)
-        {
-            let kept = replaced.kept.index;
-            let own = match self.repair.is_stand_in {
-                true => "data is corrupt".into(),
-                false => format!("log ends at entry {}", self.node().last().index),
-            };
-            let is_left_out = replaced.lost.contains(&self.node().id())
-                || !theirs.hello.disks.contains_key(&self.node().id());
-            let advice = match is_left_out {
-                true => {
-                    "If you need this node's data, take a backup of its directory. Then start \
-                         it with --join in an empty directory"
-                }
-                false => {
-                    "The recovery has not converted this directory; stop the other survivors, \
-                     and repeat the command"
-                }
-            };
-            self.failure.get_or_insert(Error::Halted(format!(
-                "{node} reports that a recovery has replaced this cluster and kept its log up to \
-                 entry {kept}; this node's {own}. {advice}"
-            )));
+    let peers = peers.connected().filter_map(|(_, greeting)| greeting.extension.as_ref());
+    for peer in peers.filter(|peer| peer.cluster == own) {
+        if peer.replaced.len() > known.len() {
+            known.clone_from(&peer.replaced);
         }
-        replacement(&self.greeting, theirs).map_or(Ok(()), |_| {
-            let why = format!(
-                "{node} still belongs to the cluster that a recovery has replaced; stop it, and \
-                 start it with --join in an empty directory"
-            );
-            Err(Failure::new(FailureKind::Foreign, why))
-        })
     }
+}
+
+/// Returns the error with which this server must stop, if `theirs` shows that its cluster is replaced.
+/// `log_end` is `None` if the server's data is corrupt.
+pub(super) fn reason_to_stop(
+    own: &Greeting,
+    theirs: &Greeting,
+    log_end: Option<LogIndex>,
+) -> Option<Error> {
+    let replaced = replacement(theirs, own)?;
+    let me = own.hello.node?;
+    let peer = theirs.hello.node?;
+
+    let kept = replaced.kept.index;
+    let state = log_end.map_or("data is corrupt".into(), |end| format!("log ends at entry {end}"));
+    let advice = if replaced.lost.contains(&me) || !theirs.hello.disks.contains_key(&me) {
+        "If you need this node's data, take a backup of its directory. Then start it with --join in \
+         an empty directory"
+    } else {
+        "The recovery has not converted this directory; stop the other survivors, and repeat the \
+         command"
+    };
+
+    Some(Error::Halted(format!(
+        "{peer} reports that a recovery has replaced this cluster and kept its log up to entry \
+         {kept}; this node's {state}. {advice}"
+    )))
+}
+
+/// Rejects a server of a cluster that this server's cluster has replaced.
+pub(super) fn check_peer(own: &Greeting, theirs: &Greeting) -> Result<(), Failure> {
+    let Some(peer) = replacement(own, theirs).and(theirs.hello.node) else { return Ok(()) };
+    let why = format!(
+        "{peer} still belongs to the cluster that a recovery has replaced; stop it, and start it \
+         with --join in an empty directory"
+    );
+    Err(Failure::new(FailureKind::Foreign, why))
 }

@@ -1,9 +1,18 @@
 //! A server's health and status, and its HTTP pages.
 
-use raft_core::{Instant, Lifecycle, Membership, Role, Stall};
+use raft_core::{Instant, Role};
 
-use super::{Groups, Host, repair::OPTIONS};
-use crate::{FailedEntry, Health, NodeStatus, engine::group::Group};
+use super::{
+    clients::Clients,
+    groups::Groups,
+    health::{health_of, status_of},
+    rebuild::DamagedPeers,
+    record::HostRecord,
+    repair::{OPTIONS, Repair},
+    replica::HostedReplica,
+    services::Resources,
+};
+use crate::{Health, NodeStatus, engine::network::frame::Greeting};
 
 /// The number of maximum election timeouts after which a pending write counts as a stalled disk.
 const WRITE_TIMEOUTS: u64 = 3;
@@ -11,77 +20,66 @@ const WRITE_TIMEOUTS: u64 = 3;
 /// limit is far longer, because it is meant for stale reads.
 const CONTACT_TIMEOUTS: u64 = 2;
 
-fn health_of(group: &dyn Group, is_disk_low: bool) -> Health {
-    let node = group.node();
-    let status = node.status();
-    let (health, is_installing) = (status.health(), status.installing_since.is_some());
-    if node.lifecycle() != Lifecycle::Running || node.apply_halted().is_some() {
-        Health::Failed
-    } else if !node.configuration_in_force_ref().is_member(node.id())
-        || node.membership() == Membership::Removed
-    {
-        Health::NotMember
-    } else if status.stall == Some(Stall::Disk)
-        || status.stall == Some(Stall::Machine) && !is_installing
-    {
-        Health::Stalled
-    } else if group.comparer().alarm().is_diverged(node, node.id()) {
-        Health::Diverged
-    } else if health.stale || status.leader.is_none() {
-        Health::NoLeader
-    } else if health.lagging || is_installing {
-        Health::CatchingUp
-    } else if is_disk_low {
-        Health::DiskLow
-    } else {
-        Health::Ready
-    }
+/// A view of the parts that determine a server's health and metrics.
+pub(super) struct Report<'a> {
+    pub(super) now: Instant,
+    pub(super) main: &'a HostedReplica,
+    pub(super) groups: Option<&'a Groups>,
+    pub(super) resources: &'a Resources,
+    pub(super) clients: &'a Clients,
+    pub(super) repair: &'a Repair,
+    pub(super) record: &'a HostRecord,
+    pub(super) damaged: &'a DamagedPeers,
 }
 
-pub(super) fn status_of(group: &dyn Group, is_disk_low: bool) -> NodeStatus {
-    let status = group.node().status();
-    let low = if is_disk_low { ", takes no writes: its disk is nearly full" } else { "" };
-    let failed_entry = status
-        .apply_halted
-        .and_then(|it| Some(FailedEntry { index: it.index, digest: it.digest? }));
-    let difference = group.comparer().alarm().describe(group.node());
-    let difference = difference.map_or_else(String::new, |difference| format!("; {difference}"));
-    NodeStatus {
-        role: status.role,
-        term: status.term,
-        summary: format!("{status}{low}{difference}"),
-        health: Some(health_of(group, is_disk_low)),
-        applied: Some(status.applied),
-        version: Some(group.version()),
-        failed_entry,
-        damage: None,
-    }
-}
-
-impl Host {
-    pub(super) fn health(&self, now: Instant) -> Health {
-        if self.repair.is_stand_in || self.repair.has_next_step() {
+impl Report<'_> {
+    pub(super) fn health(&self) -> Health {
+        if self.repair.is_stand_in() || self.repair.has_next_step() {
             Health::Damaged
-        } else if self.is_repairing() || self.groups().is_some_and(Groups::has_lost_replicas) {
+        } else if self.record.repair.is_some() || self.groups.is_some_and(Groups::has_lost_replicas)
+        {
             Health::Repairing
         } else if self.is_other_disk_member() {
             Health::NotMember
         } else {
-            match health_of(self.group.as_ref(), self.is_disk_low) {
+            match health_of(self.main.group.as_ref(), self.resources.disk.is_low()) {
                 health @ (Health::Failed | Health::NotMember | Health::Stalled) => health,
-                _ if self.disk.saving_ns(now) > self.timeouts_ns(WRITE_TIMEOUTS) => Health::Stalled,
+                _ if self.resources.disk.saving_ns(self.now) > self.timeouts_ns(WRITE_TIMEOUTS) => {
+                    Health::Stalled
+                }
                 Health::Diverged => Health::Diverged,
-                _ if !self.has_leader(now) => Health::NoLeader,
-                _ if self.groups().is_some_and(Groups::has_faulty_replicas) => Health::Degraded,
+                _ if !self.has_leader() => Health::NoLeader,
+                _ if self.groups.is_some_and(Groups::has_faulty_replicas) => Health::Degraded,
                 health => health,
             }
         }
     }
 
+    /// Returns whether a peer's configuration lists another disk for this node, and is newer than
+    /// any configuration that lists this disk.
+    pub(super) fn is_other_disk_member(&self) -> bool {
+        let node = self.main.node();
+        let me = node.id();
+        let own = node.configuration_in_force_ref();
+        let lists_other = |greeting: &Greeting| {
+            let disk = greeting.hello.disks.get(&me);
+            disk.is_some_and(|disk| disk.0 != 0 && *disk != self.main.incarnation())
+        };
+        let is_newer = |greeting: &Greeting| {
+            let index = greeting.extension.as_ref().map(|it| it.configuration_index);
+            own.incarnation(me) == self.main.incarnation()
+                && greeting.hello.term >= node.term()
+                && index > Some(node.configuration_index())
+        };
+
+        let mut peers = self.resources.peers.connected();
+        peers.any(|(_, it)| lists_other(it) && (own.is_blank() || is_newer(it)))
+    }
+
     /// Returns whether this node is in contact with a leader or, as the leader, with a majority.
-    pub(super) fn has_leader(&self, now: Instant) -> bool {
-        let status = self.node().status();
-        let is_recent = |at| now.since(at) <= self.timeouts_ns(CONTACT_TIMEOUTS);
+    pub(super) fn has_leader(&self) -> bool {
+        let status = self.main.node().status();
+        let is_recent = |at| self.now.since(at) <= self.timeouts_ns(CONTACT_TIMEOUTS);
         match status.role {
             Role::Leader => !status.health().stale,
             _ => status.leader.is_some() && status.contact.is_some_and(is_recent),
@@ -89,34 +87,36 @@ impl Host {
     }
 
     fn timeouts_ns(&self, count: u64) -> u64 {
-        self.node().options().election_max_ns.saturating_mul(count)
+        self.main.node().options().election_max_ns.saturating_mul(count)
     }
 
     /// Describes the damage of this server and of its peers, with the options while a repair waits.
     fn damage_report(&self) -> Option<String> {
-        let (own, me) = (self.damage(), self.node().id());
+        let me = self.main.node().id();
+        let own = self.repair.damage(self.record);
         let own = own.iter().map(|damage| (me, damage.description.as_str()));
         let all = own.chain(self.damaged.descriptions());
         let mut lines: Vec<_> =
             all.map(|(node, description)| format!("{node}: {description}")).collect();
         lines.extend(
-            self.groups().into_iter().flat_map(Groups::problems).map(|it| format!("{me}: {it}")),
+            self.groups.into_iter().flat_map(Groups::problems).map(|it| format!("{me}: {it}")),
         );
-        let is_waiting = self.repair.is_stand_in || self.node().leader_hint().is_none();
+
+        let is_waiting = self.repair.is_stand_in() || self.main.node().leader_hint().is_none();
         let options = if is_waiting { format!(". {OPTIONS}") } else { String::new() };
         (!lines.is_empty()).then(|| lines.join("; ") + &options)
     }
 
-    pub(super) fn status(&self, now: Instant) -> NodeStatus {
-        let (mut status, damage) =
-            (status_of(self.group.as_ref(), self.is_disk_low), self.damage_report());
+    pub(super) fn status(&self) -> NodeStatus {
+        let mut status = status_of(self.main.group.as_ref(), self.resources.disk.is_low());
+        let damage = self.damage_report();
         status.summary.extend(damage.as_ref().map(|damage| format!("; {damage}")));
-        NodeStatus { health: Some(self.health(now)), damage, ..status }
+        NodeStatus { health: Some(self.health()), damage, ..status }
     }
 
     /// Returns the HTTP response for a probe or for the metrics.
-    pub(super) fn http_response(&self, now: Instant, path: &str) -> String {
-        let probe = |passes: fn(Health) -> bool| match self.health(now) {
+    pub(super) fn http_response(&self, path: &str, metrics: impl FnOnce() -> String) -> String {
+        let probe = |passes: fn(Health) -> bool| match self.health() {
             health if passes(health) => ("200 OK", format!("{health}\n")),
             health => {
                 let damage = self.damage_report().map_or_else(String::new, |damage| damage + "\n");
@@ -126,10 +126,11 @@ impl Host {
         let (status, body) = match path {
             "/livez" => probe(Health::is_live),
             "/readyz" | "/health" => probe(Health::is_ready),
-            "/metrics" | "/" => ("200 OK", self.metrics_page(now, true)),
+            "/metrics" | "/" => ("200 OK", metrics()),
             // A probe with a mistyped path must not pass.
             _ => ("404 Not Found", "this port serves /livez, /readyz and /metrics\n".into()),
         };
+
         format!(
             "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4\r\n\
              Content-Length: {}\r\nConnection: close\r\n\r\n{body}",

@@ -6,7 +6,8 @@
 //! any later leader continues.
 
 use raft_core::{
-    ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogPosition, Node, NodeId, Role,
+    ChangeError, ConfigAction, ConfigChange, Configuration, Incarnation, Instant, LogPosition,
+    Node, NodeId, Role,
 };
 
 use crate::engine::{group::Group, network::frame::Seat};
@@ -33,6 +34,15 @@ pub(super) fn can_seat(node: &Node) -> bool {
     // A witness that leads may lack data that only the lost replica had.
     let leads = node.role() == Role::Leader && !configuration.is_witness(node.id());
     leads && !configuration.is_joint() && node.configuration_index() <= node.commit()
+}
+
+impl Seat {
+    pub(super) fn of(node: NodeId, configuration: &Configuration) -> Option<Self> {
+        configuration.is_member(node).then(|| Self {
+            is_voter: configuration.is_voter(node),
+            is_witness: configuration.is_witness(node),
+        })
+    }
 }
 
 impl Claim {

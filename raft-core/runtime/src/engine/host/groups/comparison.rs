@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use raft_core::{GroupId, Instant};
+use raft_core::GroupId;
 
 use super::{Groups, Io, member::Member};
-use crate::engine::{group::Group, metrics::Metric, settings::Checks};
+use crate::engine::{host::replica::HostedReplica, metrics::Metric, settings::Checks};
 
 pub(super) struct Comparisons {
     pub(super) checks: Checks,
@@ -25,19 +25,13 @@ impl Comparisons {
 
 impl Member {
     pub(super) fn is_diverged(&self) -> bool {
-        let node = self.group.node();
-        self.group.comparer().alarm().is_diverged(node, node.id())
-    }
-
-    /// Returns the engine's time at which a comparison needs a turn, even if the group is idle.
-    pub(super) fn comparison_deadline(&self) -> Option<Instant> {
-        let local = self.group.comparer().deadline(self.group.node())?;
-        Some(self.opened_at.plus(local.0))
+        let node = self.replica.node();
+        self.replica.group.comparer().alarm().is_diverged(node, node.id())
     }
 
     /// Records whether the group's replicas differ, after a change of the findings or the members.
     pub(super) fn record_difference(&self, io: &mut Io<'_>) {
-        if self.group.comparer().alarm().has_difference(self.group.node()) {
+        if self.replica.group.comparer().alarm().has_difference(self.replica.node()) {
             io.shared.comparisons.differing.insert(self.id);
         } else {
             io.shared.comparisons.forget(self.id);
@@ -46,16 +40,12 @@ impl Member {
 }
 
 impl Groups {
-    /// Returns a running replica with the time on its clock, and arranges for its turn. This does
-    /// not wake an idle replica.
+    /// Returns a running replica, and arranges for its turn. This does not wake an idle replica.
     pub(in crate::engine::host) fn touch_replica(
         &mut self,
         id: GroupId,
-        now: Instant,
-    ) -> Option<(&mut dyn Group, Instant)> {
-        let member = self.table.touch_member(id)?;
-        let local = member.clock(now);
-        Some((member.group.as_mut(), local))
+    ) -> Option<&mut HostedReplica> {
+        Some(&mut self.table.touch_member(id)?.replica)
     }
 
     pub(in crate::engine::host) fn comparison_metrics(&self) -> [Metric; 2] {

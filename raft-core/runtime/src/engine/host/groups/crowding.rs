@@ -36,34 +36,34 @@ fn slow_heartbeat_ns(options: &Options) -> u64 {
 impl Member {
     /// Returns when the node needs its next tick, on the node's clock.
     pub(super) fn tick_at(&self, io: &Io<'_>) -> Option<Instant> {
-        let (node, due) = (self.group.node(), self.group.deadline()?);
-        if !io.shared.is_crowded || node.role() != Role::Leader || self.is_about_to_offer() {
+        let (node, due) = (self.replica.node(), self.replica.group.deadline()?);
+        if !io.messages.is_crowded || node.role() != Role::Leader || self.is_about_to_offer() {
             return Some(due);
         }
         let heartbeat_at = self.pace.ticked_at.plus(slow_heartbeat_ns(node.options()));
-        let other = self.group.deadline_without_heartbeats();
+        let other = self.replica.group.deadline_without_heartbeats();
         Some(other.map_or(heartbeat_at, |other| other.min(heartbeat_at)).max(due))
     }
 
     pub(super) fn tick_if_due(&mut self, io: &Io<'_>) {
-        let now = self.clock(io.now);
+        let now = self.replica.clock(io.now);
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
-        if !is_due(self.group.deadline()) || !is_due(self.tick_at(io)) {
+        if !is_due(self.replica.group.deadline()) || !is_due(self.tick_at(io)) {
             return;
         }
-        if io.shared.is_crowded
-            && is_due(self.group.deadline_without_heartbeats())
+        if io.messages.is_crowded
+            && is_due(self.replica.group.deadline_without_heartbeats())
             && let Some(alive_at) = self.others_alive_at(io)
         {
-            self.step(io.now, Input::Resume(self.clock(alive_at)));
+            self.replica.step(io.now, Input::Resume(self.replica.clock(alive_at)));
         }
         self.pace.ticked_at = now;
-        self.group.tick(now);
+        self.replica.group.tick(now);
     }
 
     /// Returns the latest time at which the leader or, on the leader, a quorum counts as running.
     fn others_alive_at(&self, io: &Io<'_>) -> Option<Instant> {
-        let (node, liveness) = (self.group.node(), &io.shared.liveness);
+        let (node, liveness) = (self.replica.node(), &io.shared.liveness);
         let silence_ns = node.options().election_min_ns.saturating_mul(SILENT_ELECTIONS_MAX);
         if node.role() != Role::Leader {
             let Pace { heard_at, abandoned, .. } = self.pace;
@@ -74,7 +74,9 @@ impl Member {
         // `Input::Resume` also advances `answered_at`, but only until the peer counts as silent.
         let is_running = |peer: &PeerStatus| {
             liveness.epoch(peer.peer).is_some()
-                && peer.answered_at.is_some_and(|at| self.clock(io.now).since(at) < silence_ns)
+                && peer
+                    .answered_at
+                    .is_some_and(|at| self.replica.clock(io.now).since(at) < silence_ns)
         };
         let voters = node.configuration_in_force_ref().voters();
         let running = node.peers().filter(is_running).map(|peer| peer.peer).chain([node.id()]);

@@ -10,8 +10,8 @@
 //! announced, so a replica that has lost its data can never vote in place of its predecessor.
 
 use raft_core::{
-    Bootstrap, BootstrapError, ClusterId, Configuration, Envelope, Incarnation, Input, Instant,
-    Lifecycle, Message, Node, NodeId, Role, Term,
+    Bootstrap, ClusterId, Configuration, Envelope, Incarnation, Input, Instant, Lifecycle, Message,
+    Node, NodeId, Role, Term,
 };
 
 use super::{
@@ -97,10 +97,6 @@ impl Entrance {
 }
 
 impl Member {
-    pub(super) fn is_blank(&self) -> bool {
-        self.group.node().configuration_in_force_ref().is_blank()
-    }
-
     /// Returns the group that this replica would create.
     pub(super) fn plan(&self, io: &Io<'_>) -> Plan {
         let row = io.shared.registrar.row(self.id);
@@ -112,7 +108,7 @@ impl Member {
         // The reservation may have been deleted since the replica was opened.
         let is_reserved = row.as_ref().is_some_and(Row::is_reserved);
         let seed = self.seed().filter(|seed| is_reserved || !seed.is_archived);
-        let settings = self.group.node().options().settings().encode();
+        let settings = self.replica.node().options().settings().encode();
         Plan { members, settings, backup_id: seed.map(|seed| seed.backup_id) }
     }
 
@@ -134,7 +130,7 @@ impl Member {
 
     /// Moves the replica to the entrance that fits its data and the cluster's `mode`.
     fn follow_mode(&mut self, mode: Mode) {
-        let is_blank = self.is_blank();
+        let is_blank = self.replica.is_blank();
         self.entrance = match (&mut self.entrance, mode) {
             (Entrance::Admitted(_, joining), _) if !is_blank => {
                 joining.take().map_or(Entrance::Done, Entrance::Joining)
@@ -159,7 +155,7 @@ impl Member {
     /// Takes the next step of a replica that is outside, in a cluster with a catalogue.
     fn apply(&mut self, io: &mut Io<'_>) -> Result<()> {
         let me = io.hosts.id();
-        let incarnation = self.group.incarnation();
+        let incarnation = self.replica.incarnation();
         let row = io.shared.registrar.row(self.id);
 
         match &row {
@@ -201,7 +197,7 @@ impl Member {
 
     fn offer_creation(&mut self, row: Option<&Row>, io: &mut Io<'_>) {
         let me = io.hosts.id();
-        let incarnation = self.group.incarnation();
+        let incarnation = self.replica.incarnation();
         let plan = self.plan(io);
         let obstacle = match self.config.start {
             Start::Bootstrap => obstacle_to_creation(row, &plan, io),
@@ -230,7 +226,7 @@ impl Member {
     /// Asks for an invitation to the existing group, and commits this replica to its row.
     fn enter_row(&mut self, row: &Row, io: &mut Io<'_>) {
         let me = io.hosts.id();
-        let incarnation = self.group.incarnation();
+        let incarnation = self.replica.incarnation();
         let Entrance::Outside(application) = &mut self.entrance else { return };
         application.invitation.take_if(|it| it.generation != row.generation);
         let invitation = application.invitation;
@@ -268,13 +264,13 @@ impl Member {
 
     /// Returns the role for which this replica is to ask.
     fn claim(&self, row: &Row, invitation: &Invitation) -> Option<Seat> {
-        let holder = row.holders.get(&self.group.node().id());
+        let holder = row.holders.get(&self.replica.node().id());
         let is_successor = holder.is_some();
         let waits = self.config.start == Start::Wait;
 
         match (holder.and_then(|holder| holder.claim), invitation.listed) {
             (Some(unfinished), _) => Some(unfinished),
-            (None, Some((listed, _))) if waits && listed == self.group.incarnation() => None,
+            (None, Some((listed, _))) if waits && listed == self.replica.incarnation() => None,
             (None, Some((_, seat))) if waits || is_successor => Some(seat),
             (None, Some((_, seat))) => Some(Seat { is_voter: true, ..seat }),
             (None, None) => (!waits).then_some(Seat::VOTER),
@@ -307,7 +303,7 @@ impl Member {
         if let Entrance::Outside(application) = &mut self.entrance {
             application.rounds = None;
         }
-        if self.is_blank() && self.has_woken() {
+        if self.replica.is_blank() && self.has_woken() {
             self.on_activity(io);
         }
     }
@@ -330,16 +326,12 @@ impl Member {
             None => Bootstrap::new(members),
         };
 
-        assert!(self.is_blank(), "only an empty replica creates its group");
         let earlier = std::mem::replace(&mut self.entrance, Entrance::Done);
         self.must_raise_version = io.shared.starts_at_newest_version;
-        match self.group.bootstrap(self.clock(io.now), bootstrap) {
-            Ok(()) if first == Some(io.hosts.id()) => {
-                self.step(io.now, Input::Campaign { min_term: Term::ZERO });
-            }
-            // A leader may have contacted this replica first, and will send it the initial state.
-            Ok(()) | Err(BootstrapError::NotEmpty(_) | BootstrapError::AlreadyBootstrapped) => {}
-            Err(error) => return Err(failed(error.to_string())),
+        let has_bootstrapped =
+            self.replica.bootstrap(io.now, bootstrap).map_err(|error| failed(error.to_string()))?;
+        if has_bootstrapped && first == Some(io.hosts.id()) {
+            self.replica.step(io.now, Input::Campaign { min_term: Term::ZERO });
         }
 
         if let Entrance::Outside(application) = earlier
@@ -353,21 +345,22 @@ impl Member {
     /// Proposes the version of this code as the first command of a new leader, until a raise has been
     /// applied.
     pub(super) fn raise_initial_version(&mut self, now: Instant) {
-        self.must_raise_version &= self.group.cluster_version() < self.group.version();
-        if self.must_raise_version && self.group.node().role() == Role::Leader {
-            self.group.propose_version(self.clock(now));
+        self.must_raise_version &=
+            self.replica.group.cluster_version() < self.replica.group.version();
+        if self.must_raise_version && self.replica.node().role() == Role::Leader {
+            self.replica.group.propose_version(self.replica.clock(now));
         }
     }
 
     /// Tells the empty replica on the host `to` which types this replica has.
     pub(super) fn state_schema(&self, to: NodeId, io: &mut Io<'_>) {
-        io.signal(to, self.id, GroupSignal::Schema(self.group.stated_schema()));
+        io.signal(to, self.id, GroupSignal::Schema(self.replica.group.stated_schema()));
     }
 
     /// Stops a replica that is not a member yet, if it would misread the replica on the host `from`.
     pub(super) fn on_schema(&mut self, from: NodeId, theirs: &[u8]) {
         if !matches!(self.entrance, Entrance::Done)
-            && let Some(conflict) = self.group.peer_conflict(theirs)
+            && let Some(conflict) = self.replica.group.peer_conflict(theirs)
         {
             self.entrance = Entrance::Barred(Box::new(Error::Config(format!(
                 "the group `{}` has incompatible types on {from}: {conflict}; open it with the \
@@ -379,10 +372,10 @@ impl Member {
 
     /// On the leader, invites the empty replica `applicant` on the host `from`.
     pub(super) fn on_application(&self, from: NodeId, applicant: Incarnation, io: &mut Io<'_>) {
-        let node = self.group.node();
+        let node = self.replica.node();
         let row = io.shared.registrar.row(self.id);
         // A replica that the row does not list may be left over from an earlier generation.
-        let row = row.filter(|row| row.holder(node.id(), self.group.incarnation()).is_some());
+        let row = row.filter(|row| row.holder(node.id(), self.replica.incarnation()).is_some());
         let Some(row) = row.filter(|_| node.role() == Role::Leader) else { return };
 
         let configuration = node.configuration_in_force_ref();
@@ -398,7 +391,7 @@ impl Member {
 
     pub(super) fn on_invitation(&mut self, invitation: Invitation, io: &mut Io<'_>) {
         if let Entrance::Outside(application) = &mut self.entrance
-            && invitation.applicant == self.group.incarnation()
+            && invitation.applicant == self.replica.incarnation()
         {
             application.invitation = Some(invitation);
             self.on_activity(io);
@@ -413,7 +406,7 @@ impl Member {
     /// Returns whether the replica may accept `envelope`. If it may not do so yet, it asks the sender
     /// for what it lacks, and the sender repeats its message.
     pub(super) fn admits_message(&mut self, envelope: &Envelope, io: &mut Io<'_>) -> bool {
-        let incarnation = self.group.incarnation();
+        let incarnation = self.replica.incarnation();
         match (&mut self.entrance, &envelope.message) {
             (Entrance::Outside(it), Message::PreVote(_) | Message::RequestVote(_)) => {
                 it.early_request = Some(envelope.clone());

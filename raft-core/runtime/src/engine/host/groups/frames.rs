@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use raft_core::{
-    AppendResult, Envelope, GroupId, Instant, Message, NodeId,
+    AppendResult, Envelope, GroupId, Input, Message, NodeId,
     client::{
         Answer,
         protocol::{Frame, Operate, Operated},
@@ -22,255 +22,213 @@ use crate::{
         Completion, ConnectionId,
         catalogue::Batch,
         group::Caller,
-        host::{Host, report::status_of, saves::Saved},
+        host::{replica::HostedReplica, rollback::find_loss, saves::Saved, services::Services},
         network::{
-            Failure, Network,
+            Failure,
             frame::{self, Control, Seat, UntypedFrame, kind},
             routed::{GroupSignal, Report, Route, Signal},
         },
     },
     request::command::{Command, CommandReply},
+    store::StoreError,
 };
 
 fn no_route() -> Failure {
     Failure::garbage("a frame for a group has no valid address")
 }
 
-impl Host {
-    pub(in crate::engine) fn run_groups(&mut self, mut groups: Groups) {
-        if self.repair.is_stand_in {
-            groups.table.stored.clear();
-        }
-        groups.shared.is_repaired |= self.repair.is_stand_in;
-        if groups.supports_catalogue() {
-            self.group.decline_backups(
-                "a backup of the hosts would contain none of their groups; upgrade this client, \
-                 which then backs up all groups",
-            );
-        }
-        if let Some((bootstrap, archive_id)) = self.bootstrap.as_mut().zip(groups.archive_id()) {
-            bootstrap.proposal.data.1 = archive_id;
-        }
-        self.named = Some(Box::new(groups));
-    }
+/// The state of the host that its named groups depend on.
+#[derive(Clone, Copy)]
+pub(in crate::engine::host) struct HostState<'a> {
+    pub(in crate::engine::host) main: &'a HostedReplica,
+    pub(in crate::engine::host) is_stand_in: bool,
+    pub(in crate::engine::host) is_repairing: bool,
+}
 
-    pub(in crate::engine) fn groups(&self) -> Option<&Groups> {
-        self.named.as_deref()
-    }
+/// A consequence of a signal that only the host can carry out.
+pub(in crate::engine::host) enum HostTask {
+    Propose(Batch),
+    /// A replica lacks the acknowledged entries that the text describes.
+    Repair(String),
+}
 
-    pub(in crate::engine) fn groups_mut(&mut self) -> Option<&mut Groups> {
-        let has_ended = self.has_ended();
-        self.named.as_deref_mut().filter(|_| !has_ended)
-    }
+/// The named groups, with all that they need to handle an event.
+pub(in crate::engine::host) struct Dispatch<'a> {
+    table: &'a mut Table,
+    io: Io<'a>,
+}
 
-    /// Calls `function` if the host has named groups and has not ended.
-    fn with_groups<T>(
-        &mut self,
-        now: Instant,
-        network: &mut Network,
-        function: impl FnOnce(&mut Table, &mut Io<'_>) -> T,
-    ) -> Option<T> {
-        let has_ended = self.has_ended();
-        let Groups { table, shared } = self.named.as_deref_mut().filter(|_| !has_ended)?;
-        let mut io = Io {
+impl Groups {
+    pub(in crate::engine::host) fn dispatch<'a>(
+        &'a mut self,
+        host: HostState<'a>,
+        services: Services<'a>,
+    ) -> Dispatch<'a> {
+        let Services { now, network, peers, messages, disk, outbox } = services;
+        let io = Io {
             now,
-            shared,
-            hosts: self.group.node(),
-            incarnation: self.incarnation,
-            is_disk_low: self.is_disk_low,
-            is_stand_in: self.repair.is_stand_in,
-            is_repairing: self.record.repair.is_some(),
+            shared: &mut self.shared,
+            hosts: host.main.node(),
+            incarnation: host.main.incarnation(),
+            is_stand_in: host.is_stand_in,
+            is_repairing: host.is_repairing,
             network,
-            peers: &self.peers,
-            messages: &mut self.messages,
-            disk: &mut self.disk,
-            outbox: &mut self.outbox,
+            peers,
+            messages,
+            disk,
+            outbox,
         };
-        Some(function(table, &mut io))
-    }
-
-    pub(in crate::engine::host) fn turn_groups(&mut self, now: Instant, network: &mut Network) {
-        self.with_groups(now, network, Table::turn);
-        if let Some(Some(batch)) = self.with_groups(now, network, |_, io| io.send_batch()) {
-            self.on_batch(now, batch.host, batch);
-        }
-
-        let Some(Groups { shared, .. }) = self.named.as_deref() else { return };
-        let me = self.node().id();
-        let has_sole_voter = match shared.registrar.mode {
-            Mode::Legacy => self.record.has_sole_voter || shared.has_sole_voter,
-            Mode::Current if shared.registrar.read(|it| it.has_registered(me)) => false,
-            _ => self.record.has_sole_voter,
-        };
-        self.is_stale |= has_sole_voter != self.record.has_sole_voter;
-        self.record.has_sole_voter = has_sole_voter;
-    }
-
-    pub(in crate::engine::host) fn catch_up_with_catalogue(
-        &mut self,
-        now: Instant,
-        network: &mut Network,
-        observed: Mode,
-    ) {
-        self.with_groups(now, network, |table, io| {
-            let news = io.shared.registrar.catch_up(io.hosts.id(), observed);
-            table.on_catalogue_news(news, io);
-        });
-    }
-
-    pub(in crate::engine::host) fn on_groups_saved(
-        &mut self,
-        now: Instant,
-        network: &mut Network,
-        saved: Saved,
-    ) {
-        self.with_groups(now, network, |table, io| table.on_saved(saved, io));
-    }
-
-    pub(in crate::engine::host) fn replace_named_snapshot(
-        &mut self,
-        now: Instant,
-        network: &mut Network,
-        group: GroupId,
-        file: SnapshotFile,
-    ) {
-        self.with_groups(now, network, |table, io| {
-            table.touch_member(group).into_iter().for_each(|it| it.replace_snapshot(file, io));
-        });
-    }
-
-    pub(in crate::engine::host) fn hand_over_groups(
-        &mut self,
-        now: Instant,
-        network: &mut Network,
-    ) {
-        self.with_groups(now, network, Table::hand_over);
-    }
-
-    pub(in crate::engine::host) fn end_groups(&mut self, now: Instant, network: &mut Network) {
-        self.with_groups(now, network, Table::end);
+        Dispatch { table: &mut self.table, io }
     }
 
     /// Records that a connection with `node` has opened or closed, which can lose or reorder signals.
     pub(in crate::engine::host) fn on_link_changed(&mut self, node: NodeId) {
-        if let Some(groups) = &mut self.named {
-            groups.shared.liveness.change_own_epoch(node);
+        self.shared.liveness.change_own_epoch(node);
+    }
+
+    /// Handles work that has finished after the end of the host.
+    pub(in crate::engine::host) fn on_finished_late(
+        &mut self,
+        completion: Completion,
+    ) -> Result<(), StoreError> {
+        if let Ok(finished) = completion.result.downcast::<Finished>()
+            && let Done::Started(id, started) = (*finished)?
+        {
+            self.on_started_late(id, *started);
+        }
+        Ok(())
+    }
+}
+
+impl Dispatch<'_> {
+    /// Follows the catalogue, and runs the replicas that have work. On the leader of the hosts, returns
+    /// the batch that it is to propose.
+    pub(in crate::engine::host) fn turn(&mut self, observed: Mode) -> Option<Batch> {
+        let Self { table, io } = self;
+        let news = io.shared.registrar.catch_up(io.hosts.id(), observed);
+        table.on_catalogue_news(news, io);
+
+        table.turn(io);
+        io.send_batch()
+    }
+
+    /// Returns whether this host has been the only voter of a group that no catalogue lists, given
+    /// what the host has `recorded` so far.
+    pub(in crate::engine::host) fn has_sole_voter(&self, recorded: bool) -> bool {
+        let Io { shared, hosts, .. } = &self.io;
+        match shared.registrar.mode {
+            Mode::Legacy => recorded || shared.has_sole_voter,
+            Mode::Current if shared.registrar.read(|it| it.has_registered(hosts.id())) => false,
+            _ => recorded,
         }
     }
 
-    pub(in crate::engine::host) fn on_groups_finished(
+    pub(in crate::engine::host) fn on_saved(&mut self, saved: Saved) {
+        self.table.on_saved(saved, &self.io);
+    }
+
+    pub(in crate::engine::host) fn on_read(&mut self, group: GroupId, input: Input) {
+        if let Some(member) = self.table.on_finished(group) {
+            member.replica.step(self.io.now, input);
+        }
+    }
+
+    pub(in crate::engine::host) fn on_finished(
         &mut self,
-        now: Instant,
-        network: &mut Network,
         completion: Completion,
-    ) {
-        match completion.result.downcast::<Finished>().map(|finished| *finished) {
-            Ok(Ok(Done::Started(id, started))) if self.has_ended() => {
-                if let Some(groups) = &mut self.named {
-                    groups.on_started_late(id, *started);
-                }
-            }
-            Ok(Ok(done)) => _ = self.with_groups(now, network, |table, io| table.on_done(done, io)),
-            Ok(Err(error)) => _ = self.failure.get_or_insert(error.into()),
+    ) -> Result<(), StoreError> {
+        match completion.result.downcast::<Finished>() {
+            Ok(finished) => self.table.on_done((*finished)?, &mut self.io),
             Err(result) => {
-                if let Some((groups, id)) = self.groups_mut().zip(completion.group)
-                    && let Some(member) = groups.table.on_finished(id)
-                {
-                    member.group.on_finished(member.clock(now), result);
+                let member = completion.group.and_then(|id| self.table.on_finished(id));
+                if let Some(Member { replica, .. }) = member {
+                    replica.group.on_finished(replica.clock(self.io.now), result);
                 }
             }
         }
+        Ok(())
+    }
+
+    pub(in crate::engine::host) fn replace_snapshot(&mut self, group: GroupId, file: SnapshotFile) {
+        let Some(member) = self.table.touch_member(group) else { return };
+        member.on_activity(&mut self.io);
+
+        if let Some(request) = member.replica.replace_snapshot(self.io.now, file) {
+            self.io.signal(request.leader, group, GroupSignal::NeedsEntryAfter(request.index));
+        }
+    }
+
+    pub(in crate::engine::host) fn hand_over(&mut self) {
+        self.table.hand_over(&mut self.io);
+    }
+
+    pub(in crate::engine::host) fn end(&mut self) {
+        self.table.end(&mut self.io);
     }
 
     /// Passes a Raft message to its replica. Returns `false` if the replica rejects it.
-    pub(in crate::engine::host) fn on_groups_message(
-        &mut self,
-        now: Instant,
-        network: &mut Network,
-        envelope: Envelope,
-    ) -> bool {
-        let deliver = |table: &mut Table, io: &mut Io<'_>| {
-            let Some(member) = table.touch_member(envelope.group) else { return true };
-            if may_follow_a_restart(&envelope.message) {
-                member.remind(envelope.from, io);
-            }
-            !member.admits_message(&envelope, io) || member.on_message(envelope, io)
-        };
-        self.with_groups(now, network, deliver).unwrap_or(false)
+    pub(in crate::engine::host) fn on_message(&mut self, envelope: Envelope) -> bool {
+        let Self { table, io } = self;
+        let Some(member) = table.touch_member(envelope.group) else { return true };
+
+        if may_follow_a_restart(&envelope.message) {
+            member.remind(envelope.from, io);
+        }
+        !member.admits_message(&envelope, io) || member.on_message(envelope, io)
     }
 
-    /// Handles a signal, or a part of a snapshot, from the host `from`.
-    pub(in crate::engine::host) fn on_groups_frame(
+    /// Handles a frame of a snapshot transfer from the host `from`.
+    pub(in crate::engine::host) fn on_chunk(
         &mut self,
-        now: Instant,
-        network: &mut Network,
         from: NodeId,
         mut frame: BytesMut,
     ) -> Result<(), Failure> {
-        if let (Some(kind::SIGNAL), body) = frame::split(&frame) {
-            if let Some((epoch, signal)) = Signal::decode(body) {
-                self.on_signal(now, network, from, epoch, signal);
-            }
-            return Ok(());
-        }
+        let route = Route::take(&mut frame).ok_or_else(no_route)?;
+        let member = self.table.touch_member(route.group).filter(|member| member.admits_data());
+        let Some(member) = member else { return Ok(()) };
 
-        let deliver = |table: &mut Table, io: &mut Io<'_>| {
-            let route = Route::take(&mut frame).ok_or_else(no_route)?;
-            let member = table.touch_member(route.group).filter(|member| member.admits_data());
-            let Some(member) = member else { return Ok(()) };
-            member.on_activity(io);
-            member.group.on_peer_frame(member.clock(now), from, frame)
-        };
-        self.with_groups(now, network, deliver).unwrap_or(Ok(()))
+        member.on_activity(&mut self.io);
+        member.replica.group.on_peer_frame(member.replica.clock(self.io.now), from, frame)
     }
 
-    fn on_signal(
+    pub(in crate::engine::host) fn on_signal(
         &mut self,
-        now: Instant,
-        network: &mut Network,
         from: NodeId,
-        epoch: u64,
-        signal: Signal,
-    ) {
-        if let Signal::Batch(batch) = &signal
-            && let Ok(batch) = postcard::from_bytes(batch)
-        {
-            self.on_batch(now, from, batch);
-        }
+        body: &[u8],
+    ) -> Option<HostTask> {
+        let Self { table, io } = self;
+        let (epoch, signal) = Signal::decode(body)?;
+        io.shared.liveness.on_signal(io.now, from, epoch, &mut io.shared.wakes);
 
-        let deliver = |table: &mut Table, io: &mut Io<'_>| {
-            table.on_signal((from, epoch), signal, io);
-            io.shared.rollback.take()
-        };
-        if let Some(Some(loss)) = self.with_groups(now, network, deliver) {
-            self.on_rollback(loss);
+        match signal {
+            Signal::Pulse => io.shared.liveness.set_crowded(from, false),
+            Signal::CrowdedPulse => io.shared.liveness.set_crowded(from, true),
+            Signal::Group(id, signal) => return table.on_signal(from, epoch, id, signal, io),
+            Signal::Batch(bytes) => {
+                let batch: Batch = postcard::from_bytes(&bytes).ok()?;
+                return (batch.host == from).then_some(HostTask::Propose(batch));
+            }
         }
-    }
-
-    /// Returns whether `frame` is a request for a named group.
-    pub(in crate::engine::host) fn is_routed(&self, frame: &[u8]) -> bool {
-        self.named.is_some() && frame.first() == Some(&kind::ROUTED)
+        None
     }
 
     /// Handles a request from a client or, without a connection, from this process.
-    pub(in crate::engine::host) fn on_routed_request(
+    pub(in crate::engine::host) fn on_request(
         &mut self,
-        now: Instant,
-        network: &mut Network,
         connection: Option<ConnectionId>,
         mut frame: BytesMut,
     ) -> Result<(), Failure> {
         let Route { group, channel } = Route::take(&mut frame).ok_or_else(no_route)?;
         let caller = Caller::Routed(connection, channel);
-        let deliver = |table: &mut Table, io: &mut Io<'_>| {
-            let response = match table.touch_member(group) {
-                Some(member) => member.on_request(caller, frame, io)?,
-                None => decline(io.hosts.id(), frame),
-            };
-            response.into_iter().for_each(|response| io.respond(group, caller, &response));
-            Ok(())
+
+        let response = match self.table.touch_member(group) {
+            Some(member) => member.on_request(caller, frame, &mut self.io)?,
+            None => decline(self.io.hosts.id(), frame),
         };
-        self.with_groups(now, network, deliver).unwrap_or(Ok(()))
+        if let Some(response) = response {
+            self.io.services().respond(group, caller, response);
+        }
+        Ok(())
     }
 }
 
@@ -337,41 +295,38 @@ impl Member {
         frame: BytesMut,
         io: &mut Io<'_>,
     ) -> Result<Option<Vec<u8>>, Failure> {
-        let now = self.clock(io.now);
+        let now = self.replica.clock(io.now);
         let Some((number, command)) = as_command(&frame) else {
             if !matches!(as_operation(&frame), Some((_, Operate::Status))) {
                 self.on_activity(io);
             }
-            return self.group.on_request(now, from, frame).map(|()| None);
+            return self.replica.group.on_request(now, from, frame).map(|()| None);
         };
-        let reply = match command {
-            Command::Status => CommandReply::status(status_of(&*self.group, io.is_disk_low)),
-            Command::Skip { index, digest } => {
-                self.on_activity(io);
-                let skipped = self.group.skip(now, index, digest);
-                skipped.map_or_else(CommandReply::Declined, |()| CommandReply::Begun)
-            }
-            Command::Compare(awaited) => self.group.compare(awaited),
-            Command::Catalogue(_) => CommandReply::NoCatalogue,
-        };
+
+        if matches!(command, Command::Skip { .. }) {
+            self.on_activity(io);
+        }
+        let reply = self.replica.on_command(io.now, &command, io.disk.is_low());
         Ok(Some(Control::Reply(number, reply).encode()))
     }
 }
 
 impl Table {
     /// Handles a signal from a host in the given epoch.
-    fn on_signal(&mut self, sender: (NodeId, u64), signal: Signal, io: &mut Io<'_>) {
-        let (from, epoch) = sender;
-        io.shared.liveness.on_signal(io.now, from, epoch, &mut io.shared.wakes);
-        let (id, signal) = match signal {
-            Signal::Group(id, signal) => (id, signal),
-            Signal::Pulse => return io.shared.liveness.set_crowded(from, false),
-            Signal::CrowdedPulse => return io.shared.liveness.set_crowded(from, true),
-            Signal::Batch(_) => return,
-        };
+    fn on_signal(
+        &mut self,
+        from: NodeId,
+        epoch: u64,
+        id: GroupId,
+        signal: GroupSignal,
+        io: &mut Io<'_>,
+    ) -> Option<HostTask> {
+        let sender = (from, epoch);
         let Some(member) = self.touch_member(id) else {
-            return self.respond_without_replica(from, id, &signal, io);
+            self.respond_without_replica(from, id, &signal, io);
+            return None;
         };
+
         match signal {
             GroupSignal::Inquiry(theirs) => {
                 member.state_schema(from, io);
@@ -390,13 +345,17 @@ impl Table {
             GroupSignal::Claim(theirs, seat) => member.on_claim(from, theirs, seat, io),
             GroupSignal::Application(theirs) => member.on_application(from, theirs, io),
             GroupSignal::Invitation(invitation) => member.on_invitation(invitation, io),
-            GroupSignal::Acknowledged(reminder) => member.on_reminder(from, reminder, io),
-            GroupSignal::NeedsEntryAfter(index) if member.group.node().last().index <= index => {
-                member.on_activity(io);
-                member.group.propose_empty(member.clock(io.now));
+            GroupSignal::Acknowledged(reminder) => {
+                let loss = find_loss(member.replica.group.as_ref(), from, reminder)?;
+                let name = &member.config.name;
+                return Some(HostTask::Repair(format!("in the group `{name}`, {loss}")));
             }
-            GroupSignal::NeedsEntryAfter(_) => {}
+            GroupSignal::NeedsEntryAfter(index) => {
+                member.on_activity(io);
+                member.replica.ensure_entry_after(io.now, index);
+            }
         }
+        None
     }
 
     fn respond_without_replica(

@@ -100,7 +100,7 @@ impl Member {
     }
 
     fn others(&self) -> impl Iterator<Item = NodeId> + use<> {
-        let (me, node) = (self.group.node().id(), self.group.node());
+        let (me, node) = (self.replica.node().id(), self.replica.node());
         node.configuration_in_force_ref().members().into_iter().filter(move |it| *it != me)
     }
 
@@ -109,7 +109,7 @@ impl Member {
     }
 
     fn has_sleeping_quorum(&self, io: &Io<'_>) -> bool {
-        let node = self.group.node();
+        let node = self.replica.node();
         let voters = node.configuration_in_force_ref().voters();
         let present = voters.iter().filter(|it| **it == node.id() || self.is_asleep(**it, io));
         2 * present.count() > voters.len()
@@ -131,6 +131,7 @@ impl Member {
     }
 
     fn enter(&mut self, state: State, io: &mut Io<'_>) {
+        assert!(!self.is_idle() || io.shared.idle_count > 0, "each idle replica is counted");
         io.shared.idle_count -= u64::from(self.is_idle());
         self.idling.state = state;
         io.shared.idle_count += u64::from(self.is_idle());
@@ -152,7 +153,7 @@ impl Member {
             return self.enter(state, io);
         }
         self.on_activity(io);
-        io.shared.wakes.on_woken(io.now, self.id, self.group.node().options());
+        io.shared.wakes.on_woken(io.now, self.id, self.replica.node().options());
     }
 
     /// Wakes the replica for a request, and keeps it awake for a while.
@@ -165,14 +166,14 @@ impl Member {
         let state = self.idling.state;
         if state != State::Awake {
             // However late a follower is woken, it draws a random delay, which avoids split votes.
-            let timeout_ns = self.group.node().options().election_min_ns;
+            let timeout_ns = self.replica.node().options().election_min_ns;
             let alive_at = self.alive_at(io).max(Instant(io.now.0.saturating_sub(timeout_ns)));
             for node in self.others().filter(|_| state == State::Leading) {
                 if !self.is_asleep(node, io) {
-                    self.step(io.now, Input::Unreachable(node));
+                    self.replica.step(io.now, Input::Unreachable(node));
                 }
             }
-            self.step(io.now, Input::Resume(self.clock(alive_at)));
+            self.replica.step(io.now, Input::Resume(self.replica.clock(alive_at)));
             self.enter(State::Awake, io);
         }
         match state {
@@ -206,7 +207,7 @@ impl Member {
 
     /// Passes a Raft message to the node. Returns `false` if the node rejects it.
     pub(super) fn on_message(&mut self, envelope: Envelope, io: &mut Io<'_>) -> bool {
-        let (node, state, from) = (self.group.node(), self.idling.state, envelope.from);
+        let (node, state, from) = (self.replica.node(), self.idling.state, envelope.from);
         let is_current = envelope.term == node.term();
         let is_member = || node.configuration_in_force_ref().is_member(from);
         let clusters = [envelope.cluster, node.origin().cluster];
@@ -231,8 +232,8 @@ impl Member {
             _ => self.wake(Some(from), io),
         }
         let is_append = matches!(envelope.message, Message::AppendEntries(_));
-        let is_accepted = self.step(io.now, Input::Receive(Box::new(envelope)));
-        if is_accepted && is_append && self.group.node().leader_hint() == Some(from) {
+        let is_accepted = self.replica.step(io.now, Input::Receive(Box::new(envelope)));
+        if is_accepted && is_append && self.replica.node().leader_hint() == Some(from) {
             self.pace.heard_at = io.now;
         }
         is_accepted
@@ -245,8 +246,8 @@ impl Member {
         (offer, last): (u64, LogPosition),
         io: &mut Io<'_>,
     ) {
-        let node = self.group.node();
-        let is_caught_up = node.last() == last && self.group.is_quiescent();
+        let node = self.replica.node();
+        let is_caught_up = node.last() == last && self.replica.group.is_quiescent();
         let follows = node.leader_hint() == Some(from) && node.term() == last.term;
         if is_caught_up && follows && self.may_idle() {
             self.enter(State::Following { leader: from, epoch }, io);
@@ -260,7 +261,7 @@ impl Member {
 
     /// Returns whether this leader only needs a quiet period before its first offer.
     pub(super) fn is_about_to_offer(&self) -> bool {
-        self.may_idle() && self.idling.offer.1.is_none() && self.group.is_quiescent()
+        self.may_idle() && self.idling.offer.1.is_none() && self.replica.group.is_quiescent()
     }
 
     /// Records a member's response to an offer.
@@ -271,7 +272,7 @@ impl Member {
         is_asleep: bool,
     ) {
         let Idling { offer: (current, last), responses, .. } = &mut self.idling;
-        let is_member = self.group.node().configuration_in_force_ref().is_member(node);
+        let is_member = self.replica.node().configuration_in_force_ref().is_member(node);
         if offer == *current && last.is_some() && is_member {
             responses.retain(|response| response.node != node);
             responses.push(Response { node, epoch, is_asleep });
@@ -279,7 +280,7 @@ impl Member {
     }
 
     pub(super) fn on_wake(&mut self, from: NodeId, io: &mut Io<'_>) {
-        let node = self.group.node();
+        let node = self.replica.node();
         if node.leader_hint() == Some(from) {
             self.pace.abandoned = node.term();
         }
@@ -291,7 +292,7 @@ impl Member {
     /// Wakes an idle member that has been given work. Returns whether it did.
     pub(super) fn wake_if_busy(&mut self, io: &mut Io<'_>) -> bool {
         let relies = matches!(self.idling.state, State::Following { .. } | State::Leading);
-        let is_busy = relies && !self.group.is_quiescent();
+        let is_busy = relies && !self.replica.group.is_quiescent();
         if is_busy {
             self.on_activity(io);
         }
@@ -300,7 +301,7 @@ impl Member {
 
     /// Takes the next step towards going idle, at the end of a turn.
     pub(super) fn advance_idling(&mut self, io: &mut Io<'_>) {
-        let node = self.group.node();
+        let node = self.replica.node();
         if node.role() == Role::Leader {
             self.idling.has_led = true;
             return self.advance_offer(io);
@@ -322,14 +323,14 @@ impl Member {
     }
 
     fn advance_offer(&mut self, io: &mut Io<'_>) {
-        let node = self.group.node();
+        let node = self.replica.node();
         let (last, quiet_ns) =
             (node.last(), node.options().heartbeat_ns.saturating_mul(QUIET_HEARTBEATS));
         let is_due = io.now.since(self.idling.quiet_since) >= quiet_ns;
         if !(self.is_awake() && self.may_idle() && (is_due || self.idling.offer.1.is_some())) {
             return;
         }
-        if !self.group.is_quiescent() || self.idling.offer.1.is_some_and(|it| it != last) {
+        if !self.replica.group.is_quiescent() || self.idling.offer.1.is_some_and(|it| it != last) {
             return self.idling.withdraw_offer();
         }
         if is_due {

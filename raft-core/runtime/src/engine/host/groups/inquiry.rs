@@ -113,7 +113,7 @@ impl Member {
 
         let Plan { members, settings, .. } = self.plan(io);
         Intent {
-            me: (io.hosts.id(), self.group.incarnation()),
+            me: (io.hosts.id(), self.replica.incarnation()),
             members,
             settings,
             has_quorum_of_hosts: 2 * running.count() > voters.len(),
@@ -172,13 +172,13 @@ impl Member {
         let is_outdated =
             matches!(inquiry.reports.get(&from), None | Some(Report::Nothing | Report::Unopened));
         if is_outdated && inquiry.rounds.has_begun() {
-            io.signal(from, self.id, GroupSignal::Inquiry(self.group.incarnation()));
+            io.signal(from, self.id, GroupSignal::Inquiry(self.replica.incarnation()));
         }
         self.on_activity(io);
     }
 
     pub(super) fn on_report(&mut self, from: NodeId, asker: Incarnation, report: Report) {
-        if asker != self.group.incarnation() {
+        if asker != self.replica.incarnation() {
             return;
         }
         match &mut self.entrance {
@@ -190,7 +190,7 @@ impl Member {
     }
 
     fn report(&self, io: &Io<'_>) -> Report {
-        let node = self.group.node();
+        let node = self.replica.node();
         let configuration = node.configuration_in_force_ref();
         if configuration.is_blank() {
             let Intent { me: (_, incarnation), members, settings, .. } = self.intent(io);

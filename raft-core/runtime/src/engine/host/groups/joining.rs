@@ -37,8 +37,8 @@ impl Member {
         else {
             return;
         };
-        let node = self.group.node();
-        let incarnation = self.group.incarnation();
+        let node = self.replica.node();
+        let incarnation = self.replica.incarnation();
         let seat = joining.seat;
 
         if (Claim { node: node.id(), incarnation, seat }).is_satisfied(node) {
@@ -79,7 +79,7 @@ impl Member {
         io: &mut Io<'_>,
     ) {
         self.state_schema(node, io);
-        let leader = self.group.node();
+        let leader = self.replica.node();
         // Incarnations grow, so a delayed request of a lost replica cannot remove its successor.
         let is_outdated = incarnation < leader.configuration_in_force_ref().incarnation(node);
         let is_doomed = io
@@ -91,13 +91,13 @@ impl Member {
         }
         self.on_activity(io);
 
-        let now = self.clock(io.now);
+        let now = self.replica.clock(io.now);
         let (claimant, probe) = self.probes.entry(node).or_default();
         if *claimant != incarnation {
             *claimant = incarnation;
             *probe = Probe::default();
         }
         let claim = Claim { node, incarnation, seat };
-        let _repeated_at_the_next_request = claim.advance(now, self.group.as_mut(), probe);
+        let _repeated_at_the_next_request = claim.advance(now, self.replica.group.as_mut(), probe);
     }
 }

@@ -127,9 +127,9 @@ impl Entry {
                     None => break self.stage = Stage::Running(member),
                     Some(result) => {
                         member.end(io);
-                        let final_state = member.group.final_state();
+                        let final_state = member.replica.group.final_state();
                         let final_state = final_state.filter(|_| self.records_state(&result, io));
-                        self.drop_in_pool(id, member.group, final_state, io);
+                        self.drop_in_pool(id, member.replica.group, final_state, io);
                         self.leadership = LeadershipEvents::default();
                         self.ended(result, io)
                     }
@@ -187,9 +187,9 @@ impl Entry {
         if let Err(error) = member.turn(io, &mut self.in_flight) {
             return Some(Err(error));
         }
-        self.leadership.update(member.group.node());
+        self.leadership.update(member.replica.node());
         let claim = member.claimed_seat();
-        let is_blank = member.is_blank();
+        let is_blank = member.replica.is_blank();
         if claim != earlier_claim || is_blank != self.is_blank {
             self.is_blank = is_blank;
             self.change_record(member.id, stored, io, |record| {
@@ -202,7 +202,7 @@ impl Entry {
 
     /// Returns whether the next opening is to be compared with the state of a replica that has ended.
     const fn records_state(&self, result: &Result<()>, io: &Io<'_>) -> bool {
-        result.is_ok() && !self.must_delete && !io.is_disk_low
+        result.is_ok() && !self.must_delete && !io.disk.is_low()
     }
 
     /// Drops a replica outside the engine, because freeing a large state or closing a database can
@@ -342,7 +342,6 @@ impl Table {
         match done {
             Done::Loaded(all) => all.into_iter().for_each(|(id, it)| self.on_loaded(id, it, io)),
             Done::Started(id, started) => self.on_started(id, *started, io),
-            Done::Read(id, input) => _ = self.on_finished(id).map(|it| it.step(io.now, input)),
             Done::Dropped(id, final_state) => self.on_dropped(id, final_state, io),
             Done::Finished(id) => _ = self.on_finished(id),
             Done::Other => {}
@@ -356,7 +355,7 @@ impl Table {
     pub(super) fn on_saved(&mut self, saved: Saved, io: &Io<'_>) {
         for (id, batch) in saved.batches {
             if let Some(member) = self.on_finished(id) {
-                member.group.on_saved(member.clock(io.now), batch);
+                member.replica.group.on_saved(member.replica.clock(io.now), batch);
             }
         }
         saved.owners.into_iter().for_each(|id| _ = self.on_finished(id));
@@ -365,6 +364,7 @@ impl Table {
     /// Records that a job of the replica `id` has finished, and returns the replica if it runs.
     pub(super) fn on_finished(&mut self, id: GroupId) -> Option<&mut Member> {
         let entry = self.touch(id)?;
+        assert!(entry.in_flight > 0, "only a job that has been started can finish");
         entry.in_flight -= 1;
         entry.member_mut()
     }

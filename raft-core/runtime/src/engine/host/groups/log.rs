@@ -3,7 +3,7 @@
 use std::{mem, sync::Arc};
 
 use bytes::Bytes;
-use raft_core::{GroupId, HardState, Input, ReadEntries, driver::Journal};
+use raft_core::{GroupId, HardState, driver::Journal};
 
 use super::{Io, dormant::Started};
 use crate::{
@@ -21,7 +21,6 @@ pub(super) enum Done {
     Loaded(Vec<(GroupId, Journal)>),
     /// The replica has loaded its snapshot, and may run once the update is durable.
     Started(GroupId, Box<Result<Started>>),
-    Read(GroupId, Input),
     /// The state machine of a replica that has ended is gone. The bytes describe its final state.
     Dropped(GroupId, Option<Bytes>),
     /// The files of these groups are gone.
@@ -59,10 +58,6 @@ impl Io<'_> {
             let load = |new: (HardState, u64)| Ok((new.0.group, storage.named_journal(new)?));
             groups.into_iter().map(load).collect::<Result<_, _>>().map(Done::Loaded)
         });
-    }
-
-    pub(super) fn read(&mut self, group: GroupId, ask: ReadEntries) {
-        self.on_log(move |storage| Ok(Done::Read(group, storage.read(group, &ask)?)));
     }
 
     /// Starts to remove the files of the deleted groups, unless an earlier removal is in flight.

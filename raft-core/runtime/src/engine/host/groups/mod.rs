@@ -49,7 +49,6 @@ use rand_chacha::ChaCha8Rng;
 pub(crate) use self::dormant::NewReplica;
 #[cfg(feature = "io")]
 pub(crate) use self::record::{name_of_group, recorded_for_group};
-pub(super) use self::registrar::Mode;
 use self::{
     comparison::Comparisons,
     liveness::Liveness,
@@ -60,12 +59,17 @@ use self::{
     table::Table,
     wakes::Wakes,
 };
+pub(super) use self::{
+    frames::{Dispatch, HostState, HostTask},
+    registrar::Mode,
+};
 use super::{
     configured::ConfiguredForGroups,
     disk::Disk,
     messages::Messages,
     outbox::Outbox,
     peers::{Lane, Peers},
+    services::Services,
     survey::list_names,
 };
 use crate::{
@@ -74,10 +78,10 @@ use crate::{
         Level, ServerSettings, Settings, Work,
         catalogue::{Catalogue, Change, SharedCatalogue},
         client::{ReplicaNews, ReplicaRequest},
-        group::{Caller, Group},
+        group::Group,
         network::{
             Network,
-            routed::{GroupSignal, Route, Signal},
+            routed::{GroupSignal, Signal},
         },
         settings::fit_to_frames,
     },
@@ -100,8 +104,6 @@ struct Shared {
     restore: Option<Restore>,
     /// Whether the host can be repaired while it runs.
     may_restart: bool,
-    /// The description of acknowledged entries that a replica has turned out to lack.
-    rollback: Option<String>,
     clearing: Clearing,
     liveness: Liveness,
     wakes: Wakes,
@@ -112,8 +114,6 @@ struct Shared {
     open_count: u32,
     idle_count: u64,
     crowded_above: u64,
-    /// Whether this host or another live one has more than `crowded_above` groups awake.
-    is_crowded: bool,
     /// Whether this host has been the only voter of a group since its start.
     has_sole_voter: bool,
     /// Whether this host has set corrupt data aside, which may have held the only copy of a group.
@@ -138,7 +138,6 @@ struct Io<'a> {
     /// This host's node in the group of all hosts, and its incarnation.
     hosts: &'a Node,
     incarnation: Incarnation,
-    is_disk_low: bool,
     /// Whether the data directory is corrupt, and has not been replaced by an empty one yet.
     is_stand_in: bool,
     is_repairing: bool,
@@ -172,13 +171,9 @@ impl Io<'_> {
         }
     }
 
-    fn respond(&mut self, group: GroupId, to: Caller, frame: &[u8]) {
-        let Caller::Routed(connection, channel) = to else { return };
-        let frame = Route { group, channel }.wrap(frame);
-        match connection {
-            Some(connection) => self.network.respond(self.now, connection, &frame),
-            None => self.outbox.respond_locally(frame),
-        }
+    const fn services(&mut self) -> Services<'_> {
+        let Self { now, network, peers, messages, disk, outbox, .. } = self;
+        Services { now: *now, network, peers, messages, disk, outbox }
     }
 
     fn signal(&mut self, to: NodeId, group: GroupId, signal: GroupSignal) {
@@ -190,8 +185,7 @@ impl Io<'_> {
             return;
         }
         let frame = signal.encode(self.shared.liveness.own_epoch(to));
-        let connection = self.peers.connection(to, Lane::Urgent);
-        if !connection.is_some_and(|connection| self.network.send(self.now, connection, &frame)) {
+        if !self.services().send(to, Lane::Urgent, &frame) {
             self.shared.liveness.change_own_epoch(to);
         }
     }
@@ -200,12 +194,11 @@ impl Io<'_> {
     fn watch_hosts(&mut self) {
         let replicas = u64::from(self.shared.open_count);
         // The timeouts of the named groups apply, because an operator can change those of the hosts.
-        let Shared { liveness, wakes, options, idle_count, crowded_above, is_crowded, .. } =
-            self.shared;
+        let Shared { liveness, wakes, options, idle_count, crowded_above, .. } = self.shared;
         let peers = self.peers;
         liveness.expire(self.now, options.election_min_ns, wakes);
         let has_many_awake = replicas.saturating_sub(*idle_count) > *crowded_above;
-        *is_crowded = has_many_awake || liveness.has_crowded_host();
+        self.messages.is_crowded = has_many_awake || liveness.has_crowded_host();
         if liveness.take_pulse(self.now, options.heartbeat_ns) {
             liveness.forget_unused(|node| peers.greeting(node).is_some());
             // A stand-in ignores all offers, so it would keep the groups of other hosts awake.
@@ -253,7 +246,6 @@ impl Groups {
             may_restart: server.repairs && storage.is_repairable(),
             registrar: Registrar::new(catalogue),
             restore: storage.open_archive()?.map(Restore::new),
-            rollback: None,
             clearing: Clearing::default(),
             liveness: Liveness::new(random.random()),
             wakes: Wakes::new(),
@@ -262,7 +254,6 @@ impl Groups {
             open_count: 0,
             idle_count: 0,
             crowded_above: server.crowded_above,
-            is_crowded: false,
             has_sole_voter: false,
             allows_descriptions: false,
             is_repaired: storage.has_damaged_files()?,
@@ -276,6 +267,12 @@ impl Groups {
             unix_ms,
         };
         Ok(Self { table: Table::new(storage)?, shared })
+    }
+
+    /// Forgets the stored replicas, because the host has found its directory corrupt at its start.
+    pub(super) fn forget_stored(&mut self) {
+        self.table.stored.clear();
+        self.shared.is_repaired = true;
     }
 
     pub(super) const fn allow_descriptions(&mut self) {
@@ -296,7 +293,7 @@ impl Groups {
     /// Returns the running replicas whose ids are at least `first`, in ascending order.
     pub(super) fn replicas_from(&self, first: GroupId) -> impl Iterator<Item = &dyn Group> {
         let ids = self.table.entries.range(first..).map(|(id, _)| *id);
-        ids.filter_map(|id| Some(self.table.member(id)?.group.as_ref()))
+        ids.filter_map(|id| Some(self.table.member(id)?.replica.group.as_ref()))
     }
 
     pub(super) const fn mode(&self) -> Mode {
@@ -353,7 +350,7 @@ impl Groups {
 
     /// Returns the node of a running replica, and whether it is idle.
     pub(in crate::engine) fn node(&self, name: &str) -> Option<(&Node, bool)> {
-        self.table.member(group_id(name)).map(|member| (member.group.node(), member.is_idle()))
+        self.table.member(group_id(name)).map(|member| (member.replica.node(), member.is_idle()))
     }
 
     pub(in crate::engine) fn is_alive(&self, node: NodeId) -> bool {
@@ -381,7 +378,7 @@ impl Groups {
     /// Returns the records of the running replicas, for a clean stop of the host.
     pub(super) fn final_records(&self) -> Vec<FinalRecord> {
         let final_record = |(id, stored): (&GroupId, &Stored)| {
-            let state = self.table.member(*id)?.group.final_state()?;
+            let state = self.table.member(*id)?.replica.group.final_state()?;
             Some(FinalRecord { id: *id, record: stored.record.clone()?, state })
         };
         self.table.stored.iter().filter_map(final_record).collect()

@@ -65,7 +65,7 @@ impl Entry {
             _ if self.must_close => return Err(Ok(())),
             Stage::Queued(machine) | Stage::Loading(Some(machine)) => return Ok(machine),
             Stage::Booting(group, _) => Some(group),
-            Stage::Running(member) => Some(member.group),
+            Stage::Running(member) => Some(member.replica.group),
             _ => None,
         };
 

@@ -144,14 +144,17 @@ fn is_being_replaced(holder: &Holder, record: Option<&Record>) -> bool {
 impl Member {
     /// Tells the catalogue what only a running replica knows. Fails if the replica is a leftover.
     pub(super) fn update_row(&mut self, io: &mut Io<'_>) -> Result<()> {
-        let node = self.group.node();
-        if !self.must_check_row || io.shared.registrar.mode != Mode::Current || self.is_blank() {
+        let node = self.replica.node();
+        if !self.must_check_row
+            || io.shared.registrar.mode != Mode::Current
+            || self.replica.is_blank()
+        {
             return Ok(());
         }
 
         let row = io.shared.registrar.row(self.id);
         let is_listed =
-            row.as_ref().is_some_and(|it| it.lists(node.id(), self.group.incarnation()));
+            row.as_ref().is_some_and(|it| it.lists(node.id(), self.replica.incarnation()));
         if !is_listed && io.shared.registrar.read(|catalogue| catalogue.is_complete()) {
             return Err(Error::Declined(format!(
                 "the cluster has given up this replica of the group `{}` while its host was \
@@ -172,8 +175,8 @@ impl Member {
     }
 
     fn holder_change(&self, row: Option<&Row>) -> Option<Change> {
-        let node = self.group.node();
-        let incarnation = self.group.incarnation();
+        let node = self.replica.node();
+        let incarnation = self.replica.incarnation();
         let cluster = node.origin().cluster;
         let holder = row.and_then(|row| row.holders.get(&node.id()));
 
@@ -191,7 +194,7 @@ impl Member {
 
     /// On the leader, returns the report of its committed configuration if `row` does not have it.
     fn members_change(&self, row: &Row) -> Option<Change> {
-        let node = self.group.node();
+        let node = self.replica.node();
         let index = node.configuration_index();
         if node.role() != Role::Leader || index <= row.configuration_index {
             return None;

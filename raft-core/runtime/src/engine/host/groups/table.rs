@@ -16,10 +16,7 @@ use super::{
 };
 use crate::{
     Error, GroupStatus, Result,
-    engine::{
-        client::{ReplicaNews, ReplicaRequest},
-        host::space,
-    },
+    engine::client::{ReplicaNews, ReplicaRequest},
     request::call::{Reply, complete},
     store::{Storage, StoreError},
     util::earliest,
@@ -120,7 +117,7 @@ impl Table {
             let member = self.member(*id);
             GroupStatus {
                 name: name.clone(),
-                role: member.map(|member| member.group.node().role()),
+                role: member.map(|member| member.replica.node().role()),
                 is_idle: member.is_some_and(Member::is_idle),
                 is_diverged: member.is_some_and(Member::is_diverged),
                 is_lost: self.lost.contains_key(id),
@@ -210,6 +207,7 @@ impl Table {
         if let Some(result) = outcome
             && let Some(entry) = self.entries.remove(&id)
         {
+            assert!(entry.in_flight == 0, "no job outlives its replica");
             self.retirement.as_mut().map(|it| it.closing.remove(&id));
             io.shared.news.extend(entry.channel.map(|it| (it, ReplicaNews::Closed(result))));
             if entry.must_delete && io.shared.registrar.mode == Mode::Current {
@@ -221,17 +219,16 @@ impl Table {
 
     /// Transfers the leadership of some groups to hosts whose disks have room.
     pub(super) fn hand_over(&mut self, io: &mut Io<'_>) {
-        let transfer = |id: &GroupId| {
-            let successors = space::successors(self.member(*id)?.group.node(), io.peers);
-            (!successors.is_empty()).then_some((*id, successors))
+        let has_successor = |id: &GroupId| {
+            self.member(*id).is_some_and(|member| !member.replica.successors(io.peers).is_empty())
         };
-        let transfers: Vec<_> =
-            self.entries.keys().filter_map(transfer).take(TRANSFERS_MAX).collect();
+        let ids = self.entries.keys().copied();
+        let leaders: Vec<_> = ids.filter(has_successor).take(TRANSFERS_MAX).collect();
 
-        for (id, successors) in transfers {
+        for id in leaders {
             let Some(member) = self.touch_member(id) else { continue };
             member.on_activity(io);
-            space::hand_over(member.clock(io.now), member.group.as_mut(), &successors);
+            member.replica.hand_over(io.now, io.peers);
         }
     }
 
@@ -239,7 +236,7 @@ impl Table {
     pub(super) fn retire(&mut self, now: Instant, election_ns: u64) -> bool {
         let mut retirement = self.retirement.take().unwrap_or_else(|| {
             let leads = |id: &GroupId| {
-                self.member(*id).is_some_and(|it| it.group.node().role() == Role::Leader)
+                self.member(*id).is_some_and(|it| it.replica.node().role() == Role::Leader)
             };
             let until = now.plus(election_ns.saturating_mul(2).max(RETIRE_MIN_NS));
             let waiting = self.entries.keys().copied().filter(leads).collect();

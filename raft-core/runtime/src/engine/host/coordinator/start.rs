@@ -4,24 +4,37 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use raft_core::{
     Bootstrap, Configuration, HardState, Instant, Options,
-    client::protocol::Hello,
     driver::Server,
     rsm::{DatabaseError, Format, MachineHalf},
 };
 use rand::Rng;
 
-use super::{
-    Addresses, Clients, Configured, Disk, Host, HostRecord, Messages, PendingBootstrap, Phase,
-    Removals, Repair, repair::blank_disk,
-};
+use super::{Host, Phase};
 use crate::{
     Error, Replicated, Result,
     boundary::contain,
     engine::{
         Level, ServerSettings, Settings, Start,
         group::{Group, Replica, Requester, capture_initial},
+        host::{
+            access::AccessControl,
+            addresses::Addresses,
+            bootstrap::PendingBootstrap,
+            clients::Clients,
+            configured::Configured,
+            disk::Disk,
+            greeter::Greeter,
+            groups::Groups,
+            messages::Messages,
+            metrics::Meters,
+            proposals::Proposals,
+            record::HostRecord,
+            removals::Removals,
+            repair::{Repair, blank_disk},
+            replica::HostedReplica,
+            services::Resources,
+        },
         loopback::Loopback,
-        network::frame::Greeting,
         settings::group_of,
     },
     error::loading_panicked,
@@ -31,21 +44,25 @@ use crate::{
 
 impl Host {
     pub(in crate::engine) fn start<F: Format + Replicated + Send>(
-        (settings, mut own): (&Settings, ServerSettings),
+        settings: &Settings,
+        mut own: ServerSettings,
         mut storage: Storage,
-        (machine, loopback): (F, Loopback<F>),
-        (random, unix_ms): (&mut impl Rng, u64),
+        machine: F,
+        loopback: Loopback<F>,
+        random: &mut impl Rng,
+        unix_ms: u64,
     ) -> Result<Self> {
         let id = group_of(&settings.cluster);
-        let blank = blank_disk((id, own.id), unix_ms, random);
+        let blank = blank_disk(id, own.id, unix_ms, random);
         if own.observer.as_ref().is_some_and(|observer| observer.needs_whole_log()) {
             storage.keep_log_in_memory();
         }
         own.options.validate().map_err(|error| Error::Config(error.to_string()))?;
+
         let initial = (own.repairs && storage.is_repairable()).then(|| capture_initial(&machine));
         let has_seeds = !settings.seeds.is_empty();
-        let repair =
-            Repair::new((&own, &storage), initial.flatten(), has_seeds, (blank.1, unix_ms));
+        let repair = Repair::new(&own, &storage, initial.flatten(), has_seeds, blank.1, unix_ms);
+
         let schema = Schema::shared::<F>();
         let initial_state_digest = initial_digest(&schema, &machine);
         let (mut server, machine) =
@@ -72,15 +89,18 @@ impl Host {
         if is_blank && damage.is_none() {
             saved_record.add_incarnation(incarnation);
         }
+
         let seat = saved_record.repair.as_ref().map(|repair| repair.seat);
         let is_new = is_blank && damage.is_none() && seat.flatten().is_none();
         let is_joining = own.start == Start::Join && (is_new || saved_record.is_joining);
-        let (mut bootstrap, mut corrupt_backup) = (None, None);
+        let mut bootstrap = None;
+        let mut corrupt_backup = None;
         if !is_blank {
             let _retried_at_the_next_start = storage.files(id).remove_backup();
         } else if own.start == Start::Bootstrap && is_new && seat.is_none() {
             let members: BTreeSet<_> = own.peers.keys().copied().chain([own.id]).collect();
-            let (members, me): (Vec<_>, _) = (members.into_iter().collect(), (own.id, incarnation));
+            let members = Vec::from_iter(members);
+            let me = (own.id, incarnation);
             let settings = own.options.settings();
             bootstrap = Some(match initial_state(&mut server, &storage) {
                 // The others can bootstrap from their copies, and then send this node a snapshot.
@@ -115,49 +135,41 @@ impl Host {
         if let Some(observer) = own.observer.as_mut().filter(|_| damage.is_none()) {
             group.report_to(Instant(0), observer.as_mut());
         }
-        let hello = Hello { cluster: settings.cluster.clone(), ..Hello::default() };
+
         let configured = Configured::new(&own);
         let removals =
             Removals::new(record.removals.clone(), own.has_certificate.then_some(unix_ms));
+        let stored_addresses = saved_record.addresses.clone();
         let mut host = Self {
-            group: Box::new(group),
+            main: HostedReplica::new(Box::new(group), Instant(0)),
             named: None,
-            incarnation,
-            advertise: own.advertise,
-            greeting: Greeting { hello, extension: None },
-            has_new_greeting: false,
-            is_stale: true,
-            refresh_at: None,
-            proposals: Default::default(),
-            starts_at_newest_version: own.starts_at_newest_version,
-            has_bootstrapped: false,
-            is_administrative: own.is_administrative,
-            addresses: Addresses::new(own.peers, saved_record.addresses.clone(), log_end),
+            resources: Resources {
+                peers: Default::default(),
+                messages: Messages::new(own.options.level),
+                disk: Disk::new(storage, id),
+                outbox: Default::default(),
+            },
+            clients: Clients::new(own.clients_max),
+            access: AccessControl::new(own.is_administrative),
+            greeter: Greeter::new(settings.cluster.clone()),
+            addresses: Addresses::new(own.advertise, own.peers, stored_addresses, log_end),
+            removals,
             record,
             saved_record,
             bootstrap,
+            proposals: Proposals::new(own.starts_at_newest_version),
             configured,
-            has_warned_of_disk: false,
             repair,
             damaged: Default::default(),
-            removals,
-            reminders: Default::default(),
-            corrupt_snapshot: None,
-            peers: Default::default(),
-            messages: Messages::new(own.options.level),
-            clients: Clients::new(own.clients_max),
-            disk: Disk::new(storage, id),
-            is_disk_low: false,
             leadership: Default::default(),
             observer: own.observer,
-            counters: Default::default(),
-            latencies: Default::default(),
-            certificate_expiry: None,
-            metrics_prefix: own.metrics_prefix,
+            meters: Meters::new(own.metrics_prefix),
+            needs_refresh: true,
+            has_warned_of_disk: false,
             phase: Phase::Running,
             failure: None,
-            outbox: Default::default(),
         };
+
         match damage {
             Some(damage) if host.can_repair() => host.begin_waiting(&damage),
             Some(damage) => return Err(Error::Store(damage)),
@@ -171,6 +183,24 @@ impl Host {
             host.log(Level::Error, line);
         }
         Ok(host)
+    }
+
+    /// Makes this a host of named groups.
+    pub(in crate::engine) fn run_groups(&mut self, mut groups: Groups) {
+        if self.repair.is_stand_in() {
+            groups.forget_stored();
+        }
+        if groups.supports_catalogue() {
+            self.main.group.decline_backups(
+                "a backup of the hosts would contain none of their groups; upgrade this client, \
+                 which then backs up all groups",
+            );
+        }
+        if let Some((bootstrap, archive_id)) = self.bootstrap.as_mut().zip(groups.archive_id()) {
+            bootstrap.proposal.data.1 = archive_id;
+        }
+
+        self.named = Some(Box::new(groups));
     }
 }
 

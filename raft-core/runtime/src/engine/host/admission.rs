@@ -1,0 +1,132 @@
+//! The checks that another process must pass before a server accepts its connection.
+
+use raft_core::{NodeId, client::protocol::Stranger};
+
+use super::{clients::Clients, peers::Peers};
+use crate::engine::{
+    ConnectionId, Identity,
+    group::Group,
+    network::{Failure, FailureKind, Network, frame::Greeting},
+};
+
+/// The maximum number of connected nodes that are not members, such as those about to join.
+const VISITORS_MAX: usize = 64;
+
+pub(super) struct Admission<'a> {
+    pub(super) main: &'a dyn Group,
+    /// This server's own greeting.
+    pub(super) greeting: &'a Greeting,
+    pub(super) peers: &'a Peers,
+    pub(super) clients: &'a Clients,
+}
+
+/// Returns whether the transport allows the other end of `connection` to be `node`.
+pub(super) fn may_be(node: NodeId, network: &Network, connection: ConnectionId) -> bool {
+    [Some(Identity::Unverified), Some(Identity::Node(node))].contains(&network.identity(connection))
+}
+
+impl Admission<'_> {
+    /// Checks a new connection with the server `node`.
+    pub(super) fn admit_peer(
+        &self,
+        network: &mut Network,
+        connection: ConnectionId,
+        node: NodeId,
+        theirs: &Greeting,
+    ) -> Result<(), Failure> {
+        self.check_greeting(theirs, node)?;
+        self.check_schema(theirs)?;
+        if !may_be(node, network, connection) {
+            let why = format!("its certificate is not that of {node}");
+            return Err(Failure::new(FailureKind::Unauthenticated, why));
+        }
+
+        self.choose_between_disks(network, node, theirs)
+    }
+
+    /// Returns a warning if the size limit of a command depends on whether this server or `node` leads.
+    pub(super) fn compare_frame_limits(
+        &self,
+        network: &Network,
+        node: NodeId,
+        theirs: &Greeting,
+    ) -> Option<String> {
+        let own = network.limits().frame_bytes_max;
+        let other = theirs.limits()?.frame_bytes_max;
+        let is_first_connection = self.peers.greeting(node).is_none();
+
+        (other != own && is_first_connection).then(|| {
+            format!(
+                "frame_bytes_max is {own} on this server and {other} on {node}, so the size limit \
+                 of a request depends on the server that receives it; give all servers the same \
+                 value"
+            )
+        })
+    }
+
+    /// Returns the reason why there is no room for another client, or for the node `node`.
+    pub(super) fn limit_reached(&self, node: Option<NodeId>) -> Option<String> {
+        let me = self.main.node().id();
+        let is_member = |node| self.main.node().configuration_in_force_ref().is_member(node);
+        match node {
+            None => self.clients.limit_reached(me),
+            Some(node)
+                if !is_member(node)
+                    && self.peers.visitors().filter(|it| !is_member(*it)).count()
+                        >= VISITORS_MAX =>
+            {
+                Some(format!(
+                    "{VISITORS_MAX} servers that are not members are connected to {me}; stop some"
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn check_greeting(&self, theirs: &Greeting, node: NodeId) -> Result<(), Failure> {
+        self.greeting.check_same_cluster(theirs)?;
+        if theirs.hello.node != Some(node) {
+            Err(Failure::new(FailureKind::Foreign, Stranger::OtherNode(theirs.hello.node)))
+        } else if node == self.main.node().id() {
+            Err(Failure::new(
+                FailureKind::Foreign,
+                format!("another server also has the id {node}"),
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn check_schema(&self, theirs: &Greeting) -> Result<(), Failure> {
+        match theirs.extension.as_ref().and_then(|it| self.main.peer_conflict(&it.schema)) {
+            Some(conflict) => Err(Failure::new(
+                FailureKind::Foreign,
+                format!("its state machine has incompatible types: {conflict}"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Keeps only one of two servers that have the id `node` and different disks. The member's disk
+    /// wins, so that a newcomer with a wrong id cannot take the member's connections and address.
+    fn choose_between_disks(
+        &self,
+        network: &mut Network,
+        node: NodeId,
+        new: &Greeting,
+    ) -> Result<(), Failure> {
+        let disk = |greeting: &Greeting| greeting.hello.disks.get(&node).copied();
+        let connected = self.peers.greeting(node).and_then(disk);
+        let Some((connected, _)) = connected.zip(disk(new)).filter(|(old, new)| old != new) else {
+            return Ok(());
+        };
+
+        let why = format!("another server also has the id {node}");
+        let failure = Failure::new(FailureKind::Foreign, why);
+        if connected == self.main.node().configuration_in_force_ref().incarnation(node) {
+            return Err(failure);
+        }
+        self.peers.open_connections(node).for_each(|it| network.close(it, failure.clone()));
+        Ok(())
+    }
+}

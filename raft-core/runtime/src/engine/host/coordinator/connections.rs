@@ -1,0 +1,206 @@
+//! The opening and closing of a server's connections.
+
+use raft_core::{Input, Instant, NodeId};
+
+use super::Host;
+use crate::engine::{
+    Access, ConnectionId, Identity, Level,
+    host::{
+        admission::{Admission, may_be},
+        handles, replaced,
+    },
+    network::{
+        Closed, Failure, FailureKind, Network,
+        frame::{Control, Greeting, PREFACE},
+    },
+};
+
+impl Host {
+    fn admission(&self) -> Admission<'_> {
+        Admission {
+            main: self.main.group.as_ref(),
+            greeting: self.greeter.current(),
+            peers: &self.resources.peers,
+            clients: &self.clients,
+        }
+    }
+
+    pub(in crate::engine) fn on_accepted(
+        &mut self,
+        network: &mut Network,
+        connection: ConnectionId,
+    ) {
+        self.clients.on_accepted(network, connection);
+    }
+
+    pub(in crate::engine) fn on_connected(
+        &self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+    ) {
+        network.greet(now, connection, self.greeter.current());
+    }
+
+    /// Fails if a removal has revoked the certificate.
+    pub(in crate::engine) fn check_certificate(
+        &self,
+        identity: Identity,
+        access: Access,
+    ) -> Result<(), Failure> {
+        self.removals.check_certificate(self.node(), identity, access)
+    }
+
+    pub(in crate::engine) fn check_connection(
+        &self,
+        network: &Network,
+        connection: ConnectionId,
+    ) -> Result<(), Failure> {
+        self.removals.check_connection(self.node(), network, connection)
+    }
+
+    /// `dialed` is the node that this server expects, if it has dialed the connection.
+    pub(super) fn on_handshake(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        dialed: Option<NodeId>,
+        theirs: Greeting,
+    ) -> Result<(), Failure> {
+        self.clients.on_handshake(connection);
+        let identity = network.identity(connection).filter(|_| theirs.hello.node.is_none());
+        let handle_of = identity.and_then(|identity| handles::server_of(&theirs, identity));
+
+        if dialed.is_some() {
+            self.check_connection(network, connection)?;
+            // Only a connection that this server has dialed can stop it. A recovered copy of a
+            // directory, as in a drill, is therefore harmless at any address that is not a member's.
+            self.stop_if_replaced(network, connection, &theirs);
+        } else {
+            self.answer_handshake(now, network, connection, &theirs, handle_of.is_some())?;
+        }
+        replaced::check_peer(self.greeter.current(), &theirs)?;
+
+        let Some(node) = dialed.or(theirs.hello.node) else {
+            self.greeter.current().check_same_cluster(&theirs)?;
+            let is_extended = theirs.extension.is_some();
+            self.clients.serve(network, self.main.node(), connection, handle_of, is_extended);
+            return Ok(());
+        };
+
+        self.admission().admit_peer(network, connection, node, &theirs)?;
+        self.on_peer_connected(now, network, connection, node, theirs);
+        if dialed.is_some() {
+            // This server's greeting may have changed since it dialed.
+            self.resources.peers.update(now, network, node, self.greeter.current());
+        }
+        Ok(())
+    }
+
+    /// Greets the process that has dialed this server, or tells it why it is rejected.
+    fn answer_handshake(
+        &self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        theirs: &Greeting,
+        is_exempt_from_limits: bool,
+    ) -> Result<(), Failure> {
+        let limit = self.admission().limit_reached(theirs.hello.node);
+        let limit = limit.filter(|_| !is_exempt_from_limits);
+        let excess = limit.map(|why| Failure::new(FailureKind::Excess, why));
+
+        let Some(failure) = self.check_connection(network, connection).err().or(excess) else {
+            // The greeting also shows a process of another cluster why it is rejected.
+            network.greet(now, connection, self.greeter.current());
+            return Ok(());
+        };
+
+        if theirs.extension.is_some() {
+            let rejection = Control::Rejected(failure.to_string()).encode();
+            network.send(now, connection, &[PREFACE, &rejection[..]].concat());
+        }
+        Err(failure)
+    }
+
+    fn stop_if_replaced(&mut self, network: &Network, connection: ConnectionId, theirs: &Greeting) {
+        let log_end = (!self.repair.is_stand_in()).then(|| self.node().last().index);
+        if theirs.hello.node.is_some_and(|node| may_be(node, network, connection))
+            && let Some(error) = replaced::reason_to_stop(self.greeter.current(), theirs, log_end)
+        {
+            self.failure.get_or_insert(error);
+        }
+    }
+
+    fn on_peer_connected(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        node: NodeId,
+        theirs: Greeting,
+    ) {
+        self.learn_from(node, &theirs);
+        if let Some(warning) = self.admission().compare_frame_limits(network, node, &theirs) {
+            self.log(Level::Warn, warning);
+        }
+
+        let is_extended = theirs.extension.is_some();
+        self.resources.peers.on_open(now, network, connection, (node, theirs));
+        self.named.iter_mut().for_each(|groups| groups.on_link_changed(node));
+
+        if let Some(reminder) = self.main.reminder_for(node).filter(|_| is_extended) {
+            network.send(now, connection, &Control::Acknowledged(reminder).encode());
+        }
+        self.removals.send(now, network, &self.resources.peers, node, connection);
+    }
+
+    /// Handles the changed greeting of a connected peer.
+    pub(super) fn on_greeting(&mut self, node: NodeId, theirs: Greeting) -> Result<(), Failure> {
+        self.admission().check_greeting(&theirs, node)?;
+        self.learn_from(node, &theirs);
+        self.resources.peers.on_greeting(node, theirs);
+        Ok(())
+    }
+
+    fn learn_from(&mut self, node: NodeId, theirs: &Greeting) {
+        self.damaged.on_greeting(node, theirs, &mut self.record.seats, &mut self.resources.outbox);
+
+        self.hear(&theirs.hello.book);
+        if let Some(address) = theirs.hello.book.get(&node) {
+            self.addresses.claim(node, address);
+        }
+
+        let extension = theirs.extension.as_ref();
+        self.record.replicates_addresses |= extension.is_some_and(|it| it.replicates_addresses);
+    }
+
+    pub(in crate::engine) fn on_closed(
+        &mut self,
+        now: Instant,
+        network: &Network,
+        closed: &Closed,
+    ) {
+        let Closed { connection, address, failure, .. } = closed;
+        let peer = self.resources.peers.node(*connection);
+        self.clients.on_closed(*connection);
+        self.needs_refresh |= peer.is_some();
+
+        if let Some(node) = self.resources.peers.on_closed(now, network.timeout_ns(), *connection) {
+            self.main.record_progress();
+            self.resources.messages.forget(node);
+            self.named.iter_mut().for_each(|groups| groups.on_link_changed(node));
+            self.main.step(now, Input::Unreachable(node));
+        }
+
+        let who = peer.map_or_else(|| address.clone(), |node| format!("{node} at {address}"));
+        self.note_failure(&who, failure);
+    }
+
+    pub(in crate::engine) fn note_failure(&mut self, who: &str, failure: &Failure) {
+        if self.meters.counters.count_failure(failure.kind) {
+            self.log(Level::Warn, format!("closed the connection with {who}: {failure}"));
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Passing each frame from a client or a peer to the part that handles it.
+
+use bytes::BytesMut;
+use raft_core::{
+    Envelope, Input, Instant, NodeId,
+    client::{Never, protocol::Frame},
+};
+
+use super::{Host, Phase};
+use crate::{
+    engine::{
+        Access, ConnectionId, Level,
+        group::Caller,
+        host::{
+            access, catalogue, comparison, groups::HostTask, rollback::find_loss, survey::Survey,
+        },
+        network::{
+            Failure, FailureKind, Incoming, Network,
+            comparison::ComparisonFrame,
+            frame::{self, Control, kind},
+        },
+    },
+    request::command::{Command, CommandReply},
+    store::is_named,
+};
+
+impl Host {
+    pub(in crate::engine) fn on_incoming(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        incoming: Incoming,
+    ) {
+        let result = match (incoming, self.resources.peers.node(connection)) {
+            (Incoming::Handshake(greeting), dialed) => {
+                self.on_handshake(now, network, connection, dialed, *greeting)
+            }
+            (Incoming::Frame(frame), Some(peer)) => self.on_peer_frame(now, network, peer, frame),
+            (Incoming::Control(control), Some(peer)) => {
+                self.on_peer_control(now, network, peer, control)
+            }
+            (Incoming::Frame(frame), None) => self.on_client_frame(now, network, connection, frame),
+            (Incoming::Control(control), None) => {
+                return self.on_client_control(now, network, connection, control);
+            }
+            (Incoming::Http(path), _) => self.serve_page(now, network, connection, &path),
+        };
+
+        if let Err(failure) = result {
+            network.finish(now, connection, failure);
+        }
+    }
+
+    /// Handles an encoded administrative request from this process.
+    pub(in crate::engine) fn on_local_request(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        frame: &[u8],
+    ) {
+        match frame::split(frame) {
+            _ if self.is_routed(frame) => {
+                self.dispatch(now, network).map(|mut groups| groups.on_request(None, frame.into()));
+            }
+            (Some(kind::CONTROL), body) => {
+                if let Some(Control::Command(number, command)) = Control::decode(body) {
+                    let reply = Control::Reply(number, self.on_command(now, &command));
+                    self.resources.outbox.respond_locally(reply.encode());
+                }
+            }
+            _ => _ = self.on_request(now, network, Caller::Admin, frame.into()),
+        }
+    }
+
+    /// Returns whether `frame` is a request for a named group.
+    fn is_routed(&self, frame: &[u8]) -> bool {
+        self.named.is_some() && frame.first() == Some(&kind::ROUTED)
+    }
+
+    fn on_client_frame(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        frame: BytesMut,
+    ) -> Result<(), Failure> {
+        let is_routed = self.is_routed(&frame);
+        let is_restricted = network.access(connection) == Some(Access::Client);
+
+        if is_restricted && !self.access.is_for_all(&frame, is_routed) {
+            let response = access::forbid(frame, self.clients.is_extended(connection))?;
+            network.respond(now, connection, &response);
+            self.note_forbidden();
+            Ok(())
+        } else if is_routed {
+            let groups = self.dispatch(now, network);
+            groups.map_or(Ok(()), |mut groups| groups.on_request(Some(connection), frame))
+        } else if self.clients.is_extended(connection) {
+            self.on_request(now, network, Caller::Remote(connection), frame)
+        } else {
+            self.on_request(now, network, Caller::Legacy(connection), frame)
+        }
+    }
+
+    fn note_forbidden(&mut self) {
+        if self.meters.counters.count_forbidden() {
+            let line = "rejected an administrative request, because the client's certificate was \
+                        not issued for administration";
+            self.log(Level::Warn, line.into());
+        }
+    }
+
+    /// Passes a request to the main group, and records the removals that it causes.
+    fn on_request(
+        &mut self,
+        now: Instant,
+        network: &Network,
+        from: Caller,
+        frame: BytesMut,
+    ) -> Result<(), Failure> {
+        let peers = &self.resources.peers;
+        let requested = self.removals.requested_by(&frame, now, network, self.node(), peers);
+        self.main.group.on_request(now, from, frame)?;
+
+        if let Some(requested) = requested {
+            self.removals.on_request_handled(requested, self.main.node());
+            self.needs_refresh = true;
+        }
+        Ok(())
+    }
+
+    fn on_client_control(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        control: Control,
+    ) {
+        let Control::Command(number, command) = control else { return };
+        let is_restricted = network.access(connection) == Some(Access::Client);
+
+        let reply = if is_restricted && !access::is_public(&command) {
+            CommandReply::Declined(Never::Forbidden.to_string())
+        } else {
+            self.on_command(now, &command)
+        };
+        network.respond(now, connection, &Control::Reply(number, reply).encode());
+    }
+
+    fn on_command(&mut self, now: Instant, command: &Command) -> CommandReply {
+        match (command, &mut self.named) {
+            (Command::Status, _) => CommandReply::status(self.report(now).status()),
+            (Command::Catalogue(command), Some(groups)) if groups.supports_catalogue() => {
+                let survey = Survey { node: self.main.node(), peers: &self.resources.peers };
+                catalogue::on_command(command, groups, &survey)
+            }
+            _ => self.main.on_command(now, command, self.resources.disk.is_low()),
+        }
+    }
+
+    fn serve_page(
+        &self,
+        now: Instant,
+        network: &mut Network,
+        connection: ConnectionId,
+        path: &str,
+    ) -> Result<(), Failure> {
+        self.check_connection(network, connection)?;
+
+        let report = self.report(now);
+        let response = report.http_response(path, || self.meters.page(&report, true));
+        network.send(now, connection, response.as_bytes());
+        Err(Failure::new(FailureKind::Ended, "the page was served"))
+    }
+
+    fn on_peer_control(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        from: NodeId,
+        control: Control,
+    ) -> Result<(), Failure> {
+        match control {
+            Control::Greeting(greeting) => self.on_greeting(from, *greeting)?,
+            Control::Comparison(frame) => self.on_comparison(now, network, from, frame),
+            Control::Acknowledged(reminder) => {
+                if let Some(loss) = find_loss(self.main.group.as_ref(), from, reminder) {
+                    self.on_rollback(loss);
+                }
+            }
+            Control::Rebuild(incarnation, seat)
+                if incarnation == self.incarnation() && self.phase == Phase::Running =>
+            {
+                self.repair.on_rebuild(seat, &mut self.record);
+                self.needs_refresh = true;
+            }
+            Control::Removed(removals) => {
+                self.removals.on_received(from, &removals);
+                self.needs_refresh = true;
+            }
+            Control::NeedsEntryAfter(index) => self.main.ensure_entry_after(now, index),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_comparison(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        from: NodeId,
+        frame: ComparisonFrame,
+    ) {
+        let replica = if self.repair.is_stand_in() || self.has_ended() {
+            None
+        } else if is_named(frame.group) {
+            self.groups_mut().and_then(|groups| groups.touch_replica(frame.group))
+        } else {
+            Some(&mut self.main)
+        };
+
+        match replica.filter(|replica| replica.node().origin().cluster == frame.cluster) {
+            Some(replica) => replica.group.on_comparison(replica.clock(now), from, frame.message),
+            None => comparison::decline(from, &frame, &mut self.resources.lend(now, network)),
+        }
+    }
+
+    fn on_peer_frame(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        from: NodeId,
+        frame: BytesMut,
+    ) -> Result<(), Failure> {
+        self.resources.peers.on_frame(network, from);
+        // A node must not vote or acknowledge anything with corrupt or volatile data.
+        if self.repair.is_stand_in() || self.failure.is_some() {
+            return Ok(());
+        }
+
+        match frame::split(&frame) {
+            (Some(kind::RAFT), body) => self.on_messages(now, network, from, body),
+            (Some(kind::SIGNAL), body) if self.named.is_some() => {
+                self.on_signal(now, network, from, body);
+            }
+            (Some(kind::ROUTED), _) if self.named.is_some() => {
+                if let Some(mut groups) = self.dispatch(now, network) {
+                    groups.on_chunk(from, frame)?;
+                }
+            }
+            (Some(kind::BOOK), _) => match frame::decode_untyped(frame) {
+                Some(Frame::Book(book)) => self.hear(&book),
+                _ => return Err(Failure::garbage("an address book is malformed")),
+            },
+            _ => self.main.group.on_peer_frame(now, from, frame)?,
+        }
+        Ok(())
+    }
+
+    fn on_messages(&mut self, now: Instant, network: &mut Network, from: NodeId, body: &[u8]) {
+        let decoded = self.resources.messages.decode(body);
+        self.meters.counters.invalid_frames += u64::from(decoded.is_none());
+
+        for envelope in decoded.into_iter().flatten() {
+            // The node trusts the `from` field, so it must be the connection's peer.
+            let is_accepted = envelope.from == from && self.deliver(now, network, envelope);
+            self.meters.counters.rejected_messages += u64::from(!is_accepted);
+        }
+    }
+
+    /// Passes a Raft message to its replica. Returns `false` if the replica rejects it.
+    fn deliver(&mut self, now: Instant, network: &mut Network, envelope: Envelope) -> bool {
+        if is_named(envelope.group) {
+            self.dispatch(now, network).is_some_and(|mut groups| groups.on_message(envelope))
+        } else {
+            self.main.step(now, Input::Receive(Box::new(envelope)))
+        }
+    }
+
+    fn on_signal(&mut self, now: Instant, network: &mut Network, from: NodeId, body: &[u8]) {
+        match self.dispatch(now, network).and_then(|mut groups| groups.on_signal(from, body)) {
+            Some(HostTask::Propose(batch)) => self.propose_batch(now, batch),
+            Some(HostTask::Repair(loss)) => self.on_rollback(loss),
+            None => {}
+        }
+    }
+}

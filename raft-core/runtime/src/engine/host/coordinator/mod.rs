@@ -1,0 +1,463 @@
+//! The owner of a host's parts, which passes events between them.
+//!
+//! | module | job |
+//! |---|---|
+//! | this one | the turn, the results of work, and the end |
+//! | `start` | creating the parts from the data directory |
+//! | `connections`, `frames` | the events of the network |
+//! | `refresh` | following changes of the members and the peers |
+//! | `replacement` | exchanging the replicas during a repair |
+
+mod connections;
+mod frames;
+mod refresh;
+mod replacement;
+mod start;
+
+use std::mem;
+
+use raft_core::{GroupId, Incarnation, Instant, Node, Term, driver::SnapshotFile};
+
+use super::{
+    access::AccessControl,
+    addresses::Addresses,
+    bootstrap::PendingBootstrap,
+    catalogue::observe_mode,
+    clients::Clients,
+    configured::Configured,
+    disk::{DiskDone, DiskResult},
+    greeter::Greeter,
+    groups::{Dispatch, Groups, HostState},
+    leadership::LeadershipEvents,
+    metrics::Meters,
+    proposals::Proposals,
+    rebuild::DamagedPeers,
+    record::HostRecord,
+    removals::Removals,
+    repair::Repair,
+    replica::{EntryRequest, HostedReplica, Notice},
+    report::Report,
+    saves::{Save, Saved},
+    services::Resources,
+};
+use crate::{
+    Error, Result,
+    engine::{
+        Action, Completion, Level, Metric, Observer,
+        catalogue::Batch,
+        network::{
+            Network,
+            frame::{Control, Greeting},
+        },
+    },
+    request::{call::Reply, feed::End},
+    store::{StoreError, is_named},
+    util::earliest,
+};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Running,
+    /// The node is transferring leadership before it stops.
+    Retiring,
+    /// The node has shut down, and the host waits for its work in flight.
+    Ended,
+}
+
+pub(in crate::engine) struct Host {
+    main: HostedReplica,
+    /// The named groups of a `Runtime`, whose main group then replicates their catalogue.
+    named: Option<Box<Groups>>,
+    resources: Resources,
+
+    clients: Clients,
+    access: AccessControl,
+    greeter: Greeter,
+    addresses: Addresses,
+    removals: Removals,
+
+    record: HostRecord,
+    saved_record: HostRecord,
+    bootstrap: Option<PendingBootstrap>,
+    proposals: Proposals,
+    configured: Configured,
+    repair: Repair,
+    damaged: DamagedPeers,
+
+    leadership: LeadershipEvents,
+    observer: Option<Box<dyn Observer>>,
+    meters: Meters,
+
+    needs_refresh: bool,
+    has_warned_of_disk: bool,
+    phase: Phase,
+    failure: Option<Error>,
+}
+
+impl Host {
+    pub(in crate::engine) fn node(&self) -> &Node {
+        self.main.node()
+    }
+
+    pub(in crate::engine) fn incarnation(&self) -> Incarnation {
+        self.main.incarnation()
+    }
+
+    pub(in crate::engine) fn groups(&self) -> Option<&Groups> {
+        self.named.as_deref()
+    }
+
+    pub(in crate::engine) fn groups_mut(&mut self) -> Option<&mut Groups> {
+        self.named.as_deref_mut().filter(|_| self.phase != Phase::Ended)
+    }
+
+    /// Returns the entry point of the named groups, unless the host has none or has ended.
+    fn dispatch<'a>(&'a mut self, now: Instant, network: &'a mut Network) -> Option<Dispatch<'a>> {
+        let groups = self.named.as_deref_mut().filter(|_| self.phase != Phase::Ended)?;
+        let host = HostState {
+            main: &self.main,
+            is_stand_in: self.repair.is_stand_in(),
+            is_repairing: self.record.repair.is_some(),
+        };
+        Some(groups.dispatch(host, self.resources.lend(now, network)))
+    }
+
+    fn report(&self, now: Instant) -> Report<'_> {
+        Report {
+            now,
+            main: &self.main,
+            groups: self.groups(),
+            resources: &self.resources,
+            clients: &self.clients,
+            repair: &self.repair,
+            record: &self.record,
+            damaged: &self.damaged,
+        }
+    }
+
+    pub(in crate::engine) fn metrics(&self, now: Instant) -> Vec<Metric> {
+        self.meters.read(&self.report(now))
+    }
+
+    pub(in crate::engine) fn metrics_page(&self, now: Instant) -> String {
+        self.meters.page(&self.report(now), false)
+    }
+
+    pub(in crate::engine) const fn set_certificate_expiry(&mut self, unix_seconds: Option<u64>) {
+        self.meters.certificate_expiry = unix_seconds;
+    }
+
+    /// Returns this server's greeting if it has changed since the last call.
+    pub(in crate::engine) fn take_new_greeting(&mut self) -> Option<&Greeting> {
+        self.greeter.take_new()
+    }
+
+    pub(in crate::engine) fn take_local_responses(&mut self) -> Vec<Vec<u8>> {
+        self.resources.outbox.take_local_responses()
+    }
+
+    pub(in crate::engine) fn wait_for_leadership(&mut self, reply: Reply<(Term, End)>) {
+        self.leadership.wait(reply);
+    }
+
+    pub(in crate::engine) fn log(&mut self, level: Level, line: String) {
+        self.resources.outbox.log(level, line);
+    }
+
+    pub(in crate::engine) fn poll(&mut self) -> Option<Action> {
+        self.resources.outbox.poll()
+    }
+
+    pub(in crate::engine) fn deadline(&self) -> Option<Instant> {
+        if self.has_ended() {
+            return None;
+        }
+
+        earliest([
+            self.main.group.deadline(),
+            self.main.comparison_deadline(),
+            self.resources.disk.deadline(),
+            self.resources.peers.deadline(),
+            self.next_refresh(),
+            self.removals.deadline(),
+            self.groups().and_then(Groups::deadline),
+        ])
+    }
+
+    /// Handles the timers, and everything that follows from the events since the last turn.
+    pub(in crate::engine) fn turn(&mut self, now: Instant, network: &mut Network) {
+        if self.has_ended() {
+            return self.replace_node(now);
+        }
+        if self.failure.is_none() {
+            self.failure = self.advance(now, network).err();
+        }
+
+        let has_retired = self.phase == Phase::Retiring && self.main.group.has_retired(now);
+        if self.failure.is_some() || has_retired || self.repair.has_next_step() {
+            self.end(now, network);
+        }
+
+        self.leadership.update(self.main.node());
+        if let Some(observer) = self.observer.as_mut().filter(|_| !self.repair.is_stand_in()) {
+            self.main.group.report_to(now, observer.as_mut());
+        }
+
+        if self.has_ended() {
+            self.replace_node(now);
+        }
+    }
+
+    fn advance(&mut self, now: Instant, network: &mut Network) -> Result<()> {
+        self.main.group.tick(now);
+        self.main.group.begin_turn(now);
+        if let Some((group, file)) = self.resources.disk.take_corrupt_snapshot() {
+            self.replace_snapshot(now, network, group, file);
+        }
+
+        self.needs_refresh |= self.next_refresh().is_some_and(|at| at <= now);
+        self.needs_refresh |= self.is_joining() && self.main.has_new_commits();
+        self.run_main(now, network)?;
+        if self.main.has_new_commits() {
+            self.main.record_progress();
+        }
+
+        let has_book = !self.addresses.replicated().is_empty();
+        let Resources { peers, outbox, .. } = &mut self.resources;
+        self.configured.compare_version(self.main.group.as_mut(), has_book, outbox);
+        self.meters.update(now, self.main.node());
+        self.removals.close_revoked(now, network, self.main.node(), &self.clients);
+        peers.dial(now, network, &self.addresses);
+
+        if self.named.is_some() {
+            self.run_named(now, network, has_book);
+            self.run_main(now, network)?;
+        }
+
+        self.start_disk_work(now);
+        Ok(())
+    }
+
+    /// Handles the outputs of the main group, and all that follows from them.
+    fn run_main(&mut self, now: Instant, network: &mut Network) -> Result<()> {
+        loop {
+            while let Some(notice) = self.main.poll(&mut self.resources.lend(now, network))? {
+                self.on_notice(notice);
+            }
+
+            self.needs_refresh |= self.configured.is_outdated(self.main.node());
+            self.needs_refresh |= self.addresses.on_applied(self.main.node().applied());
+            if !mem::take(&mut self.needs_refresh) {
+                return Ok(());
+            }
+            self.refresh(now, network)?;
+        }
+    }
+
+    fn on_notice(&mut self, notice: Notice) {
+        let Resources { peers, disk, outbox, .. } = &mut self.resources;
+        match notice {
+            Notice::JobStarted => {}
+            Notice::Log(level, line) => outbox.log(level, line),
+            Notice::Addresses(book) => {
+                self.addresses.replicate(book, |node| peers.greeting(node).is_some());
+                self.proposals.on_addresses_applied();
+                self.needs_refresh = true;
+            }
+            Notice::Changed => self.needs_refresh = true,
+            Notice::Bootstrapped => outbox.run(disk.remove_backup()),
+        }
+    }
+
+    fn run_named(&mut self, now: Instant, network: &mut Network, has_book: bool) {
+        let mode = observe_mode(self.main.group.as_mut(), has_book);
+        let had_sole_voter = self.record.has_sole_voter;
+        let Some(mut groups) = self.dispatch(now, network) else { return };
+
+        let batch = groups.turn(mode);
+        self.record.has_sole_voter = groups.has_sole_voter(had_sole_voter);
+        self.needs_refresh |= self.record.has_sole_voter != had_sole_voter;
+
+        if let Some(batch) = batch {
+            self.propose_batch(now, batch);
+        }
+    }
+
+    fn propose_batch(&mut self, now: Instant, batch: Batch) {
+        if let Some(groups) = &self.named {
+            self.proposals.propose_batch(now, self.main.group.as_mut(), groups, batch);
+        }
+    }
+
+    fn start_disk_work(&mut self, now: Instant) {
+        let Resources { disk, outbox, .. } = &mut self.resources;
+        while let Some(work) = disk.poll(now) {
+            outbox.run(work);
+        }
+
+        if disk.is_check_due(now) {
+            let replicas_from = |first: GroupId| {
+                let main = (self.main.id >= first).then_some(self.main.group.as_ref());
+                let named = self.named.iter().flat_map(move |groups| groups.replicas_from(first));
+                main.into_iter().chain(named)
+            };
+            let replicas = replicas_from(disk.next_to_scrub()).chain(replicas_from(GroupId(0)));
+            outbox.run(disk.check(now, replicas));
+        }
+    }
+
+    fn replace_snapshot(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        group: GroupId,
+        file: SnapshotFile,
+    ) {
+        if let Some(mut groups) = self.dispatch(now, network).filter(|_| is_named(group)) {
+            groups.replace_snapshot(group, file);
+        } else if let Some(EntryRequest { leader, index }) = self.main.replace_snapshot(now, file) {
+            self.resources.lend(now, network).notify(leader, &Control::NeedsEntryAfter(index));
+        }
+    }
+
+    pub(in crate::engine) fn on_finished(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        completion: Completion,
+    ) {
+        self.resources.outbox.on_finished();
+
+        match completion.group {
+            Some(group) if is_named(group) => self.on_named_finished(now, network, completion),
+            Some(_) if self.has_ended() => {}
+            Some(_) => self.main.group.on_finished(now, completion.result),
+            None => {
+                if let Ok(result) = completion.result.downcast::<DiskResult>() {
+                    self.on_disk_result(now, network, *result);
+                }
+            }
+        }
+    }
+
+    fn on_named_finished(&mut self, now: Instant, network: &mut Network, completion: Completion) {
+        let result = match self.dispatch(now, network) {
+            Some(mut groups) => groups.on_finished(completion),
+            None => self.named.as_mut().map_or(Ok(()), |it| it.on_finished_late(completion)),
+        };
+
+        if let Err(error) = result {
+            self.failure.get_or_insert(error.into());
+        }
+    }
+
+    fn on_disk_result(&mut self, now: Instant, network: &mut Network, result: DiskResult) {
+        match result {
+            Ok(DiskDone::Replaced(group)) => self.on_replaced(now, group),
+            Ok(_) if self.has_ended() => {}
+            Ok(done) => self.on_disk_done(now, network, done),
+            // The deletion of the directory may first have shown as a missing file.
+            Err(gone @ StoreError::Gone { .. }) => self.on_gone(gone),
+            Err(error) => _ = self.failure.get_or_insert(error.into()),
+        }
+    }
+
+    fn on_disk_done(&mut self, now: Instant, network: &mut Network, done: DiskDone) {
+        let was_low = self.resources.disk.is_low();
+        self.resources.disk.on_done(now, &done);
+
+        match done {
+            DiskDone::Saved(saved) => self.on_saved(now, network, saved),
+            DiskDone::Read(group, input) => match self.dispatch(now, network) {
+                Some(mut groups) if is_named(group) => groups.on_read(group, input),
+                _ => _ = self.main.step(now, input),
+            },
+            DiskDone::Checked(..) => self.on_space_checked(now, network, was_low),
+            DiskDone::Scrubbed | DiskDone::Replaced(_) | DiskDone::Other => {}
+        }
+    }
+
+    fn on_saved(&mut self, now: Instant, network: &mut Network, mut saved: Saved) {
+        for (_, batch) in saved.batches.extract_if(.., |(group, _)| !is_named(*group)) {
+            self.main.group.on_saved(now, batch);
+        }
+        if let Some(mut groups) = self.dispatch(now, network) {
+            groups.on_saved(saved);
+        }
+    }
+
+    fn on_space_checked(&mut self, now: Instant, network: &mut Network, was_low: bool) {
+        let is_low = self.resources.disk.is_low();
+        if is_low != was_low {
+            match is_low {
+                true => self.log(Level::Warn, "the disk is nearly full; free some space".into()),
+                false => self.log(Level::Info, "the disk has room again".into()),
+            }
+            self.main.group.set_out_of_space(is_low);
+            self.needs_refresh = true;
+        }
+
+        if is_low {
+            self.main.hand_over(now, &self.resources.peers);
+            if let Some(mut groups) = self.dispatch(now, network) {
+                groups.hand_over();
+            }
+        }
+    }
+
+    /// Starts a graceful shutdown, unless one has begun.
+    pub(in crate::engine) fn retire(&mut self, now: Instant) {
+        if self.phase == Phase::Running && self.groups_mut().is_none_or(|it| it.retire(now)) {
+            self.phase = Phase::Retiring;
+            self.main.group.retire(now);
+        }
+    }
+
+    fn end(&mut self, now: Instant, network: &mut Network) {
+        assert!(!self.has_ended(), "a node ends once");
+        let was_running = self.phase == Phase::Running;
+
+        if let Some(mut groups) = self.dispatch(now, network) {
+            groups.end();
+        }
+        self.phase = Phase::Ended;
+        self.main.end(&mut self.resources.lend(now, network));
+
+        if !self.repair.has_next_step() {
+            self.report_corruption(now, network, was_running);
+        }
+        match &self.failure {
+            _ if self.repair.has_next_step() => self.disconnect(now, network),
+            Some(failure) => self.log(Level::Error, failure.to_string()),
+            None => self.close_storage(),
+        }
+    }
+
+    /// Saves the final states of the replicas, and records a clean shutdown.
+    fn close_storage(&mut self) {
+        let Resources { disk, outbox, .. } = &mut self.resources;
+        // A stop must not fail for lack of space, and a store in memory has no next start.
+        let records_states = !disk.is_low() && self.record.repair.is_none() && !disk.is_quick;
+        let main = self.main.group.final_state().filter(|_| records_states);
+        let named = self.named.as_deref().filter(|_| records_states).map(Groups::final_records);
+        let mut record = self.saved_record.clone();
+
+        outbox.run(disk.close(move |save: &mut Save| {
+            if let Some(state) = main.and_then(|job| job()) {
+                record.final_state = state;
+                save.set_host_record(record.encode());
+            }
+            named.into_iter().flatten().for_each(|record| record.add_to(save));
+        }));
+    }
+
+    pub(in crate::engine) fn has_ended(&self) -> bool {
+        self.phase == Phase::Ended
+    }
+
+    /// Returns the result of the host, once it has ended and has no work in flight.
+    pub(in crate::engine) fn outcome(&self) -> Option<Result<()>> {
+        let is_busy = self.resources.outbox.has_work_in_flight() || self.repair.has_next_step();
+        (self.has_ended() && !is_busy).then(|| self.failure.clone().map_or(Ok(()), Err))
+    }
+}

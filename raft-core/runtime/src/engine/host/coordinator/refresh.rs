@@ -1,0 +1,237 @@
+//! How a server keeps up with the membership: its greeting, its address book and its bootstrap.
+
+use std::collections::BTreeSet;
+
+use raft_core::{
+    Bootstrap, Instant, NodeId,
+    client::protocol::{Book, Hello},
+};
+
+use super::Host;
+use crate::{
+    Error, Result,
+    engine::{
+        Level,
+        host::{bootstrap::Decision, replaced, services::Resources},
+        network::{
+            Network,
+            frame::{Extension, Greeting, LinkLimits},
+        },
+    },
+    util::earliest,
+};
+
+/// The warning at a bootstrap, which looks the same whether it is the first or follows a loss of data.
+const NEW_CLUSTER: &str = "a new, empty cluster has been created, because no initial member has \
+                           data. If this is not the cluster's first start, stop the servers and \
+                           check their data directories. docs/OPERATIONS.md shows how to prevent \
+                           a bootstrap at later starts";
+
+impl Host {
+    /// Adds addresses that another server has reported.
+    pub(in crate::engine) fn hear(&mut self, book: &Book) {
+        self.addresses.hear(book);
+        self.needs_refresh = true;
+    }
+
+    pub(in crate::engine) const fn is_joining(&self) -> bool {
+        self.record.is_joining
+    }
+
+    pub(super) fn next_refresh(&self) -> Option<Instant> {
+        earliest([
+            self.proposals.deadline(),
+            self.bootstrap.as_ref().map(|bootstrap| bootstrap.report_at),
+            self.damaged.deadline(),
+            self.configured.deadline(),
+        ])
+    }
+
+    /// Brings everything up to date that depends on the configuration or on the peers.
+    pub(super) fn refresh(&mut self, now: Instant, network: &mut Network) -> Result<()> {
+        self.advance_bootstrap(now)?;
+        self.advance_repairs(now, network);
+        self.exchange_with_peers(now, network);
+
+        let members = self.node().configuration_in_force_ref().members();
+        self.choose_peers(now, network, &members);
+        self.save_record(&members);
+        self.replicate_addresses(now);
+        self.allow_descriptions(&members);
+
+        let greeting = self.new_greeting(&members, network.limits());
+        self.greeter.publish(greeting, &self.clients, &mut self.resources.lend(now, network));
+        self.warn_if_replaced(now);
+        Ok(())
+    }
+
+    /// Takes the next step in the repair of this node and, on the leader, in that of each peer.
+    fn advance_repairs(&mut self, now: Instant, network: &mut Network) {
+        self.repair.finish(&self.main, &mut self.record, &mut self.resources.outbox);
+
+        let is_rebuilding = self.is_repairing() && !self.repair.is_stand_in();
+        let services = &mut self.resources.lend(now, network);
+        self.damaged.advance(self.main.group.as_mut(), &self.record.seats, is_rebuilding, services);
+    }
+
+    /// Shares the facts about the cluster that are not in its log.
+    fn exchange_with_peers(&mut self, now: Instant, network: &mut Network) {
+        let Resources { peers, outbox, .. } = &mut self.resources;
+        let main = self.main.group.as_mut();
+
+        replaced::learn_from_peers(&mut self.record.replaced, main.node().origin().cluster, peers);
+        if self.removals.exchange(now, network, main.node(), peers) {
+            self.record.removals = self.removals.known().to_vec();
+        }
+        self.configured.compare(now, main, peers, &mut self.record.timeouts, outbox);
+    }
+
+    /// Decides which nodes to dial, and forgets the addresses of the others.
+    fn choose_peers(&mut self, now: Instant, network: &mut Network, members: &[NodeId]) {
+        let me = self.node().id();
+        let mut needed: BTreeSet<NodeId> = members.iter().copied().collect();
+        if self.is_repairing() {
+            needed.extend(self.record.addresses.keys());
+        }
+        if !members.contains(&me) || self.is_repairing() {
+            // The members that this node knows, if any, may all have been replaced.
+            needed.extend(self.addresses.rumored_nodes());
+        }
+
+        needed.remove(&me);
+        self.resources.peers.set_needed(now, network, &needed);
+
+        needed.extend(self.resources.peers.visitors().chain([me]));
+        self.addresses.retain(|node| needed.contains(&node));
+    }
+
+    fn save_record(&mut self, members: &[NodeId]) {
+        let addresses = self.addresses.book_of(members.iter().copied(), self.node().id());
+        self.record.follow(self.main.node(), self.main.incarnation(), addresses);
+
+        if self.record != self.saved_record {
+            self.saved_record = self.record.clone();
+            self.resources.disk.next_save.set_host_record(self.record.encode());
+        }
+    }
+
+    /// Lets snapshots describe their state's type, once all `members` run a release that can read that.
+    fn allow_descriptions(&mut self, members: &[NodeId]) {
+        let me = self.node().id();
+        let can_read = |node: &NodeId| *node == me || self.resources.peers.states_schema(*node);
+
+        if !members.is_empty() && members.iter().all(can_read) {
+            self.main.group.allow_descriptions();
+            self.named.iter_mut().for_each(|groups| groups.allow_descriptions());
+        }
+    }
+
+    fn new_greeting(&self, members: &[NodeId], limits: LinkLimits) -> Greeting {
+        let node = self.node();
+        let me = node.id();
+        let configuration = node.configuration_in_force_ref();
+        let listed = members.iter().copied().chain(self.resources.peers.visitors()).chain([me]);
+        let disks = members.iter().map(|member| (*member, configuration.incarnation(*member)));
+
+        let hello = Hello {
+            cluster: self.greeter.current().hello.cluster.clone(),
+            node: Some(me),
+            book: self.addresses.book_of(listed, me),
+            disks: disks.chain([(me, self.incarnation())]).collect(),
+            term: node.term(),
+        };
+        let extension = Extension {
+            // A node that is being repaired must not be rebuilt by another cluster.
+            cluster: if self.is_repairing() { self.record.cluster } else { node.origin().cluster },
+            configuration_index: node.configuration_index(),
+            proposal: self.bootstrap.as_ref().map(|bootstrap| bootstrap.proposal.clone()),
+            replicates_addresses: self.record.replicates_addresses,
+            is_disk_low: self.resources.disk.is_low(),
+            damage: self.repair.damage(&self.record),
+            replaced: self.record.replaced.clone(),
+            schema: self.main.group.stated_schema(),
+            limits: Some(limits),
+            handle_of: None,
+            timeouts: self.configured.current(self.record.timeouts),
+        };
+        Greeting { hello, extension: Some(extension) }
+    }
+
+    /// On the leader, proposes the members' addresses if the replicated book differs from them.
+    fn replicate_addresses(&mut self, now: Instant) {
+        let replicated = self.addresses.replicated();
+        let main = self.main.group.as_mut();
+        if !self.proposals.are_addresses_due(now, main.node(), &self.record, replicated) {
+            return;
+        }
+
+        // The raise precedes the first book in the log, so only a new cluster has no book.
+        let is_new = replicated.is_empty();
+        let groups = self.named.as_deref();
+        let peers = &self.resources.peers;
+        if !is_new || self.proposals.propose_initial_version(now, main, groups, peers) {
+            self.proposals.propose_addresses(now, main, self.record.addresses.clone());
+        }
+    }
+
+    fn advance_bootstrap(&mut self, now: Instant) -> Result<()> {
+        self.bootstrap.take_if(|_| !self.main.is_blank());
+        let Some(pending) = &mut self.bootstrap else { return Ok(()) };
+
+        match pending.decide(&self.resources.peers) {
+            Decision::Wait(why) => {
+                if pending.take_report(now) {
+                    self.log(Level::Warn, why);
+                }
+                return Ok(());
+            }
+            Decision::Abandon(node) => self.log(
+                Level::Warn,
+                format!(
+                    "{node} already belongs to a cluster, so this node waits to be added to it"
+                ),
+            ),
+            Decision::Bootstrap(arguments, are_all_extended) => {
+                self.create_cluster(now, arguments, are_all_extended)?;
+            }
+        }
+
+        self.bootstrap = None;
+        Ok(())
+    }
+
+    fn create_cluster(
+        &mut self,
+        now: Instant,
+        arguments: Bootstrap,
+        are_all_extended: bool,
+    ) -> Result<()> {
+        let is_restored = arguments.digest != 0;
+        let failed = |error| Error::Halted(format!("cannot bootstrap the cluster: {error}"));
+        self.proposals.on_bootstrapped();
+
+        if self.main.bootstrap(now, arguments).map_err(failed)? {
+            self.record.replicates_addresses |= are_all_extended;
+            if !is_restored {
+                self.log(Level::Warn, NEW_CLUSTER.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Explains once why a node with a member's id gets no data.
+    fn warn_if_replaced(&mut self, now: Instant) {
+        if !self.has_warned_of_disk
+            && !self.is_repairing()
+            && self.report(now).is_other_disk_member()
+        {
+            self.has_warned_of_disk = true;
+            let me = self.node().id();
+            let line = format!(
+                "the cluster knows another disk of {me}, so this node cannot vote; check --data. If \
+                 that disk is lost, remove the node from the cluster and add it again"
+            );
+            self.log(Level::Error, line);
+        }
+    }
+}

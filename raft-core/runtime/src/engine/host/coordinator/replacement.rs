@@ -1,0 +1,135 @@
+//! Exchanging the replicas of a host for the steps of its repair, which `repair.rs` describes.
+
+use std::sync::Arc;
+
+use raft_core::Instant;
+
+use super::{Host, Phase};
+use crate::{
+    Error, Result,
+    engine::{
+        Level,
+        group::Group,
+        host::{record::HostRecord, repair::describe, services::Resources},
+        network::{
+            Failure, FailureKind, Network,
+            frame::{Damage, RepairStage},
+        },
+    },
+    store::StoreError,
+};
+
+impl Host {
+    pub(in crate::engine) const fn is_repairing(&self) -> bool {
+        self.record.repair.is_some()
+    }
+
+    pub(super) fn can_repair(&self) -> bool {
+        self.repair.is_possible(self.node().id(), &self.record, &self.addresses)
+    }
+
+    /// Treats the data directory as corrupt, because a replica lacks what it has acknowledged.
+    pub(super) fn on_rollback(&mut self, loss: String) {
+        if !self.has_ended() {
+            self.failure.get_or_insert(self.resources.disk.corruption(loss).into());
+        }
+    }
+
+    /// If corruption has just ended the node, reports that, and begins a repair if one may follow.
+    pub(super) fn report_corruption(
+        &mut self,
+        now: Instant,
+        network: &mut Network,
+        may_go_on: bool,
+    ) {
+        let damage = match &self.failure {
+            Some(Error::Store(error)) if matches!(**error, StoreError::Corrupt { .. }) => {
+                Arc::clone(error)
+            }
+            _ => return,
+        };
+
+        let mut services = self.resources.lend(now, network);
+        let mut greeting = self.greeter.current().clone();
+        greeting.extension.get_or_insert_default().damage =
+            Some(Damage { description: describe(&damage), stage: RepairStage::Stopping });
+        self.greeter.publish(greeting, &self.clients, &mut services);
+        services.outbox.run(services.disk.mark_damaged(Arc::clone(&damage)));
+
+        if may_go_on && self.can_repair() {
+            self.repair.request_stand_in(damage);
+        }
+    }
+
+    /// Gives up any repair, because the data directory was deleted.
+    pub(super) fn on_gone(&mut self, gone: StoreError) {
+        if self.repair.has_next_step() && self.has_ended() {
+            self.log(Level::Error, gone.to_string());
+        }
+        self.repair.cancel();
+        self.failure = Some(gone.into());
+    }
+
+    /// Records that the node is now a stand-in for one whose data has this `damage`.
+    pub(super) fn begin_waiting(&mut self, damage: &StoreError) {
+        self.repair.on_stand_in_started(damage, &mut self.record, &mut self.resources.outbox);
+        self.bootstrap = None;
+        self.observer.iter_mut().for_each(|observer| observer.on_damage());
+    }
+
+    /// Closes all connections, because the other ends know this server by its old incarnation.
+    pub(super) fn disconnect(&self, now: Instant, network: &mut Network) {
+        for connection in self.clients.all().chain(self.resources.peers.connections()) {
+            let why = Failure::new(FailureKind::Ended, "this node is being repaired");
+            network.finish(now, connection, why);
+        }
+    }
+
+    /// Starts to replace the ended node, once its work has finished.
+    pub(super) fn replace_node(&mut self, now: Instant) {
+        let Resources { disk, outbox, .. } = &mut self.resources;
+        if outbox.has_work_in_flight() {
+            return;
+        }
+
+        let is_observed = self.observer.is_some();
+        match self.repair.take_step(now, &mut self.main, &self.record, disk, is_observed) {
+            Ok(Some(work)) => outbox.run(work),
+            Ok(None) => {}
+            Err(error) => _ = self.failure.get_or_insert(error),
+        }
+    }
+
+    pub(super) fn on_replaced(&mut self, now: Instant, group: Result<Box<dyn Group>>) {
+        let group = match group {
+            Ok(group) => group,
+            Err(error) => {
+                self.log(Level::Error, format!("the repair has failed: {error}"));
+                self.failure = Some(error);
+                return;
+            }
+        };
+        assert!(self.has_ended(), "only an ended node is replaced");
+        assert!(!self.resources.outbox.has_work_in_flight(), "no work of the old node is left");
+
+        self.main.group = group;
+        self.phase = Phase::Running;
+        self.failure = None;
+        self.needs_refresh = true;
+        self.saved_record = HostRecord::default();
+        self.named.iter_mut().for_each(|groups| groups.start_over());
+
+        match self.resources.disk.reopen(now, self.main.id) {
+            Some(damage) => self.begin_waiting(&damage),
+            None => self.begin_rebuilding(),
+        }
+    }
+
+    fn begin_rebuilding(&mut self) {
+        self.record.add_incarnation(self.incarnation());
+        if let Some(observer) = &mut self.observer {
+            self.main.group.report_to(Instant(0), observer.as_mut());
+        }
+        self.repair.on_set_aside(&self.record, self.named.is_some(), &mut self.resources.outbox);
+    }
+}

@@ -1,0 +1,55 @@
+//! The health and status of one replica.
+
+use raft_core::{Lifecycle, Membership, Stall};
+
+use crate::{FailedEntry, Health, NodeStatus, engine::group::Group};
+
+pub(super) fn health_of(group: &dyn Group, is_disk_low: bool) -> Health {
+    let node = group.node();
+    let status = node.status();
+    let health = status.health();
+    let is_installing = status.installing_since.is_some();
+
+    if node.lifecycle() != Lifecycle::Running || node.apply_halted().is_some() {
+        Health::Failed
+    } else if !node.configuration_in_force_ref().is_member(node.id())
+        || node.membership() == Membership::Removed
+    {
+        Health::NotMember
+    } else if status.stall == Some(Stall::Disk)
+        || status.stall == Some(Stall::Machine) && !is_installing
+    {
+        Health::Stalled
+    } else if group.comparer().alarm().is_diverged(node, node.id()) {
+        Health::Diverged
+    } else if health.stale || status.leader.is_none() {
+        Health::NoLeader
+    } else if health.lagging || is_installing {
+        Health::CatchingUp
+    } else if is_disk_low {
+        Health::DiskLow
+    } else {
+        Health::Ready
+    }
+}
+
+pub(super) fn status_of(group: &dyn Group, is_disk_low: bool) -> NodeStatus {
+    let status = group.node().status();
+    let low = if is_disk_low { ", takes no writes: its disk is nearly full" } else { "" };
+    let failed_entry = status
+        .apply_halted
+        .and_then(|it| Some(FailedEntry { index: it.index, digest: it.digest? }));
+    let difference = group.comparer().alarm().describe(group.node());
+    let difference = difference.map_or_else(String::new, |difference| format!("; {difference}"));
+
+    NodeStatus {
+        role: status.role,
+        term: status.term,
+        summary: format!("{status}{low}{difference}"),
+        health: Some(health_of(group, is_disk_low)),
+        applied: Some(status.applied),
+        version: Some(group.version()),
+        failed_entry,
+        damage: None,
+    }
+}

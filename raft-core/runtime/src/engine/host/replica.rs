@@ -1,0 +1,243 @@
+//! Everything that a host does for a running replica, whether of the main group or of a named one.
+
+use std::sync::Arc;
+
+use raft_core::{
+    Bootstrap, BootstrapError, GroupId, Incarnation, Input, Instant, LogIndex, Node, NodeId, Role,
+    TransferRequest, client::protocol::Book, driver::SnapshotFile,
+};
+
+use super::{
+    comparison,
+    health::status_of,
+    peers::{Lane, Peers},
+    rollback::Reminders,
+    services::Services,
+};
+use crate::{
+    Result,
+    engine::{
+        Level,
+        group::{Group, GroupOutput},
+        network::{frame::Acknowledged, routed::Route},
+    },
+    request::command::{Command, CommandReply},
+    store::is_named,
+};
+
+/// A replica on its host. Its methods take the engine's time, and those of `group` the node's.
+pub(super) struct HostedReplica {
+    pub(super) id: GroupId,
+    pub(super) group: Box<dyn Group>,
+    /// The engine's time at which the node's clock was 0. The node counts the vote promise of its
+    /// previous boot from there.
+    opened_at: Instant,
+    reminders: Reminders,
+}
+
+/// An output that concerns the owner of the replica.
+pub(super) enum Notice {
+    /// The replica has started a save or another job, whose result the owner must pass back.
+    JobStarted,
+    Log(Level, String),
+    Addresses(Arc<Book>),
+    Changed,
+    Bootstrapped,
+}
+
+/// A request to the leader for any entry after `index`, at which a new snapshot can then be taken.
+pub(super) struct EntryRequest {
+    pub(super) leader: NodeId,
+    pub(super) index: LogIndex,
+}
+
+impl HostedReplica {
+    pub(super) fn new(group: Box<dyn Group>, opened_at: Instant) -> Self {
+        Self { id: group.node().origin().group, group, opened_at, reminders: Reminders::default() }
+    }
+
+    pub(super) fn node(&self) -> &Node {
+        self.group.node()
+    }
+
+    pub(super) fn incarnation(&self) -> Incarnation {
+        self.group.incarnation()
+    }
+
+    pub(super) fn is_blank(&self) -> bool {
+        self.node().configuration_in_force_ref().is_blank()
+    }
+
+    /// Converts the engine's time to the node's.
+    pub(super) const fn clock(&self, now: Instant) -> Instant {
+        Instant(now.since(self.opened_at))
+    }
+
+    /// Converts the node's time to the engine's.
+    pub(super) const fn engine_time(&self, local: Instant) -> Instant {
+        self.opened_at.plus(local.0)
+    }
+
+    /// Returns when a comparison needs a turn, even if the group is idle.
+    pub(super) fn comparison_deadline(&self) -> Option<Instant> {
+        Some(self.engine_time(self.group.comparer().deadline(self.node())?))
+    }
+
+    /// Passes an input to the node, and returns whether the node has accepted it.
+    pub(super) fn step(&mut self, now: Instant, input: Input) -> bool {
+        self.group.step(self.clock(now), input).is_ok()
+    }
+
+    /// Makes the replica an initial member. Returns `false` if a leader has contacted it first, and
+    /// will send it the initial state.
+    pub(super) fn bootstrap(
+        &mut self,
+        now: Instant,
+        bootstrap: Bootstrap,
+    ) -> Result<bool, BootstrapError> {
+        assert!(self.is_blank(), "only an empty replica creates its group");
+
+        match self.group.bootstrap(self.clock(now), bootstrap) {
+            Ok(()) => Ok(true),
+            Err(BootstrapError::NotEmpty(_) | BootstrapError::AlreadyBootstrapped) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Carries out the replica's outputs, up to the next one that concerns its owner.
+    pub(super) fn poll(&mut self, services: &mut Services<'_>) -> Result<Option<Notice>> {
+        while let Some(output) = self.group.poll(self.clock(services.now))? {
+            if let Some(notice) = self.carry_out(output, services) {
+                return Ok(Some(notice));
+            }
+        }
+        Ok(None)
+    }
+
+    fn carry_out(&mut self, output: GroupOutput, services: &mut Services<'_>) -> Option<Notice> {
+        let local = self.clock(services.now);
+        match output {
+            GroupOutput::Message(envelope) => {
+                let Services { now, network, peers, messages, .. } = services;
+                messages.send(*now, local, network, peers, self.node(), &envelope);
+            }
+            GroupOutput::Chunk(to, mut frame) => {
+                if is_named(self.id) {
+                    frame = Route { group: self.id, channel: 0 }.wrap(&frame);
+                }
+                let is_sent = services.send(to, Lane::Bulk, &frame);
+                services.messages.dropped += u64::from(!is_sent);
+            }
+            GroupOutput::Comparison(to, message) => {
+                comparison::send(self.group.as_mut(), local, to, *message, services);
+            }
+            GroupOutput::Response(to, frame) => services.respond(self.id, to, frame),
+            // After the turns of all other groups, this replica would no longer be in the cache.
+            GroupOutput::Run(work) if work.is_quick() && is_named(self.id) => {
+                self.group.on_finished(local, work.run().result);
+            }
+
+            GroupOutput::Run(work) => {
+                services.outbox.run(work);
+                return Some(Notice::JobStarted);
+            }
+            GroupOutput::Save(batch) => {
+                services.disk.next_save.push(self.id, batch);
+                return Some(Notice::JobStarted);
+            }
+            GroupOutput::Read(ask) => {
+                services.outbox.run(services.disk.read(self.id, ask));
+                return Some(Notice::JobStarted);
+            }
+
+            GroupOutput::Log(level, line) => return Some(Notice::Log(level, line)),
+            GroupOutput::Addresses(book) => return Some(Notice::Addresses(book)),
+            GroupOutput::Changed => return Some(Notice::Changed),
+            GroupOutput::Bootstrapped => return Some(Notice::Bootstrapped),
+        }
+        None
+    }
+
+    /// Returns whether entries have been committed since the last call of
+    /// [`HostedReplica::record_progress`].
+    pub(super) fn has_new_commits(&self) -> bool {
+        self.reminders.is_outdated(self.node())
+    }
+
+    /// On the leader, records what the followers have acknowledged.
+    pub(super) fn record_progress(&mut self) {
+        self.reminders.record(self.group.node());
+    }
+
+    /// Returns what `peer`, which may have restarted, has acknowledged to this replica.
+    pub(super) fn reminder_for(&mut self, peer: NodeId) -> Option<Acknowledged> {
+        self.reminders.for_peer(self.group.node(), peer)
+    }
+
+    /// Arranges for a new snapshot if the corrupt `file` holds the newest one.
+    pub(super) fn replace_snapshot(
+        &mut self,
+        now: Instant,
+        file: SnapshotFile,
+    ) -> Option<EntryRequest> {
+        self.group.replace_corrupt_snapshot(self.clock(now), file);
+
+        let corrupt = self.group.newest_snapshot().filter(|newest| newest.file() == Some(file))?;
+        Some(EntryRequest { leader: self.node().leader_hint()?, index: corrupt.meta.index() })
+    }
+
+    /// Handles a follower's [`EntryRequest`].
+    pub(super) fn ensure_entry_after(&mut self, now: Instant, index: LogIndex) {
+        if self.node().last().index <= index {
+            self.group.propose_empty(self.clock(now));
+        }
+    }
+
+    /// On the leader, returns the connected voters whose disks have room.
+    pub(super) fn successors(&self, peers: &Peers) -> Vec<NodeId> {
+        let node = self.node();
+        if node.role() != Role::Leader {
+            return Vec::new();
+        }
+
+        let is_suitable = |peer: &NodeId| {
+            node.configuration_in_force_ref().is_voter(*peer)
+                && peers.extension(*peer).is_none_or(|extension| !extension.is_disk_low)
+        };
+        peers.connected().map(|(peer, _)| peer).filter(is_suitable).collect()
+    }
+
+    /// Transfers leadership to the first successor that the node accepts.
+    pub(super) fn hand_over(&mut self, now: Instant, peers: &Peers) {
+        for successor in self.successors(peers) {
+            let transfer = TransferRequest { to: Some(successor), replace: false };
+            if self.step(now, Input::TransferLeader(transfer)) {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn on_command(
+        &mut self,
+        now: Instant,
+        command: &Command,
+        is_disk_low: bool,
+    ) -> CommandReply {
+        match *command {
+            Command::Status => CommandReply::status(status_of(self.group.as_ref(), is_disk_low)),
+            Command::Skip { index, digest } => {
+                let skipped = self.group.skip(self.clock(now), index, digest);
+                skipped.map_or_else(CommandReply::Declined, |()| CommandReply::Begun)
+            }
+            Command::Compare(awaited) => self.group.compare(awaited),
+            Command::Catalogue(_) => CommandReply::NoCatalogue,
+        }
+    }
+
+    /// Shuts the node down, and responds to the callers that still wait.
+    pub(super) fn end(&mut self, services: &mut Services<'_>) {
+        for (to, frame) in self.group.end(self.clock(services.now)) {
+            services.respond(self.id, to, frame);
+        }
+    }
+}
