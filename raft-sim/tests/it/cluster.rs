@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use raft_runtime::{Applying, Error, Machine, NodeId, ReadLevel, Runtime, SessionId};
+use raft_runtime::{Applying, Error, GroupConfig, Machine, NodeId, ReadLevel, Runtime, SessionId};
 use raft_sim::{Cluster, ClusterBuilder};
 use serde::{Deserialize, Serialize};
 
@@ -191,4 +191,24 @@ fn named_groups_survive_a_power_loss_of_all_hosts() {
     let host = cluster.runtime_of(cluster.leader());
     cluster.run(host.delete_group("a")).unwrap();
     assert_eq!(cluster.run(client.all_groups()).unwrap().len(), 1);
+}
+
+#[test]
+fn a_deposed_leader_does_not_answer_from_its_outdated_catalogue() {
+    let builder = ClusterBuilder::new(3).options(|options| options.check_quorum = false);
+    let cluster = builder.start_with_groups(|_| Ok(()));
+    let deposed = cluster.leader();
+    let outdated = cluster.runtime_of(deposed);
+    assert!(cluster.run(outdated.all_groups()).unwrap().is_empty());
+
+    cluster.partition([deposed]);
+    cluster.advance(5 * SECOND);
+    let leader = cluster.leader();
+    let config = GroupConfig::new("new").members([leader]);
+    let queue = cluster.runtime_of(leader).group(config, Queue::default()).unwrap();
+    cluster.run(queue.write(Command::Push(1))).unwrap();
+
+    assert!(matches!(cluster.run(outdated.all_groups()), Err(Error::TimedOut(_))));
+    assert!(matches!(cluster.run(outdated.delete_group("new")), Err(Error::TimedOut(_))));
+    assert!(matches!(cluster.run(outdated.admin().backup_to(Vec::new())), Err(Error::TimedOut(_))));
 }

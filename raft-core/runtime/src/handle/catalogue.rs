@@ -1,6 +1,9 @@
 //! The requests of an operator about all groups of a cluster.
 
-use raft_core::{ConfigAction, ConfigChange, Instant, LogIndex, NodeId};
+use raft_core::{
+    ConfigAction, ConfigChange, Instant, LogIndex, NodeId, ReadLevel, ReadRequest,
+    client::{Answer, Request},
+};
 
 use super::{Admin, Runtime, admin::unexpected_reply};
 use crate::{
@@ -154,9 +157,11 @@ impl Admin {
         command: CatalogueCommand,
         deadline: Instant,
     ) -> Result<CommandReply> {
+        let index = self.read_index(deadline).await?;
         loop {
             let leader = self.leader(Timeout::At(deadline)).await?;
-            let obstacle = match self.ask_catalogue_at(leader, command.clone(), deadline).await {
+            let reply = self.ask_catalogue_at(leader, index, command.clone(), deadline).await;
+            let obstacle = match reply {
                 Ok(CommandReply::NotYet(why))
                 | Err(Error::Unreachable(why) | Error::TimedOut(why) | Error::Unknown(why)) => why,
                 result => return result,
@@ -168,9 +173,23 @@ impl Admin {
         }
     }
 
+    /// Returns an index that covers every change of the catalogue that has completed before the call.
+    async fn read_index(&self, deadline: Instant) -> Result<LogIndex> {
+        let level = ReadLevel::Linearizable;
+        let how = ReadRequest { level, min_index: LogIndex::ZERO, deadline: None };
+
+        match self.port.ask(Timeout::At(deadline), Request::Read(how, ())).await? {
+            Answer::Read { index, .. } => Ok(index),
+            _ => Err(unexpected_reply()),
+        }
+    }
+
+    /// Sends `command` to `leader` if that has applied `index`. A deposed leader may not know yet that
+    /// its catalogue is outdated.
     async fn ask_catalogue_at(
         &self,
         leader: NodeId,
+        index: LogIndex,
         command: CatalogueCommand,
         deadline: Instant,
     ) -> Result<CommandReply> {
@@ -184,8 +203,12 @@ impl Admin {
 
         // An older release would ignore the request.
         let status = send(Command::Status).await?.into_status();
-        if status.is_none_or(|status| status.version < Some(HOSTS_VERSION)) {
+        let Some(status) = status.filter(|status| status.version >= Some(HOSTS_VERSION)) else {
             return Ok(CommandReply::NoCatalogue);
+        };
+
+        if status.applied < Some(index) {
+            return Ok(CommandReply::NotYet(format!("the catalogue of {leader} is outdated")));
         }
         send(Command::Catalogue(command)).await
     }

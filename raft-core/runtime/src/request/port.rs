@@ -114,8 +114,10 @@ impl Port {
         timeout: Timeout,
         request: client::Request<(), ()>,
     ) -> Pending<Answer<(), ()>> {
-        let effect =
-            if request == client::Request::Members { Effect::None } else { Effect::Possible };
+        let effect = match request {
+            client::Request::Members | client::Request::Read(..) => Effect::None,
+            _ => Effect::Possible,
+        };
         self.submit(effect, |reply| EngineRequest::Ask(timeout, request, reply))
     }
 
