@@ -91,7 +91,10 @@ impl Member {
 
         loop {
             if self.is_awake() {
-                self.advance_entrance(io)?;
+                // An empty replica that is being closed must not make its group depend on it.
+                if !(self.is_retiring && self.replica.is_blank()) {
+                    self.advance_entrance(io)?;
+                }
                 self.tick_if_due(io);
                 io.compare_settings(now, &self.config.name, self.replica.group.as_mut());
                 self.replica.group.begin_turn(now);
