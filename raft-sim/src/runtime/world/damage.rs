@@ -5,6 +5,7 @@
 //! damage that servers have reported together with the name of their directory.
 
 use raft_core::{Configuration, LogIndex, Node};
+use raft_runtime::store::StoreError;
 
 use super::{World, servers::Server, tasks::Duty};
 use crate::{
@@ -174,6 +175,18 @@ impl<A: Application> World<'_, A> {
         !names.iter().any(|name| name.starts_with("journal") || name == "MEMBERS" && !is_corrupt)
             && self.settled_configuration().is_some()
             && self.is_recoverable()
+    }
+
+    /// Returns whether corruption has left the directory on `host` without a log and a format, and
+    /// `error` tells the operator to start the server in an empty one.
+    pub(super) fn has_lost_all_files(&self, host: usize, error: &StoreError) -> bool {
+        let Server { disk, damage, .. } = &self.servers[host];
+        let is_reported = matches!(error, StoreError::Gone { .. } | StoreError::NotEmpty { .. });
+        let is_essential = |name: &String| name.starts_with("journal") || name == "FORMAT";
+
+        is_reported
+            && damage.is_some()
+            && disk.fork().mount().list().is_ok_and(|names| !names.iter().any(is_essential))
     }
 
     /// Puts the intact files of a damaged server back, if the cluster has no quorum without them.

@@ -503,6 +503,9 @@ impl<A: Application> World<'_, A> {
                     return self.replace_disk(host);
                 }
             }
+            Err(Error::Store(error)) if self.has_lost_all_files(host, &error) => {
+                return self.replace_disk(host);
+            }
             Err(Error::Store(_)) if has_disk_failed => {}
             Err(Error::Halted(_)) if has_failed_machine => {}
             result => {
