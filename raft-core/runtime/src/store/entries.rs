@@ -20,20 +20,20 @@ pub(super) fn pieces(entries: &Entries) -> impl Iterator<Item = Entries> {
 }
 
 /// The result of [`Store::read`](super::Store::read) while it is collected.
-pub(super) struct Reading {
-    pub(super) entries: Entries,
+pub(crate) struct Reading {
+    pub(crate) entries: Entries,
     first: LogIndex,
     last: LogIndex,
     bytes_left: u64,
 }
 
 impl Reading {
-    pub(super) const fn new(first: LogIndex, last: LogIndex, bytes_max: u64) -> Self {
+    pub(crate) const fn new(first: LogIndex, last: LogIndex, bytes_max: u64) -> Self {
         Self { entries: Entries::EMPTY, first, last, bytes_left: bytes_max }
     }
 
     /// Adds the wanted entries of `runs`. Returns `false` once the result is complete.
-    pub(super) fn take<'a>(&mut self, runs: impl IntoIterator<Item = &'a Run>) -> bool {
+    pub(crate) fn take<'a>(&mut self, runs: impl IntoIterator<Item = &'a Run>) -> bool {
         for run in runs.into_iter().filter_map(|run| run.suffix(self.first)) {
             let Some(wanted) = run.prefix(self.last) else { return false };
             let some = wanted.limited(u64::MAX, self.bytes_left);

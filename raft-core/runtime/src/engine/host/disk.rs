@@ -6,11 +6,14 @@ use std::{
 };
 
 use raft_core::{
-    GroupId, Input, Instant, ReadEntries,
+    GroupId, Instant,
     driver::{SnapshotFile, StoredSnapshot},
 };
 
-use super::saves::{Save, Saved};
+use super::{
+    read_ahead::{Read, ReadResult},
+    saves::{Save, Saved},
+};
 use crate::{
     engine::{Queue, Work, group::Group, metrics::Histogram},
     store::{GroupDirectory, SnapshotScrub, Snapshots, Storage, StoreError, is_named},
@@ -29,7 +32,7 @@ pub(super) type DiskResult = Result<DiskDone, StoreError>;
 
 pub(super) enum DiskDone {
     Saved(Saved),
-    Read(GroupId, Input),
+    Read(ReadResult),
     Scrubbed,
     /// Whether the disk has room, the progress in a group's snapshot or its corrupt file, and the
     /// size of the data directory if it was measured.
@@ -130,8 +133,8 @@ impl Disk {
         Work::new(Queue::Files, None, false, move || job(&mut lock(&files)))
     }
 
-    pub(super) fn read(&self, group: GroupId, ask: ReadEntries) -> Work {
-        self.on_log(move |storage| Ok(DiskDone::Read(group, storage.read(group, &ask)?)))
+    pub(super) fn read(&self, read: Read) -> Work {
+        self.on_log(move |storage| read.run(storage).map(DiskDone::Read))
     }
 
     pub(super) fn remove_backup(&self) -> Work {

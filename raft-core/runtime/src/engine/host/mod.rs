@@ -23,6 +23,7 @@ mod metrics;
 mod outbox;
 mod peers;
 mod proposals;
+mod read_ahead;
 mod rebuild;
 mod record;
 mod removals;

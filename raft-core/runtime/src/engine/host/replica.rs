@@ -11,6 +11,7 @@ use super::{
     comparison,
     health::status_of,
     peers::{Lane, Peers},
+    read_ahead::{Read, ReadAhead, ReadResult},
     rollback::Reminders,
     services::Services,
 };
@@ -33,6 +34,7 @@ pub(super) struct HostedReplica {
     /// previous boot from there.
     opened_at: Instant,
     reminders: Reminders,
+    read_ahead: ReadAhead,
 }
 
 /// An output that concerns the owner of the replica.
@@ -53,7 +55,13 @@ pub(super) struct EntryRequest {
 
 impl HostedReplica {
     pub(super) fn new(group: Box<dyn Group>, opened_at: Instant) -> Self {
-        Self { id: group.node().origin().group, group, opened_at, reminders: Reminders::default() }
+        Self {
+            id: group.node().origin().group,
+            group,
+            opened_at,
+            reminders: Reminders::default(),
+            read_ahead: ReadAhead::default(),
+        }
     }
 
     pub(super) fn node(&self) -> &Node {
@@ -145,17 +153,28 @@ impl HostedReplica {
                 services.disk.next_save.push(self.id, batch);
                 return Some(Notice::JobStarted);
             }
-            GroupOutput::Read(ask) => {
-                services.outbox.run(services.disk.read(self.id, ask));
-                return Some(Notice::JobStarted);
-            }
+            GroupOutput::Read(ask) => match self.read_ahead.answer(&ask) {
+                Some(input) => _ = self.step(services.now, input),
+                None => {
+                    services.outbox.run(services.disk.read(Read::new(self.node(), ask)));
+                    return Some(Notice::JobStarted);
+                }
+            },
 
             GroupOutput::Log(level, line) => return Some(Notice::Log(level, line)),
             GroupOutput::Addresses(book) => return Some(Notice::Addresses(book)),
-            GroupOutput::Changed => return Some(Notice::Changed),
+            GroupOutput::Changed => {
+                self.read_ahead.clear(); // A reader may be gone.
+                return Some(Notice::Changed);
+            }
             GroupOutput::Bootstrapped => return Some(Notice::Bootstrapped),
         }
         None
+    }
+
+    pub(super) fn on_read(&mut self, now: Instant, result: ReadResult) {
+        let input = self.read_ahead.on_read(result);
+        self.step(now, input);
     }
 
     /// Returns whether entries have been committed since the last call of

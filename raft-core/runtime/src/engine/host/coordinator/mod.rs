@@ -368,9 +368,9 @@ impl Host {
 
         match done {
             DiskDone::Saved(saved) => self.on_saved(now, network, saved),
-            DiskDone::Read(group, input) => match self.dispatch(now, network) {
-                Some(mut groups) if is_named(group) => groups.on_read(group, input),
-                _ => _ = self.main.step(now, input),
+            DiskDone::Read(result) => match self.dispatch(now, network) {
+                Some(mut groups) if is_named(result.group) => groups.on_read(result),
+                _ => self.main.on_read(now, result),
             },
             DiskDone::Checked(..) => self.on_space_checked(now, network, was_low),
             DiskDone::Scrubbed | DiskDone::Replaced(_) | DiskDone::Other => {}

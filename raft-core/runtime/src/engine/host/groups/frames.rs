@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use raft_core::{
-    AppendResult, Envelope, GroupId, Input, Message, NodeId,
+    AppendResult, Envelope, GroupId, Message, NodeId,
     client::{
         Answer,
         protocol::{Frame, Operate, Operated},
@@ -22,7 +22,10 @@ use crate::{
         Completion, ConnectionId,
         catalogue::Batch,
         group::Caller,
-        host::{replica::HostedReplica, rollback::find_loss, saves::Saved, services::Services},
+        host::{
+            read_ahead::ReadResult, replica::HostedReplica, rollback::find_loss, saves::Saved,
+            services::Services,
+        },
         network::{
             Failure,
             frame::{self, Control, Seat, UntypedFrame, kind},
@@ -127,9 +130,9 @@ impl Dispatch<'_> {
         self.table.on_saved(saved, &self.io);
     }
 
-    pub(in crate::engine::host) fn on_read(&mut self, group: GroupId, input: Input) {
-        if let Some(member) = self.table.on_finished(group) {
-            member.replica.step(self.io.now, input);
+    pub(in crate::engine::host) fn on_read(&mut self, result: ReadResult) {
+        if let Some(member) = self.table.on_finished(result.group) {
+            member.replica.on_read(self.io.now, result);
         }
     }
 
