@@ -7,6 +7,7 @@
 
 pub(crate) mod boot;
 pub(crate) mod bootstrap;
+mod budget;
 pub(crate) mod digest;
 pub(crate) mod due;
 pub(crate) mod election;

@@ -191,6 +191,12 @@ impl<M: Format> ProtocolHalf<M> {
         self.node.share_retention_with(others);
     }
 
+    /// Shrinks the node's cache of entries towards `bytes_max`. A recording does not contain this call.
+    #[doc(hidden)]
+    pub fn shrink_cache(&mut self, bytes_max: u64) {
+        self.node.shrink_cache(bytes_max);
+    }
+
     /// Starts or stops recording the node's steps and polls for replay.
     pub fn record(&mut self, on: bool) {
         self.node.record(on);

@@ -343,6 +343,14 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.desk.set_out_of_space(is_out_of_space);
     }
 
+    /// Limits the entries that the node and a journal in a database cache without needing them. Both
+    /// refer to the same payloads. A recording does not contain this call.
+    #[doc(hidden)]
+    pub fn limit_cache(&mut self, bytes_max: u64) {
+        self.journal.set_cache_bytes(bytes_max);
+        self.replica.shrink_cache(bytes_max);
+    }
+
     /// Returns the journal, including changes that are not yet durable.
     pub const fn journal(&self) -> &Journal {
         &self.journal

@@ -23,7 +23,7 @@ use super::{
 const KIND_SHIFT: u32 = 62;
 const JOURNAL: u64 = 1;
 const RECORD: u64 = 2;
-/// The most memory for the newest entries of one named group, in bytes.
+/// The most memory for the newest entries of a named group while it is loaded, in bytes.
 const CACHE_BYTES_MAX: u64 = 64 << 10;
 
 /// Returns the id of the group called `name`.

@@ -32,7 +32,8 @@ pub struct StorageOptions {
     /// Whether an empty directory may become a new node. The default is `false`, because a node
     /// that has lost its disk must not be taken for a new one.
     pub may_create: bool,
-    /// The memory for each group's newest entries, in bytes. Older ones are read from the store.
+    /// The memory for the newest entries, in bytes. Older ones are read from the store. The named
+    /// groups of a host share this amount.
     pub cache_bytes: u64,
     /// The size at which the log starts a new segment file, in bytes.
     pub segment_bytes: u64,
@@ -103,7 +104,7 @@ impl Storage {
         }
     }
 
-    fn cache_bytes(&self) -> u64 {
+    pub(crate) fn cache_bytes(&self) -> u64 {
         // If the store is in memory, eviction would free nothing.
         if self.store.blocks() { self.options.cache_bytes } else { u64::MAX }
     }

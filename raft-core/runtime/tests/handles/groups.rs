@@ -319,6 +319,25 @@ fn a_group_keeps_little_of_its_log_below_a_snapshot() {
 }
 
 #[test]
+fn many_small_groups_share_the_log_of_their_host() {
+    let hosts = Hosts::start(1, |config| {
+        let config = config.options(|options| options.retained_bytes_max = 512 << 10);
+        config.storage_options(|options| options.segment_bytes = 256 << 10)
+    });
+    let ledgers: Vec<_> = (0..32).map(|n| hosts.ledger(1, format!("g{n}"))).collect();
+    for ledger in &ledgers {
+        ledger.write(Command::Ignore("x".repeat(384 << 10))).wait().unwrap();
+    }
+
+    // Each command has filled a segment, but is too small to cause a snapshot in a lone group.
+    let mut attempts = 0..200;
+    hosts.until(|| {
+        assert!(attempts.next().is_some(), "the log has {} files", hosts.files(1, "journal"));
+        ledgers.iter().all(|ledger| add(ledger, 0) == 0) && hosts.files(1, "journal") < 12
+    });
+}
+
+#[test]
 fn the_leaders_on_a_host_share_the_log_that_they_keep_for_lagging_members() {
     let mut hosts = Hosts::start(3, |config| {
         let config = config.options(|options| options.retained_bytes_max = 16 << 20);

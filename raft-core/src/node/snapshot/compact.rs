@@ -57,12 +57,6 @@ fn compaction_limits(options: &Options, needs: CompactionInputs) -> (LogIndex, L
 }
 
 impl Node {
-    /// Divides `retained_bytes_max` among this group and `others` on the same host. The entries that
-    /// are written during a snapshot transfer keep the whole limit, so that the peer can catch up.
-    pub(crate) fn share_retention_with(&mut self, others: u32) {
-        self.snapshots.other_groups = others;
-    }
-
     /// Returns whether the term index has room for another term. A snapshot is requested well
     /// before it fills up. If that frees nothing, entries of new terms are not appended.
     pub(crate) fn has_room_for_a_term(&self) -> bool {
@@ -93,17 +87,15 @@ impl Node {
         };
         let leads = self.role() == Role::Leader;
         let (sut, options) = (&self.snapshots, &self.options);
-        let groups = u64::from(sut.other_groups).saturating_add(1);
-        let share = options.retained_bytes_max.checked_div(groups).unwrap_or(0);
         let needs = CompactionInputs {
             snapshot: sut.newest_index(),
             applied: self.machine.applied,
             last: self.log.last_index(),
             trim: leads.then(|| matched(self)),
             transfers: leads.then(|| self.needed_behind_transfers()).flatten(),
-            window: sut.sizes.above(sut.sizes.newest(), options.snapshot_keep_bytes),
+            window: sut.sizes.above(sut.sizes.newest(), self.kept_bytes_max()),
             bound: sut.sizes.above(sut.handed_out.bytes, options.retained_bytes_max),
-            share: sut.sizes.above(sut.handed_out.bytes, share),
+            share: sut.sizes.above(sut.handed_out.bytes, self.retention_share()),
             press: self.term_index_needs_snapshot() || self.capacity != Capacity::All,
         };
         let (target, most) = compaction_limits(&self.options, needs);

@@ -176,7 +176,10 @@ impl<A: Application> World<'_, A> {
             Phase::Drain => Some(Phase::FinalReads),
             Phase::FinalReads => Some(Phase::Quiesce),
             Phase::Quiesce => {
-                self.members().into_iter().for_each(|host| self.check_files(host));
+                for host in self.members() {
+                    self.check_files(host);
+                    self.check_caches(host);
+                }
                 None
             }
         };

@@ -188,8 +188,11 @@ pub(super) trait Group: Any + Send {
     /// Sets whether only the commands that free space are accepted.
     fn set_out_of_space(&mut self, is_out_of_space: bool);
 
-    /// Divides the log that a leader keeps for lagging members among this group and `others`.
+    /// Divides the host's budget for its log among this group and `others`.
     fn share_retention_with(&mut self, others: u32);
+
+    /// Evicts the cached entries beyond `bytes_max` that the replica no longer needs.
+    fn limit_cache(&mut self, bytes_max: u64);
 
     /// Makes every request for a backup fail with `reason`.
     fn decline_backups(&mut self, reason: &'static str);

@@ -763,6 +763,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.server.replica_mut().share_retention_with(others);
     }
 
+    fn limit_cache(&mut self, bytes_max: u64) {
+        self.server.limit_cache(bytes_max);
+    }
+
     fn decline_backups(&mut self, reason: &'static str) {
         self.why_no_backups = Some(reason);
     }

@@ -6,8 +6,9 @@ use crate::store::is_named;
 
 /// The size of the log below which a snapshot is not worth its syncs, in bytes.
 const LOG_BYTES_MIN: u64 = 16 << 20;
-/// The lower limit for a named group, because a host may have thousands of them.
-const NAMED_LOG_BYTES_MIN: u64 = 512 << 10;
+/// The bounds of that size for a named group, between which its share of the host's log applies.
+const NAMED_LOG_BYTES_MIN: u64 = 16 << 10;
+const NAMED_LOG_BYTES_MAX: u64 = 512 << 10;
 /// How often a named group is examined. With many groups, the figures are rarely in a cache.
 const NAMED_INTERVAL_NS: u64 = 1_000_000_000;
 /// The approximate size of a stored entry without its payload, in bytes.
@@ -22,7 +23,8 @@ const PAUSE_NS_PER_BYTE: u64 = 100;
 #[derive(Default)]
 pub(super) struct SnapshotPolicy {
     pub(super) is_out_of_space: bool,
-    is_named: bool,
+    /// The size of the log that a named group may have however small its state is.
+    named_log_bytes: Option<u64>,
     /// The time before which a named group is not examined again.
     examine_at: Instant,
     /// The snapshot index at the latest request, and the end of the pause after that request.
@@ -56,8 +58,9 @@ impl SnapshotPolicy {
         if now < self.examine_at {
             return false;
         }
-        self.is_named = is_named(node.origin().group);
-        if self.is_named {
+        if is_named(node.origin().group) {
+            let share = node.retention_share();
+            self.named_log_bytes = Some(share.clamp(NAMED_LOG_BYTES_MIN, NAMED_LOG_BYTES_MAX));
             self.examine_at = now.plus(NAMED_INTERVAL_NS);
         }
         let (Some(newest), options) = (node.snapshot(), node.options()) else { return false };
@@ -79,7 +82,7 @@ impl SnapshotPolicy {
         (newest, size_bytes): (LogIndex, u64),
         log_bytes: u64,
     ) -> bool {
-        let bytes_min = if self.is_named { NAMED_LOG_BYTES_MIN } else { LOG_BYTES_MIN };
+        let bytes_min = self.named_log_bytes.unwrap_or(LOG_BYTES_MIN);
         let has_grown = log_bytes > size_bytes.max(bytes_min);
         // Deleted data keeps its disk space until a snapshot replaces the files that hold it.
         let is_due = match self.requested {

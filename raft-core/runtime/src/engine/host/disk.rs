@@ -50,6 +50,8 @@ pub(super) struct Disk {
     /// The path of the data directory.
     path: String,
     pub(super) is_quick: bool,
+    /// The memory for the cached entries of all named groups together, in bytes.
+    pub(super) cache_bytes: u64,
     pub(super) next_save: Save,
     saving_since: Option<Instant>,
     /// When to scrub and to check the free space next. `None` while that work is in flight.
@@ -73,6 +75,7 @@ impl Disk {
             directory: storage.group_directory(),
             path: storage.path(),
             is_quick: !storage.blocks(),
+            cache_bytes: storage.cache_bytes(),
             storage: Arc::new(Mutex::new(storage)),
             next_save: Save::default(),
             saving_since: None,
@@ -93,6 +96,7 @@ impl Disk {
         let storage = lock(&self.storage);
         self.files = Arc::new(Mutex::new(storage.files(group)));
         self.is_quick = !storage.blocks();
+        self.cache_bytes = storage.cache_bytes();
         self.directory = storage.group_directory();
         self.next_save = Save::default();
         self.saving_since = None;

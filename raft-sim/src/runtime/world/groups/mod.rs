@@ -43,7 +43,7 @@ use super::{World, clients::Caller, tasks::Duty};
 use crate::{
     evidence::Evidence,
     fault::fates::Fates,
-    oracle::Phase,
+    oracle::{Defect, Phase},
     runtime::{Application, ledger::SharedLedger},
     schedule::{Schedule, swarm::ProfileId},
     units::Ns,
@@ -361,6 +361,20 @@ impl<'a, A: Application> World<'a, A> {
             Some(call) => _ = self.spawn(host, Duty::Background, |_| call),
             None => self.close_group(index, host),
         }
+    }
+
+    /// Checks that no idle replica on `host` caches more entries than the host allows for all.
+    pub(super) fn check_caches(&mut self, host: usize) {
+        let id = self.servers[host].id;
+        let budget = self.sizes.storage.cache_bytes;
+        let replicas = (0..self.groups.all.len()).filter_map(|group| self.replica(group, host));
+        let idle = replicas.filter(|(node, is_idle)| *is_idle && node.is_quiescent());
+
+        let excess = idle.map(|(node, _)| node.status().tail_bytes).find(|bytes| *bytes > budget);
+        let problem = excess.map(|bytes| {
+            format!("an idle replica on {id} caches {bytes} bytes, but the limit is {budget}")
+        });
+        self.check(Defect::ResourcesPileUp, Some(id), problem);
     }
 
     /// Returns the number of log entries that the named groups keep on `host`.
