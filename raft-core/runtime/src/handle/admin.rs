@@ -195,6 +195,11 @@ impl Admin {
     pub(super) async fn raise(&self, deadline: Instant) -> Result<()> {
         let addresses = self.upgraded_members(deadline).await?;
         self.write(Write::RaiseVersion(self.version), deadline).await?;
+        if self.hosts.is_some() {
+            // The leader of the hosts writes the first book itself, after it has begun the catalogue.
+            return Ok(());
+        }
+
         // A leader keeps the address book current from the moment that it is not empty.
         let written = self.write(Write::SetAddresses(addresses), deadline).await;
         written.map_err(|error| Error::Unknown(format!("the second step failed: {error}")))
