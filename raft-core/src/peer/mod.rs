@@ -289,9 +289,10 @@ impl Peer {
     /// Returns whether the peer is responsive and accepts entries, but has not yet acknowledged the
     /// configuration that made it a data member. Only the slow path ignores the applied index of
     /// such a peer. An unresponsive or probed peer is exempt, because its next reply takes the slow
-    /// path anyway.
+    /// path anyway. So is a removed peer that gets no more entries, because it will never catch up.
     pub(crate) fn is_uncounted_while_replicating(&self) -> bool {
         self.progress.matched < self.counts_from
+            && self.is_replicated_to()
             && self.progress.state == ProgressState::Replicate
             && !self.silence.is_silent()
     }

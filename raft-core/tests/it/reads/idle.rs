@@ -1,6 +1,8 @@
 //! Tests of a node from which the driver has withheld ticks.
 
-use raft_core::{Input, Instant, NoLease, NodeId, Role, TransferRequest};
+use raft_core::{
+    ConfigAction, Input, Instant, NoLease, NodeId, ProgressState, Role, TransferRequest,
+};
 
 use crate::rig::*;
 
@@ -64,5 +66,33 @@ fn a_leader_whose_transfer_has_timed_out_becomes_quiescent_without_another_entry
         rig.tick(1);
     }
     rig.deliver_among(&[1, 3]);
+    assert!(rig.node(1).role() == Role::Leader && rig.node(1).is_quiescent());
+}
+
+#[test]
+fn a_leader_becomes_quiescent_after_removing_a_learner_that_vanished_while_catching_up() {
+    let mut rig = Rig::with(3, with(|o| o.append_entries_max = 1));
+    let node = NodeId(3);
+    rig.elect(1);
+    rig.carry(1, ConfigAction::Remove { node });
+    rig.run(500 * MS);
+    (0..4).for_each(|_| _ = rig.propose(1, "a"));
+    rig.deliver_all();
+
+    let incarnation = rig.node(3).status().incarnation;
+    rig.begin_change(1, ConfigAction::AddLearner { node, incarnation, witness: false });
+    while !rig.node(1).peers().any(|it| it.peer == node && it.state == ProgressState::Replicate) {
+        let messages = rig.take(|_| true);
+        assert!(!messages.is_empty(), "the leader has not found the learner's last entry");
+        messages.into_iter().for_each(|message| _ = rig.receive(message));
+    }
+
+    rig.deliver_among(&[1, 2]);
+    rig.begin_change(1, ConfigAction::Remove { node });
+    let until = rig.now.plus(IDLE_NS);
+    while rig.now < until {
+        rig.tick(1);
+        rig.deliver_among(&[1, 2]);
+    }
     assert!(rig.node(1).role() == Role::Leader && rig.node(1).is_quiescent());
 }
