@@ -370,7 +370,7 @@ impl<'a, A: Application> World<'a, A> {
         let replicas = (0..self.groups.all.len()).filter_map(|group| self.replica(group, host));
         let idle = replicas.filter(|(node, is_idle)| *is_idle && node.is_quiescent());
 
-        let excess = idle.map(|(node, _)| node.status().tail_bytes).find(|bytes| *bytes > budget);
+        let excess = idle.map(|(node, _)| node.queues().tail_bytes).find(|bytes| *bytes > budget);
         let problem = excess.map(|bytes| {
             format!("an idle replica on {id} caches {bytes} bytes, but the limit is {budget}")
         });
