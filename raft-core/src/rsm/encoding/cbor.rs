@@ -84,7 +84,7 @@ pub(super) fn read<T: Serialize + DeserializeOwned>(
         writer.write_item(&value, &mut kept, role.levels())?;
 
         // A new `skip_serializing_if` may leave out a default that is not blank.
-        let may_be_shorter = writer.skipped() > 0 && !has_unseen_loss;
+        let may_be_shorter = writer.has_skipped.get() && !has_unseen_loss;
         if !may_be_shorter && !kept.covers(&Census::of(item)) {
             return Err(FormatError::UnknownField);
         }
@@ -105,8 +105,8 @@ pub(super) fn read_known_fields<T: DeserializeOwned>(
 pub(super) struct Writer<'a> {
     /// The number of `Some`s that have begun since the last byte was written.
     open_somes: Cell<u32>,
-    /// The number of fields that `skip_serializing_if` has omitted.
-    skipped: Cell<usize>,
+    has_skipped: Cell<bool>,
+    has_open_map: Cell<bool>,
     rename: Option<&'a dyn Fn(Name) -> Name>,
 }
 
@@ -116,8 +116,9 @@ impl<'a> Writer<'a> {
         Self { rename: Some(rename), ..Self::default() }
     }
 
-    pub(super) const fn skipped(&self) -> usize {
-        self.skipped.get()
+    /// Returns whether `skip_serializing_if` may have omitted a field.
+    pub(super) const fn may_have_omitted(&self) -> bool {
+        self.has_skipped.get() || self.has_open_map.get()
     }
 
     pub(super) fn write(
@@ -154,7 +155,11 @@ impl Dialect for &Writer<'_> {
     }
 
     fn on_skipped_field(self) {
-        self.skipped.set(self.skipped().saturating_add(1));
+        self.has_skipped.set(true);
+    }
+
+    fn begin_open_map(self) {
+        self.has_open_map.set(true);
     }
 }
 
@@ -233,7 +238,10 @@ impl Dialect for &Input<'_> {
         let rest = self.rest.get();
         let Some(name) = short_text(rest.strip_prefix(&MAP_OF_ONE).unwrap_or(rest)) else { return };
         let matches = variants.iter().filter(|it| it.as_bytes() == name).count();
-        if !variants.is_empty() && matches != 1 {
+
+        let is_unknown_unit =
+            matches == 0 && !variants.is_empty() && !rest.starts_with(&MAP_OF_ONE);
+        if is_unknown_unit || matches > 1 {
             self.has_ignored.set(true);
         }
     }

@@ -12,6 +12,7 @@ use core::cell::RefCell;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
+    added_fields::has_added_field,
     cbor::{self, Name, Writer},
     census::{Census, is_blank},
     sink::{Matcher, Sink},
@@ -28,13 +29,13 @@ pub(super) fn write_request<T: Serialize + DeserializeOwned>(
     levels: u32,
 ) -> Result<(), FormatError> {
     let start = out.len();
-    let Fields { names, skipped } = write_and_name(value, out, levels)?;
+    let Fields { names, may_have_omitted } = write_and_name(value, out, levels)?;
     let bytes = out.get(start..).unwrap_or_default();
     let blank: Vec<Name> = names.into_iter().filter(|name| may_be_blank(name, bytes)).collect();
 
     // The trials run on the caller's stack, which may be small.
     let trials = Trials { value, bytes, levels: levels.min(COMMAND_DEPTH_MAX) };
-    if skipped > 0 && trials.skipped_in_copy().is_some_and(|in_copy| in_copy < skipped) {
+    if may_have_omitted && trials.copy_has_more_fields() {
         return Err(FormatError::Unreadable);
     }
 
@@ -66,8 +67,7 @@ pub(super) fn check_known(
 struct Fields {
     /// The names of the fields that have been written.
     names: BTreeSet<Name>,
-    /// The number of fields that `skip_serializing_if` has omitted.
-    skipped: usize,
+    may_have_omitted: bool,
 }
 
 /// Encodes `value`, and describes its fields.
@@ -83,7 +83,7 @@ fn write_and_name(
     };
     let writer = Writer::renaming(&record);
     writer.write(value, out, levels)?;
-    Ok(Fields { skipped: writer.skipped(), names: names.take() })
+    Ok(Fields { may_have_omitted: writer.may_have_omitted(), names: names.take() })
 }
 
 /// Returns whether a blank item follows `name` anywhere. A false match only costs a trial.
@@ -101,13 +101,15 @@ struct Trials<'a, T> {
 }
 
 impl<T: Serialize + DeserializeOwned> Trials<'_, T> {
-    /// Returns the number of fields that a decoded copy omits. A field that it does not omit any more
-    /// has taken a default that differs from its value.
-    fn skipped_in_copy(&self) -> Option<usize> {
-        let copy: T = cbor::read_known_fields(self.bytes, self.levels).ok()?;
-        let writer = Writer::default();
-        writer.write(&copy, &mut Census::default(), self.levels).ok()?;
-        Some(writer.skipped())
+    /// Returns whether a decoded copy writes a field that the value omits. That field has then taken a
+    /// default that differs from its value.
+    fn copy_has_more_fields(&self) -> bool {
+        let Ok(copy) = cbor::read_known_fields::<T>(self.bytes, self.levels) else { return false };
+
+        let mut bytes = Vec::new();
+        !self.equals(&copy)
+            && cbor::write(&copy, &mut bytes, self.levels).is_ok()
+            && has_added_field(self.bytes, &bytes)
     }
 
     /// Adds those of `names` whose default is not blank. One trial usually clears them all.

@@ -1,6 +1,8 @@
 //! The encodings of a state machine whose types use serde.
 
 #[cfg(feature = "postcard")]
+mod added_fields;
+#[cfg(feature = "postcard")]
 mod cbor;
 #[cfg(feature = "postcard")]
 mod census;

@@ -48,6 +48,10 @@ pub(super) trait Dialect: Copy {
     /// Called when `skip_serializing_if` leaves a field out.
     fn on_skipped_field(self) {}
 
+    /// Called before a map of unknown length is written. That may be a struct with `flatten`, which
+    /// does not report the fields that it leaves out.
+    fn begin_open_map(self) {}
+
     /// Consumes the marker of a `Some` whose content is null, if that comes next.
     fn take_some(self) -> bool {
         false

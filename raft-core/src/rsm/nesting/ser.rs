@@ -61,7 +61,6 @@ impl<S: Serializer, X: Dialect> Serializer for Nested<S, X> {
 
     compounds! {
         1 serialize_seq(len: Option<usize>) -> SerializeSeq;
-        1 serialize_map(len: Option<usize>) -> SerializeMap;
         0 serialize_tuple(len: usize) -> SerializeTuple;
         0 serialize_tuple_struct(name: Name, len: usize) -> SerializeTupleStruct;
         0 serialize_struct(name: Name, len: usize) -> SerializeStruct;
@@ -69,6 +68,16 @@ impl<S: Serializer, X: Dialect> Serializer for Nested<S, X> {
             -> SerializeTupleVariant;
         1 serialize_struct_variant(name: Name, index: u32, variant: Name, len: usize)
             -> SerializeStructVariant;
+    }
+
+    type SerializeMap = Nested<S::SerializeMap, X>;
+
+    fn serialize_map(self, len: Option<usize>) -> Result<Self::SerializeMap, S::Error> {
+        let nesting = enter::<X, S::Error>(self.nesting, 1)?;
+        if len.is_none() {
+            nesting.dialect.begin_open_map();
+        }
+        Ok(nesting.wrap(self.inner.serialize_map(len)?))
     }
 
     fn serialize_unit(self) -> Result<S::Ok, S::Error> {

@@ -1,0 +1,44 @@
+//! Compares two CBOR values for fields that only the second has.
+
+use alloc::{collections::BTreeMap, vec::Vec};
+
+use cbor4ii::core::{
+    Value,
+    dec::Decode,
+    enc::Encode,
+    utils::{BufWriter, SliceReader},
+};
+
+/// Returns whether a map in `copy` has a key in addition to all those that it has in `original`. A map
+/// that has also lost a key does not count, because its type has converted it on purpose.
+pub(super) fn has_added_field(original: &[u8], copy: &[u8]) -> bool {
+    let decode = |bytes| Value::decode(&mut SliceReader::new(bytes)).ok();
+    decode(original).zip(decode(copy)).is_some_and(|(original, copy)| extends(&original, &copy))
+}
+
+fn extends(original: &Value, copy: &Value) -> bool {
+    match (original, copy) {
+        (Value::Tag(_, original), copy) => extends(original, copy),
+        (original, Value::Tag(_, copy)) => extends(original, copy),
+        (Value::Array(original), Value::Array(copy)) => {
+            original.len() == copy.len() && original.iter().zip(copy).any(|(a, b)| extends(a, b))
+        }
+        (Value::Map(original), Value::Map(copy)) => {
+            let original = by_key(original);
+            let copy = by_key(copy);
+
+            let has_all = original.keys().all(|key| copy.contains_key(key));
+            let mut common = original.iter().filter_map(|(key, it)| Some((it, copy.get(key)?)));
+            has_all && copy.len() > original.len() || common.any(|(a, b)| extends(a, b))
+        }
+        _ => false,
+    }
+}
+
+fn by_key(entries: &[(Value, Value)]) -> BTreeMap<Vec<u8>, &Value> {
+    let encode = |key: &Value| {
+        let mut out = BufWriter::new(Vec::new());
+        key.encode(&mut out).ok().map(|()| out.into_inner())
+    };
+    entries.iter().filter_map(|(key, value)| Some((encode(key)?, value))).collect()
+}
