@@ -69,10 +69,8 @@ impl Context<'_> {
         if !self.links.is_connected() {
             return self.links.diagnosis();
         }
-        let is_connected =
-            |node| self.links.local() == Some(node) || self.links.connection(node).is_some();
 
-        match (self.rebuff.describe(is_connected), self.route) {
+        match (self.rebuff.describe(|node| self.links.reaches(node)), self.route) {
             (Some(cause), _) => cause.into(),
             (None, Some(_)) => {
                 "no leader responded; check the group's name, and that its members are running and \

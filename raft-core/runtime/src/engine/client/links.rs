@@ -291,8 +291,23 @@ impl Links {
     pub(super) fn diagnosis(&self) -> String {
         match &self.last_failure {
             Some(failure) if !self.is_connected() => format!("no server responds ({failure})"),
+            _ if self.reaches_majority() => {
+                "most servers are reachable, but no leader responded, for example because their \
+                 state machines have stopped or none reaches a majority; `Admin::status` has the cause"
+                    .into()
+            }
             _ => "no leader responded; check that a majority of the servers is running".into(),
         }
+    }
+
+    fn reaches_majority(&self) -> bool {
+        let servers = self.book();
+        2 * servers.keys().filter(|node| self.reaches(**node)).count() > servers.len()
+    }
+
+    /// Returns whether `node` is this process's server, or is connected.
+    pub(super) fn reaches(&self, node: NodeId) -> bool {
+        self.local() == Some(node) || self.connection(node).is_some()
     }
 
     /// Returns the reason why a request to `node` was not sent.
