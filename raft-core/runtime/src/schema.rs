@@ -189,7 +189,7 @@ impl Interface {
 
     /// Returns the name of a type that has values which postcard writes but cannot read, if postcard is
     /// the encoding.
-    pub(crate) fn unreadable_type(&self, state: &Shape) -> Option<&'static str> {
+    fn unreadable_type(&self, state: &Shape) -> Option<&'static str> {
         let types = [
             ("the state", state),
             ("`Command`", &self.command),
@@ -237,6 +237,28 @@ pub(crate) fn conflict(name: &str, ours: &Shape, theirs: &Shape) -> Option<Strin
 
 fn describe_encodings(one: Encoding, other: Encoding) -> String {
     format!("one program has `Encoding::{one:?}` and the other `Encoding::{other:?}`")
+}
+
+/// Returns a warning for each way in which the types of `F` may lose data.
+pub(crate) fn type_warnings<F: Format + Replicated>() -> Arc<Vec<String>> {
+    shared::<F, _>(|| {
+        let unreadable = Interface::of::<F>().unreadable_type(&Schema::shared::<F>().state);
+        let unreadable = unreadable.map(|name| {
+            format!(
+                "{name} has values that postcard cannot read back, such as a `serde_json::Value` or \
+                 a tagged enum. Calls and snapshots with those values will fail; use `Encoding::Cbor`"
+            )
+        });
+
+        let partial = [contain(F::partial_structs), contain(Shape::partial_structs::<F::Command>)];
+        let partial = partial.into_iter().flatten().flatten().map(|name| {
+            format!(
+                "`{name}` seems to have a field that serde skips. Such a field is not replicated or \
+                 stored, and returns to its default at a restart; remove `skip` unless it is a cache"
+            )
+        });
+        unreadable.into_iter().chain(partial).collect()
+    })
 }
 
 /// Returns the shape of `T`, which is unknown if the application's code panics on made-up input.

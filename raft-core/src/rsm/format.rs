@@ -166,6 +166,12 @@ pub trait Format: Machine + Sized {
         None
     }
 
+    /// Returns the names of the structs in the state that have a field which serde skips.
+    #[doc(hidden)]
+    fn partial_structs() -> Vec<&'static str> {
+        Vec::new()
+    }
+
     /// Returns the digests of the state's fields, if serde encodes the state.
     #[doc(hidden)]
     fn field_digests(&self) -> Option<FieldDigests> {

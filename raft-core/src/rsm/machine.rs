@@ -189,6 +189,9 @@ pub struct Applying {
     /// The group's current application version.
     pub version: u32,
     /// The session that submitted the command, if any.
+    ///
+    /// A plain write of the runtime has a session too, which ends a few seconds after its last use. Send
+    /// a command that makes its session the owner of something through an explicit session.
     pub session: Option<SessionId>,
     pub(super) touched: RefCell<ChangedKeys>,
 }

@@ -175,6 +175,10 @@ where
         Some(Shape::of::<M>())
     }
 
+    fn partial_structs() -> Vec<&'static str> {
+        Shape::partial_structs::<M>()
+    }
+
     fn field_digests(&self) -> Option<FieldDigests> {
         FieldDigests::of(&self.0)
     }

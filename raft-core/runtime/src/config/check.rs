@@ -98,11 +98,11 @@ impl Config {
         }
         require!(
             self.listen.is_none() || self.listener.is_none(),
-            "both an address to listen at and a listener are set: remove one of them"
+            "both an address to listen at and a listener (such as `in_memory`) are set: remove one of them"
         );
         require!(
             self.data.is_none() || self.fs.is_none(),
-            "both a data directory and a file system are set: remove one of them"
+            "both a data directory and a file system (such as `in_memory`) are set: remove one of them"
         );
         require!(
             self.data.as_ref().is_none_or(|data| !data.as_os_str().is_empty()),

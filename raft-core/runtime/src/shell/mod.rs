@@ -117,7 +117,7 @@ fn launch<H: Send>(
     // If a server is started twice, the locked directory explains more than the occupied port.
     let storage = open_storage(&mut config)?;
     let listener = executor.enter(|| config.bind())?;
-    if !storage.blocks() && storage.damage().is_none() {
+    if !storage.is_durable() {
         tracing::warn!(
             node = config.server.id.0,
             "this server keeps its log in memory, and loses it when it stops; use a store on \

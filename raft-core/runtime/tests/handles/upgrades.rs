@@ -305,12 +305,49 @@ async fn a_log_in_memory_causes_a_warning() {
     let site = Site::new(1);
     let without_directory = Config::new().in_memory().listen("127.0.0.1:0");
     let with_directory = site.config(1).store(raft_runtime::store::Memory::new());
+    let with_files =
+        Config::new().in_memory().listen("127.0.0.1:0").store(raft_runtime::store::Files);
 
-    for config in [without_directory, with_directory] {
+    for config in [without_directory, with_directory, with_files] {
         raft_runtime::start(config, First::default()).unwrap().shutdown().await.unwrap();
     }
     let lines = log.lines_with("keeps its log in memory");
-    assert!(lines.len() == 2 && lines.iter().all(|line| line.contains("WARN")), "{lines:?}");
+    assert!(lines.len() == 3 && lines.iter().all(|line| line.contains("WARN")), "{lines:?}");
+}
+
+#[tokio::test]
+async fn a_skipped_field_causes_one_warning_for_all_groups() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Orders {
+        ids: Vec<u64>,
+        #[serde(skip)]
+        next_id: u64,
+    }
+
+    impl Machine for Orders {
+        type Command = ();
+        type Reply = ();
+        type Query = ();
+        type Answer = ();
+
+        fn apply(&mut self, _: &Applying, (): ()) {
+            self.ids.push(self.next_id);
+            self.next_id += 1;
+        }
+
+        fn query(&self, (): ()) {}
+    }
+
+    let log = Log::capture();
+    let site = Site::new(1);
+    let host = Runtime::start(site.logged(1)).unwrap();
+    for name in ["a", "b"] {
+        host.group(name, Orders::default()).unwrap().write(()).await.unwrap();
+    }
+    host.shutdown().await.unwrap();
+
+    let lines = log.lines_with("a field that serde skips");
+    assert!(matches!(&lines[..], [line] if line.contains("::Orders`")), "{lines:?}");
 }
 
 const DIFFERS: &str = "differs from the one that this server had before its restart, in `balance`.";

@@ -8,6 +8,7 @@
 
 mod compare;
 mod probe;
+mod skipped;
 
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -17,7 +18,10 @@ use alloc::{
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use self::probe::{Finding, Form, Name, Names, TypeKey};
+use self::{
+    probe::{Finding, Form, Name, Names, TypeKey},
+    skipped::Space,
+};
 
 /// The most nodes in a shape. Further parts of a type remain unknown.
 const NODES_MAX: usize = 4_096;
@@ -75,7 +79,20 @@ impl Shape {
     /// that cannot be reached remains unknown, for example the value of a map whose keys are validated.
     #[must_use]
     pub fn of<T: DeserializeOwned>() -> Self {
-        Explorer::default().explore(probe::find::<T>)
+        Explorer::default().explore(probe::find::<T>).shape
+    }
+
+    /// Returns the names of the structs in `T` that have a field which serde skips. This misses a field
+    /// of a variant or of a struct with `flatten`, and a small one that takes the place of padding.
+    #[must_use]
+    pub fn partial_structs<T: DeserializeOwned>() -> Vec<&'static str> {
+        let Explorer { shape, spaces, .. } = Explorer::default().explore(probe::find::<T>);
+        let is_explored = |node: &Node| node.members.iter().all(|member| member.node.is_some());
+
+        let partial = spaces.iter().filter(|(node, space)| {
+            space.hides_a_field() && shape.nodes.get(**node).is_some_and(is_explored)
+        });
+        partial.map(|(_, space)| space.name).collect()
     }
 
     /// Returns whether a part of the type needs an encoding that describes itself.
@@ -108,10 +125,12 @@ struct Explorer {
     /// The node of each type that has been found, which ends the recursion of a recursive type.
     known: BTreeMap<TypeKey, usize>,
     slots: VecDeque<Slot>,
+    /// The memory of each node that is a struct.
+    spaces: BTreeMap<usize, Space>,
 }
 
 impl Explorer {
-    fn explore(mut self, find: fn(&[usize], Option<Name>) -> Finding) -> Shape {
+    fn explore(mut self, find: fn(&[usize], Option<Name>) -> Finding) -> Self {
         if let Finding::Form(form) = find(&[], None) {
             self.add(form, &[]);
         }
@@ -123,7 +142,7 @@ impl Explorer {
                 _ => {}
             }
         }
-        self.shape
+        self
     }
 
     /// Returns the node of `form`, and creates it if its type is new.
@@ -148,6 +167,7 @@ impl Explorer {
             });
         }
         self.known.extend(form.key.map(|key| (key, node)));
+        self.spaces.extend(form.space.map(|space| (node, space)));
         self.shape.nodes.push(Node { kind: form.kind, members });
         Some(node)
     }
@@ -157,6 +177,9 @@ impl Explorer {
         let parent = self.shape.nodes.get_mut(slot.parent);
         if let Some(member) = parent.and_then(|it| it.members.get_mut(slot.position)) {
             member.node = node;
+        }
+        if let Some(space) = self.spaces.get_mut(&slot.parent) {
+            space.add_field(form.size_bytes);
         }
     }
 

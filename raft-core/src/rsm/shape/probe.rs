@@ -14,7 +14,7 @@ use serde::de::{
     SeqAccess, VariantAccess, Visitor,
 };
 
-use super::Kind;
+use super::{Kind, skipped::Space};
 use crate::rsm::nesting::is_set;
 
 /// The texts with which the attempts satisfy the parts before the wanted one. They are valid for the
@@ -50,6 +50,10 @@ pub(super) struct Form {
     pub(super) names: Names,
     /// `None` for the content of a variant, whose visitor has no unique name.
     pub(super) key: Option<TypeKey>,
+    /// The memory that the part occupies in its parent, in bytes.
+    pub(super) size_bytes: usize,
+    /// `None` unless the part is a struct that derives its decoding.
+    pub(super) space: Option<Space>,
 }
 
 #[derive(Clone, Copy)]
@@ -66,8 +70,13 @@ pub(super) enum Finding {
 /// Returns the form of the part of `T` to which `path` leads. With a `name`, returns the position of
 /// that part's sibling of this name instead.
 pub(super) fn find<T: DeserializeOwned>(path: &[usize], name: Option<Name>) -> Finding {
-    let search =
-        Search { name, finding: Cell::new(Finding::Unreachable), in_order: RefCell::default() };
+    let search = Search {
+        name,
+        finding: Cell::new(Finding::Unreachable),
+        in_order: RefCell::default(),
+        size_bytes: Cell::new(0),
+        space: Cell::new(None),
+    };
     let mut attempt = 0;
 
     while attempt < TEXTS.len() && matches!(search.finding.get(), Finding::Unreachable) {
@@ -87,6 +96,9 @@ pub(super) fn find<T: DeserializeOwned>(path: &[usize], name: Option<Name>) -> F
 struct Search {
     name: Option<Name>,
     finding: Cell<Finding>,
+    /// The parts of the wanted [`Form`] that are known before it is reported.
+    size_bytes: Cell<usize>,
+    space: Cell<Option<Space>>,
     /// The visitors and fields of the structs that need all their fields in order. The others let a
     /// probe select one field by its number, which needs no values for the earlier fields.
     in_order: RefCell<BTreeSet<(Name, Names)>>,
@@ -133,11 +145,39 @@ impl Probe<'_> {
 
     /// Reports the form if this part is the wanted one. Otherwise returns the way into its members.
     fn enter(self, kind: Kind, visitor: Name, members: usize, names: Names) -> Probed<Self> {
-        if self.path.is_some_and(<[usize]>::is_empty) {
+        if self.is_wanted() {
             let key = (!self.is_variant).then_some(TypeKey { kind, visitor, members, names });
-            return self.report(Finding::Form(Form { kind, members, names, key }));
+            let size_bytes = self.search.size_bytes.get();
+            let space = self.search.space.get();
+            return self.report(Finding::Form(Form {
+                kind,
+                members,
+                names,
+                key,
+                size_bytes,
+                space,
+            }));
         }
         Ok(Self { is_variant: false, ..self })
+    }
+
+    fn enter_product<'de, V: Visitor<'de>>(self, members: usize, names: Names) -> Probed<Self> {
+        if self.is_wanted() && !self.is_variant {
+            self.search.space.set(Space::of::<V>());
+        }
+        self.enter(Kind::Product, type_name::<V>(), members, names)
+    }
+
+    fn is_wanted(self) -> bool {
+        self.path.is_some_and(<[usize]>::is_empty)
+    }
+
+    /// Lets `seed` read this part, which is a field or an element.
+    fn feed<'de, S: DeserializeSeed<'de>>(self, seed: S) -> Probed<S::Value> {
+        if self.is_wanted() {
+            self.search.size_bytes.set(size_of::<S::Value>());
+        }
+        seed.deserialize(self)
     }
 
     fn enter_scalar(self, kind: Kind) -> Probed<Self> {
@@ -262,7 +302,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Probed<V::Value> {
-        self.enter(Kind::Product, type_name::<V>(), len, &[])?.visit_product(len, visitor)
+        self.enter_product::<V>(len, &[])?.visit_product(len, visitor)
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -280,7 +320,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         fields: Names,
         visitor: V,
     ) -> Probed<V::Value> {
-        let parent = self.enter(Kind::Product, type_name::<V>(), fields.len(), fields)?;
+        let parent = self.enter_product::<V>(fields.len(), fields)?;
         let key = (type_name::<V>(), fields);
         let needs_order = self.search.in_order.borrow().contains(&key);
         let Some(position) = parent.wanted().filter(|_| !needs_order) else {
@@ -329,7 +369,7 @@ impl<'de> SeqAccess<'de> for Members<'_> {
         }
         let member = self.parent.member(self.next)?;
         self.next = self.next.saturating_add(1);
-        seed.deserialize(member).map(Some)
+        member.feed(seed).map(Some)
     }
 }
 
@@ -395,7 +435,7 @@ impl<'de> MapAccess<'de> for Selected<'_> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Probed<S::Value> {
-        seed.deserialize(self.parent.member(self.position)?)
+        self.parent.member(self.position)?.feed(seed)
     }
 }
 

@@ -82,6 +82,78 @@ fn a_request_is_not_written_if_an_omitted_field_would_take_another_value() {
     assert_eq!(write(true, false), Ok(()));
     assert_eq!(write(false, false), Err(FormatError::Unreadable));
     assert_eq!(write(true, true), Err(FormatError::Unreadable));
+
+    #[derive(Serialize, Deserialize)]
+    struct Page {
+        #[serde(flatten)]
+        post: Post,
+    }
+
+    for (is_public, expected) in [(true, Ok(())), (false, Err(FormatError::Unreadable))] {
+        let page = Page { post: Post { is_public, is_draft: false, title: None } };
+        let pages = BTreeMap::from([(1, Some(page))]);
+        assert_eq!(Encoding::Cbor.write_request(Role::Request, &pages, &mut Vec::new()), expected);
+    }
+}
+
+#[test]
+fn a_request_with_an_omitted_field_may_be_converted_to_another_variant() {
+    #[derive(Deserialize)]
+    enum Stored {
+        Old { note: Option<String> },
+    }
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "Stored")]
+    enum Order {
+        Old {
+            #[serde(skip_serializing_if = "Option::is_none")]
+            note: Option<String>,
+        },
+        New {
+            note: String,
+        },
+    }
+
+    impl From<Stored> for Order {
+        fn from(Stored::Old { note }: Stored) -> Self {
+            Self::New { note: note.unwrap_or_default() }
+        }
+    }
+
+    let order = Order::Old { note: None };
+    assert_eq!(Encoding::Cbor.write_request(Role::Request, &order, &mut Vec::new()), Ok(()));
+}
+
+#[test]
+#[expect(dead_code, reason = "only the types are examined")]
+fn only_structs_with_skipped_fields_count_as_partial() {
+    #[derive(Deserialize)]
+    struct Counter(u64, #[serde(skip)] u32);
+
+    #[derive(Deserialize)]
+    struct Account {
+        #[serde(alias = "title")]
+        name: String,
+        #[serde(skip)]
+        fee: u8,
+    }
+
+    #[derive(Deserialize)]
+    struct Whole {
+        flag: bool,
+        #[serde(alias = "sum", deserialize_with = "u128::deserialize")]
+        total: u128,
+        small: u16,
+        range: core::ops::RangeInclusive<u64>,
+        accounts: BTreeMap<u8, Box<Account>>,
+        counter: Result<Counter, (u8, u64)>,
+        document: Value,
+        next: Option<Box<Self>>,
+    }
+
+    let expected = [core::any::type_name::<Account>(), core::any::type_name::<Counter>()];
+    assert_eq!(raft_core::rsm::serde_format::Shape::partial_structs::<Whole>(), expected);
 }
 
 #[test]

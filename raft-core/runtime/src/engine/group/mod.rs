@@ -72,6 +72,8 @@ pub(super) enum GroupOutput {
     Read(ReadEntries),
     Run(Work),
     Log(Level, String),
+    /// A warning that applies to every group with this state machine.
+    TypeWarning(String),
     /// The replicated address book has changed.
     Addresses(Arc<Book>),
     /// The node's term, role, configuration or lifecycle has changed, or the findings of comparisons.

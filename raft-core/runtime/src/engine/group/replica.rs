@@ -47,7 +47,7 @@ use crate::{
         settings::Checks,
     },
     request::{command::CommandReply, feed::FeedSender, mailbox::CALLS_MAX},
-    schema::{Interface, Schema},
+    schema::{Interface, Schema, type_warnings},
     store::Snapshots,
     util::{earliest, lock},
 };
@@ -114,13 +114,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let interface = Interface::of::<F>();
 
         let mut outputs = VecDeque::from([GroupOutput::Addresses(Arc::clone(&addresses))]);
-        if let Some(name) = interface.unreadable_type(&schema.state) {
-            let line = format!(
-                "{name} has values that postcard cannot read back, such as a `serde_json::Value` or \
-                 a tagged enum. Calls and snapshots with those values will fail; use `Encoding::Cbor`"
-            );
-            outputs.push_back(GroupOutput::Log(Level::Warn, line));
-        }
+        outputs.extend(type_warnings::<F>().iter().cloned().map(GroupOutput::TypeWarning));
 
         Self {
             id,

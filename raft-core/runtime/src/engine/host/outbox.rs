@@ -1,6 +1,9 @@
 //! The actions and responses that a host has produced, and the count of its unfinished work.
 
-use std::{collections::VecDeque, mem};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    mem,
+};
 
 use crate::engine::{Action, Level, Work};
 
@@ -8,6 +11,7 @@ use crate::engine::{Action, Level, Work};
 pub(super) struct Outbox {
     actions: VecDeque<Action>,
     work_in_flight: usize,
+    given_warnings: BTreeSet<String>,
     /// The encoded responses to this process's administrative requests.
     local_responses: Vec<Vec<u8>>,
 }
@@ -15,6 +19,13 @@ pub(super) struct Outbox {
 impl Outbox {
     pub(super) fn log(&mut self, level: Level, line: String) {
         self.actions.push_back(Action::Log(level, line));
+    }
+
+    /// Logs a warning unless it has been given before. The program must have only a few such lines.
+    pub(super) fn warn_once(&mut self, line: String) {
+        if self.given_warnings.insert(line.clone()) {
+            self.log(Level::Warn, line);
+        }
     }
 
     pub(super) fn run(&mut self, work: Work) {

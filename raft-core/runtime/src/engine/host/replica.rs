@@ -140,6 +140,7 @@ impl HostedReplica {
                 comparison::send(self.group.as_mut(), local, to, *message, services);
             }
             GroupOutput::Response(to, frame) => services.respond(self.id, to, frame),
+            GroupOutput::TypeWarning(line) => services.outbox.warn_once(line),
             // After the turns of all other groups, this replica would no longer be in the cache.
             GroupOutput::Run(work) if work.is_quick() && is_named(self.id) => {
                 self.group.on_finished(local, work.run().result);

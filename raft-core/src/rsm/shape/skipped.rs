@@ -1,0 +1,39 @@
+//! Notices the fields that `#[serde(skip)]` hides.
+//!
+//! Serde never mentions such a field, but the field occupies memory. The compiler orders the fields of
+//! a struct so that its padding is less than its alignment, so any further bytes belong to a field.
+
+use core::any::type_name;
+
+use serde::de::Visitor;
+
+/// The memory of a struct for which no field has been found yet.
+#[derive(Clone, Copy)]
+pub(super) struct Space {
+    pub(super) name: &'static str,
+    unexplained_bytes: usize,
+    alignment: usize,
+}
+
+impl Space {
+    /// Returns the whole memory of the struct that `V` reads, if it is the application's and derives its
+    /// decoding. A decoder that is written by hand may compute the remaining fields.
+    pub(super) fn of<'de, V: Visitor<'de>>() -> Option<Self> {
+        let name = type_name::<V::Value>();
+        let is_derived = type_name::<V>().contains("::__Visitor");
+
+        (is_derived && !name.starts_with("raft_core::")).then_some(Self {
+            name,
+            unexplained_bytes: size_of::<V::Value>(),
+            alignment: align_of::<V::Value>(),
+        })
+    }
+
+    pub(super) const fn add_field(&mut self, size_bytes: usize) {
+        self.unexplained_bytes = self.unexplained_bytes.saturating_sub(size_bytes);
+    }
+
+    pub(super) const fn hides_a_field(&self) -> bool {
+        self.unexplained_bytes >= self.alignment
+    }
+}
