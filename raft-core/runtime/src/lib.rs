@@ -77,7 +77,9 @@ pub use handle::{
 #[cfg(feature = "io")]
 pub use log::{LogLevel, log_to_stderr, log_to_stderr_at};
 #[cfg(feature = "io")]
-pub use maintenance::{GroupMachine, GroupsBackup, Maintenance, Recovery, Restored, Survivor};
+pub use maintenance::{
+    GroupMachine, GroupsBackup, GroupsRecovery, Maintenance, Recovery, Restored, Survivor,
+};
 #[cfg(feature = "redb")]
 pub use on_disk::DiskKv;
 pub use on_disk::{DiskMachine, DiskResult, OnDisk};

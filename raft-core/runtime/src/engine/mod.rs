@@ -30,7 +30,10 @@ use rand_chacha::ChaCha8Rng;
 #[cfg(feature = "io")]
 pub(crate) use self::{
     catalogue::SharedCatalogue,
-    host::{Replaced, name_of_group, recorded_for_group, recorded_incarnations, recorded_types},
+    host::{
+        GroupRecord, Replaced, name_of_group, recorded_for_group, recorded_incarnations,
+        recorded_types,
+    },
     network::typed::command_of,
     settings::{cluster_of_hosts, group_of},
 };

@@ -1,33 +1,19 @@
-//! A backup of all named groups from the directories of stopped hosts.
+//! Writing a backup of all named groups from the directories of stopped hosts, and checking it.
 
-use std::{collections::BTreeMap, fmt, io::Write, path::Path};
+use std::{collections::BTreeMap, io::Write, path::Path};
 
-use raft_core::{GroupId, Inspection, NodeId, SnapshotMeta, rsm::Format};
+use raft_core::{GroupId, Inspection, NodeId};
 
-use super::{Maintenance, check_outside, distinct, file::BackupFile, write_replica};
+use super::{
+    GroupMachine, Maintenance, check_outside, distinct,
+    file::BackupFile,
+    hosts::{check_one_cluster, read_catalogue},
+};
 use crate::{
     Backup, Error, Result,
-    engine::{SharedCatalogue, name_of_group, recorded_types},
-    store::{self, ARCHIVE_END, ARCHIVE_MAGIC, Part, Stopped, archive_label},
+    engine::{SharedCatalogue, name_of_group},
+    store::{self, ARCHIVE_END, ARCHIVE_MAGIC, BackupData, Part, Stopped, archive_label},
 };
-
-type WriteReplica = dyn FnOnce(&mut Stopped<'_>, &mut BackupFile<'_>) -> Result<SnapshotMeta>;
-
-/// The state machine of one group for [`Maintenance::backup_groups`], whatever its type.
-pub struct GroupMachine(Box<WriteReplica>);
-
-impl GroupMachine {
-    /// Wraps a state machine like the one that [`Maintenance::backup`] takes.
-    pub fn new<F: Format + Send + 'static>(machine: F) -> Self {
-        Self(Box::new(|node, out| write_replica(node, machine, out)))
-    }
-}
-
-impl fmt::Debug for GroupMachine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GroupMachine").finish_non_exhaustive()
-    }
-}
 
 /// The result of [`Maintenance::backup_groups`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,8 +36,7 @@ struct Best {
 
 impl Maintenance {
     /// Writes all named groups in the directories of stopped hosts to the file `backup`, each from the
-    /// replica with the most up-to-date log. To recover from a lost majority of hosts, pass the
-    /// directories of all survivors, and [restore](Maintenance::restore) the file.
+    /// replica with the most up-to-date log.
     ///
     /// `machine` is called with the name of each group and the host whose replica is used. It returns
     /// the group's state machine in its initial state, or with that host's database. Like
@@ -68,8 +53,8 @@ impl Maintenance {
     ) -> Result<GroupsBackup> {
         let path = backup.as_ref();
         dirs.iter().try_for_each(|dir| check_outside(path, dir.as_ref()))?;
-        let hosts = distinct(dirs)?.into_iter().map(|dir| self.open_part(dir, Part::Hosts));
-        let mut hosts = hosts.collect::<Result<Vec<_>>>()?;
+        let mut hosts = self.open_all(distinct(dirs)?, Part::Hosts)?;
+        check_one_cluster(&hosts)?;
         let catalogue = read_catalogue(&mut hosts)?;
         let replicas = choose_replicas(&mut hosts, &catalogue)?;
 
@@ -77,10 +62,10 @@ impl Maintenance {
         let cannot_write = |error| BackupFile::cannot_write(path, error);
         out.file.write_all(ARCHIVE_MAGIC).map_err(cannot_write)?;
         for (id, Best { name, host, disk }) in &replicas {
-            let GroupMachine(write) = machine(name, disk.node)?;
+            let GroupMachine(machine) = machine(name, disk.node)?;
             hosts[*host].select(*id)?;
             out.file.write_all(&archive_label(name)).map_err(cannot_write)?;
-            write(&mut hosts[*host], &mut out)?;
+            machine.back_up(&mut hosts[*host], &mut out)?;
         }
 
         let archive = hosts.iter().find_map(|host| host.archive().transpose()).transpose()?;
@@ -107,26 +92,34 @@ impl Maintenance {
         out.commit()?;
         Ok(GroupsBackup { backup, missing })
     }
-}
 
-/// Returns the catalogue after the most up-to-date log of the hosts.
-fn read_catalogue(hosts: &mut [Stopped<'_>]) -> Result<SharedCatalogue> {
-    if let Some(other) = hosts.iter().find(|it| it.disk.cluster != hosts[0].disk.cluster) {
-        let why = format!("{} and {} belong to different clusters", hosts[0].path(), other.path());
-        return Err(Error::Config(why));
+    /// Checks a backup of all groups like [`Maintenance::verify_with`]. `machine` returns the state
+    /// machine for the name of each group. With [`Maintenance::group`], the file may also be the
+    /// backup of that group alone.
+    ///
+    /// # Errors
+    /// Returns an error in the same cases as `verify_with`, or if `machine` fails.
+    pub fn verify_groups(
+        &self,
+        backup: impl AsRef<Path>,
+        mut machine: impl FnMut(&str) -> Result<GroupMachine>,
+    ) -> Result<Backup> {
+        let path = backup.as_ref();
+        let backup = self.verify(path)?;
+
+        if store::is_archive(path)? {
+            store::try_archive(path, |name, data| machine(name)?.0.try_load(data))?;
+        } else if let Some(name) = &self.group {
+            machine(name)?.0.try_load(BackupData::open(path)?)?;
+        } else {
+            return Err(Error::Config(format!(
+                "{} is the backup of a single group; verify it with --group, and restore it with \
+                 `GroupConfig::restore`",
+                path.display()
+            )));
+        }
+        Ok(backup)
     }
-    let with_data = hosts.iter_mut().filter(|host| !host.disk.lacks_data);
-    let Some(best) = with_data.max_by_key(|host| (host.disk.last.term, host.disk.last.index))
-    else {
-        return Err(Error::Config(
-            "give the directory of at least one host that is not a witness".into(),
-        ));
-    };
-
-    let catalogue = SharedCatalogue::default();
-    let types = recorded_types(best.host_record.as_deref());
-    best.replay(catalogue.clone(), &types, &[])?;
-    Ok(catalogue)
 }
 
 fn choose_replicas(

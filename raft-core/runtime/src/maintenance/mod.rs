@@ -3,7 +3,10 @@
 mod capture;
 mod file;
 mod groups;
+mod hosts;
+mod machine;
 mod recover;
+mod recover_groups;
 mod report;
 
 use std::{
@@ -15,15 +18,18 @@ use std::{
 use bytes::Bytes;
 use capture::capture;
 use file::BackupFile;
-pub use groups::{GroupMachine, GroupsBackup};
-use raft_core::{SnapshotMeta, chunk::SnapshotDigest, rsm::Format};
-pub use report::{Recovery, Restored, Survivor};
+pub use groups::GroupsBackup;
+use machine::AnyMachine;
+pub use machine::GroupMachine;
+use raft_core::{NodeId, SnapshotMeta, chunk::SnapshotDigest, rsm::Format};
+use recover::Plan;
+pub use report::{GroupsRecovery, Recovery, Restored, Survivor};
 
 use crate::{
     Backup, Error, Result,
     engine::{Settings, cluster_of_hosts, group_of},
     stack::with_large_stack,
-    store::{self, BACKUP_MAGIC, Fs, OpenStore, OsFs, Part, Stopped, StoreError},
+    store::{self, BACKUP_MAGIC, BackupData, Fs, OpenStore, OsFs, Part, Stopped, StoreError},
 };
 
 /// Operations on backups and on the data directories of stopped servers. All of them block.
@@ -47,7 +53,7 @@ use crate::{
 pub struct Maintenance {
     cluster: String,
     gap: u64,
-    group: Option<String>,
+    pub(crate) group: Option<String>,
     pub(crate) store: Option<Box<dyn OpenStore>>,
 }
 
@@ -84,8 +90,8 @@ impl Maintenance {
         self
     }
 
-    /// Makes [`Maintenance::backup`] read the named group `name` from the directory of a
-    /// [`Runtime`](crate::Runtime). A recovery fails with this setting.
+    /// Makes [`Maintenance::backup`], [`Maintenance::recover`] and [`Maintenance::plan_recovery`] work
+    /// on the named group `name` in the directories of a [`Runtime`](crate::Runtime).
     pub fn group(mut self, name: impl Into<String>) -> Self {
         self.group = Some(name.into());
         self
@@ -125,7 +131,7 @@ impl Maintenance {
 
         // An import would overwrite the database of a state machine on disk.
         if !F::IS_ON_DISK {
-            with_large_stack(|| store::try_backup(path, machine))??;
+            with_large_stack(|| BackupData::open(path)?.try_load(machine))??;
         }
         Ok(backup)
     }
@@ -165,12 +171,30 @@ impl Maintenance {
         backup: impl AsRef<Path>,
         machine: F,
     ) -> Result<Backup> {
-        let path = backup.as_ref();
-        let mut node = self.open(existing(dir.as_ref())?)?;
-        check_outside(path, dir.as_ref())?;
+        self.write_file(dir.as_ref(), backup.as_ref(), |_| Ok(Box::new(machine)))
+    }
+
+    /// Does the same as [`Maintenance::backup`] with the state machine for the node in `dir`.
+    pub(crate) fn backup_with(
+        &self,
+        dir: &Path,
+        backup: &Path,
+        machine: impl FnOnce(NodeId) -> Result<GroupMachine>,
+    ) -> Result<Backup> {
+        self.write_file(dir, backup, |node| Ok(machine(node)?.0))
+    }
+
+    fn write_file<'m>(
+        &self,
+        dir: &Path,
+        path: &Path,
+        machine: impl FnOnce(NodeId) -> Result<Box<dyn AnyMachine + 'm>>,
+    ) -> Result<Backup> {
+        let mut node = self.open(existing(dir)?)?;
+        check_outside(path, dir)?;
 
         let mut out = BackupFile::create(path)?;
-        let meta = write_replica(&mut node, machine, &mut out)?;
+        let meta = machine(node.disk.node)?.back_up(&mut node, &mut out)?;
         store::verify(out.file.path())?;
         out.commit()?;
         Ok(Backup::of(&meta))
@@ -181,7 +205,8 @@ impl Maintenance {
     /// # Errors
     /// Returns an error in the same cases as `recover`.
     pub fn plan_recovery(&self, dirs: &[impl AsRef<Path>]) -> Result<Recovery> {
-        Ok(self.plan(distinct(dirs)?)?.report())
+        let mut nodes = self.open_survivors(distinct(dirs)?)?;
+        Ok(Plan::new(&mut nodes, self.gap)?.report())
     }
 
     /// Turns the directories of the stopped survivors of a lost majority into those of a new
@@ -194,6 +219,10 @@ impl Maintenance {
     ///
     /// A state machine on disk must have the database of [`Recovery::source`], which
     /// [`Maintenance::plan_recovery`] returns. Each survivor imports the data at its next start.
+    ///
+    /// A [named group](Maintenance::group) serves again once a quorum of the hosts has accepted the
+    /// recovery, and all its other replicas are then deleted. If the hosts have lost their majority
+    /// too, use [`Maintenance::recover_groups`].
     ///
     /// # Errors
     /// Returns an error if a server is running, if a directory is corrupt, if the directories do not
@@ -215,20 +244,38 @@ impl Maintenance {
         dirs: Vec<Arc<dyn Fs>>,
         machine: F,
     ) -> Result<Recovery> {
-        let random = dirs.first().map_or(0, |dir| dir.random());
-        let plan = self.plan(dirs)?;
-        with_large_stack(|| plan.run(machine, random))?
+        self.run_recovery(dirs, |_| Ok(Box::new(machine)))
     }
 
-    fn plan(&self, dirs: Vec<Arc<dyn Fs>>) -> Result<recover::Plan<'_>> {
-        if let Some(name) = &self.group {
-            return Err(Error::Config(format!(
-                "the named group {name:?} is recovered by a backup and a restore; see docs/GROUPS.md"
-            )));
-        }
+    /// Does the same as [`Maintenance::recover`] with the state machine for the best survivor.
+    pub(crate) fn recover_with(
+        &self,
+        dirs: &[impl AsRef<Path>],
+        machine: impl FnOnce(NodeId) -> Result<GroupMachine>,
+    ) -> Result<Recovery> {
+        self.run_recovery(distinct(dirs)?, |source| Ok(machine(source)?.0))
+    }
 
-        let nodes = dirs.into_iter().map(|dir| self.open(dir)).collect::<Result<_>>()?;
-        recover::Plan::new(nodes, self.gap)
+    fn run_recovery<'m>(
+        &self,
+        dirs: Vec<Arc<dyn Fs>>,
+        machine: impl FnOnce(NodeId) -> Result<Box<dyn AnyMachine + 'm>>,
+    ) -> Result<Recovery> {
+        let mut nodes = self.open_survivors(dirs)?;
+        let recovery = Plan::new(&mut nodes, self.gap)?.run(machine)?;
+        nodes.into_iter().try_for_each(Stopped::close)?;
+        Ok(recovery)
+    }
+
+    fn open_survivors(&self, dirs: Vec<Arc<dyn Fs>>) -> Result<Vec<Stopped<'_>>> {
+        let Some(name) = &self.group else { return self.open_all(dirs, Part::Whole) };
+        let mut hosts = self.open_all(dirs, Part::Hosts)?;
+        hosts::select_group(&mut hosts, name)?;
+        Ok(hosts)
+    }
+
+    fn open_all(&self, dirs: Vec<Arc<dyn Fs>>, part: Part<'_>) -> Result<Vec<Stopped<'_>>> {
+        dirs.into_iter().map(|dir| self.open_part(dir, part)).collect()
     }
 
     fn open(&self, fs: Arc<dyn Fs>) -> Result<Stopped<'_>> {

@@ -5,31 +5,49 @@
 //! first. It then describes the whole new cluster, so a repeated call can complete the others.
 //!
 //! The database of a state machine on disk then belongs to a former incarnation of its node, which
-//! the host record lists. The node's next start therefore replaces it with that first snapshot.
+//! its record lists. The node's next start therefore replaces it with that first snapshot.
+//!
+//! A named group differs only in that record: it has its own, instead of the host record.
 
 use raft_core::{
     ClusterId, Configuration, HardState, Incarnation, NodeId, RecoveryPlan, SnapshotMeta, StageId,
     driver::SnapshotFile, rsm::Format,
 };
 
-use super::{Recovery, Survivor, capture};
+use super::{Recovery, Survivor, capture, machine::AnyMachine};
 use crate::{
     DatabaseError, Error, Result,
-    engine::Replaced,
+    engine::{GroupRecord, Replaced, name_of_group},
     store::{Stopped, StoreError, after_gap},
 };
 
-pub(super) struct Plan<'a> {
-    /// The directories. The first has the data that is kept.
-    nodes: Vec<Stopped<'a>>,
-    /// The configuration of the new cluster.
+pub(super) struct Plan<'n, 'a> {
+    /// The replicas. The first has the data that is kept.
+    nodes: Vec<&'n mut Stopped<'a>>,
+    /// The name of the group, if it has one.
+    group: Option<String>,
+    target: Target,
+}
+
+/// The new cluster.
+struct Target {
     members: Configuration,
     replaced: Replaced,
 }
 
-impl<'a> Plan<'a> {
-    pub(super) fn new(mut nodes: Vec<Stopped<'a>>, gap: u64) -> Result<Self> {
-        let (first, members, replaced) = match find_begun(&nodes) {
+impl<'n, 'a> Plan<'n, 'a> {
+    /// Plans a recovery, and fails if `nodes` need none.
+    pub(super) fn new(nodes: &'n mut [Stopped<'a>], gap: u64) -> Result<Self> {
+        let nodes: Vec<_> = nodes.iter_mut().collect();
+        let why = "that is a majority of the voters, which loses nothing without a recovery; start \
+                   these servers, and then replace the others";
+        let needless = rejected(&nodes, why);
+        Self::if_needed(nodes, gap)?.ok_or(needless)
+    }
+
+    /// Plans a recovery, unless `nodes` are a majority of the voters.
+    pub(super) fn if_needed(mut nodes: Vec<&'n mut Stopped<'a>>, gap: u64) -> Result<Option<Self>> {
+        let chosen = match find_begun(&nodes) {
             Some((at, replaced)) if replaced.gap != gap => {
                 return Err(Error::Config(format!(
                     "{} was already recovered with a gap of {1}; repeat the command with --gap {1}",
@@ -37,63 +55,94 @@ impl<'a> Plan<'a> {
                     replaced.gap
                 )));
             }
-            Some((at, replaced)) => (at, nodes[at].disk.configuration.clone(), replaced),
+            Some((at, replaced)) => {
+                Some((at, Target { members: nodes[at].disk.configuration.clone(), replaced }))
+            }
             None => choose(&nodes, gap)?,
         };
+        let Some((first, target)) = chosen else { return Ok(None) };
+
         nodes[..=first].rotate_right(1);
-        after_gap(replaced.kept, gap)?;
+        after_gap(target.replaced.kept, gap)?;
         // A dry run must not name a survivor whose snapshot is corrupt.
         nodes[0].snapshot()?;
-        Ok(Self { nodes, members, replaced })
+
+        let group = nodes[0].group_record.clone().map(name_of_group).transpose()?;
+        Ok(Some(Self { nodes, group, target }))
     }
 
     pub(super) fn report(&self) -> Recovery {
-        let survivor = |node: &Stopped<'_>| Survivor {
+        let Target { members, replaced } = &self.target;
+        let survivor = |node: &&mut Stopped<'_>| Survivor {
             dir: node.path(),
             id: node.disk.node,
-            last: (node.disk.cluster == self.replaced.cluster).then_some(node.disk.last),
+            last: (node.disk.cluster == replaced.cluster).then_some(node.disk.last),
         };
         Recovery {
+            group: self.group.clone(),
             survivors: self.nodes.iter().map(survivor).collect(),
-            source: self.replaced.source,
-            kept: self.replaced.kept,
-            members: self.members.voters().to_vec(),
-            lost: self.replaced.lost.clone(),
-            gap: self.replaced.gap,
+            source: replaced.source,
+            kept: replaced.kept,
+            members: members.voters().to_vec(),
+            lost: replaced.lost.clone(),
+            gap: replaced.gap,
             is_done: false,
         }
     }
 
-    pub(super) fn run<F: Format>(mut self, machine: F, random: u64) -> Result<Recovery> {
-        let (report, old) = (self.report(), self.replaced.cluster);
-        let mut first = self.nodes.remove(0);
-        if first.disk.cluster == old {
-            let start = after_gap(self.replaced.kept, self.replaced.gap)?;
-            let file = self.file_of(&first);
-            let staged = capture(&mut first, machine, start.index, |node, last, image| {
-                Ok((last, node.stage(file, image.map(Ok))?))
-            });
-            let (last, data) = staged.map_err(|error| self.explain(error))?;
-            let mut meta =
-                SnapshotMeta::empty(start, self.members.clone(), last.settings, last.machine_id);
-            (meta.digest, meta.size_bytes) = (data.finish(), data.len_bytes());
-            let cluster = ClusterId((random ^ old.0 ^ data.finish()) >> 2 | 1);
-            first = self.replace(first, cluster, meta)?;
+    /// Converts the replicas. `machine` returns the state machine of the given survivor.
+    pub(super) fn run<'m>(
+        mut self,
+        machine: impl FnOnce(NodeId) -> Result<Box<dyn AnyMachine + 'm>>,
+    ) -> Result<Recovery> {
+        let report = self.report();
+        let old = self.target.replaced.cluster;
+        if self.nodes[0].disk.cluster == old {
+            machine(report.source)?.convert_source(&mut self)?;
         }
+
+        let Self { mut nodes, target, .. } = self;
+        let first = nodes.remove(0);
+        complete(first)?;
+
         let snapshot = first.snapshot()?;
-        for node in std::mem::take(&mut self.nodes) {
-            if node.disk.cluster == old && self.members.is_member(node.disk.node) {
-                let copy = node.stage(self.file_of(&node), first.pieces(&snapshot))?;
+        for node in nodes.into_iter().filter(|it| target.members.is_member(it.disk.node)) {
+            if node.disk.cluster == old {
+                let copy = node.stage(target.file_of(node), first.pieces(&snapshot))?;
                 if copy.finish() != snapshot.meta.digest {
                     let cause = "its snapshot changed while it was copied";
                     return Err(StoreError::corrupt(first.path(), cause).into());
                 }
-                self.replace(node, first.disk.cluster, snapshot.meta.clone())?;
+                target.convert(node, first.disk.cluster, snapshot.meta.clone())?;
             }
+            complete(node)?;
         }
         Ok(Recovery { is_done: true, ..report })
     }
 
+    /// Makes the state of the best survivor the first snapshot of the new cluster.
+    pub(super) fn convert_source<F: Format>(&mut self, machine: F) -> Result<()> {
+        let target = &self.target;
+        let source = &mut *self.nodes[0];
+        let start = after_gap(target.replaced.kept, target.replaced.gap)?;
+
+        let file = target.file_of(source);
+        let staged = capture(source, machine, start.index, |node, last, image| {
+            let data = node.stage(file, image.map(Ok))?;
+            let members = target.members.clone();
+            let mut meta = SnapshotMeta::empty(start, members, last.settings, last.machine_id);
+            meta.digest = data.finish();
+            meta.size_bytes = data.len_bytes();
+            Ok(meta)
+        });
+        let meta = staged.map_err(|error| target.explain(error))?;
+
+        let cluster = ClusterId((source.random() ^ source.disk.cluster.0 ^ meta.digest) >> 2 | 1);
+        target.convert(source, cluster, meta)
+    }
+}
+
+impl Target {
     /// Adds advice to `error` if the caller has passed the database of another survivor.
     fn explain(&self, error: Error) -> Error {
         let source = self.replaced.source;
@@ -114,26 +163,56 @@ impl<'a> Plan<'a> {
         SnapshotFile(StageId(self.members.incarnation(node.disk.node).0 & u64::from(u32::MAX)))
     }
 
-    fn replace(
+    /// Notes the recovery in the record of `node`, and then moves its journal to `cluster`.
+    fn convert(
         &self,
-        node: Stopped<'a>,
+        node: &mut Stopped<'_>,
         cluster: ClusterId,
         meta: SnapshotMeta,
-    ) -> Result<Stopped<'a>> {
-        let (id, file) = (node.disk.node, self.file_of(&node));
-        let mut hard = HardState::new(cluster, node.disk.group, id, self.members.incarnation(id));
+    ) -> Result<()> {
+        let Self { members, replaced } = self;
+        let group = node.disk.group;
+        let former = node.disk.incarnation;
+        if let Some(record) = group_record(node)? {
+            let update = record.begin_recovery(group, former, replaced.clone(), cluster, members);
+            node.save_group_record(update)?;
+        } else {
+            node.save_host_record(replaced.add_to(node.host_record.as_deref(), members, former))?;
+        }
+
+        let id = node.disk.node;
+        let mut hard = HardState::new(cluster, group, id, members.incarnation(id));
         hard.term = meta.position.term;
-        let record =
-            self.replaced.add_to(node.host_record.as_deref(), &self.members, node.disk.incarnation);
-        Ok(node.replace(hard, (file, meta), record)?)
+        Ok(node.replace(hard, self.file_of(node), meta)?)
+    }
+}
+
+/// Takes the last step for a converted replica, which an interrupted call may have left out.
+fn complete(node: &mut Stopped<'_>) -> Result<()> {
+    let Some(record) = group_record(node)? else { return Ok(node.copy_host_record()?) };
+    if let Some(update) = record.complete_recovery(node.disk.group) {
+        node.save_group_record(update)?;
+    }
+    Ok(())
+}
+
+fn group_record(node: &Stopped<'_>) -> Result<Option<GroupRecord>> {
+    node.group_record.clone().map(GroupRecord::decode).transpose()
+}
+
+/// Returns the recovery that has created the cluster of `node`, if any.
+pub(super) fn latest_recovery(node: &Stopped<'_>) -> Option<Replaced> {
+    match group_record(node).ok()? {
+        Some(record) => record.replaced(node.disk.cluster),
+        None => Replaced::latest(node.host_record.as_deref()?, node.disk.cluster),
     }
 }
 
 /// Finds a directory that an earlier call with these directories has converted, and whose cluster
 /// has written nothing yet.
-fn find_begun(nodes: &[Stopped<'_>]) -> Option<(usize, Replaced)> {
+fn find_begun(nodes: &[&mut Stopped<'_>]) -> Option<(usize, Replaced)> {
     nodes.iter().enumerate().find_map(|(at, node)| {
-        let replaced = Replaced::latest(node.host_record.as_deref()?, node.disk.cluster)?;
+        let replaced = latest_recovery(node)?;
         let is_given = |id: &NodeId| nodes.iter().any(|it| it.disk.node == *id);
         let clusters = [node.disk.cluster, replaced.cluster];
         let is_unused = after_gap(replaced.kept, replaced.gap).is_ok_and(|it| it == node.disk.last);
@@ -143,17 +222,19 @@ fn find_begun(nodes: &[Stopped<'_>]) -> Option<(usize, Replaced)> {
     })
 }
 
-/// Returns the position of the best survivor in `nodes`, and the plan for a new cluster.
-fn choose(nodes: &[Stopped<'_>], gap: u64) -> Result<(usize, Configuration, Replaced)> {
-    let rejected = |why: String| {
-        let dirs: Vec<_> =
-            nodes.iter().map(|it| format!("{} ({})", it.path(), it.disk.node)).collect();
-        Error::Config(format!("cannot recover from {}: {why}", dirs.join(", ")))
-    };
+fn rejected(nodes: &[&mut Stopped<'_>], why: impl std::fmt::Display) -> Error {
+    let dirs: Vec<_> = nodes.iter().map(|it| format!("{} ({})", it.path(), it.disk.node)).collect();
+    Error::Config(format!("cannot recover from {}: {why}", dirs.join(", ")))
+}
+
+/// Returns the position of the best survivor in `nodes` and the new cluster, or `None` if `nodes`
+/// are a majority of the voters.
+fn choose(nodes: &[&mut Stopped<'_>], gap: u64) -> Result<Option<(usize, Target)>> {
     let disks: Vec<_> = nodes.iter().map(|node| node.disk.clone()).collect();
-    let plan = RecoveryPlan::choose(&disks, 0).map_err(|why| rejected(why.to_string()))?;
+    let plan = RecoveryPlan::choose(&disks, 0).map_err(|why| rejected(nodes, why))?;
     let best = disks.iter().position(|disk| disk.node == plan.keep).unwrap_or_default();
     let old = &disks[best].configuration;
+
     // A disk that has been replaced cannot vote, even though it has the id of a voter.
     let can_vote = |id: &&NodeId| {
         let is_listed = |disk: Incarnation| [Incarnation(0), disk].contains(&old.incarnation(**id));
@@ -163,19 +244,19 @@ fn choose(nodes: &[Stopped<'_>], gap: u64) -> Result<(usize, Configuration, Repl
     let has_majority =
         |voters: &[NodeId]| 2 * voters.iter().filter(can_vote).count() > voters.len();
     if has_majority(old.voters()) && (old.outgoing().is_empty() || has_majority(old.outgoing())) {
-        return Err(rejected(
-            "that is a majority of the voters, which loses nothing without a recovery; start these \
-             servers, and then replace the others"
-                .into(),
-        ));
+        return Ok(None);
     }
+
     let members = disks.iter().filter(|it| plan.survivors.contains(&it.node));
     let members = members.filter(|it| !old.is_witness(it.node));
     let members = members.map(|it| (it.node, Incarnation(it.incarnation.0.saturating_add(1))));
-    let members = Configuration::with_lives(members)
-        .map_err(|why| rejected(format!("{why}; leave out the directories of some learners")))?;
+    let members = Configuration::with_lives(members).map_err(|why| {
+        rejected(nodes, format!("{why}; leave out the directories of some learners"))
+    })?;
     let mut lost = old.members();
     lost.retain(|id| !members.is_member(*id));
-    let (cluster, source, kept) = (disks[best].cluster, plan.keep, plan.last);
-    Ok((best, members, Replaced { cluster, source, kept, lost, gap }))
+
+    let cluster = disks[best].cluster;
+    let replaced = Replaced { cluster, source: plan.keep, kept: plan.last, lost, gap };
+    Ok(Some((best, Target { members, replaced })))
 }

@@ -6,6 +6,8 @@ use raft_core::{LogPosition, NodeId};
 
 use crate::Backup;
 
+const DRY_RUN: &str = "Nothing was changed, because this is a dry run.";
+
 /// The result of [`Maintenance::restore`](super::Maintenance::restore).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -20,6 +22,8 @@ pub struct Restored {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovery {
+    /// The name of the group, if it is a named one.
+    pub group: Option<String>,
     /// The directories that were examined.
     pub survivors: Vec<Survivor>,
     /// The survivor whose data the new cluster has.
@@ -32,6 +36,27 @@ pub struct Recovery {
     pub lost: Vec<NodeId>,
     /// The amount by which the log index and the term are advanced.
     pub gap: u64,
+    /// Whether the recovery was carried out, and not only planned.
+    pub is_done: bool,
+}
+
+/// The result of [`Maintenance::recover_groups`](super::Maintenance::recover_groups). Its text states
+/// what may be lost, and the next steps. All lists are sorted by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+#[must_use = "some groups may have no survivor"]
+pub struct GroupsRecovery {
+    /// The recovery of the cluster of hosts, or `None` if the survivors are its majority.
+    pub hosts: Option<Recovery>,
+    /// The recovery of each named group that has lost its majority.
+    pub groups: Vec<Recovery>,
+    /// The groups whose majority has survived. They are not changed, and lose nothing.
+    pub intact: Vec<String>,
+    /// The groups of which no surviving member has data. They stay unavailable until they are deleted.
+    pub missing: Vec<String>,
+    /// The group and the host of each replica that is ignored, for example because its group has been
+    /// deleted or has removed it. The host may delete the replica after its next start.
+    pub unused: Vec<(String, NodeId)>,
     /// Whether the recovery was carried out, and not only planned.
     pub is_done: bool,
 }
@@ -79,11 +104,16 @@ impl fmt::Display for Recovery {
             let is_member = self.members.contains(id);
             writeln!(f, "{}", if is_member { "" } else { "; this directory is left out" })?;
         }
+
         let Self { source, gap, .. } = self;
-        let (members, lost, kept) = (list(&self.members), list(&self.lost), self.kept.index);
+        let members = list(&self.members);
+        let lost = list(&self.lost);
+        let kept = self.kept.index;
+        let subject =
+            self.group.as_ref().map_or("cluster".into(), |name| format!("group `{name}`"));
         writeln!(
             f,
-            "The new cluster consists of {members}, and has the data of {source} up to entry \
+            "The new {subject} consists of {members}, and has the data of {source} up to entry \
              {kept}.\n\
              May be lost: every write after entry {kept}, even if it was acknowledged. Only {lost} \
              can have stored such writes.\n\
@@ -92,8 +122,16 @@ impl fmt::Display for Recovery {
              After a gap of {gap}, the log continues above index {}.",
             kept.0.saturating_add(*gap)
         )?;
+
         if !self.is_done {
-            return write!(f, "Nothing was changed, because this is a dry run.");
+            return f.write_str(DRY_RUN);
+        } else if self.group.is_some() {
+            return write!(
+                f,
+                "Next: start {members} as before, and open the group. It serves once a quorum of the \
+                 hosts has accepted the recovery. Any replica on {lost} is then deleted; open the \
+                 group there again to add a new one."
+            );
         }
         write!(
             f,
@@ -101,5 +139,48 @@ impl fmt::Display for Recovery {
              old data, and do not recover them too, because that would create a second cluster. \
              Add them with empty directories and --join."
         )
+    }
+}
+
+impl GroupsRecovery {
+    fn write_groups(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for Recovery { group, source, kept, members, lost, .. } in &self.groups {
+            writeln!(
+                f,
+                "`{}` continues on {} with the data of {source} up to entry {}. Later writes, which \
+                 {} may have stored, are lost even if they were acknowledged.",
+                group.as_deref().unwrap_or_default(),
+                list(members),
+                kept.index,
+                list(lost)
+            )?;
+        }
+
+        for name in &self.missing {
+            writeln!(f, "`{name}` has no survivor, and stays unavailable; delete and restore it.")?;
+        }
+        for (name, host) in &self.unused {
+            writeln!(
+                f,
+                "`{name}` has a replica on {host} that is not a usable member; if you need its data, \
+                 back it up with --group before you start that host."
+            )?;
+        }
+        writeln!(f, "Groups that have kept their majority and lose nothing: {}.", self.intact.len())
+    }
+}
+
+impl fmt::Display for GroupsRecovery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_groups(f)?;
+
+        match &self.hosts {
+            Some(hosts) => write!(f, "The hosts, whose data is the catalogue of groups:\n{hosts}"),
+            None => {
+                let next = "Next: start the hosts as before, and open the groups.";
+                writeln!(f, "The hosts have kept their majority.")?;
+                f.write_str(if self.is_done { next } else { DRY_RUN })
+            }
+        }
     }
 }

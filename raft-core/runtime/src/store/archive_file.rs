@@ -28,10 +28,10 @@ pub(crate) fn is_archive(path: &Path) -> Result<bool, StoreError> {
 }
 
 /// Calls `visit` with the name and the backup of each group. It must read the whole backup.
-fn for_each_group(
+pub(super) fn for_each_group<E: From<StoreError>>(
     path: &Path,
-    mut visit: impl FnMut(&str, Backup<&mut BufReader<File>>) -> Result<(), StoreError>,
-) -> Result<(), StoreError> {
+    mut visit: impl FnMut(&str, Backup<&mut BufReader<File>>) -> Result<(), E>,
+) -> Result<(), E> {
     let file = path.display().to_string();
     let mut reader = BufReader::new(open_file(path)?);
     read_magic(&mut reader, &file)?;
@@ -66,7 +66,7 @@ pub(crate) fn restore_archive(
 
     let file = dir.create(RESTORING_FILE)?;
     let mut offset = 0;
-    let mut append = |bytes: &[u8]| {
+    let mut append = |bytes: &[u8]| -> Result<(), StoreError> {
         file.write(offset, bytes)?;
         offset += bytes.len() as u64;
         Ok(())

@@ -46,31 +46,6 @@ pub(crate) fn verify(backup: &std::path::Path) -> Result<SnapshotMeta, StoreErro
     Ok(backup.meta)
 }
 
-/// Loads the file `backup`, whose checksums are correct, into `machine` as a server would.
-#[cfg(feature = "io")]
-pub(crate) fn try_backup<F: raft_core::rsm::Format>(
-    backup: &std::path::Path,
-    machine: F,
-) -> Result<(), StoreError> {
-    let file = backup.display().to_string();
-    let backup = Backup::open(open_file(backup)?, &file)?;
-    let meta = backup.meta.clone();
-    let pieces = backup.map_while(Result::ok).map(Into::into);
-
-    let cause = match crate::boundary::contain(|| raft_core::rsm::try_load(machine, &meta, pieces))
-    {
-        Ok(Ok(loaded)) => {
-            let schema = crate::schema::Schema::of::<F>();
-            let conflict = loaded.and_then(|it| schema.snapshot_conflict(&it, None));
-            let Some(conflict) = conflict else { return Ok(()) };
-            format!("the state machine would misread it: {conflict}")
-        }
-        Ok(Err(error)) => error.to_string(),
-        Err(panic) => format!("the state machine panicked while it loaded the data: {panic}"),
-    };
-    Err(StoreError::Backup { file, cause })
-}
-
 /// Prepares the empty directory `dir`, so that its server bootstraps a cluster with the data of the
 /// file `backup`, after the [`DEFAULT_GAP`]. Do this for every initial member. Returns the backup's
 /// metadata. To choose the gap, use [`Maintenance`](crate::Maintenance).

@@ -33,6 +33,8 @@ mod snapshots;
 #[cfg(feature = "io")]
 mod stopped;
 mod storage;
+#[cfg(feature = "io")]
+mod trial;
 
 use std::{fmt::Debug, sync::Arc};
 
@@ -61,8 +63,9 @@ pub use storage::StorageOptions;
 #[cfg(feature = "io")]
 pub(crate) use {
     archive_file::{is_archive, restore_archive, verify_archive},
-    backup::{after_gap, restore_file, try_backup, verify},
+    backup::{after_gap, restore_file, verify},
     stopped::{Part, Stopped},
+    trial::{BackupData, try_archive},
 };
 #[doc(hidden)]
 pub use {scrub::SnapshotScrub, snapshots::Snapshots, storage::Storage};

@@ -1,6 +1,6 @@
-//! The data directory of a stopped node, which is read without being changed.
+//! The data directory of a stopped node, which only a recovery changes.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{
@@ -31,6 +31,14 @@ pub(crate) enum Part<'a> {
     Group(&'a str),
 }
 
+/// The use that has been made of a store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Read,
+    Written,
+    Failed,
+}
+
 /// One replica in the locked data directory of a node that belongs to a cluster.
 pub(crate) struct Stopped<'a> {
     home: Dir,
@@ -38,6 +46,7 @@ pub(crate) struct Stopped<'a> {
     dir: Dir,
     kind: Option<&'a dyn OpenStore>,
     store: Box<dyn Store>,
+    access: Access,
     journal: Journal,
     pub(crate) disk: Inspection,
     /// The group of all hosts, whose id stands for the name of the cluster.
@@ -75,7 +84,7 @@ impl<'a> Stopped<'a> {
 
         if matches!(part, Part::Whole) && groups.len() > 1 {
             return Err(StoreError::other(format!(
-                "cannot use {} as a whole: it holds the named groups of a `Runtime`; to back up one \
+                "cannot use {} as a whole: it holds the named groups of a `Runtime`; to work on one \
                  of them, give its name with --group",
                 dir.0.path()
             )));
@@ -88,6 +97,7 @@ impl<'a> Stopped<'a> {
             dir,
             kind,
             store,
+            access: Access::Read,
             journal,
             disk,
             main_group,
@@ -96,13 +106,8 @@ impl<'a> Stopped<'a> {
             _lock: lock,
         };
 
-        if let Part::Group(name) = part
-            && !node.select(group_id(name))?
-        {
-            return Err(unusable(
-                &node.home,
-                &format!("it has no replica of the group {name:?} with data"),
-            ));
+        if let Part::Group(name) = part {
+            node.select_named(name)?;
         } else if node.disk.snapshot.is_none() {
             return Err(unusable(&node.home, "its node has not received any data from a cluster"));
         }
@@ -118,9 +123,22 @@ impl<'a> Stopped<'a> {
         Ok(self.store.groups()?.into_iter().filter(|id| is_named(*id)).collect())
     }
 
+    /// Returns the engine's record of the named group `id`.
+    pub(crate) fn record_of(&mut self, id: GroupId) -> Result<Option<Bytes>, StoreError> {
+        self.store.state(record_key(id))
+    }
+
+    /// Turns to the replica of the group `name`, which must have data.
+    pub(crate) fn select_named(&mut self, name: &str) -> Result<(), StoreError> {
+        if self.select(group_id(name))? {
+            return Ok(());
+        }
+        Err(unusable(&self.home, &format!("it has no replica of the group {name:?} with data")))
+    }
+
     /// Turns to the replica of the named group `id`, and returns whether there is one with data.
     pub(crate) fn select(&mut self, id: GroupId) -> Result<bool, StoreError> {
-        self.group_record = self.store.state(record_key(id))?;
+        self.group_record = self.record_of(id)?;
         if self.group_record.is_none() || self.store.state(id)?.is_none() {
             return Ok(false);
         }
@@ -132,6 +150,10 @@ impl<'a> Stopped<'a> {
 
     pub(crate) fn path(&self) -> String {
         self.dir.0.path()
+    }
+
+    pub(crate) fn random(&self) -> u64 {
+        self.home.0.random()
     }
 
     /// Returns the newest intact snapshot, from which the log continues.
@@ -263,46 +285,74 @@ impl<'a> Stopped<'a> {
         Ok(digest)
     }
 
-    /// Atomically replaces the node's log and hard state with those of a new cluster that starts
-    /// from the snapshot in `file`. `host_record` becomes durable first.
+    /// Durably saves the host record.
+    pub(crate) fn save_host_record(&mut self, record: Bytes) -> Result<(), StoreError> {
+        self.host_record = Some(record.clone());
+        self.save(Update { state: Some(record), ..Update::new(HOST) })
+    }
+
+    /// Durably saves the engine's record of this named replica.
+    pub(crate) fn save_group_record(&mut self, update: Update) -> Result<(), StoreError> {
+        self.group_record.clone_from(&update.state);
+        self.save(update)
+    }
+
+    /// Atomically replaces the replica's log and hard state with those of a new cluster that starts
+    /// from the snapshot in `file`.
     pub(crate) fn replace(
-        self,
+        &mut self,
         hard_state: HardState,
-        (file, meta): (SnapshotFile, SnapshotMeta),
-        host_record: Bytes,
-    ) -> Result<Self, StoreError> {
-        let Self { dir, kind, store, journal, disk, main_group, _lock, .. } = self;
-        drop(store);
-        let mut store = storage::open_store(&dir, kind, StorageOptions::default())?;
+        file: SnapshotFile,
+        meta: SnapshotMeta,
+    ) -> Result<(), StoreError> {
         // A partly received snapshot of the old cluster must not be resumed.
-        dir.remove(NOTE_FILE)?;
-        dir.sync()?;
-        store.save(&[Update { state: Some(host_record.clone()), ..Update::new(HOST) }])?;
+        self.dir.remove(NOTE_FILE)?;
+        self.dir.sync()?;
+
+        let group = self.disk.group;
         let snapshot = StoredSnapshot { stage: Some(file.0), meta };
-        let mut journal = journal.start_over(hard_state, snapshot).in_database(0);
-        let state = journal.next_batch().and_then(|batch| batch.changes()?.state.clone());
-        store.save(&[Update { remove: true, state, ..Update::new(disk.group) }])?;
-        store.close()?;
-        // With the old copy, a repair would return this node to the old cluster.
-        if dir.find(repair::MEMBERS_FILE)?.is_some() {
-            repair::write_copy(&dir, &host_record)?;
-        }
+        let old = storage::read_journal(&mut *self.store, &self.dir, group, 0)?;
+        self.journal = old.start_over(hard_state, snapshot).in_database(0);
+        let state = self.journal.next_batch().and_then(|batch| batch.changes()?.state.clone());
+        self.save(Update { remove: true, state, ..Update::new(group) })?;
+        self.disk = self.journal.log().inspect().map_err(StoreError::other)?;
+
+        let names = self.dir.list()?;
         let is_obsolete = |name: &&String| is_snapshot(name) && name.parse() != Ok(file);
-        dir.list()?.iter().filter(is_obsolete).try_for_each(|name| dir.remove(name))?;
-        let disk = journal.log().inspect().map_err(StoreError::other)?;
-        let (store, host_record) = (in_memory(&dir)?, Some(host_record));
-        Ok(Self {
-            home: dir.clone(),
-            dir,
-            kind,
-            store,
-            journal,
-            disk,
-            main_group,
-            host_record,
-            group_record: None,
-            _lock,
-        })
+        names.iter().filter(is_obsolete).try_for_each(|name| self.dir.remove(name))
+    }
+
+    /// Updates the copy of the host record, with which a repair would return to the old cluster.
+    pub(crate) fn copy_host_record(&self) -> Result<(), StoreError> {
+        if let Some(record) = &self.host_record
+            && self.home.find(repair::MEMBERS_FILE)?.is_some()
+        {
+            repair::write_copy(&self.home, record)?;
+        }
+        Ok(())
+    }
+
+    fn save(&mut self, update: Update) -> Result<(), StoreError> {
+        let earlier = mem::replace(&mut self.access, Access::Failed);
+        if earlier != Access::Written {
+            // A database cannot be open twice, and only `open_store` migrates the directory.
+            self.store = in_memory(&self.home)?;
+            self.store = storage::open_store(&self.home, self.kind, StorageOptions::default())?;
+        }
+
+        self.store.save(&[update])?;
+        self.access = Access::Written;
+        Ok(())
+    }
+
+    /// Returns whether a save has failed, after which this value may only be dropped.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.access == Access::Failed
+    }
+
+    /// Records a clean shutdown if anything has been saved.
+    pub(crate) fn close(mut self) -> Result<(), StoreError> {
+        if self.access == Access::Written { self.store.close() } else { Ok(()) }
     }
 }
 

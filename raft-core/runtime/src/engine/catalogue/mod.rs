@@ -7,6 +7,7 @@
 //! A group's own log remains the authority on its members, and a group that exists never waits for the
 //! catalogue. All types here are stored, so `docs/FORMATS.md` specifies them.
 
+mod history;
 mod machine;
 mod row;
 #[cfg(test)]
@@ -18,7 +19,10 @@ use raft_core::{GroupId, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::machine::SharedCatalogue;
-pub(super) use self::row::{Change, Holder, Phase, Plan, Row};
+pub(super) use self::{
+    history::History,
+    row::{Change, Holder, Phase, Plan, Row},
+};
 
 /// A command of the catalogue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

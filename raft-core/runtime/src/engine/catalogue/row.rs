@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft_core::{ClusterId, Incarnation, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::Context;
+use super::{Context, History};
 use crate::engine::network::frame::Seat;
 
 /// The most lost replicas that a row remembers for one host.
@@ -35,7 +35,8 @@ pub(in crate::engine) struct Row {
 pub(in crate::engine) enum Phase {
     /// The plan of each holder. No replica has data yet.
     Creating(BTreeMap<NodeId, Plan>),
-    /// Only these replicas may bootstrap the group. There are none if it is older than its row.
+    /// Only these replicas may bootstrap the group. There are none if it is older than its row, or
+    /// has been recovered.
     Live { initial: Vec<(NodeId, Incarnation)> },
     /// The row remains until its holders have deleted their data, or the next generation takes them over.
     Deleted,
@@ -95,6 +96,8 @@ pub(in crate::engine) enum Change {
     Evict { generation: LogIndex, host: NodeId },
     /// The host has lost the replica.
     Lose(Incarnation),
+    /// An operator has recovered the replica from a lost majority.
+    Recover(History),
 }
 
 impl Holder {
@@ -147,6 +150,7 @@ impl Change {
             Self::Settle(incarnation) => row.settle(host, incarnation),
             Self::Adopt { incarnation, cluster, .. } => row.adopt(host, incarnation, cluster),
             Self::Lose(incarnation) => row.lose(host, incarnation),
+            Self::Recover(history) => row.recover(&history),
             Self::Doom => row.doom(host),
             Self::Members { cluster, index, members } => row.report(cluster, index, members),
             Self::Enter { .. }

@@ -192,3 +192,38 @@ fn a_name_that_is_deleted_during_its_creation_gets_a_new_generation() {
     log.change(3, deletion);
     assert_eq!(log.initial(), Some(vec![20]));
 }
+
+/// Returns the recovery of the cluster 5 as `cluster`, with one voter.
+fn recover(host: u64, incarnation: u64, cluster: u64) -> Change {
+    let voters = [(NodeId(host), Incarnation(incarnation))].into();
+    Change::Recover(History { cluster: ClusterId(cluster), ancestors: vec![ClusterId(5)], voters })
+}
+
+#[test]
+fn a_row_accepts_one_recovery_and_dooms_the_other_replicas() {
+    let mut log = Log::with_group();
+    log.change(1, recover(1, 11, 6));
+    log.change(2, recover(2, 21, 7));
+    log.change(1, recover(1, 11, 8));
+
+    assert_eq!(log.row().cluster, ClusterId(6));
+    assert!(log.row().holder(NodeId(1), Incarnation(11)).is_some());
+    assert!(log.row().holders[&NodeId(2)].is_doomed);
+}
+
+#[test]
+fn a_row_rejects_the_recovery_of_a_replica_that_it_does_not_list() {
+    let mut log = Log::with_group();
+    let before = log.row().clone();
+    log.change(1, recover(1, 4, 6));
+    log.change(3, recover(3, 31, 6));
+    assert_eq!(*log.row(), before);
+}
+
+#[test]
+fn a_replica_that_is_older_than_the_catalogue_is_recovered_after_its_adoption() {
+    let mut log = Log::upgraded();
+    log.change(1, adopt(0, 0));
+    log.change(1, recover(1, 11, 6));
+    assert!(log.row().holder(NodeId(1), Incarnation(11)).is_some());
+}

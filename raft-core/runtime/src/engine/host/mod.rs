@@ -41,6 +41,6 @@ pub(super) use self::{coordinator::Host, groups::Groups};
 pub(crate) use self::{groups::NewReplica, replaced::Replaced};
 #[cfg(feature = "io")]
 pub(crate) use self::{
-    groups::{name_of_group, recorded_for_group},
+    groups::{GroupRecord, name_of_group, recorded_for_group},
     record::{recorded_incarnations, recorded_types},
 };

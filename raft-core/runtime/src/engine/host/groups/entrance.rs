@@ -229,6 +229,8 @@ impl Member {
         let incarnation = self.replica.incarnation();
         let Entrance::Outside(application) = &mut self.entrance else { return };
         application.invitation.take_if(|it| it.generation != row.generation);
+        // The sender may not have known yet that a recovery has replaced its history.
+        application.invitation.take_if(|it| !row.may_have_cluster(it.cluster));
         let invitation = application.invitation;
 
         if let Some((invitation, holder)) = invitation.zip(row.holder(me, incarnation)) {

@@ -14,13 +14,14 @@ use super::{
     lifecycle::Stage,
     log::Done,
     record::Record,
+    recovered::Progress,
     registrar::Mode,
     table::Table,
 };
 use crate::{
     Result,
     boundary::contain,
-    engine::{Queue, host::repair::new_incarnation},
+    engine::{Level, Queue, host::repair::new_incarnation},
     error::loading_panicked,
 };
 
@@ -79,8 +80,44 @@ impl Table {
         }
     }
 
+    /// Returns whether a recovery keeps the replica `id` from being loaded. The replica then either
+    /// has ended, or is queued again by the next news about its row.
+    fn is_held_by_recovery(&mut self, id: GroupId, knows_rows: bool, io: &mut Io<'_>) -> bool {
+        let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
+        let Some(recovered) = record.and_then(Record::pending_recovery) else { return false };
+        let queued = self.entries.get_mut(&id).filter(|it| matches!(it.stage, Stage::Queued(_)));
+        let Some(entry) = queued else { return false };
+
+        let name = entry.name();
+        let registrar = &io.shared.registrar;
+        let is_accepted = recovered.check_complete(name).and_then(|()| match registrar.mode {
+            Mode::Legacy => Ok(true),
+            _ if !knows_rows => Ok(false),
+            _ => recovered.is_accepted(name, io.hosts.id(), registrar.row(id).as_ref()),
+        });
+
+        match is_accepted {
+            Ok(true) => return false,
+            Ok(false) if knows_rows => {}
+            Ok(false) => {
+                let line = "this recovered replica waits for a quorum of the hosts; if they have \
+                            lost their majority, call `Maintenance::recover_groups`";
+                io.log(Level::Info, name, line);
+            }
+            Err(error) => {
+                entry.stage = entry.ended(Err(error), io);
+                self.touch(id);
+            }
+        }
+        true
+    }
+
     /// Returns whether the journal of the replica `id` is to be read now.
-    fn begin_loading(&mut self, id: GroupId, knows_rows: bool, io: &Io<'_>) -> bool {
+    fn begin_loading(&mut self, id: GroupId, knows_rows: bool, io: &mut Io<'_>) -> bool {
+        if self.is_held_by_recovery(id, knows_rows, io) {
+            return false;
+        }
+
         let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
         let is_new = record.is_none();
         let is_archived = io.shared.restore.as_ref().is_some_and(|restore| restore.is_waiting(id));
@@ -159,6 +196,9 @@ impl Table {
             record.incarnation = group.incarnation();
             record.is_blank = group.node().configuration_in_force_ref().is_blank();
             record.predecessors = predecessors;
+            if let Some(recovered) = &mut record.recovered {
+                recovered.progress = Progress::Accepted;
+            }
         });
         entry.release = release;
         entry.stage = Stage::Booting(group, Box::new(seed));

@@ -6,6 +6,7 @@
 //! | `dormant`, `loading`, `restart` | starting a replica, and starting it again during a repair |
 //! | `member` | one running replica |
 //! | `record` | the engine's durable data about a replica |
+//! | `recovered`, `stopped` | a replica that has been recovered from a lost majority |
 //! | `registrar`, `rows` | reading the catalogue, and keeping it in agreement with the replicas |
 //! | `entrance`, `joining`, `rounds` | how an empty replica creates its group, or is added to it |
 //! | `restore` | the groups of a restored archive, until they have been created |
@@ -32,11 +33,14 @@ mod loading;
 mod log;
 mod member;
 mod record;
+mod recovered;
 mod registrar;
 mod restart;
 mod restore;
 mod rounds;
 mod rows;
+#[cfg(feature = "io")]
+mod stopped;
 mod table;
 mod wakes;
 
@@ -47,8 +51,6 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::dormant::NewReplica;
-#[cfg(feature = "io")]
-pub(crate) use self::record::{name_of_group, recorded_for_group};
 use self::{
     comparison::Comparisons,
     liveness::Liveness,
@@ -62,6 +64,11 @@ use self::{
 pub(super) use self::{
     frames::{Dispatch, HostState, HostTask},
     registrar::Mode,
+};
+#[cfg(feature = "io")]
+pub(crate) use self::{
+    record::{name_of_group, recorded_for_group},
+    stopped::GroupRecord,
 };
 use super::{
     configured::ConfiguredForGroups,

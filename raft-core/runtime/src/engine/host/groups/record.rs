@@ -4,6 +4,7 @@ use bytes::Bytes;
 use raft_core::{GroupId, Incarnation};
 use serde::{Deserialize, Serialize};
 
+use super::recovered::{Progress, Recovered};
 use crate::{
     Error, Result,
     engine::{group::FinalStateJob, host::saves::Save, network::frame::Seat},
@@ -28,9 +29,15 @@ pub(super) struct Record {
     pub(super) is_blank: bool,
     /// The lost replicas whose database this one may replace.
     pub(super) predecessors: Vec<Incarnation>,
+    pub(super) recovered: Option<Box<Recovered>>,
 }
 
 impl Record {
+    /// Returns the recovery after which the replica has not been started yet.
+    pub(super) fn pending_recovery(&self) -> Option<&Recovered> {
+        self.recovered.as_deref().filter(|it| it.progress != Progress::Accepted)
+    }
+
     /// Returns the role that the replica is waiting for.
     pub(super) fn claim(&self) -> Option<Seat> {
         self.is_joining.then(|| self.seat.unwrap_or(Seat::VOTER))

@@ -9,6 +9,7 @@ use super::{
     entrance::Entrance,
     member::Member,
     record::Record,
+    recovered::unconverted,
     registrar::{Mode, News},
     table::Table,
 };
@@ -61,6 +62,23 @@ impl Table {
                 self.follow_row(id, row.as_ref(), io);
                 self.update_wanted(id, row.as_ref(), io);
             }
+            self.follow_recovery(id, io);
+        }
+    }
+
+    /// Asks the catalogue to accept a recovered replica, and lets the replica check the result.
+    fn follow_recovery(&mut self, id: GroupId, io: &mut Io<'_>) {
+        let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
+        let Some(recovered) = record.and_then(Record::pending_recovery) else { return };
+        self.to_load_later.insert(id);
+
+        let registrar = &mut io.shared.registrar;
+        if registrar.mode == Mode::Current
+            && registrar.read(|it| it.has_registered(io.hosts.id()))
+            && !registrar.is_departing(id)
+            && let Some(change) = registrar.row(id).and_then(|row| recovered.change_for(&row))
+        {
+            registrar.submit(id, change);
         }
     }
 
@@ -161,6 +179,8 @@ impl Member {
                  removed; call `Runtime::delete` before you open the group here again",
                 self.config.name
             )));
+        } else if row.as_ref().is_some_and(|row| self.has_missed_recovery(row)) {
+            return Err(unconverted(&self.config.name));
         } else if node.configuration_index() > node.commit() {
             return Ok(());
         }
@@ -172,6 +192,13 @@ impl Member {
             io.shared.registrar.submit(self.id, change);
         }
         Ok(())
+    }
+
+    /// Returns whether `row` expects the replica into which a recovery would have converted this one.
+    fn has_missed_recovery(&self, row: &Row) -> bool {
+        let node = self.replica.node();
+        let converted = Incarnation(self.replica.incarnation().0.saturating_add(1));
+        !row.may_have_cluster(node.origin().cluster) && row.holder(node.id(), converted).is_some()
     }
 
     fn holder_change(&self, row: Option<&Row>) -> Option<Change> {
