@@ -136,7 +136,8 @@ impl Config {
     ///
     /// The command line may instead have one of the subcommands `backup`, `verify`, `restore` and
     /// `recover`. [`start`](crate::start) then runs that [`Maintenance`](crate::Maintenance)
-    /// operation, prints the result and, if it has succeeded, exits the process.
+    /// operation, prints the result and, if it has succeeded, exits the process. A
+    /// [`Runtime`](crate::Runtime) also needs [`Config::group_machines`] for that.
     ///
     /// If the process has no `tracing` subscriber when the server starts, the server calls
     /// [`log_to_stderr`](crate::log_to_stderr).

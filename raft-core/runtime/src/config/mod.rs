@@ -3,6 +3,7 @@
 mod check;
 mod client;
 mod flags;
+mod group_tasks;
 mod tasks;
 
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
@@ -64,6 +65,7 @@ pub struct Config {
     pub(crate) machine_threads: Option<usize>,
     /// The subcommand that runs instead of a server.
     pub(crate) task: Option<tasks::Task>,
+    group_machines: Option<Box<group_tasks::Machines>>,
 }
 
 impl Default for Config {
@@ -95,6 +97,7 @@ impl Default for Config {
             log_level: None,
             machine_threads: None,
             task: None,
+            group_machines: None,
         }
     }
 }

@@ -1,27 +1,41 @@
 //! The subcommands that [`Config::from_args`] offers in addition to running a server.
 
-use std::{io::Write, path::PathBuf};
+use std::{
+    io::Write,
+    path::{Path, PathBuf},
+};
 
 use raft_core::rsm::Format;
 
 use super::Config;
-use crate::{Error, Maintenance, Result, store::DEFAULT_GAP};
+use crate::{Backup, Error, Maintenance, Result, store::DEFAULT_GAP};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
     /// Write a backup of the stopped server in --data
     Backup {
         file: PathBuf,
-        /// The named group to back up, which must have this program's state machine
+        /// Back up only this named group
         #[arg(long, value_name = "NAME")]
         group: Option<String>,
     },
     /// Check that a backup is intact and that this program can load it
-    Verify { file: PathBuf },
+    Verify {
+        file: PathBuf,
+        /// The named group whose backup this is, unless the file has all groups
+        #[arg(long, value_name = "NAME")]
+        group: Option<String>,
+    },
     /// Prepare the empty directory in --data, so that its server bootstraps a cluster from a backup
     Restore(RestoreArgs),
     /// Turn the stopped survivors of a lost majority into a new cluster; this may lose writes
-    Recover(RecoverArgs),
+    Recover {
+        #[command(flatten)]
+        args: RecoverArgs,
+        /// Recover only this named group
+        #[arg(long, value_name = "NAME")]
+        group: Option<String>,
+    },
 }
 
 /// The arguments of [`Maintenance::restore`], for a program with its own command line.
@@ -51,62 +65,59 @@ pub struct RecoverArgs {
 }
 
 impl Task {
+    /// Returns the settings for this subcommand, and completes the id in `config`.
+    pub(super) fn prepare(&self, config: &mut Config) -> Maintenance {
+        config.server.id = config.id.unwrap_or(config.server.id);
+        let mut maintenance = Maintenance::new().cluster(&config.common.settings.cluster);
+        maintenance.store = config.store.take();
+
+        if let Self::Backup { group, .. }
+        | Self::Verify { group, .. }
+        | Self::Recover { group, .. } = self
+        {
+            maintenance.group.clone_from(group);
+        }
+        match self {
+            Self::Restore(args) => maintenance.gap(args.gap),
+            Self::Recover { args, .. } => maintenance.gap(args.gap),
+            Self::Backup { .. } | Self::Verify { .. } => maintenance,
+        }
+    }
+
     /// Carries out the subcommand, and prints its result.
     pub(crate) fn run<F: Format + Send>(self, mut config: Config, machine: F) -> Result<()> {
-        config.server.id = config.id.unwrap_or(config.server.id);
+        let maintenance = self.prepare(&mut config);
         let dir = config.directory();
-        let mut maintenance = Maintenance::new().cluster(config.common.settings.cluster);
-        maintenance.store = config.store;
+
         let result = match self {
-            Self::Backup { file, group } => {
-                if let Some(name) = group {
-                    maintenance = maintenance.group(name);
-                }
-                let backup = maintenance.backup(&dir, &file, machine)?;
-                format!("{}: {backup}; later writes may be missing", file.display())
+            Self::Backup { file, .. } => {
+                describe_backup(&file, maintenance.backup(&dir, &file, machine)?)
             }
-            Self::Verify { file } => {
+            Self::Verify { file, .. } => {
                 let backup = maintenance.verify_with(&file, machine)?;
                 let import = if F::IS_ON_DISK { "; only a restore tests the import" } else { "" };
                 format!("{} is intact: {backup}{import}", file.display())
             }
-            Self::Restore(RestoreArgs { file, gap }) => {
+            Self::Restore(RestoreArgs { file, .. }) => {
                 maintenance.verify_with(&file, machine)?;
-                maintenance.gap(gap).restore(file, dir)?.to_string()
+                maintenance.restore(file, dir)?.to_string()
             }
-            Self::Recover(RecoverArgs { directories, gap, dry_run: true }) => {
-                maintenance.gap(gap).plan_recovery(&directories)?.to_string()
+            Self::Recover { args, .. } if args.dry_run => {
+                maintenance.plan_recovery(&args.directories)?.to_string()
             }
-            Self::Recover(RecoverArgs { directories, gap, dry_run: false }) => {
-                maintenance.gap(gap).recover(&directories, machine)?.to_string()
-            }
-        };
-        print(&result)
-    }
-
-    /// Does the same for a host of named groups, whose state machines are not known yet.
-    pub(crate) fn run_for_groups(self, mut config: Config) -> Result<()> {
-        config.server.id = config.id.unwrap_or(config.server.id);
-        let maintenance = Maintenance::new();
-        let result = match self {
-            Self::Verify { file } => {
-                let backup = maintenance.verify(&file)?;
-                format!("{} is intact: {backup}; only a restore loads its groups", file.display())
-            }
-            Self::Restore(RestoreArgs { file, gap }) => {
-                maintenance.gap(gap).restore(file, config.directory())?.to_string()
-            }
-            Self::Backup { .. } | Self::Recover(_) => {
-                let why = "this subcommand needs the state machines of the groups; call \
-                           `Maintenance::backup_groups`, as docs/GROUPS.md describes";
-                return Err(Error::Config(why.into()));
+            Self::Recover { args, .. } => {
+                maintenance.recover(&args.directories, machine)?.to_string()
             }
         };
         print(&result)
     }
 }
 
-fn print(result: &str) -> Result<()> {
+pub(super) fn describe_backup(file: &Path, backup: Backup) -> String {
+    format!("{}: {backup}; later writes may be missing", file.display())
+}
+
+pub(super) fn print(result: &str) -> Result<()> {
     let printed = writeln!(std::io::stdout(), "{result}");
     printed.map_err(|error| Error::io("write to standard output", error))
 }
