@@ -9,6 +9,7 @@ mod catalogue;
 mod cluster;
 mod comparison;
 mod crowding;
+mod group_recovery;
 mod groups;
 mod hosts;
 mod log;

@@ -14,7 +14,7 @@ fn machine() -> Serde<Ledger> {
     Serde(Ledger::default())
 }
 
-fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
+pub(crate) fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let files = dir.read_dir().unwrap().map(Result::unwrap);
     files.map(|it| (it.file_name().into_string().unwrap(), fs::read(it.path()).unwrap())).collect()
 }

@@ -73,8 +73,6 @@ pub(super) struct Cluster<M: Form> {
     pub(super) snapshot_interval: u64,
     pub(super) repairs: bool,
     kind: Kind,
-    /// The servers that bootstrap the cluster of hosts, if the group is a named one.
-    initial_hosts: Vec<u64>,
     /// The backup from which a named group is created.
     group_backup: Option<PathBuf>,
     slots: BTreeMap<u64, Slot>,
@@ -97,7 +95,6 @@ impl<M: Form> Cluster<M> {
             snapshot_interval: SNAPSHOT_INTERVAL,
             repairs: true,
             kind,
-            initial_hosts: ALL.into(),
             group_backup: None,
             slots: ALL.map(|id| (id, slot(id))).into(),
             running: BTreeMap::new(),
@@ -147,9 +144,12 @@ impl<M: Form> Cluster<M> {
         Ok(Server { handle, host: None })
     }
 
+    fn start_host(&self, id: u64) -> Result<Runtime> {
+        Runtime::start(self.config(id).peers(ALL.map(|id| (id, self.address(id)))))
+    }
+
     fn start_named(&self, id: u64, admission: Admission) -> Result<Server<M>> {
-        let peers = self.initial_hosts.iter().map(|id| (*id, self.address(*id)));
-        let host = Runtime::start(self.config(id).peers(peers))?;
+        let host = self.start_host(id)?;
 
         let mut group = match admission {
             Admission::Bootstrap => GroupConfig::new(GROUP).members(self.initial_members.clone()),
@@ -326,13 +326,17 @@ impl<M: Form> Cluster<M> {
         files.any(|file| file.file_name().to_string_lossy().starts_with("damaged."))
     }
 
-    /// Backs up the group from the data directory of the server `id` to `file`.
-    pub(super) fn back_up_directory(&self, id: u64, file: &Path) -> Result<Backup> {
-        let maintenance = match self.kind {
+    /// Returns the settings that select the group in a data directory.
+    pub(super) fn maintenance(&self) -> Maintenance {
+        match self.kind {
             Kind::Main => Maintenance::new(),
             Kind::Named => Maintenance::new().group(GROUP),
-        };
-        maintenance.backup(self.data(id), file, M::for_maintenance(self.database(id)))
+        }
+    }
+
+    /// Backs up the group from the data directory of the server `id` to `file`.
+    pub(super) fn back_up_directory(&self, id: u64, file: &Path) -> Result<Backup> {
+        self.maintenance().backup(self.data(id), file, M::for_maintenance(self.database(id)))
     }
 
     /// Starts all servers of a new cluster with the state in the file `backup`.
@@ -348,32 +352,24 @@ impl<M: Form> Cluster<M> {
         self.start(&ALL);
     }
 
-    /// Turns the stopped server `id` into the only member of a new cluster, with its own data.
-    pub(super) fn recover(&mut self, id: u64) {
+    /// Starts the server `id` without its replica, if the group is a named one.
+    pub(super) fn start_bare_host(&self, id: u64) -> Option<Runtime> {
+        (self.kind == Kind::Named).then(|| self.start_host(id).unwrap())
+    }
+
+    /// Recovers everything in the directory of the stopped server `id`.
+    pub(super) fn recover_directory(&self, id: u64) {
         let survivors = [self.data(id)];
-        let database = self.database(id).clone();
+        let machine = || M::for_maintenance(self.database(id));
 
-        if self.kind == Kind::Main {
-            // An operator who does not know whether a recovery has completed repeats it.
-            for _ in 0..2 {
-                let recovery =
-                    Maintenance::new().recover(&survivors, M::for_maintenance(&database));
-                assert_eq!(recovery.unwrap().members, [NodeId(id)]);
+        match self.kind {
+            Kind::Main => _ = Maintenance::new().recover(&survivors, machine()).unwrap(),
+            Kind::Named => {
+                let machines = |_: &str, _| Ok(GroupMachine::new(machine()));
+                let recovery = Maintenance::new().recover_groups(&survivors, machines).unwrap();
+                assert_eq!(recovery.groups.len(), 1);
             }
-            return;
         }
-
-        let archive = self.path("archive");
-        let machine = |_: &str, _| Ok(GroupMachine::new(M::for_maintenance(&database)));
-        let written = Maintenance::new().backup_groups(&survivors, &archive, machine).unwrap();
-        assert_eq!(written.missing, [""; 0]);
-
-        // The archive is restored as a new cluster, which needs an empty directory and database.
-        fs::remove_dir_all(self.data(id)).unwrap();
-        self.slots.get_mut(&id).unwrap().database = Database::new(self.path("new-database"));
-        Maintenance::new().restore(&archive, self.data(id)).unwrap();
-        self.initial_hosts = vec![id];
-        self.initial_members = vec![id];
     }
 }
 

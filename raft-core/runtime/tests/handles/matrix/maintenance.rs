@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use raft_runtime::{Maintenance, store::DEFAULT_GAP};
+use raft_runtime::{Maintenance, NodeId, store::DEFAULT_GAP};
 
 use super::{
     account::{Command, Form, Query},
@@ -18,6 +18,7 @@ matrix!(
     a_backup_does_not_make_the_server_keep_an_uncommitted_write,
     the_directory_of_a_running_server_is_not_backed_up,
     the_survivor_of_a_lost_majority_keeps_its_whole_log,
+    a_recovered_directory_needs_no_other_server,
 );
 
 /// The numbers of writes that end before the first snapshot, and after several.
@@ -114,11 +115,8 @@ fn a_backup_of_a_stopped_server_has_its_whole_log_and_changes_nothing<M: Form>(k
             assert_eq!(Maintenance::new().verify(&file).unwrap(), backup);
             assert_eq!(restored_total(kind, &cluster), writes);
 
-            // Only the main group has a plan of recovery, which names the end of the log.
-            if kind == Kind::Main {
-                let plan = Maintenance::new().plan_recovery(&[cluster.data(3)]).unwrap();
-                assert_eq!(backup.index, plan.kept.index);
-            }
+            let plan = cluster.maintenance().plan_recovery(&[cluster.data(3)]).unwrap();
+            assert_eq!(backup.index, plan.kept.index);
         }
         assert!(cluster.files(3) == files, "the backup has changed the data directory");
         assert!(database.is_none() || cluster.database(3).bytes() == database);
@@ -167,14 +165,38 @@ fn the_directory_of_a_running_server_is_not_backed_up<M: Form>(kind: Kind) {
 fn the_survivor_of_a_lost_majority_keeps_its_whole_log<M: Form>(kind: Kind) {
     for writes in WRITES {
         let mut cluster = stopped_after::<M>(kind, writes);
-        cluster.recover(3);
 
-        for total in [writes + 1, writes + 2] {
-            cluster.start(&[3]);
-            assert_eq!(cluster.count_up(1), total);
-            assert_eq!(cluster.members(), [3]);
-            cluster.await_total(total);
-            cluster.stop(&[3]);
+        // An operator who does not know whether a recovery has completed repeats it.
+        for _ in 0..2 {
+            let machine = M::for_maintenance(cluster.database(3));
+            let recovery = cluster.maintenance().recover(&[cluster.data(3)], machine).unwrap();
+            assert_eq!(recovery.members, [NodeId(3)]);
         }
+
+        let second_host = cluster.start_bare_host(2);
+        cluster.start(&[3]);
+        assert_eq!(cluster.count_up(1), writes + 1);
+        assert_eq!(cluster.members(), [3]);
+        cluster.await_total(writes + 1);
+        cluster.stop(&[3]);
+
+        // A named group needs a quorum of the hosts only for its first start.
+        second_host.into_iter().for_each(|host| host.shutdown().wait().unwrap());
+        cluster.start(&[3]);
+        assert_eq!(cluster.count_up(1), writes + 2);
+    }
+}
+
+fn a_recovered_directory_needs_no_other_server<M: Form>(kind: Kind) {
+    let writes = WRITES[1];
+    let mut cluster = stopped_after::<M>(kind, writes);
+    (0..2).for_each(|_| cluster.recover_directory(3));
+
+    for total in [writes + 1, writes + 2] {
+        cluster.start(&[3]);
+        assert_eq!(cluster.count_up(1), total);
+        assert_eq!(cluster.members(), [3]);
+        cluster.await_total(total);
+        cluster.stop(&[3]);
     }
 }
