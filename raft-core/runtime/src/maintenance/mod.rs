@@ -221,7 +221,7 @@ impl Maintenance {
     /// [`Maintenance::plan_recovery`] returns. Each survivor imports the data at its next start.
     ///
     /// A [named group](Maintenance::group) serves again once a quorum of the hosts has accepted the
-    /// recovery, and all its other replicas are then deleted. If the hosts have lost their majority
+    /// recovery, and all its other replicas then stop for good. If the hosts have lost their majority
     /// too, use [`Maintenance::recover_groups`].
     ///
     /// # Errors

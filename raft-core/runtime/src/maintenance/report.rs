@@ -55,7 +55,7 @@ pub struct GroupsRecovery {
     /// The groups of which no surviving member has data. They stay unavailable until they are deleted.
     pub missing: Vec<String>,
     /// The group and the host of each replica that is ignored, for example because its group has been
-    /// deleted or has removed it. The host may delete the replica after its next start.
+    /// deleted or has removed it. The host stops or deletes the replica after its next start.
     pub unused: Vec<(String, NodeId)>,
     /// Whether the recovery was carried out, and not only planned.
     pub is_done: bool,
@@ -129,8 +129,8 @@ impl fmt::Display for Recovery {
             return write!(
                 f,
                 "Next: start {members} as before, and open the group. It serves once a quorum of the \
-                 hosts has accepted the recovery. Any replica on {lost} is then deleted; open the \
-                 group there again to add a new one."
+                 hosts has accepted the recovery. Any replica on {lost} then stops; delete it and \
+                 open the group there again to add a new one."
             );
         }
         write!(

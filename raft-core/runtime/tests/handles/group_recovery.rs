@@ -68,7 +68,7 @@ fn copy_directory(from: &Path, to: &Path) {
 }
 
 #[test]
-fn a_recovered_group_waits_for_the_hosts_and_deletes_the_replicas_that_return() {
+fn a_recovered_group_waits_for_the_hosts_and_stops_the_replicas_that_return() {
     let mut hosts = stopped(3);
     assert!(recover(&hosts, &[1, 2]).unwrap_err().to_string().contains("majority"));
     assert_eq!(recover(&hosts, &[1]).unwrap().lost, [2, 3].map(NodeId));
@@ -81,11 +81,37 @@ fn a_recovered_group_waits_for_the_hosts_and_deletes_the_replicas_that_return() 
 
     hosts.run(3);
     hosts.until(|| hosts.info("a").hosts == [NodeId(1)]);
-    assert!(hosts.groups(3).is_empty());
+    assert!(why_stopped(&hosts.ledger(3, "a")).contains("given up"));
+    hosts.host(3).delete("a").wait().unwrap();
+
     let successor = hosts.ledger(3, "a");
     hosts.until(|| local_total(&successor) == Some(2));
     hosts.until(|| hosts.info("a").voters == [1, 3].map(NodeId));
     assert!(!hosts.info("a").is_split);
+}
+
+#[test]
+fn a_needless_recovery_leaves_the_newer_data_of_the_majority_on_disk() {
+    let mut hosts = Hosts::start(3, with_snapshots);
+    let old = create(&hosts, "a", &[1, 2, 3]).remove(1);
+    hosts.stop(1);
+    assert_eq!(add(&old, 10), 11);
+
+    recover(&hosts, &[1]).unwrap();
+    hosts.run(1);
+    assert!(why_stopped(&old).contains("given up"));
+
+    // The replica remembers that without a quorum of the hosts.
+    (1..=3).for_each(|id| hosts.stop(id));
+    hosts.run(2);
+    assert!(why_stopped(&hosts.ledger(2, "a")).contains("given up"));
+    hosts.stop(2);
+
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join("backup");
+    Maintenance::new().group("a").backup(hosts.data(2), &file, Serde(Ledger::default())).unwrap();
+    let other = Hosts::start(1, with_snapshots);
+    assert_eq!(add(&other.ledger(1, GroupConfig::new("a").restore(file)), 0), 11);
 }
 
 #[test]

@@ -511,6 +511,22 @@ fn only_a_new_named_group_starts_at_the_newest_version() {
 }
 
 #[test]
+fn a_named_group_starts_at_the_newest_version_although_it_is_closed_before_its_first_election() {
+    let site = Site::new(2);
+    let hosts = [1, 2].map(|id| Runtime::start(site.config(id).start_at_newest_version()).unwrap());
+    hosts[0].all_groups().wait().unwrap();
+
+    for host in [&hosts[0], &hosts[1], &hosts[0]] {
+        let alone = host.group("a", ReportsVersion).unwrap();
+        assert!(alone.read(()).timeout(3 * MOMENT).wait().is_err());
+        alone.shutdown().wait().unwrap();
+    }
+
+    let replicas = hosts.each_ref().map(|host| host.group("a", ReportsVersion).unwrap());
+    assert_eq!(replicas[0].write(Command::Deposit(1)).wait().unwrap(), 2);
+}
+
+#[test]
 fn old_code_waits_at_a_command_whose_needs_was_forgotten() {
     let site = Site::new(3);
     let old = [2, 3].map(|id| site.start::<First>(id).unwrap());

@@ -44,13 +44,19 @@ impl Row {
         self.is_split || [ClusterId(0), cluster].contains(&self.cluster)
     }
 
-    /// Moves the row to `history` if that is allowed, and dooms all replicas of the old history.
+    /// Moves the row to `history` if that is allowed.
+    ///
+    /// The row gives up the intact replicas of the old history, which then stop but keep their data,
+    /// because they may have writes that the recovery has lost. It dooms the others.
     pub(super) fn recover(&mut self, history: &History) {
         if !self.may_accept(history) {
             return;
         }
 
-        self.holders.retain(|host, holder| !history.continues(*host, holder));
+        self.holders.retain(|host, holder| {
+            let is_given_up = holder.is_intact() && !history.voters.contains_key(host);
+            !is_given_up && !history.continues(*host, holder)
+        });
         self.holders.values_mut().for_each(|holder| {
             *holder =
                 Holder { incarnation: holder.incarnation, is_doomed: true, ..Holder::default() };

@@ -152,6 +152,7 @@ impl Change {
             Self::Lose(incarnation) => row.lose(host, incarnation),
             Self::Recover(history) => row.recover(&history),
             Self::Doom => row.doom(host),
+            Self::Members { .. } if !row.holders.contains_key(&host) => {}
             Self::Members { cluster, index, members } => row.report(cluster, index, members),
             Self::Enter { .. }
             | Self::Delete(_)

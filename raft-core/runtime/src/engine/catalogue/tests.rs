@@ -200,7 +200,7 @@ fn recover(host: u64, incarnation: u64, cluster: u64) -> Change {
 }
 
 #[test]
-fn a_row_accepts_one_recovery_and_dooms_the_other_replicas() {
+fn a_row_accepts_one_recovery_and_gives_up_the_other_replicas() {
     let mut log = Log::with_group();
     log.change(1, recover(1, 11, 6));
     log.change(2, recover(2, 21, 7));
@@ -208,7 +208,7 @@ fn a_row_accepts_one_recovery_and_dooms_the_other_replicas() {
 
     assert_eq!(log.row().cluster, ClusterId(6));
     assert!(log.row().holder(NodeId(1), Incarnation(11)).is_some());
-    assert!(log.row().holders[&NodeId(2)].is_doomed);
+    assert!(!log.row().holders.contains_key(&NodeId(2)));
 }
 
 #[test]

@@ -329,7 +329,10 @@ impl Member {
         };
 
         let earlier = std::mem::replace(&mut self.entrance, Entrance::Done);
-        self.must_raise_version = io.shared.starts_at_newest_version;
+        if io.shared.starts_at_newest_version {
+            self.initial_version = self.replica.group.version();
+        }
+
         let has_bootstrapped =
             self.replica.bootstrap(io.now, bootstrap).map_err(|error| failed(error.to_string()))?;
         if has_bootstrapped && first == Some(io.hosts.id()) {
@@ -347,9 +350,11 @@ impl Member {
     /// Proposes the version of this code as the first command of a new leader, until a raise has been
     /// applied.
     pub(super) fn raise_initial_version(&mut self, now: Instant) {
-        self.must_raise_version &=
-            self.replica.group.cluster_version() < self.replica.group.version();
-        if self.must_raise_version && self.replica.node().role() == Role::Leader {
+        let group = &mut self.replica.group;
+        let is_same_code = group.version() == self.initial_version;
+        let is_pending = is_same_code && group.cluster_version() < self.initial_version;
+
+        if is_pending && group.node().role() == Role::Leader {
             self.replica.group.propose_version(self.replica.clock(now));
         }
     }

@@ -139,9 +139,9 @@ impl Entry {
                 stage if self.in_flight > 0 => break self.stage = stage,
                 Stage::Booting(group, seed) => {
                     let record = stored.get(&id).and_then(|stored| stored.record.as_ref());
-                    let claim = record.and_then(Record::claim);
-                    let handle = (self.config.clone(), self.channel.unwrap_or_default());
-                    Stage::Running(Box::new(Member::new(group, handle, claim, seed, io)))
+                    let config = self.config.clone();
+                    let channel = self.channel.unwrap_or_default();
+                    Stage::Running(Box::new(Member::new(group, config, channel, record, seed, io)))
                 }
                 Stage::Ended(result) if !self.must_delete => return Some(result),
                 stage if io.must_wait_for_catalogue(id) => break self.stage = stage,
@@ -183,10 +183,13 @@ impl Entry {
         if self.must_close {
             member.retire(io);
         }
+
         let earlier_claim = member.claimed_seat();
         if let Err(error) = member.turn(io, &mut self.in_flight) {
+            self.change_record(member.id, stored, io, |it| it.is_given_up = member.is_given_up);
             return Some(Err(error));
         }
+
         self.leadership.update(member.replica.node());
         let claim = member.claimed_seat();
         let is_blank = member.replica.is_blank();
@@ -195,6 +198,7 @@ impl Entry {
             self.change_record(member.id, stored, io, |record| {
                 record.set_claim(claim);
                 record.is_blank = is_blank;
+                record.initial_version = member.initial_version;
             });
         }
         (self.must_close && member.has_retired(io.now)).then_some(Ok(()))

@@ -16,6 +16,7 @@ use super::{
     record::Record,
     recovered::Progress,
     registrar::Mode,
+    rows::given_up,
     table::Table,
 };
 use crate::{
@@ -120,11 +121,16 @@ impl Table {
 
         let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
         let is_new = record.is_none();
+        let is_given_up = record.is_some_and(|record| record.is_given_up);
         let is_archived = io.shared.restore.as_ref().is_some_and(|restore| restore.is_waiting(id));
         let may_restore = is_archived && record.is_none_or(|record| record.is_blank);
         let Some(entry) = self.entries.get_mut(&id) else { return false };
 
         match mem::replace(&mut entry.stage, Stage::Loading(None)) {
+            Stage::Queued(_) if is_given_up => {
+                entry.stage = entry.ended(Err(given_up(entry.name())), io);
+                self.touch(id);
+            }
             // Only the catalogue shows whether the database belongs to a lost replica, and whether
             // the group in the archive has been deleted.
             Stage::Queued(machine)

@@ -4,7 +4,9 @@ use std::{collections::BTreeMap, mem};
 
 use raft_core::{GroupId, Incarnation, Instant, Lifecycle, NodeId};
 
-use super::{Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling};
+use super::{
+    Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling, record::Record,
+};
 use crate::{
     GroupConfig, Result,
     engine::{
@@ -15,7 +17,7 @@ use crate::{
             replica::{HostedReplica, Notice},
             seats::Probe,
         },
-        network::{frame::Seat, routed::GroupSignal},
+        network::routed::GroupSignal,
     },
     util::earliest,
 };
@@ -34,8 +36,9 @@ pub(super) struct Member {
     /// The latest leader that the handle was told about, and the node's current belief.
     leader: (Option<NodeId>, Option<NodeId>),
     is_retiring: bool,
-    /// Whether this replica has created the group, and is to raise its version if it leads.
-    pub(super) must_raise_version: bool,
+    /// The version to which this replica is to raise the group that it has created, or 0.
+    pub(super) initial_version: u32,
+    pub(super) is_given_up: bool,
     /// Whether the replica or its row in the catalogue has changed since they were last compared.
     pub(super) must_check_row: bool,
     /// On a leader, the latest replica that has claimed a role on each host, with its probe.
@@ -45,8 +48,9 @@ pub(super) struct Member {
 impl Member {
     pub(super) fn new(
         mut group: Box<dyn Group>,
-        (config, channel): (GroupConfig, u64),
-        claim: Option<Seat>,
+        config: GroupConfig,
+        channel: u64,
+        record: Option<&Record>,
         seed: Box<SeedResult>,
         io: &mut Io<'_>,
     ) -> Self {
@@ -54,7 +58,7 @@ impl Member {
         group.set_checks(io.shared.comparisons.checks);
         Self {
             id,
-            entrance: Entrance::new(group.node(), &config, claim),
+            entrance: Entrance::new(group.node(), &config, record.and_then(Record::claim)),
             idling: Idling::new(id, io),
             seed: Some(seed),
             pace: Pace::default(),
@@ -63,7 +67,8 @@ impl Member {
             replica: HostedReplica::new(group, io.now),
             leader: (None, None),
             is_retiring: false,
-            must_raise_version: false,
+            initial_version: record.map_or(0, |record| record.initial_version),
+            is_given_up: false,
             must_check_row: true,
             probes: BTreeMap::new(),
         }

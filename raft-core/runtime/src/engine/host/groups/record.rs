@@ -30,6 +30,11 @@ pub(super) struct Record {
     /// The lost replicas whose database this one may replace.
     pub(super) predecessors: Vec<Incarnation>,
     pub(super) recovered: Option<Box<Recovered>>,
+    /// Whether the replica has found that the catalogue no longer lists it. It then never runs again,
+    /// because it could form a quorum with others like it before their hosts reach the catalogue.
+    pub(super) is_given_up: bool,
+    /// The application version with which this replica has created its group, or 0.
+    pub(super) initial_version: u32,
 }
 
 impl Record {

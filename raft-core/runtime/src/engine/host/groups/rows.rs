@@ -145,6 +145,15 @@ impl Table {
     }
 }
 
+/// Returns the error of a replica of the group `name` that the catalogue no longer lists.
+pub(super) fn given_up(name: &str) -> Error {
+    Error::Declined(format!(
+        "the cluster has given up this replica of the group `{name}`, because its host was removed \
+         or the group was recovered without it. Back it up from the stopped host if you need its \
+         data, and call `Runtime::delete` before you open the group here again"
+    ))
+}
+
 fn held_by(host: NodeId, io: &Io<'_>) -> BTreeSet<GroupId> {
     io.shared.registrar.read(|catalogue| {
         let rows = catalogue.rows().iter();
@@ -174,11 +183,8 @@ impl Member {
         let is_listed =
             row.as_ref().is_some_and(|it| it.lists(node.id(), self.replica.incarnation()));
         if !is_listed && io.shared.registrar.read(|catalogue| catalogue.is_complete()) {
-            return Err(Error::Declined(format!(
-                "the cluster has given up this replica of the group `{}` while its host was \
-                 removed; call `Runtime::delete` before you open the group here again",
-                self.config.name
-            )));
+            self.is_given_up = true;
+            return Err(given_up(&self.config.name));
         } else if row.as_ref().is_some_and(|row| self.has_missed_recovery(row)) {
             return Err(unconverted(&self.config.name));
         } else if node.configuration_index() > node.commit() {
