@@ -221,12 +221,22 @@ impl Row {
         self.is_live() && !holder.is_doomed && (may_be_member || holder.claim.is_some())
     }
 
-    /// Drops the holders that are not among `hosts`, unless the group counts on them. A host is also
-    /// missing there for a moment while it is repaired. Returns whether the row is still needed.
+    /// Drops the holders that are not among `hosts`, unless they may have data of a group that lives
+    /// on. A host is also missing there for a moment while it is repaired, and then needs its holder
+    /// to recognise its database. Returns whether the row is still needed.
     pub(super) fn forget_removed_hosts(&mut self, hosts: &[NodeId]) -> bool {
-        let holders = self.holders.keys().copied();
-        let removed: Vec<_> =
-            holders.filter(|host| !hosts.contains(host) && !self.needs(*host)).collect();
+        let is_present = |host: &NodeId| hosts.contains(host) || self.needs(*host);
+        let has_data = |holder: &Holder| !holder.is_doomed && !holder.is_invited();
+        let mut holders = self.holders.iter();
+        let lives_on = self.is_live() && holders.any(|(host, it)| is_present(host) && has_data(it));
+
+        let mut removed = Vec::new();
+        for (host, holder) in &self.holders {
+            if !(is_present(host) || lives_on && has_data(holder)) {
+                removed.push(*host);
+            }
+        }
+
         removed.into_iter().for_each(|host| self.leave(host));
         self.is_reserved() || !self.holders.is_empty()
     }

@@ -227,3 +227,15 @@ fn a_replica_that_is_older_than_the_catalogue_is_recovered_after_its_adoption() 
     log.change(1, recover(1, 11, 6));
     assert!(log.row().holder(NodeId(1), Incarnation(11)).is_some());
 }
+
+#[test]
+fn a_former_member_on_a_removed_host_stays_listed_but_does_not_keep_its_group_alive() {
+    let mut log = Log::with_group();
+    let members = [(NodeId(1), Seat::VOTER)].into();
+    log.hosts.retain(|host| *host != NodeId(2));
+    log.change(1, Change::Members { cluster: ClusterId(5), index: LogIndex(9), members });
+    assert!(log.row().holder(NodeId(2), Incarnation(20)).is_some());
+
+    log.change(1, Change::Leave);
+    assert_eq!(log.catalogue.row(GROUP), None);
+}

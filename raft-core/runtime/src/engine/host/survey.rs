@@ -77,8 +77,12 @@ impl Survey<'_> {
             self.is_running(*host)
                 && row.holders.get(host).is_some_and(|it| !it.is_lost && it.predecessors.is_empty())
         };
-        let mut unavailable: Vec<_> =
-            row.members.keys().chain(row.holders.keys()).copied().collect();
+
+        // A former member that has left the cluster too is of no concern to an operator.
+        let mut hosts: Vec<_> = row.holders.keys().copied().collect();
+        hosts.retain(|it| row.needs(*it) || self.node.configuration_in_force_ref().is_member(*it));
+
+        let mut unavailable: Vec<_> = row.members.keys().chain(&hosts).copied().collect();
         unavailable.retain(|host| !is_available(host));
         unavailable.sort_unstable();
         unavailable.dedup();
@@ -96,7 +100,7 @@ impl Survey<'_> {
             },
             voters: members(true),
             learners: members(false),
-            hosts: row.holders.keys().copied().collect(),
+            hosts,
             joining: claimants.map(|(host, _)| *host).collect(),
             unavailable,
             is_split: row.is_split,
