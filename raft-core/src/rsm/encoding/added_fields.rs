@@ -27,18 +27,31 @@ fn extends(original: &Value, copy: &Value) -> bool {
             let original = by_key(original);
             let copy = by_key(copy);
 
-            let has_all = original.keys().all(|key| copy.contains_key(key));
+            let lost = keys_missing_in(&copy, &original);
+            let added = keys_missing_in(&original, &copy);
             let mut common = original.iter().filter_map(|(key, it)| Some((it, copy.get(key)?)));
-            has_all && copy.len() > original.len() || common.any(|(a, b)| extends(a, b))
+
+            // A key can be a struct too.
+            lost.is_empty() && !added.is_empty()
+                || lost.iter().zip(&added).any(|(a, b)| extends(a, b))
+                || common.any(|((_, a), (_, b))| extends(a, b))
         }
         _ => false,
     }
 }
 
-fn by_key(entries: &[(Value, Value)]) -> BTreeMap<Vec<u8>, &Value> {
+/// The entries of a map, by the encoding of their keys.
+type Map<'a> = BTreeMap<Vec<u8>, &'a (Value, Value)>;
+
+fn keys_missing_in<'a>(map: &Map<'_>, other: &Map<'a>) -> Vec<&'a Value> {
+    let missing = other.iter().filter(|(encoded, _)| !map.contains_key(*encoded));
+    missing.map(|(_, (key, _))| key).collect()
+}
+
+fn by_key(entries: &[(Value, Value)]) -> Map<'_> {
     let encode = |key: &Value| {
         let mut out = BufWriter::new(Vec::new());
         key.encode(&mut out).ok().map(|()| out.into_inner())
     };
-    entries.iter().filter_map(|(key, value)| Some((encode(key)?, value))).collect()
+    entries.iter().filter_map(|entry| Some((encode(&entry.0)?, entry))).collect()
 }

@@ -175,7 +175,7 @@ impl Probe<'_> {
     /// Lets `seed` read this part, which is a field or an element.
     fn feed<'de, S: DeserializeSeed<'de>>(self, seed: S) -> Probed<S::Value> {
         if self.is_wanted() {
-            self.search.size_bytes.set(size_of::<S::Value>());
+            self.search.size_bytes.set(Space::explained_by::<S::Value>());
         }
         seed.deserialize(self)
     }

@@ -1,7 +1,8 @@
 //! Notices the fields that `#[serde(skip)]` hides.
 //!
-//! Serde never mentions such a field, but the field occupies memory. The compiler orders the fields of
-//! a struct so that its padding is less than its alignment, so any further bytes belong to a field.
+//! Serde never mentions such a field, but the field occupies memory. Unless a struct has `repr(C)`, the
+//! compiler orders its fields so that its padding is less than its alignment. The language does not
+//! guarantee that, so further bytes cause only a warning.
 
 use core::any::type_name;
 
@@ -27,6 +28,12 @@ impl Space {
             unexplained_bytes: size_of::<V::Value>(),
             alignment: align_of::<V::Value>(),
         })
+    }
+
+    /// Returns the bytes that a field of type `T` accounts for. An adjacently tagged enum is read like
+    /// a struct, and its tag, which has a type that serde derives, accounts for all its variants.
+    pub(super) fn explained_by<T>() -> usize {
+        if type_name::<T>().ends_with("::__Field") { usize::MAX } else { size_of::<T>() }
     }
 
     pub(super) const fn add_field(&mut self, size_bytes: usize) {

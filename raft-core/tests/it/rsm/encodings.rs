@@ -65,7 +65,7 @@ fn a_request_is_not_written_if_an_omitted_field_would_take_another_value() {
         true
     }
 
-    #[derive(Serialize, Deserialize)]
+    #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
     struct Post {
         #[serde(default = "yes", skip_serializing_if = "core::ops::Not::not")]
         is_public: bool,
@@ -93,6 +93,9 @@ fn a_request_is_not_written_if_an_omitted_field_would_take_another_value() {
         let page = Page { post: Post { is_public, is_draft: false, title: None } };
         let pages = BTreeMap::from([(1, Some(page))]);
         assert_eq!(Encoding::Cbor.write_request(Role::Request, &pages, &mut Vec::new()), expected);
+
+        let views = BTreeMap::from([(Post { is_public, is_draft: false, title: None }, 1)]);
+        assert_eq!(Encoding::Cbor.write_request(Role::Request, &views, &mut Vec::new()), expected);
     }
 }
 
@@ -140,7 +143,15 @@ fn only_structs_with_skipped_fields_count_as_partial() {
     }
 
     #[derive(Deserialize)]
+    #[serde(tag = "t", content = "c")]
+    enum Adjacent {
+        Small(u8),
+        Large([u64; 16]),
+    }
+
+    #[derive(Deserialize)]
     struct Whole {
+        adjacent: Adjacent,
         flag: bool,
         #[serde(alias = "sum", deserialize_with = "u128::deserialize")]
         total: u128,
