@@ -1,6 +1,10 @@
 //! Why the servers have turned a handle's requests away, which explains a later timeout.
 
-use raft_core::{NodeId, client::Answer};
+use raft_core::{
+    NodeId,
+    client::Answer,
+    rsm::{Refusal, Response},
+};
 
 /// The most telling response since a request has last completed.
 #[derive(Clone, Copy, Default)]
@@ -12,6 +16,8 @@ pub(super) enum Rebuff {
     NoLeader,
     Busy,
     OutOfService,
+    /// The group does not know the session of a write.
+    NoSession,
 }
 
 impl Rebuff {
@@ -23,6 +29,10 @@ impl Rebuff {
             (Answer::NotLeader(None) | Answer::Unknown, _) => Self::NoLeader,
             (Answer::Busy, _) => Self::Busy,
             (Answer::OutOfService, _) => Self::OutOfService,
+            (
+                Answer::Written(Response::Refused(Refusal::SessionEnded | Refusal::NoSuchSession)),
+                _,
+            ) => Self::NoSession,
             _ => Self::None,
         };
     }
@@ -37,6 +47,10 @@ impl Rebuff {
             Self::None => Some(SLOW),
             Self::Redirected(leader) => is_connected(leader).then_some(SLOW),
             Self::NoLeader => None,
+            Self::NoSession => Some(
+                "the group no longer has the session of this handle, because that has expired or \
+                 the group has been restored, recovered or created again",
+            ),
             Self::Busy => Some(
                 "the leader responds, but has not accepted the request, because it is overloaded \
                  or cannot commit",
