@@ -94,8 +94,8 @@ impl Maintenance {
     }
 
     /// Checks a backup of all groups like [`Maintenance::verify_with`]. `machine` returns the state
-    /// machine for the name of each group. With [`Maintenance::group`], the file may also be the
-    /// backup of that group alone.
+    /// machine for the name of each group. With [`Maintenance::group`], the file must have that
+    /// group, and may also be its backup alone.
     ///
     /// # Errors
     /// Returns an error in the same cases as `verify_with`, or if `machine` fails.
@@ -108,7 +108,15 @@ impl Maintenance {
         let backup = self.verify(path)?;
 
         if store::is_archive(path)? {
-            store::try_archive(path, |name, data| machine(name)?.0.try_load(data))?;
+            let mut missing = self.group.as_deref();
+            store::try_archive(path, |name, data| {
+                missing.take_if(|wanted| *wanted == name);
+                machine(name)?.0.try_load(data)
+            })?;
+            if let Some(name) = missing {
+                let why = format!("{} has no group `{name}`; check the name", path.display());
+                return Err(Error::Config(why));
+            }
         } else if let Some(name) = &self.group {
             machine(name)?.0.try_load(BackupData::open(path)?)?;
         } else {

@@ -41,7 +41,7 @@ pub(super) fn select_group(hosts: &mut [Stopped<'_>], name: &str) -> Result<()> 
         host.select_named(name)?;
         if catalogue.has_dropped(host.disk.group, host.disk.node) {
             return Err(Error::Config(format!(
-                "the cluster has deleted or given up the replica of the group `{name}` in {}; leave \
+                "the cluster has deleted, removed or given up the replica of the group `{name}` in {}; leave \
                  that directory out, or back the replica up and restore it",
                 host.path()
             )));

@@ -80,7 +80,7 @@ fn a_recovered_group_waits_for_the_hosts_and_stops_the_replicas_that_return() {
     assert_eq!(add(&ledger, 1), 2);
 
     hosts.run(3);
-    hosts.until(|| hosts.info("a").hosts == [NodeId(1)]);
+    hosts.until(|| hosts.info("a").unavailable == [2, 3].map(NodeId));
     assert!(why_stopped(&hosts.ledger(3, "a")).contains("given up"));
     hosts.host(3).delete("a").wait().unwrap();
 

@@ -26,17 +26,21 @@ impl History {
         // Each recovery adds 1 to the incarnation.
         let former = new.saturating_sub(self.ancestors.len() as u64)..new;
         let is_unknown = holder.incarnation == Incarnation(0) && !holder.is_invited();
-        !holder.is_doomed && (is_unknown || former.contains(&holder.incarnation.0))
+        holder.is_wanted() && (is_unknown || former.contains(&holder.incarnation.0))
     }
 }
 
 impl Row {
     /// Returns whether `history` continues the data that this row describes. That excludes the
-    /// leftovers of a deleted group, and all other recoveries once the row has accepted one.
+    /// leftovers of a deleted group, former members, and all other recoveries once the row has accepted
+    /// one.
     pub(in crate::engine) fn may_accept(&self, history: &History) -> bool {
         self.is_live()
             && history.ancestors.iter().any(|cluster| self.may_have_cluster(*cluster))
-            && self.holders.iter().any(|(host, holder)| history.continues(*host, holder))
+            && self
+                .holders
+                .iter()
+                .any(|(host, it)| self.needs(*host) && history.continues(*host, it))
     }
 
     /// Returns whether a replica with the id `cluster` may belong to this group.
@@ -44,23 +48,22 @@ impl Row {
         self.is_split || [ClusterId(0), cluster].contains(&self.cluster)
     }
 
-    /// Moves the row to `history` if that is allowed.
-    ///
-    /// The row gives up the intact replicas of the old history, which then stop but keep their data,
-    /// because they may have writes that the recovery has lost. It dooms the others.
+    /// Moves the row to `history` if that is allowed. The row gives up the complete replicas of the old
+    /// history, and dooms those that were lost or still joining.
     pub(super) fn recover(&mut self, history: &History) {
         if !self.may_accept(history) {
             return;
         }
 
-        self.holders.retain(|host, holder| {
-            let is_given_up = holder.is_intact() && !history.voters.contains_key(host);
-            !is_given_up && !history.continues(*host, holder)
-        });
-        self.holders.values_mut().for_each(|holder| {
-            *holder =
-                Holder { incarnation: holder.incarnation, is_doomed: true, ..Holder::default() };
-        });
+        self.holders.retain(|host, holder| !history.continues(*host, holder));
+        for holder in self.holders.values_mut().filter(|holder| holder.is_wanted()) {
+            *holder = Holder {
+                incarnation: holder.incarnation,
+                is_given_up: holder.is_intact(),
+                is_doomed: !holder.is_intact(),
+                ..Holder::default()
+            };
+        }
         for (&host, &incarnation) in &history.voters {
             self.holders.entry(host).or_insert(Holder { incarnation, ..Holder::default() });
         }

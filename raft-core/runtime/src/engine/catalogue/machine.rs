@@ -51,11 +51,15 @@ impl SharedCatalogue {
         self.read(|catalogue| catalogue.row(id).is_some_and(super::Row::is_reserved))
     }
 
-    /// Returns whether a replica of the group `id` on `host` belongs to a group that has been deleted.
+    /// Returns whether a replica of the group `id` on `host` has been deleted, removed from its group
+    /// or given up.
     pub(crate) fn has_dropped(&self, id: GroupId, host: raft_core::NodeId) -> bool {
-        self.read(|catalogue| match catalogue.row(id).and_then(|row| row.holders.get(&host)) {
-            Some(holder) => holder.is_doomed,
-            None => catalogue.has_registered(host),
+        self.read(|catalogue| {
+            let listed = catalogue.row(id).and_then(|row| Some((row, row.holders.get(&host)?)));
+            match listed {
+                Some((row, holder)) => !row.needs(host) || holder.is_invited(),
+                None => catalogue.has_registered(host),
+            }
         })
     }
 }

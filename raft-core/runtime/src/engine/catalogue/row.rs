@@ -67,6 +67,9 @@ pub(in crate::engine) struct Holder {
     pub(in crate::engine) is_lost: bool,
     /// The member whose place a drain gives to this replica, until that member has been removed.
     pub(in crate::engine) replaces: Option<NodeId>,
+    /// Whether a recovery has left the replica out. It must not run, but keeps its data until it is
+    /// deleted, because it may have writes that the recovery has lost.
+    pub(in crate::engine) is_given_up: bool,
 }
 
 /// A change of one row. Its replica is the one on the proposing host.
@@ -101,9 +104,14 @@ pub(in crate::engine) enum Change {
 }
 
 impl Holder {
+    /// Returns whether the replica may take part in its group.
+    pub(in crate::engine) const fn is_wanted(&self) -> bool {
+        !self.is_doomed && !self.is_given_up
+    }
+
     /// Returns whether the replica has its data and its role, as far as the catalogue knows.
     pub(in crate::engine) const fn is_intact(&self) -> bool {
-        !self.is_doomed && !self.is_lost && self.claim.is_none() && self.predecessors.is_empty()
+        self.is_wanted() && !self.is_lost && self.claim.is_none() && self.predecessors.is_empty()
     }
 
     /// Returns whether the host is to become a member, and has not opened the group yet.
@@ -130,6 +138,7 @@ impl Change {
 
         let host = context.host;
         let is_doomed = row.holders.get(&host).is_some_and(|holder| holder.is_doomed);
+        let is_given_up = row.holders.get(&host).is_some_and(|holder| holder.is_given_up);
         match self {
             Self::Leave => row.leave(host),
             Self::Delete(generation) if generation == row.generation => row.delete(),
@@ -140,6 +149,7 @@ impl Change {
             Self::Create { .. } if !context.may_create => {}
             // The replica may belong to an earlier generation.
             _ if is_doomed => {}
+            Self::Members { .. } | Self::Adopt { .. } if is_given_up => {}
             Self::Adopt { incarnation, .. }
                 if context.may_create && !row.lists(host, incarnation) => {}
             Self::Create { name, .. } | Self::Adopt { name, .. } if name != row.name => {}
@@ -152,7 +162,6 @@ impl Change {
             Self::Lose(incarnation) => row.lose(host, incarnation),
             Self::Recover(history) => row.recover(&history),
             Self::Doom => row.doom(host),
-            Self::Members { .. } if !row.holders.contains_key(&host) => {}
             Self::Members { cluster, index, members } => row.report(cluster, index, members),
             Self::Enter { .. }
             | Self::Delete(_)
@@ -194,7 +203,7 @@ impl Row {
 
     /// Returns whether the replica with this `incarnation` on `host` may hold data of this group.
     pub(in crate::engine) fn lists(&self, host: NodeId, incarnation: Incarnation) -> bool {
-        let holder = self.holders.get(&host).filter(|holder| !holder.is_invited());
+        let holder = self.holders.get(&host).filter(|it| !it.is_invited() && !it.is_given_up);
         holder.is_some_and(|it| it.incarnation == Incarnation(0) || it.incarnation >= incarnation)
     }
 
@@ -211,14 +220,14 @@ impl Row {
         host: NodeId,
         incarnation: Incarnation,
     ) -> Option<&Holder> {
-        self.holders.get(&host).filter(|it| it.incarnation == incarnation && !it.is_doomed)
+        self.holders.get(&host).filter(|it| it.incarnation == incarnation && it.is_wanted())
     }
 
     /// Returns whether the group may count on the replica that `host` has or has lost.
     pub(in crate::engine) fn needs(&self, host: NodeId) -> bool {
         let Some(holder) = self.holders.get(&host) else { return false };
         let may_be_member = self.members.is_empty() || self.members.contains_key(&host);
-        self.is_live() && !holder.is_doomed && (may_be_member || holder.claim.is_some())
+        self.is_live() && holder.is_wanted() && (may_be_member || holder.claim.is_some())
     }
 
     /// Drops the holders that are not among `hosts`, unless they may have data of a group that lives
@@ -316,6 +325,7 @@ impl Row {
         }
         holder.incarnation = incarnation;
         holder.is_lost = false;
+        holder.is_given_up = false;
         holder.claim = holder.claim.or(claim);
     }
 

@@ -208,7 +208,22 @@ fn a_row_accepts_one_recovery_and_gives_up_the_other_replicas() {
 
     assert_eq!(log.row().cluster, ClusterId(6));
     assert!(log.row().holder(NodeId(1), Incarnation(11)).is_some());
-    assert!(!log.row().holders.contains_key(&NodeId(2)));
+    assert!(log.row().holders[&NodeId(2)].is_given_up);
+
+    let generation = log.row().generation;
+    log.change(3, Change::Invite { generation, from: NodeId(1), to: NodeId(2) });
+    assert!(!log.row().needs(NodeId(2)));
+    log.change(3, Change::Delete(generation));
+    assert!(log.row().holders[&NodeId(2)].is_doomed);
+}
+
+#[test]
+fn a_row_rejects_the_recovery_of_a_former_member() {
+    let mut log = Log::with_group();
+    let members = [(NodeId(2), Seat::VOTER)].into();
+    log.change(2, Change::Members { cluster: ClusterId(5), index: LogIndex(9), members });
+    log.change(1, recover(1, 11, 6));
+    assert_eq!(log.row().cluster, ClusterId(5));
 }
 
 #[test]

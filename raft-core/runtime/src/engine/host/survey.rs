@@ -73,9 +73,11 @@ impl Survey<'_> {
             let seats = row.members.iter().filter(|(_, seat)| seat.is_voter == is_voter);
             seats.map(|(host, _)| *host).collect()
         };
+        let can_run = |it: &Holder| !it.is_lost && !it.is_given_up && it.predecessors.is_empty();
         let is_available = |host: &NodeId| {
-            self.is_running(*host)
-                && row.holders.get(host).is_some_and(|it| !it.is_lost && it.predecessors.is_empty())
+            // A running host can delete any replica.
+            let holder = row.holders.get(host);
+            self.is_running(*host) && holder.is_some_and(|it| it.is_doomed || can_run(it))
         };
 
         // A former member that has left the cluster too is of no concern to an operator.

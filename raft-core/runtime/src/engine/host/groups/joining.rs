@@ -6,6 +6,7 @@ use raft_core::{Incarnation, Instant, NodeId};
 use super::{Io, entrance::Entrance, member::Member};
 use crate::engine::{
     Level,
+    catalogue::Holder,
     host::seats::{Claim, Probe, can_seat},
     network::{frame::Seat, routed::GroupSignal},
 };
@@ -82,11 +83,11 @@ impl Member {
         let leader = self.replica.node();
         // Incarnations grow, so a delayed request of a lost replica cannot remove its successor.
         let is_outdated = incarnation < leader.configuration_in_force_ref().incarnation(node);
-        let is_doomed = io
+        let is_wanted = io
             .shared
             .registrar
-            .read(|it| it.row(self.id)?.holders.get(&node).map(|it| it.is_doomed));
-        if is_outdated || is_doomed == Some(true) || !can_seat(leader) {
+            .read(|it| it.row(self.id)?.holders.get(&node).map(Holder::is_wanted));
+        if is_outdated || is_wanted == Some(false) || !can_seat(leader) {
             return;
         }
         self.on_activity(io);

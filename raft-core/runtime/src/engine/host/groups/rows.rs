@@ -182,7 +182,10 @@ impl Member {
         let row = io.shared.registrar.row(self.id);
         let is_listed =
             row.as_ref().is_some_and(|it| it.lists(node.id(), self.replica.incarnation()));
-        if !is_listed && io.shared.registrar.read(|catalogue| catalogue.is_complete()) {
+        let holder = row.as_ref().and_then(|row| row.holders.get(&node.id()));
+        let is_complete = io.shared.registrar.read(|catalogue| catalogue.is_complete());
+
+        if holder.is_some_and(|holder| holder.is_given_up) || !is_listed && is_complete {
             self.is_given_up = true;
             return Err(given_up(&self.config.name));
         } else if row.as_ref().is_some_and(|row| self.has_missed_recovery(row)) {
