@@ -9,7 +9,7 @@ use raft_core::{Instant, LogPosition, Node, NodeId, Role, client::protocol::Book
 
 use super::{groups::Groups, peers::Peers, record::HostRecord};
 use crate::engine::{
-    catalogue::{Batch, Update},
+    catalogue::{Batch, Catalogue, Update},
     group::Group,
 };
 
@@ -83,23 +83,36 @@ impl Proposals {
     }
 
     /// Proposes the entries with which a new cluster begins. Returns `false` if that must be repeated.
+    ///
+    /// A repetition skips the entries that have been applied, because their copies could fill the
+    /// leader's queue each time.
     pub(super) fn propose_initial_version(
-        &self,
+        &mut self,
         now: Instant,
         main: &mut dyn Group,
         groups: Option<&Groups>,
         peers: &Peers,
     ) -> bool {
-        let Some(groups) = groups.filter(|groups| groups.supports_catalogue()) else {
-            return !self.starts_at_newest_version || main.propose_version(now);
+        let groups = groups.filter(|groups| groups.supports_catalogue());
+        let is_wanted = match groups {
+            // An older host could not follow a catalogue.
+            Some(_) => peers.connected().all(|(node, _)| peers.states_schema(node)),
+            None => self.starts_at_newest_version,
         };
-        if !peers.connected().all(|(node, _)| peers.states_schema(node)) {
-            return true; // An older host could not follow a catalogue.
+        if !is_wanted {
+            return true;
         }
 
         // The hosts of a restored cluster must first reserve the names of their groups.
-        let is_restored = groups.archive_id().is_some();
-        main.propose_version(now) && (is_restored || propose_update(now, main, &Update::Begin))
+        let must_begin = groups.is_some_and(|groups| {
+            groups.archive_id().is_none()
+                && groups.read_catalogue(Catalogue::is_complete) != Some(true)
+        });
+        let has_version = main.cluster_version() >= main.version() || main.propose_version(now);
+        let is_proposed = has_version && (!must_begin || propose_update(now, main, &Update::Begin));
+
+        self.record(Subject::Addresses, main.node());
+        is_proposed
     }
 
     /// On the leader, proposes the batch of a host. That host repeats it if it is lost.
