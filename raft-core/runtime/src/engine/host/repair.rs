@@ -29,7 +29,7 @@ use super::{
 use crate::{
     Error, Result,
     engine::{
-        Level, ServerSettings, Work,
+        Level, ServerSettings, Start, Work,
         group::Recipe,
         network::frame::{Damage, RepairStage, Seat},
     },
@@ -75,6 +75,8 @@ pub(super) struct Repair {
     initial: Option<Bytes>,
     /// Whether the host can learn of members from addresses that are not in its address book.
     has_seeds: bool,
+    /// Whether this server has been started with an address to join.
+    joins: bool,
     random: ChaCha8Rng,
     /// The wall clock at the start of the engine.
     unix_ms: u64,
@@ -97,6 +99,7 @@ impl Repair {
             options: own.options.clone(),
             initial,
             has_seeds,
+            joins: own.start == Start::Join,
             random: ChaCha8Rng::seed_from_u64(seed),
             unix_ms,
             is_stand_in: false,
@@ -182,6 +185,11 @@ impl Repair {
 
         // After a second damage, the configuration shows only how far the first repair had come.
         repair.seat = repair.seat.or(seat);
+        // A server that is not a member, and does not know that it has ever been one, has yet to join.
+        if self.joins && record.addresses.is_empty() {
+            repair.seat.get_or_insert(Seat::VOTER);
+        }
+
         if self.is_stand_in {
             self.next = Some(Step::SetAside);
         }
