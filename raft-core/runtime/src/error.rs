@@ -90,6 +90,15 @@ pub enum Error {
 }
 
 impl Error {
+    pub(crate) fn unexpected_reply() -> Self {
+        Self::Unknown("the server sent a reply of the wrong kind".into())
+    }
+
+    /// Converts the error of one step into that of a call whose earlier steps may have taken effect.
+    pub(crate) fn into_unknown(self) -> Self {
+        if self.is_unknown() { self } else { Self::Unknown(self.to_string()) }
+    }
+
     /// Returns whether the call may have taken effect, or may still do so.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {

@@ -94,6 +94,7 @@ pub use raft_core::{
 #[cfg(feature = "io")]
 pub use recorder::Recorder;
 pub use replicated::{Message, Replicated};
+pub use request::changes::CommittedConfiguration;
 pub use request::{
     call::{Call, Read},
     comparison::{Comparison, NotCompared, ReplicaDigest},

@@ -8,8 +8,8 @@ use alloc::{
 use core::fmt;
 
 use crate::{
-    ChangeError, ConfigAction, ConfigChange, Incarnation, LogIndex, NodeId, ProposeError,
-    ReadError, ReadRequest, Readiness, Term,
+    ChangeError, ConfigAction, ConfigChange, ConfigExpect, Incarnation, LogIndex, NodeId,
+    ProposeError, ReadError, ReadRequest, Readiness, Term,
     rsm::{Fired, NotArmed, Refusal, Response, WatchId, Write, WriteError},
 };
 
@@ -196,8 +196,14 @@ impl<C, Q> Request<C, Q> {
 
     /// Returns whether the request leaves the replicated state unchanged, which makes it always
     /// safe to retry.
-    pub(super) const fn is_read(&self) -> bool {
-        !matches!(self, Self::Write(_) | Self::Change(_))
+    #[must_use]
+    pub fn is_read(&self) -> bool {
+        match self {
+            Self::Write(_) => false,
+            // No configuration is without voters, so the leader only responds with its own.
+            Self::Change(change) => change.expect == Some(ConfigExpect::Voters(Vec::new())),
+            _ => true,
+        }
     }
 }
 

@@ -227,6 +227,8 @@ pub struct LightSession<M: Machine> {
     next: u64,
     /// Whether call ids start at a value that is derived from a nonce.
     has_nonce: bool,
+    /// Whether the network may deliver a request twice.
+    may_duplicate: bool,
     /// An estimate of the response time. Only a response that arrives after a retry raises it.
     latency_ns: u64,
     /// The server that sent the latest answer, if that answer completed a request and its sender is
@@ -258,6 +260,7 @@ where
             timers: SortedQueue::new(),
             next: 0,
             has_nonce: false,
+            may_duplicate: true,
             latency_ns: 0,
             answered_by: None,
             answered_since: Instant(0),
@@ -278,6 +281,14 @@ where
         // The top bit stays clear, so that the counter cannot overflow.
         self.next = hash >> 1;
         self.has_nonce = true;
+        self
+    }
+
+    /// Declares that the transport never duplicates a request, which is true of TCP. The rejection of a
+    /// membership change is then definite even if the leader was busy at first.
+    #[must_use]
+    pub const fn over_streams(mut self) -> Self {
+        self.may_duplicate = false;
         self
     }
 
@@ -433,7 +444,7 @@ where
             answer => {
                 call.not_before = now.plus(self.backoff_ns.max(1));
                 // The change that keeps the leader busy may be a duplicate of this one.
-                call.repeated |= matches!(call.request, Request::Change(_));
+                call.repeated |= self.may_duplicate && matches!(call.request, Request::Change(_));
                 if matches!(answer, Answer::Unknown) {
                     self.on_unknown_outcome(tag.call);
                 }

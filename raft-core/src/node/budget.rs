@@ -33,7 +33,8 @@ impl Node {
     /// Shrinks the cache towards `bytes_max`. It keeps the entries that the state machine or a
     /// responsive member still needs.
     #[cfg(feature = "rsm")]
-    pub(crate) fn shrink_cache(&mut self, bytes_max: u64) {
+    #[doc(hidden)]
+    pub fn shrink_cache(&mut self, bytes_max: u64) {
         let entries_max = bytes_max / ENTRY_BYTES;
         if self.log.tail().is_within(entries_max, bytes_max) {
             return;

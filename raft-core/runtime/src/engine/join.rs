@@ -6,41 +6,50 @@ use std::{
     time::Duration,
 };
 
-use raft_core::{ConfigAction, ConfigChange, Incarnation, NodeId};
+use raft_core::{ConfigAction, Incarnation, NodeId};
 
 use crate::{
     Error, Result,
     request::{call::Timeout, port::Port},
 };
 
-/// The pause after a failed attempt.
+/// The pause after an attempt.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-type Attempt = Pin<Box<dyn Future<Output = Error> + Send>>;
+type Attempt = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 
-/// Asks the cluster to add this node as a voter, again and again.
+/// Asks the cluster to add this node as a voter, until the engine drops this value.
 pub(super) struct Join {
-    port: Port,
-    action: ConfigAction,
-    attempt: Attempt,
+    applicant: Applicant,
+    attempt: Option<Attempt>,
     last_problem: String,
 }
 
+#[derive(Clone)]
+struct Applicant {
+    port: Port,
+    node: NodeId,
+    incarnation: Incarnation,
+}
+
 impl Join {
-    pub(super) fn new(port: Port, node: NodeId, incarnation: Incarnation) -> Self {
-        let action = ConfigAction::AddVoter { node, incarnation, witness: false };
-        let attempt = attempt(port.clone(), action.clone());
-        Self { port, action, attempt, last_problem: String::new() }
+    pub(super) const fn new(port: Port, node: NodeId, incarnation: Incarnation) -> Self {
+        let applicant = Applicant { port, node, incarnation };
+        Self { applicant, attempt: None, last_problem: String::new() }
     }
 
     /// Continues the current attempt. Returns a line for the log if it has failed for a new reason.
-    pub(super) fn poll(&mut self, waker: &Waker) -> Option<String> {
-        let Poll::Ready(error) = self.attempt.as_mut().poll(&mut Context::from_waker(waker)) else {
+    /// `was_added` is whether this node knows that it has become a learner.
+    pub(super) fn poll(&mut self, waker: &Waker, was_added: bool) -> Option<String> {
+        let start = || -> Attempt { Box::pin(self.applicant.clone().attempt(was_added)) };
+        let attempt = self.attempt.get_or_insert_with(start);
+        let Poll::Ready(result) = attempt.as_mut().poll(&mut Context::from_waker(waker)) else {
             return None;
         };
-        self.attempt = attempt(self.port.clone(), self.action.clone());
+        self.attempt = None;
         waker.wake_by_ref();
-        let problem = match error {
+
+        let problem = match result.err()? {
             Error::Rejected(why) => format!(
                 "the cluster does not add this node: {why}; if this id is or was in use, choose \
                  another, or remove the old member first"
@@ -59,20 +68,25 @@ impl Join {
     }
 }
 
-/// Repeats the request until it fails. The engine drops the future once this node is a voter.
-fn attempt(port: Port, action: ConfigAction) -> Attempt {
-    Box::pin(async move {
-        loop {
-            let result = request(&port, action.clone()).await;
-            if let Err(error) = result.and(port.sleep(RETRY_INTERVAL).await) {
-                return error;
-            }
-        }
-    })
-}
+impl Applicant {
+    async fn attempt(self, was_added: bool) -> Result<()> {
+        let result = self.request(was_added).await;
+        result.and(self.port.sleep(RETRY_INTERVAL).await.map(drop))
+    }
 
-async fn request(port: &Port, action: ConfigAction) -> Result<()> {
-    let deadline = port.deadline(Timeout::Default).await?;
-    let change = ConfigChange { expect: None, action, force: false };
-    port.change(change, deadline).await.map(drop)
+    async fn request(&self, was_added: bool) -> Result<()> {
+        let Self { node, incarnation, .. } = *self;
+        let deadline = self.port.deadline(Timeout::Default).await?;
+        let action = ConfigAction::AddVoter { node, incarnation, witness: false };
+        let change = self.port.prepare_change(action, deadline).await?;
+
+        let is_member = change.base().incarnation(node) == incarnation;
+        if is_member && change.base().is_voter(node) {
+            Ok(())
+        } else if was_added && !is_member {
+            Err(Error::Declined("it has been removed; stop it, or call `Admin::add`".into()))
+        } else {
+            change.complete().await.map(drop)
+        }
+    }
 }

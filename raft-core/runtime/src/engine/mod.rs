@@ -48,7 +48,7 @@ pub(crate) use self::{client::NewChannel, host::NewReplica, runtime::RuntimeRequ
 pub use self::{
     event::{Action, Completion, ConnectionId, Event, Level, Queue, Work},
     metrics::{Metric, MetricKind, Sample},
-    settings::{Entropy, Observer, ServerSettings, Settings},
+    settings::{Entropy, GroupObservers, Observer, ServerSettings, Settings},
 };
 pub use crate::request::{
     group::Start,
@@ -407,7 +407,8 @@ impl Engine {
             self.client.search();
         }
         if let Some(join) = &mut self.join
-            && let Some(problem) = join.poll(&Waker::from(Arc::clone(&self.doorbell)))
+            && let Some(problem) =
+                join.poll(&Waker::from(Arc::clone(&self.doorbell)), host.was_added())
         {
             host.log(Level::Warn, problem);
         }

@@ -98,7 +98,12 @@ pub struct ServerSettings {
     pub metrics_prefix: String,
     /// Receives every step of the Raft node.
     pub observer: Option<Box<dyn Observer>>,
+    /// Receive every step of the replicas of named groups.
+    pub group_observers: Option<GroupObservers>,
 }
+
+/// Creates the observer for a replica of the named group, each time that one starts.
+pub type GroupObservers = std::sync::Arc<dyn Fn(&str) -> Box<dyn Observer> + Send + Sync>;
 
 impl ServerSettings {
     /// Creates the default settings for node `id`.
@@ -130,6 +135,7 @@ impl ServerSettings {
             is_administrative: None,
             metrics_prefix: "raft".into(),
             observer: None,
+            group_observers: None,
         }
     }
 
@@ -204,6 +210,10 @@ pub trait Observer: Send {
     fn needs_whole_log(&self) -> bool {
         true
     }
+
+    /// Called when the host has limited the cache of a named group's node, which is not a step.
+    #[doc(hidden)]
+    fn on_cache_limited(&mut self, _bytes_max: u64) {}
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::fmt;
 use raft_core::{
     ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogIndex, NodeId,
     client::{
-        Answer, Never, Request,
+        Answer, Request,
         protocol::{Book, Operate, Operated},
     },
     rsm::{Limits, Response, Write},
@@ -17,6 +17,7 @@ use crate::{
     replicated::HOSTS_VERSION,
     request::{
         call::Timeout,
+        changes::{CommittedConfiguration, rejection},
         command::{Command, CommandReply},
         messages::{Operation, OperationReply},
         port::Port,
@@ -25,7 +26,9 @@ use crate::{
 
 /// The administrative interface of a cluster. Obtain it from [`Handle::admin`](super::Handle::admin).
 ///
-/// All operations can safely be repeated after an unknown outcome.
+/// A membership change takes effect at most once, and only on the disk that had the node's id when the
+/// call reached the leader. All operations can be repeated after an unknown outcome. If a new disk may
+/// have taken the id by then, check [`Admin::configuration`] first.
 #[derive(Clone)]
 pub struct Admin {
     pub(super) port: Port,
@@ -33,10 +36,6 @@ pub struct Admin {
     pub(super) version: u32,
     /// The access to the named groups, if the members are their hosts.
     pub(super) hosts: Option<Runtime>,
-}
-
-pub(super) fn unexpected_reply() -> Error {
-    Error::Unknown("the server sent a reply of the wrong kind".into())
 }
 
 impl Admin {
@@ -72,6 +71,14 @@ impl Admin {
         self.call(|admin, deadline| async move { admin.ask_members(Timeout::At(deadline)).await })
     }
 
+    /// Returns the members with their roles and disks, once no change is in progress.
+    ///
+    /// The result may be outdated when it arrives. To base a change on it, pass its index to
+    /// [`Admin::change`] as `expect`.
+    pub fn configuration(&self) -> Call<CommittedConfiguration> {
+        self.call(|admin, deadline| async move { admin.port.configuration(deadline).await })
+    }
+
     /// Adds the running server `node` as a learner, and makes it a voter once it has caught up.
     ///
     /// A server that was started with an address to join does this by itself.
@@ -101,7 +108,8 @@ impl Admin {
         self.change(ConfigChange { expect: None, action, force: false })
     }
 
-    /// Removes `node` from the cluster. If it is the leader, it transfers leadership first.
+    /// Removes `node` from the cluster. If it is the leader, it transfers leadership first, which
+    /// a failure of the removal does not undo.
     ///
     /// With TLS, this also revokes the node's certificates that have [`Access::Member`](crate::Access),
     /// even if the node is not a member.
@@ -120,28 +128,17 @@ impl Admin {
     }
 
     pub(super) async fn remove_member(&self, node: NodeId, deadline: Instant) -> Result<()> {
-        let mut is_in_doubt = false;
-        let error = loop {
-            match self.apply(ConfigAction::Remove { node }, Timeout::At(deadline)).await {
-                Ok(_) => return Ok(()),
-                Err(Error::Rejected(Never::Change(error)))
-                    if *error == ChangeError::CannotRemoveLeader =>
-                {
-                    if let Err(error) = self.transfer_from(node, None, deadline).await {
-                        break error;
-                    }
+        let mut removal = self.port.prepare_change(ConfigAction::Remove { node }, deadline).await?;
+        while let Err(error) = removal.submit().await {
+            let successor = match rejection(&error) {
+                Some(ChangeError::CannotRemoveLeader) => {
+                    self.transfer_from(node, None, deadline).await
                 }
-                // The rejection of a repeated request is reported as unknown, without its reason.
-                Err(Error::Unknown(_)) if matches!(self.port.pause(deadline).await, Ok(true)) => {
-                    is_in_doubt = true;
-                }
-                Err(error) => break error,
-            }
-        };
-        Err(match error {
-            error if is_in_doubt && !error.is_unknown() => Error::Unknown(error.to_string()),
-            error => error,
-        })
+                _ => Err(error),
+            };
+            successor.map_err(|error| removal.give_up(error))?;
+        }
+        Ok(())
     }
 
     /// Makes any change of membership or settings that the core supports, such as replacing several
@@ -166,8 +163,14 @@ impl Admin {
         let node = node.into();
         self.call(move |admin, deadline| async move {
             let mut leader = admin.leader(Timeout::At(deadline)).await?;
-            while leader != node {
+            if leader != node {
                 leader = admin.transfer_from(leader, Some(node), deadline).await?;
+            }
+
+            // Another voter has won the election, so the call may already have had an effect.
+            while leader != node {
+                let next = admin.transfer_from(leader, Some(node), deadline).await;
+                leader = next.map_err(Error::into_unknown)?;
             }
             Ok(())
         })
@@ -218,7 +221,7 @@ impl Admin {
             match admin.port.operate(timeout, leader, skip).await? {
                 OperationReply::Command(CommandReply::Begun) => Ok(()),
                 OperationReply::Unsupported => Err(too_old(leader)),
-                _ => Err(unexpected_reply()),
+                _ => Err(Error::unexpected_reply()),
             }
         })
     }
@@ -226,25 +229,18 @@ impl Admin {
     pub(super) async fn ask_members(&self, timeout: Timeout) -> Result<Vec<NodeId>> {
         match self.port.ask(timeout, Request::Members).await? {
             Answer::Members(members) => Ok(members),
-            _ => Err(unexpected_reply()),
+            _ => Err(Error::unexpected_reply()),
         }
     }
 
     pub(super) async fn leader(&self, timeout: Timeout) -> Result<NodeId> {
-        self.ask_members(timeout).await?.first().copied().ok_or_else(unexpected_reply)
+        self.ask_members(timeout).await?.first().copied().ok_or_else(Error::unexpected_reply)
     }
 
     /// Changes the membership, and returns the index of the entry that records the result.
     pub(super) async fn apply(&self, action: ConfigAction, timeout: Timeout) -> Result<LogIndex> {
         let deadline = self.port.deadline(timeout).await?;
-        match self
-            .port
-            .change(ConfigChange { expect: None, action, force: false }, deadline)
-            .await?
-        {
-            Answer::Changed { index, .. } => Ok(index),
-            _ => Err(unexpected_reply()),
-        }
+        self.port.change(ConfigChange { expect: None, action, force: false }, deadline).await
     }
 
     async fn write(&self, write: Write<()>, deadline: Instant) -> Result<()> {
@@ -252,7 +248,7 @@ impl Admin {
             Answer::Written(Response::Set) => Ok(()),
             Answer::Written(Response::Refused(refusal)) => Err(Error::Refused(refusal)),
             Answer::Written(Response::Skipped) => Err(Error::Skipped),
-            _ => Err(unexpected_reply()),
+            _ => Err(Error::unexpected_reply()),
         }
     }
 
@@ -264,7 +260,7 @@ impl Admin {
     ) -> Result<Operated> {
         match self.port.operate(timeout, node, Operation::Core(what)).await? {
             OperationReply::Core(reply) => Ok(reply),
-            _ => Err(unexpected_reply()),
+            _ => Err(Error::unexpected_reply()),
         }
     }
 
@@ -273,7 +269,7 @@ impl Admin {
         loop {
             match self.operate(node, Operate::Disk(node), Timeout::At(deadline)).await {
                 Ok(Operated::Disk(incarnation, _)) => return Ok(incarnation),
-                Ok(_) => return Err(unexpected_reply()),
+                Ok(_) => return Err(Error::unexpected_reply()),
                 // A host declines until its replica of a named group is open.
                 Err(Error::Unreachable(_) | Error::TimedOut(_) | Error::Declined(_))
                     if self.port.pause(deadline).await? => {}
@@ -305,7 +301,7 @@ impl Admin {
                 return Ok(leader);
             }
         }
-        while self.port.pause(deadline).await? {
+        while self.port.pause(deadline).await.map_err(Error::into_unknown)? {
             match self.leader(timeout).await {
                 Ok(leader) if leader != old => return Ok(leader),
                 Ok(_) => {}

@@ -8,7 +8,7 @@ use raft_core::{
     client::protocol::{Operate, Operated},
 };
 
-use super::{Admin, admin::unexpected_reply};
+use super::Admin;
 use crate::{Call, Error, Result, request::call::Timeout, store::BACKUP_MAGIC};
 
 /// A description of a backup that was written and verified.
@@ -96,7 +96,7 @@ impl Admin {
                     out.write_all(&bytes).map_err(cannot_write)?;
                     digest.update(&bytes);
                 }
-                _ => return Err(unexpected_reply()),
+                _ => return Err(Error::unexpected_reply()),
             }
         }
         if digest.finish() != meta.digest {
@@ -118,7 +118,7 @@ impl Admin {
         loop {
             let reply = self.operate(leader, Operate::Snapshot(index), timeout).await?;
             if let Operated::Snapshot(stage, meta) = reply {
-                let meta = SnapshotMeta::decode(meta).map_err(|_| unexpected_reply())?;
+                let meta = SnapshotMeta::decode(meta).map_err(|_| Error::unexpected_reply())?;
                 return Ok((leader, stage, meta));
             }
             if !self.port.pause(deadline).await? {

@@ -5,7 +5,7 @@ use raft_core::{
     client::{Answer, Request},
 };
 
-use super::{Admin, Runtime, admin::unexpected_reply};
+use super::{Admin, Runtime};
 use crate::{
     Call, Error, GroupInfo, GroupPhase, Result,
     replicated::HOSTS_VERSION,
@@ -76,7 +76,7 @@ impl Admin {
                     after = next;
                 }
                 CommandReply::NoCatalogue => return Err(no_catalogue()),
-                _ => return Err(unexpected_reply()),
+                _ => return Err(Error::unexpected_reply()),
             }
 
             if after.is_none() {
@@ -147,7 +147,7 @@ impl Admin {
         match self.ask_catalogue(command, deadline).await? {
             CommandReply::Groups(mut groups, _) => Ok(groups.pop()),
             CommandReply::NoCatalogue => Err(no_catalogue()),
-            _ => Err(unexpected_reply()),
+            _ => Err(Error::unexpected_reply()),
         }
     }
 
@@ -180,7 +180,7 @@ impl Admin {
 
         match self.port.ask(Timeout::At(deadline), Request::Read(how, ())).await? {
             Answer::Read { index, .. } => Ok(index),
-            _ => Err(unexpected_reply()),
+            _ => Err(Error::unexpected_reply()),
         }
     }
 
@@ -197,7 +197,7 @@ impl Admin {
             let operation = Operation::Command(command);
             match self.port.operate(Timeout::At(deadline), leader, operation).await? {
                 OperationReply::Command(reply) => Ok(reply),
-                _ => Err(unexpected_reply()),
+                _ => Err(Error::unexpected_reply()),
             }
         };
 

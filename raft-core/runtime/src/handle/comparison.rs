@@ -2,10 +2,7 @@
 
 use raft_core::{Instant, NodeId};
 
-use super::{
-    Admin,
-    admin::{too_old, unexpected_reply},
-};
+use super::{Admin, admin::too_old};
 use crate::{
     Call, Comparison, Error, Result,
     request::{
@@ -56,7 +53,7 @@ impl Admin {
             awaited = match send(Command::Compare(awaited)).await? {
                 OperationReply::Command(CommandReply::Compared(result)) => return Ok(Some(result)),
                 OperationReply::Command(CommandReply::Comparing(id)) => id,
-                _ => return Err(unexpected_reply()),
+                _ => return Err(Error::unexpected_reply()),
             };
             if awaited.is_none() || !self.port.pause(deadline).await? {
                 return Ok(None);

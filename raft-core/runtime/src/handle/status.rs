@@ -5,7 +5,7 @@ use raft_core::{
     client::protocol::{Operate, Operated},
 };
 
-use super::{Admin, Handle, admin::unexpected_reply};
+use super::{Admin, Handle};
 use crate::{
     Access, Call, Error, Health, Identity, NodeStatus, Replicated, Result,
     request::{
@@ -42,7 +42,7 @@ impl<M: Replicated> Handle<M> {
                 };
             };
             let status = StatusRequest::send(&admin.port, timeout, node).receive().await?;
-            status.health.ok_or_else(unexpected_reply)
+            status.health.ok_or_else(Error::unexpected_reply)
         })
     }
 
@@ -108,7 +108,7 @@ impl StatusRequest {
             return Ok(status);
         }
         let OperationReply::Core(Operated::Status(role, term, summary)) = self.short.await? else {
-            return Err(unexpected_reply());
+            return Err(Error::unexpected_reply());
         };
         let (health, applied, version, failed_entry) = (None, None, None, None);
         Ok(NodeStatus { role, term, summary, health, applied, version, failed_entry, damage: None })

@@ -4,6 +4,7 @@
 
 pub(crate) mod blocking;
 pub(crate) mod call;
+pub(crate) mod changes;
 pub(crate) mod command;
 pub(crate) mod comparison;
 pub(crate) mod feed;

@@ -114,10 +114,7 @@ impl Port {
         timeout: Timeout,
         request: client::Request<(), ()>,
     ) -> Pending<Answer<(), ()>> {
-        let effect = match request {
-            client::Request::Members | client::Request::Read(..) => Effect::None,
-            _ => Effect::Possible,
-        };
+        let effect = if request.is_read() { Effect::None } else { Effect::Possible };
         self.submit(effect, |reply| EngineRequest::Ask(timeout, request, reply))
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
     Instant, NodeId,
-    client::{Action, Answer, CallId, LightSession, Peers, Repeat, Request, Tag},
+    client::{Action, Answer, CallId, LightSession, Peers, Repeat, Tag},
     rsm::Machine,
 };
 
@@ -35,7 +35,7 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Asks<M, T> {
         nonce: u128,
         convert: fn(AnswerOf<M>) -> Result<T>,
     ) -> Self {
-        let mut client = LightSession::new(peers, answer_ns).with_nonce(nonce);
+        let mut client = LightSession::new(peers, answer_ns).with_nonce(nonce).over_streams();
         client.set_boundary(boundary::FOR_CORE);
         Self {
             client,
@@ -118,8 +118,7 @@ impl<M: Machine<Command: Clone, Query: Clone>, T> Asks<M, T> {
         while self.in_flight.len() < IN_FLIGHT_MAX
             && let Some((deadline, (request, reply))) = self.backlog.pop()
         {
-            let is_write = matches!(request, Request::Write(_) | Request::Change(_));
-            let effect = if is_write { Effect::Possible } else { Effect::None };
+            let effect = if request.is_read() { Effect::None } else { Effect::Possible };
             // Without a deadline, the core's client keeps retrying even if all servers are down.
             let call = self.client.ask(request, Repeat::Safe, None);
             self.in_flight.insert(call, (deadline, effect, reply));

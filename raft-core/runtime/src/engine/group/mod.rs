@@ -143,6 +143,9 @@ pub(super) trait Group: Any + Send {
     /// Returns whether responses wait for the local handle.
     fn has_local_answers(&self) -> bool;
 
+    /// Starts to record the steps for [`Group::report_to`].
+    fn record_steps(&mut self);
+
     /// Passes the steps since the last call to `observer`.
     fn report_to(&mut self, now: Instant, observer: &mut dyn Observer);
 

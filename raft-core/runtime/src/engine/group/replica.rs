@@ -662,6 +662,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         lock(&self.loopback).has_responses()
     }
 
+    fn record_steps(&mut self) {
+        self.server.replica_mut().record(true);
+    }
+
     fn report_to(&mut self, now: Instant, observer: &mut dyn Observer) {
         let happened = self.server.replica_mut().take_recorded();
         observer.observe(now, self.server.node(), self.server.journal().log(), happened);

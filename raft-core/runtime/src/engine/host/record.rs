@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{ClusterId, Incarnation, Node, NodeId, client::protocol::Book};
+use raft_core::{ClusterId, ConfigLevel, Incarnation, Node, NodeId, client::protocol::Book};
 use serde::{Deserialize, Serialize};
 
 use super::Replaced;
@@ -45,6 +45,8 @@ pub(super) struct HostRecord {
     pub(super) final_state: Bytes,
     /// The incarnations of this node that may have written its database, oldest first.
     pub(super) incarnations: Vec<Incarnation>,
+    /// The incarnation that has asked to join, once it is known to have become a learner.
+    pub(super) added: Incarnation,
 }
 
 /// The durable state of a repair that is not complete.
@@ -87,6 +89,10 @@ impl HostRecord {
         self.addresses = addresses;
         self.cluster = node.origin().cluster;
 
+        let (committed, ..) = node.configuration(ConfigLevel::Committed);
+        if self.is_joining && committed.incarnation(node.id()) == incarnation {
+            self.added = incarnation;
+        }
         // A new leader may still truncate a promotion that is not committed.
         if self.is_voter && node.configuration_index() <= node.commit() {
             self.is_joining = false;

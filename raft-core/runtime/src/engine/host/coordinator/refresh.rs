@@ -38,6 +38,11 @@ impl Host {
         self.record.is_joining
     }
 
+    /// Returns whether this disk has been a member of a committed configuration.
+    pub(in crate::engine) fn was_added(&self) -> bool {
+        self.record.added == self.incarnation()
+    }
+
     pub(super) fn next_refresh(&self) -> Option<Instant> {
         earliest([
             self.proposals.deadline(),

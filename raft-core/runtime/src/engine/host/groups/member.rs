@@ -10,7 +10,7 @@ use super::{
 use crate::{
     GroupConfig, Result,
     engine::{
-        Level,
+        Level, Observer,
         client::ReplicaNews,
         group::Group,
         host::{
@@ -43,6 +43,7 @@ pub(super) struct Member {
     pub(super) must_check_row: bool,
     /// On a leader, the latest replica that has claimed a role on each host, with its probe.
     pub(super) probes: BTreeMap<NodeId, (Incarnation, Probe)>,
+    observer: Option<Box<dyn Observer>>,
 }
 
 impl Member {
@@ -56,6 +57,13 @@ impl Member {
     ) -> Self {
         let id = group.node().origin().group;
         group.set_checks(io.shared.comparisons.checks);
+
+        let mut observer = io.shared.observers.as_ref().map(|create| create(&config.name));
+        if let Some(observer) = &mut observer {
+            group.record_steps();
+            group.report_to(Instant(0), observer.as_mut());
+        }
+
         Self {
             id,
             entrance: Entrance::new(group.node(), &config, record.and_then(Record::claim)),
@@ -71,6 +79,7 @@ impl Member {
             is_given_up: false,
             must_check_row: true,
             probes: BTreeMap::new(),
+            observer,
         }
     }
 
@@ -123,13 +132,23 @@ impl Member {
             io.discard_seed(self.id, unused);
         }
 
-        self.replica
-            .group
-            .limit_cache(io.disk.cache_bytes / u64::from(io.shared.open_count.max(1)));
+        self.report_steps(io.now);
+        self.limit_cache(io.disk.cache_bytes / u64::from(io.shared.open_count.max(1)));
         self.update_row(io)?;
         self.advance_idling(io);
         self.notify_handle(io);
         Ok(())
+    }
+
+    fn report_steps(&mut self, now: Instant) {
+        if let Some(observer) = &mut self.observer {
+            self.replica.group.report_to(self.replica.clock(now), observer.as_mut());
+        }
+    }
+
+    fn limit_cache(&mut self, bytes_max: u64) {
+        self.replica.group.limit_cache(bytes_max);
+        self.observer.iter_mut().for_each(|observer| observer.on_cache_limited(bytes_max));
     }
 
     /// Returns whether the replica runs, but its state is of no use.
@@ -194,6 +213,7 @@ impl Member {
     }
 
     pub(super) fn end(&mut self, io: &mut Io<'_>) {
+        self.report_steps(io.now);
         self.end_idling(io);
         io.shared.comparisons.forget(self.id);
         self.replica.end(&mut io.services());

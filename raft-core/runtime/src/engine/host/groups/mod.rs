@@ -82,7 +82,7 @@ use super::{
 use crate::{
     GroupStatus, Result,
     engine::{
-        Level, ServerSettings, Settings, Work,
+        GroupObservers, Level, ServerSettings, Settings, Work,
         catalogue::{Catalogue, Change, SharedCatalogue},
         client::{ReplicaNews, ReplicaRequest},
         group::Group,
@@ -128,6 +128,7 @@ struct Shared {
     /// Whether all hosts can read a snapshot that describes its state's type.
     allows_descriptions: bool,
     configured: ConfiguredForGroups,
+    observers: Option<GroupObservers>,
     directory: GroupDirectory,
     options: Options,
     frame_bytes_max: u32,
@@ -265,6 +266,7 @@ impl Groups {
             allows_descriptions: false,
             is_repaired: storage.has_damaged_files()?,
             configured: ConfiguredForGroups::new(server),
+            observers: server.group_observers.clone(),
             directory: storage.group_directory(),
             options: for_many(server.options.clone(), settings.frame_bytes_max),
             frame_bytes_max: settings.frame_bytes_max,

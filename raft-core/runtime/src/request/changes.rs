@@ -1,0 +1,236 @@
+//! Membership changes that take effect at most once, and on the disk that they were meant for.
+//!
+//! These requests belong to no session, so any leader executes any copy that reaches it. For example,
+//! the retry of a removal could remove the server that has taken the id since. Each request therefore
+//! names the configuration on which it is based, and all its copies become void with the next one.
+
+use raft_core::{
+    ChangeError, ConfigAction, ConfigChange, ConfigExpect, Configuration, Instant, LogIndex,
+    NodeId,
+    client::{Answer, Never, Request},
+};
+
+use super::{call::Timeout, port::Port};
+use crate::{Error, Result};
+
+/// A committed configuration of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommittedConfiguration {
+    /// The index of the configuration's entry, for [`ConfigExpect::Index`].
+    pub index: LogIndex,
+    /// The members, their roles and their disks.
+    pub configuration: Configuration,
+}
+
+/// A change, and what is known of its attempts so far.
+pub(crate) struct PendingChange<'a> {
+    port: &'a Port,
+    deadline: Instant,
+    action: ConfigAction,
+    force: bool,
+    base: CommittedConfiguration,
+    /// Whether an attempt may have taken effect.
+    is_in_doubt: bool,
+}
+
+/// A leader's response to a change.
+enum Reply {
+    Committed(LogIndex),
+    /// The configuration at this index needs no change. A deposed leader can send this too.
+    Unchanged(LogIndex),
+    Mismatch(CommittedConfiguration),
+}
+
+/// Returns the reason why the leader has rejected a change, if `error` is such a rejection.
+pub(crate) fn rejection(error: &Error) -> Option<&ChangeError> {
+    if let Error::Rejected(Never::Change(why)) = error { Some(why) } else { None }
+}
+
+fn mismatch(CommittedConfiguration { index, configuration }: CommittedConfiguration) -> Error {
+    Error::Rejected(Never::Change(Box::new(ChangeError::ConfigMismatch { index, configuration })))
+}
+
+impl Port {
+    /// Makes `change`, and returns the index of the entry that records the result.
+    pub(crate) async fn change(&self, change: ConfigChange, deadline: Instant) -> Result<LogIndex> {
+        if change.expect.is_some() || change.action == ConfigAction::Refresh {
+            return self.change_as_given(change, deadline).await;
+        }
+
+        let mut pending = self.prepare_change(change.action, deadline).await?;
+        pending.force = change.force;
+        pending.complete().await
+    }
+
+    /// Bases `action` on the current configuration, without sending it yet.
+    pub(crate) async fn prepare_change(
+        &self,
+        action: ConfigAction,
+        deadline: Instant,
+    ) -> Result<PendingChange<'_>> {
+        let base = self.configuration(deadline).await?;
+        Ok(PendingChange { port: self, deadline, action, force: false, base, is_in_doubt: false })
+    }
+
+    /// Asks the leader for its configuration. Servers of all releases return that when they reject a
+    /// precondition, provided that the action is otherwise possible and needed.
+    pub(crate) async fn configuration(&self, deadline: Instant) -> Result<CommittedConfiguration> {
+        for action in [ConfigAction::LeaveJoint, ConfigAction::Refresh] {
+            let expect = Some(ConfigExpect::Voters(Vec::new()));
+            let change = ConfigChange { expect, action, force: false };
+            if let Reply::Mismatch(current) = self.send_change(&change, deadline).await? {
+                return Ok(current);
+            }
+        }
+        Err(Error::Declined("the leader has not revealed its configuration".into()))
+    }
+
+    /// Makes a change whose copies are harmless without a further precondition.
+    async fn change_as_given(&self, change: ConfigChange, deadline: Instant) -> Result<LogIndex> {
+        loop {
+            match self.send_change(&change, deadline).await? {
+                Reply::Mismatch(current) => return Err(mismatch(current)),
+                Reply::Committed(index) => return Ok(index),
+                Reply::Unchanged(index) if self.renew(Some(index), deadline).await? => {
+                    return Ok(index);
+                }
+                Reply::Unchanged(_) => {}
+            }
+        }
+    }
+
+    /// Commits the configuration again, which proves that it is current and voids all requests that are
+    /// based on it. Returns `false` if it may no longer have been the one at `index`.
+    async fn renew(&self, index: Option<LogIndex>, deadline: Instant) -> Result<bool> {
+        let expect = index.map(ConfigExpect::Index);
+        let change = ConfigChange { expect, action: ConfigAction::Refresh, force: false };
+
+        match self.send_change(&change, deadline).await {
+            Ok(reply) => Ok(matches!(reply, Reply::Committed(_))),
+            Err(Error::Unknown(_)) if matches!(self.pause(deadline).await, Ok(true)) => Ok(false),
+            Err(error) => Err(error.into_unknown()),
+        }
+    }
+
+    /// Sends `change` to the leader, and repeats it briefly while too few voters seem available.
+    async fn send_change(&self, change: &ConfigChange, deadline: Instant) -> Result<Reply> {
+        let mut retry_until = None;
+        loop {
+            let request = Request::Change(Box::new(change.clone()));
+            let error = match self.ask(Timeout::At(deadline), request).await {
+                Ok(Answer::Changed { index, already: false }) => {
+                    return Ok(Reply::Committed(index));
+                }
+                Ok(Answer::Changed { index, already: true }) => return Ok(Reply::Unchanged(index)),
+                Ok(_) => Error::unexpected_reply(),
+                Err(error) => error,
+            };
+
+            match rejection(&error).cloned() {
+                Some(ChangeError::ConfigMismatch { index, configuration }) => {
+                    return Ok(Reply::Mismatch(CommittedConfiguration { index, configuration }));
+                }
+                Some(ChangeError::WouldBreakQuorum { .. }) => {}
+                _ => return Err(error),
+            }
+
+            // The request may have waited for another change, so the grace period starts only now.
+            let until = *retry_until.get_or_insert(self.end_of_grace(deadline).await?);
+            if !self.pause(until).await? {
+                return Err(error);
+            }
+        }
+    }
+}
+
+impl PendingChange<'_> {
+    pub(crate) const fn base(&self) -> &Configuration {
+        &self.base.configuration
+    }
+
+    pub(crate) async fn complete(mut self) -> Result<LogIndex> {
+        self.submit().await.map_err(|error| self.give_up(error))
+    }
+
+    /// Repeats the request until it has a result. An error concerns only the last attempt, so pass it
+    /// to [`PendingChange::give_up`] unless another call of this method follows.
+    pub(crate) async fn submit(&mut self) -> Result<LogIndex> {
+        let Self { port, deadline, force, .. } = *self;
+        loop {
+            let expect = Some(ConfigExpect::Index(self.base.index));
+            let change = ConfigChange { expect, action: self.action.clone(), force };
+
+            match port.send_change(&change, deadline).await {
+                // New settings leave the configuration, and so the copies of their request, valid.
+                Ok(Reply::Committed(index))
+                    if matches!(self.action, ConfigAction::SetSettings(_)) =>
+                {
+                    return port.renew(None, deadline).await.map(|_| index);
+                }
+                Ok(Reply::Committed(index)) => return Ok(index),
+                Ok(Reply::Unchanged(index)) => {
+                    // The client may have repeated the request after it had taken effect.
+                    self.is_in_doubt |= index > self.base.index;
+                    if port.renew(Some(index), deadline).await? {
+                        return Ok(index);
+                    }
+                }
+                Ok(Reply::Mismatch(current)) => self.rebase(current).await?,
+                // The rejection of a repeated request is reported as unknown, without its reason.
+                Err(Error::Unknown(_)) if matches!(port.pause(deadline).await, Ok(true)) => {
+                    self.is_in_doubt = true;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Returns the result of the whole change, whose last step has failed with `error`.
+    pub(crate) fn give_up(&self, error: Error) -> Error {
+        if self.is_in_doubt { error.into_unknown() } else { error }
+    }
+
+    /// Bases the change on `current`, unless it could then take effect twice or on another disk.
+    async fn rebase(&mut self, current: CommittedConfiguration) -> Result<()> {
+        if current.index < self.base.index && self.port.pause(self.deadline).await? {
+            return Ok(()); // A deposed leader has responded.
+        }
+
+        let is_safe = match self.action {
+            // Only the promotion is left.
+            ConfigAction::AddVoter { node, incarnation, .. } if self.is_in_doubt => {
+                current.configuration.is_member(node)
+                    && [0, current.configuration.incarnation(node).0].contains(&incarnation.0)
+            }
+            _ if self.is_in_doubt => false,
+            // The learner may have been removed.
+            ConfigAction::AddVoter { node, .. } if self.base().is_member(node) => {
+                current.configuration.is_member(node)
+            }
+            _ => self.targets().into_iter().all(|node| self.keeps_disk(node, &current)),
+        };
+        if !is_safe || current.index < self.base.index {
+            return Err(mismatch(current));
+        }
+
+        self.base = current;
+        Ok(())
+    }
+
+    /// Returns the members that the action names without their disks.
+    fn targets(&self) -> Vec<NodeId> {
+        match &self.action {
+            ConfigAction::Promote { node, .. }
+            | ConfigAction::Demote { node }
+            | ConfigAction::Remove { node }
+            | ConfigAction::ToWitness { node } => vec![*node],
+            ConfigAction::ReplaceVoters { voters, .. } => [voters, self.base().voters()].concat(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn keeps_disk(&self, node: NodeId, current: &CommittedConfiguration) -> bool {
+        self.base().incarnation(node) == current.configuration.incarnation(node)
+    }
+}
