@@ -85,7 +85,7 @@ pub fn replay_trace(
 ) -> Result<Replayed, ReplayError> {
     let schedule = trace.header.schedule.as_ref().ok_or(ReplayError::NoSchedule)?;
     let options = RunOptions { trace: true, ..options.clone() };
-    compare(trace, system.run(schedule, &options))
+    compare(trace, system.without_rules(trace.later_rules()).run(schedule, &options))
 }
 
 /// Compares `outcome` with `trace` event by event. `outcome` must come from a run that recorded a

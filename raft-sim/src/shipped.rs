@@ -10,12 +10,12 @@ pub fn systems() -> Vec<System> {
     if cfg!(feature = "layer") {
         let mut layer = System::variant::<Core>("layer", Core::LAYER);
         // The strict checks of the `harsh` profile apply only to a bare node.
-        layer.profile = "default";
+        layer.profile = "mixed";
         systems.push(layer);
     }
     #[cfg(feature = "runtime")]
     systems.push(crate::runtime::system());
     systems.extend(naive::systems());
-    systems.push(naive::without_pre_vote());
+    systems.extend(naive::extra_systems());
     systems
 }

@@ -124,7 +124,7 @@ impl System {
     #[cfg(feature = "runtime")]
     pub(crate) fn running(name: &'static str, run: Run) -> Self {
         let core = Self::variant::<crate::process::core::Core>(name, 0);
-        Self { profile: "runtime", executor: Executor::Runtime(run), ..core }
+        Self { profile: "mixed-runtime", executor: Executor::Runtime(run), ..core }
     }
 
     /// Returns whether this system runs whole servers and clients of `raft-runtime`.

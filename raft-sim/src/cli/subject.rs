@@ -101,9 +101,9 @@ pub(super) fn flags(trace: &Trace) -> RunOptions {
     }
 }
 
-/// The rules that were disabled individually when `trace` was recorded.
+/// The rules that were disabled individually, or did not exist, when `trace` was recorded.
 pub(super) fn disabled_rules(trace: &Trace) -> Vec<Rule> {
-    resolve::single_rules(disabled_ids(trace))
+    [&resolve::single_rules(disabled_ids(trace)), trace.later_rules()].concat()
 }
 
 fn disabled_ids(trace: &Trace) -> impl Iterator<Item = &str> {

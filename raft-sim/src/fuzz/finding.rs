@@ -81,6 +81,12 @@ pub(crate) fn set_command_flag(system: &System) {
 }
 
 impl Finding {
+    /// Returns whether the finding only shows that the cluster is slow or stuck.
+    pub(crate) fn is_stall(&self) -> bool {
+        use crate::oracle::OracleId::{Converges, Healthy, Live};
+        matches!(self.cause, Cause::Oracle(Live | Converges | Healthy))
+    }
+
     /// Returns the id of the broken rule, or `panic` or `hang`.
     #[must_use]
     pub fn rule_id(&self) -> &'static str {

@@ -107,7 +107,11 @@ pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
     if words.is_empty() {
         return earlier;
     }
-    Fingerprint { print: of_cause(violation.rule(), &words), ..earlier }
+
+    // A forbidden step has the same fingerprint as the damage to which it leads.
+    let rule = violation.rule();
+    let rule = if Rule::OF_STEPS.contains(&rule) { Rule::of(rule.oracle()) } else { rule };
+    Fingerprint { print: of_cause(rule, &words), ..earlier }
 }
 
 /// Returns the fingerprints that the first forbidden step before `violation` gets under each rule

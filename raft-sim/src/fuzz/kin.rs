@@ -217,7 +217,9 @@ pub(super) fn groups<'a>(
         // comes from the message, different fingerprints already mean different causes.
         let by_event = matches!(a.cause, Cause::Oracle(id) if fingerprint::is_named_by_event(id));
         let same_words = by_event && reason_prefix(a) == reason_prefix(b);
-        linked || same_words && was_probed(a) && was_probed(b)
+        // A stall must not stand for a violation of safety, even if they have one cause.
+        let would_hide = b.is_stall() != a.is_stall();
+        !would_hide && (linked || same_words && was_probed(a) && was_probed(b))
     };
     // Each finding starts in its own group. A merged group takes the index of its earliest finding.
     let mut group_of: Vec<usize> = (0..findings.len()).collect();

@@ -18,7 +18,7 @@ use crate::{
         coverage::{Point, Tally},
     },
     outcome::{LinHow, RunStats},
-    schedule::plan::{Axis, AxisId},
+    schedule::plan::AxisId,
     system::System,
 };
 
@@ -269,8 +269,7 @@ impl Summary {
         for (sum, count) in self.mark_hits.iter_mut().zip(&stats.marks) {
             *sum += count;
         }
-        let on =
-            |axis: Axis| stats.axes.get(AxisId::from(axis) as usize).is_some_and(|count| count.on);
+        let on = |axis: AxisId| stats.axes.get(axis as usize).is_some_and(|count| count.on);
         let declared = (system.promises, system.liberties);
         self.marks.add_run(on, voters, declared, system.is_runtime(), &stats.marks);
         match stats.lin {

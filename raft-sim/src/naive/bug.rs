@@ -6,13 +6,43 @@
 
 use crate::oracle::OracleId;
 
-/// The variant that starts an election without a Pre-Vote round even if Pre-Vote is enabled. It is
-/// no [`Bug`], because it breaks no rule: it only deposes leaders needlessly.
-pub(super) const PRE_VOTE_SKIPPED: u8 = u8::MAX;
+/// A planted bug for which the exhaustive enum [`Bug`] has no variant. Its number is the variant of its
+/// system, which exported tests contain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub(super) enum ExtraBug {
+    /// An election starts without a Pre-Vote round. This breaks no rule, but deposes leaders.
+    PreVoteSkipped = 255,
+    /// A leader counts the acknowledgements that were sent to it in an earlier term.
+    OldTermAck = 254,
+    /// A follower accepts an append from the leader of an earlier term.
+    OldTermAppend = 253,
+    /// A voter grants a request of an earlier term.
+    OldTermVote = 252,
+    /// A leader discards a reply with a later term, and keeps leading.
+    NewerTermIgnored = 251,
+    /// A candidate accepts the appends of its term's leader, and stays a candidate.
+    CandidateStays = 250,
+    /// A deposed leader sends another heartbeat, with the term of its successor.
+    LateHeartbeat = 249,
+}
 
-/// Returns the system that skips Pre-Vote, on which the scenario of the disruptive server fails.
-pub(crate) fn without_pre_vote() -> crate::system::System {
-    crate::system::System::variant::<super::Naive>("naive+pre-vote-skipped", PRE_VOTE_SKIPPED)
+impl ExtraBug {
+    const NAMED: [(Self, &str); 7] = [
+        (Self::PreVoteSkipped, "naive+pre-vote-skipped"),
+        (Self::OldTermAck, "naive+old-term-ack"),
+        (Self::OldTermAppend, "naive+old-term-append"),
+        (Self::OldTermVote, "naive+old-term-vote"),
+        (Self::NewerTermIgnored, "naive+newer-term-ignored"),
+        (Self::CandidateStays, "naive+candidate-stays"),
+        (Self::LateHeartbeat, "naive+late-heartbeat"),
+    ];
+}
+
+/// Returns the naive systems that [`systems`] omits.
+pub(crate) fn extra_systems() -> impl Iterator<Item = crate::system::System> {
+    let system = |(bug, name)| crate::system::System::variant::<super::Naive>(name, bug as u8);
+    ExtraBug::NAMED.into_iter().map(system)
 }
 
 macro_rules! bugs {

@@ -9,7 +9,7 @@ use core::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use raft_core::{LogPosition, NodeId, Role, Term};
 
-use super::{Body, Bug, Message, Naive, Peer};
+use super::{Body, Bug, ExtraBug, Message, Naive, Peer};
 use crate::{
     process::{Effect, Ending, Entry, view::Changed},
     units::Ns,
@@ -112,6 +112,9 @@ impl Naive {
         self.set_leader(leader);
         self.granted = 0;
         if deposed {
+            if self.has_extra(ExtraBug::LateHeartbeat) {
+                (0..self.peers.len()).for_each(|peer| self.send_append(peer, 0));
+            }
             self.peers.clear();
             self.mark(Changed::PEERS);
             for read in core::mem::take(&mut self.reads) {

@@ -18,7 +18,8 @@ mod store;
 use std::collections::VecDeque;
 
 use accounts::QueueCounters;
-pub(crate) use bug::without_pre_vote;
+use bug::ExtraBug;
+pub(crate) use bug::extra_systems;
 pub use bug::{Bug, systems};
 pub use message::{Body, Message};
 use raft_core::{Configuration, LogIndex, LogPosition, NodeId, Role, SnapshotMeta, Term};
@@ -87,6 +88,7 @@ struct PendingProposal {
 #[derive(Clone, Debug)]
 pub struct Naive {
     bug: Bug,
+    variant: u8,
     id: NodeId,
     voters: Vec<NodeId>,
     /// Whether [`Bug::VotersDropped`] has been triggered.
@@ -223,6 +225,20 @@ impl Naive {
         }
     }
 
+    const fn has_extra(&self, bug: ExtraBug) -> bool {
+        self.variant == bug as u8
+    }
+
+    /// Returns whether a planted bug lets `body` pass although its term has ended.
+    const fn accepts_outdated(&self, body: &Body) -> bool {
+        match body {
+            Body::AppendReply { .. } => self.has_extra(ExtraBug::OldTermAck),
+            Body::Append { .. } => self.has_extra(ExtraBug::OldTermAppend),
+            Body::RequestVote { .. } => self.has_extra(ExtraBug::OldTermVote),
+            _ => false,
+        }
+    }
+
     fn on_receive(&mut self, from: NodeId, message: Message) {
         if self.bit(from) == 0 || from == self.id {
             return;
@@ -237,9 +253,14 @@ impl Naive {
             if matches!(body, Body::RequestVote { .. }) && self.ignores_candidates() {
                 return;
             }
+            if matches!(body, Body::AppendReply { .. })
+                && self.has_extra(ExtraBug::NewerTermIgnored)
+            {
+                return;
+            }
             self.become_follower(term, None);
         }
-        if term < self.term {
+        if term < self.term && !self.accepts_outdated(&body) {
             let refusal = match body {
                 Body::RequestVote { .. } => Body::VoteReply { granted: None },
                 Body::Append { round: _, .. } => {
@@ -359,12 +380,14 @@ impl Process for Naive {
         let last = entries.last().map_or(LogIndex::ZERO, |entry| entry.position.index);
         let mut node = Self {
             bug: Bug::ALL.get(usize::from(start.variant)).copied().unwrap_or(Bug::None),
+            variant: start.variant,
             id: start.node,
             voters: start.voters.to_vec(),
             alone: false,
             removed: None,
             knobs: Knobs {
-                pre_vote: start.plan.knobs.pre_vote && start.variant != bug::PRE_VOTE_SKIPPED,
+                pre_vote: start.plan.knobs.pre_vote
+                    && start.variant != ExtraBug::PreVoteSkipped as u8,
                 ..start.plan.knobs.clone()
             },
             random: start.seed,

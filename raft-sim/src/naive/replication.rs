@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, NodeId, Role};
 
-use super::{Body, Bug, Message, Naive, PendingProposal};
+use super::{Body, Bug, ExtraBug, Message, Naive, PendingProposal};
 use crate::{
     process::{Answer, Effect, Ending, Entry, view::Changed},
     units::Ns,
@@ -98,7 +98,7 @@ impl Naive {
         self.round_due = false;
     }
 
-    fn send_append(&mut self, at: usize, entries_max: usize) {
+    pub(super) fn send_append(&mut self, at: usize, entries_max: usize) {
         let peer = &self.peers[at];
         let to = peer.peer;
         let prev = self.position(peer.next.prev());
@@ -152,7 +152,7 @@ impl Naive {
         if self.role == Role::Leader {
             return;
         }
-        if self.role != Role::Follower {
+        if self.role != Role::Follower && !self.has_extra(ExtraBug::CandidateStays) {
             self.become_follower(self.term, Some(from));
         }
         self.set_leader(Some(from));

@@ -46,6 +46,11 @@ impl Chain {
         LogIndex(self.links.len() as u64)
     }
 
+    /// Returns the position of the last entry, or the zero position if the log is empty.
+    pub(super) fn end(&self) -> LogPosition {
+        LogPosition::new(self.links.last().map_or(Term::ZERO, |link| link.term), self.last())
+    }
+
     /// Returns the entry at `index`, if there is one.
     pub(super) fn link(&self, index: LogIndex) -> Option<Link> {
         let at = index.0.checked_sub(1)?;

@@ -155,6 +155,18 @@ defects! {
     ReplicaVanished, NothingLost, "replica deleted without a request";
     TwoGenerationsServe, Linearizable, "two generations of a group serve";
     LearnerPromoted, MembershipRoleSafety, "learner of a group promoted without a request";
+    OutdatedAppendAccepted, TermRespected, "append of an old term accepted";
+    OutdatedRequestGranted, TermRespected, "vote request of an old term granted";
+    NewerTermIgnored, TermRespected, "newer term ignored";
+    CandidateIgnoresLeader, TermRespected, "candidate does not yield to its leader";
+    AppendWithoutLeadership, TermRespected, "append without leadership";
+    VoteForOutdatedLog, VoteUpToDate, "vote for an outdated log";
+    OldTermCommitted, CommitOwnTerm, "commit of an old term by counting replicas";
+    MatchNotAcknowledged, MatchAcknowledged, "match index without an acknowledgement";
+    NeedlessTruncation, TruncateOnConflict, "truncation without a conflict";
+    ReadIndexTooLow, ReadIndex, "read index too low";
+    LeadershipNotConfirmed, ReadIndex, "read without a quorum";
+    RollbackUnnoticed, StoreDurable, "rollback not noticed";
 }
 
 impl Defect {
@@ -162,6 +174,16 @@ impl Defect {
     #[cold]
     pub(crate) fn at(self, node: impl Into<Option<NodeId>>, details: impl AsRef<str>) -> Check {
         self.report(node.into(), format!("{}: {}", self.headline(), details.as_ref()))
+    }
+
+    /// Returns the result of a check for this defect, which has failed if there is a `problem`.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn check(
+        self,
+        node: impl Into<Option<NodeId>>,
+        problem: Option<String>,
+    ) -> super::Checked {
+        (self, problem.map_or(Ok(()), |details| self.at(node, details)))
     }
 
     /// Reports a defect whose headline is an unfinished phrase, with the message

@@ -369,6 +369,23 @@ impl Mirrors {
         self.reigns.contains_key(&term)
     }
 
+    /// Returns whether the node at `slot` has ever been the leader of `term`.
+    pub(super) fn has_led(&self, slot: usize, term: Term) -> bool {
+        self.reigns.get(&term).is_some_and(|reign| reign.slot == slot)
+    }
+
+    /// Returns whether the node at `slot` has no reason to discard the messages of `sender`. It is
+    /// enabled, takes both for voters, and has had no earlier disk for which a message could be meant.
+    pub(super) fn are_peers(&self, slot: usize, sender: usize) -> bool {
+        let node = &self.nodes[slot];
+        let both = 1 << slot | 1 << sender;
+        let ids = [node.id, self.nodes[sender].id];
+
+        node.quorum.all() & both == both
+            && node.hard.disabled.is_none()
+            && self.which(|it| it.retired && ids.contains(&it.id)) == 0
+    }
+
     /// Returns the node that is currently the leader of `term`, if any.
     pub(super) fn leading(&self, term: Term) -> Option<&NodeMirror> {
         let node = &self.nodes[self.reigns.get(&term)?.slot];

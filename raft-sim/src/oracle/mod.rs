@@ -23,6 +23,9 @@ mod ops;
 mod panel;
 mod rule;
 mod safety;
+#[cfg(feature = "runtime")]
+pub(crate) mod servers;
+mod steps;
 mod strictness;
 #[cfg(test)]
 mod testkit;
@@ -205,6 +208,10 @@ impl Broken {
 
 /// The result of one check. The error is boxed so that the result is only one word in size.
 pub(crate) type Check = Result<(), Box<Broken>>;
+
+/// The result of a check, with the defect that it has looked for.
+#[cfg(feature = "runtime")]
+pub(crate) type Checked = (Defect, Check);
 
 /// Returns a violation of `oracle` at `node`.
 #[cold]

@@ -10,7 +10,7 @@ mod judge;
 use raft_core::{LogIndex, NodeId, Role};
 
 use super::{
-    Observation, OracleId, Rule, RuleSet, Violation,
+    Broken, Check, Observation, OracleId, Rule, RuleSet, Violation,
     contacts::Contacts,
     contract::bounded::Bounded,
     contract::io_order::LaneOrder,
@@ -36,6 +36,7 @@ use super::{
     safety::quorum_at_election::QuorumAtElection,
     safety::read_freshness::ReadFreshness,
     safety::vote::Vote,
+    steps::Steps,
 };
 use super::{safety::configuration::ConfigurationSafety, safety::snapshot::SnapshotAgrees};
 use crate::{
@@ -99,6 +100,8 @@ pub struct Oracles {
     pub(super) only_voters: OnlyVoters,
     pub(super) lease_bound: LeaseBound,
     pub(super) contacts: Contacts,
+    steps: Steps,
+    checks_steps: bool,
     /// For each oracle, the number of checks that the simulator made on its behalf.
     judged: [u64; ORACLES],
 }
@@ -160,6 +163,8 @@ impl Oracles {
             only_voters: OnlyVoters::default(),
             lease_bound: LeaseBound::default(),
             contacts: Contacts::new(setup.clock_error_ppm),
+            steps: Steps::default(),
+            checks_steps: false,
             judged: [0; ORACLES],
         }
     }
@@ -175,6 +180,15 @@ impl Oracles {
         self.persist_before_send.late_votes = liberties.late_votes;
         self.quorum_at_election.late_votes = liberties.late_votes;
         self.only_voters.in_batches = liberties.waits_for_disk;
+        self.steps.liberties = liberties;
+        self
+    }
+
+    /// Also reports the steps that Raft forbids, before they have done any damage. The caller must then
+    /// pass every message as [`Observation::Sent`] and, if it arrives, as [`Observation::Delivered`].
+    #[must_use]
+    pub const fn with_step_rules(mut self) -> Self {
+        self.checks_steps = true;
         self
     }
 
@@ -219,10 +233,26 @@ impl Oracles {
             self.count(observation);
             return Ok(());
         }
-        let Err(broken) = self.judge(event, at, observation) else { return Ok(()) };
-        let (oracle, node, reason) = (broken.rule.oracle(), broken.node, broken.reason);
-        let violation = Violation { oracle, event, at, node, reason };
+
+        let step = self.check_step(at, observation);
+        let Err(broken) = self.judge(event, at, observation).and(step) else { return Ok(()) };
+        let Broken { rule, node, reason } = *broken;
+        let violation = Violation { oracle: rule.oracle(), event, at, node, reason };
         if self.ignores(violation.rule()) { Ok(()) } else { Err(violation) }
+    }
+
+    /// Returns the first violation of an enabled step rule.
+    fn check_step(&mut self, at: Ns, observation: &Observation<'_>) -> Check {
+        if !self.checks_steps {
+            return Ok(());
+        }
+
+        let mut violations = Vec::new();
+        let report = |check: Check| violations.extend(check.err());
+        self.steps.observe(&mut self.mirrors, at, observation, report);
+
+        let is_enabled = |rule: Rule| self.is_on(rule.oracle()) && !self.ignores(rule);
+        violations.into_iter().find(|broken| is_enabled(broken.rule)).map_or(Ok(()), Err)
     }
 
     /// Returns the number of checks that each oracle has made, in the order of [`OracleId::ALL`].

@@ -212,9 +212,34 @@ rules! {
     BackupComplete, "backup-complete", NothingLost,
         "A backup can be restored, and contains every write that completed before it was \
          requested.";
+    TermRespected, "term-respected", ElectionSafety,
+        "A node adopts a newer term, rejects the requests of an older one, follows the leader of \
+         its term, and sends appends only in a term that it has won.";
+    VoteUpToDate, "vote-up-to-date", LeaderCompleteness,
+        "A node votes only for a candidate whose log is at least as up to date as its own.";
+    CommitOwnTerm, "commit-own-term", LeaderCompleteness,
+        "A leader commits by counting a majority of replicas only if the entry is of its own term.";
+    MatchAcknowledged, "match-acknowledged", OnlyVotersCount,
+        "A leader's match index for a follower never exceeds what that follower has acknowledged \
+         in the leader's term.";
+    TruncateOnConflict, "truncate-on-conflict", CommittedImmutable,
+        "A follower removes an entry only if its leader's log does not contain that entry.";
+    ReadIndex, "read-index", ReadFreshness,
+        "A node releases a linearizable read only at an index that covers all earlier commits, \
+         and only after a quorum has confirmed the leader.";
 }
 
 impl Rule {
+    /// The rules that forbid a step, whether or not it leads to damage.
+    pub(crate) const OF_STEPS: [Self; 6] = [
+        Self::TermRespected,
+        Self::VoteUpToDate,
+        Self::CommitOwnTerm,
+        Self::MatchAcknowledged,
+        Self::TruncateOnConflict,
+        Self::ReadIndex,
+    ];
+
     /// Returns the rule with this id, if there is one.
     #[must_use]
     pub fn from_id(id: &str) -> Option<Self> {

@@ -181,6 +181,8 @@ pub(super) fn handshake(of: &mut Fields) -> Parsed<(String, String, Promises, Li
         ("liberties", "whole-appends", &mut liberties.whole_appends),
         ("liberties", "members-only", &mut liberties.members_only),
         ("liberties", "hides-progress", &mut liberties.hides_progress),
+        ("liberties", "ignores-newer-terms", &mut liberties.ignores_newer_terms),
+        ("liberties", "reads-by-lease", &mut liberties.reads_by_lease),
     ];
     let names = |value| list(value, text);
     let mut declared = [of.get("promises", names)?, of.get("liberties", names)?];

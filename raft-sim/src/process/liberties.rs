@@ -50,6 +50,12 @@ pub struct Liberties {
     pub whole_appends: bool,
     /// The system does not expose a leader's replication progress for its peers.
     pub hides_progress: bool,
+    /// A node may discard a message from a voter without adopting its newer term, for example a reply
+    /// to a request that it has forgotten. This is as safe as the loss of the message.
+    pub ignores_newer_terms: bool,
+    /// A leader may serve any read under a lease of its own, without a round of heartbeats. A stale
+    /// read is still reported.
+    pub reads_by_lease: bool,
 }
 
 /// A description of one of the systems that a process type implements.

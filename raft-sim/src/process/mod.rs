@@ -420,7 +420,7 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
     const VERSION: &'static str;
     /// The profile from which plans are generated when the user names none. Use `harsh` only for a
     /// process that implements [`standing`](Self::standing) and supports every operator request.
-    const PROFILE: &'static str = "default";
+    const PROFILE: &'static str = "mixed";
 
     /// Returns the guarantees that the oracles should check.
     fn promises() -> Promises;

@@ -106,6 +106,12 @@ impl Purpose {
     pub const INCIDENTS: Self = Self(64);
     /// The commands, queries and upgrades of a user's state machine.
     pub const APPLICATION: Self = Self(102);
+    /// The choice of a focused plan.
+    pub(crate) const THEME: Self = Self(38);
+    /// The kinds of fault and the rates of a focused plan.
+    pub(crate) const THEME_PLAN: Self = Self(39);
+    /// The episodes of a focused plan.
+    pub(crate) const THEME_EPISODES: Self = Self(40);
 }
 
 /// A deterministic random generator for one seed and one [`Purpose`].

@@ -7,11 +7,18 @@
 
 use core::fmt;
 
-/// The generator number in seed tokens.
+/// The number of the first generator, which all profiles but the mixed ones belong to.
 ///
 /// A token generates the same plan, operations and faults in every release. New kinds of fault go
 /// into a new profile, or into a new generator that exists in addition to this one.
 pub const GENERATOR: u32 = 1;
+/// The number of the generator of the profiles whose names start with `mixed`.
+const MIXED_GENERATOR: u32 = 2;
+
+/// Returns the generator number in the tokens of `profile`.
+pub(crate) fn generator_of(profile: &str) -> u32 {
+    if profile.starts_with("mixed") { MIXED_GENERATOR } else { GENERATOR }
+}
 
 /// A seed and a profile (a preset for run sizes and faults), from which this version of the
 /// generator reproduces a run.
@@ -25,7 +32,7 @@ pub struct SeedToken {
 
 impl fmt::Display for SeedToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "rs{GENERATOR}:{}:{:08x}", self.profile, self.seed)
+        write!(f, "rs{}:{}:{:08x}", generator_of(&self.profile), self.profile, self.seed)
     }
 }
 
@@ -85,8 +92,8 @@ impl fmt::Display for SeedError {
             Self::Generator { text, version } => write!(
                 f,
                 "seed token {text:?} is for generator rs{version}, but this release has only \
-                 rs{GENERATOR}; use the release that printed the token, or replay the run's \
-                 schedule.json"
+                 rs{MIXED_GENERATOR} for the mixed profiles and rs{GENERATOR} for the others; use \
+                 the release that printed the token, or replay the run's schedule.json"
             ),
             Self::Profile { text } => write!(
                 f,
@@ -133,7 +140,7 @@ fn token(text: &str, version: &str, rest: &str) -> Result<SeedToken, SeedError> 
     if version.is_empty() || !version.bytes().all(|b| b.is_ascii_digit()) {
         return Err(SeedError::Form { text: given() });
     }
-    if version.parse() != Ok(GENERATOR) {
+    if version.parse() != Ok(generator_of(rest)) {
         return Err(SeedError::Generator { text: given(), version: version.to_owned() });
     }
     let Some((profile, seed)) = rest.split_once(':') else {

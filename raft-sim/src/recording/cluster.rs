@@ -31,14 +31,16 @@ use crate::{
 /// The maximum assumed clock skew between hosts, in nanoseconds.
 const CLOCK_SKEW_MAX_NS: Ns = 100_000_000;
 /// The oracles that are disabled if the recordings start in the middle of the group's history.
-const NEED_FULL_HISTORY: [Rule; 4] = [
+const NEED_FULL_HISTORY: [Rule; 5] = [
+    Rule::TermRespected,
     Rule::LeaderHoldsDurableQuorum,
     Rule::OnlyVotersCount,
     Rule::LeaseBound,
     Rule::LeaderCompleteness,
 ];
 /// The oracles that are disabled if some voter has no recording.
-const NEED_ALL_VOTERS: [Rule; 5] = [
+const NEED_ALL_VOTERS: [Rule; 6] = [
+    Rule::TermRespected,
     Rule::LeaderHoldsDurableQuorum,
     Rule::OnlyVotersCount,
     // Only the leader's recording shows that it released the voters from their promises.
@@ -109,7 +111,7 @@ fn join_all(
         OracleSetup { voters: &voters, promises, without: &[], level, clock_error_ppm: 1_000 };
     let mut cluster = Cluster {
         actors,
-        watch: Watch::new(Oracles::new(setup).ignoring(without), true),
+        watch: Watch::new(Oracles::new(setup).with_step_rules().ignoring(without), true),
         start: late.or(first).unwrap_or_default(),
         reporter: Reporter::new(before),
         unrecorded: LogIndex::ZERO,

@@ -7,7 +7,7 @@ use crate::{
     exit::Exit,
     fuzz::{Campaign, CampaignResult, Stop, corpus::Score, recipe, seeds::SeedSet, shard::Shard},
     oracle::{OracleId, Rule, RuleSet},
-    random::token::GENERATOR,
+    random::token::generator_of,
 };
 
 /// The system and settings that a fuzz campaign tested. Reports can be merged only if these are
@@ -45,7 +45,7 @@ impl Subject {
         };
         Self {
             simulator: env!("CARGO_PKG_VERSION").to_owned(),
-            generator: GENERATOR,
+            generator: generator_of(&recipe.profile),
             system: recipe.system.name.to_owned(),
             system_version: recipe.system.version.to_owned(),
             profile: recipe.profile.clone(),

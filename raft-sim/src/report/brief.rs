@@ -10,13 +10,16 @@ use crate::{
     fuzz::{
         Campaign, CampaignResult, finding::Finding, kin::Group, summary::Summary, trial::Cause,
     },
-    oracle::{OracleId, Rule, coverage::Point},
+    oracle::{
+        OracleId, Rule,
+        coverage::{Point, Purpose},
+    },
     report::rate::{per_second, seconds},
     schedule::plan::AxisId,
     story::rules::describe,
 };
 
-/// The maximum number of findings in the summary. The JSON report has all of them.
+/// The number of findings beyond which the summary omits stalls. The JSON report has all of them.
 const FINDINGS_SHOWN: usize = 3;
 /// The maximum number of unreached coverage points named in the summary.
 const MISSED_SHOWN: usize = 4;
@@ -94,9 +97,10 @@ pub(super) fn headline(group: &Group<'_>, runs: u64) -> String {
 fn failures(text: &mut String, account: &Account<'_>) {
     let result = account.result;
     let mut findings = result.findings.groups();
-    findings.sort_by_key(|group| core::cmp::Reverse(group.count()));
+    findings.sort_by_key(|group| (group.first.is_stall(), core::cmp::Reverse(group.count())));
+    let shown = findings.partition_point(|group| !group.first.is_stall()).max(FINDINGS_SHOWN);
     let runs = result.summary.runs;
-    for group in findings.iter().take(FINDINGS_SHOWN) {
+    for group in findings.iter().take(shown) {
         let finding = group.first;
         line!(text, "BROKEN: {}.", headline(group, runs));
         line!(text, "  {}: {}", finding.rule_id(), finding.reason);
@@ -109,7 +113,7 @@ fn failures(text: &mut String, account: &Account<'_>) {
         }
         line!(text, "  reproduce with: {}\n", result.findings.command(finding, account.program));
     }
-    if let Some(more) = findings.len().checked_sub(FINDINGS_SHOWN).filter(|&more| more > 0) {
+    if let Some(more) = findings.len().checked_sub(shown).filter(|&more| more > 0) {
         line!(
             text,
             "{more} more findings are in the report and in {}.\n",
@@ -251,6 +255,8 @@ fn statistics(text: &mut String, account: &Account<'_>) {
         "  {:<10} {checked} of {rules} rule groups at least once, {checks} checks in total",
         "Checked"
     );
+    runs_by_point(text, sums, "Helped", Purpose::Help);
+    runs_by_point(text, sums, "Lost data", Purpose::Loss);
     if sums.excused + sums.inconclusive > 0 {
         line!(
             text,
@@ -282,11 +288,24 @@ fn statistics(text: &mut String, account: &Account<'_>) {
     }
 }
 
+/// Appends the number of runs that have hit each point with this `purpose`, if any have.
+fn runs_by_point(text: &mut String, sums: &Summary, heading: &str, purpose: Purpose) {
+    let counts = Point::ALL.iter().zip(&sums.marks.hit);
+    let hit = counts.filter(|(point, runs)| point.purpose() == purpose && **runs > 0);
+    let parts: Vec<String> =
+        hit.map(|(point, runs)| format!("{} in {}", point.name(), grouped(*runs))).collect();
+
+    if !parts.is_empty() {
+        line!(text, "  {heading:<10} {} of {} runs", parts.join(", "), grouped(sums.runs));
+    }
+}
+
 /// Appends the number of coverage points reached, and the names of those that were missed.
 fn coverage(text: &mut String, sums: &Summary) {
     let at = |list: &[u64], i: usize| list.get(i).copied().unwrap_or(0);
     let armed = |i: &usize| at(&sums.marks.armed, *i) > 0;
-    let possible: Vec<usize> = (0..Point::ALL.len()).filter(armed).collect();
+    let points = (0..Point::ALL.len()).filter(|i| Point::ALL[*i].purpose() == Purpose::Coverage);
+    let possible: Vec<usize> = points.clone().filter(armed).collect();
     let missed: Vec<&str> = possible
         .iter()
         .filter(|&&i| at(&sums.marks.hit, i) == 0)
@@ -300,7 +319,7 @@ fn coverage(text: &mut String, sums: &Summary) {
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         line!(text, "  {:<10} {names}{more}", "Not hit");
     }
-    let out_of_reach = Point::ALL.len() - possible.len();
+    let out_of_reach = points.count() - possible.len();
     if out_of_reach > 0 {
         line!(
             text,

@@ -30,7 +30,7 @@ use crate::{
         OracleId,
         coverage::{Point, Tally},
     },
-    random::token::{self, GENERATOR, SeedArgument, SeedToken},
+    random::token::{self, SeedArgument, SeedToken},
     schedule::plan::AxisId,
     trace::diff,
 };
@@ -79,11 +79,12 @@ pub fn read(text: &str) -> Result<Report, String> {
         );
     }
     let subject = subject(&root)?;
-    if subject.generator != GENERATOR {
+    let own = token::generator_of(&subject.profile);
+    if subject.generator != own {
         let (theirs, simulator) = (subject.generator, &subject.simulator);
         return Err(format!(
             "the report uses seed generator {theirs}, but this release uses generator \
-             {GENERATOR}; merge it with raft-sim {simulator}, which wrote it"
+             {own}; merge it with raft-sim {simulator}, which wrote it"
         ));
     }
     let summary = summary(&root)?;

@@ -7,7 +7,10 @@ use core::fmt::Write;
 use super::account::{self, Account, Subject};
 use crate::{
     fuzz::{Campaign, CampaignResult, summary::Summary},
-    oracle::{OracleId, coverage::Point},
+    oracle::{
+        OracleId,
+        coverage::{Point, Purpose},
+    },
     report::rate::{per_second, seconds},
     story::words,
 };
@@ -116,7 +119,7 @@ fn coverage(text: &mut String, sums: &Summary) {
     for (hit, armed, mark) in rows {
         let note = match (hit, armed) {
             (_, 0) => "  (unreachable)",
-            (0, _) => "  NOT HIT",
+            (0, _) if mark.purpose() == Purpose::Coverage => "  NOT HIT",
             _ => "",
         };
         line!(text, "  {:<34} {hit:>7} {armed:>12}{note}", mark.name());

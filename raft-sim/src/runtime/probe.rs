@@ -122,6 +122,10 @@ impl<M: Format + Replicated> Machine for Probe<M> {
     }
 
     fn query(&self, (call, query): Self::Query) -> M::Answer {
+        if self.ledger.lock().is_failing_query(call) {
+            resume_unwind(Box::new("the simulator has made this query fail"));
+        }
+
         let encoded = encode(&query);
         let answer = Self::guard(&self.ledger, self.node, || self.machine.query(query));
         let sample = Sample::Query { call, query: encoded, answer: encode(&answer) };

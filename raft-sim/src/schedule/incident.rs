@@ -39,6 +39,14 @@ pub enum Incident {
     Corrupt,
     /// The node is shut down gracefully, and one of its files is corrupted before it starts again.
     CorruptStopped,
+    /// The node's data directory is copied, and the copy is put back a while later.
+    RollBack,
+    /// The node is started on an empty directory with its usual command line.
+    LoseVolume,
+    /// An operator compares the replicas.
+    Compare,
+    /// The query of the next read panics on every state machine.
+    FailQuery,
 }
 
 impl Incident {
@@ -47,11 +55,16 @@ impl Incident {
     pub const fn axis(self) -> AxisId {
         match self {
             Self::Reset | Self::Silence | Self::HalfOpen | Self::Throttle => AxisId::Connections,
-            Self::KillClient | Self::IsolateClient => AxisId::ClientFaults,
-            Self::Restart | Self::Move | Self::Backup | Self::Restore | Self::RaiseVersion => {
-                AxisId::Operations
+            Self::KillClient | Self::IsolateClient | Self::FailQuery => AxisId::ClientFaults,
+            Self::Restart
+            | Self::Move
+            | Self::Backup
+            | Self::Restore
+            | Self::RaiseVersion
+            | Self::Compare => AxisId::Operations,
+            Self::Corrupt | Self::CorruptStopped | Self::RollBack | Self::LoseVolume => {
+                AxisId::Corruption
             }
-            Self::Corrupt | Self::CorruptStopped => AxisId::Corruption,
         }
     }
 }

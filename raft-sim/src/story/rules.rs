@@ -170,5 +170,15 @@ const fn summary_and_source(rule: oracle::Rule) -> (&'static str, &'static str) 
         R::StoreDurable => ("a server lost a write that it had persisted", "docs/FORMATS.md"),
         R::CorruptionReal => ("a server reported an intact disk as corrupt", "docs/FORMATS.md"),
         R::BackupComplete => ("a backup lacked an earlier write", "docs/OPERATIONS.md"),
+        R::TermRespected => ("a node acted in the wrong term", "thesis §3.3"),
+        R::VoteUpToDate => ("a node voted for a candidate with an outdated log", "thesis §3.6.1"),
+        R::CommitOwnTerm => {
+            ("a leader committed an entry of an old term by counting replicas", "thesis §3.6.2")
+        }
+        R::MatchAcknowledged => {
+            ("a leader counted entries that a follower had not acknowledged", "thesis §3.5")
+        }
+        R::TruncateOnConflict => ("a follower removed an entry that its leader has", "thesis §3.5"),
+        R::ReadIndex => ("a node released a read that could have been stale", "thesis §6.4"),
     }
 }

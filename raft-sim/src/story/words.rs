@@ -273,6 +273,10 @@ fn describe_incident(node: u64, what: Incident, for_ns: Ns) -> String {
         Incident::RaiseVersion => "an operator asks to raise the version".to_owned(),
         Incident::Corrupt => format!("a file of n{node} is corrupted"),
         Incident::CorruptStopped => format!("a file of n{node} is corrupted while it is stopped"),
+        Incident::RollBack => format!("the directory of n{node} is copied"),
+        Incident::LoseVolume => format!("n{node} is restarted on an empty volume"),
+        Incident::Compare => "an operator compares the replicas".to_owned(),
+        Incident::FailQuery => "the next query is made to panic".to_owned(),
     }
 }
 

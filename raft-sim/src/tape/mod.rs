@@ -21,7 +21,7 @@ use crate::{
     evidence::{Evidence, messages, steps},
     oracle::{Observation, Published},
     process::{
-        Changed, Claim, EntryId, MessageLabel, NodeView,
+        Changed, Claim, EntryId, MessageKind, MessageLabel, NodeView,
         core::{entry_of, view_of},
     },
     units::Ns,
@@ -91,9 +91,14 @@ impl Reporter {
         watch.now = watch.now.max(at);
         watch.begin(code, name, node.0);
         watch.testify(|| step.input.clone());
-        if let Some((from, label)) = step.received {
-            let label = MessageLabel { life: self.life(from, Incarnation(label.life)).0, ..label };
+        if let Some((from, label)) = step.received.filter(|_| !step.is_foreign) {
+            let life = self.life(from, Incarnation(label.life)).0;
+            let label = self.known_label(MessageLabel { life, ..label });
             deliver(watch, node, from, &label);
+        }
+        if let Some((from, term)) = step.snapshot_from {
+            let label = &MessageLabel::plain(MessageKind::SNAPSHOT, term);
+            watch.see(Observation::Delivered { node, from, label });
         }
         if let Some(ack) = step.persisted {
             publish(watch, replica, ack);
@@ -181,10 +186,8 @@ impl Reporter {
                 replica.writes.push_back(write);
             }
             Output::Send(message) => {
-                let (to, mut label) = (message.to, MessageLabel::from(&**message));
-                if let Claim::Candidacy(last) = &mut label.claim {
-                    *last = self.known_position(*last);
-                }
+                let to = message.to;
+                let label = self.known_label(MessageLabel::from(&**message));
                 let (kind, first, last) = (label.kind.name(), label.first, label.last);
                 watch.note(|| format!("send {kind} {first} to {last} to {to}"));
                 watch.see(Observation::Sent { node, to, label: &label });
@@ -221,6 +224,40 @@ impl Reporter {
         disk
     }
 
+    /// Returns which of the `possible` contents of its disk `node` has started with. The first of
+    /// them has the writes that were reported as durable.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn identify_disk(
+        &self,
+        watch: &Watch,
+        node: &raft_core::Node,
+        log: &MemoryLog,
+        possible: &[Disk],
+    ) -> Result<Disk, String> {
+        let found = self.disk_of(watch, log);
+        let Some(durable) = possible.first() else { return Ok(found) };
+        let has_term_of = |id: &EntryId| {
+            let index = id.position.index;
+            let position = node.term_at(index).map(|term| LogPosition::new(term, index));
+            position.is_none_or(|position| self.known_position(position) == id.position)
+        };
+        // The journal has evicted some entries, so identify the disk by their positions.
+        let kept = possible.iter().rev().find(|disk| {
+            (disk.hard.term, disk.hard.vote) == (found.hard.term, found.hard.vote)
+                && disk.last() == log.last().index.0
+                && disk.ids.iter().skip(log.first().prev().0 as usize).all(has_term_of)
+        });
+        kept.map(|disk| Disk { hard: found.hard, ids: disk.ids.clone() }).ok_or_else(|| {
+            let state = |disk: &Disk, last: u64| {
+                let vote =
+                    disk.hard.vote.map_or("no vote".to_owned(), |to| format!("a vote for {to}"));
+                format!("term {}, {vote} and the log up to index {last}", disk.hard.term)
+            };
+            let (had, has) = (state(durable, durable.last()), state(&found, log.last().index.0));
+            format!("{} had persisted {had}, but started with {has}", node.id())
+        })
+    }
+
     fn view(&mut self, replica: &Replica) -> NodeView {
         let mut view = mem::take(&mut self.spare);
         view_of(&replica.node, &mut view);
@@ -245,6 +282,13 @@ impl Reporter {
     pub(crate) fn known_position(&self, position: LogPosition) -> LogPosition {
         let early = position.index.0 > 0 && position.index <= self.before;
         if early { unknown_at(position.index).position } else { position }
+    }
+
+    fn known_label(&self, mut label: MessageLabel) -> MessageLabel {
+        if let Claim::Candidacy(last) = &mut label.claim {
+            *last = self.known_position(*last);
+        }
+        label
     }
 
     fn known_id(&self, id: EntryId) -> EntryId {

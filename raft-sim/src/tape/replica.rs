@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 
 use raft_core::{
-    Input, Instant, LogIndex, LogPosition, Node, NodeId, Output, Persist, PersistAck, Term,
-    driver::MemoryLog,
+    ClusterId, Input, Instant, LogIndex, LogPosition, Node, NodeId, Output, Persist, PersistAck,
+    Term, driver::MemoryLog,
 };
 
 use crate::evidence::{Evidence, messages, steps};
@@ -76,6 +76,10 @@ pub(crate) struct Step {
     /// The code and name of the event in digests and traces.
     pub(super) event: (u64, &'static str),
     pub(crate) received: Option<(NodeId, MessageLabel)>,
+    /// Whether the message is from another cluster, such as a deleted group of the same name.
+    pub(super) is_foreign: bool,
+    /// The sender and its term, if the input was a received snapshot.
+    pub(super) snapshot_from: Option<(NodeId, Term)>,
     pub(super) persisted: Option<PersistAck>,
     pub(super) applied: Option<LogIndex>,
     /// The last index of the initial state, if the input was a bootstrap.
@@ -120,7 +124,9 @@ impl Replica {
     pub(crate) fn step(&mut self, now: Instant, input: Option<Input>, polls: u64) -> Step {
         let described = input.as_ref().filter(|_| self.is_traced).and_then(|it| self.describe(it));
         let (mut received, mut persisted, mut applied, mut bootstrapped) = (None, None, None, None);
+        let mut snapshot_from = None;
         match &input {
+            Some(Input::SnapshotReceived(it)) => snapshot_from = Some((it.from, it.term)),
             Some(Input::Receive(message)) => {
                 received = Some((message.from, MessageLabel::from(&**message)));
             }
@@ -129,6 +135,9 @@ impl Replica {
             Some(Input::Bootstrap(arguments)) => bootstrapped = Some(arguments.position.index),
             _ => {}
         }
+        let own = self.node.origin().cluster;
+        let is_other = |cluster: ClusterId| cluster != own && cluster.0 != 0 && own.0 != 0;
+        let is_foreign = matches!(&input, Some(Input::Receive(it)) if is_other(it.cluster));
         let event = event_of(input.as_ref());
         let accepted = input.and_then(|input| self.node.step(now, input).ok());
         let outputs = (0..polls).filter_map(|_| self.node.poll()).collect();
@@ -137,6 +146,8 @@ impl Replica {
         Step {
             event,
             received,
+            is_foreign,
+            snapshot_from,
             persisted,
             applied,
             bootstrapped,
@@ -187,6 +198,18 @@ impl Replica {
     /// Returns the ids of the node's in-memory entries from index `from` onwards.
     pub(super) fn log_from(&self, from: LogIndex) -> Vec<EntryId> {
         self.node.entries_from(from).map(|(position, entry)| id_of(position, entry)).collect()
+    }
+
+    /// Returns the observation that the node is down, with the writes that it had reported as durable.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn crashed(
+        &self,
+        power_loss: bool,
+        writes_lost: u64,
+    ) -> crate::oracle::Observation<'_> {
+        let Disk { hard, ids: log } = &self.disk;
+        let node = self.node.id();
+        crate::oracle::Observation::Crashed { node, hard: *hard, log, writes_lost, power_loss }
     }
 
     /// Returns all contents that a crash may leave on the disk: the durable state, and that state

@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     digest::{Digest, hex},
+    oracle::Rule,
     oracle::{OracleId, OracleLevel, coverage::Point},
     outcome::{LinHow, Line, RunOptions, RunOutcome, RunStats, Verdict},
     schedule::{Schedule, plan::AxisId},
@@ -25,7 +26,16 @@ impl From<&System> for SystemName {
     }
 }
 
+/// The flag in the header of a trace whose run was checked with [`Rule::OF_STEPS`].
+const STEP_RULES: &str = "step_rules";
+
 impl Trace {
+    /// Returns the rules that the writer of this trace did not know. A replay must not check them,
+    /// because it would otherwise end before the recorded run did.
+    pub(crate) fn later_rules(&self) -> &'static [Rule] {
+        if self.header.flags.contains_key(STEP_RULES) { &[] } else { &Rule::OF_STEPS }
+    }
+
     /// Builds the trace of a finished run. `outcome` must have been recorded with
     /// [`RunOptions::trace`] set.
     #[must_use]
@@ -59,6 +69,7 @@ impl Trace {
             "level": "full",
             "oracles": oracles,
             "without": without,
+            STEP_RULES: true,
             "shadow_one_in": options.shadow_one_in,
         }));
         let (verdict, why) = verdict(&outcome.verdict);

@@ -194,6 +194,7 @@ impl<'s> World<'s> {
             clock_error_ppm: plan.knobs.clock_error(),
         })
         .with_liberties(kind.liberties)
+        .with_step_rules()
         .ignoring(ignored);
         let asks = |also: &[Demand]| also.contains(&Demand::ConfirmedReads);
         let faults = schedule.faults.iter();

@@ -132,8 +132,13 @@ impl Watch {
         place.set(0, 0, 0);
         drop(place.take_trace());
         place.runs.store(true, Ordering::Relaxed);
+        Self { place, trace, recorder: trace.then(Box::default), ..Self::untraced(oracles) }
+    }
+
+    /// Creates an observer whose events are not those of this thread's run.
+    pub(crate) fn untraced(oracles: Oracles) -> Self {
         Self {
-            place,
+            place: Arc::default(),
             now: 0,
             events: 0,
             digest: Digest::new(),
@@ -142,9 +147,9 @@ impl Watch {
             behind: None,
             aside: false,
             violation: None,
-            trace,
+            trace: false,
             notes: Vec::new(),
-            recorder: trace.then(Box::default),
+            recorder: None,
             pending: false,
         }
     }

@@ -233,9 +233,10 @@ impl Raft for Tikv {
         Ok(new)
     }
 
-    fn liberties(_: u8) -> Liberties {
+    fn liberties(variant: u8) -> Liberties {
         let mut liberties = liberties();
         liberties.next_is_a_guess = true;
+        liberties.reads_by_lease = variant == LEASE;
         liberties
     }
 

@@ -180,6 +180,7 @@ impl Raft for Yggr {
     fn liberties(way: u8) -> Liberties {
         let mut liberties = liberties();
         liberties.next_is_a_guess = way >= CAREFUL;
+        liberties.reads_by_lease = way == LEASE;
         liberties
     }
 

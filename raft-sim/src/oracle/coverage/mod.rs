@@ -6,10 +6,12 @@
 
 mod reach;
 mod requests;
+mod runtime;
 mod tally;
 mod watch;
 
 pub use reach::Asks;
+pub(crate) use runtime::Purpose;
 pub use tally::{GATE_RUNS, Gap, Missing, Tally};
 pub(super) use watch::Coverage;
 
@@ -275,6 +277,75 @@ marks! {
     SkipTold => "skipped-command-told";
     // Add new coverage points here, because adding a variant to the exhaustive public enum `Mark`
     // would be a breaking change.
+    /// A server found its data directory corrupt when it started.
+    DamageAtStart => "damage-at-start",
+    /// A running server found a corrupt file.
+    DamageWhileRunning => "damage-while-running",
+    /// A leader's reminder stopped a server whose directory had been rolled back.
+    RollbackNoticed => "rollback-noticed",
+    /// A damaged server set its files aside, because the others had a quorum.
+    FilesSetAside => "files-set-aside",
+    /// A server that had been damaged could vote again.
+    RepairCompleted => "repair-completed",
+    /// A damaged server stopped, because no repair was possible.
+    StoppedForDamage => "stopped-for-damage",
+    /// A server stopped after an error of its disk.
+    StoppedForDiskError => "stopped-for-disk-error",
+    /// A server whose state machine had failed stopped, in order to be started again.
+    StoppedForSkip => "stopped-for-skip",
+    /// A member was started on an empty directory with its usual command line.
+    StartedOnEmptyVolume => "started-on-empty-volume",
+    /// A comparison covered all replicas.
+    ReplicasCompared => "replicas-compared",
+    /// A call ended with an unknown outcome.
+    CallUnknown => "call-unknown",
+    /// A call timed out without any effect.
+    CallTimedOut => "call-timed-out",
+    /// A call reached no server.
+    CallUnreachable => "call-unreachable",
+    /// A write was applied, but its reply was no longer cached.
+    CallReplyLost => "call-reply-lost",
+    /// A call failed because its session had ended.
+    CallSessionEnded => "call-session-ended",
+    /// The state machine layer refused a committed request.
+    CallRefused => "call-refused",
+    /// A write failed because the cluster skipped its command.
+    CallSkipped => "call-skipped",
+    /// A server declined an administrative request.
+    CallDeclined => "call-declined",
+    /// A request or its result exceeded the size limit.
+    CallTooLarge => "call-too-large",
+    /// A leader rejected a write because its disk was nearly full.
+    CallOutOfSpace => "call-out-of-space",
+    /// A command needed a higher application version.
+    CallNeedsVersion => "call-needs-version",
+    /// A query panicked, and its caller got an error.
+    CallQueryFailed => "call-query-failed",
+    /// A leader rejected a membership change.
+    CallChangeRejected => "call-change-rejected",
+    /// The operator restarted a process with current addresses, because all members had moved away from
+    /// those that it knew.
+    HelpNewAddresses => "help-new-addresses",
+    /// The operator removed a member whose disk was lost, which no server can tell from an outage.
+    HelpRemoveDisk => "help-remove-disk",
+    /// The operator forced such a removal, because an error had said that a named group needs that.
+    HelpForceRemoval => "help-force-removal",
+    /// The operator replaced the disk of a server that had stopped as beyond repair.
+    HelpReplaceDisk => "help-replace-disk",
+    /// The operator restarted a server, because the simulator had made its state machine fail.
+    HelpRestartMachine => "help-restart-machine",
+    /// The operator had a command skipped, because every state machine failed on it.
+    HelpSkipCommand => "help-skip-command",
+    /// The operator left a joint configuration that it had entered with `explicit_leave`.
+    HelpLeaveJoint => "help-leave-joint",
+    /// The operator lifted its own limit on sessions, which was too low for the clients.
+    HelpAllowSessions => "help-allow-sessions",
+    /// The faults destroyed the disks of a quorum, so the run ended without a verdict on liveness.
+    LostQuorum => "lost-quorum",
+    /// A rolled-back server took part in the protocol before any leader could remind it, so the run ended.
+    LostInRollback => "lost-in-rollback",
+    /// The faults destroyed the replicas of a quorum of a named group, so the operator deleted it.
+    LostGroup => "lost-group",
 }
 
 /// The number of coverage points in [`Mark`], which are the hard-to-reach states that the simulator

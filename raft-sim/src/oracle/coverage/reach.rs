@@ -172,6 +172,7 @@ impl Point {
             Self::AllNodesDown => &[ClusterPowerLoss],
             Self::DuplicateCrossedTerms => &[Duplicate],
             Self::MessageOutlivedSender => &[Hold, Crash, PowerLoss, ClusterPowerLoss],
+            _ => &[],
         }
     }
 
@@ -353,7 +354,8 @@ impl Point {
     /// Returns how many of every thousand runs that can reach this point must reach it.
     #[must_use]
     pub const fn per_thousand(self) -> u64 {
-        1
+        // Some profiles of the runtime lack the incidents that these points need.
+        if self.is_of_runtime() { 0 } else { 1 }
     }
 }
 

@@ -10,7 +10,7 @@ use core::fmt;
 use super::{Asks, Mark, POINTS, Point};
 use crate::{
     process::{Liberties, Promises},
-    schedule::plan::Axis,
+    schedule::plan::{Axis, AxisId},
 };
 
 /// The coverage totals of a fuzz campaign: for each point, the number of runs in which it was
@@ -106,14 +106,14 @@ impl Tally {
         declared: (Promises, Liberties),
         marks: &[u64],
     ) {
-        self.add_run(has, voters, declared, false, marks);
+        self.add_run(|axis| axis.as_axis().is_some_and(&has), voters, declared, false, marks);
     }
 
     /// Counts one run like [`Tally::add_free`]. If the nodes ran `in_servers`, the simulator saw only
     /// their recorded steps.
     pub(crate) fn add_run(
         &mut self,
-        has: impl Fn(Axis) -> bool,
+        has: impl Fn(AxisId) -> bool,
         voters: u32,
         (promises, liberties): (Promises, Liberties),
         in_servers: bool,
@@ -138,14 +138,17 @@ impl Tally {
                 Asks::LogBytes => met(Mark::LogLimitedByBytes),
                 Asks::Chunks => met(Mark::SnapshotInChunks),
             };
-            if able
-                && !mark.is_out_of_reach(liberties)
-                && !(layer && mark.is_below_layer())
-                && (!in_servers || mark.shows_in_servers())
-                && voters >= mark.voters_min()
-                && (needs.is_empty() || needs.iter().any(|a| has(*a)))
-                && mark.needs_all().iter().all(|a| has(*a))
-            {
+            let is_armed = if mark.is_of_runtime() {
+                in_servers && mark.runtime_axis().is_none_or(&has)
+            } else {
+                able && !mark.is_out_of_reach(liberties)
+                    && !(layer && mark.is_below_layer())
+                    && (!in_servers || mark.shows_in_servers())
+                    && voters >= mark.voters_min()
+                    && (needs.is_empty() || needs.iter().any(|a| has((*a).into())))
+                    && mark.needs_all().iter().all(|a| has((*a).into()))
+            };
+            if is_armed {
                 self.armed[at] += 1;
                 self.hit[at] += u64::from(marks.get(at).is_some_and(|n| *n > 0));
             }

@@ -1,10 +1,13 @@
 //! Checks the result of each call of a handle against the steps of the state machines.
 
-use raft_core::{LogIndex, NodeId, rsm::Applying};
-use raft_runtime::Error;
+use raft_core::{LogIndex, NodeId, client::Never, rsm::Applying};
+use raft_runtime::{Comparison, Error};
 
 use super::Ledger;
-use crate::{oracle::Defect, units::Ns};
+use crate::{
+    oracle::{Defect, coverage::Point},
+    units::Ns,
+};
 
 /// The number of a call, which is unique in the run.
 pub(in crate::runtime) type CallId = usize;
@@ -37,6 +40,7 @@ pub(super) struct Call {
     pub(super) foreign_answers: Vec<Vec<u8>>,
     /// The answer that a watch has returned last.
     latest: Option<Vec<u8>>,
+    /// Whether every state machine panics on the command or the query.
     pub(super) is_poison: bool,
     is_unknown: bool,
 }
@@ -60,6 +64,7 @@ impl Ledger {
             };
             format!("call {id} {who} {what} (operation {id})")
         });
+        let is_read = matches!(purpose, Purpose::Read(_) | Purpose::LocalRead(_));
         self.calls.push(Call {
             process,
             began: self.clock.1,
@@ -70,7 +75,7 @@ impl Ledger {
             answers: Vec::new(),
             foreign_answers: Vec::new(),
             latest: None,
-            is_poison: false,
+            is_poison: is_read && core::mem::take(&mut self.fails_next_read),
             is_unknown: false,
         });
         id
@@ -85,6 +90,7 @@ impl Ledger {
     pub(in crate::runtime) fn end(&mut self, id: CallId, error: Option<&Error>) {
         if let Some(error) = error {
             self.note(|_| format!("call {id} operation {id} fails: {error}"));
+            self.points.extend(point_of(error));
         }
         if let Some(
             error @ (Error::TimedOut(_)
@@ -256,6 +262,17 @@ impl Ledger {
         self.is_inherited(id) || self.calls[id].latest.as_deref() == Some(answer)
     }
 
+    pub(in crate::runtime) fn is_failing_query(&self, id: CallId) -> bool {
+        self.calls.get(id).is_some_and(|call| call.is_poison)
+    }
+
+    /// Checks that a comparison raises no false alarm. The replay shows any real difference.
+    pub(in crate::runtime) fn check_comparison(&mut self, comparison: &Comparison) {
+        self.points.extend(comparison.is_complete().then_some(Point::ReplicasCompared));
+        let problem = || format!("a comparison at index {} found a difference", comparison.index);
+        self.check(Defect::FalseStatus, None, comparison.has_difference().then(problem));
+    }
+
     /// Checks that a backup that ends at `index` has every write that completed before its call.
     pub(in crate::runtime) fn check_backup(&mut self, id: CallId, index: LogIndex) {
         self.note(|_| format!("call {id} operation {id} returns a backup up to index {index}"));
@@ -269,4 +286,23 @@ impl Ledger {
 
 fn applied_after_failure(id: CallId, index: LogIndex, why: &str) -> String {
     format!("operation {id} was applied at index {index}, but its client was told: {why}")
+}
+
+const fn point_of(error: &Error) -> Option<Point> {
+    Some(match error {
+        Error::Unknown(_) => Point::CallUnknown,
+        Error::TimedOut(_) => Point::CallTimedOut,
+        Error::Unreachable(_) => Point::CallUnreachable,
+        Error::ReplyLost => Point::CallReplyLost,
+        Error::SessionEnded(_) => Point::CallSessionEnded,
+        Error::Refused(_) => Point::CallRefused,
+        Error::Skipped => Point::CallSkipped,
+        Error::Declined(_) => Point::CallDeclined,
+        Error::Rejected(Never::TooLarge { .. }) => Point::CallTooLarge,
+        Error::Rejected(Never::OutOfSpace) => Point::CallOutOfSpace,
+        Error::Rejected(Never::Version { .. }) => Point::CallNeedsVersion,
+        Error::Rejected(Never::MachineFailed(_)) => Point::CallQueryFailed,
+        Error::Rejected(Never::Change(_)) => Point::CallChangeRejected,
+        _ => return None,
+    })
 }

@@ -30,7 +30,7 @@ pub(super) use self::calls::{CallId, Purpose};
 use self::{calls::Call, leaders::Unreported, members::Members, time::ReplicatedTime};
 use crate::{
     evidence::{Evidence, Topic},
-    oracle::{Check, Defect},
+    oracle::{Check, Defect, coverage::Point},
     units::Ns,
 };
 
@@ -140,6 +140,12 @@ pub(super) struct Ledger {
     pub(super) poisoned: BTreeSet<LogIndex>,
     /// The nodes whose state machine fails on its next command.
     pub(super) breaking: BTreeSet<NodeId>,
+    /// The nodes whose state machine has failed in that way.
+    pub(super) broken: BTreeSet<NodeId>,
+    /// Whether the query of the next read panics.
+    pub(super) fails_next_read: bool,
+    /// The coverage points that the statistics have not received yet.
+    pub(super) points: Vec<Point>,
 }
 
 /// The ledger of a run, which its state machines, clients and world share.
@@ -179,6 +185,9 @@ impl SharedLedger {
             poisons_next: false,
             poisoned: BTreeSet::new(),
             breaking: BTreeSet::new(),
+            broken: BTreeSet::new(),
+            fails_next_read: false,
+            points: Vec::new(),
         };
         Self { ledger: Arc::new(Mutex::new(ledger)), generation: 0 }
     }
@@ -241,7 +250,9 @@ impl Ledger {
             call.is_poison = true;
         }
         if !call.is_poison {
-            return self.breaking.remove(&node);
+            let breaks = self.breaking.remove(&node);
+            self.broken.extend(breaks.then_some(node));
+            return breaks;
         }
         self.poisoned.insert(at);
         // The skip will also undo the ticks and the ends of sessions at this entry.

@@ -194,6 +194,7 @@ impl<A: Application> World<'_, A> {
             Operation::FailWrite => {
                 let failures = [Failure::Sync, Failure::Sync, Failure::Write, Failure::Read];
                 server.disk.fail(Some(failures[(word % 4) as usize]));
+                self.has_disk_faults = true;
             }
             Operation::Shutdown => return self.shut_down(host, self.sizes.round_ns / 2, None),
             _ => return self.operate(host, what, word),
@@ -236,6 +237,7 @@ impl<A: Application> World<'_, A> {
             Incident::Restart => return self.shut_down(host, for_ns, None),
             Incident::Move => {
                 self.servers[host].moves += 1;
+                self.configure_addresses(host);
                 self.shut_down(host, for_ns, None);
             }
             Incident::Backup => return self.back_up(),
@@ -243,6 +245,10 @@ impl<A: Application> World<'_, A> {
             Incident::RaiseVersion => return self.raise_version(),
             Incident::Corrupt => return self.corrupt(host, word, false),
             Incident::CorruptStopped => return self.shut_down(host, for_ns, Some(word)),
+            Incident::RollBack => return self.copy_directory(host, for_ns),
+            Incident::LoseVolume => return self.lose_volume(host),
+            Incident::Compare => return self.compare(),
+            Incident::FailQuery => self.client_ledger().lock().fails_next_read = true,
         }
         true
     }

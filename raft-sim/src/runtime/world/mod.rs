@@ -10,6 +10,7 @@ mod evidence;
 mod faults;
 mod goals;
 mod groups;
+mod help;
 mod operator;
 mod phases;
 mod process;
@@ -17,8 +18,10 @@ mod quorum;
 mod regions;
 mod rehearsal;
 mod reports;
+mod rollback;
 mod servers;
 mod settings;
+mod tapes;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -31,12 +34,12 @@ use raft_runtime::engine::Queue as WorkQueue;
 
 use self::{
     clients::Script, faults::Trigger, groups::Groups, operator::BackupFile, process::Host,
-    servers::Server, settings::Sizes,
+    rollback::OldCopy, servers::Server, settings::Sizes,
 };
 use super::{Application, ledger::SharedLedger, stream::Net};
 use crate::{
     fault::fates::Fates,
-    oracle::{Defect, OracleId, OracleLevel, OracleSetup, Oracles, Phase, RuleSet},
+    oracle::{Checked, Defect, OracleId, OracleLevel, OracleSetup, Oracles, Phase, RuleSet},
     outcome::{FatesMet, LinHow, RunOptions, RunOutcome, RunStats, Verdict},
     process::Promises,
     schedule::{Schedule, plan::AxisId},
@@ -93,6 +96,11 @@ enum Event {
     Unthrottle {
         host: usize,
     },
+    /// An old copy replaces the data directory on `host`.
+    RollBack {
+        host: usize,
+        copy: OldCopy,
+    },
     /// The operator looks for something to repair, and the goal of the phase is checked.
     Look,
     PhaseLimit(Phase),
@@ -136,6 +144,8 @@ struct World<'a, A: Application> {
     isolated: Vec<usize>,
     /// Whether the operator has allowed fewer sessions than the clients need.
     lacks_sessions: bool,
+    /// Whether some disk has been made to fail, or has been corrupted.
+    has_disk_faults: bool,
     /// The number of operator requests after healing that are still to come.
     upkeep_left: usize,
     excused: Option<String>,
@@ -167,7 +177,7 @@ fn oracles(schedule: &Schedule, options: &RunOptions, ignored: RuleSet) -> Oracl
         level: options.oracles,
         clock_error_ppm: schedule.plan.knobs.clock_error(),
     };
-    Oracles::new(setup).ignoring(ignored)
+    Oracles::new(setup).with_step_rules().ignoring(ignored)
 }
 
 /// Creates the hosts, and gives each client of the schedule its own process or that of a voter.
@@ -239,6 +249,7 @@ impl<'a, A: Application> World<'a, A> {
             limit_at: 0,
             isolated: Vec::new(),
             lacks_sessions: false,
+            has_disk_faults: false,
             upkeep_left: 0,
             excused: None,
             stats: RunStats::empty(),
@@ -265,7 +276,10 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Records a check, which has failed if there is a `problem`.
     fn check(&mut self, defect: Defect, node: Option<NodeId>, problem: Option<String>) {
-        let check = problem.map_or(Ok(()), |details| defect.at(node, details));
+        self.record(defect.check(node, problem));
+    }
+
+    fn record(&mut self, (defect, check): Checked) {
         self.watch.record(defect.rule().oracle(), check);
     }
 
@@ -289,7 +303,10 @@ impl<'a, A: Application> World<'a, A> {
 
     fn queue_schedule(&mut self) {
         self.ledger.lock().is_calm = self.sizes.is_calm;
-        (0..self.hosts.len()).for_each(|host| self.push_at(0, Event::Start { host }));
+        for host in 0..self.hosts.len() {
+            self.configure_addresses(host);
+            self.push_at(0, Event::Start { host });
+        }
         for (index, timed) in self.schedule.faults.iter().enumerate() {
             if timed.fault.is_timed() {
                 self.push_at(timed.at_ns, Event::Fault(index));
@@ -344,15 +361,13 @@ impl<'a, A: Application> World<'a, A> {
             Event::Fault(index) => self.on_fault(&self.schedule.faults[index]),
             Event::Reconnect(links) => self.reconnect(&links),
             Event::Unthrottle { host } => self.throttle(host, None),
+            Event::RollBack { host, copy } => self.roll_back(host, copy),
             Event::Look => {
                 self.push_after(self.sizes.round_ns / 2, Event::Look);
                 self.ledger.lock().check_pending();
-                self.put_files_back();
-                self.repair();
+                self.track_repairs();
+                self.help();
                 self.look_at_groups();
-                if self.phase != Some(Phase::Chaos) {
-                    self.restart_stranded_clients();
-                }
                 self.check_goal();
             }
             Event::PhaseLimit(phase) => self.on_phase_limit(phase),
@@ -390,10 +405,16 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Adds the counts of the current oracles to the statistics.
     fn collect_counts(&mut self) {
-        let (oracles, stats) = (&self.watch.oracles, &mut self.stats);
-        stats.checks.iter_mut().zip(oracles.checks()).for_each(|(sum, more)| *sum += more);
-        stats.marks.iter_mut().zip(oracles.hits()).for_each(|(sum, more)| *sum += more);
-        stats.terms += oracles.terms();
+        let stats = &mut self.stats;
+        stats.terms += self.watch.oracles.terms();
+
+        for oracles in self.groups.oracles().chain([&self.watch.oracles]) {
+            stats.checks.iter_mut().zip(oracles.checks()).for_each(|(sum, more)| *sum += more);
+            stats.marks.iter_mut().zip(oracles.hits()).for_each(|(sum, more)| *sum += more);
+        }
+        for ledger in self.groups.ledgers().chain([&self.ledger]) {
+            ledger.lock().points.drain(..).for_each(|point| stats.marks[point as usize] += 1);
+        }
     }
 
     fn finish(mut self) -> RunOutcome {

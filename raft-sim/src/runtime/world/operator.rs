@@ -1,10 +1,9 @@
-//! The operator, who changes the cluster through an admin handle and follows the manual's
-//! procedures for lost disks, poison commands and backups.
+//! The requests and the mistakes of the operator that the schedule contains. `help` has its reactions.
 
 use std::rc::Rc;
 
 use raft_core::{
-    ConfigAction, ConfigChange, Configuration, Input, LogIndex, Node, NodeId, Role, TransferRequest,
+    ConfigAction, Configuration, Input, LogIndex, Node, NodeId, Role, TransferRequest,
 };
 use raft_runtime::{Call, Error, Limits, engine::Start, store::restore_into};
 
@@ -15,7 +14,7 @@ use super::{
     tasks::Duty,
 };
 use crate::{
-    oracle::{Defect, Phase},
+    oracle::{Defect, Phase, coverage::Point},
     process::core::operate::operation_of,
     runtime::{Application, ledger::Purpose},
     schedule::{Operation, strike::Oddity},
@@ -92,14 +91,14 @@ impl<'a, A: Application> World<'a, A> {
     }
 
     /// Makes the operator call `call`, which `phrase` describes.
-    fn ask<T: 'a>(&mut self, duty: Duty, phrase: String, call: Call<T>) -> bool {
+    pub(super) fn ask<T: 'a>(&mut self, duty: Duty, phrase: String, call: Call<T>) -> bool {
         self.spawn(self.operator(), duty, |caller| async move {
             caller.call(|| format!("asks to {phrase}"), call).await
         })
     }
 
     /// Like [`World::ask`], for a call that carries out `action`.
-    fn ask_for(
+    pub(super) fn ask_for(
         &mut self,
         duty: Duty,
         phrase: String,
@@ -157,6 +156,7 @@ impl<'a, A: Application> World<'a, A> {
                 if word & 1 == 0 && self.node(host).is_some_and(|it| it.last().index.0 == 0) {
                     self.note(|| format!("{node} is restarted and told to join"));
                     self.servers[host].start = Start::Join;
+                    self.configure_addresses(host);
                     return self.shut_down(host, 0, None);
                 }
                 admin.add(node)
@@ -244,6 +244,7 @@ impl<'a, A: Application> World<'a, A> {
         };
         for host in 0..self.hosts.len() {
             self.crash(host, true, self.sizes.round_ns / 8);
+            self.configure_addresses(host);
         }
         self.end_processes();
         self.collect_counts();
@@ -287,6 +288,7 @@ impl<'a, A: Application> World<'a, A> {
     /// Gives the server on `host`, which is down, an empty disk and tells it to join.
     pub(super) fn replace_disk(&mut self, host: usize) {
         self.forget_disk(host);
+        self.configure_addresses(host);
         let (disk, server) = (self.new_disk(host), &mut self.servers[host]);
         let is_eager =
             oddities(self.schedule, server.id.0).any(|it| it == Oddity::ComesUnannounced);
@@ -312,92 +314,30 @@ impl<'a, A: Application> World<'a, A> {
         true
     }
 
-    /// Takes the next step towards a working cluster, if one is needed.
-    pub(super) fn repair(&mut self) {
-        let configuration = self.settled_configuration().cloned();
-        let mut poison = None;
-        for host in 0..self.servers.len() {
-            let Some(failure) = self.node(host).and_then(Node::apply_halted) else { continue };
-            if self.ledger.lock().poisoned.contains(&failure.index) {
-                // A server that has been removed never learns of the skip.
-                let id = self.servers[host].id;
-                if configuration.as_ref().is_none_or(|it| it.is_member(id)) {
-                    poison = poison.max(Some(failure.index));
-                }
-            } else if self.servers[host].restart.is_none() {
-                self.begin_event("operator", host);
-                self.note(|| {
-                    "the operator restarts the server whose state machine has failed".to_owned()
-                });
-                self.shut_down(host, 0, None);
+    /// Starts the server on `host` on an empty directory with its usual command line, by mistake.
+    pub(super) fn lose_volume(&mut self, host: usize) -> bool {
+        // Servers whose initial peers have no data cannot tell this from their first start.
+        let start = self.servers[host].start;
+        let mut initial = self.servers[..self.schedule.plan.voters as usize].iter();
+        let is_noticeable =
+            initial.any(|it| it.id != self.servers[host].id && self.has_first_disk(it.id));
+        if !is_noticeable || !self.lose_disk(host) {
+            return false;
+        }
+
+        self.count(Point::StartedOnEmptyVolume);
+        self.servers[host].start = start;
+        self.servers[host].is_held = false;
+        true
+    }
+
+    /// Compares the replicas, which must not differ.
+    pub(super) fn compare(&mut self) -> bool {
+        self.spawn_client(self.operator(), Duty::Background, |caller| async move {
+            let phrase = || "asks to compare the replicas".to_owned();
+            if let Ok(comparison) = caller.call(phrase, caller.admin().compare()).await {
+                caller.ledger.lock().check_comparison(&comparison);
             }
-        }
-        let mut lost = None;
-        for (host, server) in self.servers.iter_mut().enumerate() {
-            let Some(configuration) = &configuration else { break };
-            let listed = configuration.incarnation(server.id);
-            let is_other = configuration.is_member(server.id) && server.incarnation != Some(listed);
-            // The request of a lost disk to join may arrive after that disk has been removed.
-            let has_rejoined = server.start == Start::Join
-                && server.incarnation.is_some()
-                && !server.is_being_repaired;
-            if is_other && (server.is_lost || has_rejoined && listed.0 != 0) {
-                (lost, server.is_lost) = (Some(server.id), true);
-            } else if server.is_lost {
-                (server.is_lost, server.is_held) = (false, false);
-                self.queue.push(self.watch.now, super::Class::World, 0, Event::Start { host });
-            }
-        }
-        // A retry of the request to remove a lost disk may also remove its replacement.
-        let is_evicted = |server: &&Server| {
-            let has_joined = server.must_join && server.node().is_some_and(|it| it.commit().0 > 0);
-            has_joined && configuration.as_ref().is_some_and(|it| !it.is_member(server.id))
-        };
-        let evicted = self.servers.iter().find(is_evicted).map(|server| server.id);
-        let Some(caller) = self.caller(self.operator()).filter(|it| !it.tasks.has(Duty::Repair))
-        else {
-            return;
-        };
-        let admin = caller.admin();
-        let is_healed = self.phase != Some(Phase::Chaos);
-        if let Some(index) = poison {
-            self.spawn(self.operator(), Duty::Repair, |caller| async move {
-                let status =
-                    admin.status().timeout(core::time::Duration::from_nanos(caller.sizes.round_ns));
-                let servers =
-                    caller.call(|| "asks for the status".to_owned(), status).await.ok()?;
-                let mut failed =
-                    servers.iter().filter_map(|it| it.status.as_ref().ok()?.failed_entry);
-                let entry = failed.find(|it| it.index == index)?;
-                let phrase = || format!("asks to skip entry {}", entry.index);
-                caller.call(phrase, admin.skip(entry.index, entry.digest)).await.ok()
-            });
-        } else if is_healed && configuration.is_some_and(|it| !it.outgoing().is_empty()) {
-            let change =
-                ConfigChange { expect: None, action: ConfigAction::LeaveJoint, force: false };
-            self.ask(Duty::Repair, words::operation(&Operation::LeaveJoint), admin.change(change));
-        } else if let Some(node) = lost {
-            let phrase = format!("remove {node}, whose disk is lost");
-            let action = ConfigAction::Remove { node };
-            let call = match self.needs_force.take() {
-                true => {
-                    admin.change(ConfigChange { expect: None, action: action.clone(), force: true })
-                }
-                false => admin.remove(node),
-            };
-            self.ask_for(Duty::Repair, phrase, action, call);
-        } else if let Some(node) = evicted {
-            self.ask(Duty::Repair, format!("add {node} again"), admin.add(node));
-        } else if self.lacks_sessions && is_healed && self.phase != Some(Phase::Quiesce) {
-            // The request is repeated, because the one that set the limit may still arrive.
-            let mut limits = Limits::default();
-            let nodes = self.servers.iter().filter_map(Server::node);
-            let election_ns = nodes.map(|node| node.options().election_max_ns).max().unwrap_or(0);
-            limits.ttl_min_ns = limits.ttl_min_ns.max(election_ns + 1);
-            self.spawn(self.operator(), Duty::Repair, |caller| async move {
-                let _repeated = admin.set_limits(limits).await;
-                caller.sleep(4 * caller.sizes.round_ns).await
-            });
-        }
+        })
     }
 }

@@ -9,7 +9,7 @@
 
 use core::fmt::Write;
 
-use raft_core::{LogIndex, Node, NodeId};
+use raft_core::{LogIndex, Node};
 
 use super::{Event, World, servers::Server, tasks::Duty};
 use crate::{
@@ -89,7 +89,7 @@ impl<A: Application> World<'_, A> {
     }
 
     /// Returns the hosts of the members that store data.
-    fn members(&self) -> Vec<usize> {
+    pub(super) fn members(&self) -> Vec<usize> {
         let Some(configuration) = self.settled_configuration() else { return Vec::new() };
         let members = configuration.members().into_iter();
         members.filter(|it| !configuration.is_witness(*it)).map(|it| it.0 as usize - 1).collect()
@@ -104,32 +104,6 @@ impl<A: Application> World<'_, A> {
         self.settled_configuration().is_some_and(has_roles)
             && self.members().into_iter().all(|host| self.node(host).is_some_and(is_current))
             && self.servers.iter().all(|it| !it.is_lost && (!it.must_join || has_joined(it)))
-    }
-
-    /// Returns whether the intact disks form a quorum of every configuration that may be in effect.
-    pub(super) fn is_recoverable(&self) -> bool {
-        let nodes = || self.servers.iter().filter_map(Server::node);
-        let committed = nodes().filter(|node| node.configuration_index() <= node.commit());
-        let oldest = committed.map(Node::configuration_index).max().unwrap_or_default();
-        nodes().filter(|node| node.configuration_index() >= oldest).all(|node| {
-            let configuration = node.configuration_in_force_ref();
-            let has_majority = |voters: &[NodeId]| {
-                let intact = voters.iter().filter(|it| self.is_intact(configuration, **it));
-                // A voter that has not caught up yet cannot stand in for a lost one.
-                let able = intact.clone().filter(|it| !self.needs_leader_to_vote(**it));
-                intact.count() == voters.len() || 2 * able.count() > voters.len()
-            };
-            has_majority(configuration.voters())
-                && has_majority(configuration.outgoing())
-                && self.has_enough_data(configuration)
-        })
-    }
-
-    /// Returns whether `voter` cannot vote before it has caught up with a leader, and there is none.
-    fn needs_leader_to_vote(&self, voter: NodeId) -> bool {
-        let node = self.node(voter.0 as usize - 1).filter(|it| it.halted().is_none());
-        let is_new = |it: &Node| !it.can_vote() || it.configuration_in_force_ref().is_blank();
-        self.leader().is_none() && node.is_some_and(is_new)
     }
 
     /// Describes what is still pending, and the state of each server.
@@ -167,7 +141,7 @@ impl<A: Application> World<'_, A> {
         self.watch.note(|| format!("{phase:?} ends; goal reached: {reached}"));
         self.watch.see(Observation::PhaseEnded { phase, reached, recoverable, missing });
         if !recoverable {
-            self.excused = Some(format!("{phase:?}: {missing}"));
+            self.excuse_lost_quorum(phase, missing);
         }
         self.phase = match phase {
             _ if !reached => None,
@@ -241,6 +215,7 @@ impl<A: Application> World<'_, A> {
         self.triggers.clear();
         self.ledger.lock().is_calm = false;
         self.ledger.lock().poisons_next = false;
+        self.client_ledger().lock().fails_next_read = false;
         self.client_ledger().lock().breaking.clear();
         for server in &self.servers {
             server.disk.fail(None);
@@ -268,36 +243,6 @@ impl<A: Application> World<'_, A> {
         // A majority of the hosts need not include a majority of a named group.
         if !self.groups.has_catalogue || self.isolated.is_empty() {
             self.spawn_client(host, Duty::Progress, |it| async move { it.write_and_read().await });
-        }
-    }
-
-    /// Restarts each process that is not a member and waits for a call or to join, if none of the
-    /// addresses that it was given leads to a running member. Such a process may have no way to find
-    /// the cluster.
-    pub(super) fn restart_stranded_clients(&mut self) {
-        let mut members = self.members();
-        members.retain(|host| self.node(*host).is_some() && !self.isolated.contains(host));
-        let addresses: Vec<String> = members.iter().map(|it| self.servers[*it].address()).collect();
-        for host in (0..self.hosts.len()).filter(|it| !members.is_empty() && !members.contains(it))
-        {
-            let tasks = self.caller(host).map(|caller| caller.tasks.clone());
-            let duties = [Duty::Calls, Duty::Progress, Duty::Watch];
-            let has_calls = tasks.is_some_and(|it| duties.into_iter().any(|duty| it.has(duty)));
-            let is_joining =
-                self.servers.get(host).is_some_and(|it| it.must_join && it.node().is_some());
-            let is_waiting = (has_calls || is_joining) && !self.isolated.contains(&host);
-            if is_waiting && !addresses.iter().any(|it| self.hosts[host].seeds.contains(it)) {
-                self.begin_event("operator", host);
-                self.watch
-                    .note(|| format!("runtime: {} gets new addresses", self.hosts[host].name));
-                self.crash(host, false, 0);
-                self.start(host);
-                // The experiment may have stopped a host that another group cannot do without.
-                match self.groups.in_experiment() {
-                    Some(group) => self.use_group(group, host),
-                    None => self.demand_progress(host),
-                }
-            }
         }
     }
 

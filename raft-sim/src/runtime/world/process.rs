@@ -5,7 +5,7 @@ use core::{
     task::{Context, Poll, Waker},
 };
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     rc::Rc,
 };
 
@@ -49,8 +49,10 @@ pub(super) struct Host<'a, A: Application> {
     pub(super) boots: u64,
     /// The clients of the schedule that run here.
     pub(super) scripts: Vec<Script<'a>>,
-    /// The addresses that the process was given.
+    /// The addresses on the command line of the process, one for each server.
     pub(super) seeds: Vec<String>,
+    /// The time since which the process has had no way to find the cluster.
+    pub(super) stranded_at: Option<Ns>,
 }
 
 pub(super) struct Process<'a, A: Application> {
@@ -64,6 +66,8 @@ pub(super) struct Process<'a, A: Application> {
     /// The time of the earliest timer in the queue.
     timer: Option<Ns>,
     spins: usize,
+    /// The addresses that the process has tried.
+    pub(super) dialed: BTreeSet<String>,
     pub(super) work: BTreeMap<WorkQueue, VecDeque<Work>>,
     works_started: u64,
     /// The times until which the process is paused, its disk hangs and its state machine hangs.
@@ -89,7 +93,15 @@ impl Drop for OwnedTasks<'_> {
 
 impl<A: Application> Host<'_, A> {
     pub(super) const fn new(name: String, clock: Clock) -> Self {
-        Self { name, clock, process: None, boots: 0, scripts: Vec::new(), seeds: Vec::new() }
+        Self {
+            name,
+            clock,
+            process: None,
+            boots: 0,
+            scripts: Vec::new(),
+            seeds: Vec::new(),
+            stranded_at: None,
+        }
     }
 
     /// Passes an event to the engine, if there is one.
@@ -143,7 +155,6 @@ impl<'a, A: Application> World<'a, A> {
             return;
         }
         self.hosts[host].boots += 1;
-        self.hosts[host].seeds = self.servers.iter().map(|server| server.address()).collect();
         if host < self.servers.len() {
             return self.start_server(host);
         }
@@ -202,6 +213,7 @@ impl<'a, A: Application> World<'a, A> {
             started_at: clock.local(self.watch.now),
             timer: None,
             spins: 0,
+            dialed: BTreeSet::new(),
             work: BTreeMap::new(),
             works_started: 0,
             paused_until: 0,
@@ -232,6 +244,7 @@ impl<'a, A: Application> World<'a, A> {
         self.ledger.lock().excuse(host);
         self.groups.forget(host);
         self.hosts[host].process = None;
+        self.check_group_steps(host);
     }
 
     pub(super) fn on_network(&mut self) {
@@ -300,6 +313,7 @@ impl<'a, A: Application> World<'a, A> {
             return self.check(Defect::EngineSpins, None, Some(problem));
         }
         let trigger = self.report_steps(host);
+        self.check_group_steps(host);
         self.sync_ledger();
         self.check_leadership(host);
         self.observe_groups(host);
@@ -311,6 +325,12 @@ impl<'a, A: Application> World<'a, A> {
     }
 
     fn carry_out(&mut self, host: usize, action: Action) {
+        if let (Action::Dial { address, .. }, Some(process)) =
+            (&action, &mut self.hosts[host].process)
+        {
+            process.dialed.insert(address.clone());
+        }
+
         match self.net.act(self.watch.now, host as u64, action) {
             Some(Action::Run(work)) => {
                 let Some(process) = &mut self.hosts[host].process else { return };

@@ -5,9 +5,9 @@
 
 use raft_runtime::{Error, store::Storage};
 
-use super::{World, choose, servers::Tape};
+use super::{World, choose, tapes::Tape};
 use crate::{
-    oracle::Defect,
+    oracle::servers,
     runtime::{Application, fs::Disk},
     tape,
 };
@@ -46,7 +46,7 @@ impl<A: Application> World<'_, A> {
         };
         let problem = result.err().map(|why| format!("if {id} {when}: {why}"));
         self.watch.testify(|| unsynced.filter(|_| problem.is_some()));
-        self.check(Defect::DurableWriteLost, Some(id), problem);
+        self.record(servers::check_start(id, problem));
     }
 
     /// Starts a server from `disk`, and returns which of the `possible` contents it has found.
@@ -64,6 +64,6 @@ impl<A: Application> World<'_, A> {
         if self.servers[host].incarnation != Some(log.hard_state().incarnation) {
             return Err(format!("{id} would start with a new incarnation"));
         }
-        self.identify_disk(&node, &log, possible)
+        self.reporter.identify_disk(&self.watch, &node, &log, possible)
     }
 }

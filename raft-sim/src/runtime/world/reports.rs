@@ -1,11 +1,11 @@
 //! Compares what servers and their handles claim with the state of the nodes.
 
-use raft_core::{Configuration, LogIndex, LogPosition, Role, Term};
+use raft_core::{Configuration, LogIndex, LogPosition, NodeId, Role};
 use raft_runtime::engine::Start;
 
 use super::{World, servers::Server};
 use crate::{
-    oracle::{Defect, Phase},
+    oracle::{Phase, servers},
     runtime::Application,
 };
 
@@ -44,18 +44,11 @@ impl<A: Application> World<'_, A> {
         let Some(leader) = self.servers[host].node().filter(|it| it.role() == Role::Leader) else {
             return;
         };
-        let (id, term) = (leader.id(), leader.term());
-        let problem = leader.peers().find_map(|peer| {
-            let server = self.servers.get(peer.peer.0 as usize - 1)?;
-            let (disk, matched) = (server.durable_disk()?, peer.matched);
-            // A later leader may truncate the log.
-            let is_short = disk.last() < matched.0 && disk.hard.term <= term;
-            (is_short && server.damage.is_none() && self.has_first_disk(server.id)).then(|| {
-                let (peer, last) = (server.id, disk.last());
-                format!("{id} has the match index {matched} for {peer}, whose disk ends at {last}")
-            })
-        });
-        self.check(Defect::MatchBeyondLog, Some(id), problem);
+        let disk_of = |id: NodeId| {
+            let server = self.servers.get(id.0 as usize - 1)?;
+            server.durable_disk().filter(|_| server.damage.is_none() && self.has_first_disk(id))
+        };
+        self.record(servers::check_match_indexes(leader, disk_of));
     }
 
     /// Checks that the handle on `host` holds a `Leadership` exactly while its node leads and has
@@ -66,19 +59,12 @@ impl<A: Application> World<'_, A> {
         let Some(node) = process.engine.node().filter(|_| !self.groups.has_catalogue) else {
             return;
         };
-        let (id, held) = (node.id(), process.caller.leadership.get());
-        let is_leader = node.role() == Role::Leader && node.halted().is_none();
-        let term = is_leader.then(|| node.term());
-        let expected = term.filter(|_| node.term_at(node.applied()) == term);
-        // A server that is stopping takes no more requests.
+        let held = process.caller.leadership.get();
+
+        // A server that is stopping takes no more requests, and the last phase has cancelled all tasks.
         let is_stopping = held.is_none() && self.servers[host].restart.is_some();
-        // The last phase has cancelled all tasks.
-        if held != expected && !is_stopping && self.phase != Some(Phase::Quiesce) {
-            let text =
-                |it: Option<Term>| it.map_or("no term".to_owned(), |it| format!("term {it}"));
-            let (held, expected) = (text(held), text(expected));
-            let problem = format!("{id} leads in {expected}, but its handle reports {held}");
-            self.check(Defect::FalseStatus, Some(id), Some(problem));
+        if !is_stopping && self.phase != Some(Phase::Quiesce) {
+            self.record(servers::check_leadership(node, held));
         }
     }
 }

@@ -1,16 +1,13 @@
 //! Starts, observes and crashes servers, and checks what their data directories keep.
 
 use core::mem;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use raft_core::{
-    Configuration, Incarnation, Instant, Lifecycle, LogPosition, Node, NodeId, Output,
-    driver::{Happened, MemoryLog, SnapshotFile},
-    rsm::Format,
+    Configuration, Incarnation, Lifecycle, LogPosition, Node, NodeId, Output, rsm::Format,
 };
 use raft_runtime::{
     Error, Identity, Result,
-    engine::{Engine, Entropy, Observer, Queue as WorkQueue, ServerSettings, Settings, Start},
+    engine::{Engine, Entropy, Queue as WorkQueue, ServerSettings, Settings, Start},
     store::Storage,
 };
 
@@ -20,10 +17,12 @@ use super::{
     faults::Trigger,
     groups::FIRST_GROUP,
     process::Started,
+    rollback::Suspect,
+    tapes::{GroupTapes, Tape},
 };
 use crate::{
     fault::fates::Fates,
-    oracle::{Defect, Observation},
+    oracle::{Observation, coverage::Point, servers},
     runtime::{
         Application,
         application::{AnswerOf, CommandOf, QueryOf, ReplyOf},
@@ -34,12 +33,6 @@ use crate::{
     tape::{self, Replica},
     units::Ns,
 };
-
-/// The number of files that a data directory may have in addition to one for each entry in its log.
-const FILES_MAX: u64 = 16;
-/// The number of snapshot files that a data directory may have: the newest two, one that is being
-/// written, one that is being received, and two that are being sent.
-const SNAPSHOTS_MAX: usize = 6;
 
 /// The state that outlives the processes of a server.
 pub(super) struct Server {
@@ -67,6 +60,8 @@ pub(super) struct Server {
     pub(super) is_held: bool,
     /// Whether the operator still has to remove the server's lost disk from the cluster.
     pub(super) is_lost: bool,
+    /// Whether the operator has asked for that removal before.
+    pub(super) is_removal_requested: bool,
     /// Whether the server has been told to join, and must therefore become a voter.
     pub(super) must_join: bool,
     /// For a server that is shutting down, the time until its restart, and a random number if a file
@@ -75,52 +70,10 @@ pub(super) struct Server {
     /// The active configuration and the position of its entry, while that is not committed.
     pub(super) uncommitted: Option<(LogPosition, Configuration)>,
     pub(super) replica: Option<Replica>,
+    /// The running node, instead of `replica`, while it does not know that it has been rolled back.
+    pub(super) suspect: Option<Suspect>,
     tape: Tape,
-}
-
-/// The steps that the observer of a server has recorded and the world has not reported yet.
-#[derive(Default)]
-struct Recorded {
-    has_booted: bool,
-    has_noticed_damage: bool,
-    boot: Option<(Node, MemoryLog)>,
-    steps: Vec<Happened>,
-}
-
-#[derive(Clone, Default)]
-pub(super) struct Tape(Arc<Mutex<Recorded>>);
-
-impl Tape {
-    fn with<T>(&self, access: impl FnOnce(&mut Recorded) -> T) -> T {
-        access(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// Returns the node and its log as they were at the start.
-    pub(super) fn take_boot(&self) -> Option<(Node, MemoryLog)> {
-        self.with(|recorded| recorded.boot.take())
-    }
-}
-
-impl Observer for Tape {
-    fn observe(&mut self, _: Instant, node: &Node, log: &MemoryLog, mut happened: Vec<Happened>) {
-        self.with(|recorded| {
-            if !mem::replace(&mut recorded.has_booted, true) {
-                recorded.boot = Some((node.clone(), log.clone()));
-            }
-            match recorded.steps.is_empty() {
-                true => recorded.steps = happened,
-                false => recorded.steps.append(&mut happened),
-            }
-        });
-    }
-
-    fn on_damage(&mut self) {
-        self.with(|recorded| (recorded.has_booted, recorded.has_noticed_damage) = (false, true));
-    }
-
-    fn needs_whole_log(&self) -> bool {
-        false
-    }
+    pub(super) group_tapes: GroupTapes,
 }
 
 impl Server {
@@ -141,11 +94,14 @@ impl Server {
             was_witness: false,
             is_held: false,
             is_lost: false,
+            is_removal_requested: false,
             must_join: false,
             restart: None,
             uncommitted: None,
             replica: None,
+            suspect: None,
             tape: Tape::default(),
+            group_tapes: GroupTapes::default(),
         }
     }
 
@@ -252,12 +208,13 @@ impl<A: Application> World<'_, A> {
             && server.replica.as_ref().is_none_or(|it| it.disk.last() == 0);
         // The peers of a bootstrap are the initial members. Otherwise the list only has addresses.
         let count = if is_initial { self.schedule.plan.voters as usize } else { usize::MAX };
-        own.peers = self.servers.iter().take(count).map(|peer| (peer.id, peer.address())).collect();
+        own.peers = (1..).map(NodeId).zip(self.hosts[host].seeds.clone()).take(count).collect();
         own.start = server.start;
         own.options = self.sizes.node(self.schedule, server.id.0);
         own.apply_inline = self.schedule.key.k0 >> 8 & 3 == 0;
         own.crowded_above = [0, 1, 64, 64][self.schedule.key.k0 as usize >> 20 & 3];
         own.observer = Some(Box::new(tape.clone()));
+        own.group_observers = Some(server.group_tapes.observers());
         let mut seeds = self.hosts[host].seeds.clone();
         seeds.remove(host);
         let (settings, entropy) = (self.sizes.engine(seeds), self.entropy(host));
@@ -286,9 +243,23 @@ impl<A: Application> World<'_, A> {
         if is_new && server.incarnation.is_some() {
             self.on_set_aside(host);
         }
-        let kept = self.identify_disk(&node, &log, &self.servers[host].possible_disks());
-        self.servers[host].replica = None;
+        let kept = self.reporter.identify_disk(
+            &self.watch,
+            &node,
+            &log,
+            &self.servers[host].possible_disks(),
+        );
         let problem = kept.as_ref().err().cloned();
+        if let Some(loss) = &problem {
+            self.begin_event("start-failed", host);
+            if self.may_be_rolled_back(host) {
+                self.note(|| format!("the directory of {id} has been rolled back: {loss}"));
+                self.servers[host].suspect = Some(Suspect::new(node, loss.clone()));
+                return;
+            }
+        }
+        self.record(servers::check_start(id, problem));
+
         let disk = kept.unwrap_or_else(|_| self.reporter.disk_of(&self.watch, &log));
         // A new disk also counts as quarantined until its log has passed the configurations that
         // name the lost one.
@@ -300,56 +271,17 @@ impl<A: Application> World<'_, A> {
         if is_new {
             self.reporter.incarnations.entry(id).or_default().push(incarnation);
         }
-        if let Some(loss) = &problem {
-            self.begin_event("start-failed", host);
-            if self.excuse_rollback(host, loss) {
-                return;
-            }
-        }
-        self.check(Defect::DurableWriteLost, Some(id), problem);
         self.reporter.boot(&mut self.watch, &mut replica);
         let server = &mut self.servers[host];
         (server.incarnation, server.replica) = (Some(incarnation), Some(replica));
         (server.is_up, server.has_lost_power) = (true, false);
-        server.damage.iter_mut().for_each(|it| (it.original, it.is_reported) = (None, false));
-        let is_false = is_quarantined && server.damage.is_none() && !server.was_witness;
-        self.check(
-            Defect::FalseCorruption,
-            Some(id),
-            is_false.then(|| format!("{id} is quarantined")),
-        );
-    }
-
-    /// Returns which of the `possible` contents of its disk `node` has started with. The first of
-    /// them has the writes that were reported as durable.
-    pub(super) fn identify_disk(
-        &self,
-        node: &Node,
-        log: &MemoryLog,
-        possible: &[tape::Disk],
-    ) -> Result<tape::Disk, String> {
-        let found = self.reporter.disk_of(&self.watch, log);
-        let Some(durable) = possible.first() else { return Ok(found) };
-        let has_term_of = |id: &crate::process::EntryId| {
-            let index = id.position.index;
-            let position = node.term_at(index).map(|term| LogPosition::new(term, index));
-            position.is_none_or(|position| self.reporter.known_position(position) == id.position)
-        };
-        // The journal has evicted some entries, so identify the disk by their positions.
-        let kept = possible.iter().rev().find(|disk| {
-            (disk.hard.term, disk.hard.vote) == (found.hard.term, found.hard.vote)
-                && disk.last() == log.last().index.0
-                && disk.ids.iter().skip(log.first().prev().0 as usize).all(has_term_of)
-        });
-        kept.map(|disk| tape::Disk { hard: found.hard, ids: disk.ids.clone() }).ok_or_else(|| {
-            let state = |disk: &tape::Disk, last: u64| {
-                let vote =
-                    disk.hard.vote.map_or("no vote".to_owned(), |to| format!("a vote for {to}"));
-                format!("term {}, {vote} and the log up to index {last}", disk.hard.term)
-            };
-            let (had, has) = (state(durable, durable.last()), state(&found, log.last().index.0));
-            format!("{} had persisted {had}, but started with {has}", node.id())
-        })
+        server.damage.iter_mut().for_each(|it| it.is_reported = false);
+        if is_quarantined && !server.was_witness {
+            let is_damaged = server.damage.is_some();
+            self.record(servers::check_corruption(id, is_damaged, || {
+                format!("{id} is quarantined")
+            }));
+        }
     }
 
     /// Returns whether the server `id` has never lost its data.
@@ -372,36 +304,26 @@ impl<A: Application> World<'_, A> {
 
     /// Reports the new steps of the node on `host`. Returns the fault that they trigger, if any.
     pub(super) fn report_steps(&mut self, host: usize) -> Option<Trigger> {
-        let tape = &self.servers.get(host)?.tape;
-        let (id, (is_damaged, has_boot)) = (
-            self.servers[host].id,
-            tape.with(|it| (mem::take(&mut it.has_noticed_damage), it.boot.is_some())),
-        );
-        if is_damaged {
-            self.begin_event("stopped", host);
-            self.report_down(host, false, false);
-            self.on_damage_noticed(host, || format!("{id} waits for its repair"));
+        if self.servers.get(host)?.tape.take_damage() {
+            self.on_node_damaged(host);
         }
-        if has_boot {
-            self.report_boot(host);
+        self.report_boot(host);
+
+        let server = &mut self.servers[host];
+        let steps = server.tape.take_steps();
+        if let Some(suspect) = &mut server.suspect {
+            let supported = suspect.follow(steps)?;
+            let suspect = server.suspect.take()?;
+            let supported = self.node(supported.0 as usize - 1).cloned();
+            self.on_unnoticed_rollback(&suspect, supported.as_ref());
+            return None;
         }
-        let steps = self.servers.get(host)?.tape.with(|recorded| mem::take(&mut recorded.steps));
-        let (mut steps, mut trigger) = (steps.into_iter().peekable(), None);
-        while let Some(happened) = steps.next() {
-            let polls = match (&happened, steps.next_if(|next| matches!(next, Happened::Polls(_))))
-            {
-                (Happened::Polls(first), Some(Happened::Polls(more))) => first + more,
-                (Happened::Polls(count), _) => *count,
-                (_, Some(Happened::Polls(count))) => count,
-                _ => 0,
-            };
-            let (local, input) = match happened {
-                Happened::Step(local, input) => (local, Some(input)),
-                Happened::Polls(_) => (Instant(0), None),
-            };
+
+        let mut trigger = None;
+        for recorded in steps {
             let replica = self.servers[host].replica.as_mut()?;
-            let cause = input.as_ref().and_then(super::faults::moment_of_input);
-            let step = replica.step(local, input, polls);
+            let cause = recorded.input.as_ref().and_then(super::faults::moment_of_input);
+            let step = recorded.repeat_on(replica);
             let now = self.watch.now;
             self.reporter.step(&mut self.watch, replica, now, &step);
             self.highest_commit = self.highest_commit.max(replica.node.commit());
@@ -422,6 +344,20 @@ impl<A: Application> World<'_, A> {
             }
         }
         trigger
+    }
+
+    /// Handles a node that has stopped or has not booted, in order to wait for its repair.
+    fn on_node_damaged(&mut self, host: usize) {
+        let Server { id, is_up, ref suspect, .. } = self.servers[host];
+        self.count(match suspect {
+            Some(_) => Point::RollbackNoticed,
+            None if is_up => Point::DamageWhileRunning,
+            None => Point::DamageAtStart,
+        });
+
+        self.begin_event("stopped", host);
+        self.report_down(host, false, false);
+        self.on_damage_noticed(host, || format!("{id} waits for its repair"));
     }
 
     /// Kills the process on `host`, possibly in the middle of its disk work, and starts another
@@ -465,15 +401,14 @@ impl<A: Application> World<'_, A> {
     /// Tells the oracles that a server is down. Until its next start shows what its disk holds, they
     /// count only on the writes that it had reported as durable.
     fn report_down(&mut self, host: usize, power_loss: bool, has_lost_writes: bool) {
-        let Server { replica, is_up, .. } = &mut self.servers[host];
-        let (Some(Replica { node, disk, .. }), true) = (&*replica, mem::take(is_up)) else {
-            return;
-        };
-        let (node, writes_lost) = (node.id(), u64::from(has_lost_writes));
-        self.ledger.lock().forget_subscription(node);
-        self.watch.note(|| format!("{node} is down; {writes_lost} writes lost"));
-        let (hard, log) = (disk.hard, &disk.ids[..]);
-        self.watch.see(Observation::Crashed { node, hard, log, writes_lost, power_loss });
+        let Server { id, replica, is_up, suspect, .. } = &mut self.servers[host];
+        *suspect = None;
+        self.ledger.lock().forget_subscription(*id);
+        let Some(replica) = replica.as_ref().filter(|_| mem::take(is_up)) else { return };
+
+        let writes_lost = u64::from(has_lost_writes);
+        self.watch.note(|| format!("{id} is down; {writes_lost} writes lost"));
+        self.watch.see(replica.crashed(power_loss, writes_lost));
     }
 
     /// Handles a server that has stopped by itself.
@@ -499,15 +434,14 @@ impl<A: Application> World<'_, A> {
             Err(Error::Store(error)) if error.is_corruption() => {
                 self.on_damage_noticed(host, || error.to_string());
                 self.read_log(host, &error.to_string());
-                if self.has_missed_its_demotion(host) || self.is_unrecognizable(host) {
-                    return self.replace_disk(host);
+                self.count(Point::StoppedForDamage);
+                if self.replace_if_beyond_repair(host, &error) {
+                    return;
                 }
             }
-            Err(Error::Store(error)) if self.has_lost_all_files(host, &error) => {
-                return self.replace_disk(host);
-            }
-            Err(Error::Store(_)) if has_disk_failed => {}
-            Err(Error::Halted(_)) if has_failed_machine => {}
+            Err(Error::Store(error)) if self.replace_if_beyond_repair(host, &error) => return,
+            Err(Error::Store(_)) if has_disk_failed => self.count(Point::StoppedForDiskError),
+            Err(Error::Halted(_)) if has_failed_machine => self.count(Point::StoppedForSkip),
             result => {
                 let why =
                     &result.map_or_else(|error| error.to_string(), |()| "no reason".to_owned());
@@ -528,12 +462,7 @@ impl<A: Application> World<'_, A> {
         let entries = node.last().index.since(node.log_base().index) + self.group_entries(host);
         let (id, mut names) = (server.id, server.disk.fork().mount().list().unwrap_or_default());
         names.retain(|name| !name.starts_with("damaged.") && !name.starts_with(DATABASE_PREFIX));
-        let names: Vec<_> = names.into_iter().filter(|it| !it.starts_with("group-")).collect();
-        let snapshots = names.iter().filter(|name| name.parse::<SnapshotFile>().is_ok()).count();
-        let is_excessive = snapshots > SNAPSHOTS_MAX || names.len() as u64 > FILES_MAX + entries;
-        let problem = is_excessive.then(|| {
-            format!("{id} has {} files for {entries} entries: {}", names.len(), names.join(", "))
-        });
-        self.check(Defect::ResourcesPileUp, Some(id), problem);
+        names.retain(|name| !name.starts_with("group-"));
+        self.record(servers::check_files(id, &names, entries));
     }
 }

@@ -8,7 +8,7 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         ClientOp, Fault, Operation,
-        generate::{partition::isolate, timed::times},
+        generate::{partition::isolate, swarm::BROAD_STRATUM, theme::Theme, timed::times},
         plan::{Axis, Plan},
         strike::{Hanging, Moment, Strike},
     },
@@ -32,12 +32,23 @@ pub(super) enum Focus {
 
 impl Focus {
     /// Samples the focus of a `harsh` run. Returns it with the stream to use for related samples,
-    /// or `None` if the run has no focus. Only the `swarm` stratum can have one.
+    /// or `None` if the run has no focus. Of the broad plans, only `swarm` can have one.
     pub(super) fn of(stratum: &str, seed: u64) -> Option<(Self, Stream)> {
         let mut s = Stream::new(seed, Purpose::FOCUS);
+        if let Some(theme) = Theme::of(stratum) {
+            let focus = match theme {
+                Theme::Snapshots if s.one_in(1, 2) => Self::Sickness,
+                Theme::Membership if s.one_in(1, 3) => Self::Haste,
+                Theme::Witnesses if s.one_in(1, 3) => Self::Succession,
+                Theme::Limits if s.one_in(1, 16) => Self::Bulk,
+                _ => return None,
+            };
+            return Some((focus, s));
+        }
+
         let all = [Self::Sickness, Self::Bulk, Self::Haste, Self::Succession];
         let focus = *all.get(s.weighted(&[4, 1, 3, 2, 54]))?;
-        (stratum == "swarm").then_some((focus, s))
+        (stratum == BROAD_STRATUM).then_some((focus, s))
     }
 
     /// Drops most of the fault kinds in `axes` at random, and adds those that this scenario needs.

@@ -11,6 +11,7 @@ use crate::{
         generate::{
             focus::Focus,
             leanings::{self, Biases},
+            theme::Theme,
             timed::times,
         },
         plan::{Axis, Plan},
@@ -52,6 +53,11 @@ impl Plan {
         Focus::of(&self.stratum, seed).filter(|_| self.is_harsh()).map(|(focus, _)| focus)
     }
 
+    /// Returns the factor for the probability of a rare setting that matters to the `themes`.
+    pub(super) fn emphasis(&self, themes: &[Theme]) -> u64 {
+        if Theme::of(&self.stratum).is_some_and(|theme| themes.contains(&theme)) { 3 } else { 1 }
+    }
+
     /// Returns the number of nodes that timed faults may target: all nodes in the `harsh` profile,
     /// and otherwise only the initial voters.
     pub(super) fn fault_targets(&self) -> u32 {
@@ -67,7 +73,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     let mut s = Stream::new(seed, Purpose::HARSH);
     let mut all = vec![(0, Fault::Strict { also: DEMANDS.to_vec() })];
     if !plan.axes.is_empty() {
-        all.extend(node_overrides(plan, Biases::of(seed).0, &mut s));
+        all.extend(node_overrides(plan, Biases::of(&plan.stratum, seed).0, &mut s));
         all.extend(hangs(plan, &mut s));
         all.extend(slow_disks(plan, &mut s));
         all.extend(lost_disks(plan, &mut s));
@@ -115,7 +121,8 @@ fn chunks(plan: &Plan, seed: u64) -> Option<(Ns, Fault)> {
 /// In a tenth of the runs with snapshots, makes the first attempt at each snapshot installation
 /// fail on every node.
 fn failed_installs(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
-    if !plan.has(Axis::Snapshots) || !Stream::new(seed, Purpose::INSTALLS).one_in(1, 10) {
+    let tenths = plan.emphasis(&[Theme::Snapshots, Theme::Witnesses]);
+    if !plan.has(Axis::Snapshots) || !Stream::new(seed, Purpose::INSTALLS).one_in(tenths, 10) {
         return Vec::new();
     }
     let nodes = 1..=u64::from(plan.nodes());
@@ -145,12 +152,17 @@ fn node_overrides(plan: &Plan, leanings: Biases, s: &mut Stream) -> Vec<(Ns, Fau
     let (any, durable) = (s.one_in(1, 2), leanings.restarts);
     let drivers = [Oddity::KeepsAll, Oddity::TellsNoLabel, Oddity::ForgetsMarks];
     let shared = drivers.get(s.below(20) as usize).copied();
+    let weights = match Theme::of(&plan.stratum) {
+        Some(_) => [25, 15, 15, 12, 25, 4, 4],
+        None => [50, 2, 26, 12, 4, 4, 2],
+    };
+
     let mut all = Vec::new();
     for node in 1..=u64::from(plan.nodes()) {
         let odd = s.one_in(1, 3);
         let (by, percent) = (s.log_uniform(2, 64) as u32, s.log_uniform(50, 400) as u32);
         let bytes = s.log_uniform(2_000, 40_000);
-        let how = match s.weighted(&[50, 2, 26, 12, 4, 4, 2]) {
+        let how = match s.weighted(&weights) {
             0 => Oddity::Smaller { by },
             1 => Oddity::Timeouts { percent },
             2 => Oddity::DurableMachine,
@@ -183,7 +195,8 @@ fn slow_disks(plan: &Plan, s: &mut Stream) -> Option<(Ns, Fault)> {
 /// single node's state machine, at a random time or when a hang ends.
 fn hangs(plan: &Plan, s: &mut Stream) -> Vec<(Ns, Fault)> {
     let e = plan.knobs.election_ns;
-    let (hang, fail) = (s.one_in(1, 6), s.one_in(1, 12));
+    let hang = s.one_in(plan.emphasis(&[Theme::Limits]), 6);
+    let fail = s.one_in(plan.emphasis(&[Theme::Limits]), 12);
     let mut all = Vec::new();
     for at in times(plan, s.log_uniform(20 * e, 80 * e), s).into_iter().take(2) {
         let node = s.between(1, u64::from(plan.nodes()));

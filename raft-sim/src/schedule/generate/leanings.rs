@@ -7,7 +7,7 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Operation,
-        generate::{focus::Focus, timed::times},
+        generate::{focus::Focus, theme::Theme, timed::times},
         plan::{Axis, Plan},
         strike::{Moment, Oddity, Strike, Tuning},
     },
@@ -35,9 +35,9 @@ pub(super) struct Biases {
 
 impl Biases {
     /// Samples the biases of `seed`. Also returns the stream for related samples.
-    pub(super) fn of(seed: u64) -> (Self, Stream) {
+    pub(super) fn of(stratum: &str, seed: u64) -> (Self, Stream) {
         let mut s = Stream::new(seed, Purpose::LEANINGS);
-        let leanings = Self {
+        let mut leanings = Self {
             lagging: s.one_in(1, 3),
             witnesses: s.one_in(1, 5),
             restarts: s.one_in(1, 6),
@@ -45,6 +45,15 @@ impl Biases {
             admission: s.one_in(1, 12),
             renewal: s.one_in(1, 12),
         };
+
+        match Theme::of(stratum) {
+            Some(Theme::Snapshots) => {
+                leanings.lagging = true;
+                leanings.restarts |= s.one_in(1, 4);
+            }
+            Some(Theme::Witnesses) => leanings.witnesses = true,
+            _ => {}
+        }
         (leanings, s)
     }
 
@@ -66,7 +75,7 @@ impl Biases {
 
 /// Adjusts the rates in `plan` according to the biases of `seed`.
 pub(super) fn apply_biases(plan: &mut Plan, seed: u64) {
-    let (leanings, mut s) = Biases::of(seed);
+    let (leanings, mut s) = Biases::of(&plan.stratum, seed);
     let e = plan.knobs.election_ns;
     // Heal all nodes more often, because operator requests after healing require that.
     plan.heal_quorum_only &= s.one_in(1, 2);
@@ -86,11 +95,11 @@ pub(super) fn apply_biases(plan: &mut Plan, seed: u64) {
 /// Generates the per-node option overrides, and the operator requests that the run's biases call
 /// for.
 pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
-    let (leanings, _) = Biases::of(seed);
+    let (leanings, _) = Biases::of(&plan.stratum, seed);
     let mut s = Stream::new(seed, Purpose::TUNING);
     let (e, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
     let (retained, terms) = (s.log_uniform(1, 16), s.between(1, 8) as u32);
-    let few_terms = s.one_in(1, 6);
+    let few_terms = s.one_in(plan.emphasis(&[Theme::Elections, Theme::Limits]), 6);
     let lagging = leanings.lagging || plan.focus(seed) == Some(Focus::Sickness);
     let tuning = Tuning {
         retained_entries: if lagging { retained } else { 0 },

@@ -20,11 +20,12 @@
 //!    the axis is on.
 //! 5. Switch the axis on in a new [`swarm::ProfileId`], and add that profile to `seed_tokens`.
 //!
-//! If an existing profile really must change, the changed generator gets a new number in tokens
-//! (`rs2`), and this generator stays in the code for the tokens that start with `rs1`.
+//! Each profile belongs to one generator, whose number is in its tokens. The profiles of `rs2` mix the
+//! broad plans of `rs1` with the focused plans of `theme.rs`.
 
 mod admission;
 pub(crate) mod driver;
+mod episodes;
 mod focus;
 mod harsh;
 mod leanings;
@@ -35,5 +36,6 @@ mod profile;
 pub(crate) mod quiet;
 mod runtime;
 pub mod swarm;
+pub(crate) mod theme;
 pub(super) mod timed;
 mod upgrade;

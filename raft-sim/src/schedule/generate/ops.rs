@@ -4,6 +4,7 @@
 //! compare-and-set usually expects a recently written value, because otherwise it would almost
 //! never succeed.
 
+use super::theme::Theme;
 use crate::{
     random::stream::Stream,
     schedule::{ClientOp, check::TIME_MAX_NS, plan::Plan},
@@ -22,6 +23,11 @@ type Recent = [u64; 4];
 pub(crate) fn draw_ops(plan: &Plan, s: &mut Stream) -> Vec<ClientOp> {
     let clients = plan.work.clients.max(1);
     let keys = plan.work.keys.max(1);
+    let read_weight = match Theme::of(&plan.stratum) {
+        Some(Theme::Leases) => 120,
+        Some(Theme::Witnesses) => 70,
+        _ => 30,
+    };
     let mut recent: Vec<Recent> = vec![[0; 4]; keys as usize];
     let mut ops: Vec<ClientOp> = Vec::with_capacity(plan.work.ops as usize);
     for serial in 0..plan.work.ops {
@@ -30,7 +36,7 @@ pub(crate) fn draw_ops(plan: &Plan, s: &mut Stream) -> Vec<ClientOp> {
         let key = s.below(u64::from(keys)) as u32;
         // Values are numbered from 1 across the whole run, so 0 is never a written value.
         let value = u64::from(serial) + 1;
-        let call = draw_call(key, value, &mut recent[key as usize], s);
+        let call = draw_call(read_weight, key, value, &mut recent[key as usize], s);
         ops.push(ClientOp {
             client,
             number,
@@ -80,8 +86,8 @@ fn draw_think(plan: &Plan, number: u32, s: &mut Stream) -> Ns {
     pause.min(TIME_MAX_NS)
 }
 
-fn draw_call(key: u32, value: u64, recent: &mut Recent, s: &mut Stream) -> Call {
-    let kind = s.weighted(&[30, 45, 15, 5, 5]);
+fn draw_call(read_weight: u32, key: u32, value: u64, recent: &mut Recent, s: &mut Stream) -> Call {
+    let kind = s.weighted(&[read_weight, 45, 15, 5, 5]);
     let back = s.weighted(&[50, 25, 15, 10]);
     let absent = s.one_in(1, 8);
     if matches!(kind, 1 | 2) {

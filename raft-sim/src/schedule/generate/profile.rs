@@ -28,6 +28,12 @@ pub enum ProfileId {
     Groups,
     /// Runs like those of `groups`, in which files are also corrupted.
     GroupsCorruption,
+    /// Short runs that focus on one part of Raft, and some runs of `default`.
+    Mixed,
+    /// Runs like those of `mixed`, with the faults and checks of `harsh`.
+    MixedHarsh,
+    /// Runs like those of `mixed`, with the faults of `runtime`, corruption and named groups.
+    MixedRuntime,
 }
 
 impl ProfileId {
@@ -43,6 +49,9 @@ impl ProfileId {
         Self::Corruption,
         Self::Groups,
         Self::GroupsCorruption,
+        Self::Mixed,
+        Self::MixedHarsh,
+        Self::MixedRuntime,
     ];
 
     /// Returns the name and the run length of this profile.
@@ -63,7 +72,8 @@ impl ProfileId {
         match self {
             // Seed tokens of these profiles are in circulation, so this list stays empty.
             Self::Smoke | Self::Default | Self::Deep | Self::Soak | Self::Calm | Self::Harsh => &[],
-            Self::Runtime | Self::Groups => {
+            Self::Mixed | Self::MixedHarsh => &[],
+            Self::Runtime | Self::Groups | Self::MixedRuntime => {
                 &[AxisId::Connections, AxisId::ClientFaults, AxisId::Operations]
             }
             Self::Corruption | Self::GroupsCorruption => {
@@ -74,12 +84,19 @@ impl ProfileId {
 
     /// Returns whether this profile is for the system `runtime`.
     pub(super) const fn is_for_runtime(self) -> bool {
-        matches!(self, Self::Runtime | Self::Corruption | Self::Groups | Self::GroupsCorruption)
+        matches!(
+            self,
+            Self::Runtime
+                | Self::Corruption
+                | Self::Groups
+                | Self::GroupsCorruption
+                | Self::MixedRuntime
+        )
     }
 
     /// Returns whether this profile has all faults of the `harsh` profile.
     pub(super) const fn is_harsh(self) -> bool {
-        matches!(self, Self::Harsh) || self.is_for_runtime()
+        matches!(self, Self::Harsh | Self::MixedHarsh) || self.is_for_runtime()
     }
 }
 
@@ -190,6 +207,30 @@ pub const PROFILES: &[Profile] = &[
         about: "like groups, and files are corrupted",
         ops: 60,
         chaos_elections: 100,
+        events_max: 600_000,
+        calm: false,
+    },
+    Profile {
+        name: "mixed",
+        about: "short runs that focus on elections, leases, snapshots or membership, and broad ones",
+        ops: 400,
+        chaos_elections: 250,
+        events_max: 300_000,
+        calm: false,
+    },
+    Profile {
+        name: "mixed-harsh",
+        about: "like mixed, with the faults and checks of harsh",
+        ops: 200,
+        chaos_elections: 200,
+        events_max: 300_000,
+        calm: false,
+    },
+    Profile {
+        name: "mixed-runtime",
+        about: "like mixed, with the faults of runtime, corruption and named groups",
+        ops: 80,
+        chaos_elections: 80,
         events_max: 600_000,
         calm: false,
     },

@@ -4,8 +4,8 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Incident,
-        generate::timed::times,
-        plan::{Axis, Plan},
+        generate::{theme::Theme, timed::times},
+        plan::{Axis, AxisId, Plan},
         strike::{Moment, Strike},
         swarm::ProfileId,
     },
@@ -42,14 +42,22 @@ const INCIDENTS: [(Incident, u64, u64); 13] = [
     (Incident::CorruptStopped, 70, 5),
 ];
 
+/// The incidents that only focused plans have, in the same form.
+const FOCUSED_INCIDENTS: [(Incident, u64, u64); 4] = [
+    (Incident::RollBack, 50, 3),
+    (Incident::LoseVolume, 20, 8),
+    (Incident::Compare, 30, 4),
+    (Incident::FailQuery, 30, 4),
+];
+
 /// Drops the kinds of fault that do not apply to the runtime, and makes those more frequent that
 /// concern its files.
-pub(super) fn adjust_axes(axes: &mut Vec<Axis>, profile: ProfileId, seed: u64) {
+pub(super) fn adjust_axes(axes: &mut Vec<Axis>, has_named_groups: bool, seed: u64) {
     let mut s = Stream::new(seed, Purpose::RUNTIME_AXES);
     let frequent = [(Axis::Snapshots, 6), (Axis::StorePressure, 1), (Axis::MixedVersions, 1)];
     axes.extend(frequent.into_iter().filter(|(_, times)| s.one_in(*times, 8)).map(|it| it.0));
     axes.retain(|axis| !INAPPLICABLE.contains(axis));
-    if matches!(profile, ProfileId::Groups | ProfileId::GroupsCorruption) {
+    if has_named_groups {
         // The named groups need all hosts, and have only one version of their state machine.
         let fixed = [Axis::Membership, Axis::ConditionalChanges, Axis::MixedVersions];
         axes.retain(|axis| !fixed.contains(axis));
@@ -61,10 +69,18 @@ pub(super) fn adjust_axes(axes: &mut Vec<Axis>, profile: ProfileId, seed: u64) {
 pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     let (e, nodes) = (plan.knobs.election_ns, u64::from(plan.nodes()));
     let mut all = Vec::new();
-    for (number, (what, percent, gap)) in (Purpose::INCIDENTS.0..).zip(INCIDENTS) {
+    let theme = Theme::of(&plan.stratum);
+    let incidents = INCIDENTS.iter().chain(FOCUSED_INCIDENTS.iter().filter(|_| theme.is_some()));
+
+    for (number, &(what, percent, gap)) in (Purpose::INCIDENTS.0..).zip(incidents) {
         if !plan.is_on(what.axis()) {
             continue;
         }
+        let percent = match (theme, what.axis()) {
+            (None, _) | (_, AxisId::Corruption) => percent,
+            (Some(Theme::Sessions), AxisId::Connections | AxisId::ClientFaults) => percent * 3 / 2,
+            _ => percent * 2 / 3,
+        };
         let s = &mut Stream::new(seed, Purpose(number));
         let gap_ns = if s.one_in(percent, 100) { s.log_uniform(gap * e, 5 * gap * e) } else { 0 };
         for at in times(plan, gap_ns, s) {
@@ -72,7 +88,8 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
             let (node, for_ns) = match what {
                 Incident::Backup | Incident::Restore | Incident::RaiseVersion => (0, 0),
                 Incident::KillClient | Incident::IsolateClient => (0, for_ns),
-                Incident::Throttle => (node, for_ns),
+                Incident::Compare | Incident::FailQuery => (0, 0),
+                Incident::Throttle | Incident::RollBack => (node, for_ns),
                 Incident::Restart | Incident::Move | Incident::CorruptStopped => (node, for_ns / 4),
                 _ => (node, 0),
             };

@@ -20,7 +20,9 @@ use crate::{
             focus::Focus,
             harsh,
             leanings::{self, Biases},
-            operate, ops, runtime, timed,
+            operate, ops, runtime,
+            theme::Theme,
+            timed,
         },
         plan::{
             Axis, DiskPlan, ExtendedPlan, Knobs, NetPlan, OperatePlan, Plan, PlanExtension,
@@ -29,6 +31,9 @@ use crate::{
     },
     units::{Chance, Ns},
 };
+
+/// The stratum of the plans that have a random subset of the faults.
+pub(super) const BROAD_STRATUM: &str = "swarm";
 
 const US: Ns = 1_000;
 const MS: Ns = 1_000_000;
@@ -55,7 +60,8 @@ pub fn plan_with(name: &str, seed: u64, choice: &AxisChoice) -> Result<Plan, Unk
 #[must_use]
 pub fn extended_plan(id: ProfileId, seed: u64, filter: &AxisFilter) -> ExtendedPlan {
     let (base, axes) = draw_base(id, seed);
-    let selected = [&ids_of(&axes), id.added_axes()].concat();
+    let of_theme = Theme::of(&base.stratum).map_or(&[][..], |theme| theme.added_axes(seed));
+    let selected = [&ids_of(&axes), id.added_axes(), of_theme].concat();
     let mut plan = ExtendedPlan { base, extension: draw_extension(seed) };
     plan.keep_only(&filter.apply(&selected));
     plan
@@ -113,15 +119,23 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
         "single-axis" => drawn_axes = rare.first().map_or(drawn_axes, |axis| vec![*axis]),
         _ => drawn_axes.extend(rare),
     }
-    if is_harsh && matches!(stratum, "swarm" | "everything") {
-        drawn_axes.extend(Biases::of(seed).0.axes());
+    if is_harsh && matches!(stratum, BROAD_STRATUM | "everything") {
+        drawn_axes.extend(Biases::of(stratum, seed).0.axes());
     }
+
+    let theme = Theme::sample(id, stratum, seed);
+    let stratum = theme.map_or(stratum, Theme::name);
+    let mut for_theme = Stream::new(seed, Purpose::THEME_PLAN);
+    if let Some(theme) = theme {
+        drawn_axes = theme.axes(&mut for_theme);
+    }
+
     let mut focus = Focus::of(stratum, seed).filter(|_| is_harsh);
     if let Some((focus, s)) = &mut focus {
         focus.narrow(&mut drawn_axes, s);
     }
     if id.is_for_runtime() {
-        runtime::adjust_axes(&mut drawn_axes, id, seed);
+        runtime::adjust_axes(&mut drawn_axes, has_named_groups(id, stratum), seed);
     }
     // Drop kinds of fault that are incompatible with each other. The `harsh` profile allows disk
     // replacement together with membership changes.
@@ -157,6 +171,9 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
         conditions,
         founding,
     };
+    if let Some(theme) = theme {
+        theme.shape(&mut plan, &mut for_theme);
+    }
     if plan.is_harsh() {
         harsh::adjust_plan(&mut plan, seed);
         leanings::apply_biases(&mut plan, seed);
@@ -165,6 +182,12 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
         focus.shape(&mut plan, s);
     }
     (plan, drawn_axes)
+}
+
+/// Returns whether the servers host named groups in a plan with this `profile` and `stratum`.
+pub(crate) fn has_named_groups(profile: ProfileId, stratum: &str) -> bool {
+    matches!(profile, ProfileId::Groups | ProfileId::GroupsCorruption)
+        || Theme::of(stratum) == Some(Theme::Groups)
 }
 
 /// Generates the client operations and faults for `plan` from `seed`. The name `system` is recorded
@@ -223,7 +246,7 @@ fn stratum(s: &mut Stream, calm: bool) -> (&'static str, Vec<Axis>) {
         0 => ("calm", Vec::new()),
         1 => ("single-axis", vec![common[single]]),
         2 => ("everything", common.to_vec()),
-        _ => ("swarm", swarm().collect()),
+        _ => (BROAD_STRATUM, swarm().collect()),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{
         Fault, TimedFault,
         check::TIME_MAX_NS,
         generate::{
-            driver, harsh, operate,
+            driver, episodes, harsh, operate,
             partition::{Shape, draw_shape, isolate},
             runtime, upgrade,
         },
@@ -45,6 +45,7 @@ pub(crate) fn draw_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
     all.extend(operate::conditional(plan, &mut Stream::new(seed, Purpose::CONDITIONS)));
     all.extend(harsh::faults(plan, seed));
     all.extend(runtime::faults(plan, seed));
+    all.extend(episodes::faults(plan, seed));
     all.sort_by_key(|(at_ns, _)| *at_ns);
     (1..).zip(all).map(|(id, (at_ns, fault))| TimedFault { id, at_ns, fault }).collect()
 }

@@ -1,7 +1,7 @@
 //! Checks that each generation of a named group has one history, that no replica loses its data without
 //! a cause, and that learners stay learners.
 
-use raft_core::{ClusterId, Incarnation, LogIndex, Node, NodeId, Term};
+use raft_core::{ClusterId, Incarnation, Node, NodeId};
 
 use super::super::World;
 use crate::{oracle::Defect, runtime::Application};
@@ -11,8 +11,6 @@ use crate::{oracle::Defect, runtime::Application};
 pub(super) struct KnownReplica {
     pub(super) incarnation: Incarnation,
     has_data: bool,
-    term: Term,
-    durable: LogIndex,
 }
 
 impl KnownReplica {
@@ -23,7 +21,7 @@ impl KnownReplica {
     /// Avoids `Node::status`, which is too slow to be called after every turn.
     fn with_incarnation(node: &Node, incarnation: Incarnation) -> Self {
         let has_data = !node.configuration_in_force_ref().is_blank();
-        Self { incarnation, has_data, term: node.term(), durable: node.durable() }
+        Self { incarnation, has_data }
     }
 }
 
@@ -87,12 +85,10 @@ impl<A: Application> World<'_, A> {
         group.has_lost_replica |= other.is_some();
         let has_vanished =
             other.is_some_and(|it| it.has_data && !group.doomed.contains(&it.incarnation));
-        let has_gone_back = match same {
-            Some(earlier) => opened.term < earlier.term || opened.durable < earlier.durable,
-            None => has_vanished || opened.has_data,
-        };
+        let has_returned = same.is_none() && opened.has_data;
 
-        if has_gone_back && self.excuse_rollback(host, &format!("group {name} has gone back")) {
+        if (has_vanished || has_returned) && self.may_be_rolled_back(host) {
+            self.excuse_rollback(id, &format!("group {name} has another replica"));
             return false;
         }
         let problem = has_vanished.then(|| format!("{id} has an empty replica of group {name}"));

@@ -7,7 +7,7 @@ use super::{
     CHOOSE_CHANGE, Groups,
     changes::{Deletion, Stage},
 };
-use crate::runtime::Application;
+use crate::{oracle::coverage::Point, runtime::Application};
 
 /// The time for which a group stays without its quorum after healing, before the operator deletes it,
 /// in rounds of an election. An empty replica that would create the group again does so in this time.
@@ -107,6 +107,7 @@ impl<A: Application> World<'_, A> {
         }
 
         let name = group.name.clone();
+        self.count(Point::LostGroup);
         self.begin_event("operator", self.operator());
         self.note(|| format!("group {name} has lost its quorum for good"));
         self.begin_deletion(index, Deletion::of(self.fates.choose(CHOOSE_CHANGE, now, 3)));

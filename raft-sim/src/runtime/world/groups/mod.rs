@@ -1,7 +1,7 @@
 //! The named groups of the profiles `groups` and `groups-corruption`.
 //!
-//! The servers are the hosts of a `Runtime`, and the oracles of Raft check their common group, which
-//! replicates the catalogue. In some runs that group replicates the application instead, so that the
+//! The servers are the hosts of a `Runtime`, whose common group replicates the catalogue.
+//! In some runs that group replicates the application instead, so that the
 //! hosts behave as they do before their version is raised. Each named group has its own ledger and its
 //! own clients, which pause long enough for it to go idle.
 //!
@@ -11,7 +11,7 @@
 //! | `handles` | opening and closing the groups in each process |
 //! | `changes`, `errand` | learners, moves, deletion and re-creation |
 //! | `losses` | the losses that a group tolerates |
-//! | `history`, `idling`, `trial` | the oracles, in addition to the ledgers |
+//! | `steps`, `history`, `idling`, `trial` | the oracles, in addition to the ledgers |
 
 mod changes;
 mod errand;
@@ -20,10 +20,11 @@ mod history;
 mod idling;
 mod layout;
 mod losses;
+mod steps;
 mod trial;
 
 use core::cell::Cell;
-use std::rc::Rc;
+use std::{collections::BTreeMap, rc::Rc};
 
 use raft_core::{
     ClusterId, ConfigAction, Configuration, Incarnation, LogIndex, Node, NodeId, Role,
@@ -37,15 +38,20 @@ use self::{
     history::KnownReplica,
     idling::Observed,
     layout::{Layout, Pool},
+    steps::{Checker, Followed},
     trial::Trial,
 };
 use super::{World, clients::Caller, tasks::Duty};
 use crate::{
     evidence::Evidence,
     fault::fates::Fates,
-    oracle::{Defect, Phase},
+    oracle::{Oracles, Phase, servers},
     runtime::{Application, ledger::SharedLedger},
-    schedule::{Schedule, swarm::ProfileId},
+    schedule::{
+        Schedule,
+        plan::AxisId,
+        swarm::{ProfileId, has_named_groups},
+    },
     units::Ns,
 };
 
@@ -100,10 +106,13 @@ struct Group {
     doomed: Vec<Incarnation>,
     /// The group's part on each server.
     places: Vec<Place>,
+    /// The oracles of Raft for each generation.
+    checkers: BTreeMap<usize, Checker>,
 }
 
 #[derive(Default)]
 struct Place {
+    followed: Option<Followed>,
     observed: Option<Observed>,
     replica: Option<KnownReplica>,
     /// The time until which the application keeps the group closed, unless the faults end first.
@@ -142,10 +151,11 @@ impl Groups {
         is_tracing: bool,
     ) -> Self {
         let plan = &schedule.plan;
-        let has_corruption = plan.profile == ProfileId::GroupsCorruption.name();
-        if !has_corruption && plan.profile != ProfileId::Groups.name() {
+        if !plan.profile.parse().is_ok_and(|profile| has_named_groups(profile, &plan.stratum)) {
             return Self::default();
         }
+        let has_corruption =
+            plan.profile == ProfileId::GroupsCorruption.name() || plan.is_on(AxisId::Corruption);
 
         // Without a catalogue, corruption can make hosts create a group a second time.
         let word = schedule.key.k1 >> 32;
@@ -168,6 +178,7 @@ impl Groups {
                 has_lost_replica: false,
                 lost_since: None,
                 doomed: Vec::new(),
+                checkers: BTreeMap::new(),
                 places: (0..plan.nodes()).map(|_| Place::default()).collect(),
             }
         };
@@ -183,6 +194,14 @@ impl Groups {
 
     pub(super) const fn is_empty(&self) -> bool {
         self.all.is_empty()
+    }
+
+    pub(super) fn oracles(&self) -> impl Iterator<Item = &Oracles> {
+        self.all.iter().flat_map(|group| group.checkers.values()).map(Checker::oracles)
+    }
+
+    pub(super) fn ledgers(&self) -> impl Iterator<Item = &SharedLedger> {
+        self.all.iter().map(|group| &group.ledger)
     }
 
     /// Stops placing replicas on the hosts that `action` removes. Returns `false` instead if one of
@@ -368,13 +387,8 @@ impl<'a, A: Application> World<'a, A> {
         let id = self.servers[host].id;
         let budget = self.sizes.storage.cache_bytes;
         let replicas = (0..self.groups.all.len()).filter_map(|group| self.replica(group, host));
-        let idle = replicas.filter(|(node, is_idle)| *is_idle && node.is_quiescent());
-
-        let excess = idle.map(|(node, _)| node.queues().tail_bytes).find(|bytes| *bytes > budget);
-        let problem = excess.map(|bytes| {
-            format!("an idle replica on {id} caches {bytes} bytes, but the limit is {budget}")
-        });
-        self.check(Defect::ResourcesPileUp, Some(id), problem);
+        let idle = replicas.filter_map(|(node, is_idle)| is_idle.then_some(node));
+        self.record(servers::check_caches(id, idle, budget));
     }
 
     /// Returns the number of log entries that the named groups keep on `host`.

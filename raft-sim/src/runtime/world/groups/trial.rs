@@ -125,7 +125,8 @@ impl<A: Application> World<'_, A> {
             server.is_being_repaired
                 || host != leader && server.damage.is_some() && self.node(host).is_none()
         });
-        if is_disturbed {
+        // Neither is the group to blame if its client knows only the address of the failed host.
+        if is_disturbed || self.is_stranded(self.operator()) {
             self.end_experiment(leader);
             return None;
         }

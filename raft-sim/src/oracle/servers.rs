@@ -1,0 +1,124 @@
+//! The rules for a server of the runtime as a whole: its disk, its repair, its handle and its resources.
+
+use raft_core::{LogIndex, Node, NodeId, Role, Term, driver::SnapshotFile};
+
+use super::{Checked, Defect};
+use crate::tape::Disk;
+
+/// The number of files that a data directory may have in addition to one for each entry in its log.
+const FILES_MAX: u64 = 16;
+/// The number of snapshot files that a data directory may have: the newest two, one that is being
+/// written, one that is being received, and two that are being sent.
+const SNAPSHOTS_MAX: usize = 6;
+
+/// Checks the start of `node`, which has lost the durable writes that `loss` describes, if any.
+pub(crate) fn check_start(node: NodeId, loss: Option<String>) -> Checked {
+    Defect::DurableWriteLost.check(node, loss)
+}
+
+/// Checks that `leader` did not know of the entries that `follower` has lost in a rollback, because the
+/// follower has replied to it instead of stopping.
+pub(crate) fn check_reminder(leader: &Node, follower: &Node) -> Checked {
+    let id = follower.id();
+    let last = follower.last().index;
+    let disk = follower.status().incarnation;
+    let is_current = leader.role() == Role::Leader && leader.term() == follower.term();
+
+    let known =
+        leader.peers().find(|it| it.peer == id && it.incarnation == disk && it.matched > last);
+    let problem = known.filter(|_| is_current).map(|progress| {
+        format!(
+            "{id} has acknowledged index {} to {}, and follows it again with a log that ends at {last}",
+            progress.matched,
+            leader.id()
+        )
+    });
+    Defect::RollbackUnnoticed.check(id, problem)
+}
+
+/// Checks a `claim` of `node` that its files are corrupt.
+pub(crate) fn check_corruption(
+    node: NodeId,
+    is_damaged: bool,
+    claim: impl FnOnce() -> String,
+) -> Checked {
+    Defect::FalseCorruption.check(node, (!is_damaged).then(claim))
+}
+
+/// Checks that the others have committed an entry before `node` has set its files aside. `noticed_at` is
+/// the highest commit index at the time when the node found its damage.
+pub(crate) fn check_repair(
+    node: NodeId,
+    noticed_at: Option<LogIndex>,
+    commit: LogIndex,
+) -> Checked {
+    let is_early = noticed_at.is_none_or(|index| commit <= index);
+    let problem = is_early.then(|| format!("nothing was committed since {node} found its damage"));
+    Defect::PrematureRepair.check(node, problem)
+}
+
+/// Checks that a fault explains why the state machine of `node` has failed at `index`.
+pub(crate) fn check_machine_failure(node: NodeId, index: LogIndex, has_cause: bool) -> Checked {
+    let problem =
+        (!has_cause).then(|| format!("{node} stopped applying at index {index} for no reason"));
+    Defect::StateMachineStopped.check(node, problem)
+}
+
+/// Checks that `leader` counts on no entry that a follower does not have. `disk_of` returns the durable
+/// state of each follower that has never lost any.
+pub(crate) fn check_match_indexes<'a>(
+    leader: &Node,
+    disk_of: impl Fn(NodeId) -> Option<&'a Disk>,
+) -> Checked {
+    let id = leader.id();
+    let problem = leader.peers().find_map(|progress| {
+        let peer = progress.peer;
+        let matched = progress.matched;
+        // A later leader may truncate the log.
+        let last = disk_of(peer).filter(|disk| disk.hard.term <= leader.term())?.last();
+        (last < matched.0).then(|| {
+            format!("{id} has the match index {matched} for {peer}, whose disk ends at {last}")
+        })
+    });
+    Defect::MatchBeyondLog.check(id, problem)
+}
+
+/// Checks that a handle holds a `Leadership`, for the term `held`, exactly while its `node` leads and
+/// has applied all entries of earlier terms.
+pub(crate) fn check_leadership(node: &Node, held: Option<Term>) -> Checked {
+    let id = node.id();
+    let is_leader = node.role() == Role::Leader && node.halted().is_none();
+    let term = is_leader.then(|| node.term());
+    let expected = term.filter(|_| node.term_at(node.applied()) == term);
+
+    let text =
+        |term: Option<Term>| term.map_or("no term".to_owned(), |term| format!("term {term}"));
+    let problem = (held != expected).then(|| {
+        format!("{id} leads in {}, but its handle reports {}", text(expected), text(held))
+    });
+    Defect::FalseStatus.check(id, problem)
+}
+
+/// Checks that the files with these `names` are not far too many for a log of `entries`.
+pub(crate) fn check_files(node: NodeId, names: &[String], entries: u64) -> Checked {
+    let snapshots = names.iter().filter(|name| name.parse::<SnapshotFile>().is_ok()).count();
+    let is_excessive = snapshots > SNAPSHOTS_MAX || names.len() as u64 > FILES_MAX + entries;
+
+    let problem = is_excessive.then(|| {
+        format!("{node} has {} files for {entries} entries: {}", names.len(), names.join(", "))
+    });
+    Defect::ResourcesPileUp.check(node, problem)
+}
+
+/// Checks that none of the `idle` replicas on `host` caches more bytes than the host allows for all.
+pub(crate) fn check_caches<'a>(
+    host: NodeId,
+    idle: impl Iterator<Item = &'a Node>,
+    budget: u64,
+) -> Checked {
+    let mut sizes = idle.filter(|node| node.is_quiescent()).map(|node| node.queues().tail_bytes);
+    let problem = sizes.find(|bytes| *bytes > budget).map(|bytes| {
+        format!("an idle replica on {host} caches {bytes} bytes, but the limit is {budget}")
+    });
+    Defect::ResourcesPileUp.check(host, problem)
+}

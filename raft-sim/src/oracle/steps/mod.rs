@@ -1,0 +1,122 @@
+//! Checks each step of a node against the rules of thesis Fig. 3.1 and §6.4.
+//!
+//! The safety oracles report damage, such as a lost entry. A forbidden step does damage only if further
+//! faults follow it, so these checks report the step itself. They use only message labels, logs and
+//! views, which every system has.
+
+mod acknowledgements;
+mod links;
+mod reads;
+mod terms;
+mod votes;
+
+use raft_core::{LogIndex, NodeId, Role};
+
+use self::{acknowledgements::Acknowledgements, reads::Reads, terms::Terms, votes::Votes};
+use super::{Check, Defect, Observation, mirrors::Mirrors};
+use crate::{
+    process::{Changed, EntryId, Liberties, MessageLabel},
+    units::Ns,
+};
+
+/// A message between the nodes with two slots.
+#[derive(Clone, Copy)]
+struct Message<'a> {
+    from: usize,
+    to: usize,
+    label: &'a MessageLabel,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Steps {
+    pub(super) liberties: Liberties,
+    terms: Terms,
+    votes: Votes,
+    acknowledgements: Acknowledgements,
+    reads: Reads,
+}
+
+impl Steps {
+    /// Checks `observation` against `mirrors`, which must not contain it yet. Passes the result of each
+    /// check to `report`.
+    pub(super) fn observe(
+        &mut self,
+        mirrors: &mut Mirrors,
+        at: Ns,
+        observation: &Observation<'_>,
+        mut report: impl FnMut(Check),
+    ) {
+        let liberties = self.liberties;
+        match *observation {
+            Observation::Sent { node, to, label } => {
+                let message = Message { from: mirrors.slot(node), to: mirrors.slot(to), label };
+                self.reads.on_sent(message, at);
+                report(self.terms.on_sent(mirrors, message, liberties));
+                report(self.votes.on_sent(mirrors, message, liberties));
+            }
+            Observation::Delivered { node, from, label } => {
+                let from = mirrors.slot_in_life(from, label.life);
+                let message = Message { from, to: mirrors.slot(node), label };
+                self.reads.on_delivered(mirrors, message);
+                self.terms.on_delivered(mirrors, message);
+                self.votes.on_delivered(mirrors, message);
+                self.acknowledgements.on_delivered(mirrors, message, liberties);
+            }
+            Observation::Log { node, from, entries, leading: false } => {
+                let slot = mirrors.slot(node);
+                report(self.check_truncation(mirrors, slot, from, entries));
+            }
+            Observation::View { node, changed, after, .. } if after.role == Role::Leader => {
+                let slot = mirrors.slot(node);
+                if changed.any(Changed::PEERS.and(Changed::ROLE)) {
+                    report(self.acknowledgements.check_match_indexes(mirrors, slot, after));
+                }
+                if after.commit > mirrors.committed.last() {
+                    report(self.acknowledgements.check_commit(mirrors, slot, after));
+                }
+            }
+
+            Observation::OpInvoked { op, read: true } => self.reads.on_invoked(mirrors, op, at),
+            Observation::ReadReady { op, node, level, index, .. } => {
+                let slot = mirrors.slot(node);
+                report(self.reads.on_ready(mirrors, slot, op, level, index, liberties));
+            }
+            Observation::OpReturned { op, .. }
+            | Observation::OpRefused { op }
+            | Observation::OpUnknown { op } => self.reads.on_ended(op),
+
+            Observation::Booted { node, .. } => self.terms.on_boot(mirrors.slot(node)),
+            Observation::Recovered { .. } => *self = Self { liberties, ..Self::default() },
+            _ => {}
+        }
+    }
+
+    /// Checks that a follower whose log becomes `entries` from the index `from` on keeps every entry
+    /// that its leader has too.
+    fn check_truncation(
+        &self,
+        mirrors: &Mirrors,
+        slot: usize,
+        from: LogIndex,
+        entries: &[EntryId],
+    ) -> Check {
+        let follower = &mirrors.nodes[slot];
+        let from = entries.first().map_or(from, |first| from.max(first.position.index));
+        let kept = entries.iter().take_while(|entry| follower.memory.has(entry.position)).count();
+        let index = from.plus(kept as u64);
+
+        let Some(removed) = follower.memory.link(index) else { return Ok(()) };
+        let leader = self.terms.term_of_last_append(slot).and_then(|term| mirrors.leading(term));
+        match leader.filter(|leader| leader.memory.link(index) == Some(removed)) {
+            Some(leader) => needless_truncation(follower.id, leader.id, index),
+            None => Ok(()),
+        }
+    }
+}
+
+fn needless_truncation(follower: NodeId, leader: NodeId, index: LogIndex) -> Check {
+    let details = format!(
+        "{follower} removes entry {index}, although its leader {leader} has that entry too"
+    );
+    Defect::NeedlessTruncation.at(follower, details)
+}

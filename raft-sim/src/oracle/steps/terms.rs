@@ -1,0 +1,162 @@
+//! Checks that a node adopts a newer term, rejects appends of an older one, and sends appends only as
+//! the leader of their term (thesis §3.3, §3.4).
+
+use raft_core::{LogIndex, NodeId, Role, Term};
+
+use super::{Message, links::slot_of};
+use crate::{
+    oracle::{Check, Defect, mirrors::Mirrors},
+    process::{Claim, Liberties, MessageKind},
+};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Terms(Vec<Received>);
+
+/// The terms of the messages that one node has received.
+#[derive(Clone, Debug, Default)]
+struct Received {
+    /// The highest term that the node has had to adopt in this boot, and the node that sent it.
+    newest: Option<(Term, NodeId)>,
+    /// The term and the sender of the appends and snapshots that were not outdated on arrival.
+    leaders: Vec<(Term, NodeId)>,
+    /// The term of the latest of those messages, if that was an append.
+    last_append: Option<Term>,
+}
+
+const fn is_append(kind: MessageKind) -> bool {
+    matches!(kind, MessageKind::APPEND | MessageKind::HEARTBEAT)
+}
+
+const fn is_snapshot(kind: MessageKind) -> bool {
+    matches!(kind, MessageKind::SNAPSHOT | MessageKind::INSTALL_META | MessageKind::CHUNK)
+}
+
+/// Returns whether a node with this `role` must look at a message. It may discard the replies to the
+/// requests of a former role, and vote requests while it has a leader (thesis §4.2.3).
+const fn concerns(role: Role, kind: MessageKind) -> bool {
+    match kind {
+        MessageKind::APPEND_REPLY => matches!(role, Role::Leader),
+        MessageKind::VOTE_REPLY => matches!(role, Role::Candidate),
+        _ => is_append(kind),
+    }
+}
+
+impl Terms {
+    pub(super) fn on_boot(&mut self, slot: usize) {
+        let received = slot_of(&mut self.0, slot);
+        received.newest = None;
+        received.last_append = None;
+    }
+
+    /// Returns the term of the append that the node at `slot` has last had to process. Returns `None`
+    /// if a snapshot has followed, which may replace the whole log.
+    pub(super) fn term_of_last_append(&self, slot: usize) -> Option<Term> {
+        self.0.get(slot)?.last_append
+    }
+
+    pub(super) fn on_delivered(&mut self, mirrors: &Mirrors, message: Message<'_>) {
+        let Message { from, to, label } = message;
+        let node = &mirrors.nodes[to];
+        if label.term < node.term {
+            return;
+        }
+
+        let received = slot_of(&mut self.0, to);
+        let origin = (label.term, mirrors.nodes[from].id);
+        if is_append(label.kind) || is_snapshot(label.kind) {
+            received.last_append = is_append(label.kind).then_some(label.term);
+            if received.leaders.last() != Some(&origin) {
+                received.leaders.push(origin);
+            }
+        }
+
+        if label.term > node.term && concerns(node.role, label.kind) && mirrors.are_peers(to, from)
+        {
+            received.newest = received.newest.max(Some(origin));
+        }
+    }
+
+    pub(super) fn on_sent(
+        &mut self,
+        mirrors: &Mirrors,
+        message: Message<'_>,
+        liberties: Liberties,
+    ) -> Check {
+        let received = slot_of(&mut self.0, message.from);
+        let acknowledged = match message.label.claim {
+            Claim::Match(index) => index,
+            _ => LogIndex::ZERO,
+        };
+
+        if acknowledged > LogIndex::ZERO {
+            received.check_acknowledgement(mirrors, message, acknowledged)?;
+        } else if is_append(message.label.kind) {
+            check_leadership(mirrors, message, liberties)?;
+        } else {
+            return Ok(());
+        }
+
+        if liberties.ignores_newer_terms { Ok(()) } else { received.check_term(mirrors, message) }
+    }
+}
+
+impl Received {
+    fn check_acknowledgement(
+        &self,
+        mirrors: &Mirrors,
+        message: Message<'_>,
+        index: LogIndex,
+    ) -> Check {
+        let node = &mirrors.nodes[message.from];
+        let id = node.id;
+        let to = mirrors.nodes[message.to].id;
+        let term = message.label.term;
+
+        if !self.leaders.iter().rev().any(|leader| *leader == (term, to)) {
+            let details = format!(
+                "{id} acknowledges up to {index} to {to} in term {term}, but it has received no \
+                 append of that term from {to} while the term was current"
+            );
+            return Defect::OutdatedAppendAccepted.at(id, details);
+        }
+        if node.role == Role::Candidate && node.term == term {
+            let details = format!(
+                "{id} acknowledges up to {index} to {to}, the leader of term {term}, and is still a \
+                 candidate in that term"
+            );
+            return Defect::CandidateIgnoresLeader.at(id, details);
+        }
+        Ok(())
+    }
+
+    /// Checks that the sender of `message` is not in a term that it knows to have ended.
+    fn check_term(&self, mirrors: &Mirrors, message: Message<'_>) -> Check {
+        let node = &mirrors.nodes[message.from];
+        let Some((newer, peer)) = self.newest.filter(|(newer, _)| node.term < *newer) else {
+            return Ok(());
+        };
+
+        let details = format!(
+            "{} still replicates in term {}, although {peer} has sent it term {newer}",
+            node.id, node.term
+        );
+        Defect::NewerTermIgnored.at(node.id, details)
+    }
+}
+
+fn check_leadership(mirrors: &Mirrors, message: Message<'_>, liberties: Liberties) -> Check {
+    let node = &mirrors.nodes[message.from];
+    let term = message.label.term;
+    if node.role == Role::Leader && node.term == term || mirrors.has_led(message.from, term) {
+        return Ok(());
+    }
+
+    // Such a system shows its victory only when its writes have completed, which may be too late.
+    let has_won = node.quorum.is_in(mirrors.durable_votes(term, node.id) | 1 << message.from);
+    if liberties.waits_for_disk && has_won {
+        return Ok(());
+    }
+
+    let details = format!("{} sends an append of term {term}, which it has not won", node.id);
+    Defect::AppendWithoutLeadership.at(node.id, details)
+}

@@ -1,0 +1,203 @@
+//! The procedures of `docs/OPERATIONS.md` for lost disks, failed state machines and tight limits.
+
+use core::{mem, time::Duration};
+
+use raft_core::{ConfigAction, ConfigChange, ConfigExpect, Configuration, LogIndex, Node};
+use raft_runtime::{Admin, Limits, engine::Start, store::StoreError};
+
+use super::super::{Event, World, servers::Server, tasks::Duty};
+use crate::{
+    oracle::{Phase, coverage::Point, servers},
+    runtime::Application,
+    schedule::Operation,
+    story::words,
+};
+
+impl<A: Application> World<'_, A> {
+    /// Returns the entry at which the status of the server on `host` reports a failure.
+    fn failed_entry(&self, host: usize) -> Option<LogIndex> {
+        Some(self.node(host).and_then(Node::apply_halted)?.index)
+    }
+
+    /// Restarts each server whose state machine has failed on a command that the others can apply.
+    pub(super) fn restart_failed_machines(&mut self) {
+        for host in 0..self.servers.len() {
+            let Some(index) = self.failed_entry(host) else { continue };
+            if self.ledger.lock().poisoned.contains(&index) || self.servers[host].restart.is_some()
+            {
+                continue;
+            }
+
+            let id = self.servers[host].id;
+            let was_broken = self.ledger.lock().broken.contains(&id);
+            self.begin_event("operator", host);
+            self.record(servers::check_machine_failure(
+                id,
+                index,
+                was_broken || self.has_disk_faults,
+            ));
+
+            self.count(Point::HelpRestartMachine);
+            self.note(|| "the operator restarts the server whose state machine has failed".into());
+            self.shut_down(host, 0, None);
+        }
+    }
+
+    /// Replaces the disk of a server that has stopped with `error`, if the manual says that no repair
+    /// will follow. Returns whether it has done so.
+    pub(in crate::runtime::world) fn replace_if_beyond_repair(
+        &mut self,
+        host: usize,
+        error: &StoreError,
+    ) -> bool {
+        let is_beyond_repair = match error.is_corruption() {
+            true => self.has_missed_its_demotion(host) || self.is_unrecognizable(host),
+            false => self.has_lost_all_files(host, error),
+        };
+        if is_beyond_repair {
+            self.count(Point::HelpReplaceDisk);
+            self.replace_disk(host);
+        }
+        is_beyond_repair
+    }
+
+    /// Compares the members' disks with those that exist, and starts a replacement once its lost
+    /// predecessor has been removed.
+    pub(super) fn track_lost_disks(&mut self) {
+        let Some(configuration) = self.settled_configuration().cloned() else { return };
+
+        for host in 0..self.servers.len() {
+            let server = &mut self.servers[host];
+            let listed = configuration.incarnation(server.id);
+            let is_other = configuration.is_member(server.id) && server.incarnation != Some(listed);
+            // The request of a disk to join may arrive after its loss. Its successor then logs that.
+            let is_rejected = server.start == Start::Join
+                && server.incarnation.is_some()
+                && !server.is_being_repaired
+                && listed.0 != 0;
+
+            if is_other {
+                server.is_lost |= is_rejected;
+            } else if server.is_lost && server.start != Start::Join {
+                self.begin_event("operator", host);
+                self.crash(host, false, 0);
+                self.replace_disk(host);
+            } else if mem::take(&mut server.is_lost) {
+                server.is_held = false;
+                server.is_removal_requested = false;
+                self.push_after(0, Event::Start { host });
+            }
+        }
+    }
+
+    /// Makes the most urgent request that the cluster needs, unless one is pending.
+    pub(super) fn make_next_request(&mut self) {
+        let operator = self.caller(self.operator()).filter(|it| !it.tasks.has(Duty::Repair));
+        let Some(admin) = operator.map(|operator| operator.admin()) else { return };
+        let configuration = self.settled_configuration();
+        let is_healed = self.phase != Some(Phase::Chaos);
+        let is_listed = |it: &Server| configuration.is_some_and(|members| members.is_member(it.id));
+
+        if let Some(index) = self.poison() {
+            self.skip(admin, index);
+        } else if is_healed && configuration.is_some_and(|it| it.parts().explicit_leave) {
+            self.leave_joint(&admin);
+        } else if let Some(host) = self.servers.iter().position(|it| it.is_lost && is_listed(it)) {
+            self.remove_lost_disk(&admin, host);
+        } else if self.lacks_sessions && is_healed && self.phase != Some(Phase::Quiesce) {
+            self.allow_more_sessions(admin);
+        }
+    }
+
+    /// Returns the newest entry at which a member has failed, as all others will.
+    fn poison(&self) -> Option<LogIndex> {
+        // A server that has been removed never learns of the skip.
+        let configuration = self.settled_configuration();
+        let is_member =
+            |host: &usize| configuration.is_none_or(|it| it.is_member(self.servers[*host].id));
+
+        let failed =
+            (0..self.servers.len()).filter(is_member).filter_map(|it| self.failed_entry(it));
+        failed.filter(|index| self.ledger.lock().poisoned.contains(index)).max()
+    }
+
+    fn skip(&mut self, admin: Admin, index: LogIndex) {
+        self.count(Point::HelpSkipCommand);
+        self.spawn(self.operator(), Duty::Repair, |caller| async move {
+            let status = admin.status().timeout(Duration::from_nanos(caller.sizes.round_ns));
+            let servers = caller.call(|| "asks for the status".to_owned(), status).await.ok()?;
+            let mut failed = servers.iter().filter_map(|it| it.status.as_ref().ok()?.failed_entry);
+            let entry = failed.find(|it| it.index == index)?;
+
+            let phrase = || format!("asks to skip entry {}", entry.index);
+            caller.call(phrase, admin.skip(entry.index, entry.digest)).await.ok()
+        });
+    }
+
+    fn leave_joint(&mut self, admin: &Admin) {
+        self.count(Point::HelpLeaveJoint);
+        let change = ConfigChange { expect: None, action: ConfigAction::LeaveJoint, force: false };
+        self.ask(Duty::Repair, words::operation(&Operation::LeaveJoint), admin.change(change));
+    }
+
+    fn remove_lost_disk(&mut self, admin: &Admin, host: usize) {
+        let node = self.servers[host].id;
+        let action = ConfigAction::Remove { node };
+        let is_repeated = mem::replace(&mut self.servers[host].is_removal_requested, true);
+        let force = self.needs_force.take();
+
+        // The earlier call may still succeed, and the replacement may then take the id.
+        let call = if is_repeated || force {
+            let leader = self.leader().and_then(|leader| self.node(leader));
+            let expect = leader.map(|leader| ConfigExpect::Index(leader.configuration_index()));
+            admin.change(ConfigChange { expect, action: action.clone(), force })
+        } else {
+            admin.remove(node)
+        };
+
+        self.count(if force { Point::HelpForceRemoval } else { Point::HelpRemoveDisk });
+        self.ask_for(Duty::Repair, format!("remove {node}, whose disk is lost"), action, call);
+    }
+
+    /// Lifts the operator's own limit. This is repeated, because the request for it may still arrive.
+    fn allow_more_sessions(&mut self, admin: Admin) {
+        self.count(Point::HelpAllowSessions);
+        self.spawn(self.operator(), Duty::Repair, |caller| async move {
+            let _repeated = admin.set_limits(Limits::default()).await;
+            caller.sleep(4 * caller.sizes.round_ns).await
+        });
+    }
+
+    /// Returns whether the server on `host` takes itself for one of only two voters, although the other
+    /// has a quorum alone by now. It does not wait for a repair, so the operator must replace its disk.
+    fn has_missed_its_demotion(&self, host: usize) -> bool {
+        let server = &self.servers[host];
+        let votes = |configuration: &Configuration| configuration.is_voter(server.id);
+        self.servers.len() == 2
+            && server.node().is_some_and(|node| votes(node.configuration_in_force_ref()))
+            && self.settled_configuration().is_some_and(|it| !it.is_joint() && !votes(it))
+    }
+
+    /// Returns whether the directory on `host` has lost both its log and its list of members, while the
+    /// others have a quorum. Its server may take it for another program's, and then repairs nothing.
+    fn is_unrecognizable(&self, host: usize) -> bool {
+        let Server { disk, damage, .. } = &self.servers[host];
+        let is_corrupt = damage.as_ref().is_some_and(|damage| damage.has_damaged_members);
+        let names = disk.fork().mount().list().unwrap_or_default();
+        !names.iter().any(|name| name.starts_with("journal") || name == "MEMBERS" && !is_corrupt)
+            && self.settled_configuration().is_some()
+            && self.is_recoverable()
+    }
+
+    /// Returns whether corruption has left the directory on `host` without a log and a format, and
+    /// `error` tells the operator to start the server in an empty one.
+    fn has_lost_all_files(&self, host: usize, error: &StoreError) -> bool {
+        let Server { disk, damage, .. } = &self.servers[host];
+        let is_reported = matches!(error, StoreError::Gone { .. } | StoreError::NotEmpty { .. });
+        let is_essential = |name: &String| name.starts_with("journal") || name == "FORMAT";
+
+        is_reported
+            && damage.is_some()
+            && disk.fork().mount().list().is_ok_and(|names| !names.iter().any(is_essential))
+    }
+}

@@ -1,0 +1,259 @@
+//! The faults of a focused plan. Each episode is a few faults that are dangerous together.
+
+use super::{partition::isolate, theme::Theme, timed::times};
+use crate::{
+    random::stream::{Purpose, Stream},
+    schedule::{
+        Fault, Operation,
+        plan::{Axis, Plan},
+        strike::{Moment, Strike},
+    },
+    units::Ns,
+};
+
+type Episode = fn(&mut Script<'_>);
+
+/// Collects the faults of a run, each at the time that its episode has reached.
+struct Script<'a> {
+    plan: &'a Plan,
+    random: Stream,
+    now: Ns,
+    faults: Vec<(Ns, Fault)>,
+}
+
+/// Generates the episodes of `plan`, if it has a theme.
+pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
+    let episodes: &[Episode] = match Theme::of(&plan.stratum) {
+        Some(Theme::Elections) => &[short_terms, forgetful_voter, old_messages],
+        Some(Theme::Leases) => &[deposed_reader, lost_successor, new_timeouts, old_messages],
+        Some(Theme::Snapshots) => &[disturbed_install, long_absence, restart_before_snapshot],
+        Some(Theme::Membership) => &[interrupted_change, quick_return, hasty_promotion],
+        Some(Theme::Witnesses) => &[witness_and_back, disturbed_install],
+        Some(Theme::Sessions) => &[lost_reply, deposed_reader],
+        _ => return Vec::new(),
+    };
+
+    let e = plan.knobs.election_ns;
+    let random = Stream::new(seed, Purpose::THEME_EPISODES);
+    let mut script = Script { plan, random, now: 0, faults: Vec::new() };
+
+    // A run leaves some kinds of episode out, because each can undo what another has prepared.
+    for episode in episodes {
+        let is_on = script.random.one_in(2, 3);
+        let gap_ns = if is_on { script.random.log_uniform(6 * e, 24 * e) } else { 0 };
+        for start in times(plan, gap_ns, &mut script.random) {
+            script.now = start;
+            episode(&mut script);
+        }
+    }
+    script.faults
+}
+
+impl Script<'_> {
+    /// Adds `fault`, unless the plan has switched its kind off.
+    fn add(&mut self, axis: Axis, fault: Fault) {
+        if self.plan.has(axis) {
+            self.faults.push((self.now, fault));
+        }
+    }
+
+    /// Samples a time between `low` and `high` tenths of an election timeout.
+    fn tenths(&mut self, low: u64, high: u64) -> Ns {
+        let tenth = (self.plan.knobs.election_ns / 10).max(1);
+        self.random.log_uniform(low * tenth, high * tenth)
+    }
+
+    fn wait(&mut self, low: u64, high: u64) {
+        self.now += self.tenths(low, high);
+    }
+
+    fn one_of<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.random.below(choices.len() as u64) as usize]
+    }
+
+    fn any_node(&mut self) -> u64 {
+        self.random.between(1, self.plan.fault_targets().into())
+    }
+
+    fn any_voter(&mut self) -> u64 {
+        self.random.between(1, self.plan.voters.into())
+    }
+
+    fn ask_leader(&mut self, what: Operation) {
+        self.add(what.axis(), Fault::Operate { node: 0, what });
+    }
+
+    fn isolate_leader(&mut self) {
+        let for_ns = self.tenths(15, 50);
+        self.cut("isolate-leader", Vec::new(), for_ns);
+    }
+
+    fn isolate(&mut self, node: u64, for_ns: Ns) {
+        self.cut("isolate-one", isolate(node, self.plan.nodes().into()), for_ns);
+    }
+
+    fn cut(&mut self, shape: &str, links: Vec<(u64, u64)>, for_ns: Ns) {
+        let drop_inflight = self.random.one_in(1, 2);
+        let shape = shape.to_owned();
+        self.add(Axis::Partition, Fault::Cut { shape, links, for_ns, drop_inflight });
+    }
+
+    /// Lets one of the `strikes` hit the next node that reaches `moment`.
+    fn strike(&mut self, moment: Moment, strikes: &[Strike], for_ns: Ns) {
+        let strike = self.one_of(strikes);
+        let after_outputs = self.one_of(&[1, 2, 3, 64, 64]);
+        let axis = match strike {
+            Strike::Kill => Axis::Crash,
+            Strike::PowerLoss => Axis::PowerLoss,
+            Strike::PowerLossOfAll => Axis::ClusterPowerLoss,
+            Strike::OldMessages => Axis::Duplicate,
+            Strike::CutOff | Strike::Rush => Axis::Partition,
+        };
+        self.add(axis, Fault::AtMoment { moment, node: 0, after_outputs, strike, for_ns });
+    }
+
+    fn interrupt(&mut self, moment: Moment) {
+        let for_ns = self.tenths(5, 40);
+        self.strike(moment, &[Strike::CutOff, Strike::CutOff, Strike::Kill], for_ns);
+    }
+}
+
+/// Several leaders in a row fail with entries that few others have, as in thesis Fig. 3.7.
+fn short_terms(script: &mut Script<'_>) {
+    script.interrupt(Moment::ProposalAccepted);
+    for _ in 0..script.random.between(1, 3) {
+        script.interrupt(Moment::Elected);
+    }
+}
+
+/// A voter restarts in the middle of an election.
+fn forgetful_voter(script: &mut Script<'_>) {
+    script.isolate_leader();
+    script.strike(Moment::VoteWritten, &[Strike::Kill, Strike::PowerLoss], 0);
+}
+
+/// Messages of earlier terms reach a node that has just changed its role or its log.
+fn old_messages(script: &mut Script<'_>) {
+    let moment = script.one_of(&[Moment::Elected, Moment::Elected, Moment::VoteWritten]);
+    script.isolate_leader();
+    script.strike(moment, &[Strike::OldMessages], 0);
+}
+
+/// Clients rush to a new leader while the old one still serves.
+fn deposed_reader(script: &mut Script<'_>) {
+    let for_ns = script.tenths(2, 15);
+    script.isolate_leader();
+    script.strike(Moment::Elected, &[Strike::Rush], for_ns);
+}
+
+/// The target of a leadership transfer disappears, or may not lead.
+fn lost_successor(script: &mut Script<'_>) {
+    let node = script.any_voter();
+    if script.random.one_in(1, 3) {
+        let what = Operation::Eligibility { priority: 1, can_lead: false };
+        script.add(what.axis(), Fault::Operate { node, what });
+        script.wait(1, 10);
+        return script.ask_leader(Operation::Transfer { to: 0, replace: false });
+    }
+
+    let for_ns = script.tenths(20, 400);
+    script.ask_leader(Operation::Transfer { to: node, replace: false });
+    script.isolate(node, for_ns);
+}
+
+fn new_timeouts(script: &mut Script<'_>) {
+    let election_percent = script.one_of(&[60, 100, 200]);
+    let what = Operation::Settings { election_percent, lease: script.plan.knobs.lease };
+    script.add(Axis::Leadership, Fault::Operate { node: 0, what });
+}
+
+/// A member falls behind, and fails while it receives or installs a snapshot.
+fn disturbed_install(script: &mut Script<'_>) {
+    let node = script.any_node();
+    let away_ns = script.tenths(30, 100);
+    script.isolate(node, away_ns);
+
+    script.now += away_ns;
+    if script.random.one_in(1, 2) {
+        let moment = script.one_of(&[Moment::SnapshotWritten, Moment::InstallBegun]);
+        script.interrupt(moment);
+    } else {
+        script.wait(2, 20);
+        script.isolate_leader();
+    }
+}
+
+fn long_absence(script: &mut Script<'_>) {
+    let node = script.any_node();
+    let away_ns = script.tenths(50, 300);
+    script.isolate(node, away_ns);
+}
+
+fn restart_before_snapshot(script: &mut Script<'_>) {
+    let node = script.any_node();
+    script.add(Axis::Crash, Fault::Kill { node, down_ns: 0, again_after_ns: 0 });
+    script.wait(1, 10);
+    script.add(Axis::SnapshotPolicy, Fault::Operate { node, what: Operation::TakeSnapshot });
+}
+
+/// A leader fails with a change that few others have, and its successor is asked for another.
+fn interrupted_change(script: &mut Script<'_>) {
+    script.interrupt(Moment::ChangeWritten);
+    for _ in 0..3 {
+        let member = script.random.between(1, script.plan.nodes().into());
+        script.ask_leader(match member > script.plan.voters.into() {
+            true => Operation::AddVoter { member, witness: false, life: 0 },
+            false => Operation::Remove { member },
+        });
+        script.wait(8, 20);
+    }
+}
+
+/// A member is removed and added again while its old messages are still in flight.
+fn quick_return(script: &mut Script<'_>) {
+    let member = script.any_voter();
+    script.ask_leader(Operation::Remove { member });
+    script.wait(5, 30);
+
+    if script.plan.is_harsh() && script.random.one_in(1, 2) {
+        script.add(Axis::Replace, Fault::LoseDisk { node: member });
+    }
+    script.strike(Moment::OperationAccepted, &[Strike::OldMessages], 0);
+    script.ask_leader(Operation::AddVoter { member, witness: false, life: 0 });
+}
+
+/// A new member is promoted before it has caught up, and an old voter leaves.
+fn hasty_promotion(script: &mut Script<'_>) {
+    let member = script.plan.nodes().into();
+    script.ask_leader(Operation::AddLearner { member, witness: false });
+    script.wait(3, 15);
+    script.ask_leader(Operation::PromoteNow { member });
+    script.wait(3, 15);
+
+    let old = script.any_voter();
+    script.ask_leader(Operation::Remove { member: old });
+    script.wait(20, 60);
+    script.ask_leader(Operation::AddVoter { member: old, witness: false, life: 0 });
+}
+
+/// A voter drops its data and gets it back, and may miss a part of that.
+fn witness_and_back(script: &mut Script<'_>) {
+    let member = script.any_voter();
+    if script.random.one_in(1, 2) {
+        let away_ns = script.tenths(10, 60);
+        script.isolate(member, away_ns);
+        script.wait(5, 60);
+    }
+
+    script.ask_leader(Operation::ToWitness { member });
+    script.wait(10, 60);
+    script.ask_leader(Operation::Demote { member });
+    script.wait(5, 20);
+    script.ask_leader(Operation::AddVoter { member, witness: false, life: 0 });
+}
+
+/// A leader fails between a command and its reply.
+fn lost_reply(script: &mut Script<'_>) {
+    let for_ns = script.tenths(10, 250);
+    script.strike(Moment::ProposalAccepted, &[Strike::CutOff, Strike::Kill], for_ns);
+}

@@ -1,0 +1,219 @@
+//! The focused plans of the second generator.
+//!
+//! A broad plan spends most of its events on heartbeats between unrelated faults. A focused plan is
+//! short, has few voters, and strikes one part of the protocol again and again. The plan records its
+//! theme as its stratum, and `episodes.rs` has the faults that go with it.
+
+use super::{profile::ProfileId, swarm::BROAD_STRATUM};
+use crate::{
+    random::stream::{Purpose, Stream},
+    schedule::plan::{Axis, AxisId, Plan},
+    units::{Chance, Ns},
+};
+
+/// The part of the system on which a run concentrates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Theme {
+    /// Leaders are deposed as soon as they have written something, and old messages return.
+    Elections,
+    /// Clients mostly read, while leaders are paused, partitioned and replaced.
+    Leases,
+    /// Members fall behind a short log, and are disturbed while they receive a snapshot.
+    Snapshots,
+    /// Members come and go before earlier changes have settled.
+    Membership,
+    /// Members keep changing between witness and data voter.
+    Witnesses,
+    /// Several of the rare kinds of fault meet, such as full stores and old versions.
+    Limits,
+    /// The clients of the runtime lose their connections and sessions.
+    Sessions,
+    /// The files of the runtime are corrupted or rolled back.
+    Corruption,
+    /// The servers of the runtime host named groups.
+    Groups,
+}
+
+impl Theme {
+    const ALL: [Self; 9] = [
+        Self::Elections,
+        Self::Leases,
+        Self::Snapshots,
+        Self::Membership,
+        Self::Witnesses,
+        Self::Limits,
+        Self::Sessions,
+        Self::Corruption,
+        Self::Groups,
+    ];
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Elections => "elections",
+            Self::Leases => "leases",
+            Self::Snapshots => "snapshots",
+            Self::Membership => "membership",
+            Self::Witnesses => "witnesses",
+            Self::Limits => "limits",
+            Self::Sessions => "sessions",
+            Self::Corruption => "corruption",
+            Self::Groups => "groups",
+        }
+    }
+
+    pub(crate) fn of(stratum: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|theme| theme.name() == stratum)
+    }
+
+    /// Samples the theme of `seed`, or `None` if it keeps the broad plan with this `stratum`.
+    pub(super) fn sample(profile: ProfileId, stratum: &str, seed: u64) -> Option<Self> {
+        // The weights are in the order of `ALL`, and the last is that of a broad plan.
+        let mut weights = match profile {
+            ProfileId::Mixed => [12, 6, 4, 3, 0, 3, 0, 0, 0, 4],
+            ProfileId::MixedHarsh => [3, 3, 8, 6, 5, 6, 0, 0, 0, 2],
+            ProfileId::MixedRuntime => [2, 2, 3, 4, 1, 3, 7, 6, 2, 2],
+            _ => return None,
+        };
+        if stratum != BROAD_STRATUM {
+            weights[Self::ALL.len()] *= 2; // Only these runs have no faults, one kind, or all.
+        }
+        Self::ALL.get(Stream::new(seed, Purpose::THEME).weighted(&weights)).copied()
+    }
+
+    /// Samples the kinds of fault: those that the theme needs, about half of those that go well with
+    /// it, and a few others.
+    pub(super) fn axes(self, s: &mut Stream) -> Vec<Axis> {
+        use Axis::*;
+        let (needed, related): (&[Axis], &[Axis]) = match self {
+            Self::Elections => {
+                (&[Partition, Delay, Duplicate], &[Crash, PowerLoss, Hold, DiskLatency, Loss])
+            }
+            Self::Leases => {
+                (&[Partition, Delay, Leadership], &[Crash, Pause, Drift, Duplicate, Clog])
+            }
+            Self::Snapshots => (
+                &[Snapshots, Partition],
+                &[Crash, SnapshotPolicy, Membership, DiskLatency, Delay, Duplicate],
+            ),
+            Self::Membership => (
+                &[Membership, Delay],
+                &[Leadership, Partition, Crash, Snapshots, Replace, Founding, Duplicate],
+            ),
+            Self::Witnesses => (
+                &[ConditionalChanges, Membership, Delay],
+                &[Snapshots, Partition, Crash, DiskLatency, Leadership],
+            ),
+            Self::Limits => (&[], &[Partition, Crash, Delay, Snapshots, Leadership]),
+            Self::Sessions => (&[Partition], &[Crash, Pause, Delay, Leadership, Clog]),
+            Self::Corruption | Self::Groups => (&[], &[Crash, PowerLoss, Partition, Replace]),
+        };
+
+        let is_on = |axis: &Axis| match axis.rare() {
+            _ if needed.contains(axis) => true,
+            _ if related.contains(axis) => s.one_in(1, 2),
+            Some(_) if self == Self::Limits => s.one_in(1, 4),
+            Some(_) => s.one_in(1, 32),
+            None => s.one_in(1, 8),
+        };
+        Axis::ALL.iter().copied().filter(is_on).collect()
+    }
+
+    /// Returns the kinds of fault of the runtime that this theme adds to those of its profile.
+    pub(super) const fn added_axes(self, seed: u64) -> &'static [AxisId] {
+        match self {
+            Self::Corruption => &[AxisId::Corruption],
+            Self::Groups if seed & 1 == 1 => &[AxisId::Corruption],
+            _ => &[],
+        }
+    }
+
+    /// Adjusts the sizes and rates of a broad `plan`.
+    pub(super) fn shape(self, plan: &mut Plan, s: &mut Stream) {
+        // Groups need long pauses to go idle.
+        if self == Self::Groups {
+            return;
+        }
+
+        let e = plan.knobs.election_ns;
+        let weights = match self {
+            Self::Membership | Self::Limits => [2, 4, 9, 1, 1],
+            _ => [0, 1, 12, 1, 2],
+        };
+        plan.voters = 1 + s.weighted(&weights) as u32;
+        plan.disk.slow_node = plan.disk.slow_node.min(plan.voters.into());
+        plan.operate.spares = plan.operate.spares.min(2);
+        plan.knobs.heartbeat_ns = s.between(e / 4, e / 2);
+        shorten(plan, s);
+
+        match self {
+            Self::Elections => unsettle_leaders(plan, s),
+            Self::Leases => {
+                plan.knobs.check_quorum = s.one_in(3, 4);
+                plan.knobs.lease = plan.knobs.check_quorum;
+                plan.net.delay_mean_ns = s.log_uniform(e / 20, e * 3 / 10);
+                plan.timed.pause_gap_ns = s.log_uniform(4 * e, 16 * e);
+                plan.timed.pause_max_ns = 3 * e;
+            }
+            Self::Membership | Self::Witnesses => {
+                plan.operate.change_gap_ns = s.log_uniform(e, 8 * e);
+                plan.replace.gap_ns = s.log_uniform(4 * e, 16 * e);
+                plan.knobs.append_entries = s.log_uniform(1, 8) as u32;
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Packs about as many faults as a broad plan has into a quarter of its time.
+fn shorten(plan: &mut Plan, s: &mut Stream) {
+    let e = plan.knobs.election_ns;
+    plan.chaos_ns = e * s.between(30, 70);
+    plan.snapshots.every_entries = s.log_uniform(3, 24) as u32;
+    plan.snapshots.keep_entries = s.between(1, 4) as u32;
+
+    let work = &mut plan.work;
+    work.ops = work.ops.min(120);
+    work.clients = work.clients.max(3);
+    work.burst = work.burst.min(16);
+    work.think_mean_ns = plan.chaos_ns * 3 / 4 / u64::from(work.ops) * u64::from(work.clients);
+
+    let times: [&mut Ns; 13] = [
+        &mut plan.timed.partition_gap_ns,
+        &mut plan.timed.partition_mean_ns,
+        &mut plan.timed.crash_gap_ns,
+        &mut plan.timed.down_max_ns,
+        &mut plan.timed.cluster_power_gap_ns,
+        &mut plan.timed.pause_gap_ns,
+        &mut plan.operate.change_gap_ns,
+        &mut plan.operate.lead_gap_ns,
+        &mut plan.conditions.gap_ns,
+        &mut plan.versions.gap_ns,
+        &mut plan.poison.gap_ns,
+        &mut plan.replace.gap_ns,
+        &mut plan.recovery.gap_ns,
+    ];
+    for time in times {
+        *time = (*time / 3).max(e);
+    }
+}
+
+/// Makes terms short, logs diverge, and followers catch up one entry at a time.
+fn unsettle_leaders(plan: &mut Plan, s: &mut Stream) {
+    let e = plan.knobs.election_ns;
+    plan.knobs.pre_vote = s.one_in(1, 2);
+    plan.knobs.check_quorum = s.one_in(1, 2);
+    plan.knobs.lease &= plan.knobs.check_quorum;
+    plan.knobs.append_entries = s.log_uniform(1, 4) as u32;
+
+    plan.timed.partition_gap_ns = s.log_uniform(e, 6 * e);
+    plan.timed.partition_mean_ns = e;
+    plan.timed.crash_gap_ns = s.log_uniform(2 * e, 10 * e);
+    plan.timed.down_max_ns = 2 * e;
+    plan.timed.quorum_loss = true;
+
+    plan.net.loss = Chance(plan.net.loss.0 / 4);
+    plan.net.duplicate = s.chance_ppm(20_000, 200_000);
+    plan.net.duplicate_late_ns = s.log_uniform(2 * e, 12 * e);
+    plan.net.hold = s.chance_ppm(10_000, 50_000);
+    plan.net.hold_max_ns = s.log_uniform(2 * e, 12 * e);
+}
