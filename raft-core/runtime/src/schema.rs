@@ -261,6 +261,17 @@ pub(crate) fn type_warnings<F: Format + Replicated>() -> Arc<Vec<String>> {
     })
 }
 
+/// Returns the warning for a state machine that releases data with its sessions, and gets plain writes.
+pub(crate) fn implicit_owner_warning<F: Format>() -> String {
+    format!(
+        "`{}` releases data in `session_ended`, and has executed a plain write, whose session ends a \
+         few seconds after its last use. Any data that such a session owns is then lost. Send commands \
+         that own data through `Handle::session`, and return `false` from `binds_to_session` for all \
+         others",
+        std::any::type_name::<F>()
+    )
+}
+
 /// Returns the shape of `T`, which is unknown if the application's code panics on made-up input.
 fn shape_of<T: DeserializeOwned>() -> Shape {
     contain(Shape::of::<T>).unwrap_or_default()

@@ -107,13 +107,16 @@ pub trait Machine {
 
     /// Called when a session ends, so that the state machine can release what the session owned,
     /// such as locks.
-    fn session_ended(&mut self, _at: &Applying, _session: SessionId) {}
+    fn session_ended(&mut self, at: &Applying, _session: SessionId) {
+        at.unchanged();
+    }
 
     /// Whether `command` may acquire something that [`Machine::session_ended`] releases, such as a
     /// lock or an ephemeral key. The default is `true`.
     ///
     /// [`BlockingClient`](crate::client::BlockingClient) replaces an expired session without
-    /// reporting an error if this was `false` for all of the session's commands.
+    /// reporting an error if this was `false` for all of the session's commands. The runtime warns
+    /// of a plain write for which it is `true`, once the end of a session has changed the state.
     fn binds_to_session(_command: &Self::Command) -> bool {
         true
     }

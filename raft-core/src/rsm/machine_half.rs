@@ -405,6 +405,13 @@ impl<M: Format> MachineHalf<M> {
         self.state.is_stale
     }
 
+    /// Returns whether [`Machine::session_ended`](super::Machine::session_ended) may have changed the
+    /// state since this replica has started.
+    #[must_use]
+    pub const fn has_released_data(&self) -> bool {
+        self.state.has_released_data
+    }
+
     /// Commits the database, if there is one, or stops the state machine. Returns whether the
     /// commit has succeeded.
     fn commit(&mut self, meta: &SnapshotMeta) -> bool {

@@ -61,6 +61,8 @@ pub(super) struct State<M> {
     pub(super) provenance: Option<Provenance>,
     /// The description of the state's type that snapshots include. Not replicated.
     pub(super) description: Option<Bytes>,
+    /// Whether the end of a session may have changed `machine` since this replica has started.
+    pub(super) has_released_data: bool,
     pub(super) encoder: ReplyEncoder,
 }
 
@@ -82,6 +84,7 @@ impl<M: Format> State<M> {
             is_stale: false,
             provenance: None,
             description: None,
+            has_released_data: false,
             encoder: ReplyEncoder::new(),
         }
     }
@@ -327,13 +330,17 @@ impl<M: Format> State<M> {
     }
 
     fn session_ended(&mut self, at: &Applying, session: SessionId, why: Ended) {
-        self.effects.begin(at);
+        at.touched.replace(ChangedKeys::Unspecified);
         self.machine.session_ended(at, session);
         let mut touched = at.touched.take();
+        self.has_released_data |= !matches!(&touched, ChangedKeys::Keys(keys) if keys.is_empty());
+
         if let ChangedKeys::Keys(keys) = &mut touched {
             keys.iter_mut().for_each(|(_, cause)| *cause = Cause::OwnerEnded);
         }
-        self.effects.add(touched);
+        if self.effects.watched {
+            self.effects.add(touched);
+        }
         self.effects.ended.push((session, why));
     }
 

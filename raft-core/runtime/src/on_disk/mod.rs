@@ -86,7 +86,8 @@ pub trait DiskMachine: Send + 'static {
     }
 
     /// Releases what `session` owned, in the open transaction.
-    fn session_ended(&mut self, _at: &Applying, _session: SessionId) -> DiskResult<()> {
+    fn session_ended(&mut self, at: &Applying, _session: SessionId) -> DiskResult<()> {
+        at.unchanged();
         Ok(())
     }
 

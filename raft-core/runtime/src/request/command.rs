@@ -21,6 +21,8 @@ pub(crate) enum Command {
     /// Asks the leader for a new comparison, or for the result of this one.
     Compare(Option<ComparisonId>),
     Catalogue(CatalogueCommand),
+    /// Reports that a plain write may have made its implicit session the owner of data.
+    ImplicitOwner,
 }
 
 /// A request to the leader of the hosts.

@@ -16,6 +16,7 @@ mod log;
 mod lost_replicas;
 mod machine_types;
 mod matrix;
+mod owners;
 mod recovery;
 mod removals;
 mod timers;

@@ -15,8 +15,8 @@ use super::{
 };
 use crate::{
     Error,
-    engine::network::{Network, routed::Route},
-    request::call::Timeout,
+    engine::network::{Network, frame::Control, routed::Route},
+    request::{call::Timeout, command::Command},
 };
 
 pub(super) struct Context<'a> {
@@ -58,6 +58,13 @@ impl Context<'_> {
             frame = route.wrap(&frame);
         }
         self.links.send(self.now, self.network, to, (self.route, sender), frame);
+    }
+
+    /// Sends `command` to the leader and ignores the reply. Earlier releases get no such notices.
+    pub(super) fn notify_leader(&mut self, command: Command) {
+        if let Some(leader) = self.leader.filter(|leader| self.links.states_limits(*leader)) {
+            self.send_frame(leader, Sender::Command(0), Control::Command(0, command).encode());
+        }
     }
 
     pub(super) fn timed_out(&self) -> Error {

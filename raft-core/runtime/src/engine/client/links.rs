@@ -219,6 +219,12 @@ impl Links {
         })
     }
 
+    /// Returns whether `node` is known to run a release that states its limits.
+    pub(super) fn states_limits(&self, node: NodeId) -> bool {
+        let link = self.links.get(&node).filter(|link| link.connection().is_some());
+        self.local == Some(node) || link.is_some_and(|link| link.frame_bytes_max.is_some())
+    }
+
     /// Returns whether new writes should wait for the connection to `leader`, or for any connection
     /// if the leader is unknown.
     pub(super) fn is_congested(&self, network: &Network, leader: Option<NodeId>) -> bool {

@@ -26,6 +26,7 @@ use crate::{
     Error, Replicated, Result, boundary,
     request::{
         call::{Reply, complete},
+        command::Command,
         messages::OpenSession,
     },
     util::{earliest, nanos},
@@ -52,6 +53,10 @@ pub(super) struct Writer<M: Replicated> {
     pub(super) watches: Watches<M>,
     /// After the cluster has rejected an implicit session, when to try again.
     reopen_at: Option<Instant>,
+    /// Whether a plain write may have made its session the owner of data, which is a mistake. Only a
+    /// server can tell whether the state machine has such data, so each leader is notified once.
+    has_implicit_owner: bool,
+    notified_leader: Option<NodeId>,
     ttl_ns: u64,
     random: ChaCha8Rng,
 }
@@ -68,6 +73,8 @@ impl<M: Replicated> Writer<M> {
             replies: Slab::new(),
             watches: Watches::new(),
             reopen_at: None,
+            has_implicit_owner: false,
+            notified_leader: None,
             ttl_ns,
             random,
         }
@@ -82,6 +89,8 @@ impl<M: Replicated> Writer<M> {
         reply: Reply<M::Reply>,
     ) {
         let Some(key) = key else {
+            self.has_implicit_owner |=
+                boundary::contain(|| M::binds_to_session(&command)).unwrap_or(true);
             if let Err((_, reply)) = self.backlog.push(deadline, (command, reply)) {
                 complete(reply, Err(Error::Overloaded));
             }
@@ -196,6 +205,11 @@ impl<M: Replicated> Writer<M> {
             if !self.distribute(context) {
                 break;
             }
+        }
+
+        if self.has_implicit_owner && self.notified_leader != context.leader {
+            self.notified_leader = context.leader;
+            context.notify_leader(Command::ImplicitOwner);
         }
     }
 

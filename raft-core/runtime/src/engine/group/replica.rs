@@ -47,7 +47,7 @@ use crate::{
         settings::Checks,
     },
     request::{command::CommandReply, feed::FeedSender, mailbox::CALLS_MAX},
-    schema::{Interface, Schema, type_warnings},
+    schema::{Interface, Schema, implicit_owner_warning, type_warnings},
     store::Snapshots,
     util::{earliest, lock},
 };
@@ -84,6 +84,7 @@ pub(in crate::engine) struct Replica<F: Format> {
     /// The group's application version, as of the state machine's latest report.
     group_version: u32,
     allows_descriptions: bool,
+    has_implicit_owner: bool,
     interface: Arc<Interface>,
     /// A reusable buffer, through which the local handle's responses pass.
     scratch: Vec<u8>,
@@ -120,6 +121,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             id,
             group_version: server.replica_mut().version(),
             allows_descriptions: machine.provenance().is_some_and(|it| it.description.is_some()),
+            has_implicit_owner: false,
             log_end_at_start: server.node().last(),
             server,
             machine: Some(Arc::new(Mutex::new(MachineWorker::new(
@@ -292,12 +294,15 @@ impl<F: Format + Replicated + Send> Replica<F> {
     }
 
     fn on_progress(&mut self, now: Instant, progress: Progress<F>) {
-        let Progress { events, report, addresses, warnings, compared_state } = progress;
+        let Progress { events, report, addresses, warnings, has_released_data, compared_state } = progress;
         self.is_machine_busy = false;
         if let Some((id, state)) = compared_state {
             self.comparer.keep_state(id, state);
         }
         self.outputs.extend(warnings.into_iter().map(|line| GroupOutput::Log(Level::Warn, line)));
+        if has_released_data && mem::take(&mut self.has_implicit_owner) {
+            self.outputs.push_back(GroupOutput::TypeWarning(implicit_owner_warning::<F>()));
+        }
         if !Arc::ptr_eq(&addresses, &self.addresses) {
             self.addresses = Arc::clone(&addresses);
             self.outputs.push_back(GroupOutput::Addresses(addresses));
@@ -528,6 +533,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn allow_descriptions(&mut self) {
         self.allows_descriptions = true;
+    }
+
+    fn on_implicit_owner(&mut self) {
+        self.has_implicit_owner = true;
     }
 
     fn figures(&self) -> Vec<Figure> {

@@ -65,6 +65,7 @@ pub(super) struct Progress<F: Format> {
     pub(super) report: Option<Report>,
     pub(super) addresses: Arc<Book>,
     pub(super) warnings: Vec<String>,
+    pub(super) has_released_data: bool,
     /// The result of [`Task::EncodeState`].
     pub(super) compared_state: Option<(ComparisonId, Vec<u8>)>,
 }
@@ -128,6 +129,7 @@ impl<F: Format> MachineWorker<F> {
             report: self.machine.report(),
             addresses: Arc::clone(self.machine.addresses()),
             warnings: mem::take(&mut self.warnings),
+            has_released_data: self.machine.has_released_data(),
             compared_state,
         })
     }

@@ -251,6 +251,10 @@ impl HostedReplica {
             }
             Command::Compare(awaited) => self.group.compare(awaited),
             Command::Catalogue(_) => CommandReply::NoCatalogue,
+            Command::ImplicitOwner => {
+                self.group.on_implicit_owner();
+                CommandReply::Begun
+            }
         }
     }
 
