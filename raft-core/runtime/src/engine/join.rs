@@ -1,4 +1,7 @@
 //! Joining a running cluster.
+//!
+//! The steps are those of every [`Claim`]. A new server requests them as a client, because it knows only
+//! an address, and because leaders of all releases understand that.
 
 use std::{
     pin::Pin,
@@ -8,13 +11,18 @@ use std::{
 
 use raft_core::{ConfigAction, Incarnation, NodeId};
 
+use super::{host::Claim, network::frame::Seat};
 use crate::{
     Error, Result,
-    request::{call::Timeout, port::Port},
+    request::{call::Timeout, changes::PendingChange, port::Port},
 };
 
 /// The pause after an attempt.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+const ID_IN_USE: &str =
+    "another disk is a member with this id; choose another id, or remove the old member first";
+const REMOVED: &str = "it has been removed; stop it, or call `Admin::add`";
 
 type Attempt = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 
@@ -28,13 +36,12 @@ pub(super) struct Join {
 #[derive(Clone)]
 struct Applicant {
     port: Port,
-    node: NodeId,
-    incarnation: Incarnation,
+    claim: Claim,
 }
 
 impl Join {
     pub(super) const fn new(port: Port, node: NodeId, incarnation: Incarnation) -> Self {
-        let applicant = Applicant { port, node, incarnation };
+        let applicant = Applicant { port, claim: Claim { node, incarnation, seat: Seat::VOTER } };
         Self { applicant, attempt: None, last_problem: String::new() }
     }
 
@@ -50,13 +57,11 @@ impl Join {
         waker.wake_by_ref();
 
         let problem = match result.err()? {
-            Error::Rejected(why) => format!(
-                "the cluster does not add this node: {why}; if this id is or was in use, choose \
-                 another, or remove the old member first"
-            ),
+            Error::Rejected(why) => format!("the cluster does not add this node: {why}"),
+            Error::Declined(why) => format!("the cluster does not add this node: {why}"),
             Error::Unknown(_) => {
-                "this node has not joined the cluster yet; check that the address \
-                                  to join is right and that the cluster has a leader"
+                "this node has not joined the cluster yet; check that the address to join is right \
+                 and that the cluster has a leader"
                     .into()
             }
             error => format!("this node has not joined the cluster yet: {error}"),
@@ -74,19 +79,27 @@ impl Applicant {
         result.and(self.port.sleep(RETRY_INTERVAL).await.map(drop))
     }
 
-    async fn request(&self, was_added: bool) -> Result<()> {
-        let Self { node, incarnation, .. } = *self;
-        let deadline = self.port.deadline(Timeout::Default).await?;
-        let action = ConfigAction::AddVoter { node, incarnation, witness: false };
-        let change = self.port.prepare_change(action, deadline).await?;
+    async fn request(&self, mut was_added: bool) -> Result<()> {
+        loop {
+            let deadline = self.port.deadline(Timeout::Default).await?;
+            let base = self.port.configuration(deadline).await?;
 
-        let is_member = change.base().incarnation(node) == incarnation;
-        if is_member && change.base().is_voter(node) {
-            Ok(())
-        } else if was_added && !is_member {
-            Err(Error::Declined("it has been removed; stop it, or call `Admin::add`".into()))
-        } else {
-            change.complete().await.map(drop)
+            let action = match self.claim.next_step(&base.configuration) {
+                None => return Ok(()),
+                // Unlike a repair, a new server has no evidence that the other disk is lost.
+                Some(ConfigAction::Remove { .. }) => return Err(Error::Declined(ID_IN_USE.into())),
+                Some(ConfigAction::AddLearner { .. }) if was_added => {
+                    return Err(Error::Declined(REMOVED.into()));
+                }
+                Some(action) => action,
+            };
+
+            let is_last = matches!(action, ConfigAction::Promote { .. });
+            PendingChange::new(&self.port, action, base, deadline).complete().await?;
+            if is_last {
+                return Ok(());
+            }
+            was_added = true;
         }
     }
 }

@@ -70,7 +70,7 @@ impl Port {
         deadline: Instant,
     ) -> Result<PendingChange<'_>> {
         let base = self.configuration(deadline).await?;
-        Ok(PendingChange { port: self, deadline, action, force: false, base, is_in_doubt: false })
+        Ok(PendingChange::new(self, action, base, deadline))
     }
 
     /// Asks the leader for its configuration. Servers of all releases return that when they reject a
@@ -144,8 +144,17 @@ impl Port {
     }
 }
 
-impl PendingChange<'_> {
-    pub(crate) const fn base(&self) -> &Configuration {
+impl<'a> PendingChange<'a> {
+    pub(crate) const fn new(
+        port: &'a Port,
+        action: ConfigAction,
+        base: CommittedConfiguration,
+        deadline: Instant,
+    ) -> Self {
+        Self { port, deadline, action, force: false, base, is_in_doubt: false }
+    }
+
+    const fn base(&self) -> &Configuration {
         &self.base.configuration
     }
 

@@ -1,9 +1,9 @@
 //! Draining hosts, and removing them from their cluster.
 
-use raft_runtime::{Error, GroupConfig, Health, NodeId};
+use raft_runtime::{ConfigAction, ConfigChange, Error, GroupConfig, Handle, Health, NodeId};
 
 use crate::{
-    cluster::{Command, MOMENT, PATIENCE},
+    cluster::{Command, Ledger, MOMENT, PATIENCE},
     hosts::{Hosts, add, members, with_snapshots, write_and_close},
 };
 
@@ -121,4 +121,54 @@ fn a_removed_host_that_is_added_again_does_not_bring_a_second_history() {
     let stopped = stale.stopped().timeout(PATIENCE).wait();
     assert!(matches!(stopped, Err(Error::Declined(_))), "{stopped:?}");
     assert_eq!(hosts.info("a").hosts, [NodeId(1)]);
+}
+
+#[test]
+fn a_host_that_is_removed_while_it_runs_stops_its_replicas_until_it_is_added_again() {
+    let hosts = Hosts::start(3, with_snapshots);
+    let group = GroupConfig::new("a").members([3]);
+    let ledger = hosts.ledger(3, group.clone());
+    write_and_close(&ledger, Command::Add(500));
+    hosts.until(|| hosts.host(1).admin().transfer_to(1).wait().is_ok());
+
+    hosts.remove_with_force(3);
+    assert_stops_for_removal(&ledger);
+
+    hosts.host(1).admin().add(3).timeout(PATIENCE).wait().unwrap();
+    assert_eq!(add(&hosts.ledger(3, group), 1), 501);
+}
+
+#[test]
+fn a_host_that_has_missed_its_removal_stops_serving_a_deleted_group() {
+    for is_learner in [false, true] {
+        let mut hosts = Hosts::start(3, with_snapshots);
+        let group = GroupConfig::new("a").members([3]);
+        if is_learner {
+            let action = ConfigAction::Demote { node: NodeId(3) };
+            let change = ConfigChange { expect: None, action, force: false };
+            let admin = hosts.host(1).admin();
+            hosts.until(|| {
+                admin.transfer_to(1).wait().is_ok() && admin.change(change.clone()).wait().is_ok()
+            });
+        }
+        write_and_close(&hosts.ledger(3, group.clone()), Command::Add(500));
+
+        hosts.stop(3);
+        hosts.remove_with_force(3);
+        hosts.host(1).delete_group("a").wait().unwrap();
+        // A restarted leader no longer sends the removal to the former member.
+        (1..=2).for_each(|id| hosts.stop(id));
+        (1..=3).for_each(|id| hosts.run(id));
+
+        assert_stops_for_removal(&hosts.ledger(3, group));
+    }
+}
+
+#[track_caller]
+fn assert_stops_for_removal(ledger: &Handle<Ledger>) {
+    let stopped = ledger.stopped().timeout(PATIENCE).wait();
+    assert!(
+        matches!(&stopped, Err(Error::Declined(why)) if why.contains("removed")),
+        "{stopped:?}"
+    );
 }

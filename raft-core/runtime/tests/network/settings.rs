@@ -107,26 +107,34 @@ fn only_a_changed_configuration_overrides_an_operator() {
 }
 
 #[test]
-fn a_named_group_with_its_initial_settings_follows_the_hosts() {
+fn a_named_group_follows_each_change_of_the_configuration_and_no_mere_restart() {
     let site = Site::new(1);
-    let start = |election_ms| {
+    let run = |election_ms, calls: &dyn Fn(&Handle<Texts>)| {
         let config = site.config(1).election_timeout(Duration::from_millis(election_ms));
         let host = Runtime::start(config).unwrap();
         let group = host.group("texts", Texts::default()).unwrap();
-        (host, group)
+        group.write(store(1)).wait().unwrap();
+        calls(&group);
+        host.shutdown().wait().unwrap();
     };
-    // A leader accepts this only if it exceeds the group's maximum election timeout.
-    let mut limits = Limits::default();
-    limits.ttl_min_ns = 700 * MILLISECOND_NS;
 
-    let (host, group) = start(300);
-    group.admin().set_limits(limits).wait().unwrap();
-    host.shutdown().wait().unwrap();
+    for ms in [300, 400, 200] {
+        run(ms, &|group| wait_for("the new timeout", || has_election_timeout(group, ms)));
+    }
+    run(200, &|group| group.admin().change(set_election_timeout(350)).wait().unwrap());
+    run(200, &|group| assert!(has_election_timeout(group, 350)));
+    run(300, &|group| wait_for("the new timeout", || has_election_timeout(group, 300)));
+}
 
-    let (_host, group) = start(400);
-    wait_for("the new timeout", || {
-        matches!(group.admin().set_limits(limits).wait(), Err(Error::Rejected(Never::Limits)))
-    });
+/// A leader accepts a minimum time to live only if that exceeds its maximum election timeout.
+fn has_election_timeout(group: &Handle<Texts>, ms: u64) -> bool {
+    let set_minimum = |ttl_ms| {
+        let mut limits = Limits::default();
+        limits.ttl_min_ns = ttl_ms * MILLISECOND_NS;
+        group.admin().set_limits(limits).wait()
+    };
+    matches!(set_minimum(2 * ms - 1), Err(Error::Rejected(Never::Limits)))
+        && set_minimum(2 * ms + 1).is_ok()
 }
 
 #[test]

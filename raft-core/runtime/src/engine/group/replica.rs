@@ -294,7 +294,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
     }
 
     fn on_progress(&mut self, now: Instant, progress: Progress<F>) {
-        let Progress { events, report, addresses, warnings, has_released_data, compared_state } = progress;
+        let Progress { events, report, addresses, warnings, has_released_data, compared_state } =
+            progress;
         self.is_machine_busy = false;
         if let Some((id, state)) = compared_state {
             self.comparer.keep_state(id, state);

@@ -78,7 +78,10 @@ impl AccessControl {
 
 /// Returns whether every client may send `command`.
 pub(super) const fn is_public(command: &Command) -> bool {
-    matches!(command, Command::Status | Command::ImplicitOwner | Command::Catalogue(CatalogueCommand::List(_)))
+    matches!(
+        command,
+        Command::Status | Command::ImplicitOwner | Command::Catalogue(CatalogueCommand::List(_))
+    )
 }
 
 /// Returns the response to an administrative request from a client that may not make it.

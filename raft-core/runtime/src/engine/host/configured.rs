@@ -271,9 +271,6 @@ fn change_to(settings: Settings) -> ConfigChange {
 }
 
 /// The part of a host's configuration that its existing named groups do not simply use.
-///
-/// A host keeps no record for each group. It can therefore rule out an operator's change only while
-/// a group still has its initial settings.
 pub(super) struct ConfiguredForGroups {
     settings: Settings,
     sets_timeouts: bool,
@@ -287,12 +284,31 @@ impl ConfiguredForGroups {
         Self { settings, sets_timeouts: server.sets_timeouts, has_warned: false }
     }
 
-    /// Gives `group` the configured timeouts once the `hosts` have adopted them. Returns a warning
-    /// if the configuration has no effect on the group.
+    /// Returns the successor of the `recorded` timeouts of a replica that has just started as `node`.
+    ///
+    /// The replica may have been closed since long before an operator's latest change, so a new
+    /// configuration overrides only the settings that the replica has stored.
+    pub(super) fn record(
+        &self,
+        recorded: Option<ConfiguredTimeouts>,
+        node: &Node,
+    ) -> ConfiguredTimeouts {
+        let timeouts = self.sets_timeouts.then(|| Timeouts::of(&self.settings));
+        let since_version = match recorded {
+            Some(earlier) if earlier.timeouts == timeouts => earlier.since_version,
+            Some(_) => node.settings().version,
+            None => 0,
+        };
+        ConfiguredTimeouts { timeouts, since_version }
+    }
+
+    /// Gives `group` the configured timeouts once the `hosts` have adopted them, unless its settings have
+    /// changed after `since_version`. Returns a warning if the configuration has no effect on the group.
     pub(super) fn compare(
         &mut self,
         now: Instant,
         group: &mut dyn Group,
+        since_version: u64,
         hosts: &Node,
     ) -> Option<String> {
         let stored = *group.node().settings();
@@ -303,7 +319,10 @@ impl ConfiguredForGroups {
         }
 
         let timeouts = Timeouts::of(&configured);
-        if self.sets_timeouts && stored.version == 0 && timeouts != Timeouts::of(&stored) {
+        if self.sets_timeouts
+            && stored.version == since_version
+            && timeouts != Timeouts::of(&stored)
+        {
             if timeouts == Timeouts::of(hosts.settings()) && group.node().role() == Role::Leader {
                 let _repeated_in_the_next_turn =
                     group.change(now, change_to(timeouts.applied_to(stored)));

@@ -37,7 +37,7 @@ mod seats;
 mod services;
 mod survey;
 
-pub(super) use self::{coordinator::Host, groups::Groups};
+pub(super) use self::{coordinator::Host, groups::Groups, seats::Claim};
 pub(crate) use self::{groups::NewReplica, replaced::Replaced};
 #[cfg(feature = "io")]
 pub(crate) use self::{

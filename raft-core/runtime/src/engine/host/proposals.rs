@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{Instant, LogPosition, Node, NodeId, Role, client::protocol::Book};
 
-use super::{groups::Groups, peers::Peers, record::HostRecord};
+use super::{groups::Groups, peers::Peers, record::HostRecord, replica::HostedReplica};
 use crate::engine::{
     catalogue::{Batch, Catalogue, Update},
     group::Group,
@@ -89,7 +89,7 @@ impl Proposals {
     pub(super) fn propose_initial_version(
         &mut self,
         now: Instant,
-        main: &mut dyn Group,
+        main: &mut HostedReplica,
         groups: Option<&Groups>,
         peers: &Peers,
     ) -> bool {
@@ -108,8 +108,8 @@ impl Proposals {
             groups.archive_id().is_none()
                 && groups.read_catalogue(Catalogue::is_complete) != Some(true)
         });
-        let has_version = main.cluster_version() >= main.version() || main.propose_version(now);
-        let is_proposed = has_version && (!must_begin || propose_update(now, main, &Update::Begin));
+        let is_proposed = main.raise_initial_version(now)
+            && (!must_begin || propose_update(now, main.group.as_mut(), &Update::Begin));
 
         self.record(Subject::Addresses, main.node());
         is_proposed

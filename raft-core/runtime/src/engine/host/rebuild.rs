@@ -23,7 +23,7 @@ const DESCRIPTION_CHARS_MAX: usize = 1_000;
 /// The most peers whose role a host remembers.
 const SEATS_MAX: usize = 64;
 
-/// The roles that peers have reported during their repairs.
+/// The roles that peers have claimed while they join or are repaired.
 type Seats = BTreeMap<NodeId, Seat>;
 
 /// The peers whose latest greeting has reported damage.
@@ -59,9 +59,10 @@ impl DamagedPeers {
         seats: &mut Seats,
         outbox: &mut Outbox,
     ) {
+        remember_claim(node, greeting, seats);
+
         let earlier = self.peers.remove(&node);
         let Some(mut damage) = greeting.extension.as_ref().and_then(|it| it.damage.clone()) else {
-            seats.remove(&node);
             if earlier.is_some() {
                 outbox.log(Level::Info, format!("{node} is no longer damaged"));
             }
@@ -76,11 +77,6 @@ impl DamagedPeers {
             outbox.log(Level::Warn, line);
         }
         let incarnation = greeting.hello.disks.get(&node).copied().unwrap_or_default();
-        if let RepairStage::Rebuilding(Some(seat)) = damage.stage
-            && seats.len() < SEATS_MAX
-        {
-            seats.insert(node, seat);
-        }
         let earlier = earlier.filter(|earlier| earlier.incarnation == incarnation);
         let probe = earlier.map(|earlier| earlier.probe).unwrap_or_default();
         let peer = DamagedPeer { incarnation, damage, obstacle: None, probe };
@@ -172,5 +168,20 @@ impl DamagedPeers {
             outbox.log(Level::Info, line);
         }
         None
+    }
+}
+
+/// Keeps the role that `node` claims in its greeting, until it is intact and claims none.
+fn remember_claim(node: NodeId, greeting: &Greeting, seats: &mut Seats) {
+    let extension = greeting.extension.as_ref();
+    let claim = match extension.and_then(|it| it.damage.as_ref()).map(|damage| damage.stage) {
+        None => extension.and_then(|it| it.claim),
+        Some(RepairStage::Rebuilding(Some(seat))) => Some(seat),
+        Some(_) => return,
+    };
+
+    seats.remove(&node);
+    if let Some(seat) = claim.filter(|_| seats.len() < SEATS_MAX) {
+        seats.insert(node, seat);
     }
 }

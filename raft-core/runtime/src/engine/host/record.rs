@@ -35,8 +35,8 @@ pub(super) struct HostRecord {
     /// The latest removal of each node that operators have removed, oldest first.
     pub(super) removals: Vec<Removal>,
     pub(super) machine: MachineType,
-    /// The roles that peers have reported during their repairs. A peer may lose its own record if it
-    /// is damaged again.
+    /// The roles that peers have claimed while they join or are repaired. A peer may lose its own
+    /// record before it has its role.
     pub(super) seats: BTreeMap<NodeId, Seat>,
     pub(super) types: Bytes,
     /// The timeouts with which this server was last configured.
@@ -74,6 +74,11 @@ impl HostRecord {
     pub(super) fn record_types(&mut self, types: RecordedTypes) {
         self.machine = types.machine;
         self.types = types.history;
+    }
+
+    /// Returns the role for which this node has asked in order to join, until it has that role.
+    pub(super) fn joining_seat(&self) -> Option<Seat> {
+        self.is_joining.then_some(Seat::VOTER)
     }
 
     /// Follows the configuration of `node`, whose members have these `addresses`.

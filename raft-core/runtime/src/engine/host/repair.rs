@@ -172,7 +172,7 @@ impl Repair {
         outbox.log(Level::Error, line);
 
         let seat = record.repair.take().and_then(|earlier| earlier.seat);
-        let seat = seat.or(record.is_joining.then_some(Seat::VOTER));
+        let seat = seat.or(record.joining_seat());
         record.repair = Some(RepairRecord { description, seat });
         record.is_joining = false;
         self.is_stand_in = true;

@@ -112,6 +112,13 @@ impl HostedReplica {
         }
     }
 
+    /// On the leader of a new group, proposes the version of this code unless the group has it. Returns
+    /// `false` if that must be repeated.
+    pub(super) fn raise_initial_version(&mut self, now: Instant) -> bool {
+        self.group.cluster_version() >= self.group.version()
+            || self.node().role() == Role::Leader && self.group.propose_version(self.clock(now))
+    }
+
     /// Carries out the replica's outputs, up to the next one that concerns its owner.
     pub(super) fn poll(&mut self, services: &mut Services<'_>) -> Result<Option<Notice>> {
         while let Some(output) = self.group.poll(self.clock(services.now))? {

@@ -1,4 +1,4 @@
-//! The leader's part in giving a new incarnation its role, possibly in place of a lost one.
+//! The steps that give a new incarnation its role, whether it joins or replaces a lost one.
 //!
 //! To the protocol, a lost replica is a member that never responds again, and its successor is a new
 //! member. The leader therefore removes the old incarnation, adds the new one as a learner, and
@@ -14,10 +14,10 @@ use crate::engine::{group::Group, network::frame::Seat};
 
 /// The request of a replica for a role.
 #[derive(Clone, Copy)]
-pub(super) struct Claim {
-    pub(super) node: NodeId,
-    pub(super) incarnation: Incarnation,
-    pub(super) seat: Seat,
+pub(in crate::engine) struct Claim {
+    pub(in crate::engine) node: NodeId,
+    pub(in crate::engine) incarnation: Incarnation,
+    pub(in crate::engine) seat: Seat,
 }
 
 /// An entry that the leader appends after the report of a loss. Its commit shows that the other members
@@ -48,11 +48,26 @@ impl Seat {
 impl Claim {
     /// Returns whether a committed configuration of `node`, which is the claimant, satisfies the claim.
     pub(super) fn is_satisfied(self, node: &Node) -> bool {
-        let configuration = node.configuration_in_force_ref();
-        // While a node catches up, it passes configurations in which a lost replica had its id.
-        configuration.incarnation(self.node) == self.incarnation
-            && node.configuration_index() <= node.commit()
-            && (configuration.is_voter(self.node) || !self.seat.is_voter)
+        node.configuration_index() <= node.commit()
+            && self.next_step(node.configuration_in_force_ref()).is_none()
+    }
+
+    /// Returns the change that `configuration` needs next, unless it satisfies the claim.
+    pub(in crate::engine) fn next_step(
+        self,
+        configuration: &Configuration,
+    ) -> Option<ConfigAction> {
+        let Self { node, incarnation, seat } = self;
+        Some(match Seat::of(node, configuration) {
+            None => ConfigAction::AddLearner { node, incarnation, witness: seat.is_witness },
+            Some(_) if configuration.incarnation(node) != incarnation => {
+                ConfigAction::Remove { node }
+            }
+            Some(listed) if seat.is_voter && !listed.is_voter => {
+                ConfigAction::Promote { node, if_ready: true }
+            }
+            Some(_) => return None,
+        })
     }
 
     /// Takes the next step on a leader for which [`can_seat`] holds.
@@ -62,23 +77,17 @@ impl Claim {
         group: &mut dyn Group,
         probe: &mut Probe,
     ) -> Result<(), ChangeError> {
-        let Self { node, incarnation, seat } = self;
         let configuration = group.node().configuration_in_force_ref();
-        let is_added = configuration.incarnation(node) == incarnation;
+        let Some(action) = self.next_step(configuration) else { return Ok(()) };
 
-        let action = match Seat::of(node, configuration) {
-            None => ConfigAction::AddLearner { node, incarnation, witness: seat.is_witness },
-            Some(listed) if is_added && seat.is_voter && !listed.is_voter => {
-                ConfigAction::Promote { node, if_ready: true }
-            }
-            Some(_) if !is_added && probe.has_passed(now, group) => ConfigAction::Remove { node },
-            Some(_) => return Ok(()),
-        };
+        let is_removal = matches!(action, ConfigAction::Remove { .. });
+        if is_removal && !probe.has_passed(now, group) {
+            return Ok(());
+        }
 
         // The old incarnation is gone for good, so its removal cannot cost a vote or a copy. The
         // core's check would make two lost data voters in a group with witnesses wait for each other.
-        let force = matches!(action, ConfigAction::Remove { .. });
-        group.change(now, ConfigChange { expect: None, action, force })
+        group.change(now, ConfigChange { expect: None, action, force: is_removal })
     }
 }
 

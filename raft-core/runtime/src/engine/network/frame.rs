@@ -88,6 +88,8 @@ pub(in crate::engine) struct Extension {
     /// The server in the sender's process, if the sender is that server's handle.
     pub(in crate::engine) handle_of: Option<NodeId>,
     pub(in crate::engine) timeouts: Option<ConfiguredTimeouts>,
+    /// The role for which the sender has asked in order to join, until it has that role.
+    pub(in crate::engine) claim: Option<Seat>,
 }
 
 /// The settings of one side of a connection to which the other side adapts.

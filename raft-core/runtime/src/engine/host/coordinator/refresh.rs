@@ -158,6 +158,7 @@ impl Host {
             limits: Some(limits),
             handle_of: None,
             timeouts: self.configured.current(self.record.timeouts),
+            claim: self.record.joining_seat(),
         };
         Greeting { hello, extension: Some(extension) }
     }
@@ -165,7 +166,7 @@ impl Host {
     /// On the leader, proposes the members' addresses if the replicated book differs from them.
     fn replicate_addresses(&mut self, now: Instant) {
         let replicated = self.addresses.replicated();
-        let main = self.main.group.as_mut();
+        let main = &mut self.main;
         if !self.proposals.are_addresses_due(now, main.node(), &self.record, replicated) {
             return;
         }
@@ -175,7 +176,11 @@ impl Host {
         let groups = self.named.as_deref();
         let peers = &self.resources.peers;
         if !is_new || self.proposals.propose_initial_version(now, main, groups, peers) {
-            self.proposals.propose_addresses(now, main, self.record.addresses.clone());
+            self.proposals.propose_addresses(
+                now,
+                main.group.as_mut(),
+                self.record.addresses.clone(),
+            );
         }
     }
 

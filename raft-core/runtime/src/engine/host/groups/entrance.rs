@@ -347,18 +347,6 @@ impl Member {
         Ok(())
     }
 
-    /// Proposes the version of this code as the first command of a new leader, until a raise has been
-    /// applied.
-    pub(super) fn raise_initial_version(&mut self, now: Instant) {
-        let group = &mut self.replica.group;
-        let is_same_code = group.version() == self.initial_version;
-        let is_pending = is_same_code && group.cluster_version() < self.initial_version;
-
-        if is_pending && group.node().role() == Role::Leader {
-            self.replica.group.propose_version(self.replica.clock(now));
-        }
-    }
-
     /// Tells the empty replica on the host `to` which types this replica has.
     pub(super) fn state_schema(&self, to: NodeId, io: &mut Io<'_>) {
         io.signal(to, self.id, GroupSignal::Schema(self.replica.group.stated_schema()));

@@ -108,7 +108,11 @@ impl Dispatch<'_> {
     /// the batch that it is to propose.
     pub(in crate::engine::host) fn turn(&mut self, observed: Mode) -> Option<Batch> {
         let Self { table, io } = self;
-        let news = io.shared.registrar.catch_up(io.hosts.id(), observed);
+        let was_removed = io.shared.is_removed;
+        io.shared.is_removed = io.is_removed_from_hosts();
+
+        let mut news = io.shared.registrar.catch_up(io.hosts.id(), observed);
+        news.concerns_all |= io.shared.is_removed && !was_removed;
         table.on_catalogue_news(news, io);
 
         table.turn(io);

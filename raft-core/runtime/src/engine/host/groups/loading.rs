@@ -195,6 +195,9 @@ impl Table {
             Err(error) => return entry.stage = entry.ended(Err(error), io),
         };
 
+        let recorded = self.stored.get(&id).and_then(|it| it.record.as_ref()?.timeouts);
+        let timeouts = io.shared.configured.record(recorded, group.node());
+
         entry.update(id, [boot], io);
         entry.change_record(id, &mut self.stored, io, |record| {
             group.expect_state(&record.final_state);
@@ -202,6 +205,7 @@ impl Table {
             record.incarnation = group.incarnation();
             record.is_blank = group.node().configuration_in_force_ref().is_blank();
             record.predecessors = predecessors;
+            record.timeouts = Some(timeouts);
             if let Some(recovered) = &mut record.recovered {
                 recovered.progress = Progress::Accepted;
             }

@@ -6,6 +6,7 @@ use raft_core::{GroupId, Incarnation, Instant, Lifecycle, NodeId};
 
 use super::{
     Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling, record::Record,
+    removal::removed_host,
 };
 use crate::{
     GroupConfig, Result,
@@ -38,6 +39,8 @@ pub(super) struct Member {
     is_retiring: bool,
     /// The version to which this replica is to raise the group that it has created, or 0.
     pub(super) initial_version: u32,
+    /// The version of the group's settings when the replica first ran with the host's timeouts.
+    configured_since: u64,
     pub(super) is_given_up: bool,
     /// Whether the replica or its row in the catalogue has changed since they were last compared.
     pub(super) must_check_row: bool,
@@ -76,6 +79,7 @@ impl Member {
             leader: (None, None),
             is_retiring: false,
             initial_version: record.map_or(0, |record| record.initial_version),
+            configured_since: record.and_then(|it| it.timeouts).map_or(0, |it| it.since_version),
             is_given_up: false,
             must_check_row: true,
             probes: BTreeMap::new(),
@@ -93,6 +97,10 @@ impl Member {
 
     /// Handles the timers and the outputs. Each job that it starts is counted in `in_flight`.
     pub(super) fn turn(&mut self, io: &mut Io<'_>, in_flight: &mut usize) -> Result<()> {
+        if io.shared.is_removed {
+            return Err(removed_host(&self.config.name));
+        }
+
         let now = self.replica.clock(io.now);
         self.replica.group.set_out_of_space(io.disk.is_low());
         self.replica.group.share_retention_with(io.shared.open_count.saturating_sub(1));
@@ -110,7 +118,7 @@ impl Member {
                     self.advance_entrance(io)?;
                 }
                 self.tick_if_due(io);
-                io.compare_settings(now, &self.config.name, self.replica.group.as_mut());
+                self.compare_settings(io);
                 self.replica.group.begin_turn(now);
             }
             while let Some(notice) = self.replica.poll(&mut io.services())? {
@@ -138,6 +146,16 @@ impl Member {
         self.advance_idling(io);
         self.notify_handle(io);
         Ok(())
+    }
+
+    fn compare_settings(&mut self, io: &mut Io<'_>) {
+        let now = self.replica.clock(io.now);
+        let group = self.replica.group.as_mut();
+        if let Some(warning) =
+            io.shared.configured.compare(now, group, self.configured_since, io.hosts)
+        {
+            io.log(Level::Warn, &self.config.name, &warning);
+        }
     }
 
     fn report_steps(&mut self, now: Instant) {
@@ -179,7 +197,9 @@ impl Member {
                 io.shared.has_sole_voter |= voters == [node.id()];
                 self.must_check_row = true;
                 self.record_difference(io);
-                self.raise_initial_version(io.now);
+                if self.initial_version == self.replica.group.version() {
+                    self.replica.raise_initial_version(io.now);
+                }
             }
             Notice::Addresses(_) | Notice::Bootstrapped => {}
         }

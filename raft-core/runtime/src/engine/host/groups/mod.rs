@@ -9,6 +9,7 @@
 //! | `recovered`, `stopped` | a replica that has been recovered from a lost majority |
 //! | `registrar`, `rows` | reading the catalogue, and keeping it in agreement with the replicas |
 //! | `entrance`, `joining`, `rounds` | how an empty replica creates its group, or is added to it |
+//! | `removal` | stopping the replicas of a host that has been removed |
 //! | `restore` | the groups of a restored archive, until they have been created |
 //! | `inquiry` | the creation of a group in a cluster without a catalogue |
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
@@ -35,6 +36,7 @@ mod member;
 mod record;
 mod recovered;
 mod registrar;
+mod removal;
 mod restart;
 mod restore;
 mod rounds;
@@ -125,6 +127,8 @@ struct Shared {
     has_sole_voter: bool,
     /// Whether this host has set corrupt data aside, which may have held the only copy of a group.
     is_repaired: bool,
+    /// Whether this host has known at the start of the turn that its cluster has removed it.
+    is_removed: bool,
     /// Whether all hosts can read a snapshot that describes its state's type.
     allows_descriptions: bool,
     configured: ConfiguredForGroups,
@@ -170,13 +174,6 @@ impl Io<'_> {
 
     fn log(&mut self, level: Level, group: &str, line: &str) {
         self.outbox.log(level, format!("group `{group}`: {line}"));
-    }
-
-    /// Compares the settings of the group `name` with the host's options. `now` is the group's time.
-    fn compare_settings(&mut self, now: Instant, name: &str, group: &mut dyn Group) {
-        if let Some(warning) = self.shared.configured.compare(now, group, self.hosts) {
-            self.log(Level::Warn, name, &warning);
-        }
     }
 
     const fn services(&mut self) -> Services<'_> {
@@ -263,6 +260,7 @@ impl Groups {
             idle_count: 0,
             crowded_above: server.crowded_above,
             has_sole_voter: false,
+            is_removed: false,
             allows_descriptions: false,
             is_repaired: storage.has_damaged_files()?,
             configured: ConfiguredForGroups::new(server),

@@ -7,7 +7,11 @@ use serde::{Deserialize, Serialize};
 use super::recovered::{Progress, Recovered};
 use crate::{
     Error, Result,
-    engine::{group::FinalStateJob, host::saves::Save, network::frame::Seat},
+    engine::{
+        group::FinalStateJob,
+        host::saves::Save,
+        network::frame::{ConfiguredTimeouts, Seat},
+    },
     store::{MachineType, RecordedTypes, Update},
 };
 
@@ -35,6 +39,8 @@ pub(super) struct Record {
     pub(super) is_given_up: bool,
     /// The application version with which this replica has created its group, or 0.
     pub(super) initial_version: u32,
+    /// The timeouts with which the host was configured when it last opened the replica.
+    pub(super) timeouts: Option<ConfiguredTimeouts>,
 }
 
 impl Record {
