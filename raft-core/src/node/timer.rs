@@ -95,6 +95,15 @@ impl Node {
         self.election.at = self.now.plus(stretch(wait, self.options.priority));
     }
 
+    /// Shortens the running election timer if the current priority has stretched it beyond any timeout
+    /// of the `new_priority`.
+    pub(crate) fn adapt_election_timer(&mut self, new_priority: u8) {
+        let longest_ns = stretch(self.options.election_max_ns, new_priority);
+        if longest_ns < stretch(self.options.election_max_ns, self.options.priority) {
+            self.election.at = self.election.at.min(self.now.plus(longest_ns));
+        }
+    }
+
     /// Adds a random delay to a repeated candidacy if the election timeouts leave almost no range.
     /// With `election_min_ns == election_max_ns`, candidates would otherwise split the vote forever.
     pub(crate) fn spread_candidates(&mut self) {

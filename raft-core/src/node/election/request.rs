@@ -182,6 +182,8 @@ impl Node {
         if priority > PRIORITY_MAX {
             return Err(Rejected::Malformed);
         }
+        self.adapt_election_timer(priority);
+
         let own = alloc::sync::Arc::make_mut(&mut self.options);
         own.priority = priority;
         own.can_lead = can_lead;

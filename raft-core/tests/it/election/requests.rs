@@ -118,6 +118,15 @@ fn a_low_priority_waits_longer() {
 }
 
 #[test]
+fn a_raised_priority_shortens_the_running_timer() {
+    let mut rig = Rig::with(3, with(|o| o.priority = 1));
+    set_eligibility(&mut rig, 1, 10, true);
+
+    let wait = rig.node(1).deadline().unwrap().since(rig.now);
+    assert_eq!(wait, Options::default().election_max_ns);
+}
+
+#[test]
 fn a_campaign_on_request_is_an_ordinary_election() {
     // A requested campaign still needs a quorum of votes.
     let mut rig = Rig::with(3, Options::default());
