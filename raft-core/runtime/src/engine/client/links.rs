@@ -78,6 +78,9 @@ enum State {
 #[derive(Default)]
 struct Link {
     advertised: String,
+    /// The address that `advertised` has replaced. It may be the newer one, because a move does not
+    /// change the configuration by which address books are ordered.
+    replaced: Option<String>,
     /// The seed address at which the server was found, which may be a route through a proxy.
     route: Option<String>,
     state: State,
@@ -87,6 +90,7 @@ struct Link {
     failure: Option<String>,
     /// The size limit of the server's requests at its latest handshake.
     frame_bytes_max: Option<usize>,
+    states_limits: bool,
     /// The latest other server whose address book had this one.
     listed_by: Option<NodeId>,
     /// Whether the server has left the address book. It is forgotten once its connection has ended.
@@ -99,6 +103,17 @@ impl Link {
             State::Open { connection, .. } => Some(connection),
             State::Closed | State::Dialing(..) => None,
         }
+    }
+
+    fn advertise(&mut self, address: &str) {
+        if self.advertised != address {
+            let replaced = mem::replace(&mut self.advertised, address.into());
+            self.replaced = Some(replaced).filter(|it| !it.is_empty());
+        }
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = &String> {
+        [&self.advertised].into_iter().chain(&self.replaced)
     }
 
     const fn is_obsolete(&self) -> bool {
@@ -222,7 +237,7 @@ impl Links {
     /// Returns whether `node` is known to run a release that states its limits.
     pub(super) fn states_limits(&self, node: NodeId) -> bool {
         let link = self.links.get(&node).filter(|link| link.connection().is_some());
-        self.local == Some(node) || link.is_some_and(|link| link.frame_bytes_max.is_some())
+        self.local == Some(node) || link.is_some_and(|link| link.states_limits)
     }
 
     /// Returns whether new writes should wait for the connection to `leader`, or for any connection
@@ -393,8 +408,7 @@ impl Links {
         }
         let seeds = self.seeds.iter().map(|(address, _)| address);
         // The local server keeps its handle's address book current once it is a member.
-        let known =
-            self.links.values().filter(|_| self.local.is_none()).map(|link| &link.advertised);
+        let known = self.links.values().filter(|_| self.local.is_none()).flat_map(Link::addresses);
         let addresses: Vec<&String> = seeds.chain(known).collect();
         let Some(address) =
             self.searches.checked_rem(addresses.len()).map(|at| addresses[at].clone())
@@ -462,6 +476,7 @@ impl Links {
         let stated = theirs.limits().map(|limits| limits.frame_bytes_max as usize);
         let frame_bytes_max = stated.unwrap_or(self.frame_bytes_max);
         link.frame_bytes_max = Some(frame_bytes_max);
+        link.states_limits = stated.is_some();
         let acknowledges = stated.is_some();
         network.watch(connection, Watchdog { expects_replies: true, acknowledges, pings: false });
         self.connections.insert(connection, Ok(node));
@@ -520,7 +535,7 @@ impl Links {
         {
             if self.links.len() < SERVERS_MAX || self.links.contains_key(node) {
                 let link = self.links.entry(*node).or_default();
-                link.advertised.clone_from(address);
+                link.advertise(address);
                 if sender != Some(*node) {
                     (link.listed_by, link.is_unlisted) = (sender, false);
                 }
