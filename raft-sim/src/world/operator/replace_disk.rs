@@ -85,7 +85,13 @@ impl World<'_> {
         let others = view.voters.iter().filter(|voter| **voter != id);
         let sound = others.filter_map(|voter| self.place(*voter)).all(|at| {
             let host = &self.hosts[usize::from(at)];
-            host.process.is_some() && host.disk.image.last() > LogIndex::ZERO && !host.cannot_vote()
+            // A deposed leader's uncommitted configuration stays in force until it is truncated.
+            let needs_disk = host.view.configuration > view.configuration
+                && host.view.voters.contains(&id)
+                && (host.view.voters.len() as u32) < VOTERS_MIN;
+            let has_log = host.disk.image.last() > LogIndex::ZERO;
+
+            host.process.is_some() && has_log && !host.cannot_vote() && !needs_disk
         });
         let busy = self.replacing.is_open() || self.recovering.has_begun();
         let free = self.kind.promises.operable && !busy && self.hosts[n].process.is_some();
