@@ -10,7 +10,8 @@ impl Node {
     /// Divides `retained_bytes_max` among this group and `others` on the same host. The entries that
     /// are written during a snapshot transfer keep the whole limit, so that the peer can catch up.
     #[cfg(feature = "rsm")]
-    pub(crate) fn share_retention_with(&mut self, others: u32) {
+    #[doc(hidden)]
+    pub fn share_retention_with(&mut self, others: u32) {
         self.snapshots.other_groups = others;
     }
 

@@ -14,6 +14,10 @@ pub mod coverage;
 mod defect;
 mod efficiency;
 mod fact;
+#[cfg(feature = "runtime")]
+pub(crate) mod goals;
+#[cfg(feature = "runtime")]
+pub(crate) mod groups;
 #[cfg(test)]
 mod liberties_tests;
 mod liveness;

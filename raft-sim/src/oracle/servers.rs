@@ -1,6 +1,7 @@
 //! The rules for a server of the runtime as a whole: its disk, its repair, its handle and its resources.
 
 use raft_core::{LogIndex, Node, NodeId, Role, Term, driver::SnapshotFile};
+use raft_runtime::engine::Queue;
 
 use super::{Checked, Defect};
 use crate::tape::Disk;
@@ -121,4 +122,20 @@ pub(crate) fn check_caches<'a>(
         format!("an idle replica on {host} caches {bytes} bytes, but the limit is {budget}")
     });
     Defect::ResourcesPileUp.check(host, problem)
+}
+
+/// Checks that `node` could restore a backup whose call has succeeded.
+pub(crate) fn check_restore(node: NodeId, error: Option<impl ToString>) -> Checked {
+    Defect::BackupIncomplete.check(node, error.map(|error| error.to_string()))
+}
+
+/// Reports that the engine of `process` keeps asking for another turn immediately.
+pub(crate) fn report_spinning(process: &str) -> Checked {
+    Defect::EngineSpins.check(None, Some(format!("the engine of {process} never waits")))
+}
+
+/// Reports that `process` has queued more `jobs` than any bounded queue would hold.
+pub(crate) fn report_backlog(process: &str, queue: Queue, jobs: usize) -> Checked {
+    let problem = format!("{jobs} jobs wait in the queue {queue:?} of {process}");
+    Defect::ResourcesPileUp.check(None, Some(problem))
 }

@@ -214,6 +214,10 @@ pub trait Observer: Send {
     /// Called when the host has limited the cache of a named group's node, which is not a step.
     #[doc(hidden)]
     fn on_cache_limited(&mut self, _bytes_max: u64) {}
+
+    /// Called when a named group's node shares its log's budget with a new number of other groups.
+    #[doc(hidden)]
+    fn on_retention_shared(&mut self, _others: u32) {}
 }
 
 #[cfg(test)]

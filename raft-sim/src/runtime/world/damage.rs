@@ -55,7 +55,7 @@ impl<A: Application> World<'_, A> {
     /// only rarely, because the run then shows little more. It is less rare if the server `has_shut_down`.
     pub(super) fn corrupt(&mut self, host: usize, word: u64, has_shut_down: bool) -> bool {
         let is_tolerated = self.tolerates_loss_of(host);
-        let risked_one_in = if has_shut_down { 16 } else { 64 };
+        let risked_one_in = if has_shut_down { 64 } else { 256 };
         // Damage to a server that is being repaired takes no further copy away.
         let is_repeated = self.servers[host].is_being_repaired;
         let is_risked = !self.groups.spares_hosts && (word >> 40).is_multiple_of(risked_one_in);

@@ -275,10 +275,6 @@ impl<'a, A: Application> World<'a, A> {
     }
 
     /// Records a check, which has failed if there is a `problem`.
-    fn check(&mut self, defect: Defect, node: Option<NodeId>, problem: Option<String>) {
-        self.record(defect.check(node, problem));
-    }
-
     fn record(&mut self, (defect, check): Checked) {
         self.watch.record(defect.rule().oracle(), check);
     }
@@ -395,9 +391,9 @@ impl<'a, A: Application> World<'a, A> {
         self.replay_groups();
         let replayed = self.ledger.lock().replay(self.application);
         let Err((origin, defect, details)) = replayed else {
-            return self.check(Defect::SnapshotsDiffer, None, None);
+            return self.record(Defect::SnapshotsDiffer.check(None, None));
         };
-        self.check(defect, Some(origin.node), Some(details));
+        self.record(defect.check(origin.node, Some(details)));
         if let Some(violation) = &mut self.watch.violation {
             (violation.event, violation.at) = (origin.event, origin.at);
         }

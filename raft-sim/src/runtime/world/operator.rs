@@ -14,7 +14,7 @@ use super::{
     tasks::Duty,
 };
 use crate::{
-    oracle::{Defect, Phase, coverage::Point},
+    oracle::{Phase, coverage::Point, servers},
     process::core::operate::operation_of,
     runtime::{Application, ledger::Purpose},
     schedule::{Operation, strike::Oddity},
@@ -260,11 +260,7 @@ impl<'a, A: Application> World<'a, A> {
             if server.start == Start::Bootstrap {
                 let restored =
                     restore_into(&backup.bytes[..], "the backup", server.disk.mount(), RESTORE_GAP);
-                self.check(
-                    Defect::BackupIncomplete,
-                    Some(id),
-                    restored.err().map(|it| it.to_string()),
-                );
+                self.record(servers::check_restore(id, restored.err()));
             }
             self.servers[host] = server;
         }

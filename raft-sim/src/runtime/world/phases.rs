@@ -13,7 +13,7 @@ use raft_core::{LogIndex, Node};
 
 use super::{Event, World, servers::Server, tasks::Duty};
 use crate::{
-    oracle::{Defect, Observation, Phase},
+    oracle::{Observation, Phase, goals::Overdue},
     runtime::{Application, stream::Link},
     schedule::Fault,
 };
@@ -60,27 +60,28 @@ impl<A: Application> World<'_, A> {
             return;
         }
         self.begin_event("given-up", self.operator());
-        if !self.isolated.is_empty() {
-            self.report_stalled_majority();
-        } else if phase == Phase::FinalReads && self.has_converged() {
-            let problem = self.unreported().map(|it| format!("`applied` omitted index {it}"));
-            self.check(Defect::FalseStatus, None, problem);
-            let mut hosts = self.hosts.iter();
-            let has_watch = |it: &super::process::Process<'_, A>| it.caller.tasks.has(Duty::Watch);
-            let host = hosts.find(|host| host.process.as_ref().is_some_and(has_watch));
-            let problem =
-                host.map(|it| format!("a watch of {} still differs from a read", it.name));
-            self.check(Defect::WatchBehind, None, problem);
-        } else if phase == Phase::Quiesce && self.has_converged() {
-            self.report_groups();
-            let session = self.ledger.lock().open_session();
-            self.check(
-                Defect::SessionNeverEnds,
-                None,
-                session.map(|it| format!("{it} is still open")),
-            );
-        }
+        self.overdue(phase).into_iter().for_each(|goal| self.record(goal.report()));
         self.end_phase(phase, phase == Phase::Chaos);
+    }
+
+    /// Returns the goals of `phase` that are missing although the members agree, or could do so.
+    fn overdue(&self, phase: Phase) -> Vec<Overdue> {
+        let mut goals = Vec::new();
+        if !self.isolated.is_empty() {
+            goals.push(Overdue::Majority(self.describe()));
+        } else if phase == Phase::FinalReads && self.has_converged() {
+            let watches =
+                |host: &usize| self.caller(*host).is_some_and(|it| it.tasks.has(Duty::Watch));
+            let watcher = (0..self.hosts.len()).find(watches);
+            goals.extend(self.unreported().map(Overdue::AppliedCommand));
+            goals.extend(watcher.map(|host| Overdue::Watch(self.hosts[host].name.clone())));
+        } else if phase == Phase::Quiesce && self.has_converged() {
+            goals.extend(
+                (!self.have_groups_passed()).then(|| Overdue::Groups(self.describe_groups())),
+            );
+            goals.extend(self.ledger.lock().open_session().map(Overdue::Session));
+        }
+        goals
     }
 
     /// Returns a command that the leader has applied, and that its handle has not reported.

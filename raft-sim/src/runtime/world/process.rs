@@ -22,7 +22,7 @@ use super::{
     tasks::{Duty, Tasks},
 };
 use crate::{
-    oracle::{Defect, Phase},
+    oracle::{Phase, servers},
     random::prf::Prf,
     runtime::{Application, ledger::SharedLedger},
     schedule::{DiskOpId, check::TIME_MAX_NS, plan::AxisId},
@@ -309,8 +309,7 @@ impl<'a, A: Application> World<'a, A> {
             self.push_at(at.max(now), Event::Timer { host });
         }
         if is_spinning {
-            let problem = format!("the engine of {} never waits", self.hosts[host].name);
-            return self.check(Defect::EngineSpins, None, Some(problem));
+            return self.record(servers::report_spinning(&self.hosts[host].name));
         }
         let trigger = self.report_steps(host);
         self.check_group_steps(host);
@@ -340,9 +339,7 @@ impl<'a, A: Application> World<'a, A> {
                     1 => self.start_work(host, queue),
                     WORK_MAX => {
                         let name = &self.hosts[host].name;
-                        let problem =
-                            format!("{WORK_MAX} jobs wait in the queue {queue:?} of {name}");
-                        self.check(Defect::ResourcesPileUp, None, Some(problem));
+                        self.record(servers::report_backlog(name, queue, WORK_MAX));
                     }
                     _ => {}
                 }

@@ -1,11 +1,7 @@
 //! Healing only a majority of the voters at first, which must be enough for progress.
 
 use super::{World, servers::Server, tasks::Duty};
-use crate::{
-    oracle::{Defect, Phase},
-    runtime::Application,
-    units::Ns,
-};
+use crate::{oracle::Phase, runtime::Application, units::Ns};
 
 impl<A: Application> World<'_, A> {
     /// Returns whether the schedule's majority is certain to be a quorum that needs no other server.
@@ -53,10 +49,5 @@ impl<A: Application> World<'_, A> {
             hosts.into_iter().for_each(|host| self.demand_progress(host));
             self.set_limit(Phase::Settle);
         }
-    }
-
-    /// Reports that the majority has not made progress in time.
-    pub(super) fn report_stalled_majority(&mut self) {
-        self.check(Defect::NoProgress, None, Some(self.describe()));
     }
 }

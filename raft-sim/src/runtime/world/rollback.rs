@@ -3,7 +3,7 @@
 //! Nothing in such a directory shows the loss, so only a leader's reminder can stop the replica. The
 //! oracles of Raft take the replica for down meanwhile, and the run goes on if the reminder works.
 
-use raft_core::{Incarnation, Message, Node, NodeId, Output, Role};
+use raft_core::{Incarnation, LogIndex, Message, Node, NodeId, Output, Role};
 
 use super::{Event, World, damage::Damage, tapes::RecordedStep};
 use crate::{
@@ -48,6 +48,8 @@ fn supported_node(output: &Output) -> Option<NodeId> {
 pub(super) struct OldCopy {
     disk: Disk,
     incarnation: Incarnation,
+    /// No entry in the copy has a higher index.
+    last: LogIndex,
 }
 
 impl<A: Application> World<'_, A> {
@@ -57,7 +59,8 @@ impl<A: Application> World<'_, A> {
         let is_intact = server.damage.is_none() && !server.is_being_repaired;
         let Some(incarnation) = server.incarnation.filter(|_| is_intact) else { return false };
 
-        let copy = OldCopy { disk: server.disk.fork(), incarnation };
+        let last = server.node().map_or(LogIndex::ZERO, |node| node.last().index);
+        let copy = OldCopy { disk: server.disk.fork(), incarnation, last };
         self.push_after(age_ns, Event::RollBack { host, copy });
         true
     }
@@ -67,6 +70,13 @@ impl<A: Application> World<'_, A> {
         let id = server.id;
         let is_same_disk = server.incarnation == Some(copy.incarnation) && server.damage.is_none();
         if self.phase != Some(Phase::Chaos) || !is_same_disk || !self.tolerates_loss_of(host) {
+            return;
+        }
+
+        // A rollback that no leader can notice would only end the run without a verdict.
+        let leader = self.leader().and_then(|leader| self.node(leader));
+        let progress = leader.and_then(|leader| leader.peers().find(|it| it.peer == id));
+        if progress.is_none_or(|progress| progress.matched <= copy.last) {
             return;
         }
 

@@ -15,11 +15,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// The budgets that a host has given a node between two steps.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Budgets {
+    cache_bytes: Option<u64>,
+    other_groups: Option<u32>,
+}
+
 /// One input of a node, and the polls that followed it.
 #[derive(Default)]
 pub(super) struct RecordedStep {
-    /// The size to which the host has limited the node's cache before this step.
-    cache_bytes: Option<u64>,
+    budgets: Budgets,
     local: Instant,
     pub(super) input: Option<Input>,
     polls: u64,
@@ -27,9 +33,13 @@ pub(super) struct RecordedStep {
 
 impl RecordedStep {
     pub(super) fn repeat_on(self, replica: &mut Replica) -> Step {
-        if let Some(bytes_max) = self.cache_bytes {
+        if let Some(bytes_max) = self.budgets.cache_bytes {
             replica.node.shrink_cache(bytes_max);
         }
+        if let Some(others) = self.budgets.other_groups {
+            replica.node.share_retention_with(others);
+        }
+
         replica.step(self.local, self.input, self.polls)
     }
 }
@@ -40,20 +50,22 @@ struct Recorded {
     has_booted: bool,
     has_noticed_damage: bool,
     boot: Option<(Node, MemoryLog)>,
-    cache_bytes: Option<u64>,
+    budgets: Budgets,
     steps: Vec<RecordedStep>,
 }
 
 impl Recorded {
     fn push(&mut self, happened: Happened) {
-        let cache_bytes = self.cache_bytes.take();
-        let next = RecordedStep { cache_bytes, ..RecordedStep::default() };
+        let budgets = mem::take(&mut self.budgets);
+        let next = RecordedStep { budgets, ..RecordedStep::default() };
 
         match (happened, self.steps.last_mut()) {
             (Happened::Step(local, input), _) => {
                 self.steps.push(RecordedStep { local, input: Some(input), ..next });
             }
-            (Happened::Polls(polls), Some(last)) if cache_bytes.is_none() => last.polls += polls,
+            (Happened::Polls(polls), Some(last)) if budgets == Budgets::default() => {
+                last.polls += polls
+            }
             (Happened::Polls(polls), _) => self.steps.push(RecordedStep { polls, ..next }),
         }
     }
@@ -104,8 +116,12 @@ impl Observer for Tape {
     }
 
     fn on_cache_limited(&mut self, bytes_max: u64) {
-        let limit = &mut lock(&self.0).cache_bytes;
+        let limit = &mut lock(&self.0).budgets.cache_bytes;
         *limit = Some(limit.map_or(bytes_max, |earlier| earlier.min(bytes_max)));
+    }
+
+    fn on_retention_shared(&mut self, others: u32) {
+        lock(&self.0).budgets.other_groups = Some(others);
     }
 }
 

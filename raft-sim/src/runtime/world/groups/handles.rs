@@ -20,7 +20,7 @@ use super::{
     changes::{Deletion, Stage},
 };
 use crate::{
-    oracle::{Defect, Phase},
+    oracle::{Phase, groups},
     runtime::{
         Application, fs::DATABASE_PREFIX, ledger::SharedLedger, probe::Probe, stored::Stored,
     },
@@ -287,11 +287,10 @@ impl<'a, A: Application> World<'a, A> {
                 place.discarded_databases += 1;
                 None
             }
-            Err(error) => {
-                Some(format!("the replica of group {} on {id} has stopped: {error}", group.name))
-            }
+            Err(error) => Some(error.to_string()),
         };
-        self.check(Defect::StateMachineStopped, Some(id), problem);
+        let checked = groups::check_stop(&group.name, id, problem);
+        self.record(checked);
     }
 
     fn reopen(&mut self, group: usize, host: usize) {

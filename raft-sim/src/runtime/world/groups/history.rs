@@ -4,7 +4,7 @@
 use raft_core::{ClusterId, Incarnation, Node, NodeId};
 
 use super::super::World;
-use crate::{oracle::Defect, runtime::Application};
+use crate::{oracle::groups, runtime::Application};
 
 /// The replica that a host has stored.
 #[derive(Clone, Copy)]
@@ -54,14 +54,11 @@ impl<A: Application> World<'_, A> {
     fn on_new_history(&mut self, index: usize, generation: usize, id: NodeId, cluster: ClusterId) {
         let group = &mut self.groups.all[index];
         let name = group.name.clone();
-        let is_inherited = group.clusters.contains(&Some(cluster));
-        let is_second = group.clusters[generation].replace(cluster).is_some();
         let ledger = group.ledger.clone();
 
-        let problem = is_inherited.then(|| format!("{id} has joined another generation of {name}"));
-        self.check(Defect::TwoGenerationsServe, Some(id), problem);
-        let problem = is_second.then(|| format!("{id} has begun a second history of {name}"));
-        self.check(Defect::GroupCreatedTwice, Some(id), problem);
+        let checked = groups::check_new_history(&name, id, cluster, generation, &group.clusters);
+        group.clusters[generation] = Some(cluster);
+        self.record(checked);
 
         if ledger.lock().generation() < generation {
             self.replay_group(index);
@@ -91,8 +88,7 @@ impl<A: Application> World<'_, A> {
             self.excuse_rollback(id, &format!("group {name} has another replica"));
             return false;
         }
-        let problem = has_vanished.then(|| format!("{id} has an empty replica of group {name}"));
-        self.check(Defect::ReplicaVanished, Some(id), problem);
+        self.record(groups::check_opening(&name, id, has_vanished));
         true
     }
 
@@ -114,11 +110,9 @@ impl<A: Application> World<'_, A> {
             return;
         }
 
-        let mut learners = group.layout.learners.iter().map(|host| self.servers[*host].id);
-        let promoted = learners.find(|id| configuration.is_voter(*id));
-        let problem =
-            promoted.map(|id| format!("{id} votes in group {} from index {at}", group.name));
+        let learners = group.layout.learners.iter().map(|host| self.servers[*host].id);
+        let checked = groups::check_learners(&group.name, learners, configuration, at);
         self.groups.all[index].committed = Some((at, configuration.clone()));
-        self.check(Defect::LearnerPromoted, promoted, problem);
+        self.record(checked);
     }
 }

@@ -3,7 +3,7 @@
 use raft_core::{LogPosition, Node, Role};
 
 use super::{super::World, changes::Stage};
-use crate::{oracle::Defect, runtime::Application, units::Ns};
+use crate::{oracle::groups, runtime::Application, units::Ns};
 
 /// A replica as of its host's last turn.
 #[derive(Clone, Copy)]
@@ -54,21 +54,15 @@ impl<A: Application> World<'_, A> {
                 && process.engine.is_host_alive(member.id())
                 && all.places[other].observed.is_some_and(|it| it.running_since < leader.active_at)
         };
-        let lagging = all.layout.members().iter().find_map(|other| {
-            let (member, _) = self.replica(group, *other)?;
-            (is_live(*other, member) && member.applied() < leader.last.index).then_some(member)
+        let live = all.layout.members().into_iter().filter_map(|other| {
+            let (member, _) = self.replica(group, other)?;
+            is_live(other, member).then_some(member)
         });
-        let problem = lagging.map(|member| {
-            let (name, last, applied) = (&all.name, leader.last.index, member.applied());
-            format!(
-                "{id} leads group {name} and went idle at index {last}, but {} is running and has \
-                 applied only index {applied}",
-                member.id()
-            )
-        });
+        let checked = groups::check_idling(&all.name, node, live);
+
         let name = all.name.clone();
         self.note(|| format!("group {name} goes idle under {id}"));
-        self.check(Defect::IdleWhileLagging, Some(id), problem);
+        self.record(checked);
     }
 
     /// Returns whether the operator has nothing left to do for the groups, and all their members have

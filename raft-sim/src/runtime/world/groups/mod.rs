@@ -299,7 +299,7 @@ impl<'a, A: Application> World<'a, A> {
         let Group { name, ledger, .. } = &self.groups.all[group];
         let replayed = ledger.lock().replay(self.application);
         if let Err((origin, defect, details)) = replayed {
-            self.check(defect, Some(origin.node), Some(format!("in group {name}, {details}")));
+            self.record(defect.check(origin.node, Some(format!("in group {name}, {details}"))));
         }
     }
 

@@ -40,8 +40,10 @@ impl Checker {
             Some((last, replica)) if *last == incarnation => {
                 (replica.possible_disks(), replica.boots)
             }
-            _ if known.contains(&incarnation) => {
-                return Err(format!("{id} has started a replica that had been replaced"));
+            _ if known.contains(&incarnation) || node.last().index > LogIndex::ZERO => {
+                return Err(format!(
+                    "{id} has started a replica that had been replaced or deleted"
+                ));
             }
             earlier => {
                 earlier.iter().for_each(|_| self.watch.see(Observation::DiskLost { node: id }));

@@ -7,18 +7,14 @@
 //!    write may take only as long as the elections and the client's own timeouts explain.
 //! 4. The host returns, and all groups must go idle once more.
 
-use raft_core::{NodeId, Term};
+use raft_core::Term;
 
 use super::{super::World, CHOOSE_TRIAL, Duty, GROUPS, Groups};
 use crate::{
-    oracle::{Defect, Phase},
+    oracle::{Phase, groups::Awakening},
     runtime::Application,
-    units::{Ns, time},
+    units::Ns,
 };
-
-/// The time for a write in addition to its elections, in rounds of an election. It covers opening a
-/// session, the client's pauses between attempts, and the read that follows.
-const WRITE_ROUNDS: u64 = 4;
 
 #[derive(Clone, Copy, Default)]
 pub(super) enum Trial {
@@ -54,12 +50,6 @@ impl Groups {
 impl<A: Application> World<'_, A> {
     pub(in crate::runtime::world) fn have_groups_passed(&self) -> bool {
         self.groups.is_empty() || matches!(self.groups.trial, Trial::Passed)
-    }
-
-    /// Reports the groups if they have not passed their trial in time.
-    pub(in crate::runtime::world) fn report_groups(&mut self) {
-        let problem = (!self.have_groups_passed()).then(|| self.describe_groups());
-        self.check(Defect::GroupNeverRests, None, problem);
     }
 
     pub(in crate::runtime::world) fn describe_groups(&self) -> String {
@@ -131,9 +121,7 @@ impl<A: Application> World<'_, A> {
             return None;
         }
 
-        let problem = self.delay_of(experiment);
-        let problem = problem.map(|delay| format!("{delay}; {}", self.describe_group(group)));
-        self.check(Defect::IdleGroupSlow, None, problem);
+        self.record(self.awakening(experiment).check(|| self.describe_group(group)));
         if !has_written && write_at <= self.now() {
             let members = self.groups.all[group].layout.members();
             let member = members.into_iter().find(|it| *it != leader);
@@ -153,29 +141,20 @@ impl<A: Application> World<'_, A> {
         self.start(leader);
     }
 
-    /// Describes how the group is slower than an active group could be, if it is.
-    fn delay_of(&self, experiment: Experiment) -> Option<String> {
+    fn awakening(&self, experiment: Experiment) -> Awakening<'_> {
         let Experiment { group, leader: (leader, term), has_failed, began_at, write } = experiment;
-        let members = self.groups.all[group].layout.voters.iter().filter(|it| **it != leader);
-        let others: Vec<_> = members.filter_map(|it| Some(self.replica(group, *it)?.0)).collect();
-        let (id, options) = (NodeId(leader as u64 + 1), others.first()?.options());
-        let terms = others.iter().map(|node| node.term().0 - term.0).max()?;
-        let (silence, waited) = (self.now() - began_at, self.now().saturating_sub(write.0));
+        let (write_at, has_written) = write;
+        let others = self.groups.all[group].layout.voters.iter().filter(|it| **it != leader);
+        let is_pending = has_written && self.has_tasks(Duty::Progress);
 
-        // The allowance is for the last pulse in flight, for the queue of wakes and for clock drift.
-        let timeout = options.election_max_ns + options.election_max_ns / 8 + options.heartbeat_ns;
-        let still_follows =
-            others.iter().any(|it| it.leader_hint() == Some(id) && it.term() == term);
-        let round = options.election_max_ns + 4 * self.sizes.write_ns;
-        // A client may first try each server over a connection that has died without notice.
-        let allowed = (terms + u64::from(has_failed) + WRITE_ROUNDS) * round
-            + self.servers.len() as u64 * self.sizes.link_timeout_ns;
-        if has_failed && still_follows && silence > timeout {
-            Some(format!("a member still follows {id}, which failed {} ago", time(silence)))
-        } else if write.1 && waited > allowed && self.has_tasks(Duty::Progress) {
-            Some(format!("a write has waited for {}, with {terms} elections", time(waited)))
-        } else {
-            (!has_failed && terms > 0).then(|| "a write has caused an election".to_owned())
+        Awakening {
+            leader: self.servers[leader].id,
+            term,
+            other_voters: others.filter_map(|it| Some(self.replica(group, *it)?.0)).collect(),
+            silence_ns: has_failed.then(|| self.now() - began_at),
+            waited_ns: is_pending.then(|| self.now() - write_at),
+            disk_write_ns: self.sizes.write_ns,
+            search_ns: self.servers.len() as u64 * self.sizes.link_timeout_ns,
         }
     }
 }

@@ -37,6 +37,8 @@ pub(super) struct Member {
     /// The latest leader that the handle was told about, and the node's current belief.
     leader: (Option<NodeId>, Option<NodeId>),
     is_retiring: bool,
+    /// The number of groups with which the node shares the budget for its log.
+    other_groups: u32,
     /// The version to which this replica is to raise the group that it has created, or 0.
     pub(super) initial_version: u32,
     /// The version of the group's settings when the replica first ran with the host's timeouts.
@@ -78,6 +80,7 @@ impl Member {
             replica: HostedReplica::new(group, io.now),
             leader: (None, None),
             is_retiring: false,
+            other_groups: 0,
             initial_version: record.map_or(0, |record| record.initial_version),
             configured_since: record.and_then(|it| it.timeouts).map_or(0, |it| it.since_version),
             is_given_up: false,
@@ -103,7 +106,7 @@ impl Member {
 
         let now = self.replica.clock(io.now);
         self.replica.group.set_out_of_space(io.disk.is_low());
-        self.replica.group.share_retention_with(io.shared.open_count.saturating_sub(1));
+        self.share_retention(io.now, io.shared.open_count.saturating_sub(1));
         if io.shared.allows_descriptions {
             self.replica.group.allow_descriptions();
         }
@@ -161,6 +164,14 @@ impl Member {
     fn report_steps(&mut self, now: Instant) {
         if let Some(observer) = &mut self.observer {
             self.replica.group.report_to(self.replica.clock(now), observer.as_mut());
+        }
+    }
+
+    fn share_retention(&mut self, now: Instant, others: u32) {
+        if mem::replace(&mut self.other_groups, others) != others {
+            self.report_steps(now);
+            self.replica.group.share_retention_with(others);
+            self.observer.iter_mut().for_each(|observer| observer.on_retention_shared(others));
         }
     }
 

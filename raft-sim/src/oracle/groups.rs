@@ -1,0 +1,126 @@
+//! The rules for a named group as a whole: its generations, its replicas and its idling.
+
+use raft_core::{ClusterId, Configuration, LogIndex, Node, NodeId, Term};
+
+use super::{Checked, Defect};
+use crate::units::{Ns, time};
+
+/// The time for a write in addition to its elections, in rounds of an election. It covers opening a
+/// session, the client's pauses between attempts, and the read that follows.
+const WRITE_ROUNDS: u64 = 4;
+
+/// Checks the replica on `host`, which is the first of its `generation` with the id `cluster`.
+/// `clusters` has the earlier id of each generation.
+pub(crate) fn check_new_history(
+    group: &str,
+    host: NodeId,
+    cluster: ClusterId,
+    generation: usize,
+    clusters: &[Option<ClusterId>],
+) -> Checked {
+    if clusters.contains(&Some(cluster)) {
+        let problem = format!("{host} has joined another generation of {group}");
+        return Defect::TwoGenerationsServe.check(host, Some(problem));
+    }
+
+    let problem =
+        clusters[generation].map(|_| format!("{host} has begun a second history of {group}"));
+    Defect::GroupCreatedTwice.check(host, problem)
+}
+
+/// Checks that `host` has opened no empty replica in place of one whose data it had to keep.
+pub(crate) fn check_opening(group: &str, host: NodeId, has_vanished: bool) -> Checked {
+    let problem = has_vanished.then(|| format!("{host} has an empty replica of group {group}"));
+    Defect::ReplicaVanished.check(host, problem)
+}
+
+/// Checks that a replica has not stopped with an error that no fault explains.
+pub(crate) fn check_stop(group: &str, host: NodeId, unexplained: Option<String>) -> Checked {
+    let problem = unexplained
+        .map(|error| format!("the replica of group {group} on {host} has stopped: {error}"));
+    Defect::StateMachineStopped.check(host, problem)
+}
+
+/// Checks that the `configuration` at `index` gives none of the operator's `learners` a vote.
+pub(crate) fn check_learners(
+    group: &str,
+    mut learners: impl Iterator<Item = NodeId>,
+    configuration: &Configuration,
+    index: LogIndex,
+) -> Checked {
+    let promoted = learners.find(|id| configuration.is_voter(*id));
+    let problem = promoted.map(|id| format!("{id} votes in group {group} from index {index}"));
+    Defect::LearnerPromoted.check(promoted, problem)
+}
+
+/// Checks that the `live` members have applied the whole log of their `leader`, which has gone idle.
+pub(crate) fn check_idling<'a>(
+    group: &str,
+    leader: &Node,
+    mut live: impl Iterator<Item = &'a Node>,
+) -> Checked {
+    let id = leader.id();
+    let last = leader.last().index;
+
+    let problem = live.find(|member| member.applied() < last).map(|member| {
+        format!(
+            "{id} leads group {group} and went idle at index {last}, but {} is running and has \
+             applied only index {}",
+            member.id(),
+            member.applied()
+        )
+    });
+    Defect::IdleWhileLagging.check(id, problem)
+}
+
+/// An idle group that has got a write, has lost its leader, or both.
+pub(crate) struct Awakening<'a> {
+    pub(crate) leader: NodeId,
+    pub(crate) term: Term,
+    pub(crate) other_voters: Vec<&'a Node>,
+    /// The time since the leader has failed, if it has.
+    pub(crate) silence_ns: Option<Ns>,
+    /// The time for which the write has waited, if it is pending.
+    pub(crate) waited_ns: Option<Ns>,
+    pub(crate) disk_write_ns: Ns,
+    /// The time in which a client tries each server over a connection that has died without notice.
+    pub(crate) search_ns: Ns,
+}
+
+impl Awakening<'_> {
+    /// Checks that the group is no slower than an active one could be.
+    pub(crate) fn check(&self, describe_group: impl FnOnce() -> String) -> Checked {
+        let problem = self.delay().map(|delay| format!("{delay}; {}", describe_group()));
+        Defect::IdleGroupSlow.check(None, problem)
+    }
+
+    fn delay(&self) -> Option<String> {
+        let Self { leader, term, .. } = *self;
+        let options = self.other_voters.first()?.options();
+        let elections = self.other_voters.iter().map(|node| node.term().0 - term.0).max()?;
+        let has_failed = self.silence_ns.is_some();
+
+        // The allowance is for the last pulse in flight, for the queue of wakes and for clock drift.
+        let timeout = options.election_max_ns + options.election_max_ns / 8 + options.heartbeat_ns;
+        let follows = |node: &&Node| node.leader_hint() == Some(leader) && node.term() == term;
+        if let Some(silence) = self.silence_ns.filter(|silence| *silence > timeout)
+            && self.other_voters.iter().any(follows)
+        {
+            return Some(format!(
+                "a member still follows {leader}, which failed {} ago",
+                time(silence)
+            ));
+        }
+
+        let round = options.election_max_ns + 4 * self.disk_write_ns;
+        let allowed = (elections + u64::from(has_failed) + WRITE_ROUNDS) * round + self.search_ns;
+        if let Some(waited) = self.waited_ns.filter(|waited| *waited > allowed) {
+            return Some(format!(
+                "a write has waited for {}, with {elections} elections",
+                time(waited)
+            ));
+        }
+
+        (!has_failed && elections > 0).then(|| "a write has caused an election".to_owned())
+    }
+}
