@@ -137,6 +137,17 @@ fn with_two_damaged_nodes_the_cluster_stops_and_touches_nothing<M: Subject>() {
     assert_votes(&mut cluster, 3);
 }
 
+#[test]
+fn a_server_that_waits_for_its_repair_offers_no_disk_to_add() {
+    let mut cluster = Cluster::<List>::running(Kind::Files, 1);
+    cluster.stop(&[1, 2, 3]);
+    lose_manifest(&cluster, 3);
+    cluster.start(&[3]);
+
+    let added = cluster.server(3).admin().add_learner(3).timeout(5 * ELECTION_TIMEOUT).wait();
+    assert!(matches!(&added, Err(Error::Declined(why)) if why.contains("damaged")), "{added:?}");
+}
+
 fn empty_nodes_do_not_bootstrap_with_a_damaged_one<M: Subject>() {
     let mut cluster = Cluster::<M>::running(Kind::Files, 1);
     cluster.stop(&[1, 2, 3]);

@@ -201,9 +201,6 @@ pub(super) trait Group: Any + Send {
     /// Evicts the cached entries beyond `bytes_max` that the replica no longer needs.
     fn limit_cache(&mut self, bytes_max: u64);
 
-    /// Makes every request for a backup fail with `reason`.
-    fn decline_backups(&mut self, reason: &'static str);
-
     /// Starts to transfer leadership before a shutdown.
     fn retire(&mut self, now: Instant);
 

@@ -13,7 +13,7 @@ use raft_core::{
     LogIndex, LogPosition, Node, NodeId, OperationTicket, Output, ReadLevel, Rejected, Role, Stall,
     client::{
         Answer, Never, Request, Tag,
-        protocol::{Book, Frame, FrameOf, Operate, Operated},
+        protocol::{Book, Frame, FrameOf},
     },
     driver::{
         Batch, Fact, Figure, Halted, MachineTask, Server, SnapshotFile, StoredSnapshot, Todo, Who,
@@ -79,7 +79,6 @@ pub(in crate::engine) struct Replica<F: Format> {
     addresses: Arc<Book>,
     bootstrap: Option<OperationTicket>,
     retries: Retries,
-    why_no_backups: Option<&'static str>,
     schema: Arc<Schema>,
     /// The group's application version, as of the state machine's latest report.
     group_version: u32,
@@ -141,7 +140,6 @@ impl<F: Format + Replicated + Send> Replica<F> {
             addresses,
             bootstrap: None,
             retries: Retries::default(),
-            why_no_backups: None,
             schema,
             interface,
             scratch: Vec::new(),
@@ -563,15 +561,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             return self.on_ask(now, from, tag, frame::split(&frame).1);
         }
         let from = Requester { caller: from, encoding: None };
-        match (Self::decode(frame, None)?, self.why_no_backups) {
-            (Frame::Operate(number, Operate::Snapshot(_)), Some(reason)) => {
-                self.queue_response(
-                    from,
-                    Frame::Operated(number, Operated::Refused(reason.into()).into()),
-                );
-            }
-            (frame, _) => self.on_client_frame(now, from, frame),
-        }
+        self.on_client_frame(now, from, Self::decode(frame, None)?);
         Ok(())
     }
 
@@ -773,10 +763,6 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn limit_cache(&mut self, bytes_max: u64) {
         self.server.limit_cache(bytes_max);
-    }
-
-    fn decline_backups(&mut self, reason: &'static str) {
-        self.why_no_backups = Some(reason);
     }
 
     fn retire(&mut self, now: Instant) {

@@ -8,7 +8,7 @@ use raft_core::{
     ClusterId, GroupId, Incarnation, LogIndex, LogPosition, NodeId, Term,
     client::{
         Tag,
-        protocol::{Book, Frame, Hello, Stranger},
+        protocol::{Book, Frame, Hello, Operate, Stranger},
     },
 };
 use serde::{Deserialize, Serialize};
@@ -267,6 +267,15 @@ pub(in crate::engine) fn response_head(frame: &[u8]) -> Option<(Tag, bool)> {
 
 pub(in crate::engine) fn decode_untyped(mut frame: BytesMut) -> Option<UntypedFrame> {
     UntypedFrame::cut(&mut frame, usize::MAX).ok().flatten()
+}
+
+/// Returns the number and the request of an `Operate` frame.
+pub(in crate::engine) fn as_operation(frame: &[u8]) -> Option<(u64, Operate)> {
+    frame.first().filter(|found| **found == kind::OPERATE)?;
+    match decode_untyped(frame.into())? {
+        Frame::Operate(number, what) => Some((number, what)),
+        _ => None,
+    }
 }
 
 /// Encodes the frame that gives an address book to a server that predates the runtime.

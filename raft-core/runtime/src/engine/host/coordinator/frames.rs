@@ -3,7 +3,10 @@
 use bytes::BytesMut;
 use raft_core::{
     Envelope, Input, Instant, NodeId,
-    client::{Never, protocol::Frame},
+    client::{
+        Never,
+        protocol::{Frame, Operate, Operated},
+    },
 };
 
 use super::{Host, Phase};
@@ -12,12 +15,15 @@ use crate::{
         Access, ConnectionId, Level,
         group::Caller,
         host::{
-            access, catalogue, comparison, groups::HostTask, rollback::find_loss, survey::Survey,
+            access, catalogue, comparison,
+            groups::{Groups, HostTask},
+            rollback::find_loss,
+            survey::Survey,
         },
         network::{
             Failure, FailureKind, Incoming, Network,
             comparison::ComparisonFrame,
-            frame::{self, Control, kind},
+            frame::{self, Control, UntypedFrame, kind},
         },
     },
     request::command::{Command, CommandReply},
@@ -115,10 +121,15 @@ impl Host {
     fn on_request(
         &mut self,
         now: Instant,
-        network: &Network,
+        network: &mut Network,
         from: Caller,
         frame: BytesMut,
     ) -> Result<(), Failure> {
+        if let Some(refusal) = self.refusal_of(&frame) {
+            self.resources.lend(now, network).respond(self.main.id, from, refusal);
+            return Ok(());
+        }
+
         let peers = &self.resources.peers;
         let requested = self.removals.requested_by(&frame, now, network, self.node(), peers);
         self.main.group.on_request(now, from, frame)?;
@@ -128,6 +139,25 @@ impl Host {
             self.needs_refresh = true;
         }
         Ok(())
+    }
+
+    /// Returns the response to a request that the main group would answer in a misleading way.
+    fn refusal_of(&self, request: &[u8]) -> Option<Vec<u8>> {
+        let (number, operation) = frame::as_operation(request)?;
+        let reason = match operation {
+            Operate::Snapshot(_) if self.groups().is_some_and(Groups::supports_catalogue) => {
+                "a backup of the hosts would contain none of their groups; upgrade this client, \
+                 which then backs up all groups"
+            }
+            // The incarnation of a stand-in is on no disk, so it must never become a member.
+            Operate::Disk(_) if self.repair.is_stand_in() => {
+                "the server's data is damaged; repeat the request once its repair has begun"
+            }
+            _ => return None,
+        };
+        UntypedFrame::Operated(number, Operated::Refused(reason.into()).into())
+            .encode(usize::MAX)
+            .ok()
     }
 
     fn on_client_control(

@@ -190,12 +190,6 @@ impl Host {
         if self.repair.is_stand_in() {
             groups.forget_stored();
         }
-        if groups.supports_catalogue() {
-            self.main.group.decline_backups(
-                "a backup of the hosts would contain none of their groups; upgrade this client, \
-                 which then backs up all groups",
-            );
-        }
         if let Some((bootstrap, archive_id)) = self.bootstrap.as_mut().zip(groups.archive_id()) {
             bootstrap.proposal.data.1 = archive_id;
         }

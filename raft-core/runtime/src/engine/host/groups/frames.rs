@@ -272,21 +272,13 @@ fn as_command(frame: &[u8]) -> Option<(u64, Command)> {
     }
 }
 
-fn as_operation(frame: &[u8]) -> Option<(u64, Operate)> {
-    frame.first().filter(|found| **found == kind::OPERATE)?;
-    match frame::decode_untyped(frame.into())? {
-        Frame::Operate(number, what) => Some((number, what)),
-        _ => None,
-    }
-}
-
 /// Returns the response of the host `me`, which has no running replica of the request's group.
 fn decline(me: NodeId, frame: BytesMut) -> Option<Vec<u8>> {
     let why = || format!("{me} has no open replica of this group");
     if let Some((number, _)) = as_command(&frame) {
         return Some(Control::Reply(number, CommandReply::Declined(why())).encode());
     }
-    let response: UntypedFrame = match as_operation(&frame) {
+    let response: UntypedFrame = match frame::as_operation(&frame) {
         Some((number, _)) => Frame::Operated(number, Operated::Refused(why()).into()),
         None => Frame::Answer(frame::tag(&frame, kind::ASK)?, Answer::NotLeader(None).into()),
     };
@@ -304,7 +296,7 @@ impl Member {
     ) -> Result<Option<Vec<u8>>, Failure> {
         let now = self.replica.clock(io.now);
         let Some((number, command)) = as_command(&frame) else {
-            if !matches!(as_operation(&frame), Some((_, Operate::Status))) {
+            if !matches!(frame::as_operation(&frame), Some((_, Operate::Status))) {
                 self.on_activity(io);
             }
             return self.replica.group.on_request(now, from, frame).map(|()| None);
