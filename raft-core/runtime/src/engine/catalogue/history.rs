@@ -71,6 +71,7 @@ impl Row {
         self.phase = Phase::Live { initial: Vec::new() };
         self.members = history.voters.keys().map(|host| (*host, Seat::VOTER)).collect();
         self.configuration_index = LogIndex::ZERO;
+        self.departed_index = LogIndex::ZERO;
         self.cluster = history.cluster;
         self.is_split = false;
     }

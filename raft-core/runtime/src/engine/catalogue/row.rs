@@ -20,7 +20,7 @@ pub(in crate::engine) struct Row {
     pub(in crate::engine) phase: Phase,
     /// The replicas that may hold data of the group. A lost one stays here until it is replaced.
     pub(in crate::engine) holders: BTreeMap<NodeId, Holder>,
-    /// The members in the latest configuration that the group's leader has reported, if any.
+    /// The members in the latest configuration that a replica has reported, if any.
     pub(in crate::engine) members: BTreeMap<NodeId, Seat>,
     pub(in crate::engine) configuration_index: LogIndex,
     /// The group's cluster id, or 0 until a replica has reported it.
@@ -29,6 +29,9 @@ pub(in crate::engine) struct Row {
     pub(in crate::engine) is_split: bool,
     /// The backup from which the group has been created, or for which a restore has reserved the row.
     pub(in crate::engine) backup_id: Option<u64>,
+    /// The index of the newest configuration that a departed voter may have stored. A group changes its
+    /// members without the catalogue, so `members` is in doubt until it has reached this index.
+    pub(super) departed_index: LogIndex,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,11 +86,12 @@ pub(in crate::engine) enum Change {
     Settle(Incarnation),
     /// The replica may have data that is older than the catalogue. Unknown values are 0.
     Adopt { name: String, incarnation: Incarnation, cluster: ClusterId },
-    /// The replica is about to be deleted, even if its host crashes first.
-    Doom,
+    /// The replica is about to be deleted, even if its host crashes first. The index is that of its
+    /// newest configuration, if the host knows it.
+    Doom(Option<LogIndex>),
     /// The replica has been deleted.
     Leave,
-    /// The group's leader has committed the configuration at `index`.
+    /// The group has committed the configuration at `index`.
     Members { cluster: ClusterId, index: LogIndex, members: BTreeMap<NodeId, Seat> },
     /// An operator deletes this generation of the group.
     Delete(LogIndex),
@@ -140,6 +144,10 @@ impl Change {
         let is_doomed = row.holders.get(&host).is_some_and(|holder| holder.is_doomed);
         let is_given_up = row.holders.get(&host).is_some_and(|holder| holder.is_given_up);
         match self {
+            Self::Doom(newest) => {
+                row.note_departure(host, newest);
+                row.doom(host);
+            }
             Self::Leave => row.leave(host),
             Self::Delete(generation) if generation == row.generation => row.delete(),
             Self::Invite { generation, from, to } if generation == row.generation => {
@@ -161,7 +169,6 @@ impl Change {
             Self::Adopt { incarnation, cluster, .. } => row.adopt(host, incarnation, cluster),
             Self::Lose(incarnation) => row.lose(host, incarnation),
             Self::Recover(history) => row.recover(&history),
-            Self::Doom => row.doom(host),
             Self::Members { cluster, index, members } => row.report(cluster, index, members),
             Self::Enter { .. }
             | Self::Delete(_)
@@ -185,6 +192,7 @@ impl Row {
             cluster: ClusterId(0),
             is_split: false,
             backup_id: None,
+            departed_index: LogIndex::ZERO,
         }
     }
 
@@ -193,12 +201,19 @@ impl Row {
     }
 
     /// Returns whether the group has been deleted, and its remaining replicas cannot form a quorum.
+    ///
+    /// A majority of the voters must have left without knowing a newer configuration. Half is not
+    /// enough, because the other half can remove one of them on its own.
     pub(in crate::engine) fn has_ended(&self) -> bool {
         let voters = || self.members.iter().filter(|(_, seat)| seat.is_voter);
         let remaining = voters().filter(|(host, _)| self.holders.contains_key(host));
         self.phase == Phase::Deleted
-            && !self.members.is_empty()
-            && 2 * remaining.count() <= voters().count()
+            && self.knows_members()
+            && 2 * remaining.count() < voters().count()
+    }
+
+    fn knows_members(&self) -> bool {
+        !self.members.is_empty() && self.departed_index <= self.configuration_index
     }
 
     /// Returns whether the replica with this `incarnation` on `host` may hold data of this group.
@@ -226,7 +241,7 @@ impl Row {
     /// Returns whether the group may count on the replica that `host` has or has lost.
     pub(in crate::engine) fn needs(&self, host: NodeId) -> bool {
         let Some(holder) = self.holders.get(&host) else { return false };
-        let may_be_member = self.members.is_empty() || self.members.contains_key(&host);
+        let may_be_member = !self.knows_members() || self.members.contains_key(&host);
         self.is_live() && holder.is_wanted() && (may_be_member || holder.claim.is_some())
     }
 
@@ -246,7 +261,10 @@ impl Row {
             }
         }
 
-        removed.into_iter().for_each(|host| self.leave(host));
+        for host in removed {
+            self.note_departure(host, None);
+            self.leave(host);
+        }
         self.is_reserved() || !self.holders.is_empty()
     }
 
@@ -270,7 +288,7 @@ impl Row {
     }
 
     fn evict(&mut self, host: NodeId) {
-        if self.is_live() && !self.members.is_empty() && !self.members.contains_key(&host) {
+        if self.is_live() && self.knows_members() && !self.members.contains_key(&host) {
             self.doom(host);
         }
     }
@@ -355,6 +373,17 @@ impl Row {
         let holder = self.holders.entry(host).or_default();
         holder.incarnation = holder.incarnation.max(incarnation);
         self.note_cluster(cluster);
+    }
+
+    /// Records the `newest` configuration of the replica on `host`, which is about to leave the row.
+    fn note_departure(&mut self, host: NodeId, newest: Option<LogIndex>) {
+        let is_voter = self.members.get(&host).is_some_and(|seat| seat.is_voter);
+        let Some(holder) = self.holders.get(&host).filter(|_| is_voter) else { return };
+
+        // A lost replica may have stored more than its successor.
+        let is_original = !holder.is_lost && holder.predecessors.is_empty();
+        let newest = newest.filter(|_| is_original).unwrap_or(self.configuration_index.next());
+        self.departed_index = self.departed_index.max(newest);
     }
 
     fn doom(&mut self, host: NodeId) {

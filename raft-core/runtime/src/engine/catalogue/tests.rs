@@ -33,6 +33,28 @@ impl Log {
         log
     }
 
+    /// Returns a log whose group has reported all three hosts as its voters at index 9.
+    fn with_three_voters() -> Self {
+        let mut log = Self::new();
+        (1..=3).for_each(|host| log.change(host, create(10 * host, &[1, 2, 3])));
+        log.report(9, &[1, 2, 3]);
+        log
+    }
+
+    fn report(&mut self, index: u64, voters: &[u64]) {
+        let members = voters.iter().map(|host| (NodeId(*host), Seat::VOTER)).collect();
+        self.change(
+            voters[0],
+            Change::Members { cluster: ClusterId(5), index: LogIndex(index), members },
+        );
+    }
+
+    /// Deletes the replica on `host`, whose `newest` configuration has this index.
+    fn depart(&mut self, host: u64, newest: Option<u64>) {
+        self.change(host, Change::Doom(newest.map(LogIndex)));
+        self.change(host, Change::Leave);
+    }
+
     fn apply(&mut self, update: Update) {
         self.index = self.index.next();
         self.catalogue.apply(self.index, update, &mut BTreeSet::new());
@@ -93,12 +115,13 @@ fn the_successors_of_lost_replicas_cannot_create_the_group() {
 
 #[test]
 fn a_name_is_free_when_the_deleted_group_has_no_quorum_left() {
-    let mut log = Log::with_group();
+    let mut log = Log::with_three_voters();
     log.change(3, Change::Delete(log.row().generation));
+    log.depart(3, Some(9));
     log.change(3, create(30, &[3]));
     assert_eq!(log.row().phase, Phase::Deleted);
 
-    log.change(1, Change::Leave);
+    log.depart(1, Some(8));
     log.change(3, create(30, &[3]));
     assert_eq!(log.initial(), Some(vec![30]));
 
@@ -253,4 +276,36 @@ fn a_former_member_on_a_removed_host_stays_listed_but_does_not_keep_its_group_al
 
     log.change(1, Change::Leave);
     assert_eq!(log.catalogue.row(GROUP), None);
+}
+
+#[test]
+fn a_name_stays_taken_while_an_unreported_configuration_may_have_a_quorum() {
+    for newest in [Some(10), None] {
+        let mut log = Log::with_three_voters();
+        log.change(3, Change::Delete(log.row().generation));
+        log.depart(1, Some(9));
+        log.depart(3, newest);
+        assert!(!log.row().has_ended());
+    }
+}
+
+#[test]
+fn a_name_stays_taken_while_half_of_the_voters_remain() {
+    let mut log = Log::with_group();
+    log.report(9, &[1, 2]);
+    log.change(3, Change::Delete(log.row().generation));
+    log.depart(1, Some(9));
+    assert!(!log.row().has_ended());
+}
+
+#[test]
+fn a_former_member_is_needed_while_an_unreported_configuration_may_list_it() {
+    let mut log = Log::with_group();
+    log.report(9, &[1]);
+    log.depart(1, Some(12));
+
+    log.hosts.retain(|host| *host != NodeId(2));
+    log.change(1, create(11, &[1]));
+    assert_eq!(log.initial(), Some(vec![10, 20]));
+    assert!(log.row().needs(NodeId(2)));
 }

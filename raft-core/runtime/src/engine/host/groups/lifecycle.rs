@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, mem};
 
 use bytes::Bytes;
-use raft_core::{GroupId, Instant};
+use raft_core::{GroupId, Instant, LogIndex};
 
 use super::{
     Io,
@@ -66,8 +66,8 @@ pub(super) struct Entry {
     pub(super) has_requests: bool,
     pub(super) leadership: LeadershipEvents,
     pub(super) must_close: bool,
-    /// Whether the replica had no data at the end of its last turn.
-    is_blank: bool,
+    /// The index of the replica's configuration at the end of its last turn, unless it had no data.
+    configuration_index: Option<LogIndex>,
     pub(super) must_delete: bool,
     /// The callers that wait for the deletion.
     deletions: Vec<Reply<()>>,
@@ -88,7 +88,7 @@ impl Entry {
             has_requests: false,
             leadership: LeadershipEvents::default(),
             must_close: false,
-            is_blank: true,
+            configuration_index: None,
             must_delete: false,
             deletions: Vec::new(),
         })
@@ -146,7 +146,9 @@ impl Entry {
                 Stage::Ended(result) if !self.must_delete => return Some(result),
                 stage if io.must_wait_for_catalogue(id) => break self.stage = stage,
                 Stage::Ended(_) => {
-                    io.record_departure(id, Change::Doom);
+                    let newest =
+                        stored.get(&id).and_then(|it| it.record.as_ref()?.configuration_index);
+                    io.record_departure(id, Change::Doom(newest));
                     Stage::Dooming
                 }
                 Stage::Dooming => {
@@ -193,11 +195,13 @@ impl Entry {
         self.leadership.update(member.replica.node());
         let claim = member.claimed_seat();
         let is_blank = member.replica.is_blank();
-        if claim != earlier_claim || is_blank != self.is_blank {
-            self.is_blank = is_blank;
+        let index = (!is_blank).then(|| member.replica.node().configuration_index());
+        if claim != earlier_claim || index != self.configuration_index {
+            self.configuration_index = index;
             self.change_record(member.id, stored, io, |record| {
                 record.set_claim(claim);
                 record.is_blank = is_blank;
+                record.configuration_index = index;
                 record.initial_version = member.initial_version;
             });
         }

@@ -1,7 +1,7 @@
 //! The data that the engine stores about a named replica, in addition to its journal.
 
 use bytes::Bytes;
-use raft_core::{GroupId, Incarnation};
+use raft_core::{GroupId, Incarnation, LogIndex};
 use serde::{Deserialize, Serialize};
 
 use super::recovered::{Progress, Recovered};
@@ -41,6 +41,8 @@ pub(super) struct Record {
     pub(super) initial_version: u32,
     /// The timeouts with which the host was configured when it last opened the replica.
     pub(super) timeouts: Option<ConfiguredTimeouts>,
+    /// The index of the replica's newest configuration, unless it is empty or that is unknown.
+    pub(super) configuration_index: Option<LogIndex>,
 }
 
 impl Record {

@@ -37,7 +37,7 @@ enum Topic {
 impl Topic {
     const fn of(change: &Change) -> Self {
         match change {
-            Change::Doom | Change::Leave => Self::Departure,
+            Change::Doom(_) | Change::Leave => Self::Departure,
             Change::Members { .. } => Self::Members,
             Change::Invite { .. } | Change::Evict { .. } => Self::Move,
             Change::Delete(_) => Self::Deletion,

@@ -228,17 +228,20 @@ impl Member {
         (is_unsettled && has_role).then_some(Change::Settle(incarnation))
     }
 
-    /// On the leader, returns the report of its committed configuration if `row` does not have it.
+    /// Returns the report of the committed configuration if `row` does not have it.
     fn members_change(&self, row: &Row) -> Option<Change> {
         let node = self.replica.node();
         let index = node.configuration_index();
-        if node.role() != Role::Leader || index <= row.configuration_index {
+        if index <= row.configuration_index {
             return None;
         }
 
         let configuration = node.configuration_in_force_ref();
         let seat = |member| Some((member, Seat::of(member, configuration)?));
         let members = configuration.members().into_iter().filter_map(seat).collect();
-        Some(Change::Members { cluster: node.origin().cluster, index, members })
+
+        // The leader may fail before the hosts have a quorum, so the others report real changes too.
+        let is_due = node.role() == Role::Leader || members != row.members;
+        is_due.then(|| Change::Members { cluster: node.origin().cluster, index, members })
     }
 }
