@@ -9,9 +9,12 @@ use std::{
     time::Duration,
 };
 
-use raft_core::{ConfigAction, Incarnation, NodeId};
+use raft_core::{ConfigAction, Incarnation};
 
-use super::{host::Claim, network::frame::Seat};
+use super::{
+    host::{Claim, Host},
+    network::frame::Seat,
+};
 use crate::{
     Error, Result,
     request::{call::Timeout, changes::PendingChange, port::Port},
@@ -26,29 +29,34 @@ const REMOVED: &str = "it has been removed; stop it, or call `Admin::add`";
 
 type Attempt = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 
-/// Asks the cluster to add this node as a voter, until the engine drops this value.
+/// Asks the cluster to add this node as a voter, for as long as its host is joining.
 pub(super) struct Join {
-    applicant: Applicant,
+    port: Port,
     attempt: Option<Attempt>,
     last_problem: String,
 }
 
-#[derive(Clone)]
 struct Applicant {
     port: Port,
     claim: Claim,
+    /// Whether the node is known to have become a learner.
+    was_added: bool,
 }
 
 impl Join {
-    pub(super) const fn new(port: Port, node: NodeId, incarnation: Incarnation) -> Self {
-        let applicant = Applicant { port, claim: Claim { node, incarnation, seat: Seat::VOTER } };
-        Self { applicant, attempt: None, last_problem: String::new() }
+    pub(super) const fn new(port: Port) -> Self {
+        Self { port, attempt: None, last_problem: String::new() }
     }
 
     /// Continues the current attempt. Returns a line for the log if it has failed for a new reason.
-    /// `was_added` is whether this node knows that it has become a learner.
-    pub(super) fn poll(&mut self, waker: &Waker, was_added: bool) -> Option<String> {
-        let start = || -> Attempt { Box::pin(self.applicant.clone().attempt(was_added)) };
+    pub(super) fn poll(&mut self, waker: impl FnOnce() -> Waker, host: &Host) -> Option<String> {
+        if !host.is_joining() {
+            self.attempt = None;
+            return None;
+        }
+
+        let waker = &waker();
+        let start = || -> Attempt { Box::pin(Applicant::new(self.port.clone(), host).attempt()) };
         let attempt = self.attempt.get_or_insert_with(start);
         let Poll::Ready(result) = attempt.as_mut().poll(&mut Context::from_waker(waker)) else {
             return None;
@@ -74,32 +82,45 @@ impl Join {
 }
 
 impl Applicant {
-    async fn attempt(self, was_added: bool) -> Result<()> {
-        let result = self.request(was_added).await;
+    fn new(port: Port, host: &Host) -> Self {
+        let claim =
+            Claim { node: host.node().id(), incarnation: host.incarnation(), seat: Seat::VOTER };
+        Self { port, claim, was_added: host.was_added() }
+    }
+
+    async fn attempt(mut self) -> Result<()> {
+        let result = self.request().await;
         result.and(self.port.sleep(RETRY_INTERVAL).await.map(drop))
     }
 
-    async fn request(&self, mut was_added: bool) -> Result<()> {
+    async fn request(&mut self) -> Result<()> {
+        let Claim { node, incarnation, .. } = self.claim;
         loop {
             let deadline = self.port.deadline(Timeout::Default).await?;
             let base = self.port.configuration(deadline).await?;
 
             let action = match self.claim.next_step(&base.configuration) {
                 None => return Ok(()),
+                // An operator has added the id without naming a disk, so only the leader can decide.
+                Some(ConfigAction::Remove { .. })
+                    if base.configuration.incarnation(node) == Incarnation(0) =>
+                {
+                    ConfigAction::AddVoter { node, incarnation, witness: false }
+                }
                 // Unlike a repair, a new server has no evidence that the other disk is lost.
                 Some(ConfigAction::Remove { .. }) => return Err(Error::Declined(ID_IN_USE.into())),
-                Some(ConfigAction::AddLearner { .. }) if was_added => {
+                Some(ConfigAction::AddLearner { .. }) if self.was_added => {
                     return Err(Error::Declined(REMOVED.into()));
                 }
                 Some(action) => action,
             };
 
-            let is_last = matches!(action, ConfigAction::Promote { .. });
+            let is_last = !matches!(action, ConfigAction::AddLearner { .. });
             PendingChange::new(&self.port, action, base, deadline).complete().await?;
             if is_last {
                 return Ok(());
             }
-            was_added = true;
+            self.was_added = true;
         }
     }
 }

@@ -129,7 +129,7 @@ impl Engine {
         }
         let (mut engine, link) = Self::new(&settings, own, loopback, random);
         let port = link.port.detached();
-        engine.join = host.is_joining().then(|| Join::new(port, id, host.incarnation()));
+        engine.join = Some(Join::new(port));
         engine.host = Some(host);
         Ok((engine, link))
     }
@@ -402,13 +402,11 @@ impl Engine {
         self.leader.1 = hint;
         self.needs_turn |= self.client.has_local_answers();
 
-        self.join.take_if(|_| !host.is_joining());
-        if hint.is_none() && (self.join.is_some() || host.is_repairing()) {
+        if hint.is_none() && (host.is_joining() || host.is_repairing()) {
             self.client.search();
         }
         if let Some(join) = &mut self.join
-            && let Some(problem) =
-                join.poll(&Waker::from(Arc::clone(&self.doorbell)), host.was_added())
+            && let Some(problem) = join.poll(|| Waker::from(Arc::clone(&self.doorbell)), host)
         {
             host.log(Level::Warn, problem);
         }

@@ -13,6 +13,9 @@ use raft_core::{
 use super::{call::Timeout, port::Port};
 use crate::{Error, Result};
 
+/// A precondition that no configuration meets.
+const NEVER: ConfigExpect = ConfigExpect::Voters(Vec::new());
+
 /// A committed configuration of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -30,6 +33,8 @@ pub(crate) struct PendingChange<'a> {
     action: ConfigAction,
     force: bool,
     base: CommittedConfiguration,
+    /// Whether the caller expects the voters of `base`.
+    needs_same_voters: bool,
     /// Whether an attempt may have taken effect.
     is_in_doubt: bool,
 }
@@ -54,12 +59,23 @@ fn mismatch(CommittedConfiguration { index, configuration }: CommittedConfigurat
 impl Port {
     /// Makes `change`, and returns the index of the entry that records the result.
     pub(crate) async fn change(&self, change: ConfigChange, deadline: Instant) -> Result<LogIndex> {
-        if change.expect.is_some() || change.action == ConfigAction::Refresh {
+        let has_base = matches!(change.expect, Some(ConfigExpect::Index(_)));
+        if has_base || change.action == ConfigAction::Refresh {
             return self.change_as_given(change, deadline).await;
         }
 
-        let mut pending = self.prepare_change(change.action, deadline).await?;
+        let mut pending = self.prepare_change(change.action.clone(), deadline).await?;
+        if let Some(ConfigExpect::Voters(voters)) = &change.expect
+            && voters != pending.base().voters()
+        {
+            // The leader still reports success if the change is not needed.
+            return self
+                .change_as_given(ConfigChange { expect: Some(NEVER), ..change }, deadline)
+                .await;
+        }
+
         pending.force = change.force;
+        pending.needs_same_voters = change.expect.is_some();
         pending.complete().await
     }
 
@@ -77,8 +93,7 @@ impl Port {
     /// precondition, provided that the action is otherwise possible and needed.
     pub(crate) async fn configuration(&self, deadline: Instant) -> Result<CommittedConfiguration> {
         for action in [ConfigAction::LeaveJoint, ConfigAction::Refresh] {
-            let expect = Some(ConfigExpect::Voters(Vec::new()));
-            let change = ConfigChange { expect, action, force: false };
+            let change = ConfigChange { expect: Some(NEVER), action, force: false };
             if let Reply::Mismatch(current) = self.send_change(&change, deadline).await? {
                 return Ok(current);
             }
@@ -91,13 +106,23 @@ impl Port {
         loop {
             match self.send_change(&change, deadline).await? {
                 Reply::Mismatch(current) => return Err(mismatch(current)),
-                Reply::Committed(index) => return Ok(index),
+                Reply::Committed(index) => {
+                    return self.void_copies(&change, deadline).await.map(|()| index);
+                }
                 Reply::Unchanged(index) if self.renew(Some(index), deadline).await? => {
                     return Ok(index);
                 }
                 Reply::Unchanged(_) => {}
             }
         }
+    }
+
+    /// Voids the copies of a committed `change`, which new settings would leave valid.
+    async fn void_copies(&self, change: &ConfigChange, deadline: Instant) -> Result<()> {
+        if matches!(change.action, ConfigAction::SetSettings(_)) {
+            self.renew(None, deadline).await?;
+        }
+        Ok(())
     }
 
     /// Commits the configuration again, which proves that it is current and voids all requests that are
@@ -151,7 +176,15 @@ impl<'a> PendingChange<'a> {
         base: CommittedConfiguration,
         deadline: Instant,
     ) -> Self {
-        Self { port, deadline, action, force: false, base, is_in_doubt: false }
+        Self {
+            port,
+            deadline,
+            action,
+            force: false,
+            base,
+            needs_same_voters: false,
+            is_in_doubt: false,
+        }
     }
 
     const fn base(&self) -> &Configuration {
@@ -171,13 +204,9 @@ impl<'a> PendingChange<'a> {
             let change = ConfigChange { expect, action: self.action.clone(), force };
 
             match port.send_change(&change, deadline).await {
-                // New settings leave the configuration, and so the copies of their request, valid.
-                Ok(Reply::Committed(index))
-                    if matches!(self.action, ConfigAction::SetSettings(_)) =>
-                {
-                    return port.renew(None, deadline).await.map(|_| index);
+                Ok(Reply::Committed(index)) => {
+                    return port.void_copies(&change, deadline).await.map(|()| index);
                 }
-                Ok(Reply::Committed(index)) => return Ok(index),
                 Ok(Reply::Unchanged(index)) => {
                     // The client may have repeated the request after it had taken effect.
                     self.is_in_doubt |= index > self.base.index;
@@ -207,6 +236,11 @@ impl<'a> PendingChange<'a> {
         }
 
         let is_safe = match self.action {
+            _ if self.needs_same_voters
+                && current.configuration.voters() != self.base().voters() =>
+            {
+                false
+            }
             // Only the promotion is left.
             ConfigAction::AddVoter { node, incarnation, .. } if self.is_in_doubt => {
                 current.configuration.is_member(node)

@@ -12,6 +12,7 @@ mod crowding;
 mod group_recovery;
 mod groups;
 mod hosts;
+mod joining;
 mod log;
 mod lost_replicas;
 mod machine_types;

@@ -52,15 +52,7 @@ impl DamagedPeers {
     }
 
     /// Records the damage that the greeting of `node` reports, and logs it if it is new.
-    pub(super) fn on_greeting(
-        &mut self,
-        node: NodeId,
-        greeting: &Greeting,
-        seats: &mut Seats,
-        outbox: &mut Outbox,
-    ) {
-        remember_claim(node, greeting, seats);
-
+    pub(super) fn on_greeting(&mut self, node: NodeId, greeting: &Greeting, outbox: &mut Outbox) {
         let earlier = self.peers.remove(&node);
         let Some(mut damage) = greeting.extension.as_ref().and_then(|it| it.damage.clone()) else {
             if earlier.is_some() {
@@ -172,10 +164,14 @@ impl DamagedPeers {
 }
 
 /// Keeps the role that `node` claims in its greeting, until it is intact and claims none.
-fn remember_claim(node: NodeId, greeting: &Greeting, seats: &mut Seats) {
+pub(super) fn remember_claim(own: &Node, node: NodeId, greeting: &Greeting, seats: &mut Seats) {
+    let members = own.configuration_in_force_ref();
+    let has_id_of_another = members.is_member(node)
+        && greeting.hello.disks.get(&node) != Some(&members.incarnation(node));
+
     let extension = greeting.extension.as_ref();
     let claim = match extension.and_then(|it| it.damage.as_ref()).map(|damage| damage.stage) {
-        None => extension.and_then(|it| it.claim),
+        None => extension.and_then(|it| it.claim).filter(|_| !has_id_of_another),
         Some(RepairStage::Rebuilding(Some(seat))) => Some(seat),
         Some(_) => return,
     };

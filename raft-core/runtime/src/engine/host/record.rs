@@ -45,8 +45,8 @@ pub(super) struct HostRecord {
     pub(super) final_state: Bytes,
     /// The incarnations of this node that may have written its database, oldest first.
     pub(super) incarnations: Vec<Incarnation>,
-    /// The incarnation that has asked to join, once it is known to have become a learner.
-    pub(super) added: Incarnation,
+    /// Whether this node is known to have become a learner after it has asked to join.
+    pub(super) was_added: bool,
 }
 
 /// The durable state of a repair that is not complete.
@@ -76,11 +76,6 @@ impl HostRecord {
         self.types = types.history;
     }
 
-    /// Returns the role for which this node has asked in order to join, until it has that role.
-    pub(super) fn joining_seat(&self) -> Option<Seat> {
-        self.is_joining.then_some(Seat::VOTER)
-    }
-
     /// Follows the configuration of `node`, whose members have these `addresses`.
     pub(super) fn follow(&mut self, node: &Node, incarnation: Incarnation, addresses: Book) {
         let configuration = node.configuration_in_force_ref();
@@ -95,9 +90,7 @@ impl HostRecord {
         self.cluster = node.origin().cluster;
 
         let (committed, ..) = node.configuration(ConfigLevel::Committed);
-        if self.is_joining && committed.incarnation(node.id()) == incarnation {
-            self.added = incarnation;
-        }
+        self.was_added |= self.is_joining && committed.incarnation(node.id()) == incarnation;
         // A new leader may still truncate a promotion that is not committed.
         if self.is_voter && node.configuration_index() <= node.commit() {
             self.is_joining = false;

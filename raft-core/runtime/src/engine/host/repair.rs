@@ -172,22 +172,29 @@ impl Repair {
         outbox.log(Level::Error, line);
 
         let seat = record.repair.take().and_then(|earlier| earlier.seat);
-        let seat = seat.or(record.joining_seat());
         record.repair = Some(RepairRecord { description, seat });
-        record.is_joining = false;
         self.is_stand_in = true;
     }
 
     /// Handles a notice of this node's former role. A stand-in gets it only from a leader, and only once
-    /// the other members have a quorum.
-    pub(super) fn on_rebuild(&mut self, seat: Option<Seat>, record: &mut HostRecord) {
+    /// the other members have a quorum. `listed` is the disk that has this node's id at the sender.
+    pub(super) fn on_rebuild(
+        &mut self,
+        seat: Option<Seat>,
+        listed: Option<Incarnation>,
+        record: &mut HostRecord,
+    ) {
         let Some(repair) = &mut record.repair else { return };
 
-        // After a second damage, the configuration shows only how far the first repair had come.
-        repair.seat = repair.seat.or(seat);
-        // A server that is not a member, and does not know that it has ever been one, has yet to join.
-        if self.joins && record.addresses.is_empty() {
-            repair.seat.get_or_insert(Seat::VOTER);
+        if !record.is_joining {
+            // A server that does not know that it has ever been a member has yet to join.
+            let is_new = self.joins && record.addresses.is_empty();
+            // After a second damage, the configuration shows only how far the first repair had come.
+            repair.seat = repair.seat.or(seat).or(is_new.then_some(Seat::VOTER));
+        } else if listed.is_some_and(|disk| record.incarnations.contains(&disk)) {
+            // A joining server may replace only its own disk. Otherwise it goes on asking to be added.
+            repair.seat = Some(Seat::VOTER);
+            record.is_joining = false;
         }
 
         if self.is_stand_in {

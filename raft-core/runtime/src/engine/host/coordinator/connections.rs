@@ -7,7 +7,9 @@ use crate::engine::{
     Access, ConnectionId, Identity, Level,
     host::{
         admission::{Admission, may_be},
-        handles, replaced,
+        handles,
+        rebuild::remember_claim,
+        replaced,
     },
     network::{
         Closed, Failure, FailureKind, Network,
@@ -165,7 +167,8 @@ impl Host {
     }
 
     fn learn_from(&mut self, node: NodeId, theirs: &Greeting) {
-        self.damaged.on_greeting(node, theirs, &mut self.record.seats, &mut self.resources.outbox);
+        self.damaged.on_greeting(node, theirs, &mut self.resources.outbox);
+        remember_claim(self.main.node(), node, theirs, &mut self.record.seats);
 
         self.hear(&theirs.hello.book);
         if let Some(address) = theirs.hello.book.get(&node) {

@@ -222,7 +222,9 @@ impl Host {
             Control::Rebuild(incarnation, seat)
                 if incarnation == self.incarnation() && self.phase == Phase::Running =>
             {
-                self.repair.on_rebuild(seat, &mut self.record);
+                let greeting = self.resources.peers.greeting(from);
+                let listed = greeting.and_then(|it| it.hello.disks.get(&self.node().id()).copied());
+                self.repair.on_rebuild(seat, listed, &mut self.record);
                 self.needs_refresh = true;
             }
             Control::Removed(removals) => {

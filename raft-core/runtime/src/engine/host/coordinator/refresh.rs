@@ -15,7 +15,7 @@ use crate::{
         host::{bootstrap::Decision, replaced, services::Resources},
         network::{
             Network,
-            frame::{Extension, Greeting, LinkLimits},
+            frame::{Extension, Greeting, LinkLimits, Seat},
         },
     },
     util::earliest,
@@ -35,12 +35,12 @@ impl Host {
     }
 
     pub(in crate::engine) const fn is_joining(&self) -> bool {
-        self.record.is_joining
+        self.record.is_joining && !self.repair.is_stand_in()
     }
 
-    /// Returns whether this disk has been a member of a committed configuration.
-    pub(in crate::engine) fn was_added(&self) -> bool {
-        self.record.added == self.incarnation()
+    /// Returns whether this joining node has been a member of a committed configuration.
+    pub(in crate::engine) const fn was_added(&self) -> bool {
+        self.record.was_added
     }
 
     pub(super) fn next_refresh(&self) -> Option<Instant> {
@@ -158,7 +158,7 @@ impl Host {
             limits: Some(limits),
             handle_of: None,
             timeouts: self.configured.current(self.record.timeouts),
-            claim: self.record.joining_seat(),
+            claim: self.record.is_joining.then_some(Seat::VOTER),
         };
         Greeting { hello, extension: Some(extension) }
     }

@@ -1,0 +1,145 @@
+//! Servers that join under awkward circumstances, and changes that outlive the disk that they meant.
+
+use std::{path::Path, time::Duration};
+
+use raft_core::{ConfigExpect, Configuration, Incarnation};
+use raft_runtime::{Admin, Config, ConfigAction, ConfigChange, Handle, Health, NodeId};
+
+use crate::{
+    cluster::{Cluster, Ledger},
+    hosts::{add, local_total},
+};
+
+/// The time in which a wrong membership change would be made.
+const OBSERVATION: Duration = Duration::from_secs(3);
+
+/// Starts `count` voters that server 1 leads.
+fn led_by_first(count: u64) -> (Cluster<Ledger>, Admin) {
+    let cluster = Cluster::ledger(count);
+    let admin = cluster.server(1).admin();
+    add(&cluster.server(1), 1);
+    (1..=count).for_each(|id| cluster.await_health(id, Health::Ready));
+    cluster.until(|| admin.transfer_to(1).wait().is_ok());
+    (cluster, admin)
+}
+
+/// Starts three voters, and has server 4 as a learner that is down.
+fn with_stopped_learner() -> (Cluster<Ledger>, Admin) {
+    let (mut cluster, admin) = led_by_first(4);
+    let demotion = change(ConfigAction::Demote { node: NodeId(4) });
+    cluster.until(|| admin.change(demotion.clone()).wait().is_ok());
+    cluster.stop(4).unwrap();
+    (cluster, admin)
+}
+
+const fn change(action: ConfigAction) -> ConfigChange {
+    ConfigChange { expect: None, action, force: false }
+}
+
+fn configuration(admin: &Admin) -> Configuration {
+    admin.configuration().wait().unwrap().configuration
+}
+
+fn corrupt(directory: &Path) {
+    std::fs::write(directory.join("MANIFEST"), "corrupt").unwrap();
+}
+
+fn observe(server: &Handle<Ledger>) {
+    server.sleep(OBSERVATION).wait().unwrap();
+}
+
+/// Lets a further server with the id of a member try to join for a while.
+fn run_namesake(cluster: &Cluster<Ledger>, id: u64, directory: &Path) {
+    let config = Config::new().id(id).data(directory).listen("127.0.0.1:0");
+    let server = raft_runtime::start(config.join([cluster.address(1)]), Ledger::default()).unwrap();
+    observe(&server);
+    server.shutdown().wait().unwrap();
+}
+
+#[test]
+fn a_damaged_joining_server_does_not_displace_a_member_that_is_down() {
+    let (mut cluster, admin) = led_by_first(3);
+    let before = configuration(&admin);
+    cluster.stop(3).unwrap();
+
+    let directory = tempfile::tempdir().unwrap();
+    run_namesake(&cluster, 3, directory.path());
+    corrupt(directory.path());
+    run_namesake(&cluster, 3, directory.path());
+    assert_eq!(configuration(&admin), before);
+}
+
+#[test]
+fn a_repaired_learner_does_not_get_the_role_that_a_namesake_has_asked_for() {
+    let (mut cluster, admin) = with_stopped_learner();
+    run_namesake(&cluster, 4, tempfile::tempdir().unwrap().path());
+
+    corrupt(&cluster.data(4));
+    cluster.run(4);
+    cluster.await_health(4, Health::Ready);
+    assert_eq!(configuration(&admin).learners(), [NodeId(4)]);
+}
+
+#[test]
+fn a_server_whose_id_was_added_without_a_disk_joins() {
+    let (mut cluster, admin) = led_by_first(3);
+    let node = NodeId(4);
+    let addition = ConfigAction::AddLearner { node, incarnation: Incarnation(0), witness: false };
+    admin.change(change(addition)).wait().unwrap();
+
+    cluster.run(4);
+    cluster.until(|| configuration(&admin).is_voter(node));
+}
+
+/// Stops and damages server 10, whose join the limit of nine voters has held up, and makes room for it.
+fn with_interrupted_join() -> (Cluster<Ledger>, Admin) {
+    let (mut cluster, admin) = led_by_first(9);
+    cluster.run(10);
+    cluster.until(|| local_total(&cluster.server(10)) == Some(1));
+    observe(&cluster.server(10));
+
+    cluster.stop(10).unwrap();
+    corrupt(&cluster.data(10));
+    cluster.until(|| admin.remove(9).wait().is_ok());
+    (cluster, admin)
+}
+
+#[test]
+fn a_joining_server_that_was_removed_stays_out_after_damage() {
+    let (mut cluster, admin) = with_interrupted_join();
+    admin.remove(10).wait().unwrap();
+
+    cluster.run(10);
+    observe(&cluster.server(10));
+    assert!(!configuration(&admin).is_member(NodeId(10)));
+}
+
+#[test]
+fn a_joining_server_that_has_lost_its_record_becomes_a_voter() {
+    let (mut cluster, admin) = with_interrupted_join();
+    std::fs::remove_file(cluster.data(10).join("MEMBERS")).unwrap();
+
+    cluster.run(10);
+    cluster.until(|| configuration(&admin).is_voter(NodeId(10)));
+}
+
+#[tokio::test]
+async fn a_pending_promotion_spares_the_next_disk() {
+    for expect in [None, Some(ConfigExpect::Voters([1, 2, 3].map(NodeId).into()))] {
+        let (mut cluster, admin) = with_stopped_learner();
+        let leader = cluster.server(1);
+        observe(&leader);
+
+        let action = ConfigAction::Promote { node: NodeId(4), if_ready: true };
+        let promotion = tokio::spawn(admin.change(ConfigChange { expect, action, force: false }));
+        leader.sleep(OBSERVATION).await.unwrap();
+
+        admin.remove(4).await.unwrap();
+        std::fs::remove_dir_all(cluster.data(4)).unwrap();
+        cluster.run(4);
+        admin.add_learner(4).await.unwrap();
+
+        assert!(promotion.await.unwrap().is_err());
+        assert_eq!(configuration(&admin).learners(), [NodeId(4)]);
+    }
+}
