@@ -260,8 +260,8 @@ impl Config {
     ///
     /// An existing cluster adopts a new value once all its voters are running with it. A restart
     /// with the same value, or without one, keeps the cluster's timeouts, including those that an
-    /// operator has set with [`Admin::change`](crate::Admin::change). A named group follows only
-    /// if its settings have never been changed. A server logs a warning while its value has no effect.
+    /// operator has set with [`Admin::change`](crate::Admin::change). A named group follows the
+    /// next time that it is active. A server logs a warning while its value has no effect.
     pub fn election_timeout(mut self, timeout: Duration) -> Self {
         self.server.sets_timeouts = true;
         let (options, minimum) = (&mut self.server.options, nanoseconds(timeout));

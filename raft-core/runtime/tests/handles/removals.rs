@@ -135,6 +135,7 @@ fn a_host_that_is_removed_while_it_runs_stops_its_replicas_until_it_is_added_aga
     assert_stops_for_removal(&ledger);
 
     hosts.host(1).admin().add(3).timeout(PATIENCE).wait().unwrap();
+    assert_eq!(hosts.host(3).wanted_groups().timeout(PATIENCE).wait().unwrap(), ["a"]);
     assert_eq!(add(&hosts.ledger(3, group), 1), 501);
 }
 

@@ -101,6 +101,8 @@ fn only_a_changed_configuration_overrides_an_operator() {
     let mut cluster = Cluster::start(300);
     cluster.servers[0].admin().change(set_election_timeout(350)).wait().unwrap();
     assert_eq!(cluster.restart([Some(300); 3]), 350);
+    assert_eq!(cluster.restart([None; 3]), 350);
+    assert_eq!(cluster.restart([Some(300); 3]), 350);
 
     cluster.restart([Some(400); 3]);
     cluster.await_timeout(400);

@@ -90,7 +90,10 @@ impl Configured {
         let settings = *node.settings();
         let new = ConfiguredTimeouts { timeouts: self.timeouts, since_version: settings.version };
         let own = self.current(*recorded).unwrap_or(new);
-        *recorded = Some(own);
+        // A start without timeouts must not make the usual ones look new afterwards.
+        if self.timeouts.is_some() {
+            *recorded = Some(own);
+        }
         self.compared = Some((node.term(), settings.version));
 
         if !self.has_warned {
@@ -295,11 +298,23 @@ impl ConfiguredForGroups {
     ) -> ConfiguredTimeouts {
         let timeouts = self.sets_timeouts.then(|| Timeouts::of(&self.settings));
         let since_version = match recorded {
-            Some(earlier) if earlier.timeouts == timeouts => earlier.since_version,
+            Some(earlier) if timeouts.is_none() || earlier.timeouts == timeouts => return earlier,
             Some(_) => node.settings().version,
             None => 0,
         };
         ConfiguredTimeouts { timeouts, since_version }
+    }
+
+    /// Returns whether the configured timeouts, which are newer than `since_version`, are to replace
+    /// those in `stored`.
+    pub(super) fn overrides(&self, stored: &Settings, since_version: u64) -> bool {
+        self.sets_timeouts
+            && stored.version == since_version
+            && Timeouts::of(&self.settings) != Timeouts::of(stored)
+    }
+
+    pub(super) fn is_adopted_by(&self, hosts: &Node) -> bool {
+        Timeouts::of(&self.settings) == Timeouts::of(hosts.settings())
     }
 
     /// Gives `group` the configured timeouts once the `hosts` have adopted them, unless its settings have
@@ -319,11 +334,8 @@ impl ConfiguredForGroups {
         }
 
         let timeouts = Timeouts::of(&configured);
-        if self.sets_timeouts
-            && stored.version == since_version
-            && timeouts != Timeouts::of(&stored)
-        {
-            if timeouts == Timeouts::of(hosts.settings()) && group.node().role() == Role::Leader {
+        if self.overrides(&stored, since_version) {
+            if self.is_adopted_by(hosts) && group.node().role() == Role::Leader {
                 let _repeated_in_the_next_turn =
                     group.change(now, change_to(timeouts.applied_to(stored)));
             }

@@ -91,6 +91,9 @@ pub(in crate::engine) enum GroupSignal {
     Acknowledged(Acknowledged),
     /// The sender must replace its corrupt snapshot at this index, and needs a later entry for that.
     NeedsEntryAfter(LogIndex),
+    /// The sender's host has been configured with the hosts' timeouts after this version of the group's
+    /// settings.
+    ConfiguredSince(u64),
 }
 
 /// A leader's response to an empty replica, which may then enter the group's row in the catalogue.

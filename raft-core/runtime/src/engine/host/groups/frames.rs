@@ -112,7 +112,7 @@ impl Dispatch<'_> {
         io.shared.is_removed = io.is_removed_from_hosts();
 
         let mut news = io.shared.registrar.catch_up(io.hosts.id(), observed);
-        news.concerns_all |= io.shared.is_removed && !was_removed;
+        news.concerns_all |= io.shared.is_removed != was_removed;
         table.on_catalogue_news(news, io);
 
         table.turn(io);
@@ -348,6 +348,9 @@ impl Table {
                 let loss = find_loss(member.replica.group.as_ref(), from, reminder)?;
                 let name = &member.config.name;
                 return Some(HostTask::Repair(format!("in the group `{name}`, {loss}")));
+            }
+            GroupSignal::ConfiguredSince(version) => {
+                member.configured_since = member.configured_since.max(version);
             }
             GroupSignal::NeedsEntryAfter(index) => {
                 member.on_activity(io);

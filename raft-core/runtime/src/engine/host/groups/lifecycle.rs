@@ -12,6 +12,7 @@ use super::{
     member::Member,
     record::{Record, Stored},
     registrar::Mode,
+    removal::removed_host,
     table::Table,
 };
 use crate::{
@@ -66,6 +67,8 @@ pub(super) struct Entry {
     pub(super) has_requests: bool,
     pub(super) leadership: LeadershipEvents,
     pub(super) must_close: bool,
+    /// Whether the replica has stopped for the removal of its host.
+    pub(super) is_suspended: bool,
     /// The index of the replica's configuration at the end of its last turn, unless it had no data.
     configuration_index: Option<LogIndex>,
     pub(super) must_delete: bool,
@@ -88,6 +91,7 @@ impl Entry {
             has_requests: false,
             leadership: LeadershipEvents::default(),
             must_close: false,
+            is_suspended: false,
             configuration_index: None,
             must_delete: false,
             deletions: Vec::new(),
@@ -179,6 +183,11 @@ impl Entry {
         stored: &mut BTreeMap<GroupId, Stored>,
         io: &mut Io<'_>,
     ) -> Option<Result<()>> {
+        if io.shared.is_removed {
+            self.is_suspended = true;
+            return Some(Err(removed_host(self.name())));
+        }
+
         if mem::take(&mut self.has_requests) {
             member.on_activity(io);
         }
@@ -316,6 +325,7 @@ impl Table {
         self.to_load.push_back(id);
         self.wanted.remove(&id);
         self.displaced.remove(&id);
+        self.suspended.remove(&id);
     }
 
     pub(super) fn delete(&mut self, name: &str, reply: Reply<()>, mode: Mode) {
@@ -341,6 +351,7 @@ impl Table {
 
     /// Closes the replica `id` if it is open, and returns its entry.
     pub(super) fn entry_for_deletion(&mut self, id: GroupId, name: &str) -> &mut Entry {
+        self.suspended.remove(&id);
         let unopened = || Entry::new(GroupConfig::new(name), None, Stage::Ended(Ok(())));
         self.entries.entry(id).or_insert_with(unopened).must_close = true;
         self.touch(id).expect("the entry has just been inserted")

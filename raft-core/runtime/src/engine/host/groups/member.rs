@@ -2,11 +2,10 @@
 
 use std::{collections::BTreeMap, mem};
 
-use raft_core::{GroupId, Incarnation, Instant, Lifecycle, NodeId};
+use raft_core::{GroupId, Incarnation, Instant, Lifecycle, NodeId, Term};
 
 use super::{
     Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling, record::Record,
-    removal::removed_host,
 };
 use crate::{
     GroupConfig, Result,
@@ -42,7 +41,9 @@ pub(super) struct Member {
     /// The version to which this replica is to raise the group that it has created, or 0.
     pub(super) initial_version: u32,
     /// The version of the group's settings when the replica first ran with the host's timeouts.
-    configured_since: u64,
+    pub(super) configured_since: u64,
+    /// The latest term whose leader has been told of `configured_since`.
+    told_in: Term,
     pub(super) is_given_up: bool,
     /// Whether the replica or its row in the catalogue has changed since they were last compared.
     pub(super) must_check_row: bool,
@@ -83,6 +84,7 @@ impl Member {
             other_groups: 0,
             initial_version: record.map_or(0, |record| record.initial_version),
             configured_since: record.and_then(|it| it.timeouts).map_or(0, |it| it.since_version),
+            told_in: Term::ZERO,
             is_given_up: false,
             must_check_row: true,
             probes: BTreeMap::new(),
@@ -100,10 +102,6 @@ impl Member {
 
     /// Handles the timers and the outputs. Each job that it starts is counted in `in_flight`.
     pub(super) fn turn(&mut self, io: &mut Io<'_>, in_flight: &mut usize) -> Result<()> {
-        if io.shared.is_removed {
-            return Err(removed_host(&self.config.name));
-        }
-
         let now = self.replica.clock(io.now);
         self.replica.group.set_out_of_space(io.disk.is_low());
         self.share_retention(io.now, io.shared.open_count.saturating_sub(1));
@@ -158,6 +156,16 @@ impl Member {
             io.shared.configured.compare(now, group, self.configured_since, io.hosts)
         {
             io.log(Level::Warn, &self.config.name, &warning);
+        }
+
+        // The leader may have been down while these settings were made.
+        let node = self.replica.node();
+        if io.shared.configured.overrides(node.settings(), self.configured_since)
+            && io.shared.configured.is_adopted_by(io.hosts)
+            && let Some(leader) = node.leader_hint()
+            && mem::replace(&mut self.told_in, node.term()) != node.term()
+        {
+            io.signal(leader, self.id, GroupSignal::ConfiguredSince(self.configured_since));
         }
     }
 

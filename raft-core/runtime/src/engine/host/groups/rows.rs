@@ -127,6 +127,7 @@ impl Table {
 
         let is_needed = self.lost.contains_key(&id)
             || self.invited.contains_key(&id)
+            || !io.shared.is_removed && self.suspended.contains(&id)
             || is_planned && self.displaced.contains(&id);
         match row.filter(|_| is_needed && !self.entries.contains_key(&id)) {
             Some(row) => self.wanted.insert(id, row.name.clone()),

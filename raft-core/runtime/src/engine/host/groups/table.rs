@@ -43,6 +43,8 @@ pub(super) struct Table {
     pub(super) invited: BTreeMap<GroupId, String>,
     /// The groups whose open replica a deletion has closed, while the name may be created again.
     pub(super) displaced: BTreeSet<GroupId>,
+    /// The groups whose replica has stopped for the removal of this host, until it is opened again.
+    pub(super) suspended: BTreeSet<GroupId>,
     /// The groups that the application is to open, and the callers that wait to learn of them.
     pub(super) wanted: BTreeMap<GroupId, String>,
     pub(super) waiting_callers: Vec<Reply<Vec<String>>>,
@@ -210,7 +212,12 @@ impl Table {
             assert!(entry.in_flight == 0, "no job outlives its replica");
             self.retirement.as_mut().map(|it| it.closing.remove(&id));
             io.shared.news.extend(entry.channel.map(|it| (it, ReplicaNews::Closed(result))));
-            if entry.must_delete && io.shared.registrar.mode == Mode::Current {
+            if entry.is_suspended && !entry.must_delete {
+                self.suspended.insert(id);
+            }
+            if (entry.must_delete || entry.is_suspended)
+                && io.shared.registrar.mode == Mode::Current
+            {
                 self.update_wanted(id, io.shared.registrar.row(id).as_ref(), io);
             }
             entry.finish(&Ok(()));
