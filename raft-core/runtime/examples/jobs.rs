@@ -96,6 +96,10 @@ impl Machine for Jobs {
         self.requeue(|lease| lease.worker == Some(session));
     }
 
+    fn binds_to_session(command: &Command) -> bool {
+        matches!(command, Command::Take { .. })
+    }
+
     fn replicated_deadline_ns(&self) -> Option<u64> {
         self.leased.values().map(|lease| lease.until_ns).min()
     }

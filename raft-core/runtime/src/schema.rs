@@ -264,10 +264,10 @@ pub(crate) fn type_warnings<F: Format + Replicated>() -> Arc<Vec<String>> {
 /// Returns the warning for a state machine that releases data with its sessions, and gets plain writes.
 pub(crate) fn implicit_owner_warning<F: Format>() -> String {
     format!(
-        "`{}` releases data in `session_ended`, and has executed a plain write, whose session ends a \
-         few seconds after its last use. Any data that such a session owns is then lost. Send commands \
-         that own data through `Handle::session`, and return `false` from `binds_to_session` for all \
-         others",
+        "`{}` may release data in `session_ended`, and a client sends it plain writes, whose sessions \
+         end a few seconds after their last use. Any data that such a session owns is then lost. Send \
+         commands that own data through `Handle::session`, and return `false` from `binds_to_session` \
+         for all others",
         std::any::type_name::<F>()
     )
 }

@@ -60,11 +60,12 @@ impl Context<'_> {
         self.links.send(self.now, self.network, to, (self.route, sender), frame);
     }
 
-    /// Sends `command` to the leader and ignores the reply. Earlier releases get no such notices.
-    pub(super) fn notify_leader(&mut self, command: Command) {
-        if let Some(leader) = self.leader.filter(|leader| self.links.states_limits(*leader)) {
-            self.send_frame(leader, Sender::Command(0), Control::Command(0, command).encode());
-        }
+    /// Sends `command` to the leader and ignores the reply. Returns that leader, unless it is not
+    /// connected or runs an earlier release.
+    pub(super) fn notify_leader(&mut self, command: Command) -> Option<NodeId> {
+        let leader = self.leader.filter(|leader| self.links.states_limits(*leader))?;
+        self.send_frame(leader, Sender::Command(0), Control::Command(0, command).encode());
+        Some(leader)
     }
 
     pub(super) fn timed_out(&self) -> Error {

@@ -208,8 +208,7 @@ impl<M: Replicated> Writer<M> {
         }
 
         if self.has_implicit_owner && self.notified_leader != context.leader {
-            self.notified_leader = context.leader;
-            context.notify_leader(Command::ImplicitOwner);
+            self.notified_leader = context.notify_leader(Command::ImplicitOwner);
         }
     }
 
