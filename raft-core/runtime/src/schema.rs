@@ -257,7 +257,15 @@ pub(crate) fn type_warnings<F: Format + Replicated>() -> Arc<Vec<String>> {
                  stored, and returns to its default at a restart; remove `skip` unless it is a cache"
             )
         });
-        unreadable.into_iter().chain(partial).collect()
+
+        let mutable = contain(F::mutable_part).ok().flatten().map(|name| {
+            format!(
+                "the state contains a `{name}`. A change outside `apply` is not replicated, and two \
+                 pointers to one value become separate values in a snapshot; store plain values, and \
+                 refer to them by key"
+            )
+        });
+        unreadable.into_iter().chain(partial).chain(mutable).collect()
     })
 }
 

@@ -172,6 +172,12 @@ pub trait Format: Machine + Sized {
         Vec::new()
     }
 
+    /// Returns the type of a part of the state that can change behind a shared reference.
+    #[doc(hidden)]
+    fn mutable_part() -> Option<&'static str> {
+        None
+    }
+
     /// Returns the digests of the state's fields, if serde encodes the state.
     #[doc(hidden)]
     fn field_digests(&self) -> Option<FieldDigests> {

@@ -179,6 +179,10 @@ where
         Shape::partial_structs::<M>()
     }
 
+    fn mutable_part() -> Option<&'static str> {
+        Shape::mutable_part::<M>()
+    }
+
     fn field_digests(&self) -> Option<FieldDigests> {
         FieldDigests::of(&self.0)
     }

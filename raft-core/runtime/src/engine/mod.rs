@@ -118,8 +118,8 @@ impl Engine {
             + 'static,
     {
         let warning = settings::fit_to_frames(&mut server.options, settings.frame_bytes_max);
-        let (id, loopback) = (server.id, Loopback::<M>::default());
-        let own = Some((id, server.advertise.clone()));
+        let loopback = Loopback::<M>::default();
+        let own = Some((server.id, server.advertise.clone()));
         let mut random = ChaCha8Rng::from_seed(entropy.seed);
         let queues = Arc::clone(&loopback);
         let mut host =

@@ -132,7 +132,7 @@ where
     })
 }
 
-async fn await_line<M: Replicated>(server: &Handle<M>, log: &Log, text: &str) -> String {
+pub(crate) async fn await_line<M: Replicated>(server: &Handle<M>, log: &Log, text: &str) -> String {
     for _ in 0..PATIENCE.div_duration_f64(STEP) as u64 {
         if let Some(line) = log.lines_with(text).pop() {
             return line;
@@ -263,4 +263,23 @@ fn a_named_group_is_compared_while_it_is_awake_and_is_not_woken_for_that() {
     assert!((0..8).any(stays_idle));
 
     hosts.until(|| pickers[0].write(50).wait().is_ok() && differing() == 1);
+}
+
+#[tokio::test]
+async fn the_only_server_notices_after_a_crash_that_apply_is_not_deterministic() {
+    let log = Log::capture();
+    let [original, copy] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let start_in = |directory: &std::path::Path| {
+        let config = Config::new().data(directory).listen("127.0.0.1:0").call_timeout(PATIENCE);
+        start(config.executor(tokio::runtime::Handle::current()), <Picker>::default()).unwrap()
+    };
+
+    let server = start_in(original.path());
+    server.write(50).await.unwrap();
+    server.sleep(Duration::from_secs(4)).await.unwrap();
+    for file in original.path().read_dir().unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
+    }
+
+    await_line(&start_in(copy.path()), &log, "before its restart").await;
 }

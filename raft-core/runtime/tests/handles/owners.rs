@@ -7,7 +7,8 @@ use raft_runtime::{Applying, Config, Handle, Machine, Replicated};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    cluster::{Command, Ledger, PATIENCE},
+    automatic_comparison::{await_line, start_here},
+    cluster::PATIENCE,
     log::Log,
 };
 
@@ -43,6 +44,22 @@ impl Machine for Seats {
     }
 }
 
+#[derive(Default, Serialize, Deserialize)]
+struct Total(u64);
+
+impl Machine for Total {
+    type Command = u64;
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &Applying, amount: u64) {
+        self.0 += amount;
+    }
+
+    fn query(&self, (): ()) {}
+}
+
 /// Counts the warnings of a server after `calls` of a client, whose sessions then end.
 async fn warnings_after<M>(calls: impl AsyncFnOnce(&Handle<M>)) -> usize
 where
@@ -69,6 +86,18 @@ async fn a_plain_write_that_owns_data_causes_a_warning() {
 }
 
 #[tokio::test]
+async fn the_first_call_of_a_followers_handle_causes_the_warning_too() {
+    let log = Log::capture();
+    let servers = start_here::<Seats>(|config| config.session_ttl(SESSION_TTL));
+    servers[0].read(()).await.unwrap();
+    let leader = servers[0].admin().members().await.unwrap()[0];
+
+    let follower = &servers[if leader.0 == 2 { 2 } else { 1 }];
+    follower.write(Request::Reserve).await.unwrap();
+    await_line(follower, &log, "binds_to_session").await;
+}
+
+#[tokio::test]
 async fn owners_with_explicit_sessions_cause_no_warning() {
     let reserve = async |seats: &Handle<Seats>| {
         seats.write(Request::Browse).await.unwrap();
@@ -80,6 +109,6 @@ async fn owners_with_explicit_sessions_cause_no_warning() {
 
 #[tokio::test]
 async fn a_state_machine_that_releases_nothing_causes_no_warning() {
-    let add = async |ledger: &Handle<Ledger>| _ = ledger.write(Command::Add(1)).await.unwrap();
+    let add = async |total: &Handle<Total>| total.write(1).await.unwrap();
     assert_eq!(warnings_after(add).await, 0);
 }

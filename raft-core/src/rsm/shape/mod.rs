@@ -25,6 +25,9 @@ use self::{
 
 /// The most nodes in a shape. Further parts of a type remain unknown.
 const NODES_MAX: usize = 4_096;
+/// The parts of a type's name that reveal interior mutability.
+const CELLS: [&str; 4] =
+    ["::mutex::Mutex<", "::rwlock::RwLock<", "core::cell::", "core::sync::atomic::"];
 
 /// The structure of a type, as a graph whose first node is the type itself. It has no names of types,
 /// so it does not depend on the compiler or on the module that holds the type.
@@ -95,6 +98,12 @@ impl Shape {
         partial.map(|(_, space)| space.name).collect()
     }
 
+    /// Returns the type of a part of `T` that can change behind a shared reference, if there is one.
+    #[must_use]
+    pub fn mutable_part<T: DeserializeOwned>() -> Option<&'static str> {
+        Explorer::default().explore(probe::find::<T>).mutable_part
+    }
+
     /// Returns whether a part of the type needs an encoding that describes itself.
     #[must_use]
     pub fn needs_names(&self) -> bool {
@@ -127,6 +136,7 @@ struct Explorer {
     slots: VecDeque<Slot>,
     /// The memory of each node that is a struct.
     spaces: BTreeMap<usize, Space>,
+    mutable_part: Option<Name>,
 }
 
 impl Explorer {
@@ -180,6 +190,9 @@ impl Explorer {
         }
         if let Some(space) = self.spaces.get_mut(&slot.parent) {
             space.add_field(form.size_bytes);
+        }
+        if CELLS.iter().any(|cell| form.rust_type.contains(cell)) {
+            self.mutable_part.get_or_insert(form.rust_type);
         }
     }
 

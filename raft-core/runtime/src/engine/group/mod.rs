@@ -74,6 +74,8 @@ pub(super) enum GroupOutput {
     Log(Level, String),
     /// A warning that applies to every group with this state machine.
     TypeWarning(String),
+    /// The digests of the state, which the host stores for a comparison after the next start.
+    State(Bytes),
     /// The replicated address book has changed.
     Addresses(Arc<Book>),
     /// The node's term, role, configuration or lifecycle has changed, or the findings of comparisons.

@@ -292,13 +292,21 @@ impl<F: Format + Replicated + Send> Replica<F> {
     }
 
     fn on_progress(&mut self, now: Instant, progress: Progress<F>) {
-        let Progress { events, report, addresses, warnings, has_released_data, compared_state } =
-            progress;
+        let Progress {
+            events,
+            report,
+            addresses,
+            warnings,
+            has_released_data,
+            compared_state,
+            recorded_state,
+        } = progress;
         self.is_machine_busy = false;
         if let Some((id, state)) = compared_state {
             self.comparer.keep_state(id, state);
         }
         self.outputs.extend(warnings.into_iter().map(|line| GroupOutput::Log(Level::Warn, line)));
+        self.outputs.extend(recorded_state.map(|state| GroupOutput::State(state.encode())));
         if has_released_data && mem::take(&mut self.has_implicit_owner) {
             self.outputs.push_back(GroupOutput::TypeWarning(implicit_owner_warning::<F>()));
         }
@@ -469,7 +477,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let is_install = |task: &Task<F>| matches!(task, Task::Core(MachineTask::Install(..)));
         let is_quick = self.apply_inline && !tasks.iter().any(is_install);
         // So would the digest of a large state.
-        let is_quick = is_quick && !self.comparer.is_digest_due();
+        let is_record = |task: &Task<F>| matches!(task, Task::RecordState);
+        let is_quick = is_quick && !self.comparer.is_digest_due() && !tasks.iter().any(is_record);
         let describes = self.allows_descriptions;
         let job = move || Done::Machine(lock(&machine).run(tasks, describes));
         let work = Work::new(Queue::Machine(self.id), Some(self.id), is_quick, job);
@@ -626,6 +635,9 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.requests = requests;
         self.notify_waiting_callers(now);
         self.with_comparer(now, Comparer::advance);
+        if self.comparer.take_record_due() {
+            self.tasks.push(Task::RecordState);
+        }
     }
 
     fn poll(&mut self, now: Instant) -> Result<Option<GroupOutput>> {

@@ -24,7 +24,8 @@ const ADVICE: &str = "Unless this release changes those values on purpose, stop 
 /// state, so it must run outside the engine.
 pub(in crate::engine) type FinalStateJob = Box<dyn FnOnce() -> Option<Bytes> + Send>;
 
-/// The state of a replica at its last clean stop. New fields may only be appended.
+/// The state of a replica at its last clean stop, or at a later time if it is the only member.
+/// New fields may only be appended.
 #[derive(Serialize, Deserialize)]
 pub(super) struct FinalState {
     pub(super) index: LogIndex,

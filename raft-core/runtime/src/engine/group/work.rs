@@ -32,6 +32,8 @@ pub(super) enum Task<F: Format> {
     ReportCommands(LogPosition),
     /// Encodes the state whose digest the previous task has computed for this comparison.
     EncodeState(ComparisonId),
+    /// Describes the state with which the next start is compared.
+    RecordState,
 }
 
 /// A state machine, with the files from which it loads snapshots.
@@ -68,6 +70,8 @@ pub(super) struct Progress<F: Format> {
     pub(super) has_released_data: bool,
     /// The result of [`Task::EncodeState`].
     pub(super) compared_state: Option<(ComparisonId, Vec<u8>)>,
+    /// The result of [`Task::RecordState`].
+    pub(super) recorded_state: Option<FinalState>,
 }
 
 const fn database_error(failure: HostFailure) -> Error {
@@ -103,6 +107,7 @@ impl<F: Format> MachineWorker<F> {
     fn run_tasks(&mut self, tasks: Vec<Task<F>>) -> Result<Progress<F>> {
         let has_older_version = self.machine.version() < F::VERSION;
         let mut compared_state = None;
+        let mut recorded_state = None;
         for task in tasks {
             match task {
                 Task::Core(MachineTask::Run(job)) => match &self.expected {
@@ -113,6 +118,7 @@ impl<F: Format> MachineWorker<F> {
                 Task::ReportCommands(log_end) => {
                     self.machine.report_commands(COMMANDS_REPORTED_AGAIN, log_end);
                 }
+                Task::RecordState => recorded_state = self.final_state(),
                 Task::EncodeState(id) => {
                     let state = contain(|| self.machine.machine().encode_copy());
                     compared_state = state.ok().flatten().map(|state| (id, state));
@@ -131,6 +137,7 @@ impl<F: Format> MachineWorker<F> {
             warnings: mem::take(&mut self.warnings),
             has_released_data: self.machine.has_released_data(),
             compared_state,
+            recorded_state,
         })
     }
 

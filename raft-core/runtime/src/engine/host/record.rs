@@ -41,7 +41,7 @@ pub(super) struct HostRecord {
     pub(super) types: Bytes,
     /// The timeouts with which this server was last configured.
     pub(super) timeouts: Option<ConfiguredTimeouts>,
-    /// The digests of the state at the last clean stop, or nothing.
+    /// The digests of the state with which the next start is compared, or nothing.
     pub(super) final_state: Bytes,
     /// The incarnations of this node that may have written its database, oldest first.
     pub(super) incarnations: Vec<Incarnation>,

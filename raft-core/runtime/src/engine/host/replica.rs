@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use raft_core::{
     Bootstrap, BootstrapError, GroupId, Incarnation, Input, Instant, LogIndex, Node, NodeId, Role,
     TransferRequest, client::protocol::Book, driver::SnapshotFile,
@@ -43,6 +44,7 @@ pub(super) enum Notice {
     JobStarted,
     Log(Level, String),
     Addresses(Arc<Book>),
+    State(Bytes),
     Changed,
     Bootstrapped,
 }
@@ -171,6 +173,7 @@ impl HostedReplica {
 
             GroupOutput::Log(level, line) => return Some(Notice::Log(level, line)),
             GroupOutput::Addresses(book) => return Some(Notice::Addresses(book)),
+            GroupOutput::State(state) => return Some(Notice::State(state)),
             GroupOutput::Changed => {
                 self.read_ahead.clear(); // A reader may be gone.
                 return Some(Notice::Changed);

@@ -24,6 +24,8 @@ pub(super) struct Coordinator {
     started: u64,
     /// Whether an operator waits for a comparison that has not started.
     is_requested: bool,
+    /// Whether an automatic comparison has fallen due on the only member.
+    pub(super) is_record_due: bool,
     round: Option<Box<Round>>,
     /// The latest result that an operator may wait for.
     latest: Option<Box<Finished>>,
@@ -120,7 +122,11 @@ impl Coordinator {
             self.is_requested = false;
             self.start_round(now, node, false);
         } else if self.round.is_none() && self.schedule.take_due(now, node, compared) {
-            self.start_round(now, node, true);
+            if node.peers().next().is_some() {
+                self.start_round(now, node, true);
+            } else {
+                self.is_record_due = true;
+            }
         }
 
         let finished = self.round.as_mut()?.advance(context)?;

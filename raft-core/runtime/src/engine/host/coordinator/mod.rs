@@ -264,6 +264,11 @@ impl Host {
                 self.proposals.on_addresses_applied();
                 self.needs_refresh = true;
             }
+            Notice::State(_) if disk.is_low() => {}
+            Notice::State(state) => {
+                self.record.final_state = state;
+                self.needs_refresh = true;
+            }
             Notice::Changed => self.needs_refresh = true,
             Notice::Bootstrapped => outbox.run(disk.remove_backup()),
         }

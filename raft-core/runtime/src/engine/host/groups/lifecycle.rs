@@ -201,6 +201,10 @@ impl Entry {
             return Some(Err(error));
         }
 
+        if let Some(state) = member.unsaved_state.take().filter(|_| !io.disk.is_low()) {
+            self.change_record(member.id, stored, io, |it| it.final_state = state);
+        }
+
         self.leadership.update(member.replica.node());
         let claim = member.claimed_seat();
         let is_blank = member.replica.is_blank();

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, mem};
 
+use bytes::Bytes;
 use raft_core::{GroupId, Incarnation, Instant, Lifecycle, NodeId, Term};
 
 use super::{
@@ -44,6 +45,8 @@ pub(super) struct Member {
     pub(super) configured_since: u64,
     /// The latest term whose leader has been told of `configured_since`.
     told_in: Term,
+    /// The digests of the state, until the replica's record has them.
+    pub(super) unsaved_state: Option<Bytes>,
     pub(super) is_given_up: bool,
     /// Whether the replica or its row in the catalogue has changed since they were last compared.
     pub(super) must_check_row: bool,
@@ -85,6 +88,7 @@ impl Member {
             initial_version: record.map_or(0, |record| record.initial_version),
             configured_since: record.and_then(|it| it.timeouts).map_or(0, |it| it.since_version),
             told_in: Term::ZERO,
+            unsaved_state: None,
             is_given_up: false,
             must_check_row: true,
             probes: BTreeMap::new(),
@@ -220,6 +224,7 @@ impl Member {
                     self.replica.raise_initial_version(io.now);
                 }
             }
+            Notice::State(state) => self.unsaved_state = Some(state),
             Notice::Addresses(_) | Notice::Bootstrapped => {}
         }
     }

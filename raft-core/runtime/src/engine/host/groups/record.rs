@@ -23,7 +23,7 @@ pub(super) struct Record {
     is_joining: bool,
     machine: MachineType,
     types: Bytes,
-    /// The digests of the state when the replica was last closed, or nothing.
+    /// The digests of the state with which the next opening is compared, or nothing.
     pub(super) final_state: Bytes,
     /// 0 if an earlier release has written the record.
     pub(super) incarnation: Incarnation,
