@@ -114,6 +114,31 @@ fn a_delayed_heartbeat_does_not_let_a_new_disk_vote() {
 }
 
 #[test]
+fn a_forbidden_step_is_reported_by_its_own_rule_within_a_hundred_seeds() {
+    let planted = [
+        ("old-term-append", "append of an old term accepted"),
+        ("old-term-vote", "vote request of an old term granted"),
+        ("newer-term-ignored", "newer term ignored"),
+        ("candidate-stays", "candidate does not yield to its leader"),
+        ("late-heartbeat", "append without leadership"),
+        ("vote-without-log", "vote for an outdated log"),
+        ("old-term-commit", "commit of an old term by counting replicas"),
+        ("old-term-ack", "match index without an acknowledgement"),
+        ("truncate-on-stale", "truncation without a conflict"),
+        ("read-before-own-term", "read index too low"),
+        ("read-without-round", "read without a quorum"),
+    ];
+
+    for (bug, headline) in planted {
+        let folder = tempfile::tempdir().unwrap();
+        let command = format!("fuzz --system naive+{bug} --runs 100 --shrink-events 0 --json");
+        let report = run(folder.path(), &command).json();
+        let findings = at(&report, "/findings").to_string();
+        assert!(findings.contains(headline), "{bug}: {findings}");
+    }
+}
+
+#[test]
 fn the_manual_states_every_rule() {
     let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/INVARIANTS.md"));
     let page = page.unwrap();

@@ -339,7 +339,7 @@ fn a_part_with_interior_mutability_is_named() {
         sync::{Arc, Mutex, RwLock, atomic::AtomicU64},
     };
 
-    fn part<T: serde::de::DeserializeOwned>() -> Option<&'static str> {
+    fn part<T: DeserializeOwned>() -> Option<&'static str> {
         raft_core::rsm::serde_format::Shape::mutable_part::<(u8, T)>()
     }
 
