@@ -4,7 +4,6 @@ use raft_core::{LogIndex, Node, NodeId, Role, Term, driver::SnapshotFile};
 use raft_runtime::engine::Queue;
 
 use super::{Checked, Defect};
-use crate::tape::Disk;
 
 /// The number of files that a data directory may have in addition to one for each entry in its log.
 const FILES_MAX: u64 = 16;
@@ -65,19 +64,25 @@ pub(crate) fn check_machine_failure(node: NodeId, index: LogIndex, has_cause: bo
     Defect::StateMachineStopped.check(node, problem)
 }
 
+/// The term and the end of the log on a disk.
+pub(crate) struct Durable {
+    pub(crate) term: Term,
+    pub(crate) last: LogIndex,
+}
+
 /// Checks that `leader` counts on no entry that a follower does not have. `disk_of` returns the durable
 /// state of each follower that has never lost any.
-pub(crate) fn check_match_indexes<'a>(
+pub(crate) fn check_match_indexes(
     leader: &Node,
-    disk_of: impl Fn(NodeId) -> Option<&'a Disk>,
+    disk_of: impl Fn(NodeId) -> Option<Durable>,
 ) -> Checked {
     let id = leader.id();
     let problem = leader.peers().find_map(|progress| {
         let peer = progress.peer;
         let matched = progress.matched;
         // A later leader may truncate the log.
-        let last = disk_of(peer).filter(|disk| disk.hard.term <= leader.term())?.last();
-        (last < matched.0).then(|| {
+        let last = disk_of(peer).filter(|disk| disk.term <= leader.term())?.last;
+        (last < matched).then(|| {
             format!("{id} has the match index {matched} for {peer}, whose disk ends at {last}")
         })
     });

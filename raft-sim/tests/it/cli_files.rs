@@ -9,7 +9,7 @@ fn a_run_tells_a_story_and_its_trace_replays_exactly() {
     let folder = tempfile::tempdir().unwrap();
     let ran = run(folder.path(), "run --system naive --seed 0x7 --out kept");
     assert_eq!(ran.code, Some(0), "{ran:?}");
-    assert!(ran.out.contains("rs1:default:00000007"), "{}", ran.out);
+    assert!(ran.out.contains("rs2:mixed:00000007"), "{}", ran.out);
     assert!(ran.out.contains("Every check passed."), "{}", ran.out);
     assert_eq!(
         fs::read_to_string(folder.path().join("kept/story.txt")).unwrap().trim(),
@@ -23,7 +23,7 @@ fn a_run_tells_a_story_and_its_trace_replays_exactly() {
     assert_eq!(at(&again, "/files/1/exact"), true);
     assert_eq!(at(&again, "/files/0/digest"), at(&again, "/files/1/digest"));
 
-    let token = run(folder.path(), "run --system naive --seed rs1:default:00000007 --json --quiet");
+    let token = run(folder.path(), "run --system naive --seed rs2:mixed:00000007 --json --quiet");
     assert_eq!(at(&token.json(), "/digest"), at(&again, "/files/0/digest"));
 }
 

@@ -131,7 +131,10 @@ fn another_reader_of_edn_finds_registers_as_jepsen_has_them() {
     assert!(seen.iter().all(|word| known.contains(&word.as_str())), "{seen:?}");
     assert!(seen.len() >= 6, "{seen:?}");
     // An integer beyond the signed 64-bit range needs the `N` suffix in EDN.
-    assert!(exported("--system naive --seed 4 --to edn").contains(" 9223372036854775890N],"));
+    assert!(
+        exported("--system naive --profile default --seed 4 --to edn")
+            .contains(" 9223372036854775890N],")
+    );
     let checked = run(folder.path(), "check history.edn");
     assert_eq!(checked.code, Some(0), "{checked:?}");
 }
@@ -159,7 +162,7 @@ fn what_a_format_cannot_say_is_refused_with_the_reason() {
     for (words, said) in [
         ("--seed 1 --to pdf", "expected one of perfetto, shiviz, edn, rust-test, script"),
         ("--system naive --seed 1 --to script", "--system core"),
-        ("--system naive+panics --seed 0 --to edn", "ended in a panic"),
+        ("--system naive+panics --profile default --seed 0 --to edn", "ended in a panic"),
         ("nowhere.json --to edn", "cannot read"),
     ] {
         let ran = run(folder.path(), &format!("export {words}"));

@@ -87,7 +87,8 @@ fn an_id_mutes_only_its_own_cause_and_a_broad_one_comes_with_a_warning() {
     // Both bugs break `leader-completeness`, and earlier versions gave both the ID b5e593ff.
     let fuzz = |bug: &str| {
         let flags = "--no-vacuity-gate --shrink-events 0 --json --quiet";
-        run(folder.path(), &format!("fuzz --system naive+{bug} {flags}"))
+        let as_then = "--profile default --without-oracle vote-up-to-date,commit-own-term";
+        run(folder.path(), &format!("fuzz --system naive+{bug} {flags} {as_then}"))
     };
     let (one, other) = ("vote-without-log --seeds 16..17", "old-term-commit --seeds 17..18");
     let id = at(&fuzz(one).json(), "/findings/0/fingerprint").as_str().unwrap().to_owned();
@@ -105,7 +106,9 @@ fn an_id_mutes_only_its_own_cause_and_a_broad_one_comes_with_a_warning() {
 #[test]
 fn faces_of_one_bug_are_told_with_their_ids_and_count_once() {
     let folder = tempfile::tempdir().unwrap();
-    let ran = run(folder.path(), "fuzz --system naive+truncate-on-stale --runs 60 --out out");
+    // The rule for the step itself would report every failure.
+    let flags = "--profile default --without-oracle truncate-on-conflict --runs 60 --out out";
+    let ran = run(folder.path(), &format!("fuzz --system naive+truncate-on-stale {flags}"));
     let report = fs::read(folder.path().join("out/report.json")).unwrap();
     let report: Value = serde_json::from_slice(&report).unwrap();
     let findings = at(&report, "/findings").as_array().unwrap();

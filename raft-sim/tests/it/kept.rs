@@ -109,7 +109,7 @@ fn once_the_bug_is_mended_the_schedule_of_a_finding_is_as_hard_as_its_seed() {
     let print = at(finding, "/fingerprint").as_str().unwrap();
     let recipe = Recipe {
         system: mended,
-        profile: "default".to_owned(),
+        profile: "mixed".to_owned(),
         axes: AxisChoice {
             only: vec![Axis::Loss, Axis::Duplicate, Axis::Delay],
             without: Vec::new(),

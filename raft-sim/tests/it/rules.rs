@@ -10,7 +10,7 @@ use raft_sim::{
 
 use crate::cli_run::{at, run};
 
-const TICKET_TWICE: &str = "--system naive+ticket-twice";
+const TICKET_TWICE: &str = "--system naive+ticket-twice --profile default";
 const FINGERPRINT: &str = "255ef08e";
 /// The fingerprint that this bug had while it was reported as `lane-order`.
 const EARLIER: &str = "ff457ad4";
@@ -88,12 +88,12 @@ fn the_timeline_and_the_selftest_name_the_rule() {
     run(folder.path(), &format!("view {TICKET_TWICE} --seed 6 --html page.html"));
     let page = fs::read_to_string(folder.path().join("page.html")).unwrap();
     assert!(page.contains("breaks <b>request-completion</b>"));
-    let ran = run(folder.path(), "selftest ticket-twice --runs 7");
+    let ran = run(folder.path(), "selftest ticket-twice --runs 100");
     assert!(ran.out.contains("request-completion") && !ran.out.contains("lane-order"), "{ran:?}");
 }
 
 #[test]
-fn every_coverage_point_is_reported_and_gated() {
+fn every_coverage_point_is_reported_and_those_of_raft_are_gated() {
     let folder = tempfile::tempdir().unwrap();
     let report = run(folder.path(), &fuzz("--json")).json();
     for (index, point) in Point::ALL.iter().enumerate() {
@@ -101,7 +101,8 @@ fn every_coverage_point_is_reported_and_gated() {
         let mut summary = Summary::new();
         (summary.marks.runs, summary.marks.armed[index]) = (1_000, 1_000);
         let gaps: Vec<Point> = gate::gaps(&summary).iter().map(|gap| gap.point).collect();
-        assert_eq!(gaps, [*point]);
+        let is_of_runtime = index >= Point::DamageAtStart as usize;
+        assert_eq!(gaps, Vec::from_iter((!is_of_runtime).then_some(*point)));
     }
 }
 

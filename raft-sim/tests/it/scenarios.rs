@@ -45,8 +45,8 @@ fn a_scenario_fails_on_its_planted_bug_and_passes_without_it() {
     let folder = shipped();
     for (file, bug, failure) in [
         ("figure7", "prev-check-skipped", "VIOLATION of log-matching"),
-        ("figure8", "old-term-commit", "VIOLATION of leader-completeness"),
-        ("stale-read", "read-without-round", "VIOLATION of read-freshness"),
+        ("figure8", "old-term-commit", "VIOLATION of commit-own-term"),
+        ("stale-read", "read-without-round", "VIOLATION of read-index"),
         ("disruptive-server", "pre-vote-skipped", "got `n1 role=Follower term=4`"),
     ] {
         let on = |system| run(folder.path(), &format!("run {file}.txt -q --system {system}"));
@@ -74,15 +74,17 @@ fn the_files_of_a_scripted_run_are_ordinary() {
     let sim = |words: &str| run(folder.path(), words);
     let bad = sim("run figure8.txt --system naive+old-term-commit --out bad --json").json();
     assert_eq!(at(&bad, "/exit/code"), 1);
-    assert!(at(&bad, "/differences/0").as_str().unwrap().contains("n1 commit=2"));
+    let flags = "--system naive+old-term-commit --without-oracle commit-own-term --json";
+    let continued = sim(&format!("run figure8.txt {flags}")).json();
+    assert!(at(&continued, "/differences/0").as_str().unwrap().contains("n1 commit=2"));
     assert_ends(&sim("run figure8.txt --out good"), 0, "");
     // The files contain the script.
     let script = fs::read_to_string(folder.path().join("figure8.txt")).unwrap();
     fs::remove_file(folder.path().join("figure8.txt")).unwrap();
     assert_ends(&sim("replay good/trace.jsonl --strict"), 0, "matches the trace");
-    assert_ends(&sim("replay bad/schedule.json"), 1, "leader-completeness");
+    assert_ends(&sim("replay bad/schedule.json"), 1, "commit-own-term");
     assert_ends(&sim("replay bad/schedule.json --system core"), 0, "");
-    assert_ends(&sim("explain bad"), 0, "leader-completeness");
+    assert_ends(&sim("explain bad"), 0, "commit-own-term");
     assert_ends(&sim("view bad"), 0, "view.html");
     assert_ends(&sim("diff good/trace.jsonl bad/trace.jsonl"), 1, "");
     assert_eq!(sim("export bad/trace.jsonl --to script").out.trim_end(), script.trim_end());
@@ -231,12 +233,12 @@ fn a_finding_after_a_script_replays_and_shrinks() {
     assert_ends(&sim(&format!("{fuzz} --set voters=5")), 2, "the script determines it");
 
     let bug = "--system naive+vote-without-log --runs 50 --fail-fast --shrink-events 0";
-    assert_ends(&sim(&format!("{fuzz} {bug}")), 1, "leader-completeness");
+    assert_ends(&sim(&format!("{fuzz} {bug}")), 1, "vote-up-to-date");
     let mut findings = fs::read_dir(folder.path().join("found/findings")).unwrap();
     let finding = findings.next().unwrap().unwrap().file_name();
     let schedule = format!("found/findings/{}/schedule.json", finding.display());
     assert_ends(&sim(&format!("shrink {schedule} -j 1 --shrink-events 20000 --out small")), 0, "");
-    assert_ends(&sim("replay small/trace.jsonl --strict"), 1, "leader-completeness");
+    assert_ends(&sim("replay small/trace.jsonl --strict"), 1, "vote-up-to-date");
     let read = |file: &str| fs::read_to_string(folder.path().join(file)).unwrap();
     assert!(read("small/schedule.json").len() < read(&schedule).len());
     assert!(read("small/trace.jsonl").contains(r#""step":"power-loss n3""#));

@@ -53,8 +53,9 @@ fn tokens_generate_what_they_always_did() {
 
 #[test]
 fn every_profile_is_pinned() {
-    for profile in PROFILES {
-        let first = SeedToken { profile: profile.name.to_owned(), seed: 0 }.to_string();
-        assert!(PINNED.contains(&first), "add to testdata/tokens.txt: {}", line(&first, 100));
-    }
+    let tokens =
+        PROFILES.iter().map(|it| SeedToken { profile: it.name.to_owned(), seed: 0 }.to_string());
+    let missing: Vec<_> =
+        tokens.filter(|it| !PINNED.contains(it)).map(|it| line(&it, 100)).collect();
+    assert!(missing.is_empty(), "add to testdata/tokens.txt:\n{}", missing.join("\n"));
 }

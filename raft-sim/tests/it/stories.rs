@@ -17,7 +17,10 @@ use crate::cli_run::run;
 /// Returns a temporary directory whose subdirectory `one` holds a small failing run.
 fn small() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
-    let ran = run(folder.path(), "shrink --system naive+vote-cleared --seed 5 --out one --quiet");
+    let ran = run(
+        folder.path(),
+        "shrink --system naive+vote-cleared --profile default --seed 5 --out one --quiet",
+    );
     assert_eq!(ran.code, Some(0), "{ran:?}");
     folder
 }
@@ -101,9 +104,9 @@ fn figure_8_is_blamed_on_the_commit_of_an_older_term() {
 #[test]
 fn a_panic_has_a_story_too() {
     let folder = tempfile::tempdir().unwrap();
-    let ran = run(folder.path(), "explain --system naive+panics --seed 0");
+    let ran = run(folder.path(), "explain --system naive+panics --profile default --seed 0");
     assert!(ran.out.contains("wins term") && ran.out.contains("the system panicked"), "{ran:?}");
-    let found = run(folder.path(), "fuzz --system naive+panics --runs 1 --quiet");
+    let found = run(folder.path(), "fuzz --system naive+panics --profile default --runs 1 --quiet");
     assert!(found.err.contains("BROKEN: the system panicked"), "{found:?}");
     let again = run(folder.path(), "replay findings --json").json();
     assert_eq!(again["files"][1]["exact"], true, "{again:#}");
@@ -174,7 +177,8 @@ fn a_run_is_drawn_beside_its_file() {
 #[test]
 fn the_page_shows_how_long_the_failing_operation_took() {
     let folder = tempfile::tempdir().unwrap();
-    let words = "view --system naive+read-without-round --seed 6 --html page.html";
+    let words = "view --system naive+read-without-round --profile default --seed 6 \
+                 --without-oracle read-index --html page.html";
     let ran = run(folder.path(), words);
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let page = fs::read_to_string(folder.path().join("page.html")).unwrap();
@@ -239,11 +243,11 @@ fn stories_name_what_was_missing_and_who_answered() {
             "naive+half-is-majority --seed 0",
             "BROKEN: a node counted a majority that it did not have.",
         ),
-        ("naive+read-without-round --seed 6", "completed by n"),
+        ("naive+read-without-round --seed 6 --without-oracle read-index", "completed by n"),
         ("naive+commit-by-last --seed 6", "committed entry 149 of term 4"),
         ("naive+snapshot-misdated --seed 0", "takes a snapshot whose metadata gives entry"),
     ] {
-        let ran = run(folder.path(), &format!("explain --system {words}"));
+        let ran = run(folder.path(), &format!("explain --profile default --system {words}"));
         let told = ran.out.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(told.contains(said), "{said}: {}", ran.out);
     }

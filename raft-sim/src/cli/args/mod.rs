@@ -91,8 +91,9 @@ pub struct PlanArgs {
     #[arg(long, env = "RAFT_SIM_SYSTEM", value_name = "NAME")]
     pub system: Option<String>,
     /// Fault profile, which determines the length of runs and the mix of faults: smoke, calm,
-    /// default, harsh, deep, soak, runtime, corruption, groups or groups-corruption (default: `harsh`
-    /// for raft-core, `runtime` for the runtime, `default` for other systems).
+    /// default, harsh, deep, soak, runtime, corruption, groups, groups-corruption, mixed,
+    /// mixed-harsh or mixed-runtime (default: `harsh` for raft-core, `mixed-runtime` for the runtime,
+    /// `mixed` for other systems).
     #[arg(long, env = "RAFT_SIM_PROFILE", value_name = "NAME")]
     pub profile: Option<String>,
     /// Override a parameter that is otherwise generated from the seed, such as voters=5,

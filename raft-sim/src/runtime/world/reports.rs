@@ -46,7 +46,9 @@ impl<A: Application> World<'_, A> {
         };
         let disk_of = |id: NodeId| {
             let server = self.servers.get(id.0 as usize - 1)?;
-            server.durable_disk().filter(|_| server.damage.is_none() && self.has_first_disk(id))
+            let is_original = server.damage.is_none() && self.has_first_disk(id);
+            let disk = server.durable_disk().filter(|_| is_original)?;
+            Some(servers::Durable { term: disk.hard.term, last: LogIndex(disk.last()) })
         };
         self.record(servers::check_match_indexes(leader, disk_of));
     }

@@ -418,7 +418,7 @@ mod tests {
         assert_eq!(
             plan("defualt", 1).unwrap_err().to_string(),
             "unknown profile \"defualt\"; use one of: smoke, default, deep, soak, calm, harsh, runtime, \
-             corruption, groups, groups-corruption"
+             corruption, groups, groups-corruption, mixed, mixed-harsh, mixed-runtime"
         );
     }
 
