@@ -104,13 +104,13 @@ impl Engine {
     }
 
     pub(super) fn take_runtime_requests(&mut self) {
-        // A host that has ended may continue as a stand-in or on an empty directory.
+        let Some(mailbox) = &self.runtime else { return };
+
+        // A host that has ended may continue as a stand-in or on an empty directory, so its requests
+        // wait. A new handle cannot, because its calls must time out even if the disk hangs.
         let has_ended = self.host.as_ref().is_some_and(|host| host.has_ended());
-        let Some(mailbox) = self.runtime.as_ref().filter(|_| !has_ended) else { return };
-        let mut requests = Vec::new();
-        mailbox.take(&mut requests);
-        for request in requests {
-            match (request, self.host.as_mut().and_then(|host| host.groups_mut())) {
+        for request in mailbox.take_if(|it| !has_ended || matches!(it, RuntimeRequest::Open(..))) {
+            match (request, self.host.as_mut().and_then(|host| host.groups_in_any_phase())) {
                 (RuntimeRequest::Open(channel, replica), groups) => {
                     let channel = self.client.add_channel(channel, &self.doorbell);
                     if let Some((groups, replica)) = groups.zip(replica) {

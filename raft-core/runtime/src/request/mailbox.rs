@@ -70,6 +70,8 @@ impl Wake for Doorbell {
 pub(crate) struct Mailbox<T> {
     /// The requests, or `None` once the engine accepts no more.
     queue: Mutex<Option<Vec<T>>>,
+    /// Whether the engine has left requests in the queue, for which the bell no longer rings.
+    has_leftovers: AtomicBool,
     doorbell: Arc<Doorbell>,
 }
 
@@ -81,7 +83,11 @@ impl<T: Send> Owner for Mailbox<T> {
 
 impl<T> Mailbox<T> {
     pub(crate) const fn new(doorbell: Arc<Doorbell>) -> Self {
-        Self { queue: Mutex::new(Some(Vec::new())), doorbell }
+        Self {
+            queue: Mutex::new(Some(Vec::new())),
+            has_leftovers: AtomicBool::new(false),
+            doorbell,
+        }
     }
 
     /// Queues a request, unless the queue is full or closed.
@@ -103,7 +109,7 @@ impl<T> Mailbox<T> {
             return Err(Error::Overloaded);
         }
         queue.push(request);
-        let is_first = queue.len() == 1;
+        let is_first = queue.len() == 1 || self.has_leftovers.load(Ordering::Relaxed);
         drop(guard);
         if is_first {
             self.doorbell.wake_by_ref();
@@ -116,6 +122,16 @@ impl<T> Mailbox<T> {
         if let Some(queue) = &mut *lock(&self.queue) {
             mem::swap(queue, into);
         }
+    }
+
+    /// Removes and returns the queued requests that are `wanted`.
+    pub(crate) fn take_if(&self, wanted: impl Fn(&T) -> bool) -> Vec<T> {
+        let mut guard = lock(&self.queue);
+        let Some(queue) = guard.as_mut() else { return Vec::new() };
+
+        let taken = queue.extract_if(.., |request| wanted(request)).collect();
+        self.has_leftovers.store(!queue.is_empty(), Ordering::Relaxed);
+        taken
     }
 
     /// Rejects all later requests, and returns those that are still queued.

@@ -111,6 +111,10 @@ impl Host {
         self.named.as_deref_mut().filter(|_| self.phase != Phase::Ended)
     }
 
+    pub(in crate::engine) fn groups_in_any_phase(&mut self) -> Option<&mut Groups> {
+        self.named.as_deref_mut()
+    }
+
     /// Returns the entry point of the named groups, unless the host has none or has ended.
     fn dispatch<'a>(&'a mut self, now: Instant, network: &'a mut Network) -> Option<Dispatch<'a>> {
         let groups = self.named.as_deref_mut().filter(|_| self.phase != Phase::Ended)?;
