@@ -22,6 +22,9 @@ use crate::{
 
 /// The interval between checks of the free space, and between steps of the scrub.
 const CHECK_INTERVAL_NS: u64 = 1_000_000_000;
+/// How many times as long as a slow step of the scrub the log has to itself afterwards.
+const SCRUB_PAUSE_FACTOR: u64 = 9;
+const SCRUB_PAUSE_NS_MAX: u64 = 10 * CHECK_INTERVAL_NS;
 /// The interval between measurements of the data directory, which may have thousands of files.
 const MEASURE_INTERVAL_NS: u64 = 5 * CHECK_INTERVAL_NS;
 /// The most replicas that the scrub examines per step, so that thousands of idle groups cost little.
@@ -57,6 +60,7 @@ pub(super) struct Disk {
     /// When to scrub and to check the free space next. `None` while that work is in flight.
     scrub_at: Option<Instant>,
     check_at: Option<Instant>,
+    scrub_began_at: Instant,
     /// The lowest id of the group whose snapshot the scrub reads next, and its progress there.
     next_to_scrub: GroupId,
     snapshot_scrub: Option<SnapshotScrub>,
@@ -81,6 +85,7 @@ impl Disk {
             saving_since: None,
             scrub_at: Some(Instant(CHECK_INTERVAL_NS)),
             check_at: Some(Instant(0)),
+            scrub_began_at: Instant(0),
             next_to_scrub: GroupId(0),
             snapshot_scrub: None,
             corrupt_snapshot: None,
@@ -182,6 +187,7 @@ impl Disk {
             let save = mem::take(&mut self.next_save);
             Some(self.on_log(|storage| save.run(storage).map(DiskDone::Saved)))
         } else if self.scrub_at.take_if(|at| *at <= now).is_some() {
+            self.scrub_began_at = now;
             Some(self.on_log(|storage| storage.scrub().map(|()| DiskDone::Scrubbed)))
         } else {
             None
@@ -253,7 +259,11 @@ impl Disk {
                 let since = self.saving_since.take().expect("only the save in flight can finish");
                 self.saves.observe(now.since(since), 1);
             }
-            DiskDone::Scrubbed => self.scrub_at = Some(now.plus(CHECK_INTERVAL_NS)),
+            DiskDone::Scrubbed => {
+                let pause_ns = now.since(self.scrub_began_at).saturating_mul(SCRUB_PAUSE_FACTOR);
+                self.scrub_at =
+                    Some(now.plus(pause_ns.clamp(CHECK_INTERVAL_NS, SCRUB_PAUSE_NS_MAX)));
+            }
             DiskDone::Checked(has_room, scrub, used_bytes) => {
                 self.is_low = !has_room;
                 if used_bytes.is_some() {
