@@ -8,9 +8,10 @@ use crate::Error;
 
 impl Io<'_> {
     pub(super) fn is_removed_from_hosts(&self) -> bool {
+        // A new disk passes the removal of its predecessor while it catches up, and cannot vote yet.
+        let is_told = self.hosts.membership() == Membership::Removed && self.hosts.can_vote();
         // A repair removes the host for a moment.
-        !self.is_repairing
-            && (self.hosts.membership() == Membership::Removed || self.has_missed_removal())
+        !self.is_repairing && (is_told || self.has_missed_removal())
     }
 
     /// Returns whether most voters greet this host with a newer configuration that lacks its disk. The
