@@ -1,5 +1,7 @@
 //! The addresses on the command line of each process, which change only where the manual says so.
 
+use raft_runtime::engine::Start;
+
 use super::super::{World, servers::Server, tasks::Duty};
 use crate::{oracle::coverage::Point, runtime::Application};
 
@@ -33,8 +35,11 @@ impl<A: Application> World<'_, A> {
         let Some(process) = &self.hosts[host].process else { return false };
         let duties = [Duty::Calls, Duty::Progress, Duty::Watch, Duty::Repair];
         let has_calls = duties.into_iter().any(|duty| process.caller.tasks.has(duty));
-        let is_joining =
-            self.servers.get(host).is_some_and(|it| it.must_join || it.is_being_repaired);
+        let is_joining = self.servers.get(host).is_some_and(|server| {
+            let is_blank =
+                server.node().is_some_and(|it| it.configuration_in_force_ref().is_blank());
+            server.must_join || server.is_being_repaired || server.start == Start::Join && is_blank
+        });
         if !has_calls && !is_joining || self.isolated.contains(&host) {
             return false;
         }
