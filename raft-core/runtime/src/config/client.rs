@@ -54,7 +54,7 @@ impl ClientConfig {
     }
 
     /// Sets the time to live of the sessions that the handle opens for its writes. The default is
-    /// 30 s.
+    /// 30 s. A session that replaces an expired one gets four times as long.
     pub const fn session_ttl(mut self, ttl: Duration) -> Self {
         self.settings.session_ttl = ttl;
         self

@@ -38,6 +38,9 @@ const IMPLICIT_MAX: usize = 128;
 const USUAL_WINDOW: usize = 64;
 /// The number of writes that are sent before the connection is checked for congestion again.
 const BATCH_WRITES: usize = 16;
+/// The factor for the time to live of an implicit session after another one has expired. The log may be
+/// too slow for the keep-alives, and opening ever new sessions would then leave no room for writes.
+const LONG_TTL_FACTOR: u64 = 4;
 
 pub(super) struct Writer<M: Replicated> {
     sessions: Sessions<M>,
@@ -58,6 +61,8 @@ pub(super) struct Writer<M: Replicated> {
     has_implicit_owner: bool,
     notified_leader: Option<NodeId>,
     ttl_ns: u64,
+    /// Whether the latest implicit session that has ended could not be opened or renewed in time.
+    needs_long_ttl: bool,
     random: ChaCha8Rng,
 }
 
@@ -76,6 +81,7 @@ impl<M: Replicated> Writer<M> {
             has_implicit_owner: false,
             notified_leader: None,
             ttl_ns,
+            needs_long_ttl: false,
             random,
         }
     }
@@ -283,13 +289,11 @@ impl<M: Replicated> Writer<M> {
         }
         let writes = if is_congested { 0 } else { self.backlog.len() };
         let needed = writes.div_ceil(USUAL_WINDOW).max(self.watches.has_due(now).into());
+        let ttl_ns =
+            self.ttl_ns.saturating_mul(if self.needs_long_ttl { LONG_TTL_FACTOR } else { 1 });
         for _ in opening..needed {
             if self.implicit.len() < IMPLICIT_MAX && self.reopen_at.is_none() {
-                let at = self.new_session(
-                    context,
-                    (self.ttl_ns, now.plus(self.ttl_ns)),
-                    Purpose::Implicit,
-                );
+                let at = self.new_session(context, (ttl_ns, now.plus(ttl_ns)), Purpose::Implicit);
                 self.implicit.push(at);
                 has_changed = true;
             }
@@ -393,6 +397,7 @@ impl<M: Replicated> Writer<M> {
         session.end = Some(why);
         let Purpose::Explicit { key, opened, ended } = &mut session.purpose else {
             self.implicit.retain(|other| *other != at);
+            self.needs_long_ttl = matches!(why, SessionEnd::Expired | SessionEnd::NotOpened);
             if why == SessionEnd::TooMany {
                 self.reopen_at.get_or_insert(context.now.plus(context.links.answer_ns().max(1)));
             }
