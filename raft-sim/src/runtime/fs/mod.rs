@@ -165,6 +165,13 @@ impl Disk {
         self.state().changes_after_creation = Some(changes);
     }
 
+    /// Cancels a crash that has been arranged and has not struck.
+    pub(crate) fn cancel_crash(&self) {
+        let mut state = self.state();
+        state.changes_until_crash = None;
+        state.changes_after_creation = None;
+    }
+
     /// Lets `changes` more operations change the disk, and copies the disk before the next one.
     pub(crate) fn copy_after(&self, changes: u32) {
         self.state().changes_until_copy = Some(changes);

@@ -344,7 +344,6 @@ impl<A: Application> World<'_, A> {
                 let trigger = self.triggers.remove(index);
                 self.strike(host, trigger);
             }
-            // The faults have been healed since.
             None => _ = self.crash(host, false, 0),
         }
         true

@@ -220,6 +220,7 @@ impl<A: Application> World<'_, A> {
         self.client_ledger().lock().breaking.clear();
         for server in &self.servers {
             server.disk.fail(None);
+            server.disk.cancel_crash();
             server.disk.set_free_bytes(None);
         }
         for host in 0..self.hosts.len() {
