@@ -34,6 +34,7 @@ use crate::{
 const WAITING_MAX: usize = 4_096;
 /// The maximum number of servers that a client remembers.
 const SERVERS_MAX: usize = 256;
+const FORMER_ADDRESSES_MAX: usize = 9;
 /// The attempts that a request needs if it is redirected to the leader once.
 const USUAL_ATTEMPTS: u32 = 2;
 /// An id that no server has. It stands in for the servers until one has been reached.
@@ -78,9 +79,6 @@ enum State {
 #[derive(Default)]
 struct Link {
     advertised: String,
-    /// The address that `advertised` has replaced. It may be the newer one, because a move does not
-    /// change the configuration by which address books are ordered.
-    replaced: Option<String>,
     /// The seed address at which the server was found, which may be a route through a proxy.
     route: Option<String>,
     state: State,
@@ -105,19 +103,25 @@ impl Link {
         }
     }
 
-    fn advertise(&mut self, address: &str) {
-        if self.advertised != address {
-            let replaced = mem::replace(&mut self.advertised, address.into());
-            self.replaced = Some(replaced).filter(|it| !it.is_empty());
-        }
-    }
-
-    fn addresses(&self) -> impl Iterator<Item = &String> {
-        [&self.advertised].into_iter().chain(&self.replaced)
-    }
-
     const fn is_obsolete(&self) -> bool {
         self.is_unlisted && matches!(self.state, State::Closed)
+    }
+}
+
+/// The latest address of each server that a book has replaced or omitted. It may still be right, because
+/// books are not ordered by moves, and a repair removes a member for a moment.
+#[derive(Default)]
+struct FormerAddresses(VecDeque<(NodeId, String)>);
+
+impl FormerAddresses {
+    fn insert(&mut self, node: NodeId, address: String) {
+        self.0.retain(|(other, _)| *other != node);
+        self.0.push_front((node, address));
+        self.0.truncate(FORMER_ADDRESSES_MAX);
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().map(|(_, address)| address)
     }
 }
 
@@ -127,6 +131,7 @@ pub(super) struct Links {
     local: Option<NodeId>,
     pub(super) local_requests: Vec<Vec<u8>>,
     links: BTreeMap<NodeId, Link>,
+    former: FormerAddresses,
     /// The server at the other end of each connection. `Err` has the address of a search.
     connections: BTreeMap<ConnectionId, Result<NodeId, String>>,
     /// The index of the newest configuration whose address book has been adopted.
@@ -163,6 +168,7 @@ impl Links {
             local,
             local_requests: Vec::new(),
             links: BTreeMap::new(),
+            former: FormerAddresses::default(),
             connections: BTreeMap::new(),
             book_index: LogIndex::ZERO,
             book_source: (None, Term::ZERO),
@@ -408,7 +414,8 @@ impl Links {
         }
         let seeds = self.seeds.iter().map(|(address, _)| address);
         // The local server keeps its handle's address book current once it is a member.
-        let known = self.links.values().filter(|_| self.local.is_none()).flat_map(Link::addresses);
+        let known = self.links.values().map(|link| &link.advertised).chain(self.former.iter());
+        let known = known.filter(|_| self.local.is_none());
         let addresses: Vec<&String> = seeds.chain(known).collect();
         let Some(address) =
             self.searches.checked_rem(addresses.len()).map(|at| addresses[at].clone())
@@ -518,9 +525,12 @@ impl Links {
         let sender = theirs.hello.node;
         // A book also has the non-members that are connected to its sender, so books of the same
         // configuration can differ. Only the server that has listed a node can then withdraw it.
-        for (_, link) in self.links.iter_mut().filter(|(node, _)| !book.contains_key(node)) {
+        for (node, link) in self.links.iter_mut().filter(|(node, _)| !book.contains_key(node)) {
             link.is_unlisted |=
                 index > self.book_index || index == self.book_index && link.listed_by == sender;
+            if link.is_unlisted {
+                self.former.insert(*node, link.advertised.clone());
+            }
         }
         self.links.retain(|_, link| !link.is_obsolete());
         // An uncommitted configuration can be truncated, after which an older one is the newest.
@@ -535,7 +545,10 @@ impl Links {
         {
             if self.links.len() < SERVERS_MAX || self.links.contains_key(node) {
                 let link = self.links.entry(*node).or_default();
-                link.advertise(address);
+                let earlier = mem::replace(&mut link.advertised, address.clone());
+                if !earlier.is_empty() && earlier != *address {
+                    self.former.insert(*node, earlier);
+                }
                 if sender != Some(*node) {
                     (link.listed_by, link.is_unlisted) = (sender, false);
                 }
@@ -592,6 +605,14 @@ mod tests {
         let extension = Extension { configuration_index: LogIndex(index), ..Extension::default() };
         links.adopt(&Greeting { hello, extension: Some(extension) });
         links.servers().iter().map(|node| node.0).collect()
+    }
+
+    #[test]
+    fn the_address_of_a_removed_member_is_kept_for_searches() {
+        let links = &mut Links::new(&Settings::default(), None);
+        adopt(links, (1, 1, 1), &[1, 2, 3]);
+        assert_eq!(adopt(links, (1, 1, 2), &[1, 3]), [1, 3]);
+        assert!(links.former.iter().eq(["2"]));
     }
 
     #[test]
