@@ -73,6 +73,16 @@ impl<A: Application> World<'_, A> {
         }
     }
 
+    /// Returns a learner whose replica the operator has deleted, and that is no longer a member.
+    fn deleted_learner(&self, group: usize) -> Option<usize> {
+        let group = &self.groups.all[group];
+        let (_, members) = group.committed.as_ref()?;
+        let is_waiting = |host: &usize| {
+            group.places[*host].has_given_up_role && !members.is_member(self.servers[*host].id)
+        };
+        group.layout.learners.iter().copied().find(is_waiting)
+    }
+
     /// Returns a host that can get a replica of the group.
     fn free_host(&self, group: usize, word: u64) -> Option<usize> {
         let group = &self.groups.all[group];
@@ -129,7 +139,10 @@ impl<A: Application> World<'_, A> {
 
         let has_leftovers = group.places.iter().any(|place| place.leftover.is_some());
         let next = match group.stage {
-            Stage::Serving => self.returned_member(index).map(Stage::Removing),
+            Stage::Serving => {
+                let removal = self.returned_member(index).map(Stage::Removing);
+                removal.or_else(|| self.deleted_learner(index).map(Stage::AddingLearner))
+            }
             Stage::AddingLearner(_) if has_succeeded => Some(Stage::Serving),
             Stage::Joining { from, to } if self.has_joined(index, to) => {
                 let layout = &mut self.groups.all[index].layout;

@@ -119,6 +119,8 @@ struct Place {
     closed_until: Ns,
     /// Whether the replica does not open, so that the operator must delete it.
     is_broken: bool,
+    /// Whether the operator has deleted a replica here, whose successor may then have to be added.
+    has_given_up_role: bool,
     /// The generation that the operator deletes or has deleted, while the host may have a replica of it.
     leftover: Option<usize>,
     /// The pending call of `Runtime::delete`.
@@ -368,6 +370,7 @@ impl<'a, A: Application> World<'a, A> {
             {
                 let call = clients.runtime.delete(&name);
                 self.groups.all[index].doomed.push(incarnation);
+                self.groups.all[index].places[host].has_given_up_role = true;
                 ("deletes its replica of", Some(call))
             }
             (1, _) => ("asks for the leadership of", Some(caller.handle.admin().transfer_to(id))),
