@@ -432,9 +432,15 @@ pub fn verdict(verdict: &Verdict) -> String {
         Verdict::Excused(why) => format!("Excused from a liveness check: {why}"),
         Verdict::Violation(v) => {
             let node = v.node.map(|node| format!(" at {node}")).unwrap_or_default();
+            // A stored finding keeps its verdict if a forbidden step now precedes its damage.
+            let rule = match v.rule() {
+                step if Rule::OF_STEPS.contains(&step) => {
+                    format!("{} ({step})", Rule::of(v.oracle))
+                }
+                rule => rule.to_string(),
+            };
             format!(
-                "VIOLATION of {} after event {}{node}, at {}: {}",
-                v.rule(),
+                "VIOLATION of {rule} after event {}{node}, at {}: {}",
                 v.event,
                 words::time(v.at),
                 words::evidence(&v.reason).replace('\n', " ")

@@ -45,8 +45,8 @@ fn a_scenario_fails_on_its_planted_bug_and_passes_without_it() {
     let folder = shipped();
     for (file, bug, failure) in [
         ("figure7", "prev-check-skipped", "VIOLATION of log-matching"),
-        ("figure8", "old-term-commit", "VIOLATION of commit-own-term"),
-        ("stale-read", "read-without-round", "VIOLATION of read-index"),
+        ("figure8", "old-term-commit", "VIOLATION of leader-completeness (commit-own-term)"),
+        ("stale-read", "read-without-round", "VIOLATION of read-freshness (read-index)"),
         ("disruptive-server", "pre-vote-skipped", "got `n1 role=Follower term=4`"),
     ] {
         let on = |system| run(folder.path(), &format!("run {file}.txt -q --system {system}"));
