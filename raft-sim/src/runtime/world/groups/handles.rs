@@ -275,6 +275,8 @@ impl<'a, A: Application> World<'a, A> {
                 None
             }
             Ok(()) => None,
+            // A host that the operator has removed stops what is left of its replicas.
+            Err(Error::Declined(_)) if !self.groups.pool.hosts.contains(&host) => None,
             Err(Error::Store(error)) if error.is_corruption() && server.damage.is_some() => {
                 place.is_broken = true;
                 None
