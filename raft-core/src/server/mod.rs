@@ -511,6 +511,8 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// # Errors
     /// Returns [`Halted`] if the server cannot continue.
     pub fn poll(&mut self, now: Instant) -> Result<Option<Todo<M, C>>, Halted> {
+        self.transfers.cancel_for_removed(now, self.replica.node());
+
         loop {
             let position = (self.node().origin(), self.node().term(), self.node().snapshot_above());
             if let Some(todo) = self.todo.pop_front() {
