@@ -17,7 +17,10 @@ use crate::{
         guard::{drops_data, takes_back},
     },
     node::Node,
-    peer::{Peer, progress::ProgressState},
+    peer::{
+        Peer,
+        progress::{Progress, ProgressState},
+    },
     role::state::RoleState,
     types::LogIndex,
 };
@@ -25,6 +28,15 @@ use crate::{
 /// How long a change that removes a copy of the data may block commits while other voters catch up,
 /// in maximum election timeouts.
 const PATIENCE_TIMEOUTS: u64 = 4;
+
+/// The number of snapshots that a peer may fail to store before the leader stops waiting for it.
+const SNAPSHOT_ATTEMPTS: u32 = 3;
+
+/// Returns whether the match index of a lagging peer should be rising. It does not during a snapshot
+/// transfer, which may take very long.
+fn should_advance(progress: &Progress) -> bool {
+    progress.state == ProgressState::Replicate || progress.supply.failures >= SNAPSHOT_ATTEMPTS
+}
 
 impl Node {
     /// Returns the index of the uncommitted configuration that removes a copy of the data, if there
@@ -103,18 +115,18 @@ impl Node {
         let lacks = |peer: &&mut Peer| peer.seat.may_lead() && peer.progress.matched < gate;
         for Peer { progress, .. } in self.peers.iter_mut().filter(lacks) {
             let (matched, _) = progress.supply.matched_since.0;
-            if matched != progress.matched || progress.state != ProgressState::Replicate {
+            if matched != progress.matched || !should_advance(progress) {
                 progress.supply.matched_since = Cached((progress.matched, self.now));
             }
         }
     }
 
-    /// Returns whether `peer` is being sent entries but has acknowledged none for the gate timeout.
+    /// Returns whether `peer` is being sent data but has acknowledged none for the gate timeout.
     /// A peer whose disk hangs still responds to heartbeats, so it never counts as unresponsive.
     fn stores_nothing(&self, peer: &Peer) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
         let (matched, since) = peer.progress.supply.matched_since.0;
-        peer.progress.state == ProgressState::Replicate
+        should_advance(&peer.progress)
             && peer.progress.matched == matched
             && self.now.since(since.max(leader.in_force_since)) >= self.gate_timeout()
     }

@@ -2,7 +2,7 @@
 
 use raft_core::{
     ConfigAction, Incarnation, Input, Lifecycle, LogIndex, Membership, Message, NodeId,
-    OperationFailure, Options, Role,
+    OperationFailure, Options, Role, SendFailure,
 };
 
 use crate::{membership::changes::*, rig::*};
@@ -247,4 +247,34 @@ fn a_learner_that_holds_stubs_gets_data_before_it_votes() {
         assert_eq!(rig.node(4).membership(), membership, "{}", rig.node(1).status());
         assert_eq!(rig.voters_at(1).0, [1, 2, 3, 4]);
     }
+}
+
+#[test]
+fn a_voter_that_fails_to_store_its_snapshots_does_not_block_a_removal() {
+    let mut options = Options::default();
+    options.snapshot_entries = 2;
+    options.snapshot_keep_entries = 0;
+    options.retained_entries_max = 1;
+    let mut rig = Rig::with(4, options);
+    rig.elect(1);
+    rig.carry(1, to_witness(4));
+
+    rig.slow_parcels = true;
+    for _ in 0..8 {
+        rig.propose(1, "x");
+        rig.deliver_among(&[1, 3, 4]);
+    }
+    rig.change_with(1, forced(remove(3))).unwrap();
+    rig.run(500 * MS);
+    assert!(rig.node(1).commit() < rig.node(1).configuration_index(), "the removal waits for n2");
+
+    for _ in 0..20 {
+        while let Some(parcel) = rig.parcels.pop() {
+            let failure = SendFailure::Failed;
+            let _repeated_request =
+                rig.step(1, Input::SnapshotSendFailed { id: parcel.send.id, failure });
+        }
+        rig.run(500 * MS);
+    }
+    assert_eq!(works_among(&mut rig, &[1]), 1);
 }
