@@ -248,6 +248,16 @@ pub struct Options {
     /// Whether this node may become leader. Default on. A leader that is switched off at run time
     /// keeps leading until another voter is ready to take over.
     pub can_lead: bool,
+    /// Whether no disk ever gets the incarnation of an earlier one, for example because incarnations are
+    /// random. Default: `false`. `raft-runtime` always switches this on.
+    ///
+    /// By default, a new disk votes only after it has caught up, because it may be a wiped member that has
+    /// kept its incarnation. A group that needs its vote before then stays without a leader. With this
+    /// option, the disk votes for any candidate whose configuration names its incarnation.
+    ///
+    /// Serde omits this field, because the stored form of a node cannot gain one.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub unique_incarnations: bool,
     /// Whether a candidate queues proposals until its election is decided, instead of rejecting
     /// them. Default: `false`, because an immediate rejection is simpler to handle.
     ///
@@ -437,6 +447,7 @@ impl Default for Options {
             machine_id: 0,
             priority: 10,
             can_lead: true,
+            unique_incarnations: false,
             buffer_while_candidate: false,
             deferred_max: 250,
             deferred_bytes_max: 4 << 20,

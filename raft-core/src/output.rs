@@ -302,6 +302,7 @@ pub struct Apply {
 
 impl Apply {
     /// Splits the batch after the entry at `index`, unless all entries are on one side of that point.
+    #[cfg(feature = "rsm")]
     pub(crate) fn split_after(self, index: LogIndex) -> (Self, Option<Self>) {
         let select = |is_head: bool| {
             let part = self.entries.iter().filter(|it| (it.position.index <= index) == is_head);

@@ -72,7 +72,8 @@ impl Checkpoint {
     pub fn encode(&self) -> Vec<u8> {
         let disk = without_commands(&self.disk);
         let Self { node, now, unix_ns, beginning, disk: _ } = self;
-        put(CHECKPOINT, &(RELEASE, (node, now, unix_ns, beginning, disk)))
+        let unique_incarnations = node.options().unique_incarnations;
+        put(CHECKPOINT, &(RELEASE, (node, now, unix_ns, beginning, disk), unique_incarnations))
     }
 }
 
@@ -181,7 +182,12 @@ impl Part {
         if found != RELEASE {
             return Err(RecordingError::Release { found });
         }
-        let checkpoint = postcard::from_bytes(rest).map_err(|_| unknown)?;
+
+        let (mut checkpoint, appended): (Checkpoint, _) =
+            postcard::take_from_bytes(rest).map_err(|_| unknown)?;
+        checkpoint
+            .node
+            .restore_unique_incarnations(postcard::from_bytes(appended).unwrap_or(false));
         Ok(Some((checkpoint, part)))
     }
 

@@ -83,6 +83,10 @@ pub(crate) const fn is_from_leader(message: &Message) -> bool {
     matches!(message, Message::AppendEntries(_) | Message::InstallMeta(_))
 }
 
+pub(crate) const fn is_from_candidate(message: &Message) -> bool {
+    matches!(message, Message::PreVote(_) | Message::RequestVote(_))
+}
+
 /// Returns whether a node that uses protocol version `level` can decode and act on `entry`.
 pub(crate) fn is_supported(entry: &EntryRef<'_>, level: u8) -> bool {
     let payload = || entry.entry.payload.clone();

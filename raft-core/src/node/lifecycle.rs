@@ -9,8 +9,12 @@ use crate::{
     error::{ReadFailure, Rejected},
     input::{Accepted, Changed, Input, Issued},
     log::EntryKind,
-    message::{Envelope, Message},
-    node::{Node, judge::is_from_leader},
+    membership::configuration::Configuration,
+    message::Envelope,
+    node::{
+        Node,
+        judge::{is_from_candidate, is_from_leader},
+    },
     output::Output,
     peer::PendingReplies,
     requests::service::LifecycleError,
@@ -47,6 +51,9 @@ impl Node {
     /// A node that has just joined cannot vote until it has caught up with a leader once. Until
     /// then, the other voters must form a quorum without it. A halted or disabled node, or one
     /// whose disk cannot be trusted, cannot vote either.
+    ///
+    /// With [`Options::unique_incarnations`](crate::Options::unique_incarnations), a node that has just
+    /// joined still votes for a candidate that names its disk.
     #[must_use]
     pub fn can_vote(&self) -> bool {
         // Missing payloads do not prevent voting, because witnesses vote without them.
@@ -104,29 +111,46 @@ impl Node {
         holds.iter().find(|(held, _)| !held).map_or(Ok(()), |(_, what)| Err(what))
     }
 
-    /// Checks whether this node may process `message` in its current state. A node without a
-    /// configuration accepts messages only from leaders, because it has no vote and no log to
-    /// respond with.
-    pub(crate) fn check_listening(&self, message: &Message) -> Result<(), Rejected> {
+    /// Returns whether `envelope` asks this very disk for a vote. No earlier disk can have voted or
+    /// acknowledged entries in its name, so it may vote with whatever log it has, as in the thesis.
+    pub(crate) fn is_asked_by_incarnation(&self, envelope: &Envelope) -> bool {
+        self.options.unique_incarnations
+            && envelope.to_incarnation == self.hard.incarnation
+            && is_from_candidate(&envelope.message)
+    }
+
+    /// Returns whether `configuration` gives a vote to this very disk.
+    pub(crate) fn is_voter_by_incarnation(&self, configuration: &Configuration) -> bool {
+        self.options.unique_incarnations
+            && configuration.is_voter(self.hard.node)
+            && configuration.incarnation(self.hard.node) == self.hard.incarnation
+    }
+
+    /// Returns whether a node without a configuration accepts `envelope`.
+    fn is_for_blank_node(&self, envelope: &Envelope) -> bool {
+        is_from_leader(&envelope.message) || self.is_asked_by_incarnation(envelope)
+    }
+
+    /// Checks whether this node may process `envelope` in its current state.
+    pub(crate) fn check_listening(&self, envelope: &Envelope) -> Result<(), Rejected> {
         self.check_in_service()?;
-        if self.configuration.is_blank() && !is_from_leader(message) {
+        if self.configuration.is_blank() && !self.is_for_blank_node(envelope) {
             return Err(Rejected::NotInGroup);
         }
         Ok(())
     }
 
     /// Returns whether this node may adopt the cluster id and the recovery epoch, respectively,
-    /// from `envelope`. Each requires a leader's message, a node without a configuration, and that
-    /// the value is still unset.
+    /// from `envelope`. Each requires a node without a configuration, and that the value is still unset.
     pub(crate) fn may_adopt(&self, envelope: &Envelope) -> (bool, bool) {
-        let open = self.configuration.is_blank() && is_from_leader(&envelope.message);
+        let open = self.configuration.is_blank() && self.is_for_blank_node(envelope);
         (
             open && self.hard.cluster == ClusterId(0),
             open && self.hard.epoch == RecoveryEpoch::default(),
         )
     }
 
-    /// Adopts the cluster id and recovery epoch of an accepted leader message, where they are
+    /// Adopts the cluster id and recovery epoch of an accepted message, where they are
     /// unset. They are persisted together with the term, for which the reply waits.
     pub(crate) fn adopt_identity(&mut self, cluster: ClusterId, epoch: RecoveryEpoch) {
         if self.hard.cluster == ClusterId(0) {

@@ -12,7 +12,7 @@ use crate::{
     message::{Envelope, Message, PreVoteReply, RoundId},
     node::{
         Node,
-        judge::{check_message, is_from_leader},
+        judge::{check_message, is_from_candidate, is_from_leader},
     },
     peer::progress::Progress,
     types::{BootId, ClusterId, Incarnation, LogPosition, NUMBER_MAX, NodeId, Role, Term},
@@ -47,7 +47,7 @@ impl Node {
     /// Validates and handles an incoming message.
     #[inline(never)]
     pub(crate) fn on_receive(&mut self, envelope: Box<Envelope>) -> Result<(), Rejected> {
-        self.check_listening(&envelope.message)?;
+        self.check_listening(&envelope)?;
         if self.is_unannounced(&envelope) {
             self.report_own_incarnation(&envelope);
             return Ok(());
@@ -65,6 +65,13 @@ impl Node {
             }
             judged => judged?,
         }
+        if is_from_candidate(&envelope.message)
+            && !self.can_vote()
+            && !self.is_asked_by_incarnation(&envelope)
+        {
+            return Err(Rejected::Quarantined);
+        }
+
         let adopts = self.may_adopt(&envelope) != (false, false);
         // A leader that names no incarnation has a newer configuration than the one that this
         // joining node has reached so far.
@@ -269,9 +276,6 @@ impl Node {
             Message::RequestVote(request) => Some(request.last),
             _ => None,
         };
-        if asks.is_some() && !self.can_vote() {
-            return Err(Rejected::Quarantined);
-        }
         if let Message::PreVote(ask) = message {
             self.queue_not_member(from, ask.last);
             self.on_pre_vote(from, ask);

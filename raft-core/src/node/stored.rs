@@ -170,3 +170,11 @@ same! {
         reads = reads
     }
 }
+
+#[cfg(feature = "postcard")]
+impl Node {
+    /// Sets the option that the stored form lacks.
+    pub(crate) fn restore_unique_incarnations(&mut self, is_on: bool) {
+        Arc::make_mut(&mut self.options).unique_incarnations = is_on;
+    }
+}

@@ -96,7 +96,7 @@ impl Node {
         let newcomer = if self.config_names_other_incarnation() {
             self.hard.joined
         } else {
-            self.hard.newcomer && !level
+            self.hard.newcomer && !level && !self.is_voter_by_incarnation(&self.configuration)
         };
         if newcomer != self.hard.newcomer {
             self.hard.change(&mut self.writes).newcomer = newcomer;

@@ -136,6 +136,9 @@ impl Node {
                 let hard = self.hard.change(&mut self.writes);
                 (hard.joined, hard.newcomer) = (true, true);
             }
+            if self.hard.newcomer && self.is_voter_by_incarnation(&meta.configuration) {
+                self.hard.change(&mut self.writes).newcomer = false;
+            }
             self.publish_snapshot(stage, meta);
         }
         // Committed entries match every leader's log.

@@ -3,6 +3,7 @@
 pub(crate) mod becoming_witness;
 pub(crate) mod changes;
 pub(crate) mod joint;
+mod new_voters;
 pub(crate) mod removal;
 pub(crate) mod returning;
 pub(crate) mod witness;

@@ -1,0 +1,68 @@
+//! Elections that need the vote of a disk that has not caught up.
+
+use raft_core::{ConfigAction, Incarnation, Message, NodeId, Role};
+
+use crate::{membership::changes::*, rig::*};
+
+/// Returns the voters n1 and n2, which have made the empty n3 a voter while it was down.
+fn with_an_empty_voter(unique_incarnations: bool) -> Rig {
+    let mut options = plain();
+    options.unique_incarnations = unique_incarnations;
+    let mut rig = Rig::with(2, options);
+    rig.elect(1);
+    rig.add_blank();
+    rig.at(3).up = false;
+
+    let incarnation = rig.node(3).status().incarnation;
+    rig.carry(1, ConfigAction::AddLearner { node: NodeId(3), incarnation, witness: false });
+    rig.change_with(1, forced(promote(3))).unwrap();
+    rig.run(200 * MS);
+    assert_eq!(rig.voters_at(2).0, [1, 2, 3]);
+
+    rig.lose_all();
+    rig.at(3).up = true;
+    rig
+}
+
+/// Stops the leader n1, and returns whether the others commit a write.
+fn survives_its_leader(rig: &mut Rig) -> bool {
+    rig.at(1).up = false;
+    rig.lose_all();
+    rig.run(5_000 * MS);
+
+    let Some(leader) = [2, 3].into_iter().find(|id| rig.node(*id).role() == Role::Leader) else {
+        return false;
+    };
+    rig.propose(leader, "after");
+    rig.run(200 * MS);
+    rig.node(leader).commit() == rig.node(leader).last().index
+}
+
+#[test]
+fn an_empty_voter_votes_only_if_incarnations_are_unique() {
+    assert!(survives_its_leader(&mut with_an_empty_voter(true)));
+    assert!(!survives_its_leader(&mut with_an_empty_voter(false)));
+}
+
+#[test]
+fn another_empty_disk_does_not_vote_in_its_place() {
+    let mut rig = with_an_empty_voter(true);
+    rig.restart_on_new_disk(3, Incarnation(77));
+    assert!(!survives_its_leader(&mut rig));
+}
+
+#[test]
+fn an_empty_voter_remembers_its_vote_after_a_restart() {
+    let mut rig = with_an_empty_voter(true);
+    rig.expire(2);
+    let is_request = |message: &Message| matches!(message, Message::RequestVote(_));
+    let mut request = rig.take(|it| it.to.0 == 3 && is_request(&it.message)).remove(0);
+    rig.receive(request.clone()).unwrap();
+    assert!(matches!(rig.only_reply(3), Message::VoteReply(reply) if reply.granted));
+
+    rig.crash(3, 0);
+    rig.restart(3);
+    request.from = NodeId(1);
+    rig.receive(request).unwrap();
+    assert!(matches!(rig.only_reply(3), Message::VoteReply(reply) if !reply.granted));
+}
