@@ -120,3 +120,26 @@ fn needless_truncation(follower: NodeId, leader: NodeId, index: LogIndex) -> Che
     );
     Defect::NeedlessTruncation.at(follower, details)
 }
+
+#[cfg(test)]
+mod tests {
+    use raft_core::Term;
+
+    use super::*;
+    use crate::{
+        oracle::{Rule, testkit::Kit},
+        process::MessageKind,
+    };
+
+    #[test]
+    fn a_snapshot_is_no_reason_to_remove_the_matching_entries_after_it() {
+        let mut kit = Kit::settled(2);
+        kit.replicate(1, 1, 2).unwrap();
+        kit.replicate(2, 1, 2).unwrap();
+        kit.oracles = kit.oracles.with_step_rules();
+
+        let label = &MessageLabel::plain(MessageKind::SNAPSHOT, Term(1));
+        kit.see(Observation::Delivered { node: NodeId(2), from: NodeId(1), label }).unwrap();
+        assert_eq!(kit.log(2, 4, &[]).unwrap_err().rule(), Rule::TruncateOnConflict);
+    }
+}

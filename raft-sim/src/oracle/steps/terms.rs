@@ -19,7 +19,7 @@ struct Received {
     newest: Option<(Term, NodeId)>,
     /// The term and the sender of the appends and snapshots that were not outdated on arrival.
     leaders: Vec<(Term, NodeId)>,
-    /// The term of the latest of those messages, if that was an append.
+    /// The term of the latest of those messages.
     last_append: Option<Term>,
 }
 
@@ -48,8 +48,7 @@ impl Terms {
         received.last_append = None;
     }
 
-    /// Returns the term of the append that the node at `slot` has last had to process. Returns `None`
-    /// if a snapshot has followed, which may replace the whole log.
+    /// Returns the term of the append or snapshot that the node at `slot` has last had to process.
     pub(super) fn term_of_last_append(&self, slot: usize) -> Option<Term> {
         self.0.get(slot)?.last_append
     }
@@ -64,7 +63,7 @@ impl Terms {
         let received = slot_of(&mut self.0, to);
         let origin = (label.term, mirrors.nodes[from].id);
         if is_append(label.kind) || is_snapshot(label.kind) {
-            received.last_append = is_append(label.kind).then_some(label.term);
+            received.last_append = Some(label.term);
             if received.leaders.last() != Some(&origin) {
                 received.leaders.push(origin);
             }
