@@ -195,6 +195,9 @@ impl<M: Format + Replicated> Format for Probe<M> {
     }
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
+        if self.ledger.lock().take_capture_failure() {
+            return Err(FormatError::Corrupt);
+        }
         Ok(self.with_steps(Self::guard(&self.ledger, self.node, || self.machine.capture())?))
     }
 

@@ -47,6 +47,16 @@ pub enum Incident {
     Compare,
     /// The query of the next read panics on every state machine.
     FailQuery,
+    /// The next attempt of a state machine to write its state fails.
+    FailCapture,
+    /// Another program connects to the node, and sends garbage, an HTTP request or nothing.
+    StrayConnection,
+    /// The node is restarted with the addresses of two peers swapped.
+    SwapAddresses,
+    /// The node is restarted with twice the frame limit of the others, or with theirs again.
+    ChangeFrameLimit,
+    /// The data directory of the running node is deleted.
+    DeleteDirectory,
 }
 
 impl Incident {
@@ -54,17 +64,27 @@ impl Incident {
     #[must_use]
     pub const fn axis(self) -> AxisId {
         match self {
-            Self::Reset | Self::Silence | Self::HalfOpen | Self::Throttle => AxisId::Connections,
-            Self::KillClient | Self::IsolateClient | Self::FailQuery => AxisId::ClientFaults,
+            Self::Reset
+            | Self::Silence
+            | Self::HalfOpen
+            | Self::Throttle
+            | Self::StrayConnection => AxisId::Connections,
+            Self::KillClient | Self::IsolateClient | Self::FailQuery | Self::FailCapture => {
+                AxisId::ClientFaults
+            }
             Self::Restart
             | Self::Move
             | Self::Backup
             | Self::Restore
             | Self::RaiseVersion
-            | Self::Compare => AxisId::Operations,
-            Self::Corrupt | Self::CorruptStopped | Self::RollBack | Self::LoseVolume => {
-                AxisId::Corruption
-            }
+            | Self::Compare
+            | Self::SwapAddresses
+            | Self::ChangeFrameLimit => AxisId::Operations,
+            Self::Corrupt
+            | Self::CorruptStopped
+            | Self::RollBack
+            | Self::LoseVolume
+            | Self::DeleteDirectory => AxisId::Corruption,
         }
     }
 }

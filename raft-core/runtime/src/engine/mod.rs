@@ -11,6 +11,7 @@
 
 mod catalogue;
 mod client;
+mod defence;
 mod event;
 mod group;
 mod host;
@@ -46,6 +47,7 @@ use self::{
 };
 pub(crate) use self::{client::NewChannel, host::NewReplica, runtime::RuntimeRequest};
 pub use self::{
+    defence::Defence,
     event::{Action, Completion, ConnectionId, Event, Level, Queue, Work},
     metrics::{Metric, MetricKind, Sample},
     settings::{Entropy, GroupObservers, Observer, ServerSettings, Settings},
@@ -117,6 +119,7 @@ impl Engine {
             + Send
             + 'static,
     {
+        server.options.unique_incarnations = true;
         let warning = settings::fit_to_frames(&mut server.options, settings.frame_bytes_max);
         let loopback = Loopback::<M>::default();
         let own = Some((server.id, server.advertise.clone()));
@@ -186,6 +189,11 @@ impl Engine {
     #[must_use]
     pub fn metrics(&self, now: Instant) -> Vec<Metric> {
         self.host.as_ref().map(|host| host.metrics(now)).unwrap_or_default()
+    }
+
+    /// Returns one of the defences that have acted since they were last returned.
+    pub fn take_defence(&mut self) -> Option<Defence> {
+        self.host.as_mut()?.take_defence()
     }
 
     /// Sets when the server's certificate expires, in seconds since 1970, for its metrics.
@@ -408,6 +416,7 @@ impl Engine {
         if let Some(join) = &mut self.join
             && let Some(problem) = join.poll(|| Waker::from(Arc::clone(&self.doorbell)), host)
         {
+            host.note(Defence::JoinDelayed);
             host.log(Level::Warn, problem);
         }
     }

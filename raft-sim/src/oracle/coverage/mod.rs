@@ -346,6 +346,70 @@ marks! {
     LostInRollback => "lost-in-rollback",
     /// The faults destroyed the replicas of a quorum of a named group, so the operator deleted it.
     LostGroup => "lost-group",
+    /// A server closed a connection that did not follow the protocol.
+    GarbageReceived => "garbage-received",
+    /// A server closed a connection whose other side had stopped sending or reading.
+    SlowConnection => "slow-connection",
+    /// A server closed a connection that lacked a valid certificate.
+    UnauthenticatedConnection => "unauthenticated-connection",
+    /// A server closed a connection with an unexpected node, disk or cluster.
+    ForeignConnection => "foreign-connection",
+    /// A server rejected a connection because it had too many.
+    ExcessConnection => "excess-connection",
+    /// A replica rejected a Raft message.
+    MessageRejected => "message-rejected",
+    /// A server rejected an administrative request of an ordinary client.
+    RequestForbidden => "request-forbidden",
+    /// A server refused a request whose usual response would have misled the caller.
+    RequestRefused => "request-refused",
+    /// A server warned that a peer had another frame limit.
+    FrameLimitsDiffer => "frame-limits-differ",
+    /// A server warned that its cluster or group used other settings than its own.
+    SettingsIgnored => "settings-ignored",
+    /// A server reported why it could not bootstrap yet.
+    BootstrapDelayed => "bootstrap-delayed",
+    /// An empty server did not bootstrap, because a peer already belonged to a cluster.
+    BootstrapAbandoned => "bootstrap-abandoned",
+    /// A server found its restored backup corrupt, and waited for the data of its peers.
+    BackupCorrupt => "backup-corrupt",
+    /// A server reported why it had not joined yet.
+    JoinDelayed => "join-delayed",
+    /// A server reported that the cluster knew another disk under its id.
+    OtherDiskIsMember => "other-disk-is-member",
+    /// A server stopped because a recovery had replaced its cluster.
+    ClusterReplaced => "cluster-replaced",
+    /// A server found its disk nearly full.
+    DiskLow => "disk-low",
+    /// The scrub found a corrupt snapshot file.
+    SnapshotCorrupt => "snapshot-corrupt",
+    /// A running server found its data directory deleted.
+    DirectoryGone => "directory-gone",
+    /// A leader could not take the next step of a repair.
+    RepairDelayed => "repair-delayed",
+    /// A server could not replace its corrupt replica.
+    RepairFailed => "repair-failed",
+    /// A member reminded a damaged peer of a role that the peer had forgotten.
+    RoleForgotten => "role-forgotten",
+    /// A leader's reminder showed that a replica of a named group had been rolled back.
+    ReplicaRolledBack => "replica-rolled-back",
+    /// A host reported the loss of a replica to the catalogue.
+    ReplicaLost => "replica-lost",
+    /// A replica stopped because the catalogue no longer listed it.
+    ReplicaGivenUp => "replica-given-up",
+    /// A replica stopped because its host had been removed.
+    ReplicaSuspended => "replica-suspended",
+    /// A host deleted a replica because the catalogue told it to.
+    ReplicaDoomed => "replica-doomed",
+    /// An empty replica did not join, because its types differed from the group's.
+    ReplicaBarred => "replica-barred",
+    /// A replica ignored a message from another generation of its group.
+    OtherGenerationHeard => "other-generation-heard",
+    /// A member ignored the claim of a replica that was lost or about to be deleted.
+    ClaimIgnored => "claim-ignored",
+    /// A replica of a named group was started.
+    GroupOpened => "group-opened",
+    /// A state machine failed to write its state.
+    CaptureFailed => "capture-failed",
 }
 
 /// The number of coverage points in [`Mark`], which are the hard-to-reach states that the simulator

@@ -360,43 +360,43 @@ impl Point {
 }
 
 impl Mark {
-    /// Returns the statistics of [`Point::needs`] for updating.
+    /// Returns [`Point::needs`] for the point of this mark.
     #[must_use]
     pub const fn needs(self) -> &'static [Axis] {
         self.point().needs()
     }
 
-    /// Returns the statistics of [`Point::needs_all`] for updating.
+    /// Returns [`Point::needs_all`] for the point of this mark.
     #[must_use]
     pub const fn needs_all(self) -> &'static [Axis] {
         self.point().needs_all()
     }
 
-    /// Returns the statistics of [`Point::voters_min`] for updating.
+    /// Returns [`Point::voters_min`] for the point of this mark.
     #[must_use]
     pub const fn voters_min(self) -> u32 {
         self.point().voters_min()
     }
 
-    /// Returns the statistics of [`Point::asks`] for updating.
+    /// Returns [`Point::asks`] for the point of this mark.
     #[must_use]
     pub const fn asks(self) -> Asks {
         self.point().asks()
     }
 
-    /// Returns the statistics of [`Point::is_out_of_reach`] for updating.
+    /// Returns [`Point::is_out_of_reach`] for the point of this mark.
     #[must_use]
     pub const fn is_out_of_reach(self, liberties: Liberties) -> bool {
         self.point().is_out_of_reach(liberties)
     }
 
-    /// Returns the statistics of [`Point::is_below_layer`] for updating.
+    /// Returns [`Point::is_below_layer`] for the point of this mark.
     #[must_use]
     pub const fn is_below_layer(self) -> bool {
         self.point().is_below_layer()
     }
 
-    /// Returns the statistics of [`Point::per_thousand`] for updating.
+    /// Returns [`Point::per_thousand`] for the point of this mark.
     #[must_use]
     pub const fn per_thousand(self) -> u64 {
         self.point().per_thousand()

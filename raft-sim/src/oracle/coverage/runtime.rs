@@ -31,7 +31,22 @@ impl Point {
     }
 
     pub(super) const fn is_of_runtime(self) -> bool {
-        self as usize >= Self::DamageAtStart as usize && self as usize <= Self::LostGroup as usize
+        self as usize >= Self::DamageAtStart as usize
+    }
+
+    pub(super) const fn needs_named_groups(self) -> bool {
+        matches!(
+            self,
+            Self::GroupOpened
+                | Self::ReplicaRolledBack
+                | Self::ReplicaLost
+                | Self::ReplicaGivenUp
+                | Self::ReplicaSuspended
+                | Self::ReplicaDoomed
+                | Self::ReplicaBarred
+                | Self::OtherGenerationHeard
+                | Self::ClaimIgnored
+        )
     }
 
     /// Returns the kind of fault that this point of the runtime needs, if it needs a certain one.
@@ -43,10 +58,21 @@ impl Point {
             | Self::FilesSetAside
             | Self::RepairCompleted
             | Self::StoppedForDamage
-            | Self::StartedOnEmptyVolume => Some(AxisId::Corruption),
-            Self::StoppedForDiskError | Self::CallOutOfSpace => Some(AxisId::StorePressure),
+            | Self::StartedOnEmptyVolume
+            | Self::RequestRefused
+            | Self::BackupCorrupt
+            | Self::SnapshotCorrupt
+            | Self::DirectoryGone
+            | Self::RepairDelayed
+            | Self::RepairFailed
+            | Self::RoleForgotten
+            | Self::ReplicaRolledBack => Some(AxisId::Corruption),
+            Self::StoppedForDiskError | Self::CallOutOfSpace | Self::DiskLow => {
+                Some(AxisId::StorePressure)
+            }
             Self::StoppedForSkip | Self::CallSkipped => Some(AxisId::Poison),
             Self::CallNeedsVersion => Some(AxisId::MixedVersions),
+            Self::GarbageReceived | Self::SlowConnection => Some(AxisId::Connections),
             _ => None,
         }
     }

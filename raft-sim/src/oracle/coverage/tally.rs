@@ -122,6 +122,7 @@ impl Tally {
         self.runs += 1;
         let met = |mark: Mark| marks.get(mark as usize).is_some_and(|times| *times > 0);
         let layer = met(Mark::SessionOpened);
+        let has_groups = marks.get(Point::GroupOpened as usize).is_some_and(|times| *times > 0);
         // A caller may have built this tally with one slot for each `Mark`.
         self.armed.resize(POINTS, 0);
         self.hit.resize(POINTS, 0);
@@ -139,7 +140,9 @@ impl Tally {
                 Asks::Chunks => met(Mark::SnapshotInChunks),
             };
             let is_armed = if mark.is_of_runtime() {
-                in_servers && mark.runtime_axis().is_none_or(&has)
+                in_servers
+                    && mark.runtime_axis().is_none_or(&has)
+                    && (has_groups || !mark.needs_named_groups())
             } else {
                 able && !mark.is_out_of_reach(liberties)
                     && !(layer && mark.is_below_layer())

@@ -61,6 +61,7 @@ struct State {
     /// The number of crashes so far. A mount works only until the next one.
     crashes: u64,
     is_locked: bool,
+    is_deleted: bool,
     changes_until_crash: Option<u32>,
     /// The value that `changes_until_crash` gets when the next file is created.
     changes_after_creation: Option<u32>,
@@ -94,6 +95,7 @@ impl Disk {
             unsynced_names: Vec::new(),
             crashes: 0,
             is_locked: false,
+            is_deleted: false,
             changes_until_crash: None,
             changes_after_creation: None,
             has_crashed: false,
@@ -189,6 +191,19 @@ impl Disk {
     /// the process, and call [`Disk::crash`] or [`Disk::power_loss`].
     pub(crate) fn has_crashed(&self) -> bool {
         self.state().has_crashed
+    }
+
+    /// Removes the directory and all names in it.
+    pub(crate) fn delete(&self) {
+        let mut state = self.state();
+        state.is_deleted = true;
+        state.names.clear();
+        state.durable_names.clear();
+        state.unsynced_names.clear();
+    }
+
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.state().is_deleted
     }
 
     /// Makes the next operation of this kind fail, or cancels such a failure.

@@ -111,6 +111,8 @@ impl Fs for Mount {
         let mut state = self.enter()?;
         if let Some(&inode) = state.names.get(name) {
             return Ok(self.open_inode(&mut state, inode));
+        } else if state.is_deleted {
+            return Err(ErrorKind::NotFound.into());
         }
         state.count_change()?;
         state.changes_until_crash =
@@ -168,7 +170,7 @@ impl Fs for Mount {
     }
 
     fn exists(&self) -> io::Result<bool> {
-        self.enter().map(|_| true)
+        Ok(!self.enter()?.is_deleted)
     }
 
     fn random(&self) -> u64 {

@@ -144,6 +144,7 @@ pub(super) struct Ledger {
     pub(super) broken: BTreeSet<NodeId>,
     /// Whether the query of the next read panics.
     pub(super) fails_next_read: bool,
+    pub(super) fails_next_capture: bool,
     /// The coverage points that the statistics have not received yet.
     pub(super) points: Vec<Point>,
 }
@@ -187,6 +188,7 @@ impl SharedLedger {
             breaking: BTreeSet::new(),
             broken: BTreeSet::new(),
             fails_next_read: false,
+            fails_next_capture: false,
             points: Vec::new(),
         };
         Self { ledger: Arc::new(Mutex::new(ledger)), generation: 0 }
@@ -262,6 +264,12 @@ impl Ledger {
             }
         }
         true
+    }
+
+    /// Returns whether a state machine must fail instead of writing its state.
+    pub(super) fn take_capture_failure(&mut self) -> bool {
+        self.points.extend(self.fails_next_capture.then_some(Point::CaptureFailed));
+        core::mem::take(&mut self.fails_next_capture)
     }
 
     pub(super) fn on_panic(&mut self, node: NodeId, message: &str) {

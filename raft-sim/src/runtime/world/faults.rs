@@ -247,6 +247,11 @@ impl<A: Application> World<'_, A> {
             Incident::CorruptStopped => return self.shut_down(host, for_ns, Some(word)),
             Incident::RollBack => return self.copy_directory(host, for_ns),
             Incident::LoseVolume => return self.lose_volume(host),
+            Incident::DeleteDirectory => return self.delete_directory(host),
+            Incident::SwapAddresses => return self.swap_addresses(host, word),
+            Incident::ChangeFrameLimit => return self.change_frame_limit(host),
+            Incident::StrayConnection => return self.connect_by_mistake(host, word),
+            Incident::FailCapture => self.client_ledger().lock().fails_next_capture = true,
             Incident::Compare => return self.compare(),
             Incident::FailQuery => self.client_ledger().lock().fails_next_read = true,
         }

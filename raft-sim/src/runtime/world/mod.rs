@@ -6,11 +6,13 @@
 
 mod clients;
 mod damage;
+mod defences;
 mod evidence;
 mod faults;
 mod goals;
 mod groups;
 mod help;
+mod mistakes;
 mod operator;
 mod phases;
 mod process;

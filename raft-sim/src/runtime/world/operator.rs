@@ -1,4 +1,4 @@
-//! The requests and the mistakes of the operator that the schedule contains. `help` has its reactions.
+//! The requests of the operator that the schedule contains. `help` has its reactions.
 
 use std::rc::Rc;
 
@@ -14,7 +14,7 @@ use super::{
     tasks::Duty,
 };
 use crate::{
-    oracle::{Phase, coverage::Point, servers},
+    oracle::{Phase, servers},
     process::core::operate::operation_of,
     runtime::{Application, ledger::Purpose},
     schedule::{Operation, strike::Oddity},
@@ -307,23 +307,6 @@ impl<'a, A: Application> World<'a, A> {
         }
         self.crash(host, true, 0);
         self.replace_disk(host);
-        true
-    }
-
-    /// Starts the server on `host` on an empty directory with its usual command line, by mistake.
-    pub(super) fn lose_volume(&mut self, host: usize) -> bool {
-        // Servers whose initial peers have no data cannot tell this from their first start.
-        let start = self.servers[host].start;
-        let mut initial = self.servers[..self.schedule.plan.voters as usize].iter();
-        let is_noticeable =
-            initial.any(|it| it.id != self.servers[host].id && self.has_first_disk(it.id));
-        if !is_noticeable || !self.lose_disk(host) {
-            return false;
-        }
-
-        self.count(Point::StartedOnEmptyVolume);
-        self.servers[host].start = start;
-        self.servers[host].is_held = false;
         true
     }
 

@@ -104,6 +104,7 @@ impl<A: Application> World<'_, A> {
         let has_roles = |it: &_| self.servers.iter().all(|server| server.has_its_role(it));
         self.settled_configuration().is_some_and(has_roles)
             && self.members().into_iter().all(|host| self.node(host).is_some_and(is_current))
+            && self.servers.iter().all(|it| !it.disk.is_deleted())
             && self.servers.iter().all(|it| !it.is_lost && (!it.must_join || has_joined(it)))
     }
 
@@ -217,6 +218,7 @@ impl<A: Application> World<'_, A> {
         self.ledger.lock().is_calm = false;
         self.ledger.lock().poisons_next = false;
         self.client_ledger().lock().fails_next_read = false;
+        self.client_ledger().lock().fails_next_capture = false;
         self.client_ledger().lock().breaking.clear();
         for server in &self.servers {
             server.disk.fail(None);

@@ -105,7 +105,7 @@ impl<A: Application> Host<'_, A> {
     }
 
     /// Passes an event to the engine, if there is one.
-    fn handle(&mut self, now: Ns, event: EngineEvent) {
+    pub(super) fn handle(&mut self, now: Ns, event: EngineEvent) {
         if let Some(process) = &mut self.process {
             process.engine.handle(Instant(self.clock.local(now) - process.started_at), event);
         }
@@ -311,6 +311,8 @@ impl<'a, A: Application> World<'a, A> {
         if is_spinning {
             return self.record(servers::report_spinning(&self.hosts[host].name));
         }
+
+        self.count_defences(host);
         let trigger = self.report_steps(host);
         self.check_group_steps(host);
         self.sync_ledger();

@@ -44,6 +44,7 @@ pub(super) struct Server {
     /// The number of times that the server has moved to another address.
     pub(super) moves: u32,
     pub(super) is_upgraded: bool,
+    pub(super) has_larger_frames: bool,
     /// Set once a file of this incarnation was corrupted, so that the server may report corruption.
     pub(super) damage: Option<Damage>,
     /// Whether the server has noticed damage, and has not been able to vote since.
@@ -86,6 +87,7 @@ impl Server {
             start: if is_voter { Start::Bootstrap } else { Start::Wait },
             moves: 0,
             is_upgraded: !schedule.plan.versions.old.contains(&id.0),
+            has_larger_frames: false,
             damage: None,
             is_being_repaired: false,
             role: None,
@@ -158,7 +160,10 @@ impl<A: Application> World<'_, A> {
     pub(super) fn start_server(&mut self, host: usize) {
         if self.servers[host].is_held {
             return;
+        } else if self.servers[host].disk.is_deleted() {
+            return self.replace_disk(host); // The last open file is gone with the process.
         }
+
         let has_data = self.servers[host].incarnation.is_some();
         let trigger = self.take_trigger(host, |moment| moment == Moment::Recovering && has_data);
         if let Some(trigger) = trigger {
@@ -217,7 +222,12 @@ impl<A: Application> World<'_, A> {
         own.group_observers = Some(server.group_tapes.observers());
         let mut seeds = self.hosts[host].seeds.clone();
         seeds.remove(host);
-        let (settings, entropy) = (self.sizes.engine(seeds), self.entropy(host));
+        let mut settings = self.sizes.engine(seeds);
+        if server.has_larger_frames {
+            settings.frame_bytes_max *= 2;
+        }
+
+        let entropy = self.entropy(host);
         if self.groups.has_catalogue {
             let (engine, runtime) = Engine::runtime(settings, own, storage, entropy)?;
             return Ok((engine, runtime.handle(FIRST_GROUP)?, Some(runtime)));
@@ -431,6 +441,7 @@ impl<A: Application> World<'_, A> {
         });
         match result {
             Ok(()) if restart.is_some() => {}
+            Err(Error::Store(_)) if self.servers[host].disk.is_deleted() => {}
             Err(Error::Store(error)) if error.is_corruption() => {
                 self.on_damage_noticed(host, || error.to_string());
                 self.read_log(host, &error.to_string());

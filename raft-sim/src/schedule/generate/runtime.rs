@@ -43,11 +43,16 @@ const INCIDENTS: [(Incident, u64, u64); 13] = [
 ];
 
 /// The incidents that only focused plans have, in the same form.
-const FOCUSED_INCIDENTS: [(Incident, u64, u64); 4] = [
+const FOCUSED_INCIDENTS: [(Incident, u64, u64); 9] = [
     (Incident::RollBack, 50, 3),
     (Incident::LoseVolume, 20, 8),
     (Incident::Compare, 30, 4),
     (Incident::FailQuery, 30, 4),
+    (Incident::FailCapture, 20, 6),
+    (Incident::StrayConnection, 20, 4),
+    (Incident::SwapAddresses, 15, 10),
+    (Incident::ChangeFrameLimit, 15, 10),
+    (Incident::DeleteDirectory, 15, 10),
 ];
 
 /// Drops the kinds of fault that do not apply to the runtime, and makes those more frequent that
@@ -88,7 +93,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
             let (node, for_ns) = match what {
                 Incident::Backup | Incident::Restore | Incident::RaiseVersion => (0, 0),
                 Incident::KillClient | Incident::IsolateClient => (0, for_ns),
-                Incident::Compare | Incident::FailQuery => (0, 0),
+                Incident::Compare | Incident::FailQuery | Incident::FailCapture => (0, 0),
                 Incident::Throttle | Incident::RollBack => (node, for_ns),
                 Incident::Restart | Incident::Move | Incident::CorruptStopped => (node, for_ns / 4),
                 _ => (node, 0),

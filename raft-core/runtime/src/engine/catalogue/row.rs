@@ -52,6 +52,16 @@ pub(in crate::engine) struct Plan {
     pub(in crate::engine) members: Vec<NodeId>,
     pub(in crate::engine) settings: Bytes,
     pub(in crate::engine) backup_id: Option<u64>,
+    /// Whether the host's application has listed the members. The hosts need not agree on this.
+    pub(in crate::engine) is_explicit: bool,
+}
+
+impl Plan {
+    fn agrees_with(&self, other: &Self) -> bool {
+        self.members == other.members
+            && self.settings == other.settings
+            && self.backup_id == other.backup_id
+    }
 }
 
 /// The replica of a group on one host.
@@ -222,11 +232,17 @@ impl Row {
         holder.is_some_and(|it| it.incarnation == Incarnation(0) || it.incarnation >= incarnation)
     }
 
-    /// Returns the plan of another host that has `host` among its initial members.
-    pub(in crate::engine) fn plan_with(&self, host: NodeId) -> Option<&Plan> {
-        let Phase::Creating(plans) = &self.phase else { return None };
-        let others = plans.iter().filter(|(other, _)| **other != host);
-        others.map(|(_, plan)| plan).find(|plan| plan.members.contains(&host))
+    /// Returns the plans of other hosts that have `host` among their initial members.
+    pub(in crate::engine) fn plans_with(&self, host: NodeId) -> impl Iterator<Item = &Plan> {
+        let plans = if let Phase::Creating(plans) = &self.phase { Some(plans) } else { None };
+        let others = plans.into_iter().flatten().filter(move |(other, _)| **other != host);
+        others.map(|(_, plan)| plan).filter(move |plan| plan.members.contains(&host))
+    }
+
+    /// Returns the members that `host` is to propose if its application lists none. Hosts that copied
+    /// each other's default could swap their plans forever.
+    pub(in crate::engine) fn members_listed_with(&self, host: NodeId) -> Option<&[NodeId]> {
+        Some(&self.plans_with(host).find(|plan| plan.is_explicit)?.members)
     }
 
     /// Returns the holder on `host` if it has this incarnation, and is not about to be deleted.
@@ -309,7 +325,10 @@ impl Row {
         let host = context.host;
         self.holders.insert(host, Holder { incarnation, ..Holder::default() });
         plans.insert(host, plan.clone());
-        let is_agreed = plan.members.iter().all(|member| plans.get(member) == Some(&plan));
+        let is_agreed = plan
+            .members
+            .iter()
+            .all(|member| plans.get(member).is_some_and(|it| it.agrees_with(&plan)));
         if !is_agreed || self.backup_id.is_some_and(|reserved| plan.backup_id != Some(reserved)) {
             return;
         }

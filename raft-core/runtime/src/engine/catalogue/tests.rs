@@ -84,7 +84,7 @@ impl Log {
 
 fn create(incarnation: u64, members: &[u64]) -> Change {
     let members = members.iter().copied().map(NodeId).collect();
-    let plan = Plan { members, settings: Bytes::new(), backup_id: None };
+    let plan = Plan { members, settings: Bytes::new(), backup_id: None, is_explicit: true };
     Change::Create { name: "g".into(), incarnation: Incarnation(incarnation), plan }
 }
 
@@ -308,4 +308,23 @@ fn a_former_member_is_needed_while_an_unreported_configuration_may_list_it() {
     log.change(1, create(11, &[1]));
     assert_eq!(log.initial(), Some(vec![10, 20]));
     assert!(log.row().needs(NodeId(2)));
+}
+
+#[test]
+fn a_host_adopts_only_members_that_an_application_has_listed() {
+    let by_default = |mut change| {
+        if let Change::Create { plan, .. } = &mut change {
+            plan.is_explicit = false;
+        }
+        change
+    };
+
+    let mut log = Log::new();
+    log.change(1, by_default(create(10, &[1, 2, 3])));
+    assert_eq!(log.row().members_listed_with(NodeId(2)), None);
+
+    log.change(2, create(20, &[1, 2]));
+    assert_eq!(log.row().members_listed_with(NodeId(1)), Some(&[NodeId(1), NodeId(2)][..]));
+    log.change(1, by_default(create(10, &[1, 2])));
+    assert!(log.row().is_live());
 }

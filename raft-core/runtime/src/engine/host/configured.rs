@@ -11,7 +11,7 @@ use raft_core::{ConfigAction, ConfigChange, Instant, Node, NodeId, Role, Setting
 
 use super::{outbox::Outbox, peers::Peers};
 use crate::engine::{
-    Level, ServerSettings,
+    Defence, Level, ServerSettings,
     group::Group,
     network::frame::{ConfiguredTimeouts, Timeouts},
 };
@@ -131,6 +131,7 @@ impl Configured {
 
         let own_timeouts = Timeouts::of(&configured).applied_to(*group);
         if let Some(differences) = differences(&own_timeouts, group) {
+            outbox.note(Defence::SettingsIgnored);
             let advice = match own.timeouts.is_some() && own.since_version == group.version {
                 true => "they change as soon as all voters are running with this server's timeouts",
                 false => "they change when all voters restart with the same new --election-timeout",
@@ -143,6 +144,7 @@ impl Configured {
         }
 
         if let Some(differences) = differences(&group_timeouts.applied_to(configured), group) {
+            outbox.note(Defence::SettingsIgnored);
             let line = format!(
                 "an existing cluster keeps its stored settings, so {differences}; to change them, \
                  {HOW_TO_CHANGE}"

@@ -5,13 +5,14 @@ use std::{
     mem,
 };
 
-use crate::engine::{Action, Level, Work};
+use crate::engine::{Action, Defence, Level, Work};
 
 #[derive(Default)]
 pub(super) struct Outbox {
     actions: VecDeque<Action>,
     work_in_flight: usize,
     given_warnings: BTreeSet<String>,
+    defences: BTreeSet<Defence>,
     /// The encoded responses to this process's administrative requests.
     local_responses: Vec<Vec<u8>>,
 }
@@ -26,6 +27,14 @@ impl Outbox {
         if self.given_warnings.insert(line.clone()) {
             self.log(Level::Warn, line);
         }
+    }
+
+    pub(super) fn note(&mut self, defence: Defence) {
+        self.defences.insert(defence);
+    }
+
+    pub(super) fn take_defence(&mut self) -> Option<Defence> {
+        self.defences.pop_first()
     }
 
     pub(super) fn run(&mut self, work: Work) {

@@ -13,7 +13,7 @@ use super::{
     services::Services,
 };
 use crate::engine::{
-    Level,
+    Defence, Level,
     group::Group,
     network::frame::{Control, Damage, Greeting, RepairStage, Seat},
 };
@@ -85,6 +85,10 @@ impl DamagedPeers {
         services: &mut Services<'_>,
     ) {
         let mut notices = self.forgotten_seats(main.node(), seats);
+        if !notices.is_empty() {
+            services.outbox.note(Defence::RoleForgotten);
+        }
+
         for peer in self.due(services.now, main.node(), services.peers, is_rebuilding) {
             let notice = self.advance_peer(services.now, main, peer, seats, services.outbox);
             notices.extend(notice.map(|notice| (peer, notice)));
@@ -156,6 +160,7 @@ impl DamagedPeers {
         let obstacle = result.err().filter(|why| !matches!(why, ChangeError::NotReady(_)));
         if let Some(why) = obstacle.filter(|why| peer.obstacle.as_ref() != Some(why)) {
             let line = format!("the repair of {node} waits: {why}");
+            outbox.note(Defence::RepairDelayed);
             peer.obstacle = Some(why);
             outbox.log(Level::Info, line);
         }

@@ -70,7 +70,6 @@ impl<A: Application> World<'_, A> {
 
     fn has_intact_quorum(&self, index: usize, configuration: &Configuration) -> bool {
         let group = &self.groups.all[index];
-        let has_leader = self.group_leader(index).is_some();
         let node_of = |id: NodeId| self.replica(index, id.0 as usize - 1).map(|(node, _)| node);
         let is_intact = |id: &&NodeId| {
             let place = &group.places[id.0 as usize - 1];
@@ -80,13 +79,9 @@ impl<A: Application> World<'_, A> {
                 && !place.is_broken
                 && !may_be_deleted
         };
-        // A voter that has not caught up yet cannot stand in for a lost one.
-        let is_able = |id: &&NodeId| has_leader || node_of(**id).is_none_or(|it| it.can_vote());
 
         [configuration.voters(), configuration.outgoing()].into_iter().all(|voters| {
-            let intact = voters.iter().filter(is_intact);
-            intact.clone().count() == voters.len()
-                || 2 * intact.filter(is_able).count() > voters.len()
+            voters.is_empty() || 2 * voters.iter().filter(is_intact).count() > voters.len()
         })
     }
 

@@ -4,7 +4,7 @@ use raft_core::{Incarnation, LogIndex, Node, NodeId, driver::MemoryLog};
 
 use super::super::{World, oracles, rollback::Suspect, tapes::Tape};
 use crate::{
-    oracle::{Observation, Oracles, Violation, servers},
+    oracle::{Observation, Oracles, Violation, coverage::Point, servers},
     runtime::Application,
     tape::{Replica, Reporter},
     world::observe::Watch,
@@ -80,6 +80,7 @@ impl<A: Application> World<'_, A> {
         let generation = self.opening(group, host).and_then(|opening| opening.generation());
         let Some((generation, (node, log))) = generation.zip(tape.take_boot()) else { return };
         self.stop_following(group, host);
+        self.count(Point::GroupOpened);
 
         let loss = self.checker(group, generation).boot(host, &node, &log).err();
         let loss = loss.map(|loss| format!("in group {}, {loss}", self.groups.all[group].name));

@@ -32,9 +32,9 @@ impl<A: Application> World<'_, A> {
             let configuration = node.configuration_in_force_ref();
             let has_majority = |voters: &[NodeId]| {
                 let intact = voters.iter().filter(|it| self.is_intact(configuration, **it));
-                // A voter that has not caught up yet cannot stand in for a lost one.
-                let able = intact.clone().filter(|it| !self.needs_leader_to_vote(**it));
-                intact.count() == voters.len() || 2 * able.count() > voters.len()
+                let has_data = intact.clone().any(|it| !self.is_blank(*it));
+                let count = intact.count();
+                count == voters.len() || 2 * count > voters.len() && has_data
             };
             has_majority(configuration.voters())
                 && has_majority(configuration.outgoing())
@@ -42,11 +42,9 @@ impl<A: Application> World<'_, A> {
         })
     }
 
-    /// Returns whether `voter` cannot vote before it has caught up with a leader, and there is none.
-    fn needs_leader_to_vote(&self, voter: NodeId) -> bool {
-        let node = self.node(voter.0 as usize - 1).filter(|it| it.halted().is_none());
-        let is_new = |it: &Node| !it.can_vote() || it.configuration_in_force_ref().is_blank();
-        self.leader().is_none() && node.is_some_and(is_new)
+    fn is_blank(&self, voter: NodeId) -> bool {
+        let node = self.servers[voter.0 as usize - 1].node();
+        node.is_none_or(|node| node.configuration_in_force_ref().is_blank())
     }
 
     /// Returns `false` if `configuration` has lost a disk, and its witnesses cannot make up for that.

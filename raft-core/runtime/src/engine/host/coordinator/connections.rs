@@ -4,7 +4,7 @@ use raft_core::{Input, Instant, NodeId};
 
 use super::Host;
 use crate::engine::{
-    Access, ConnectionId, Identity, Level,
+    Access, ConnectionId, Defence, Identity, Level,
     host::{
         admission::{Admission, may_be},
         handles,
@@ -131,6 +131,7 @@ impl Host {
         if theirs.hello.node.is_some_and(|node| may_be(node, network, connection))
             && let Some(error) = replaced::reason_to_stop(self.greeter.current(), theirs, log_end)
         {
+            self.note(Defence::ClusterReplaced);
             self.failure.get_or_insert(error);
         }
     }
@@ -145,6 +146,7 @@ impl Host {
     ) {
         self.learn_from(node, &theirs);
         if let Some(warning) = self.admission().compare_frame_limits(network, node, &theirs) {
+            self.note(Defence::FrameLimitsDiffer);
             self.log(Level::Warn, warning);
         }
 
@@ -202,6 +204,15 @@ impl Host {
     }
 
     pub(in crate::engine) fn note_failure(&mut self, who: &str, failure: &Failure) {
+        match failure.kind {
+            FailureKind::Ended => {}
+            FailureKind::Garbage => self.note(Defence::GarbageReceived),
+            FailureKind::Slow => self.note(Defence::SlowConnection),
+            FailureKind::Unauthenticated => self.note(Defence::UnauthenticatedConnection),
+            FailureKind::Foreign => self.note(Defence::ForeignConnection),
+            FailureKind::Excess => self.note(Defence::ExcessConnection),
+        }
+
         if self.meters.counters.count_failure(failure.kind) {
             self.log(Level::Warn, format!("closed the connection with {who}: {failure}"));
         }

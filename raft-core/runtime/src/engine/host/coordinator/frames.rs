@@ -12,7 +12,7 @@ use raft_core::{
 use super::{Host, Phase};
 use crate::{
     engine::{
-        Access, ConnectionId, Level,
+        Access, ConnectionId, Defence, Level,
         group::Caller,
         host::{
             access, catalogue, comparison,
@@ -110,6 +110,7 @@ impl Host {
     }
 
     fn note_forbidden(&mut self) {
+        self.note(Defence::RequestForbidden);
         if self.meters.counters.count_forbidden() {
             let line = "rejected an administrative request, because the client's certificate was \
                         not issued for administration";
@@ -126,6 +127,7 @@ impl Host {
         frame: BytesMut,
     ) -> Result<(), Failure> {
         if let Some(refusal) = self.refusal_of(&frame) {
+            self.note(Defence::RequestRefused);
             self.resources.lend(now, network).respond(self.main.id, from, refusal);
             return Ok(());
         }
@@ -297,7 +299,10 @@ impl Host {
         for envelope in decoded.into_iter().flatten() {
             // The node trusts the `from` field, so it must be the connection's peer.
             let is_accepted = envelope.from == from && self.deliver(now, network, envelope);
-            self.meters.counters.rejected_messages += u64::from(!is_accepted);
+            if !is_accepted {
+                self.note(Defence::MessageRejected);
+                self.meters.counters.rejected_messages += 1;
+            }
         }
     }
 

@@ -43,7 +43,7 @@ use super::{
 use crate::{
     Error, Result,
     engine::{
-        Action, Completion, Level, Metric, Observer,
+        Action, Completion, Defence, Level, Metric, Observer,
         catalogue::Batch,
         network::{
             Network,
@@ -122,6 +122,7 @@ impl Host {
             main: &self.main,
             is_stand_in: self.repair.is_stand_in(),
             is_repairing: self.record.repair.is_some(),
+            is_joining: self.record.is_joining,
         };
         Some(groups.dispatch(host, self.resources.lend(now, network)))
     }
@@ -166,6 +167,14 @@ impl Host {
 
     pub(in crate::engine) fn log(&mut self, level: Level, line: String) {
         self.resources.outbox.log(level, line);
+    }
+
+    pub(in crate::engine) fn note(&mut self, defence: Defence) {
+        self.resources.outbox.note(defence);
+    }
+
+    pub(in crate::engine) fn take_defence(&mut self) -> Option<Defence> {
+        self.resources.outbox.take_defence()
     }
 
     pub(in crate::engine) fn poll(&mut self) -> Option<Action> {
@@ -216,6 +225,7 @@ impl Host {
         self.main.group.tick(now);
         self.main.group.begin_turn(now);
         if let Some((group, file)) = self.resources.disk.take_corrupt_snapshot() {
+            self.note(Defence::SnapshotCorrupt);
             self.replace_snapshot(now, network, group, file);
         }
 
@@ -407,6 +417,7 @@ impl Host {
         }
 
         if is_low {
+            self.note(Defence::DiskLow);
             self.main.hand_over(now, &self.resources.peers);
             if let Some(mut groups) = self.dispatch(now, network) {
                 groups.hand_over();

@@ -11,7 +11,7 @@ use super::Host;
 use crate::{
     Error, Result,
     engine::{
-        Level,
+        Defence, Level,
         host::{bootstrap::Decision, replaced, services::Resources},
         network::{
             Network,
@@ -191,16 +191,18 @@ impl Host {
         match pending.decide(&self.resources.peers) {
             Decision::Wait(why) => {
                 if pending.take_report(now) {
+                    self.note(Defence::BootstrapDelayed);
                     self.log(Level::Warn, why);
                 }
                 return Ok(());
             }
-            Decision::Abandon(node) => self.log(
-                Level::Warn,
-                format!(
+            Decision::Abandon(node) => {
+                let line = format!(
                     "{node} already belongs to a cluster, so this node waits to be added to it"
-                ),
-            ),
+                );
+                self.note(Defence::BootstrapAbandoned);
+                self.log(Level::Warn, line);
+            }
             Decision::Bootstrap(arguments, are_all_extended) => {
                 self.create_cluster(now, arguments, are_all_extended)?;
             }
@@ -235,6 +237,7 @@ impl Host {
             && !self.is_repairing()
             && self.report(now).is_other_disk_member()
         {
+            self.note(Defence::OtherDiskIsMember);
             self.has_warned_of_disk = true;
             let me = self.node().id();
             let line = format!(

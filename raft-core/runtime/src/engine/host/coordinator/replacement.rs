@@ -8,7 +8,7 @@ use super::{Host, Phase};
 use crate::{
     Error, Result,
     engine::{
-        Level,
+        Defence, Level,
         group::Group,
         host::{record::HostRecord, repair::describe, services::Resources},
         network::{
@@ -66,6 +66,7 @@ impl Host {
         if self.repair.has_next_step() && self.has_ended() {
             self.log(Level::Error, gone.to_string());
         }
+        self.note(Defence::DirectoryGone);
         self.repair.cancel();
         self.failure = Some(gone.into());
     }
@@ -104,6 +105,7 @@ impl Host {
         let group = match group {
             Ok(group) => group,
             Err(error) => {
+                self.note(Defence::RepairFailed);
                 self.log(Level::Error, format!("the repair has failed: {error}"));
                 self.failure = Some(error);
                 return;

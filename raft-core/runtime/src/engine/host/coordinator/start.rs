@@ -14,7 +14,7 @@ use crate::{
     Error, Replicated, Result,
     boundary::contain,
     engine::{
-        Level, ServerSettings, Settings, Start,
+        Defence, Level, ServerSettings, Settings, Start,
         group::{Group, Replica, Requester, capture_initial},
         host::{
             access::AccessControl,
@@ -180,6 +180,7 @@ impl Host {
                 "{error}. This node waits for the data of the other members. Unless a majority has \
                  an intact copy, stop this node, delete its directory and restore the backup again"
             );
+            host.note(Defence::BackupCorrupt);
             host.log(Level::Error, line);
         }
         Ok(host)

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     Error, GroupConfig, Result,
     engine::{
-        Level, Start,
+        Defence, Level, Start,
         catalogue::{Change, Phase, Plan, Row},
         network::{
             frame::Seat,
@@ -101,7 +101,7 @@ impl Member {
     pub(super) fn plan(&self, io: &Io<'_>) -> Plan {
         let row = io.shared.registrar.row(self.id);
         let voters = || io.hosts.configuration_in_force_ref().voters().to_vec();
-        let proposed = || Some(row.as_ref()?.plan_with(io.hosts.id())?.members.clone());
+        let proposed = || Some(row.as_ref()?.members_listed_with(io.hosts.id())?.to_vec());
         let mut members = self.config.members.clone().or_else(proposed).unwrap_or_else(voters);
         members.sort_unstable();
 
@@ -109,7 +109,12 @@ impl Member {
         let is_reserved = row.as_ref().is_some_and(Row::is_reserved);
         let seed = self.seed().filter(|seed| is_reserved || !seed.is_archived);
         let settings = self.replica.node().options().settings().encode();
-        Plan { members, settings, backup_id: seed.map(|seed| seed.backup_id) }
+        Plan {
+            members,
+            settings,
+            backup_id: seed.map(|seed| seed.backup_id),
+            is_explicit: self.config.members.is_some(),
+        }
     }
 
     fn seed(&self) -> Option<&Seed> {
@@ -121,7 +126,10 @@ impl Member {
         match &self.entrance {
             Entrance::Outside(_) if io.shared.registrar.has_catalogue() => self.apply(io)?,
             Entrance::Inquiring(_) => self.inquire(io)?,
-            Entrance::Barred(error) => return Err(Error::clone(error)),
+            Entrance::Barred(error) => {
+                io.outbox.note(Defence::ReplicaBarred);
+                return Err(Error::clone(error));
+            }
             _ => {}
         }
         self.advance_joining(io);
@@ -406,6 +414,10 @@ impl Member {
             (Entrance::Outside(it), Message::PreVote(_) | Message::RequestVote(_)) => {
                 it.early_request = Some(envelope.clone());
             }
+            // After a vote, the replica could no longer bootstrap.
+            (Entrance::Inquiring(_), Message::PreVote(_) | Message::RequestVote(_)) => {
+                return false;
+            }
             (Entrance::Outside(it), _) if it.invitation.is_none() => {
                 io.signal(envelope.from, self.id, GroupSignal::Application(incarnation));
             }
@@ -449,7 +461,9 @@ fn obstacle_to_creation(row: Option<&Row>, plan: &Plan, io: &Io<'_>) -> String {
         None => Some(format!("{host} has not opened the group for creation")),
         Some(it) if it.members != plan.members => Some(format!("{host} has other members for it")),
         Some(it) if it.backup_id != plan.backup_id => Some(format!("{host} has another backup")),
-        Some(it) if it != plan => Some(format!("{host} has other timeouts or limits")),
+        Some(it) if it.settings != plan.settings => {
+            Some(format!("{host} has other timeouts or limits"))
+        }
         Some(_) => None,
     };
     plan.members.iter().find_map(difference).unwrap_or_else(|| "the hosts have no quorum".into())

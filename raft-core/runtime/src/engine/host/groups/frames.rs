@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     engine::{
-        Completion, ConnectionId,
+        Completion, ConnectionId, Defence,
         catalogue::Batch,
         group::Caller,
         host::{
@@ -46,6 +46,7 @@ pub(in crate::engine::host) struct HostState<'a> {
     pub(in crate::engine::host) main: &'a HostedReplica,
     pub(in crate::engine::host) is_stand_in: bool,
     pub(in crate::engine::host) is_repairing: bool,
+    pub(in crate::engine::host) is_joining: bool,
 }
 
 /// A consequence of a signal that only the host can carry out.
@@ -75,6 +76,7 @@ impl Groups {
             incarnation: host.main.incarnation(),
             is_stand_in: host.is_stand_in,
             is_repairing: host.is_repairing,
+            is_joining: host.is_joining,
             network,
             peers,
             messages,
@@ -347,6 +349,7 @@ impl Table {
             GroupSignal::Acknowledged(reminder) => {
                 let loss = find_loss(member.replica.group.as_ref(), from, reminder)?;
                 let name = &member.config.name;
+                io.outbox.note(Defence::ReplicaRolledBack);
                 return Some(HostTask::Repair(format!("in the group `{name}`, {loss}")));
             }
             GroupSignal::ConfiguredSince(version) => {

@@ -18,7 +18,7 @@ use raft_core::{
 use rand::RngExt;
 
 use super::{Io, member::Member};
-use crate::engine::network::routed::GroupSignal;
+use crate::engine::{Defence, network::routed::GroupSignal};
 
 /// The time without activity before a leader offers to go idle, and between its offers.
 const QUIET_HEARTBEATS: u64 = 2;
@@ -213,7 +213,10 @@ impl Member {
         let clusters = [envelope.cluster, node.origin().cluster];
         match (&envelope.message, state) {
             // The sender was left over when an earlier group of this name was deleted.
-            _ if clusters[0] != clusters[1] && !clusters.contains(&ClusterId(0)) => return false,
+            _ if clusters[0] != clusters[1] && !clusters.contains(&ClusterId(0)) => {
+                io.outbox.note(Defence::OtherGenerationHeard);
+                return false;
+            }
             // The leader sends heartbeats until all members have accepted its offer.
             (Message::AppendEntries(append), State::Following { .. })
                 if is_current && append.entries.is_empty() => {}

@@ -5,7 +5,7 @@ use raft_core::{Incarnation, Instant, NodeId};
 
 use super::{Io, entrance::Entrance, member::Member};
 use crate::engine::{
-    Level,
+    Defence, Level,
     catalogue::Holder,
     host::seats::{Claim, Probe, can_seat},
     network::{frame::Seat, routed::GroupSignal},
@@ -87,7 +87,9 @@ impl Member {
             .shared
             .registrar
             .read(|it| it.row(self.id)?.holders.get(&node).map(Holder::is_wanted));
-        if is_outdated || is_wanted == Some(false) || !can_seat(leader) {
+        if is_outdated || is_wanted == Some(false) {
+            return io.outbox.note(Defence::ClaimIgnored);
+        } else if !can_seat(leader) {
             return;
         }
         self.on_activity(io);

@@ -19,7 +19,7 @@ use crate::{
     Error, GroupConfig, Result,
     boundary::contain,
     engine::{
-        Level, Queue,
+        Defence, Level, Queue,
         catalogue::Change,
         client::ReplicaNews,
         group::{FinalStateJob, Group},
@@ -184,6 +184,7 @@ impl Entry {
         io: &mut Io<'_>,
     ) -> Option<Result<()>> {
         if io.shared.is_removed {
+            io.outbox.note(Defence::ReplicaSuspended);
             self.is_suspended = true;
             return Some(Err(removed_host(self.name())));
         }

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     GroupConfig, Result,
     engine::{
-        Level, Observer,
+        Defence, Level, Observer,
         client::ReplicaNews,
         group::Group,
         host::{
@@ -159,6 +159,7 @@ impl Member {
         if let Some(warning) =
             io.shared.configured.compare(now, group, self.configured_since, io.hosts)
         {
+            io.outbox.note(Defence::SettingsIgnored);
             io.log(Level::Warn, &self.config.name, &warning);
         }
 

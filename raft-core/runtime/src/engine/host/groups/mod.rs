@@ -153,6 +153,7 @@ struct Io<'a> {
     /// Whether the data directory is corrupt, and has not been replaced by an empty one yet.
     is_stand_in: bool,
     is_repairing: bool,
+    is_joining: bool,
     network: &'a mut Network,
     peers: &'a Peers,
     messages: &'a mut Messages,
@@ -220,6 +221,7 @@ fn for_many(mut options: Options, frame_bytes_max: u32) -> Options {
     let default = Options::default();
     let has_default_tail = options.tail_bytes_max == default.tail_bytes_max;
     fit_to_frames(&mut options, frame_bytes_max); // The host logs the warning.
+    options.unique_incarnations = true;
 
     if options.tail_entries_max == default.tail_entries_max {
         options.tail_entries_max = options.append_entries_max;

@@ -16,16 +16,18 @@ use super::{
 use crate::{
     Error, Result,
     engine::{
-        Level,
+        Defence, Level,
         catalogue::{Change, Holder, Row},
         network::frame::Seat,
     },
 };
 
 impl Io<'_> {
-    /// Returns whether this host is a member of the cluster, or will be one again after its repair.
+    /// Returns whether this host is a member of the cluster, or is about to be one. While it catches up,
+    /// it passes configurations that lack it.
     fn belongs_to_hosts(&self) -> bool {
-        self.is_repairing || self.is_member_of_hosts()
+        let has_data = !self.hosts.configuration_in_force_ref().is_blank();
+        !self.shared.is_removed && (has_data || self.is_repairing || self.is_joining)
     }
 
     /// Returns whether the deletion of the replica `id` needs the catalogue for its next step.
@@ -111,6 +113,7 @@ impl Table {
         } else if row.needs(me) && is_being_replaced(holder, record) {
             self.lost.insert(id, row.name.clone());
             if !holder.is_lost && record.is_none_or(|it| it.incarnation != holder.incarnation) {
+                io.outbox.note(Defence::ReplicaLost);
                 io.shared.registrar.submit(id, Change::Lose(holder.incarnation));
             }
         } else if is_missing {
@@ -120,7 +123,7 @@ impl Table {
 
     pub(super) fn update_wanted(&mut self, id: GroupId, row: Option<&Row>, io: &Io<'_>) {
         let me = io.hosts.id();
-        let is_planned = row.is_some_and(|row| row.plan_with(me).is_some());
+        let is_planned = row.is_some_and(|row| row.plans_with(me).next().is_some());
         if row.is_none_or(|row| row.is_live() && !row.holders.contains_key(&me)) {
             self.displaced.remove(&id);
         }
@@ -141,6 +144,7 @@ impl Table {
             if entry.channel.is_some() {
                 self.displaced.insert(id);
             }
+            io.outbox.note(Defence::ReplicaDoomed);
             io.log(Level::Info, name, "this host deletes its replica, as an operator has asked");
         }
     }
@@ -187,6 +191,7 @@ impl Member {
         let is_complete = io.shared.registrar.read(|catalogue| catalogue.is_complete());
 
         if holder.is_some_and(|holder| holder.is_given_up) || !is_listed && is_complete {
+            io.outbox.note(Defence::ReplicaGivenUp);
             self.is_given_up = true;
             return Err(given_up(&self.config.name));
         } else if row.as_ref().is_some_and(|row| self.has_missed_recovery(row)) {

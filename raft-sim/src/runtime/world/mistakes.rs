@@ -1,0 +1,84 @@
+//! Mistakes of the operator, which a cluster must survive.
+
+use bytes::Bytes;
+use raft_runtime::{
+    Identity,
+    engine::{ConnectionId, Event},
+};
+
+use super::World;
+use crate::{oracle::coverage::Point, runtime::Application};
+
+impl<A: Application> World<'_, A> {
+    /// Starts the server on `host` on an empty directory with its usual command line, by mistake.
+    pub(super) fn lose_volume(&mut self, host: usize) -> bool {
+        // Servers whose initial peers have no data cannot tell this from their first start.
+        let start = self.servers[host].start;
+        let mut initial = self.servers[..self.schedule.plan.voters as usize].iter();
+        let is_noticeable =
+            initial.any(|it| it.id != self.servers[host].id && self.has_first_disk(it.id));
+        if !is_noticeable || !self.lose_disk(host) {
+            return false;
+        }
+
+        self.count(Point::StartedOnEmptyVolume);
+        self.servers[host].start = start;
+        self.servers[host].is_held = false;
+        true
+    }
+
+    /// Deletes the directory of the running server on `host`. Its open files keep working.
+    pub(super) fn delete_directory(&mut self, host: usize) -> bool {
+        if self.node(host).is_none() || !self.tolerates_loss_of(host) {
+            return false;
+        }
+
+        let server = &mut self.servers[host];
+        server.disk.delete();
+        server.damage.get_or_insert_default();
+        self.has_disk_faults = true;
+        true
+    }
+
+    /// Restarts the server on `host` with wrong addresses, once it has stored the right ones.
+    pub(super) fn swap_addresses(&mut self, host: usize, word: u64) -> bool {
+        let peers: Vec<usize> = (0..self.servers.len()).filter(|peer| *peer != host).collect();
+        if peers.len() < 2 || self.node(host).is_none_or(|node| node.leader_hint().is_none()) {
+            return false;
+        }
+
+        let first = word as usize % peers.len();
+        self.hosts[host].seeds.swap(peers[first], peers[(first + 1) % peers.len()]);
+        self.shut_down(host, 0, None)
+    }
+
+    pub(super) fn change_frame_limit(&mut self, host: usize) -> bool {
+        self.servers[host].has_larger_frames ^= true;
+        self.shut_down(host, 0, None)
+    }
+
+    /// Lets a program that never reads connect to the server on `host`.
+    pub(super) fn connect_by_mistake(&mut self, host: usize, word: u64) -> bool {
+        let now = self.now();
+        if self.hosts[host].process.as_ref().is_none_or(|process| process.paused_until > now) {
+            return false;
+        }
+
+        // The network numbers its connections from 0, and ignores the actions for any other.
+        let connection = ConnectionId::Accepted(word | 1 << 63);
+        let from = "a stray program".to_owned();
+        self.hosts[host]
+            .handle(now, Event::Accepted { connection, identity: Identity::Unverified, from });
+
+        let request = match word % 4 {
+            0 => None,
+            1 => Some(Bytes::from_static(b"GET /metrics HTTP/1.1\r\n\r\n")),
+            _ => Some(word.to_be_bytes().repeat(8).into()),
+        };
+        if let Some(bytes) = request {
+            self.hosts[host].handle(now, Event::Received { connection, bytes });
+        }
+        self.drive(host);
+        true
+    }
+}
