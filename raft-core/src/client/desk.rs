@@ -9,8 +9,8 @@ use alloc::{
 
 use super::answer::{Answer, Never, Request};
 use crate::{
-    Change, DeferredRefusal, Instant, LogIndex, Node, NodeId, OperationFailure, Options, Outcome,
-    ReadError, ReadFailure, ReadRequest, Role, Term,
+    Change, ConfigAction, ConfigChange, DeferredRefusal, Instant, LogIndex, Node, NodeId,
+    OperationFailure, Options, Outcome, ReadError, ReadFailure, ReadRequest, Role, Term,
     driver::{AnyTicket, Callers, End},
     rsm::{Event, Format, Machine, ProtocolHalf, Refusal, Replica, Response, WatchId, Write},
 };
@@ -32,6 +32,8 @@ enum Expectation {
     ResponseByDeadline,
     /// The rejection of a session's write, once the log has made it final.
     Rejection(Never),
+    /// The confirmation that the configuration at this index, which needs no change, is current.
+    Unchanged(LogIndex),
 }
 
 impl Expectation {
@@ -162,11 +164,7 @@ impl<M: Format, C: Clone> Desk<M, C> {
                     Err(not_leader(replica.node()))
                 }
             }
-            Request::Change(change) => match replica.change(now, *change) {
-                Ok(Change::Begun(ticket)) => Ok((ticket.into(), Expectation::Plain)),
-                Ok(Change::Unchanged(index)) => Err(Answer::Changed { index, already: true }),
-                Err(error) => Err(Answer::of_change_error(error, term)),
-            },
+            Request::Change(change) => submit_change(now, replica, *change),
             // Only the leader holds watches, and another node may not know that a member was
             // removed.
             Request::CheckWatches(_) | Request::Members if !is_leader(replica.node()) => {
@@ -299,6 +297,29 @@ impl<M: Format, C: Clone> Desk<M, C> {
     }
 }
 
+/// Submits a membership change.
+///
+/// A deposed leader may find a change needless that its successor has undone, so a quorum must confirm
+/// that result. A conditional `LeaveJoint` is exempt, because clients use it to ask for the
+/// configuration, which they need even while no state machine runs.
+fn submit_change<M: Format>(
+    now: Instant,
+    replica: &mut ProtocolHalf<M>,
+    change: ConfigChange,
+) -> Result<(AnyTicket, Expectation), AnswerOf<M>> {
+    let is_inquiry = change.action == ConfigAction::LeaveJoint && change.expect.is_some();
+
+    match replica.change(now, change) {
+        Ok(Change::Begun(ticket)) => Ok((ticket.into(), Expectation::Plain)),
+        Ok(Change::Unchanged(index)) if is_inquiry => Err(Answer::Changed { index, already: true }),
+        Ok(Change::Unchanged(index)) => {
+            let ticket = replica.confirm_leadership(now).map_err(|_| Answer::Busy)?;
+            Ok((ticket.into(), Expectation::Unchanged(index)))
+        }
+        Err(error) => Err(Answer::of_change_error(error, replica.node().term())),
+    }
+}
+
 /// Handles a write that the replica did not accept, for which `answer` gives the reason.
 ///
 /// A duplicate of a session's write may be accepted at another time, for example after the version
@@ -350,6 +371,10 @@ fn members(node: &Node) -> Vec<NodeId> {
 
 /// Returns the answer for a request that ended without a result from the local state machine.
 fn answer<R, A>(end: End, expectation: &Expectation) -> Answer<R, A> {
+    if let (End::Readable { .. }, &Expectation::Unchanged(index)) = (&end, expectation) {
+        return Answer::Changed { index, already: true };
+    }
+
     match end {
         End::Unreadable(ReadFailure::DeadlinePassed)
             if *expectation == Expectation::ResponseByDeadline =>

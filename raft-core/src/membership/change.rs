@@ -290,6 +290,9 @@ impl core::error::Error for ChangeError {}
 pub enum Change {
     /// The requested change was already in effect, so nothing was appended. Contains the log index
     /// of the current configuration.
+    ///
+    /// This is the leader's own knowledge, which is outdated if the leader has been deposed without
+    /// noticing. A linearizable read that starts afterwards on the same node confirms it.
     Unchanged(LogIndex),
     /// The change has started. An `Output::OperationEnded` that carries this handle will report the
     /// result.

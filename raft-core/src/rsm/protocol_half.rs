@@ -463,6 +463,12 @@ impl<M: Format> ProtocolHalf<M> {
         self.ask(now, ReadRequest::default(), query, Some(WatchRequest::Again(watch)))
     }
 
+    /// Requests a linearizable read without a query, whose `Output::ReadReady` is passed on.
+    pub(crate) fn confirm_leadership(&mut self, now: Instant) -> Result<ReadTicket, ReadError> {
+        self.now = self.now.max(now);
+        self.node.read_with(now, ReadRequest::default())
+    }
+
     fn ask(
         &mut self,
         now: Instant,

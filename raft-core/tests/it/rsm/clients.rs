@@ -694,6 +694,30 @@ fn a_client_learns_who_the_members_are() {
 }
 
 #[test]
+fn a_leader_without_a_quorum_does_not_report_that_a_change_is_in_effect() {
+    let mut world = World::new(3, Options::default(), || Plain(Sum(0)));
+    world.write(&Write::Run(1));
+    let leader = world.leader();
+    world.loss = 100;
+
+    let peers = Peers::new((1..=3).map(NodeId), 300 * MS).unwrap();
+    let mut client = LightSession::<Plain<Sum>>::new(peers, SECOND);
+    client.ask(Request::join(NodeId(3), Incarnation(0)), Repeat::Safe, None);
+    let Some(Action::Send { tag, request, .. }) = client.poll(world.now) else {
+        panic!("no request")
+    };
+    let host = &mut world.hosts[leader];
+    host.desk.ask(world.now, &mut host.replica, (0, tag), request);
+    world.drain(leader);
+
+    let answer = (0..10_000).find_map(|_| {
+        world.turn();
+        world.hosts[leader].desk.poll()
+    });
+    assert!(matches!(answer, Some((_, Answer::NotLeader(_)))), "{answer:?}");
+}
+
+#[test]
 fn a_node_joins_through_any_member_and_asking_again_is_harmless() {
     let mut world = World::new(3, Options::default(), || Plain(Sum(0)));
     world.write(&Write::Run(1));
