@@ -11,6 +11,7 @@
 //! | `messages` | describes messages and log entries |
 //! | `records` | describes the entries of the state machine layer |
 //! | `steps` | describes the other inputs and outputs of a node |
+//! | `subject` | states what a violation is about |
 //! | `plain` | turns `Debug` output into words |
 
 pub(crate) mod messages;
@@ -19,12 +20,14 @@ pub(crate) mod plain;
 mod records;
 pub(crate) mod status;
 pub(crate) mod steps;
+pub(crate) mod subject;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use self::subject::Subject;
 use crate::{process::EntryId, schedule::Operation, units::Ns, workload::kv::Call};
 
 /// The field of a trace line that holds its evidence: a string with one JSON object per line. A
@@ -91,6 +94,8 @@ pub(crate) enum Evidence {
     Output { n: u64, topic: Topic, text: String },
     /// The node crashed, and lost power if `power` is set.
     Crash { n: u64, power: bool },
+    /// The subject of the violation that ended the run. Only the last line has this fact.
+    Violation(Box<Subject>),
 }
 
 /// The declared deviations of a system that matter for checking its steps.
@@ -131,6 +136,16 @@ pub(crate) struct Message {
 pub(crate) fn of(fields: &Map<String, Value>) -> impl Iterator<Item = Evidence> {
     let all = fields.get(FIELD).and_then(Value::as_str).unwrap_or_default();
     all.lines().filter_map(|fact| serde_json::from_str(fact).ok())
+}
+
+/// Adds `fact` to the evidence in the fields of a trace line.
+pub(crate) fn append(fields: &mut Map<String, Value>, fact: &Evidence) {
+    let Ok(fact) = serde_json::to_string(fact) else { return };
+    let all = match fields.get(FIELD).and_then(Value::as_str) {
+        Some(earlier) => format!("{earlier}\n{fact}"),
+        None => fact,
+    };
+    fields.insert(FIELD.to_owned(), all.into());
 }
 
 /// Returns the terms of `ids`.

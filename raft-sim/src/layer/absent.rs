@@ -4,6 +4,7 @@ use bytes::Bytes;
 use raft_core::{Accepted, Boot, Input, Instant, LogIndex, Node, NodeId, Options, Rejected};
 
 use super::{Out, Rule, Sight};
+use crate::oracle::Details;
 
 /// Nobody tells any.
 #[derive(Clone, Debug)]
@@ -40,7 +41,7 @@ impl Judge {
         match *self {}
     }
 
-    pub(crate) fn owed(&self, _here: impl Fn(NodeId) -> bool) -> Option<(Rule, String)> {
+    pub(crate) fn owed(&self, _here: impl Fn(NodeId) -> bool) -> Option<(Rule, Details)> {
         match *self {}
     }
 }

@@ -9,9 +9,13 @@ use bytes::Bytes;
 use raft_core::{LogIndex, NodeId, rsm::SessionId};
 
 use super::{Deed, News, Rule, Sight, WatchName, certain::Certain};
+use crate::{
+    evidence::Topic,
+    oracle::{About, Details},
+};
 
 /// A rule was looked at: what breaks it, if anything does.
-pub(crate) type Finding = (Rule, Option<String>);
+pub(crate) type Finding = (Rule, Option<Details>);
 
 /// What is known of one run.
 #[derive(Debug, Default)]
@@ -47,8 +51,11 @@ impl Judge {
             News::Did(Deed::Changed { key, index }) => _ = self.changes.insert((key, index)),
             News::Did(Deed::Ended { session, index }) => {
                 let first = *self.ended.entry(session).or_insert(index);
-                let how = format!("{session} ends at {index} on {node}, and at {first} elsewhere");
-                return vec![(Rule::Sessions, (first != index).then_some(how))];
+                let how = || {
+                    format!("{session} ends at {index} on {node}, and at {first} elsewhere")
+                        .about(&[&session, &node, &index, &first])
+                };
+                return vec![(Rule::Sessions, (first != index).then(how))];
             }
             News::State { index, digest, owners } => {
                 return self.compare(node, index, digest, &owners);
@@ -58,8 +65,11 @@ impl Judge {
             News::Left(session) => _ = self.left.insert(session),
             News::Missing { session, index } => {
                 let over = self.ended.get(&session).is_some_and(|ended| *ended <= index);
-                let how = format!("the key of {session}, which is live, is gone at {index}");
-                return vec![(Rule::EphemeralKeys, (!over).then_some(how))];
+                let how = || {
+                    format!("the key of {session}, which is live, is gone at {index}")
+                        .about(&[&session, &index])
+                };
+                return vec![(Rule::EphemeralKeys, (!over).then(how))];
             }
             News::Armed { watch, key, since } => {
                 self.watches.insert((node, watch), (key, since));
@@ -71,10 +81,13 @@ impl Judge {
                 };
                 let Some(index) = changed_at else { return vec![(Rule::Watches, None)] };
                 let right = index > since && self.changes.contains(&(key, index));
-                let how = format!("a watch since {since} fires for {index}, which changed nothing");
-                return vec![(Rule::Watches, (!right).then_some(how))];
+                let how = || {
+                    format!("a watch since {since} fires for {index}, which changed nothing")
+                        .about(&[&since, &index])
+                };
+                return vec![(Rule::Watches, (!right).then(how))];
             }
-            News::Broken { rule, how } => return vec![(rule, Some(how))],
+            News::Broken { rule, how } => return vec![(rule, Some(Details::quote(how)))],
             News::Answered(_) | News::Met(_) | News::Did(Deed::Ran { .. }) => {}
         }
         Vec::new()
@@ -88,12 +101,18 @@ impl Judge {
         owners: &[SessionId],
     ) -> Vec<Finding> {
         let (known, first) = *self.states.entry(index).or_insert((digest, node));
-        let how = format!("the state of {node} at {index} is another one than that of {first}");
-        let equal = (Rule::SameState, (known != digest).then_some(how));
+        let how =
+            || {
+                format!("the state of {node} at {index} is another one than that of {first}")
+                    .about(&[&node, &first, &index, &Topic::Session])
+            };
+        let equal = (Rule::SameState, (known != digest).then(how));
         let over = |owner: &&SessionId| self.ended.get(owner).is_some_and(|ended| *ended <= index);
         let kept = owners.iter().find(over);
-        let how =
-            kept.map(|owner| format!("{node} has a key of {owner} at {index}, which is over"));
+        let how = kept.map(|owner| {
+            format!("{node} has a key of {owner} at {index}, which is over")
+                .about(&[&node, owner, &index])
+        });
         vec![equal, (Rule::EphemeralKeys, how)]
     }
 
@@ -115,16 +134,20 @@ impl Judge {
     }
 
     /// What is still owed to clients of the nodes for which `here` holds.
-    pub(crate) fn owed(&self, here: impl Fn(NodeId) -> bool) -> Option<(Rule, String)> {
+    pub(crate) fn owed(&self, here: impl Fn(NodeId) -> bool) -> Option<(Rule, Details)> {
         for ((node, _), (key, since)) in self.watches.iter().filter(|((node, _), _)| here(*node)) {
             let later = (key.clone(), since.next())..=(key.clone(), LogIndex(u64::MAX));
             if let Some((_, index)) = self.changes.range(later).next() {
-                let how = format!("{node} has a watch since {since} that {index} did not fire");
+                let how = format!("{node} has a watch since {since} that {index} did not fire")
+                    .about(&[node, since, index]);
                 return Some((Rule::Watches, how));
             }
         }
         let alive = self.left.iter().find(|session| !self.ended.contains_key(session))?;
-        Some((Rule::Sessions, format!("the client of {alive} is gone, and it does not end")))
+        Some((
+            Rule::Sessions,
+            format!("the client of {alive} is gone, and it does not end").about(&[alive]),
+        ))
     }
 }
 

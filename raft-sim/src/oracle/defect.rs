@@ -1,11 +1,11 @@
 //! The different ways to break a rule, each with the headline that starts its message.
 //!
 //! [`Violation`](super::Violation), findings and stored reports cannot gain a field without breaking
-//! their users. The headline therefore identifies the rule wherever the message goes.
+//! their users. The headline therefore identifies the rule once a message has left its run.
 
 use raft_core::NodeId;
 
-use super::{Broken, Check, OracleId, Rule};
+use super::{Broken, Check, Details, OracleId, Rule};
 
 macro_rules! defects {
     ($($variant:ident, $rule:ident, $headline:literal;)+) => {
@@ -172,8 +172,8 @@ defects! {
 impl Defect {
     /// Reports this defect with the message "headline: details".
     #[cold]
-    pub(crate) fn at(self, node: impl Into<Option<NodeId>>, details: impl AsRef<str>) -> Check {
-        self.report(node.into(), format!("{}: {}", self.headline(), details.as_ref()))
+    pub(crate) fn at(self, node: impl Into<Option<NodeId>>, details: Details) -> Check {
+        self.report(node.into(), details.within(|text| format!("{}: {text}", self.headline())))
     }
 
     /// Returns the result of a check for this defect, which has failed if there is a `problem`.
@@ -181,7 +181,7 @@ impl Defect {
     pub(crate) fn check(
         self,
         node: impl Into<Option<NodeId>>,
-        problem: Option<String>,
+        problem: Option<Details>,
     ) -> super::Checked {
         (self, problem.map_or(Ok(()), |details| self.at(node, details)))
     }
@@ -189,12 +189,13 @@ impl Defect {
     /// Reports a defect whose headline is an unfinished phrase, with the message
     /// "headline ending: details".
     #[cold]
-    pub(crate) fn ending_in(self, ending: impl ToString, node: NodeId, details: &str) -> Check {
-        self.report(Some(node), format!("{} {}: {details}", self.headline(), ending.to_string()))
+    pub(crate) fn ending_in(self, ending: impl ToString, node: NodeId, details: Details) -> Check {
+        let headline = format!("{} {}", self.headline(), ending.to_string());
+        self.report(Some(node), details.within(|text| format!("{headline}: {text}")))
     }
 
-    fn report(self, node: Option<NodeId>, reason: String) -> Check {
-        Err(Box::new(Broken { rule: self.rule(), node, reason }))
+    fn report(self, node: Option<NodeId>, details: Details) -> Check {
+        Err(Broken::new(self.rule(), Some(self), node, details))
     }
 
     /// Whether `reason` is a message about this defect.
@@ -227,7 +228,8 @@ mod tests {
     #[test]
     fn a_message_identifies_exactly_one_defect_and_its_rule() {
         for defect in Defect::ALL {
-            let reason = defect.at(NodeId(1), "n1 is at index 7").unwrap_err().reason;
+            let reason =
+                defect.at(NodeId(1), Details::quote("n1 is at index 7")).unwrap_err().reason;
             let matching: Vec<_> = Defect::ALL.iter().filter(|it| it.describes(&reason)).collect();
             assert_eq!(matching, [defect]);
             assert_eq!(Rule::broken_by(defect.rule().oracle(), &reason), defect.rule());

@@ -2,7 +2,7 @@
 
 use raft_core::{LogIndex, rsm::SessionId};
 
-use super::{Checked, Defect};
+use super::{About, Checked, Defect, Details, Op};
 
 /// Something that is still outstanding at the deadline of a phase.
 pub(crate) enum Overdue {
@@ -10,8 +10,8 @@ pub(crate) enum Overdue {
     Majority(String),
     /// The leader's handle has not reported the command at this index.
     AppliedCommand(LogIndex),
-    /// A watch of the process with this name has not returned the latest answer.
-    Watch(String),
+    /// A watch of the process with this name, one of these operations, has not returned the latest answer.
+    Watch(String, Vec<Op>),
     /// The named groups, in the described state, have not converged and gone idle.
     Groups(String),
     Session(SessionId),
@@ -20,16 +20,17 @@ pub(crate) enum Overdue {
 impl Overdue {
     pub(crate) fn report(self) -> Checked {
         let (defect, problem) = match self {
-            Self::Majority(state) => (Defect::NoProgress, state),
+            Self::Majority(state) => (Defect::NoProgress, Details::quote(state)),
             Self::AppliedCommand(index) => {
-                (Defect::FalseStatus, format!("`applied` omitted index {index}"))
+                (Defect::FalseStatus, format!("`applied` omitted index {index}").about(&[&index]))
             }
-            Self::Watch(owner) => {
-                (Defect::WatchBehind, format!("a watch of {owner} still differs from a read"))
-            }
-            Self::Groups(state) => (Defect::GroupNeverRests, state),
+            Self::Watch(owner, watches) => (
+                Defect::WatchBehind,
+                format!("a watch of {owner} still differs from a read").about(&[&watches]),
+            ),
+            Self::Groups(state) => (Defect::GroupNeverRests, Details::quote(state)),
             Self::Session(session) => {
-                (Defect::SessionNeverEnds, format!("{session} is still open"))
+                (Defect::SessionNeverEnds, format!("{session} is still open").about(&[&session]))
             }
         };
         defect.check(None, Some(problem))

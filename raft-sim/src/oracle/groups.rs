@@ -2,7 +2,7 @@
 
 use raft_core::{ClusterId, Configuration, LogIndex, Node, NodeId, Term};
 
-use super::{Checked, Defect};
+use super::{About, Checked, Defect, Details, InGroup};
 use crate::units::{Ns, time};
 
 /// The time for a write in addition to its elections, in rounds of an election. It covers opening a
@@ -19,25 +19,31 @@ pub(crate) fn check_new_history(
     clusters: &[Option<ClusterId>],
 ) -> Checked {
     if clusters.contains(&Some(cluster)) {
-        let problem = format!("{host} has joined another generation of {group}");
+        let problem = format!("{host} has joined another generation of {group}")
+            .about(&[&host, &InGroup(group)]);
         return Defect::TwoGenerationsServe.check(host, Some(problem));
     }
 
-    let problem =
-        clusters[generation].map(|_| format!("{host} has begun a second history of {group}"));
+    let problem = clusters[generation].map(|_| {
+        format!("{host} has begun a second history of {group}").about(&[&host, &InGroup(group)])
+    });
     Defect::GroupCreatedTwice.check(host, problem)
 }
 
 /// Checks that `host` has opened no empty replica in place of one whose data it had to keep.
 pub(crate) fn check_opening(group: &str, host: NodeId, has_vanished: bool) -> Checked {
-    let problem = has_vanished.then(|| format!("{host} has an empty replica of group {group}"));
+    let problem = has_vanished.then(|| {
+        format!("{host} has an empty replica of group {group}").about(&[&host, &InGroup(group)])
+    });
     Defect::ReplicaVanished.check(host, problem)
 }
 
 /// Checks that a replica has not stopped with an error that no fault explains.
 pub(crate) fn check_stop(group: &str, host: NodeId, unexplained: Option<String>) -> Checked {
-    let problem = unexplained
-        .map(|error| format!("the replica of group {group} on {host} has stopped: {error}"));
+    let problem = unexplained.map(|error| {
+        format!("the replica of group {group} on {host} has stopped: {error}")
+            .about(&[&host, &InGroup(group)])
+    });
     Defect::StateMachineStopped.check(host, problem)
 }
 
@@ -49,7 +55,13 @@ pub(crate) fn check_learners(
     index: LogIndex,
 ) -> Checked {
     let promoted = learners.find(|id| configuration.is_voter(*id));
-    let problem = promoted.map(|id| format!("{id} votes in group {group} from index {index}"));
+    let problem = promoted.map(|id| {
+        format!("{id} votes in group {group} from index {index}").about(&[
+            &id,
+            &index,
+            &InGroup(group),
+        ])
+    });
     Defect::LearnerPromoted.check(promoted, problem)
 }
 
@@ -69,6 +81,7 @@ pub(crate) fn check_idling<'a>(
             member.id(),
             member.applied()
         )
+        .about(&[&id, &member.id(), &last, &InGroup(group)])
     });
     Defect::IdleWhileLagging.check(id, problem)
 }
@@ -89,12 +102,14 @@ pub(crate) struct Awakening<'a> {
 
 impl Awakening<'_> {
     /// Checks that the group is no slower than an active one could be.
-    pub(crate) fn check(&self, describe_group: impl FnOnce() -> String) -> Checked {
-        let problem = self.delay().map(|delay| format!("{delay}; {}", describe_group()));
+    pub(crate) fn check(&self, group: &str, describe_group: impl FnOnce() -> String) -> Checked {
+        let problem = self.delay().map(|delay| {
+            delay.within(|delay| format!("{delay}; {}", describe_group())).about(&[&InGroup(group)])
+        });
         Defect::IdleGroupSlow.check(None, problem)
     }
 
-    fn delay(&self) -> Option<String> {
+    fn delay(&self) -> Option<Details> {
         let Self { leader, term, .. } = *self;
         let options = self.other_voters.first()?.options();
         let elections = self.other_voters.iter().map(|node| node.term().0 - term.0).max()?;
@@ -106,21 +121,22 @@ impl Awakening<'_> {
         if let Some(silence) = self.silence_ns.filter(|silence| *silence > timeout)
             && self.other_voters.iter().any(follows)
         {
-            return Some(format!(
-                "a member still follows {leader}, which failed {} ago",
-                time(silence)
-            ));
+            return Some(
+                format!("a member still follows {leader}, which failed {} ago", time(silence))
+                    .about(&[&leader]),
+            );
         }
 
         let round = options.election_max_ns + 4 * self.disk_write_ns;
         let allowed = (elections + u64::from(has_failed) + WRITE_ROUNDS) * round + self.search_ns;
         if let Some(waited) = self.waited_ns.filter(|waited| *waited > allowed) {
-            return Some(format!(
-                "a write has waited for {}, with {elections} elections",
-                time(waited)
-            ));
+            return Some(
+                format!("a write has waited for {}, with {elections} elections", time(waited))
+                    .about(&[]),
+            );
         }
 
-        (!has_failed && elections > 0).then(|| "a write has caused an election".to_owned())
+        (!has_failed && elections > 0)
+            .then(|| "a write has caused an election".to_owned().about(&[]))
     }
 }

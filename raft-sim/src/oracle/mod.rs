@@ -33,6 +33,7 @@ mod steps;
 mod strictness;
 #[cfg(test)]
 mod testkit;
+mod topics;
 
 /// The former name of [`coverage`].
 pub use coverage as sometimes;
@@ -52,6 +53,9 @@ pub(crate) use self::{
     },
     strictness::Strictness,
 };
+pub(crate) use crate::evidence::subject::{About, Details, Key, Op, Subject};
+#[cfg(feature = "runtime")]
+pub(crate) use crate::evidence::subject::{InGroup, Part};
 
 use core::fmt;
 
@@ -197,16 +201,47 @@ impl Violation {
 }
 
 /// A violation that an oracle has found, before the event number and time are added.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Broken {
     pub(crate) rule: Rule,
+    defect: Option<Defect>,
     pub(crate) node: Option<NodeId>,
     pub(crate) reason: String,
+    pub(crate) subject: Option<Box<Subject>>,
 }
 
 impl Broken {
+    fn new(
+        rule: Rule,
+        defect: Option<Defect>,
+        node: Option<NodeId>,
+        details: Details,
+    ) -> Box<Self> {
+        let Details { text, mut subject } = details;
+        if let Some(subject) = &mut subject {
+            subject.topics.extend(rule.topics());
+            subject.topics.extend(defect.into_iter().flat_map(Defect::topics));
+        }
+        Box::new(Self { rule, defect, node, reason: text, subject })
+    }
+
+    /// Returns the public form of this violation, which was found in `event` at time `at`.
+    pub(crate) fn violation(&self, event: u64, at: Ns) -> Violation {
+        let oracle = self.rule.oracle();
+        Violation { oracle, event, at, node: self.node, reason: self.reason.clone() }
+    }
+
+    /// States that the violation occurred in the named group `name`.
+    #[cfg(feature = "runtime")]
+    pub(crate) fn in_group(mut self: Box<Self>, name: &str) -> Box<Self> {
+        if let Some(subject) = &mut self.subject {
+            InGroup(name).add_to(subject);
+        }
+        self
+    }
+
     pub(crate) fn is(&self, defect: Defect) -> bool {
-        defect.describes(&self.reason)
+        self.defect == Some(defect)
     }
 }
 
@@ -219,8 +254,8 @@ pub(crate) type Checked = (Defect, Check);
 
 /// Returns a violation of `oracle` at `node`.
 #[cold]
-fn broken(oracle: OracleId, node: impl Into<Option<NodeId>>, reason: String) -> Check {
-    Err(Box::new(Broken { rule: Rule::of(oracle), node: node.into(), reason }))
+pub(crate) fn broken(oracle: OracleId, node: impl Into<Option<NodeId>>, details: Details) -> Check {
+    Err(Broken::new(Rule::of(oracle), None, node.into(), details))
 }
 
 /// The phases of a run, in order.

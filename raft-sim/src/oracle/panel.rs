@@ -10,7 +10,7 @@ mod judge;
 use raft_core::{LogIndex, NodeId, Role};
 
 use super::{
-    Broken, Check, Observation, OracleId, Rule, RuleSet, Violation,
+    Check, Observation, OracleId, Rule, RuleSet, Violation,
     contacts::Contacts,
     contract::bounded::Bounded,
     contract::io_order::LaneOrder,
@@ -219,26 +219,33 @@ impl Oracles {
         at: Ns,
         observation: Observation<'_>,
     ) -> Result<(), Violation> {
-        self.watch(event, at, &observation)
+        self.watch(event, at, &observation).map_err(|broken| broken.violation(event, at))
     }
 
     /// Checks one observation like [`Oracles::observe`], but takes it by reference.
-    pub(crate) fn watch(
-        &mut self,
-        event: u64,
-        at: Ns,
-        observation: &Observation<'_>,
-    ) -> Result<(), Violation> {
+    pub(crate) fn watch(&mut self, event: u64, at: Ns, observation: &Observation<'_>) -> Check {
         if self.level == OracleLevel::None {
             self.count(observation);
             return Ok(());
         }
 
         let step = self.check_step(at, observation);
-        let Err(broken) = self.judge(event, at, observation).and(step) else { return Ok(()) };
-        let Broken { rule, node, reason } = *broken;
-        let violation = Violation { oracle: rule.oracle(), event, at, node, reason };
-        if self.ignores(violation.rule()) { Ok(()) } else { Err(violation) }
+        let check = self.judge(event, at, observation).and(step);
+        self.unless_ignored(check)
+    }
+
+    /// Counts a `check` that a monitor has made for `oracle`, and returns it if its rule is enabled.
+    pub(crate) fn adopt(&mut self, oracle: OracleId, check: Check) -> Check {
+        if !self.is_on(oracle) {
+            return Ok(());
+        }
+
+        self.judged[oracle as usize] += 1;
+        self.unless_ignored(check)
+    }
+
+    fn unless_ignored(&self, check: Check) -> Check {
+        check.or_else(|broken| if self.ignores(broken.rule) { Ok(()) } else { Err(broken) })
     }
 
     /// Returns the first violation of an enabled step rule.

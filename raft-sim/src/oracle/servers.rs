@@ -3,7 +3,8 @@
 use raft_core::{LogIndex, Node, NodeId, Role, Term, driver::SnapshotFile};
 use raft_runtime::engine::Queue;
 
-use super::{Checked, Defect};
+use super::{About, Checked, Defect, Details};
+use crate::evidence::Topic;
 
 /// The number of files that a data directory may have in addition to one for each entry in its log.
 const FILES_MAX: u64 = 16;
@@ -13,7 +14,7 @@ const SNAPSHOTS_MAX: usize = 6;
 
 /// Checks the start of `node`, which has lost the durable writes that `loss` describes, if any.
 pub(crate) fn check_start(node: NodeId, loss: Option<String>) -> Checked {
-    Defect::DurableWriteLost.check(node, loss)
+    Defect::DurableWriteLost.check(node, loss.map(Details::quote))
 }
 
 /// Checks that `leader` did not know of the entries that `follower` has lost in a rollback, because the
@@ -31,7 +32,7 @@ pub(crate) fn check_reminder(leader: &Node, follower: &Node) -> Checked {
             "{id} has acknowledged index {} to {}, and follows it again with a log that ends at {last}",
             progress.matched,
             leader.id()
-        )
+        ).about(&[&id, &leader.id(), &progress.matched, &last])
     });
     Defect::RollbackUnnoticed.check(id, problem)
 }
@@ -42,7 +43,7 @@ pub(crate) fn check_corruption(
     is_damaged: bool,
     claim: impl FnOnce() -> String,
 ) -> Checked {
-    Defect::FalseCorruption.check(node, (!is_damaged).then(claim))
+    Defect::FalseCorruption.check(node, (!is_damaged).then(claim).map(Details::quote))
 }
 
 /// Checks that the others have committed an entry before `node` has set its files aside. `noticed_at` is
@@ -53,14 +54,16 @@ pub(crate) fn check_repair(
     commit: LogIndex,
 ) -> Checked {
     let is_early = noticed_at.is_none_or(|index| commit <= index);
-    let problem = is_early.then(|| format!("nothing was committed since {node} found its damage"));
+    let problem = is_early
+        .then(|| format!("nothing was committed since {node} found its damage").about(&[&node]));
     Defect::PrematureRepair.check(node, problem)
 }
 
 /// Checks that a fault explains why the state machine of `node` has failed at `index`.
 pub(crate) fn check_machine_failure(node: NodeId, index: LogIndex, has_cause: bool) -> Checked {
-    let problem =
-        (!has_cause).then(|| format!("{node} stopped applying at index {index} for no reason"));
+    let problem = (!has_cause).then(|| {
+        format!("{node} stopped applying at index {index} for no reason").about(&[&node, &index])
+    });
     Defect::StateMachineStopped.check(node, problem)
 }
 
@@ -84,6 +87,7 @@ pub(crate) fn check_match_indexes(
         let last = disk_of(peer).filter(|disk| disk.term <= leader.term())?.last;
         (last < matched).then(|| {
             format!("{id} has the match index {matched} for {peer}, whose disk ends at {last}")
+                .about(&[&id, &peer, &matched, &last])
         })
     });
     Defect::MatchBeyondLog.check(id, problem)
@@ -101,6 +105,7 @@ pub(crate) fn check_leadership(node: &Node, held: Option<Term>) -> Checked {
         |term: Option<Term>| term.map_or("no term".to_owned(), |term| format!("term {term}"));
     let problem = (held != expected).then(|| {
         format!("{id} leads in {}, but its handle reports {}", text(expected), text(held))
+            .about(&[&id])
     });
     Defect::FalseStatus.check(id, problem)
 }
@@ -112,6 +117,7 @@ pub(crate) fn check_files(node: NodeId, names: &[String], entries: u64) -> Check
 
     let problem = is_excessive.then(|| {
         format!("{node} has {} files for {entries} entries: {}", names.len(), names.join(", "))
+            .about(&[&node, &Topic::Files])
     });
     Defect::ResourcesPileUp.check(node, problem)
 }
@@ -125,22 +131,23 @@ pub(crate) fn check_caches<'a>(
     let mut sizes = idle.filter(|node| node.is_quiescent()).map(|node| node.queues().tail_bytes);
     let problem = sizes.find(|bytes| *bytes > budget).map(|bytes| {
         format!("an idle replica on {host} caches {bytes} bytes, but the limit is {budget}")
+            .about(&[&host])
     });
     Defect::ResourcesPileUp.check(host, problem)
 }
 
 /// Checks that `node` could restore a backup whose call has succeeded.
 pub(crate) fn check_restore(node: NodeId, error: Option<impl ToString>) -> Checked {
-    Defect::BackupIncomplete.check(node, error.map(|error| error.to_string()))
+    Defect::BackupIncomplete.check(node, error.map(|error| Details::quote(error.to_string())))
 }
 
 /// Reports that the engine of `process` keeps asking for another turn immediately.
 pub(crate) fn report_spinning(process: &str) -> Checked {
-    Defect::EngineSpins.check(None, Some(format!("the engine of {process} never waits")))
+    Defect::EngineSpins.check(None, Some(format!("the engine of {process} never waits").about(&[])))
 }
 
 /// Reports that `process` has queued more `jobs` than any bounded queue would hold.
 pub(crate) fn report_backlog(process: &str, queue: Queue, jobs: usize) -> Checked {
-    let problem = format!("{jobs} jobs wait in the queue {queue:?} of {process}");
+    let problem = format!("{jobs} jobs wait in the queue {queue:?} of {process}").about(&[]);
     Defect::ResourcesPileUp.check(None, Some(problem))
 }

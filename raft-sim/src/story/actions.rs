@@ -10,8 +10,8 @@ use super::{
     cluster::{self, Cluster, NodeNow},
     facts,
     flaws::{Flaw, Step},
-    focus::numbers_after,
     knowledge::Knowledge,
+    mentions::numbers_after,
     notes, words,
 };
 use crate::{

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     Detail,
     actions::{Action, Kind},
-    focus::{Focus, group_in, nodes_in},
+    focus::Focus,
+    mentions::{group_in, nodes_in},
 };
 use crate::evidence::Topic;
 

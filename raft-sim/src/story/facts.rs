@@ -6,9 +6,10 @@ use super::{
     actions::{Action, Kind},
     cluster::Cluster,
     flaws,
-    focus::nodes_in,
     knowledge::Knowledge,
-    logs, words,
+    logs,
+    mentions::nodes_in,
+    words,
 };
 use crate::{
     evidence::{Evidence, Message, Topic, plain, status},

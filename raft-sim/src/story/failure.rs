@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 
 use super::{
     actions::{Action, Kind, Narrator},
-    focus::{Focus, group_in},
+    focus::Focus,
     logs,
+    mentions::subject_in,
     stall::Stall,
     words,
 };
 use crate::{
-    evidence::Topic,
-    oracle::{OracleId, Rule},
+    evidence::{self, Evidence, Topic},
+    oracle::{OracleId, Rule, Subject},
     outcome::Line,
 };
 
@@ -37,6 +38,16 @@ pub(crate) enum Cause {
 impl Failure {
     pub(super) fn rule(&self) -> Option<Rule> {
         Some(Rule::broken_by(self.oracle?, &self.reason))
+    }
+
+    /// Returns what the failure at the end of the trace `lines` is about.
+    pub(super) fn subject(&self, lines: &[Line]) -> Subject {
+        let mut facts = lines.last().into_iter().flat_map(|line| evidence::of(&line.rest));
+        let stated = facts.find_map(|fact| match fact {
+            Evidence::Violation(subject) => Some(*subject),
+            _ => None,
+        });
+        stated.unwrap_or_else(|| subject_in(self))
     }
 
     /// Returns the failure message without the list of the states of all nodes that may follow it.
@@ -66,9 +77,13 @@ impl Failure {
     }
 
     /// Diagnoses the lack of progress, if that is the failure.
-    pub(super) fn stall(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Stall> {
-        (self.is_stall() && group_in(&self.reason).is_none())
-            .then(|| Stall::of(narrator, actions))?
+    pub(super) fn stall(
+        &self,
+        focus: &Focus,
+        narrator: &Narrator<'_>,
+        actions: &[Action],
+    ) -> Option<Stall> {
+        (self.is_stall() && focus.group.is_none()).then(|| Stall::of(narrator, actions))?
     }
 
     /// Returns the cause of the failure in the trace `lines`. The result contains no nodes, terms
@@ -80,8 +95,11 @@ impl Failure {
             let step = actions.iter().filter(|action| action.place == first.place);
             return Cause::Step(step.filter_map(|action| action.flaw).collect());
         }
+
+        // The ID of a finding must be the same for its trace from an earlier release, which states no
+        // subject.
+        let focus = Focus::on(subject_in(self));
         if self.rule() == Some(Rule::ReadFreshness) {
-            let focus = Focus::named_by(self);
             let release = actions.iter().rfind(|it| it.topic == Topic::Read && focus.has_entry(it));
             let basis = release.and_then(|it| it.text.split_once("; it has not"));
             return Cause::Circumstances(
@@ -89,7 +107,7 @@ impl Failure {
             );
         }
         if self.is_stall() {
-            let traits = self.stall(&narrator, &actions).map(|stall| stall.traits);
+            let traits = self.stall(&focus, &narrator, &actions).map(|stall| stall.traits);
             return Cause::Circumstances(traits.unwrap_or_default());
         }
         let unsynced =
@@ -103,7 +121,7 @@ impl Failure {
     /// Returns the first words that describe the entry that the message names. A client's entry is
     /// left out, because a difference between replicas shows at whichever request comes next.
     fn named_entry(&self, narrator: &Narrator<'_>) -> Option<Vec<String>> {
-        let index = *Focus::named_by(self).entries.first()?;
+        let index = *subject_in(self).entries.first()?;
         let term = logs::term_at(&narrator.known.committed, index);
         let (topic, text) = narrator.known.entries.get(&(index, term))?;
         let words = words::without_numbers(text).into_iter().take(4).map(str::to_owned);

@@ -1,6 +1,6 @@
 //! Works out which nodes, entries, operations and topics a failure is about.
 //!
-//! The search starts from the facts in the failure message and follows them backwards: from an
+//! The search starts from the subject of the violation and follows it backwards: from an
 //! operation to its session and its log entries, from an entry to the terms in which it was written
 //! and committed, and from a node to the leader on which it depended.
 
@@ -10,27 +10,13 @@ use super::{
     Failure,
     actions::{Action, Kind, Narrator},
     logs,
+    mentions::{group_in, nodes_in, numbers_after, tokens_in},
     stall::Stall,
 };
-use crate::{evidence::Topic, oracle::OracleId};
-
-/// The words by which a failure message or the id of its rule reveals a topic.
-const TOPICS: &[(Topic, &[&str])] = &[
-    (Topic::Snapshot, &["snapshot", "compact", "log too large", "backup"]),
-    (Topic::Transfer, &["leadership", "stepped down"]),
-    (Topic::Read, &["read-", "lease", "promise", "a read", "stale", "read overdue", "read result"]),
-    (Topic::Election, &["election", "vote ", "votes", "vote-", "leader-completeness"]),
-    (Topic::Machine, &["state machine", "apply", "skip", "unsupported", "state of"]),
-    (Topic::Client, &["proposal", "label", "queue", "write accepted", "ticket"]),
-    (Topic::Disk, &["disk read", "log read", "read of entries", "write seq", "written entries"]),
-    (Topic::Files, &["store-durable", "corrupt", "files"]),
-    (Topic::Session, &["session", "watch", "ephemeral", "state of", "replicated time"]),
-    (
-        Topic::Replication,
-        &["retransmi", "in flight to", "silent", "log sent", "acknowledges", "heartbeat"],
-    ),
-    (Topic::Membership, &["configur", "member", "voter", "witness", "settings", "incarnation"]),
-];
+use crate::{
+    evidence::Topic,
+    oracle::{OracleId, Subject},
+};
 
 /// What a failure is about.
 #[derive(Debug, Default)]
@@ -49,54 +35,21 @@ pub(super) struct Focus {
     keys: BTreeSet<u64>,
 }
 
-/// Returns the nodes that `text` names, such as 3 for `n3`, in order.
-pub(super) fn nodes_in(text: &str) -> Vec<u64> {
-    let words = text.split(|c: char| !c.is_ascii_alphanumeric());
-    words.filter_map(|word| word.strip_prefix('n')?.parse().ok()).collect()
-}
-
-/// Returns the name of the first group that `text` names, such as `g1`.
-pub(super) fn group_in(text: &str) -> Option<String> {
-    let number =
-        *numbers_after(&text.replace('`', "").replace("group g", "group "), "group").first()?;
-    Some(format!("g{number}"))
-}
-
-fn tokens_in(text: &str) -> impl Iterator<Item = &str> {
-    text.split([' ', ',', '(', ')']).filter(|word| word.starts_with('…'))
-}
-
-/// Returns the numbers that directly follow `word` in `text`.
-pub(super) fn numbers_after(text: &str, word: &str) -> Vec<u64> {
-    let number = |(at, _): (usize, &str)| {
-        let rest = text[at + word.len()..].strip_prefix(' ')?;
-        rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
-    };
-    text.match_indices(word).filter_map(number).collect()
-}
-
 impl Focus {
-    /// Returns the facts that the message of `failure` names.
-    pub(super) fn named_by(failure: &Failure) -> Self {
-        let (reason, mut focus) = (failure.claim(), Self::default());
-        let after =
-            |words: &[&str]| words.iter().flat_map(|it| numbers_after(&reason, it)).collect();
-        focus.nodes = nodes_in(&reason);
-        if failure.oracle.is_none() {
-            // A panic message is arbitrary text, so use only the node name at its start.
-            focus.nodes.truncate(1);
-            return focus;
+    /// Starts from the `subject` of a failure.
+    pub(super) fn on(subject: Subject) -> Self {
+        let Subject { nodes, terms, entries, operations, sessions, keys, topics, group } = subject;
+        Self {
+            nodes,
+            terms,
+            entries,
+            operations,
+            topics,
+            group,
+            tokens: BTreeSet::new(),
+            sessions,
+            keys,
         }
-        focus.group = group_in(&failure.reason);
-        focus.terms = after(&["term"]);
-        focus.entries =
-            after(&["index", "entry", "entries", "up to", " at", "since", "that", "but"]);
-        focus.operations = after(&["operation", "read"]);
-        (focus.sessions, focus.keys) = (after(&["session"]), after(&["key"]));
-        let text = format!("{} {reason}", failure.rule().map_or("", |rule| rule.id()));
-        let named = TOPICS.iter().filter(|(_, words)| words.iter().any(|word| text.contains(word)));
-        focus.topics = named.map(|(topic, _)| *topic).collect();
-        focus
     }
 
     /// Adds the causes of the named facts. `narrator` has read the run up to the failure.
@@ -109,13 +62,6 @@ impl Focus {
     ) {
         self.nodes.extend(stall.iter().flat_map(|stall| &stall.nodes));
         self.operations.extend(stall.iter().flat_map(|stall| &stall.pending));
-        if failure.oracle == Some(OracleId::Watches) && self.operations.is_empty() {
-            let who =
-                failure.reason.split_once("watch of ").and_then(|(_, it)| it.split_once(" still"));
-            let start = format!("{} watches ", who.map_or("", |(who, _)| who));
-            let watches = actions.iter().rev().filter(|it| it.text.starts_with(&start));
-            self.operations.extend(watches.filter_map(|it| it.operation).take(2));
-        }
         self.follow_operations(actions);
         let named = actions.iter().filter(|it| it.topic == Topic::Session && self.has_entry(it));
         self.tokens = named.flat_map(|it| tokens_in(&it.text)).map(str::to_owned).collect();
@@ -124,7 +70,7 @@ impl Focus {
             self.nodes.extend(last.map(|action| action.node));
         }
         if failure.oracle == Some(OracleId::LeaderCompleteness) {
-            // The message names the last committed entry, but the first missing one is the cause.
+            // The oracle names the last committed entry, but the first missing one is the cause.
             let log = self.nodes.first().map(|n| narrator.cluster.node(*n).log).unwrap_or_default();
             self.entries = [logs::common(&log, &narrator.known.committed) as u64 + 1].into();
         }

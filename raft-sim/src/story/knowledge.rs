@@ -111,7 +111,7 @@ impl Knowledge {
 
     /// Returns the voters that node `n` knows: one list, or two in a joint configuration.
     pub(super) fn voters(&self, n: u64) -> Vec<Vec<u64>> {
-        let list = |name| super::focus::nodes_in(self.field(n, name));
+        let list = |name| super::mentions::nodes_in(self.field(n, name));
         ["voters", "outgoing voters"].map(list).into_iter().filter(|it| !it.is_empty()).collect()
     }
 

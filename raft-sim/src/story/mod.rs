@@ -39,6 +39,7 @@ mod focus;
 mod knowledge;
 pub mod lines;
 mod logs;
+mod mentions;
 mod notes;
 pub mod rules;
 mod sentences;
@@ -251,7 +252,8 @@ fn compose(
         return Account { setup, sentences, conclusion: conclusion.unwrap_or_default() };
     };
     let actions = failure.read(&mut narrator, lines);
-    let (stall, mut focus) = (failure.stall(&narrator, &actions), Focus::named_by(failure));
+    let mut focus = Focus::on(failure.subject(lines));
+    let stall = failure.stall(&focus, &narrator, &actions);
     focus.follow(failure, stall.as_ref(), &narrator, &actions);
     let last = lines.partition_point(|line| line.i <= failure.event).checked_sub(1);
     let (last, end) = match failure.is_found_late() {
@@ -340,17 +342,17 @@ pub struct Window {
     pub text: String,
 }
 
-/// Returns the event ranges of the client operations that the failure message mentions, sorted by
+/// Returns the event ranges of the client operations that the failure is about, sorted by
 /// operation number.
 #[must_use]
 pub fn windows(schedule: &Schedule, trace: &Trace) -> Vec<Window> {
     let Some(failure) = failure_in(trace) else { return Vec::new() };
-    let focus = Focus::named_by(&failure);
+    let subject = failure.subject(&trace.lines);
     let mut narrator = Narrator::new(schedule);
     let mut windows: BTreeMap<u64, Window> = BTreeMap::new();
     for line in &trace.lines {
         for action in narrator.next(line) {
-            let Some(op) = action.operation.filter(|op| focus.operations.contains(op)) else {
+            let Some(op) = action.operation.filter(|op| subject.operations.contains(op)) else {
                 continue;
             };
             if action.kind != Kind::Client || action.node > 0 {

@@ -5,7 +5,7 @@ use super::{
     clients::Clients,
     cluster::NodeNow,
     flaws::Flaw,
-    focus::{nodes_in, numbers_after},
+    mentions::{nodes_in, numbers_after},
     words,
 };
 use crate::{

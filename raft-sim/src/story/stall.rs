@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use super::{
     actions::{Action, Kind, Narrator},
     cluster::NodeNow,
-    focus::nodes_in,
     logs,
+    mentions::nodes_in,
     sentences::with_subject,
     words,
 };

@@ -6,7 +6,7 @@ use raft_core::{LogIndex, NodeId, SnapshotMeta};
 use super::World;
 use crate::{
     layer::{Rule, Sight},
-    oracle::{Defect, Observation, OracleId, coverage::Mark},
+    oracle::{Defect, Details, Observation, OracleId, broken, coverage::Mark},
     process::Entry,
     workload::kv::{Call, Command, Machine},
 };
@@ -95,7 +95,7 @@ impl World<'_> {
         self.layer_obligation().is_none()
     }
 
-    fn layer_obligation(&self) -> Option<(Rule, String)> {
+    fn layer_obligation(&self) -> Option<(Rule, Details)> {
         let here = |node| self.healed_nodes().any(|host| host.id == node);
         self.layer.as_ref()?.owed(here)
     }
@@ -104,7 +104,7 @@ impl World<'_> {
     /// phase's deadline.
     pub(super) fn check_layer_obligations(&mut self) {
         if let Some((rule, how)) = self.layer_obligation() {
-            self.record_layer_check(rule, None, Some(&how));
+            self.record_layer_check(rule, None, Some(how));
         }
     }
 
@@ -113,14 +113,14 @@ impl World<'_> {
         &mut self,
         rule: Rule,
         node: Option<NodeId>,
-        problem: Option<&str>,
+        problem: Option<Details>,
     ) {
         let oracle = oracle_of(rule);
-        match (rule, problem) {
-            (Rule::Works, Some(how)) => {
-                self.watch.record(oracle, Defect::StateMachineStopped.at(node, how))
-            }
-            (_, broken) => self.watch.see(Observation::Judged { oracle, node, broken }),
-        }
+        let check = match (rule, problem) {
+            (_, None) => Ok(()),
+            (Rule::Works, Some(details)) => Defect::StateMachineStopped.at(node, details),
+            (_, Some(details)) => broken(oracle, node, details),
+        };
+        self.watch.record(oracle, check);
     }
 }

@@ -12,7 +12,7 @@ impl World<'_> {
     /// Checks the linearizability of the previous epoch `before`, if any, and then of the `last`
     /// epoch. Returns the method that was needed and the last history that was checked.
     pub(super) fn check_epochs(
-        &self,
+        &mut self,
         before: Option<Vec<Operation>>,
         last: Vec<Operation>,
         verdict: &mut Verdict,
@@ -29,12 +29,13 @@ impl World<'_> {
 
     /// Checks that `history` is linearizable and returns the method that decided it. Updates
     /// `verdict` if the history is not linearizable or the check is inconclusive.
-    fn check_history(&self, history: &[Operation], verdict: &mut Verdict) -> LinHow {
-        match check_history(history, self.watch.events, self.watch.now) {
+    fn check_history(&mut self, history: &[Operation], verdict: &mut Verdict) -> LinHow {
+        match check_history(history) {
             Linearizability::ByLogOrder => LinHow::Witness,
             Linearizability::BySearch => LinHow::Search,
-            Linearizability::Violated(violation) => {
-                *verdict = Verdict::Violation(violation);
+            Linearizability::Violated(broken) => {
+                *verdict = Verdict::Violation(broken.violation(self.watch.events, self.watch.now));
+                self.watch.broken = Some(broken);
                 LinHow::Search
             }
             Linearizability::Undecided(why) => {

@@ -526,7 +526,6 @@ impl<'s> World<'s> {
             schedule
         });
         self.watch.close();
-        let trace = self.watch.take_trace();
         let mut checks = self.watch.oracles.checks().to_vec();
         let ops = self.history.len();
         let (mut history, before) = core::mem::take(&mut self.history).into_epochs();
@@ -552,6 +551,7 @@ impl<'s> World<'s> {
         }
         let (applied, listed) = self.fates.applied();
         let fates = FatesMet { applied: applied + self.manual.applied(), listed };
+        let trace = self.watch.take_trace();
         let oracles = &self.watch.oracles;
         RunOutcome {
             verdict,

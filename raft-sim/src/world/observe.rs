@@ -118,6 +118,8 @@ pub(crate) struct Watch {
     aside: bool,
     /// The first invariant violation, if any.
     pub(crate) violation: Option<Violation>,
+    /// That violation as its oracle has reported it.
+    pub(crate) broken: Option<Box<Broken>>,
     trace: bool,
     notes: Vec<Value>,
     recorder: Option<Box<Recorder>>,
@@ -147,6 +149,7 @@ impl Watch {
             behind: None,
             aside: false,
             violation: None,
+            broken: None,
             trace: false,
             notes: Vec::new(),
             recorder: None,
@@ -244,32 +247,41 @@ impl Watch {
         if let Some(recorder) = &mut self.recorder {
             recorder.observe(&observation);
         }
-        if self.violation.is_some() {
-            return;
-        }
-        let oracles = match &mut self.behind {
-            Some(behind)
-                if observation.node().map_or(self.aside, |node| behind.nodes.contains(&node)) =>
-            {
-                &mut behind.oracles
-            }
-            _ => &mut self.oracles,
-        };
-        self.violation = oracles.watch(self.events, self.now, &observation).err();
+        let Self { events, now, .. } = *self;
+        self.check(|| observation.node(), |oracles| oracles.watch(events, now, &observation));
     }
 
     /// Records a check that a monitor has made for `oracle`.
     pub(crate) fn record(&mut self, oracle: OracleId, check: Check) {
-        match check {
-            Ok(()) => self.see(Observation::Judged { oracle, node: None, broken: None }),
-            Err(broken) => self.report(&broken),
-        }
+        let node = check.as_ref().err().and_then(|broken| broken.node);
+        self.check(|| node, |oracles| oracles.adopt(oracle, check));
     }
 
     /// Records a violation that a monitor has found, unless its rule is disabled.
     pub(crate) fn report(&mut self, broken: &Broken) {
-        let Broken { rule, node, reason } = broken;
-        self.see(Observation::Judged { oracle: rule.oracle(), node: *node, broken: Some(reason) });
+        self.record(broken.rule.oracle(), Err(Box::new(broken.clone())));
+    }
+
+    /// Makes a `check` with the oracles of `node`, unless the run has already failed.
+    fn check(
+        &mut self,
+        node: impl FnOnce() -> Option<NodeId>,
+        check: impl FnOnce(&mut Oracles) -> Check,
+    ) {
+        if self.violation.is_some() {
+            return;
+        }
+
+        let oracles = match &mut self.behind {
+            Some(behind) if node().map_or(self.aside, |node| behind.nodes.contains(&node)) => {
+                &mut behind.oracles
+            }
+            _ => &mut self.oracles,
+        };
+        if let Err(broken) = check(oracles) {
+            self.violation = Some(broken.violation(self.events, self.now));
+            self.broken = Some(broken);
+        }
     }
 
     /// Records that an unsafe recovery has excluded `nodes` from the cluster. From now on they get
@@ -390,7 +402,16 @@ impl Watch {
     /// Removes and returns the trace, which is empty if tracing was disabled.
     pub(crate) fn take_trace(&mut self) -> Vec<Line> {
         self.recorder = None;
-        if core::mem::take(&mut self.trace) { self.place.take_trace() } else { Vec::new() }
+        if !core::mem::take(&mut self.trace) {
+            return Vec::new();
+        }
+
+        let mut trace = self.place.take_trace();
+        let subject = self.broken.as_ref().and_then(|broken| broken.subject.as_ref());
+        if let Some((last, subject)) = trace.last_mut().zip(subject) {
+            evidence::append(&mut last.rest, &Evidence::Violation(subject.clone()));
+        }
+        trace
     }
 }
 

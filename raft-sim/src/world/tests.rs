@@ -6,7 +6,7 @@ use super::observe::{Watch, differ};
 use crate::{
     fault::fates::Fates,
     naive::Bug,
-    oracle::{OracleLevel, OracleSetup, Oracles, coverage::Mark},
+    oracle::{Details, OracleLevel, OracleSetup, Oracles, coverage::Mark},
     outcome::{RunOptions, RunOutcome, Verdict},
     process::{Changed, NodeView, PeerView, Promises},
     schedule::{Exception, MessageId, Schedule, axes::AxisChoice, plan::Axis, swarm},
@@ -400,6 +400,10 @@ fn a_layer_that_stops_breaks_a_rule_of_its_own() {
     let (schedule, options) = (calm(1), RunOptions::default());
     let (family, kind) = (Family::of::<Core>(), Kind::of::<Core>(0));
     let mut world = super::World::new(&schedule, &options, family, kind, RuleSet::default());
-    world.record_layer_check(crate::layer::Rule::Works, Some(NodeId(1)), Some("a gap"));
+    world.record_layer_check(
+        crate::layer::Rule::Works,
+        Some(NodeId(1)),
+        Some(Details::quote("a gap")),
+    );
     assert_eq!(world.watch.violation.unwrap().rule(), Rule::StateMachineRuns);
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use raft_sim::{
     oracle::OracleId,
-    outcome::{Line, RunOptions},
+    outcome::{Line, RunOptions, Verdict},
     schedule::{Schedule, swarm},
     story::{self, Detail, Failure, cluster::Cluster},
     trace::record::Trace,
@@ -207,6 +207,31 @@ fn the_rest_of_a_run_is_drawn_anew_to_find_where_it_was_doomed() {
     }
     let healthy = run(folder.path(), "replay one/schedule.json --system naive --branch 1");
     assert!(healthy.err.contains("breaks no rule on naive"), "{healthy:?}");
+}
+
+#[test]
+fn the_steps_of_an_explanation_do_not_depend_on_the_wording_of_its_violation() {
+    let options = RunOptions { trace: true, ..RunOptions::default() };
+    let bugs = ["naive+vote-cleared", "naive+apply-skips", "naive+ack-before-fsync"];
+
+    for name in bugs {
+        let system = raft_sim::systems().into_iter().find(|it| it.name == name).unwrap();
+        let mut failures = (0..100).filter_map(|seed| {
+            let schedule = swarm::schedule(swarm::plan("default", seed).unwrap(), seed, name);
+            let outcome = system.run(&schedule, &options);
+            let Verdict::Violation(violation) = outcome.verdict else { return None };
+            Some((schedule, outcome.trace, violation))
+        });
+        let (schedule, trace, violation) = failures.next().unwrap();
+
+        let steps = |reason: &str| {
+            let oracle = Some(violation.oracle);
+            let failure = Failure { oracle, event: violation.event, reason: reason.to_owned() };
+            let text = story::story(&schedule, &trace, Some(&failure), Detail::Short);
+            text.split_once("BROKEN").unwrap().0.to_owned()
+        };
+        assert_eq!(steps("something is wrong"), steps(&violation.reason), "{name}");
+    }
 }
 
 #[test]

@@ -204,6 +204,7 @@ mod tests {
     use raft_core::NodeId;
 
     use super::*;
+    use crate::oracle::Details;
     use crate::{
         fuzz::fingerprint::of_violation,
         oracle::{Check, OracleId, Violation},
@@ -221,31 +222,35 @@ mod tests {
         let n2 = NodeId(2);
         let cases: [(Check, &str); 7] = [
             (
-                Defect::QueueNotFull.at(n2, "n2 holds 7 of 8"),
+                Defect::QueueNotFull.at(n2, Details::quote("n2 holds 7 of 8")),
                 "n1 broke the contract: it calls a queue full that has room",
             ),
             (
-                Defect::LabelDecreased.at(n2, "n2 applied 3"),
+                Defect::LabelDecreased.at(n2, Details::quote("n2 applied 3")),
                 "n1 broke the contract: label 4 of entry 3 comes after label 5",
             ),
             (
-                Defect::ForkFailed.ending_in("halts: gap", n2, "n2 is at 3"),
+                Defect::ForkFailed.ending_in("halts: gap", n2, Details::quote("n2 is at 3")),
                 "n1 broke the contract: a fork of its disk halts: gap",
             ),
             (
-                Defect::RoleOfOldTerm.ending_in("Leader", n2, "n2 reports term 2"),
+                Defect::RoleOfOldTerm.ending_in("Leader", n2, Details::quote("n2 reports term 2")),
                 "n1 announces Leader of term 2 after term 3",
             ),
             (
-                Defect::WrongMembership.ending_in("Voter acts as a Learner", n2, "n2 disagrees"),
+                Defect::WrongMembership.ending_in(
+                    "Voter acts as a Learner",
+                    n2,
+                    Details::quote("n2 disagrees"),
+                ),
                 "it is a Voter and takes itself for a Learner: n1",
             ),
             (
-                Defect::StateMachineStopped.at(n2, "the machine stops: gap at 3"),
+                Defect::StateMachineStopped.at(n2, Details::quote("the machine stops: gap at 3")),
                 "the machine stops: gap at 9",
             ),
             (
-                Defect::RestartFails.at(n2, "no label: n2 must start"),
+                Defect::RestartFails.at(n2, Details::quote("no label: n2 must start")),
                 "n1 would not start again: no label",
             ),
         ];

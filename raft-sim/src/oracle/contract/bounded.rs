@@ -6,7 +6,7 @@
 use raft_core::NodeId;
 
 use crate::{
-    oracle::{Check, OracleId, broken},
+    oracle::{Check, Details, OracleId, broken},
     process::view::Loads,
 };
 
@@ -59,7 +59,7 @@ fn over(node: NodeId, loads: &Loads) -> Check {
         Some((what, (size, limit))) => broken(
             OracleId::Bounded,
             node,
-            format!("too many {what}: {node} has {size}, and its limit is {limit}"),
+            Details::quote(format!("too many {what}: {node} has {size}, and its limit is {limit}")),
         ),
         None => Ok(()),
     }

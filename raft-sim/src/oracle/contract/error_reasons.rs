@@ -3,7 +3,7 @@
 use raft_core::{LogIndex, PeerStatus};
 
 use crate::{
-    oracle::{Check, Cluster, Defect},
+    oracle::{About, Check, Cluster, Defect},
     schedule::strike::Demand,
 };
 
@@ -35,7 +35,8 @@ pub(crate) fn on_write_rejected(c: &impl Cluster, n: usize, why: &str) -> Check 
         format!(
             "{id} rejected a write because its queue is full, but it holds {count} of {count_max} \
              proposals and at most {bytes} of {bytes_max} bytes"
-        ),
+        )
+        .about(&[&id]),
     )
 }
 
@@ -100,6 +101,7 @@ fn check_lagging(c: &impl Cluster, n: usize, reported_earlier: LogIndex) -> Chec
             "{id} reports {} as lagging, but that voter matches index {} (commit index {}) and no \
              peer has applied more than its {}",
             peer.peer, peer.matched, view.commit, peer.applied
-        ),
+        )
+        .about(&[&id, &peer.peer, &peer.matched, &view.commit]),
     )
 }

@@ -7,7 +7,7 @@
 use raft_core::{LogIndex, NodeId};
 
 use crate::{
-    oracle::{Check, Cluster, Defect, mirrors::NODES_MAX},
+    oracle::{About, Check, Cluster, Defect, Details, mirrors::NODES_MAX},
     process::EntryId,
 };
 
@@ -60,15 +60,18 @@ impl LaneOrder {
         self.checks += 1;
         let lanes = &mut self.lanes[slot];
         if sequence != lanes.sequence + 1 {
-            return Defect::WriteSequenceGap
-                .at(node, format!("{node} emits write {sequence} after {}", lanes.sequence));
+            return Defect::WriteSequenceGap.at(
+                node,
+                format!("{node} emits write {sequence} after {}", lanes.sequence).about(&[&node]),
+            );
         }
         lanes.sequence = sequence;
         if let Some(from) = truncate_from {
             if from == LogIndex::ZERO || from > lanes.log_end.next() {
                 return Defect::TruncationBeyondLog.at(
                     node,
-                    format!("{node} truncates from {from}, but its log ends at {}", lanes.log_end),
+                    format!("{node} truncates from {from}, but its log ends at {}", lanes.log_end)
+                        .about(&[&node, &from, &lanes.log_end]),
                 );
             }
             // A follower may commit entries whose write is still waiting for space in the write
@@ -78,7 +81,8 @@ impl LaneOrder {
             if from <= commit && end < commit {
                 return Defect::TruncationOfCommitted.at(
                     node,
-                    format!("{node} truncates from {from}, at or below its commit index {commit}"),
+                    format!("{node} truncates from {from}, at or below its commit index {commit}")
+                        .about(&[&node, &from, &commit]),
                 );
             }
             lanes.log_end = from.prev();
@@ -90,7 +94,8 @@ impl LaneOrder {
                     format!(
                         "{node} writes entry {} where its log ends at {}",
                         entry.position.index, lanes.log_end
-                    ),
+                    )
+                    .about(&[&node, &entry.position.index, &lanes.log_end]),
                 );
             }
             lanes.log_end = entry.position.index;
@@ -114,13 +119,14 @@ pub(crate) fn on_write_with_snapshot(
         id,
         format!(
             "{id} appends from entry {first} in a write that publishes a snapshot at {snapshot}"
-        ),
+        )
+        .about(&[&id, &first, &snapshot]),
     )
 }
 
 pub(crate) fn impossible_write(c: &impl Cluster, n: usize, why: &str) -> Check {
     let id = c.node(n).id;
-    Defect::WriteRejectedByDisk.at(id, format!("at {id}, {why}"))
+    Defect::WriteRejectedByDisk.at(id, Details::quote(format!("at {id}, {why}")))
 }
 
 pub(crate) fn apply_during_install(
@@ -132,7 +138,8 @@ pub(crate) fn apply_during_install(
     let id = c.node(n).id;
     Defect::ApplyBeforeInstall.at(
         id,
-        format!("{id} emits entry {first} for apply before the snapshot at {install} is installed"),
+        format!("{id} emits entry {first} for apply before the snapshot at {install} is installed")
+            .about(&[&id, &first, &install]),
     )
 }
 
@@ -144,7 +151,8 @@ pub(crate) fn on_snapshot_due(c: &impl Cluster, n: usize, index: LogIndex) -> Ch
     }
     Defect::SnapshotOutOfOrder.at(
         id,
-        format!("{id} requests a snapshot at {index}, but its state machine is at {applied}"),
+        format!("{id} requests a snapshot at {index}, but its state machine is at {applied}")
+            .about(&[&id, &index, &applied]),
     )
 }
 

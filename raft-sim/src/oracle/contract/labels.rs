@@ -4,7 +4,7 @@
 use raft_core::SnapshotMeta;
 
 use crate::{
-    oracle::{Check, Cluster, Defect},
+    oracle::{About, Check, Cluster, Defect},
     process::Entry,
 };
 
@@ -31,7 +31,10 @@ impl Labels {
             return Ok(());
         }
         let (id, index, label) = (c.node(n).id, entry.position.index, entry.label);
-        Defect::LabelDecreased
-            .at(id, format!("{id} applied entry {index} with label {label} after label {before}"))
+        Defect::LabelDecreased.at(
+            id,
+            format!("{id} applied entry {index} with label {label} after label {before}")
+                .about(&[&id, &index]),
+        )
     }
 }

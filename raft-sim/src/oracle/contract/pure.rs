@@ -5,7 +5,7 @@
 
 use raft_core::NodeId;
 
-use crate::oracle::{Check, OracleId, broken};
+use crate::oracle::{Check, Details, OracleId, broken};
 
 /// The `pure` oracle.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +27,9 @@ impl Pure {
         broken(
             OracleId::Pure,
             node,
-            format!("a second instance of {node} received the same inputs, but differs in {what}"),
+            Details::quote(format!(
+                "a second instance of {node} received the same inputs, but differs in {what}"
+            )),
         )
     }
 }

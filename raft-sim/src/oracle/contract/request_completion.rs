@@ -2,7 +2,7 @@
 //! completes exactly once.
 
 use crate::{
-    oracle::{Check, Cluster, Defect, RequestKind},
+    oracle::{About, Check, Cluster, Defect, RequestKind},
     schedule::strike::Demand,
     units::Ns,
 };
@@ -51,7 +51,8 @@ impl RequestCompletion {
             format!(
                 "the state machine of {id} failed after index {applied}, but {waiting} proposals \
                  still wait for it"
-            ),
+            )
+            .about(&[&id, &applied]),
         )
     }
 }
@@ -74,17 +75,21 @@ pub(crate) fn on_halted(c: &impl Cluster, n: usize, applying: usize) -> Check {
         format!(
             "{id} halted without completing {proposals} proposals, {reads} reads and {operations} \
              operator requests"
-        ),
+        )
+        .about(&[&id]),
     )
 }
 
 pub(crate) fn reissued(c: &impl Cluster, n: usize, ticket: u64) -> Check {
     let id = c.node(n).id;
-    Defect::TicketMisused.at(id, format!("{id} issued ticket {ticket}, which is still pending"))
+    Defect::TicketMisused
+        .at(id, format!("{id} issued ticket {ticket}, which is still pending").about(&[&id]))
 }
 
 pub(crate) fn not_pending(c: &impl Cluster, n: usize, kind: RequestKind, ticket: u64) -> Check {
     let (id, kind) = (c.node(n).id, kind.name());
-    Defect::TicketMisused
-        .at(id, format!("{id} completed {kind} ticket {ticket}, which is not pending"))
+    Defect::TicketMisused.at(
+        id,
+        format!("{id} completed {kind} ticket {ticket}, which is not pending").about(&[&id]),
+    )
 }

@@ -2,7 +2,7 @@
 
 use raft_core::{NodeId, Role, Term};
 
-use crate::oracle::{Check, Defect, mirrors::NODES_MAX};
+use crate::oracle::{About, Check, Defect, mirrors::NODES_MAX};
 
 /// For each node, the last role that it reported.
 #[derive(Clone, Debug)]
@@ -23,8 +23,9 @@ impl RoleOrder {
     pub(crate) fn on_role(&mut self, slot: usize, node: NodeId, role: Role, term: Term) -> Check {
         let (old_term, old_role) = core::mem::replace(&mut self.0[slot], (term, role));
         if term < old_term {
-            let details = format!("{node} reports term {term} after term {old_term}");
-            return Defect::RoleOfOldTerm.ending_in(role, node, &details);
+            let details = format!("{node} reports term {term} after term {old_term}")
+                .about(&[&node, &term, &old_term]);
+            return Defect::RoleOfOldTerm.ending_in(role, node, details);
         }
         // Within its term, a leader can only become a follower, and after that a pre-candidate for
         // the next term.
@@ -32,8 +33,9 @@ impl RoleOrder {
             && old_role == Role::Leader
             && matches!(role, Role::Leader | Role::Candidate)
         {
-            let details = format!("{node} has already been the leader of term {term}");
-            return Defect::RoleAfterLeading.ending_in(role, node, &details);
+            let details =
+                format!("{node} has already been the leader of term {term}").about(&[&node, &term]);
+            return Defect::RoleAfterLeading.ending_in(role, node, details);
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use raft_core::{LogIndex, Membership, PeerStatus, Term};
 
 use crate::{
-    oracle::{Check, Cluster, Defect},
+    oracle::{About, Check, Cluster, Defect},
     process::{MessageKind, MessageLabel},
     schedule::{Operation, strike::Demand},
 };
@@ -58,7 +58,8 @@ impl StatusAccuracy {
                     "{id} has applied index {} and knows that {} is committed, which exceeds its \
                      limit of {limit} entries, but it does not report that it lags",
                     view.applied, status.known_commit
-                ),
+                )
+                .about(&[&id, &view.applied, &status.known_commit]),
             );
         }
         match overtaken {
@@ -68,7 +69,8 @@ impl StatusAccuracy {
                     "{id} reports that the target of its transfer in term {term} may still win, \
                      but that transfer was for index {last} and {} is now committed",
                     view.commit
-                ),
+                )
+                .about(&[&id, &term, &last]),
             ),
             _ => Ok(()),
         }
@@ -104,7 +106,8 @@ impl StatusAccuracy {
             format!(
                 "{id} is incarnation {incarnation} and received {count} heartbeats from {leader} \
                  for an earlier incarnation, but still reports that it is running normally"
-            ),
+            )
+            .about(&[&id, &leader]),
         )
     }
 }
@@ -123,7 +126,8 @@ pub(crate) fn on_accepted(c: &impl Cluster, n: usize, what: &Operation) -> Check
         format!(
             "{id} accepted a transfer to itself in term {term}, but is still transferring the \
              leadership to another node"
-        ),
+        )
+        .about(&[&id, &term]),
     )
 }
 
@@ -143,6 +147,7 @@ pub(crate) fn on_idle_peer(c: &impl Cluster, n: usize, to: usize) -> Check {
             "{id} reports {to} as silent, but {to} has replied to every message and matches index \
              {}",
             peer.matched
-        ),
+        )
+        .about(&[&id, &to, &peer.matched]),
     )
 }

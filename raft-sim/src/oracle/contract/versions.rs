@@ -4,7 +4,7 @@
 use raft_core::EntryKind;
 
 use crate::{
-    oracle::{Check, Cluster, Defect},
+    oracle::{About, Check, Cluster, Defect},
     process::{Entry, MessageLabel},
     schedule::strike::Demand,
 };
@@ -21,7 +21,8 @@ pub(crate) fn on_applying(c: &impl Cluster, n: usize, entry: &Entry, level: Opti
         format!(
             "{id} applied entry {index} of kind {kind}, which its protocol level {level} does not \
              support"
-        ),
+        )
+        .about(&[&id, &index]),
     )
 }
 
@@ -44,6 +45,7 @@ pub(crate) fn on_first_contact(
         format!(
             "{id} requested the vote of {to} for term {term} in version {version}, which cannot \
              mark a leadership transfer, although both nodes support version {common}"
-        ),
+        )
+        .about(&[&id, &to, &term]),
     )
 }

@@ -3,7 +3,7 @@
 use raft_core::LogIndex;
 
 use crate::{
-    oracle::{Check, Cluster, Defect},
+    oracle::{About, Check, Cluster, Defect},
     schedule::strike::Demand,
 };
 
@@ -19,7 +19,8 @@ pub(crate) fn check_window(c: &impl Cluster, n: usize) -> Check {
                 "{id} has {} bytes in flight to {}, but a node with its limits can hold only \
                  {limit} bytes in memory",
                 peer.inflight_bytes, peer.peer
-            ),
+            )
+            .about(&[&id, &peer.peer]),
         ),
         _ => Ok(()),
     }
@@ -51,6 +52,7 @@ pub(crate) fn on_disk_read(
         format!(
             "{id} reads only entries {first} to {last} for its busy state machine, although \
              entries up to {available} are ready and its apply window holds {window}"
-        ),
+        )
+        .about(&[&id, &first, &available]),
     )
 }

@@ -3,7 +3,7 @@
 use raft_core::{LogIndex, Term};
 
 use crate::{
-    oracle::{Check, Cluster, Defect},
+    oracle::{About, Check, Cluster, Defect},
     process::{Claim, MessageKind, MessageLabel, PeerView},
     schedule::{plan::Axis, strike::Demand},
     units::{Ns, time},
@@ -135,7 +135,8 @@ impl Retransmission {
             format!(
                 "{id} sent entries {first} to {last} to {to}, although it had already sent entries \
                  up to {sent} and {to} has rejected none"
-            ),
+            )
+            .about(&[&id, &to, &first, &sent]),
         )
     }
 
@@ -162,7 +163,8 @@ impl Retransmission {
             format!(
                 "{id} has sent {total} entries to {to}, although its log ends at {last} and no \
                  message was lost"
-            ),
+            )
+            .about(&[&id, &to, &last]),
         )
     }
 
@@ -195,7 +197,8 @@ impl Retransmission {
                 "{node} issued the same disk read {requests} times in {} while the first was still \
                  in flight; exponential backoff allows {allowed}",
                 time(waited)
-            ),
+            )
+            .about(&[&node]),
         )
     }
 

@@ -3,7 +3,7 @@
 use raft_core::{LogIndex, NodeId, PeerStatus, ProgressState, SnapshotMeta, Term};
 
 use crate::{
-    oracle::{Check, Cluster, Defect},
+    oracle::{About, Check, Cluster, Defect},
     schedule::strike::Demand,
     units::{Ns, time},
 };
@@ -150,7 +150,8 @@ impl SnapshotSupply {
             format!(
                 "{node} still sends chunks to {to}, which has confirmed nothing beyond byte \
                  {bytes} for {stalled}; the transfer must fail within {limit}"
-            ),
+            )
+            .about(&[&node, &to]),
         )
     }
 
@@ -174,7 +175,8 @@ impl SnapshotSupply {
                     format!(
                         "{id} discarded {bytes} bytes of the snapshot at index {index}, and now \
                          receives the same snapshot from the start"
-                    ),
+                    )
+                    .about(&[&id, &index]),
                 )
             }
             _ => Ok(()),
@@ -202,7 +204,8 @@ impl SnapshotSupply {
                 let details = format!(
                     "{id} compacted its log up to index {index} while its snapshot at index \
                      {snapshot} is in flight to {to}, which will need the entries in between"
-                );
+                )
+                .about(&[&id, &to, &index, &snapshot]);
                 check = check.and(Defect::LogDroppedDuringTransfer.at(id, details));
             }
         }
@@ -231,7 +234,8 @@ impl SnapshotSupply {
                     "{id} failed to send its snapshot at index {index} while {to} was unreachable; \
                      {to} has been responding for {} inspections, and no new transfer has started",
                     WAITS_MAX + 1
-                );
+                )
+                .about(&[&id, &to, &index]);
                 check = check.and(Defect::SnapshotNotRetried.at(id, details));
             }
         }
@@ -255,7 +259,8 @@ impl SnapshotSupply {
             format!(
                 "{id} sends snapshots only to learners, while voter {voter} has needed one for \
                  {waited} inspections"
-            ),
+            )
+            .about(&[&id, &voter]),
         )
     }
 }

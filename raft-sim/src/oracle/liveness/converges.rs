@@ -6,7 +6,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::{Check, Defect, OracleId, Phase, broken};
+use crate::oracle::{About, Check, Defect, Details, OracleId, Phase, broken};
 
 /// The `converges` oracle.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,7 @@ impl Convergence {
         if reached {
             return Ok(());
         }
-        Defect::NotConverged.at(None, missing)
+        Defect::NotConverged.at(None, Details::quote(missing))
     }
 
     /// Checks that the final state of `node` equals that of the first member.
@@ -52,7 +52,8 @@ impl Convergence {
             format!(
                 "{node} ends with {applied} applied and digest {machine:016x}, {other} with \
                  {other_applied} and {other_machine:016x}"
-            ),
+            )
+            .about(&[&node, &other, &applied, &other_applied]),
         )
     }
 }

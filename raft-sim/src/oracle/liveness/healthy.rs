@@ -9,7 +9,7 @@ use raft_core::{LogIndex, Membership, NodeId, Term};
 
 use super::snapshot_policy::SnapshotPolicy;
 use crate::{
-    oracle::{Broken, Check, Cluster, Defect, NodeState},
+    oracle::{About, Broken, Check, Cluster, Defect, NodeState},
     process::Standing,
     schedule::{Operation, strike::Demand},
     units::{Ns, time},
@@ -103,8 +103,11 @@ impl Healthy {
         let check = match self.ineffective {
             0 => return None,
             count if count < ATTEMPTS_MAX || count as usize + 1 < targets => Ok(()),
-            count => defect
-                .at(id, format!("{id} accepted {count} requests to {request}, and none succeeded")),
+            count => defect.at(
+                id,
+                format!("{id} accepted {count} requests to {request}, and none succeeded")
+                    .about(&[&id]),
+            ),
         };
         Some((what, check))
     }
@@ -114,7 +117,8 @@ impl Healthy {
         let healed = || (0..c.size()).filter(|n| !c.node(*n).faults.excluded);
         let Some(leader) = c.leader().filter(|n| !c.node(*n).faults.excluded) else {
             let term = healed().map(|n| c.node(n).view.term).max().unwrap_or_default();
-            return Defect::NoLeader.at(None, format!("the healed nodes have reached term {term}"));
+            return Defect::NoLeader
+                .at(None, format!("the healed nodes have reached term {term}").about(&[&term]));
         };
         self.check_leader(c, leader)?;
         let Some(status) = c.status(leader) else { return Ok(()) };
@@ -151,7 +155,7 @@ impl Healthy {
                 old,
                 format!(
                     "{old} led term {old_term} and no fault occurred, but {id} now leads term {term}"
-                ),
+                ).about(&[&old, &id, &old_term, &term]),
             );
         }
         if node.faults.unrepaired {
@@ -160,7 +164,7 @@ impl Healthy {
                 format!(
                     "{id} leads term {term} with a faulty disk or state machine, although the other \
                      voters form a quorum"
-                ),
+                ).about(&[&id, &term]),
             );
         }
         Ok(())
@@ -181,15 +185,15 @@ fn check_leadership(c: &impl Cluster, leader: &NodeState<'_>, status: &Standing)
             id,
             format!(
                 "leader {id} uses the configuration at index {index} and has committed {commit}"
-            ),
+            )
+            .about(&[&id, &index]),
         );
     }
     match &status.no_lease {
         // In older protocol versions, voters do not make the promises on which leases rely, so a
         // lease is required only after all nodes are upgraded.
-        Some(why) if c.all_upgraded() => {
-            Defect::NoLease.at(id, format!("{why}: {id} leads term {}", view.term))
-        }
+        Some(why) if c.all_upgraded() => Defect::NoLease
+            .at(id, format!("{why}: {id} leads term {}", view.term).about(&[&id, &view.term])),
         _ => Ok(()),
     }
 }
@@ -199,12 +203,12 @@ fn check_member(c: &impl Cluster, n: usize, leader: &NodeState<'_>, leading: &St
     let node = c.node(n);
     let id = node.id;
     if !node.up {
-        return Defect::MemberDown.at(id, format!("{id} is not running"));
+        return Defect::MemberDown.at(id, format!("{id} is not running").about(&[&id]));
     }
     let Some(status) = c.status(n) else { return Ok(()) };
     if status.open > 0 {
         return Defect::RequestsPending
-            .at(id, format!("{id} still holds {} requests", status.open));
+            .at(id, format!("{id} still holds {} requests", status.open).about(&[&id]));
     }
     for (defect, count) in [
         (Defect::OperationResultMissing, c.pending_operations(n)),
@@ -212,14 +216,17 @@ fn check_member(c: &impl Cluster, n: usize, leader: &NodeState<'_>, leading: &St
         (Defect::ReadResultMissing, c.pending_reads(n).count()),
     ] {
         if count > 0 {
-            let details = format!("{id} has empty queues, but {count} callers still wait for it");
+            let details = format!("{id} has empty queues, but {count} callers still wait for it")
+                .about(&[&id]);
             return defect.at(id, details);
         }
     }
     let (view, own) = (leader.view, status.membership);
     let votes = view.voters.contains(&id) || view.outgoing.contains(&id);
-    let details =
-        || format!("{id} disagrees with the configuration at index {}", view.configuration);
+    let details = || {
+        format!("{id} disagrees with the configuration at index {}", view.configuration)
+            .about(&[&id, &view.configuration])
+    };
     let configured = match (votes, view.members.contains(&id)) {
         (true, true) => Membership::Voter,
         (true, false) => Membership::Witness,
@@ -228,11 +235,11 @@ fn check_member(c: &impl Cluster, n: usize, leader: &NodeState<'_>, leading: &St
         _ if matches!(own, Membership::Removed | Membership::Blank | Membership::Witness) => {
             return Ok(());
         }
-        _ => return Defect::RemovalUnnoticed.ending_in(own, id, &details()),
+        _ => return Defect::RemovalUnnoticed.ending_in(own, id, details()),
     };
     if own != configured {
         let ending = format!("{configured} acts as a {own}");
-        return Defect::WrongMembership.ending_in(ending, id, &details());
+        return Defect::WrongMembership.ending_in(ending, id, details());
     }
     check_caught_up(&node, &status, leader, leading)
 }
@@ -246,10 +253,14 @@ fn check_caught_up(
 ) -> Check {
     let (id, own, view) = (node.id, node.view, leader.view);
     let differs = |defect: Defect, ours: String, theirs: String| {
-        defect.at(id, format!("{id} {ours}, but leader {} {theirs}", leader.id))
+        defect.at(
+            id,
+            format!("{id} {ours}, but leader {} {theirs}", leader.id).about(&[&id, &leader.id]),
+        )
     };
     if !status.running {
-        let details = format!("{id} is a {} but reports that it is not running", status.membership);
+        let details = format!("{id} is a {} but reports that it is not running", status.membership)
+            .about(&[&id]);
         return Defect::NotRunning.at(id, details);
     }
     if own.leader != Some(leader.id) || own.term != view.term {
@@ -278,7 +289,8 @@ fn check_caught_up(
     }
     if !status.live || (status.lagging && has_data) {
         let problem = if status.live { "lagging" } else { "not live" };
-        let details = format!("{id} has caught up to index {}, but reports {problem}", view.commit);
+        let details = format!("{id} has caught up to index {}, but reports {problem}", view.commit)
+            .about(&[&id, &view.commit]);
         return Defect::FalseAlarm.at(id, details);
     }
     Ok(())
@@ -294,7 +306,8 @@ fn check_promise(c: &impl Cluster, n: usize) -> Check {
             let (stored, current) = (time(stored), time(current));
             Defect::PromiseTooLong.at(
                 id,
-                format!("{id} has a promise of {stored} on disk, but its settings need {current}"),
+                format!("{id} has a promise of {stored} on disk, but its settings need {current}")
+                    .about(&[&id]),
             )
         }
         _ => Ok(()),

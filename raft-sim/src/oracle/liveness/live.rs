@@ -7,7 +7,7 @@
 
 use raft_core::NodeId;
 
-use crate::oracle::{Check, Defect, OracleId, Phase, broken};
+use crate::oracle::{Check, Defect, Details, OracleId, Phase, broken};
 
 /// The `live` oracle.
 #[derive(Clone, Debug, Default)]
@@ -38,13 +38,17 @@ impl Liveness {
         if reached {
             return Ok(());
         }
-        broken(OracleId::Live, None, format!("{what}: {missing}"))
+        broken(OracleId::Live, None, Details::quote(format!("{what}: {missing}")))
     }
 
     /// Reports that `node` halted or failed to boot although its disk is intact.
     pub(crate) fn on_stopped(&mut self, node: NodeId, why: &str) -> Check {
         self.checks += 1;
-        broken(OracleId::Live, node, format!("{node} stopped on an intact disk: {why}"))
+        broken(
+            OracleId::Live,
+            node,
+            Details::quote(format!("{node} stopped on an intact disk: {why}")),
+        )
     }
 }
 

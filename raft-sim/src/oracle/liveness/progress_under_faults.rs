@@ -9,7 +9,7 @@
 use raft_core::{LogIndex, NodeId};
 
 use crate::{
-    oracle::{Check, Cluster, Defect, NodeState, strictness::longest_timeout_percent},
+    oracle::{About, Check, Cluster, Defect, NodeState, strictness::longest_timeout_percent},
     schedule::strike::Demand,
     units::{Ns, time},
 };
@@ -123,7 +123,8 @@ impl Progress {
             time(waited),
             self.committed,
             time(limit)
-        );
+        )
+        .about(&[]);
         Some(Defect::NoProgress.at(None, details))
     }
 

@@ -3,7 +3,7 @@
 use raft_core::{NodeId, Ticket};
 
 use crate::{
-    oracle::{Check, Cluster, Defect, NodeState, PendingRequest},
+    oracle::{About, Check, Cluster, Defect, NodeState, PendingRequest},
     schedule::strike::Demand,
     units::{Ns, time},
 };
@@ -34,7 +34,8 @@ pub(crate) fn check(c: &impl Cluster, n: usize, role_since: Ns) -> Check {
         let (age, limit) = (time(age), time(limit));
         defect.at(
             id,
-            format!("{id} has left ticket {ticket} pending for {age}; the limit is {limit}"),
+            format!("{id} has left ticket {ticket} pending for {age}; the limit is {limit}")
+                .about(&[&id]),
         )
     };
     for read in c.pending_reads(n) {

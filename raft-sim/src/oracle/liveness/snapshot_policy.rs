@@ -3,7 +3,7 @@
 use raft_core::LogIndex;
 
 use crate::{
-    oracle::{Check, Cluster, Defect},
+    oracle::{About, Check, Cluster, Defect},
     schedule::{Operation, strike::Demand},
 };
 
@@ -84,7 +84,8 @@ impl SnapshotPolicy {
                     format!(
                         "{id} accepted a request for a snapshot at index {index}, but has not \
                          started one; its newest snapshot is at index {newest}"
-                    ),
+                    )
+                    .about(&[&id, &index, &newest]),
                 )
             }
             _ => Ok(()),
@@ -104,7 +105,8 @@ impl SnapshotPolicy {
                 format!(
                     "{id} has applied {size} {unit} since its snapshot at index {newest} and takes \
                      no new one; the limit is {limit}"
-                ),
+                )
+                .about(&[&id, &newest]),
             )
         };
         let every = u64::from(plan.snapshots.every_entries);

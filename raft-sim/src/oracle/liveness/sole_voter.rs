@@ -3,7 +3,7 @@
 use raft_core::{Membership, Role};
 
 use crate::{
-    oracle::{Check, Cluster, Defect},
+    oracle::{About, Check, Cluster, Defect},
     schedule::strike::Demand,
     units::time,
 };
@@ -29,6 +29,7 @@ pub(crate) fn on_started(c: &impl Cluster, n: usize) -> Check {
             "{id} is the only voter and waits {wait} before an election, although its vote promise \
              lasts only {}",
             time(promise)
-        ),
+        )
+        .about(&[&id]),
     )
 }

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     oracle::{
-        Defect, Observation, OracleId, OracleLevel, Phase, Published, broken,
-        contract::storage_requests,
+        About, Broken, Defect, Details, Observation, OracleId, OracleLevel, Phase, Published, Rule,
+        broken, contract::storage_requests,
     },
     process::{Changed, EntryId, HardRecord, MessageKind, MessageLabel, NodeView},
     units::Ns,
@@ -144,7 +144,7 @@ impl Oracles {
                 if self.is_on(OracleId::LaneOrder) {
                     self.judged[OracleId::LaneOrder as usize] += 1;
                     Defect::ReportedByHost
-                        .at(node, format!("{how}: seen by the host of {node}"))?;
+                        .at(node, Details::quote(format!("{how}: seen by the host of {node}")))?;
                 }
                 Ok(())
             }
@@ -175,12 +175,12 @@ impl Oracles {
                 Ok(())
             }
             Observation::Recovered { plan } => self.on_recovered(plan),
-            Observation::Judged { oracle, node, broken: seen } => {
-                if !self.is_on(oracle) {
-                    return Ok(());
-                }
-                self.judged[oracle as usize] += 1;
-                seen.map_or(Ok(()), |how| broken(oracle, node, how.to_owned()))
+            Observation::Judged { oracle, node, broken: reason } => {
+                let check = reason.map_or(Ok(()), |reason| {
+                    let rule = Rule::broken_by(oracle, reason);
+                    Err(Broken::new(rule, None, node, Details::quote(reason)))
+                });
+                self.adopt(oracle, check)
             }
             Observation::Met { mark } => {
                 self.coverage.hit(mark);
@@ -510,7 +510,8 @@ impl Oracles {
                 format!(
                     "the log of {node} starts after {base}, but {node} has received no \
                          snapshot at that position"
-                ),
+                )
+                .about(&[&node, &base]),
             );
         }
         if self.is_on(OracleId::LogMatching)

@@ -5,7 +5,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::{Check, OracleId, broken};
+use crate::oracle::{About, Check, OracleId, broken};
 
 /// The `leader-append-only` oracle.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +27,8 @@ impl AppendOnly {
             format!(
                 "leader {node} removed or rewrote its entries from index {from} on (its log \
                      ended at {last})"
-            ),
+            )
+            .about(&[&node, &from, &last]),
         )
     }
 }

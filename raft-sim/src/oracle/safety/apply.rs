@@ -7,8 +7,9 @@
 use raft_core::{LogIndex, NodeId};
 
 use crate::{
+    evidence::Topic,
     oracle::{
-        Check, OracleId, broken,
+        About, Check, OracleId, broken,
         mirrors::{Mirrors, NODES_MAX},
     },
     process::EntryId,
@@ -81,7 +82,8 @@ impl Apply {
         let how = format!(
             "{node} installs a snapshot at index {index}, but has already emitted entry \
                  {before} for apply"
-        );
+        )
+        .about(&[&node, &index, &before, &Topic::Snapshot]);
         broken(OracleId::ApplyOnceInOrder, node, how)
     }
 
@@ -109,11 +111,13 @@ impl Apply {
                 format!(
                     "{} emits entry {first} for apply, but the previous entry was {before}",
                     node.id
-                ),
+                )
+                .about(&[&node.id, &first]),
             );
         }
         if last < first {
-            let how = format!("{} emits the empty range {first} to {last} for apply", node.id);
+            let how = format!("{} emits the empty range {first} to {last} for apply", node.id)
+                .about(&[&node.id]);
             return broken(OracleId::ApplyOnceInOrder, node.id, how);
         }
         self.handed[slot] = last;
@@ -124,7 +128,8 @@ impl Apply {
                 format!(
                     "{} emits entry {last} for apply, which is above its commit index {}",
                     node.id, node.commit
-                ),
+                )
+                .about(&[&node.id, &last, &node.commit]),
             );
         }
         if self.durable_first && last > node.disk.last() {
@@ -135,7 +140,8 @@ impl Apply {
                     "{} emits entry {last} for apply, but its disk is durable only up to {}",
                     node.id,
                     node.disk.last()
-                ),
+                )
+                .about(&[&node.id, &last, &node.disk.last()]),
             );
         }
         Ok(())
@@ -157,7 +163,8 @@ impl Apply {
             return broken(
                 OracleId::ApplyOnceInOrder,
                 node,
-                format!("{node} applied entry {index} directly after entry {}", self.upto[slot]),
+                format!("{node} applied entry {index} directly after entry {}", self.upto[slot])
+                    .about(&[&node, &index, &self.upto[slot]]),
             );
         }
         self.upto[slot] = index;
@@ -168,7 +175,8 @@ impl Apply {
                 format!(
                     "{node} applied entry {index}, but no node has committed beyond index {}",
                     mirrors.committed.last()
-                ),
+                )
+                .about(&[&node, &index, &mirrors.committed.last()]),
             );
         };
         if link.hash != entry.hash || link.term != entry.position.term {
@@ -179,7 +187,8 @@ impl Apply {
                     "{node} applied an entry of term {} at {index} that is not the committed one \
                      (term {})",
                     entry.position.term, link.term
-                ),
+                )
+                .about(&[&node, &entry.position.term, &index, &link.term]),
             );
         }
         self.same_state(node, index, entry.hash, machine)
@@ -199,7 +208,8 @@ impl Apply {
                     format!(
                         "{node} applied index {index}, and its {what} differs from an earlier \
                              apply of that index"
-                    ),
+                    )
+                    .about(&[&node, &index]),
                 )
             }
             // Entries are applied without gaps, so the first application of an index extends the

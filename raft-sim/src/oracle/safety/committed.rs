@@ -7,7 +7,7 @@
 use raft_core::{LogIndex, NodeId};
 
 use crate::oracle::{
-    Check, OracleId, broken,
+    About, Check, OracleId, broken,
     mirrors::{CommitStep, Mirrors},
 };
 
@@ -43,12 +43,14 @@ impl Committed {
                     "{node} committed up to {commit}, but at or below {index} its log differs \
                      from what was committed before (up to {})",
                     mirrors.committed.last()
-                ),
+                )
+                .about(&[&node, &commit, &mirrors.committed.last()]),
             ),
             CommitStep::BeyondLog => broken(
                 OracleId::CommittedImmutable,
                 node,
-                format!("{node} committed up to {commit}, beyond the end of its own log"),
+                format!("{node} committed up to {commit}, beyond the end of its own log")
+                    .about(&[&node, &commit]),
             ),
         }
     }
@@ -77,7 +79,8 @@ impl Committed {
                 "{} changed its log from index {from} on, although it had committed up to \
                  {commit}",
                 node.id
-            ),
+            )
+            .about(&[&node.id, &from, &commit]),
         )
     }
 }

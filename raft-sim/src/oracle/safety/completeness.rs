@@ -7,7 +7,7 @@
 use raft_core::{LogIndex, Role, Term};
 
 use crate::oracle::{
-    Check, OracleId, broken,
+    About, Check, OracleId, broken,
     mirrors::{Mirrors, NodeMirror},
 };
 
@@ -55,7 +55,8 @@ impl Completeness {
                  committed in earlier terms (its log ends at {})",
                 node.id,
                 node.memory.last()
-            ),
+            )
+            .about(&[&node.id, &term, &owed, &node.memory.last()]),
         )
     }
 }

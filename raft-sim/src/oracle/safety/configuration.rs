@@ -10,7 +10,7 @@
 use raft_core::{NodeId, Role};
 
 use crate::{
-    oracle::{Check, OracleId, broken, mirrors::Mirrors},
+    oracle::{About, Check, OracleId, broken, mirrors::Mirrors},
     process::NodeView,
 };
 
@@ -62,7 +62,8 @@ impl ConfigurationSafety {
         let how = format!(
             "{id} changes the configuration at index {index} before it has committed an entry of \
              its own term {term}"
-        );
+        )
+        .about(&[&id, &index, &term]);
         broken(OracleId::ConfigurationSafety, id, how)
     }
 
@@ -100,7 +101,8 @@ impl ConfigurationSafety {
                     "{node} changes the voters from {:?} + {:?} to {:?} + {:?} in one step, so \
                      their majorities need not overlap",
                     before.voters, before.outgoing, after.voters, after.outgoing
-                ),
+                )
+                .about(&[&node]),
             );
         }
         let index = before.configuration;
@@ -112,7 +114,8 @@ impl ConfigurationSafety {
                     "{node} changes the configuration again while the configuration at index \
                      {index} is not committed (its commit index is {})",
                     after.commit
-                ),
+                )
+                .about(&[&node, &index]),
             );
         }
         Ok(())

@@ -5,7 +5,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::{Check, OracleId, broken, mirrors::Mirrors};
+use crate::oracle::{About, Check, OracleId, broken, mirrors::Mirrors};
 
 /// The `committed-durable` oracle.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +47,8 @@ impl Durable {
             format!(
                 "index {upto} {how}, but {} would still have it after a crash",
                 mirrors.of_voters(quorum, holders)
-            ),
+            )
+            .about(&[&upto]),
         )
     }
 }

@@ -6,7 +6,7 @@
 
 use raft_core::Term;
 
-use crate::oracle::{Check, OracleId, broken, mirrors::Reign};
+use crate::oracle::{About, Check, OracleId, broken, mirrors::Reign};
 
 /// The `election-safety` oracle. The record of leaders is part of the state that all oracles share.
 #[derive(Clone, Debug, Default)]
@@ -28,7 +28,8 @@ impl Election {
                     "{} leads term {term} (boot {}, reign {}), which {} already led (boot {}, \
                      reign {})",
                     reign.node, reign.boot, reign.number, held.node, held.boot, held.number
-                ),
+                )
+                .about(&[&reign.node, &held.node, &term]),
             ),
         }
     }

@@ -12,7 +12,7 @@
 use raft_core::{LogIndex, NodeId, RecoveryPlan, Role, Term};
 
 use crate::oracle::{
-    Check, OracleId, Oracles, broken,
+    About, Check, OracleId, Oracles, broken,
     coverage::Mark,
     mirrors::{Mirrors, Quorum},
 };
@@ -115,7 +115,8 @@ impl crate::oracle::safety::completeness::Completeness {
             format!(
                 "the recovery keeps the log of {keep}, which holds committed entries only up to \
                  {kept}, although {survivor} holds them up to {known}"
-            ),
+            )
+            .about(&[&keep, &survivor, &kept, &known]),
         )
     }
 
@@ -139,7 +140,7 @@ impl crate::oracle::safety::completeness::Completeness {
             format!(
                 "{} leads term {term} without the log that the recovery kept, which ended at {last}",
                 node.id
-            ),
+            ).about(&[&node.id, &term, &last]),
         )
     }
 }

@@ -15,8 +15,9 @@
 use raft_core::{LogIndex, NodeId, Role, Term};
 
 use crate::{
+    evidence::Topic,
     oracle::{
-        Check, OracleId, broken,
+        About, Check, OracleId, broken,
         contacts::{Contacts, ROUNDING_NS},
         mirrors::{Mirrors, NODES_MAX},
     },
@@ -130,7 +131,14 @@ impl LeaseBound {
                         "{node} requests votes for term {} as the target of a leadership \
                          transfer, but the leader of term {by} never started a transfer to it",
                         label.term
-                    ),
+                    )
+                    .about(&[
+                        &node,
+                        &label.term,
+                        &by,
+                        &Topic::Transfer,
+                        &Topic::Election,
+                    ]),
                 )
             }
         }
@@ -157,7 +165,8 @@ impl LeaseBound {
                     time(label.promise),
                     mirrors.nodes[to].id,
                     time(label.promise - node.hard.promise)
-                ),
+                )
+                .about(&[&node.id, &mirrors.nodes[to].id]),
             );
         }
         let Some(at) = contacts.spoken(to, slot, label.term, label.round) else { return Ok(()) };
@@ -230,7 +239,8 @@ impl LeaseBound {
                 after.term,
                 time(held.until - at),
                 held.term
-            ),
+            )
+            .about(&[&node, &vote, &leader, &after.term, &held.term, &Topic::Election]),
         )
     }
 
@@ -261,7 +271,8 @@ impl LeaseBound {
                 "{node} shortens the vote promise on its disk from {} by {}",
                 time(before.promise),
                 time(before.promise - hard.promise)
-            ),
+            )
+            .about(&[&node]),
         )
     }
 
@@ -292,7 +303,7 @@ impl LeaseBound {
             return broken(
                 OracleId::LeaseBound,
                 id,
-                format!("{id} serves a lease read, but is a {}", node.role),
+                format!("{id} serves a lease read, but is a {}", node.role).about(&[&id]),
             );
         }
         if mirrors.newest_reign > term {
@@ -302,7 +313,8 @@ impl LeaseBound {
                 format!(
                     "{id} serves a lease read in term {term}, but term {} already has a leader",
                     mirrors.newest_reign
-                ),
+                )
+                .about(&[&id, &term, &mirrors.newest_reign]),
             );
         }
         let holders = self.bound_to(slot, term, at);
@@ -314,7 +326,8 @@ impl LeaseBound {
                     "{id} serves a lease read in term {term}, but has no quorum for its lease: \
                      {} gave a promise, certain to be still valid, not to vote for another node",
                     mirrors.of_voters(node.quorum, holders)
-                ),
+                )
+                .about(&[&id, &term]),
             );
         }
         let alive = |handed: &&LeadershipTransfer| {
@@ -337,7 +350,13 @@ impl LeaseBound {
                     "{id} serves a lease read in term {term}, but its transfer target {} can \
                      still win an election, because the log of {id} ends at or below {}",
                     mirrors.nodes[handed.to].id, handed.told
-                ),
+                )
+                .about(&[
+                    &id,
+                    &mirrors.nodes[handed.to].id,
+                    &term,
+                    &Topic::Transfer,
+                ]),
             ),
         }
     }

@@ -5,8 +5,7 @@
 
 use crate::{
     lin::{self, history::Operation},
-    oracle::{OracleId, Violation},
-    units::Ns,
+    oracle::{About, Broken, Key, Op, Rule},
 };
 
 /// The result of checking one history.
@@ -16,21 +15,22 @@ pub(crate) enum Linearizability {
     ByLogOrder,
     /// A search found another order that explains the history.
     BySearch,
-    Violated(Violation),
+    Violated(Box<Broken>),
     /// The search ran out of its budget.
     Undecided(String),
     /// The history is malformed, which is a bug in the simulator.
     Malformed(String),
 }
 
-/// Checks the `history` of a run that ended with `event` at time `at`.
-pub(crate) fn check(history: &[Operation], event: u64, at: Ns) -> Linearizability {
+/// Checks the `history` of a run.
+pub(crate) fn check(history: &[Operation]) -> Linearizability {
     match lin::check(history, &lin::Budget::default()).map(|report| report.verdict) {
         Ok(lin::Verdict::Ok { how: lin::How::Witness }) => Linearizability::ByLogOrder,
         Ok(lin::Verdict::Ok { .. }) => Linearizability::BySearch,
         Ok(lin::Verdict::Illegal(illegal)) => {
-            let (oracle, reason) = (OracleId::Linearizable, illegal.to_string());
-            Linearizability::Violated(Violation { oracle, event, at, node: None, reason })
+            let key = illegal.key.parse().ok().map(Key);
+            let details = illegal.to_string().about(&[&Op(illegal.stuck), &key]);
+            Linearizability::Violated(Broken::new(Rule::Linearizable, None, None, details))
         }
         Ok(lin::Verdict::Unknown { key, exhausted }) => Linearizability::Undecided(format!(
             "the search for an order on key {key} ran out of {exhausted}"

@@ -3,7 +3,7 @@
 use raft_core::LogIndex;
 
 use crate::{
-    oracle::{Check, Cluster, Defect},
+    oracle::{About, Check, Cluster, Defect},
     schedule::strike::Demand,
     units::{Ns, time},
 };
@@ -43,7 +43,8 @@ impl StalenessBound {
                     "{id} reported a staleness of at most {}, but it has applied only index \
                      {applied} and knew at that time that {commit} was committed",
                     time(staleness)
-                ),
+                )
+                .about(&[&id, &applied, commit]),
             ),
             _ => Ok(()),
         }
@@ -63,7 +64,8 @@ pub(crate) fn on_released(c: &impl Cluster, n: usize, index: LogIndex, too_stale
             format!(
                 "{id} released a read at index {index}, but its state machine was restored from a \
                  witness snapshot"
-            ),
+            )
+            .about(&[&id, &index]),
         );
     }
     if too_stale || applied >= index {
@@ -71,6 +73,7 @@ pub(crate) fn on_released(c: &impl Cluster, n: usize, index: LogIndex, too_stale
     }
     Defect::ReadBeforeApply.at(
         id,
-        format!("{id} released a read at index {index}, but has applied only index {applied}"),
+        format!("{id} released a read at index {index}, but has applied only index {applied}")
+            .about(&[&id, &index, &applied]),
     )
 }

@@ -9,7 +9,7 @@ use raft_core::{LogIndex, NodeId, Term};
 use crate::{
     collections::FixedMap,
     oracle::{
-        Check, OracleId, broken,
+        About, Check, OracleId, broken,
         chain::{Chain, Link},
     },
     process::EntryId,
@@ -52,7 +52,8 @@ impl LogMatching {
                     format!(
                         "the log of {node} holds an entry with index {} at index {expected}",
                         entry.position.index
-                    ),
+                    )
+                    .about(&[&node, &entry.position.index, &expected]),
                 );
             }
             expected = expected.next();
@@ -81,7 +82,14 @@ impl LogMatching {
                          {}, then term {} at index {index}",
                         index.prev(),
                         link.term
-                    ),
+                    )
+                    .about(&[
+                        &node,
+                        &before,
+                        &index.prev(),
+                        &link.term,
+                        &index,
+                    ]),
                 );
             }
             self.on_link(node, index, link, place)?;
@@ -121,7 +129,8 @@ impl LogMatching {
                 "the log of {node} ({place}) differs at or before index {index}, term {}, from \
                  another log that had an entry with this index and term",
                 link.term
-            ),
+            )
+            .about(&[&node, &index, &link.term]),
         )
     }
 }

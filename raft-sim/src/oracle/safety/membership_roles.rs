@@ -7,7 +7,7 @@
 use raft_core::{Configuration, LogIndex, NodeId, Role, SnapshotMeta};
 
 use crate::{
-    oracle::{Check, Cluster, Defect, NodeState},
+    oracle::{About, Check, Cluster, Defect, NodeState},
     process::{MessageKind, MessageLabel, NodeView},
     schedule::{Operation, strike::Demand},
 };
@@ -112,7 +112,8 @@ impl MembershipRoles {
             format!(
                 "{id} replaces its data by a witness snapshot at index {index}, but no \
                  configuration up to the commit index {committed} makes it a witness"
-            ),
+            )
+            .about(&[&id, &index, &committed]),
         )
     }
 
@@ -142,7 +143,8 @@ impl MembershipRoles {
             format!(
                 "{id} sent entries up to {last} to witness {peer}, but enough voters hold the data \
                  only up to {stored}"
-            ),
+            )
+            .about(&[&id, &peer, &last, &stored]),
         )
     }
 
@@ -178,7 +180,8 @@ impl MembershipRoles {
             format!(
                 "{id} can vote although its log ends at {last}, and {commit} was already committed \
                  when a leader first contacted it"
-            ),
+            )
+            .about(&[&id, &last]),
         )
     }
 }
@@ -212,7 +215,8 @@ pub(crate) fn check_copies(c: &impl Cluster, n: usize) -> Check {
         format!(
             "{id} committed index {} while {copies} disks hold its data, but the group requires 2",
             view.commit
-        ),
+        )
+        .about(&[&id, &view.commit]),
     )
 }
 
@@ -233,7 +237,8 @@ pub(crate) fn check_step_down(c: &impl Cluster, n: usize) -> Check {
         format!(
             "{id} became a witness and stepped down, but no member with data has its last entry {}",
             view.last
-        ),
+        )
+        .about(&[&id, &view.last]),
     )
 }
 
@@ -251,6 +256,7 @@ pub(crate) fn check_witness_log(c: &impl Cluster, n: usize) -> Check {
         format!(
             "{id} leads term {} as a witness, but extended its log from index {} to {}",
             view.term, before.last.index, view.last.index
-        ),
+        )
+        .about(&[&id, &view.term, &before.last.index]),
     )
 }

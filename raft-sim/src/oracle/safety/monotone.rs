@@ -8,7 +8,7 @@
 use raft_core::{LogIndex, NodeId, Role, Term};
 
 use crate::{
-    oracle::{Check, OracleId, broken},
+    oracle::{About, Check, OracleId, broken},
     process::{Changed, HardRecord, NodeView, PeerView},
 };
 
@@ -24,7 +24,11 @@ pub(crate) struct Monotone {
 }
 
 fn fell(node: NodeId, what: &str, before: u64, after: u64) -> Check {
-    broken(OracleId::Monotone, node, format!("{what} of {node} fell from {before} to {after}"))
+    broken(
+        OracleId::Monotone,
+        node,
+        format!("{what} of {node} fell from {before} to {after}").about(&[&node]),
+    )
 }
 
 impl Monotone {
@@ -49,7 +53,8 @@ impl Monotone {
                     "{node} starts with commit index {}, but nothing above {committed} was ever \
                      committed",
                     view.commit
-                ),
+                )
+                .about(&[&node, &view.commit]),
             );
         }
         ordered(node, view)
@@ -95,7 +100,8 @@ impl Monotone {
                         "{node} would send {} entry {} next, although that follower already \
                          matches up to {}",
                         peer.peer, peer.next, peer.matched
-                    ),
+                    )
+                    .about(&[&node, &peer.peer, &peer.next, &peer.matched]),
                 );
             }
             if !same_reign {
@@ -113,7 +119,8 @@ impl Monotone {
                     format!(
                         "the match index of {} at leader {node} fell from {} to {} within term {}",
                         peer.peer, old.matched, peer.matched, after.term
-                    ),
+                    )
+                    .about(&[&peer.peer, &node, &after.term]),
                 );
             }
         }
@@ -150,7 +157,8 @@ fn ordered(node: NodeId, view: &NodeView) -> Check {
             format!(
                 "{node} applied entry {}, which is above its commit index {}",
                 view.applied, view.commit
-            ),
+            )
+            .about(&[&node, &view.applied, &view.commit]),
         );
     }
     Ok(())

@@ -8,7 +8,7 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use crate::oracle::{Check, OracleId, broken, ops::Ops};
+use crate::oracle::{About, Check, Details, Op, OracleId, broken, ops::Ops};
 
 /// The `nothing-lost` oracle.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +18,7 @@ pub(crate) struct NothingLost {
     highest: Option<(LogIndex, u64)>,
 }
 
-fn lost(node: Option<NodeId>, how: String) -> Check {
+fn lost(node: Option<NodeId>, how: Details) -> Check {
     broken(OracleId::NothingLost, node, how)
 }
 
@@ -26,7 +26,8 @@ fn lost(node: Option<NodeId>, how: String) -> Check {
 pub(crate) fn declined_yet_applied(node: NodeId, op: u64, index: LogIndex) -> Check {
     lost(
         Some(node),
-        format!("operation {op} is rejected as having no effect, but was applied at index {index}"),
+        format!("operation {op} is rejected as having no effect, but was applied at index {index}")
+            .about(&[&Op(op), &index]),
     )
 }
 
@@ -45,7 +46,8 @@ impl NothingLost {
                     format!(
                         "index {index} holds operation {op} on one node and operation {known} \
                              on another"
-                    ),
+                    )
+                    .about(&[&index, &Op(op), &Op(known)]),
                 );
             }
             None => {}
@@ -57,7 +59,8 @@ impl NothingLost {
         {
             return lost(
                 None,
-                format!("operation {op} was applied twice, at index {first} and at index {index}"),
+                format!("operation {op} was applied twice, at index {first} and at index {index}")
+                    .about(&[&Op(op), &first, &index]),
             );
         }
         if refused {
@@ -66,7 +69,8 @@ impl NothingLost {
                 format!(
                     "operation {op} was rejected as having no effect, and then applied at \
                          index {index}"
-                ),
+                )
+                .about(&[&Op(op), &index]),
             );
         }
         if fate.declined {
@@ -75,7 +79,8 @@ impl NothingLost {
                 format!(
                     "operation {op} was applied at index {index}, although every node that \
                      received it rejected it"
-                ),
+                )
+                .about(&[&Op(op), &index]),
             );
         }
         match fate.returned {
@@ -84,7 +89,8 @@ impl NothingLost {
                 format!(
                     "operation {op} was acknowledged at index {told}, but applied at index \
                          {index}"
-                ),
+                )
+                .about(&[&Op(op), &told, &index]),
             ),
             _ => Ok(()),
         }
@@ -102,7 +108,8 @@ impl NothingLost {
             };
             return lost(
                 None,
-                format!("operation {op} was acknowledged at index {index}, but {how}"),
+                format!("operation {op} was acknowledged at index {index}, but {how}")
+                    .about(&[&Op(op), &index]),
             );
         }
         if self.highest.is_none_or(|(highest, _)| highest < index) {
@@ -121,7 +128,8 @@ impl NothingLost {
                 format!(
                     "operation {op} was rejected as having no effect, but had been applied at \
                          index {index}"
-                ),
+                )
+                .about(&[&Op(op), &index]),
             ),
             None => Ok(()),
         }
@@ -152,7 +160,8 @@ impl NothingLost {
                 format!(
                     "operation {op} was acknowledged at index {index}, but {node} has applied \
                      only up to {applied} at the end of the run (the commit index is {committed})"
-                ),
+                )
+                .about(&[&node, &Op(op), &index, &applied]),
             );
         }
         Ok(())

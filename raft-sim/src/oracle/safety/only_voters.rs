@@ -12,8 +12,9 @@
 use raft_core::{LogIndex, Role, Term};
 
 use crate::{
+    evidence::Topic,
     oracle::{
-        Check, OracleId, broken,
+        About, Check, OracleId, broken,
         mirrors::{Mirrors, NODES_MAX, Quorum},
     },
     process::{Claim, EntryId, MessageLabel, NodeView},
@@ -123,7 +124,8 @@ impl OnlyVoters {
                 names(node.quorum),
                 entry.position,
                 names(*quorum)
-            ),
+            )
+            .about(&[&node.id, &entry.position]),
         )
     }
 
@@ -183,7 +185,8 @@ impl OnlyVoters {
                 node.id,
                 mirrors.of_voters(node.quorum, granted),
                 others(mirrors, node.quorum, granted)
-            ),
+            )
+            .about(&[&node.id, &term, &Topic::Election]),
         )
     }
 
@@ -211,7 +214,8 @@ impl OnlyVoters {
                 format!(
                     "{} commits up to {commit} as a {}, but no leader has committed beyond {}",
                     node.id, after.role, self.backed
-                ),
+                )
+                .about(&[&node.id, &commit]),
             );
         };
         self.checks += 1;
@@ -238,7 +242,8 @@ impl OnlyVoters {
                 node.id,
                 mirrors.of_voters(node.quorum, holders),
                 others(mirrors, node.quorum, holders)
-            ),
+            )
+            .about(&[&node.id, &commit]),
         )
     }
 }

@@ -7,7 +7,8 @@
 use raft_core::{LogIndex, LogPosition, NodeId};
 
 use crate::{
-    oracle::{Check, OracleId, broken, mirrors::Mirrors},
+    evidence::Topic,
+    oracle::{About, Check, Details, OracleId, broken, mirrors::Mirrors},
     process::{Claim, MessageLabel},
 };
 
@@ -34,7 +35,8 @@ impl PersistBeforeSend {
             return self.early(
                 node.id,
                 label,
-                &format!("its term {} (durable: {})", label.term, node.hard.term),
+                format!("its term {} (durable: {})", label.term, node.hard.term)
+                    .about(&[&node.id, &label.term]),
             );
         }
         match label.claim {
@@ -48,7 +50,16 @@ impl PersistBeforeSend {
                 {
                     return Ok(());
                 }
-                self.early(node.id, label, &format!("its vote for {to} in term {}", label.term))
+                self.early(
+                    node.id,
+                    label,
+                    format!("its vote for {to} in term {}", label.term).about(&[
+                        &node.id,
+                        &to,
+                        &label.term,
+                        &Topic::Election,
+                    ]),
+                )
             }
             Claim::Match(upto) => self.on_match(mirrors, slot, label, upto),
         }
@@ -69,13 +80,22 @@ impl PersistBeforeSend {
             return Ok(());
         }
         if mirrors.durable_votes(label.term, node.id) >> slot & 1 == 0 {
-            return self.early(node.id, label, &format!("its own vote in term {}", label.term));
+            return self.early(
+                node.id,
+                label,
+                format!("its own vote in term {}", label.term).about(&[
+                    &node.id,
+                    &label.term,
+                    &Topic::Election,
+                ]),
+            );
         }
         if !node.disk.has(last) {
             return self.early(
                 node.id,
                 label,
-                &format!("the log up to {last} (durable: {})", node.disk.last()),
+                format!("the log up to {last} (durable: {})", node.disk.last())
+                    .about(&[&node.id, &last]),
             );
         }
         Ok(())
@@ -93,7 +113,8 @@ impl PersistBeforeSend {
             return self.early(
                 node.id,
                 label,
-                &format!("the log up to {upto} (durable: {})", node.disk.last()),
+                format!("the log up to {upto} (durable: {})", node.disk.last())
+                    .about(&[&node.id, &upto]),
             );
         };
         // Only a leader that still leads can be misled by an acknowledgement, and its log only
@@ -115,7 +136,15 @@ impl PersistBeforeSend {
                          differs from the leader's log there: it holds entry {first} of term \
                          {own}, and the leader holds {theirs}",
                         node.id, leader.id, label.term
-                    ),
+                    )
+                    .about(&[
+                        &node.id,
+                        &leader.id,
+                        &upto,
+                        &first,
+                        &label.term,
+                        &Topic::Replication,
+                    ]),
                 )
             }
             _ => Ok(()),
@@ -123,12 +152,11 @@ impl PersistBeforeSend {
     }
 
     #[cold]
-    fn early(&self, node: NodeId, label: &MessageLabel, what: &str) -> Check {
-        broken(
-            OracleId::PersistBeforeSend,
-            node,
-            format!("{} of {node} was sent before {what} was durable", label.kind.name()),
-        )
+    fn early(&self, node: NodeId, label: &MessageLabel, what: Details) -> Check {
+        let kind = label.kind.name();
+        let details =
+            what.within(|what| format!("{kind} of {node} was sent before {what} was durable"));
+        broken(OracleId::PersistBeforeSend, node, details)
     }
 }
 

@@ -5,7 +5,7 @@
 
 use raft_core::Term;
 
-use crate::oracle::{Check, OracleId, broken, mirrors::Mirrors};
+use crate::oracle::{About, Check, OracleId, broken, mirrors::Mirrors};
 
 /// The `leader-holds-durable-quorum` oracle.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +37,8 @@ impl QuorumAtElection {
             format!(
                 "{node} leads term {term}, but {} ever persisted a vote for it",
                 mirrors.of_voters(quorum, holders)
-            ),
+            )
+            .about(&[&node, &term]),
         )
     }
 }

@@ -15,7 +15,7 @@ use raft_core::{LogIndex, NodeId};
 use crate::{
     collections::FixedMap,
     oracle::{
-        Check, Defect, OracleId, broken,
+        About, Check, Defect, Op, OracleId, broken,
         contacts::{Contacts, ROUNDING_NS},
     },
     units::{Ns, time},
@@ -85,7 +85,7 @@ impl ReadFreshness {
                 "{node} released read {op}, but the newest message that a quorum has replied to was \
                  sent {} before the read arrived",
                 time(before)
-            ),
+            ).about(&[&node, &Op(op)]),
         )
     }
 
@@ -107,7 +107,8 @@ impl ReadFreshness {
                 format!(
                     "{node} serves read {op} at index {index}, but the client asked for at \
                          least {least}"
-                ),
+                )
+                .about(&[&node, &Op(op), &index]),
             );
         }
         if level != Level::Local {
@@ -131,12 +132,14 @@ impl ReadFreshness {
                      with a leader or quorum was {} earlier than that",
                     time(claimed),
                     time(age - claimed)
-                ),
+                )
+                .about(&[&node, &Op(op)]),
                 None => format!(
                     "{node} reports a staleness of at most {} for read {op}, but it has had no \
                      contact with a leader since it started",
                     time(claimed)
-                ),
+                )
+                .about(&[&node, &Op(op)]),
             },
         )
     }
@@ -153,7 +156,8 @@ impl ReadFreshness {
                     format!(
                         "read {op} saw the state at index {index}, but {floor} was acknowledged \
                          before the read began"
-                    ),
+                    )
+                    .about(&[&Op(op), &index, &floor]),
                 );
             }
         }

@@ -2,7 +2,7 @@
 
 use raft_core::NodeId;
 
-use crate::oracle::{Check, Defect, OracleId, broken};
+use crate::oracle::{Check, Defect, Details, OracleId, broken};
 
 /// The named values of a node that follow from its disk alone.
 type DurableState = [(&'static str, String)];
@@ -17,7 +17,10 @@ pub(crate) fn compare(
 ) -> Check {
     let restarted = match restarted {
         Ok(restarted) => restarted,
-        Err(why) => return Defect::RestartFails.at(node, format!("{why}: {node} must start")),
+        Err(why) => {
+            return Defect::RestartFails
+                .at(node, Details::quote(format!("{why}: {node} must start")));
+        }
     };
     let mut pairs = running.iter().zip(restarted);
     let Some(((name, before), (_, after))) =
@@ -25,7 +28,8 @@ pub(crate) fn compare(
     else {
         return Ok(());
     };
-    let reason =
-        format!("{node}: a restart would change its {name}: {before} before, {after} after");
+    let reason = Details::quote(format!(
+        "{node}: a restart would change its {name}: {before} before, {after} after"
+    ));
     broken(OracleId::SameAfterRestart, node, reason)
 }

@@ -3,7 +3,7 @@
 use raft_core::{LogIndex, NodeId};
 
 use crate::{
-    oracle::{Check, Cluster, Defect},
+    oracle::{About, Check, Cluster, Defect},
     process::{MessageKind, MessageLabel},
     schedule::strike::Demand,
 };
@@ -25,7 +25,8 @@ pub(crate) fn on_sent(c: &impl Cluster, n: usize, to: usize, label: &MessageLabe
                 format!(
                     "{id} sent entries {first} to {last} to {to}, although the group has skipped \
                      entry {index}"
-                ),
+                )
+                .about(&[&id, &to, &first, index]),
             )
         }
         _ => Ok(()),
@@ -36,6 +37,7 @@ pub(crate) fn accepted(c: &impl Cluster, n: usize, index: LogIndex, peer: NodeId
     let id = c.node(n).id;
     Defect::AppliedEntrySkipped.at(
         id,
-        format!("{id} agreed to skip entry {index}, although it knows that {peer} has applied it"),
+        format!("{id} agreed to skip entry {index}, although it knows that {peer} has applied it")
+            .about(&[&id, &peer, &index]),
     )
 }

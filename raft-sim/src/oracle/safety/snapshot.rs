@@ -9,7 +9,7 @@ use raft_core::{LogIndex, NodeId, SnapshotMeta};
 
 use crate::{
     collections::FixedMap,
-    oracle::{Check, OracleId, broken, mirrors::Mirrors},
+    oracle::{About, Check, OracleId, broken, mirrors::Mirrors},
 };
 
 /// The `snapshot-agrees` oracle.
@@ -52,10 +52,12 @@ impl SnapshotAgrees {
                         "{node} takes a snapshot whose metadata gives entry {index} the term {}, \
                          but that entry has term {term}",
                         meta.position.term
-                    ),
+                    )
+                    .about(&[&node, &index, &meta.position.term, &term]),
                     None => format!(
                         "{node} takes a snapshot up to entry {index}, which is not committed"
-                    ),
+                    )
+                    .about(&[&node, &index]),
                 },
             );
         }
@@ -67,7 +69,8 @@ impl SnapshotAgrees {
                 format!(
                     "the snapshot of {node} has the metadata {meta:?}, but another node \
                          recorded {said:?}"
-                ),
+                )
+                .about(&[&node, &meta.position]),
             ),
             Some(_) => Ok(()),
             None => {
@@ -117,7 +120,8 @@ impl SnapshotAgrees {
             format!(
                 "the snapshot of {node} at index {index} differs from the state that results \
                      from applying the log"
-            ),
+            )
+            .about(&[&node, &index]),
         )
     }
 }

@@ -2,7 +2,7 @@
 
 use raft_core::{NodeId, SnapshotMeta};
 
-use crate::oracle::{Check, Cluster, Defect};
+use crate::oracle::{About, Check, Cluster, Defect};
 
 pub(crate) fn unknown(c: &impl Cluster, n: usize, meta: &SnapshotMeta) -> Check {
     let (id, position, digest) = (c.node(n).id, meta.position, meta.digest);
@@ -11,7 +11,8 @@ pub(crate) fn unknown(c: &impl Cluster, n: usize, meta: &SnapshotMeta) -> Check 
         format!(
             "{id} installs a snapshot at {position} with digest {digest:016x}, but no node took \
              such a snapshot"
-        ),
+        )
+        .about(&[&id, &position]),
     )
 }
 
@@ -22,6 +23,7 @@ pub(crate) fn mismatched(c: &impl Cluster, n: usize, meta: &SnapshotMeta, from: 
         format!(
             "{id} reports the snapshot at {position} ({size} bytes) as complete, but its bytes \
              differ from those that {from} sent"
-        ),
+        )
+        .about(&[&id, &from, &position]),
     )
 }

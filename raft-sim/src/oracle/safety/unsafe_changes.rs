@@ -3,7 +3,7 @@
 use raft_core::{LogIndex, NodeId, PeerStatus};
 
 use crate::{
-    oracle::{Broken, Check, Cluster, Defect},
+    oracle::{About, Broken, Check, Cluster, Defect},
     schedule::{Operation, strike::Demand},
     units::Ns,
 };
@@ -71,7 +71,8 @@ fn keeps_quorum(c: &impl Cluster, n: usize, what: &Operation) -> Check {
         format!(
             "{id} agreed to take the vote from {member}, although {lost} of the {remaining} \
              remaining voters are silent or cannot vote yet"
-        ),
+        )
+        .about(&[&id, &member]),
     )
 }
 
@@ -85,7 +86,8 @@ pub(crate) fn on_started(c: &impl Cluster, n: usize, what: &Operation) -> Check 
                 format!(
                     "{id} started a conditional membership change whose expectation ({expect:?}) \
                      is false; its configuration is now at index {index}"
-                ),
+                )
+                .about(&[&id, &index]),
             )
         }
         _ => Ok(()),

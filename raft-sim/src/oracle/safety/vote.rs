@@ -8,7 +8,7 @@ use raft_core::{NodeId, Term};
 
 use crate::{
     collections::FixedMap,
-    oracle::{Check, OracleId, broken, mirrors::NODES_MAX},
+    oracle::{About, Check, OracleId, broken, mirrors::NODES_MAX},
     process::{Claim, HardRecord, Liberties, MessageLabel, NodeView},
 };
 
@@ -138,7 +138,8 @@ impl Vote {
                     None => broken(
                         OracleId::OneVotePerTerm,
                         node,
-                        format!("{node} forgot its vote for {held} within term {}", after.term),
+                        format!("{node} forgot its vote for {held} within term {}", after.term)
+                            .about(&[&node, &held, &after.term]),
                     ),
                 };
             }
@@ -195,7 +196,8 @@ impl Vote {
                     format!(
                         "{node} erased its vote for {held} in term {} from its disk",
                         hard.term
-                    ),
+                    )
+                    .about(&[&node, &held, &hard.term]),
                 )
             }
             (None, _) => Ok(()),
@@ -208,7 +210,8 @@ fn second(node: NodeId, term: Term, held: NodeId, vote: NodeId, place: &str) -> 
     broken(
         OracleId::OneVotePerTerm,
         node,
-        format!("{node} voted for {held} in term {term} and now for {vote}, seen in {place}"),
+        format!("{node} voted for {held} in term {term} and now for {vote}, seen in {place}")
+            .about(&[&node, &held, &vote, &term]),
     )
 }
 

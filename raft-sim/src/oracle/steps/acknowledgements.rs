@@ -5,7 +5,7 @@ use raft_core::{LogIndex, Term};
 
 use super::{Message, links::Links};
 use crate::{
-    oracle::{Check, Defect, mirrors::Mirrors},
+    oracle::{About, Check, Defect, mirrors::Mirrors},
     process::{Claim, Liberties, NodeView, PeerView},
 };
 
@@ -66,7 +66,8 @@ impl Acknowledgements {
                     "{id} takes the log of {peer} to match up to {matched}, but {peer} has not \
                      acknowledged that index in term {}",
                     view.term
-                );
+                )
+                .about(&[&id, peer, matched, &view.term]);
                 return Defect::MatchNotAcknowledged.at(id, details);
             }
         }
@@ -119,7 +120,8 @@ impl Acknowledgements {
             "{} leads term {} and commits entry {} of term {older}, before a majority has \
              acknowledged an entry of its own term",
             leader.id, view.term, view.commit
-        );
+        )
+        .about(&[&leader.id, &view.term, &view.commit, &older]);
         Defect::OldTermCommitted.at(leader.id, details)
     }
 }

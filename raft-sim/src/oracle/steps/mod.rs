@@ -15,6 +15,7 @@ use raft_core::{LogIndex, NodeId, Role};
 use self::{acknowledgements::Acknowledgements, reads::Reads, terms::Terms, votes::Votes};
 use super::{Check, Defect, Observation, mirrors::Mirrors};
 use crate::{
+    oracle::About,
     process::{Changed, EntryId, Liberties, MessageLabel},
     units::Ns,
 };
@@ -117,7 +118,8 @@ impl Steps {
 fn needless_truncation(follower: NodeId, leader: NodeId, index: LogIndex) -> Check {
     let details = format!(
         "{follower} removes entry {index}, although its leader {leader} has that entry too"
-    );
+    )
+    .about(&[&follower, &leader, &index]);
     Defect::NeedlessTruncation.at(follower, details)
 }
 

@@ -9,7 +9,7 @@ use raft_core::{LogIndex, Role, Term};
 use super::{Message, links::Links};
 use crate::{
     collections::FixedMap,
-    oracle::{Check, Defect, mirrors::Mirrors},
+    oracle::{About, Check, Defect, Op, mirrors::Mirrors},
     process::Liberties,
     units::Ns,
     workload::reads::Level,
@@ -87,7 +87,8 @@ impl Reads {
                 "{id} releases read {op} at index {index}, but entry {} was committed before the \
                  read began",
                 start.committed
-            );
+            )
+            .about(&[&id, &Op(op), &index, &start.committed]);
             return Defect::ReadIndexTooLow.at(id, details);
         }
 
@@ -108,7 +109,8 @@ impl Reads {
         let details = format!(
             "{id} releases read {op}, but since the read began, {} confirmed its leadership",
             mirrors.of_voters(node.quorum, confirmed)
-        );
+        )
+        .about(&[&id, &Op(op)]);
         Defect::LeadershipNotConfirmed.at(id, details)
     }
 }

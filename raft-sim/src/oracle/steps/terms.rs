@@ -5,7 +5,7 @@ use raft_core::{LogIndex, NodeId, Role, Term};
 
 use super::{Message, links::slot_of};
 use crate::{
-    oracle::{Check, Defect, mirrors::Mirrors},
+    oracle::{About, Check, Defect, mirrors::Mirrors},
     process::{Claim, Liberties, MessageKind},
 };
 
@@ -115,14 +115,15 @@ impl Received {
             let details = format!(
                 "{id} acknowledges up to {index} to {to} in term {term}, but it has received no \
                  append of that term from {to} while the term was current"
-            );
+            )
+            .about(&[&id, &to, &index, &term]);
             return Defect::OutdatedAppendAccepted.at(id, details);
         }
         if node.role == Role::Candidate && node.term == term {
             let details = format!(
                 "{id} acknowledges up to {index} to {to}, the leader of term {term}, and is still a \
                  candidate in that term"
-            );
+            ).about(&[&id, &to, &index, &term]);
             return Defect::CandidateIgnoresLeader.at(id, details);
         }
         Ok(())
@@ -138,7 +139,8 @@ impl Received {
         let details = format!(
             "{} still replicates in term {}, although {peer} has sent it term {newer}",
             node.id, node.term
-        );
+        )
+        .about(&[&node.id, &peer, &node.term, &newer]);
         Defect::NewerTermIgnored.at(node.id, details)
     }
 }
@@ -156,6 +158,7 @@ fn check_leadership(mirrors: &Mirrors, message: Message<'_>, liberties: Libertie
         return Ok(());
     }
 
-    let details = format!("{} sends an append of term {term}, which it has not won", node.id);
+    let details = format!("{} sends an append of term {term}, which it has not won", node.id)
+        .about(&[&node.id, &term]);
     Defect::AppendWithoutLeadership.at(node.id, details)
 }

@@ -7,7 +7,7 @@ use super::Message;
 use crate::{
     collections::FixedMap,
     oracle::{
-        Check, Defect,
+        About, Check, Defect,
         mirrors::{Mirrors, NodeMirror},
     },
     process::{Claim, Liberties},
@@ -59,7 +59,8 @@ impl Votes {
             let details = format!(
                 "{id} votes for {candidate} in term {term}, but it has received no request of that \
                  term from {candidate} while the term was current"
-            );
+            )
+            .about(&[&id, &candidate, &term]);
             return Defect::OutdatedRequestGranted.at(id, details);
         };
 
@@ -73,7 +74,8 @@ impl Votes {
             "{id} votes for {candidate} in term {term}, but the candidate's log ends at {} and its \
              own log at {own}",
             request.last
-        );
+        )
+        .about(&[&id, &candidate, &term, &request.last, &own]);
         Defect::VoteForOutdatedLog.at(id, details)
     }
 }

@@ -3,9 +3,9 @@
 use raft_core::{LogIndex, NodeId, client::Never, rsm::Applying};
 use raft_runtime::{Comparison, Error};
 
-use super::Ledger;
+use super::{Ledger, operation};
 use crate::{
-    oracle::{Defect, coverage::Point},
+    oracle::{About, Defect, Details, coverage::Point},
     units::Ns,
 };
 
@@ -99,7 +99,7 @@ impl Ledger {
             | Error::SessionEnded(_)),
         ) = error
         {
-            self.on_failure(|| format!("operation {id} failed: {error}"));
+            self.on_failure(|| format!("operation {id} failed: {error}").about(&[&operation(id)]));
         }
         let problem = self.lateness(id);
         self.check(Defect::CallOverdue, None, problem);
@@ -123,12 +123,15 @@ impl Ledger {
         (self.calls[id].due, self.calls[id].is_unknown) = (Ns::MAX, true);
     }
 
-    fn lateness(&self, id: CallId) -> Option<String> {
+    fn lateness(&self, id: CallId) -> Option<Details> {
         let late = self.clock.1.checked_sub(self.calls[id].due).filter(|late| *late > 0)?;
-        Some(format!(
-            "operation {id} was still pending {} after its timeout",
-            crate::units::time(late)
-        ))
+        Some(
+            format!(
+                "operation {id} was still pending {} after its timeout",
+                crate::units::time(late)
+            )
+            .about(&[&operation(id)]),
+        )
     }
 
     /// Returns whether a call with a timeout has not completed.
@@ -152,14 +155,20 @@ impl Ledger {
         let twice = earlier.map(|earlier| {
             let first = self.index_after(earlier + 1);
             format!("operation {id} was applied at index {first} and again at index {index}")
+                .about(&[&operation(id), &first, &index])
         });
         self.check(Defect::WriteAppliedTwice, Some(node), twice);
         let rejected = rejection.map(|why| applied_after_failure(id, index, &why));
         self.check(Defect::FailedWriteApplied, Some(node), rejected);
         if let Some(session) = at.session {
             let has_ended = self.sessions.entry(session).or_default().has_ended;
-            let problem =
-                has_ended.then(|| format!("operation {id} ran in {session} at index {index}"));
+            let problem = has_ended.then(|| {
+                format!("operation {id} ran in {session} at index {index}").about(&[
+                    &operation(id),
+                    &session,
+                    &index,
+                ])
+            });
             self.check(Defect::EndedSessionUsed, Some(node), problem);
         }
     }
@@ -172,8 +181,10 @@ impl Ledger {
             Err(Error::Unknown(_)) => {}
             Ok(_) | Err(Error::ReplyLost) if self.is_inherited(id) => {}
             Ok(_) | Err(Error::ReplyLost) => {
-                let missing =
-                    || format!("operation {id} succeeded, but no state machine applied it");
+                let missing = || {
+                    format!("operation {id} succeeded, but no state machine applied it")
+                        .about(&[&operation(id)])
+                };
                 self.check(Defect::WriteNotApplied, None, step.is_none().then(missing));
                 let (Some(step), Ok(reply)) = (step, result) else { return };
                 self.seen = self.seen.max(step + 1);
@@ -184,7 +195,7 @@ impl Ledger {
                 let actual = &self.steps[step].reply;
                 let problem = (actual != reply).then(|| {
                     let (told, actual) = (print(reply), print(actual));
-                    format!("operation {id} returned {told}, but its reply at index {index} was {actual}")
+                    format!("operation {id} returned {told}, but its reply at index {index} was {actual}").about(&[&operation(id), &index])
                 });
                 self.check(Defect::WrongResult, None, problem);
             }
@@ -200,7 +211,7 @@ impl Ledger {
 
     /// Finds the earliest state that gave `answer` to a call and is recent enough. Returns its number
     /// of steps, or the defect and its details.
-    fn source_of(&mut self, id: CallId, answer: &[u8]) -> Result<usize, (Defect, String)> {
+    fn source_of(&mut self, id: CallId, answer: &[u8]) -> Result<usize, (Defect, Details)> {
         let print = self.printers.answer;
         self.note(|_| format!("call {id} operation {id} returns {}", print(answer)));
         let call = &self.calls[id];
@@ -209,9 +220,12 @@ impl Ledger {
             return Ok(steps);
         }
         let returned = format!("operation {id} returned {}", print(answer));
-        let Some(newest) = sources.max() else { return Err((Defect::WrongResult, returned)) };
+        let Some(newest) = sources.max() else {
+            return Err((Defect::WrongResult, returned.about(&[&operation(id)])));
+        };
         let (old, known) = (self.index_after(newest), self.index_after(call.floor));
-        let details = format!("{returned} as of index {old}, but a client had seen index {known}");
+        let details = format!("{returned} as of index {old}, but a client had seen index {known}")
+            .about(&[&operation(id), &old, &known]);
         Err((Defect::StaleRead, details))
     }
 
@@ -227,7 +241,9 @@ impl Ledger {
         if self.is_inherited(id) {
             return;
         } else if self.is_foreign_answer(id, answer) {
-            let problem = is_ordered.then(|| format!("a deleted group answered operation {id}"));
+            let problem = is_ordered.then(|| {
+                format!("a deleted group answered operation {id}").about(&[&operation(id)])
+            });
             return self.check(Defect::TwoGenerationsServe, None, problem);
         }
 
@@ -250,7 +266,10 @@ impl Ledger {
             Ok(steps) => {
                 self.calls[id].floor = steps;
                 let is_repeated = self.calls[id].latest.as_ref() == Some(&answer);
-                is_repeated.then(|| format!("operation {id} returned the same answer twice"))
+                is_repeated.then(|| {
+                    format!("operation {id} returned the same answer twice")
+                        .about(&[&operation(id)])
+                })
             }
         };
         self.calls[id].latest = Some(answer);
@@ -269,7 +288,10 @@ impl Ledger {
     /// Checks that a comparison raises no false alarm. The replay shows any real difference.
     pub(in crate::runtime) fn check_comparison(&mut self, comparison: &Comparison) {
         self.points.extend(comparison.is_complete().then_some(Point::ReplicasCompared));
-        let problem = || format!("a comparison at index {} found a difference", comparison.index);
+        let problem = || {
+            format!("a comparison at index {} found a difference", comparison.index)
+                .about(&[&comparison.index])
+        };
         self.check(Defect::FalseStatus, None, comparison.has_difference().then(problem));
     }
 
@@ -278,14 +300,15 @@ impl Ledger {
         self.note(|_| format!("call {id} operation {id} returns a backup up to index {index}"));
         let known = self.index_after(self.calls[id].floor);
         let problem = (index < known && !self.is_inherited(id)).then(|| {
-            format!("operation {id} saved the log up to index {index}, but a client had seen index {known}")
+            format!("operation {id} saved the log up to index {index}, but a client had seen index {known}").about(&[&operation(id), &index, &known])
         });
         self.check(Defect::BackupIncomplete, None, problem);
     }
 }
 
-fn applied_after_failure(id: CallId, index: LogIndex, why: &str) -> String {
+fn applied_after_failure(id: CallId, index: LogIndex, why: &str) -> Details {
     format!("operation {id} was applied at index {index}, but its client was told: {why}")
+        .about(&[&operation(id), &index])
 }
 
 const fn point_of(error: &Error) -> Option<Point> {

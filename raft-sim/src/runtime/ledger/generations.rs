@@ -6,8 +6,8 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use super::{CallId, Input, Ledger, Sample, SharedLedger};
-use crate::oracle::Defect;
+use super::{CallId, Input, Ledger, Sample, SharedLedger, operation};
+use crate::oracle::{About, Defect};
 
 impl SharedLedger {
     /// Returns this ledger for the replicas of the given generation.
@@ -44,6 +44,7 @@ impl Ledger {
         let Input::Command(id, _) = *input else { return };
         let problem = (!self.is_inherited(id)).then(|| {
             format!("{node} applied operation {id}, which began after its group had a successor")
+                .about(&[&node, &operation(id)])
         });
         self.check(Defect::TwoGenerationsServe, Some(node), problem);
     }

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use raft_core::{LogIndex, LogPosition, NodeId, Term, rsm::Applying};
 
-use super::{CallId, Ledger};
-use crate::oracle::Defect;
+use super::{CallId, Ledger, operation};
+use crate::oracle::{About, Defect, Details};
 
 /// The number of commands that a follower keeps, to report them when it becomes the leader.
 const KEPT_MAX: usize = 1_024;
@@ -25,14 +25,18 @@ impl Unreported {
     }
 
     /// Removes the command at `index`, and returns the problem if that is not the next one.
-    fn on_reported(&mut self, index: LogIndex) -> Option<String> {
+    fn on_reported(&mut self, index: LogIndex) -> Option<Details> {
         while self.indexes.len() > KEPT_MAX && self.indexes.front() != Some(&index) {
             self.indexes.pop_front();
         }
         match self.indexes.pop_front() {
             Some(next) if next == index => None,
-            Some(next) if next < index => Some(format!("`applied` omitted index {next}")),
-            _ => Some(format!("`applied` reported index {index}, which is not new")),
+            Some(next) if next < index => {
+                Some(format!("`applied` omitted index {next}").about(&[&next]))
+            }
+            _ => {
+                Some(format!("`applied` reported index {index}, which is not new").about(&[&index]))
+            }
         }
     }
 }
@@ -56,7 +60,9 @@ impl Ledger {
     /// Checks the report of a handle that `node` leads in `term`.
     pub(in crate::runtime) fn on_leadership(&mut self, node: NodeId, term: Term) {
         let other = self.leaders.insert(term, node);
-        let problem = other.map(|other| format!("{other} and {node} both led in term {term}"));
+        let problem = other.map(|other| {
+            format!("{other} and {node} both led in term {term}").about(&[&other, &node, &term])
+        });
         self.check(Defect::FalseStatus, Some(node), problem);
     }
 
@@ -73,6 +79,7 @@ impl Ledger {
         let problem = (!is_true).then(|| {
             let reply = (self.printers.reply)(reply);
             format!("operation {call} was not applied at index {index} with the reply {reply}")
+                .about(&[&operation(call), &index])
         });
         let problem = problem.or_else(|| self.unreported.get_mut(&node)?.on_reported(index));
         self.check(Defect::FalseStatus, Some(node), problem);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use raft_core::{ConfigAction, Configuration, LogIndex, NodeId};
 use raft_runtime::Error;
 
-use super::{CallId, Ledger};
-use crate::oracle::Defect;
+use super::{CallId, Ledger, operation};
+use crate::oracle::{About, Defect, Details};
 
 /// The place of one node in a configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,15 +47,16 @@ pub(super) struct Members {
 
 impl Members {
     /// Returns a change of a seat for which all requests have failed.
-    fn unexplained_change(&self) -> Option<String> {
+    fn unexplained_change(&self) -> Option<Details> {
         self.changes.iter().find_map(|&(node, index, calls)| {
             let earlier = self.requests.range(..calls);
             let causes = earlier.filter(|(_, it)| it.node.is_none_or(|named| named == node));
-            let rejections = causes.map(|(id, it)| Some((id, it.rejection.as_ref()?)));
+            let rejections = causes.map(|(id, it)| Some((*id, it.rejection.as_ref()?)));
             let change = format!("the role of {node} changed at index {index}");
             Some(match rejections.collect::<Option<Vec<_>>>()?.last() {
-                Some((id, why)) => format!("{change}, but operation {id} had failed with: {why}"),
-                None => format!("{change} without a request"),
+                Some((id, why)) => format!("{change}, but operation {id} had failed with: {why}")
+                    .about(&[&node, &index, &operation(*id)]),
+                None => format!("{change} without a request").about(&[&node, &index]),
             })
         })
     }
@@ -95,8 +96,10 @@ impl Ledger {
         let Some(request) = self.members.requests.get_mut(&id) else { return };
         request.rejection = error.filter(|it| !it.is_unknown()).map(Error::to_string);
         let is_unkept = error.is_none() && !request.promised.is_empty();
-        let unkept =
-            || format!("operation {id} succeeded, but no committed configuration shows it");
+        let unkept = || {
+            format!("operation {id} succeeded, but no committed configuration shows it")
+                .about(&[&operation(id)])
+        };
         let problem = is_unkept.then(unkept).or_else(|| self.members.unexplained_change());
         self.check(Defect::ChangeMisreported, None, problem);
     }

@@ -30,7 +30,7 @@ pub(super) use self::calls::{CallId, Purpose};
 use self::{calls::Call, leaders::Unreported, members::Members, time::ReplicatedTime};
 use crate::{
     evidence::{Evidence, Topic},
-    oracle::{Check, Defect, coverage::Point},
+    oracle::{About, Check, Defect, Details, Op, Part, Subject, coverage::Point},
     units::Ns,
 };
 
@@ -99,6 +99,23 @@ struct Step {
     input: Input,
     reply: Vec<u8>,
     origin: Origin,
+}
+
+impl Part for Step {
+    fn add_to(&self, subject: &mut Subject) {
+        self.origin.node.add_to(subject);
+        self.context.index.add_to(subject);
+        match self.input {
+            Input::Command(call, _) => operation(call).add_to(subject),
+            Input::SessionEnded(session) => session.add_to(subject),
+            Input::Tick => {}
+        }
+    }
+}
+
+/// Returns the operation as which explanations show `call`.
+pub(super) const fn operation(call: CallId) -> Op {
+    Op(call as u64)
 }
 
 #[derive(Default)]
@@ -201,7 +218,7 @@ impl SharedLedger {
 
 impl Ledger {
     /// Records a check, which has failed if there is a `problem`.
-    pub(super) fn check(&mut self, defect: Defect, node: Option<NodeId>, problem: Option<String>) {
+    pub(super) fn check(&mut self, defect: Defect, node: Option<NodeId>, problem: Option<Details>) {
         self.checks.push((defect, problem.map_or(Ok(()), |details| defect.at(node, details))));
     }
 
@@ -273,7 +290,7 @@ impl Ledger {
     }
 
     pub(super) fn on_panic(&mut self, node: NodeId, message: &str) {
-        let problem = format!("the state machine of {node} panicked: {message}");
+        let problem = format!("the state machine of {node} panicked: {message}").about(&[&node]);
         self.check(Defect::StateMachineStopped, Some(node), Some(problem));
     }
 
@@ -313,21 +330,30 @@ impl Ledger {
         self.steps.push(step);
     }
 
-    fn difference(&self, first: &Step, second: &Step) -> Option<String> {
+    fn difference(&self, first: &Step, second: &Step) -> Option<Details> {
         let (a, b) = (first.origin.node, second.origin.node);
         let what = |step: &Step| self.describe(&step.context, &step.input);
         if (first.context.index, &first.input) != (second.context.index, &second.input) {
-            Some(format!(
-                "from the same state, {a} applied {}, but {b} applied {}",
-                what(first),
-                what(second)
-            ))
+            Some(
+                format!(
+                    "from the same state, {a} applied {}, but {b} applied {}",
+                    what(first),
+                    what(second)
+                )
+                .about(&[first, second]),
+            )
         } else if first.context != second.context {
             let (x, y) = (&first.context, &second.context);
-            Some(format!("for {}, {a} had the context {x:?}, but {b} had {y:?}", what(first)))
+            Some(
+                format!("for {}, {a} had the context {x:?}, but {b} had {y:?}", what(first))
+                    .about(&[first, second]),
+            )
         } else if first.reply != second.reply {
             let [x, y] = [first, second].map(|step| (self.printers.reply)(&step.reply));
-            Some(format!("for {}, {a} replied {x}, but {b} replied {y}", what(first)))
+            Some(
+                format!("for {}, {a} replied {x}, but {b} replied {y}", what(first))
+                    .about(&[first, second]),
+            )
         } else {
             None
         }
@@ -338,10 +364,12 @@ impl Ledger {
         let record = self.sessions.entry(session).or_default();
         let (was_ended, is_trusted) = (record.has_ended, record.trusted_by.is_some());
         record.has_ended = true;
-        let again = was_ended.then(|| format!("{session} ended again at index {index}"));
+        let again = was_ended
+            .then(|| format!("{session} ended again at index {index}").about(&[&session, &index]));
         self.check(Defect::EndedSessionUsed, Some(node), again);
         let early = is_trusted.then(|| {
             format!("the cluster ended {session} at index {index}, but `ended` has not completed")
+                .about(&[&session, &index])
         });
         self.check(Defect::SessionEndedEarly, Some(node), early);
     }
@@ -350,7 +378,9 @@ impl Ledger {
     pub(super) fn trust(&mut self, process: usize, session: SessionId) {
         let record = self.sessions.entry(session).or_default();
         record.trusted_by = Some(process);
-        let late = record.has_ended.then(|| format!("{session} was opened after it had ended"));
+        let late = record
+            .has_ended
+            .then(|| format!("{session} was opened after it had ended").about(&[&session]));
         self.check(Defect::SessionEndedEarly, None, late);
     }
 
@@ -362,12 +392,13 @@ impl Ledger {
     /// Checks that the cluster has ended `session`, whose `close` has succeeded.
     pub(super) fn on_closed(&mut self, session: SessionId) {
         let is_open = !self.sessions.entry(session).or_default().has_ended;
-        let problem = is_open.then(|| format!("`close` succeeded, but {session} is still open"));
+        let problem = is_open
+            .then(|| format!("`close` succeeded, but {session} is still open").about(&[&session]));
         self.check(Defect::FalseStatus, None, problem);
     }
 
     /// Checks that a fault explains the `failure` of a call, a session or a connection.
-    pub(super) fn on_failure(&mut self, failure: impl FnOnce() -> String) {
+    pub(super) fn on_failure(&mut self, failure: impl FnOnce() -> Details) {
         let problem = self.is_calm.then(failure);
         self.check(Defect::FailureWithoutFault, None, problem);
     }

@@ -4,9 +4,9 @@
 
 use raft_core::rsm::{Format, Machine};
 
-use super::{Input, Ledger, Origin, Sample, Step, encode};
+use super::{Input, Ledger, Origin, Sample, Step, encode, operation};
 use crate::{
-    oracle::Defect,
+    oracle::{About, Defect, Details},
     runtime::{Application, probe::digest_of},
 };
 
@@ -15,7 +15,7 @@ const HINT: &str = "check that the state machine uses no clock, randomness or ha
                     that its snapshot has all of its state";
 
 /// A difference, with the place where the real state machine showed it.
-pub(in crate::runtime) type Mismatch = (Origin, Defect, String);
+pub(in crate::runtime) type Mismatch = (Origin, Defect, Details);
 
 impl Ledger {
     /// Replays all steps, and returns the first difference or violation of the invariant.
@@ -31,11 +31,9 @@ impl Ledger {
             while let Some((_, origin, sample)) = samples.next_if(|(steps, ..)| *steps == done) {
                 if let Some((defect, what)) = self.compare::<A>(&machine, sample) {
                     let (node, index) = (origin.node, self.index_after(done));
-                    return Err((
-                        *origin,
-                        defect,
-                        format!("after index {index}, {node} {what}; {HINT}"),
-                    ));
+                    let details =
+                        what.within(|what| format!("after index {index}, {node} {what}; {HINT}"));
+                    return Err((*origin, defect, details.about(&[&node, &index])));
                 }
             }
             let Some(step) = self.steps.get(done) else { break };
@@ -46,14 +44,14 @@ impl Ledger {
                 let (node, what) = (step.origin.node, what());
                 let details = format!(
                     "for {what}, {node} replied {real}, but a replay of the log replies {fresh}; {HINT}"
-                );
+                ).about(&[step]);
                 return Err((step.origin, Defect::ReplicasDiffer, details));
             }
             if let Err(why) = application.invariant(&machine) {
                 return Err((
                     step.origin,
                     Defect::InvariantBroken,
-                    format!("after {}: {why}", what()),
+                    format!("after {}: {why}", what()).about(&[step]),
                 ));
             }
         }
@@ -65,7 +63,7 @@ impl Ledger {
         &self,
         machine: &A::Machine,
         sample: &Sample,
-    ) -> Option<(Defect, String)> {
+    ) -> Option<(Defect, Details)> {
         match sample {
             Sample::Query { call, query, answer } => {
                 let fresh = encode(&machine.query(postcard::from_bytes(query).ok()?));
@@ -75,7 +73,8 @@ impl Ledger {
                     let what = format!(
                         "answered operation {call}, {query}, with {real}, but a replay of the log \
                          answers {fresh}"
-                    );
+                    )
+                    .about(&[&operation(*call)]);
                     (Defect::ReplicasDiffer, what)
                 })
             }
@@ -84,7 +83,8 @@ impl Ledger {
                 let fresh =
                     if is_current { machine.capture().ok() } else { machine.capture_as(version) };
                 let what = "serialized its state differently";
-                (digest_of(fresh?) != digest).then(|| (Defect::SnapshotsDiffer, what.to_owned()))
+                (digest_of(fresh?) != digest)
+                    .then(|| (Defect::SnapshotsDiffer, what.to_owned().about(&[])))
             }
         }
     }

@@ -2,7 +2,10 @@
 
 use raft_core::{LogIndex, rsm::Applying};
 
-use crate::units::{Ns, time};
+use crate::{
+    oracle::{About, Details},
+    units::{Ns, time},
+};
 
 #[derive(Default)]
 pub(super) struct ReplicatedTime {
@@ -39,17 +42,20 @@ impl ReplicatedTime {
     }
 
     /// Returns the problem with a step that is first applied at the real time `now`, if any.
-    pub(super) fn on_step(&mut self, now: Ns, at: &Applying) -> Option<String> {
+    pub(super) fn on_step(&mut self, now: Ns, at: &Applying) -> Option<Details> {
         let (index, latest) = (at.index, core::mem::replace(&mut self.latest, at.now_ns));
         if at.now_ns < latest {
-            return Some(format!("it fell by {} at index {index}", time(latest - at.now_ns)));
+            return Some(
+                format!("it fell by {} at index {index}", time(latest - at.now_ns))
+                    .about(&[&index]),
+            );
         }
         let bound = self.bound.filter(|bound| bound.at(now) < at.now_ns)?;
         let (advance, elapsed) = (time(at.now_ns - bound.replicated), time(now - bound.began));
-        Some(format!(
-            "it rose by {advance} within {elapsed}, from index {} to {index}",
-            bound.index
-        ))
+        Some(
+            format!("it rose by {advance} within {elapsed}, from index {} to {index}", bound.index)
+                .about(&[&bound.index]),
+        )
     }
 }
 

@@ -17,6 +17,7 @@ use super::{
     tasks::{Duty, Tasks},
 };
 use crate::{
+    oracle::About,
     random::prf::Prf,
     runtime::{
         Application,
@@ -261,7 +262,7 @@ impl<'a, A: Application> Caller<'a, A> {
         ledger.lock().trust(self.process, id);
         self.tasks.spawn(Duty::Background, async move {
             if ended.await.is_ok_and(|why| why != SessionEnd::Closed) {
-                ledger.lock().on_failure(|| format!("{id} of {name} expired"));
+                ledger.lock().on_failure(|| format!("{id} of {name} expired").about(&[&id]));
             }
             ledger.lock().note(|_| format!("runtime: {name} is notified of the end of {id}"));
             ledger.lock().distrust(id);

@@ -14,7 +14,7 @@ use raft_core::{LogIndex, Node};
 use super::{Event, World, servers::Server, tasks::Duty};
 use crate::{
     oracle::{Observation, Phase, goals::Overdue},
-    runtime::{Application, stream::Link},
+    runtime::{Application, ledger::operation, stream::Link},
     schedule::Fault,
 };
 
@@ -74,7 +74,7 @@ impl<A: Application> World<'_, A> {
                 |host: &usize| self.caller(*host).is_some_and(|it| it.tasks.has(Duty::Watch));
             let watcher = (0..self.hosts.len()).find(watches);
             goals.extend(self.unreported().map(Overdue::AppliedCommand));
-            goals.extend(watcher.map(|host| Overdue::Watch(self.hosts[host].name.clone())));
+            goals.extend(watcher.and_then(|host| self.overdue_watches(host)));
         } else if phase == Phase::Quiesce && self.has_converged() {
             goals.extend(
                 (!self.have_groups_passed()).then(|| Overdue::Groups(self.describe_groups())),
@@ -82,6 +82,12 @@ impl<A: Application> World<'_, A> {
             goals.extend(self.ledger.lock().open_session().map(Overdue::Session));
         }
         goals
+    }
+
+    fn overdue_watches(&self, host: usize) -> Option<Overdue> {
+        let caller = self.caller(host)?;
+        let watches = caller.watches.borrow().iter().map(|(call, _)| operation(*call)).collect();
+        Some(Overdue::Watch(self.hosts[host].name.clone(), watches))
     }
 
     /// Returns a command that the leader has applied, and that its handle has not reported.

@@ -22,7 +22,7 @@ use super::{
     tasks::{Duty, Tasks},
 };
 use crate::{
-    oracle::{Phase, servers},
+    oracle::{Details, Phase, servers},
     random::prf::Prf,
     runtime::{Application, ledger::SharedLedger},
     schedule::{DiskOpId, check::TIME_MAX_NS, plan::AxisId},
@@ -352,7 +352,8 @@ impl<'a, A: Application> World<'a, A> {
                 let is_lost =
                     line.starts_with("closed the connection") && !line.contains("handshake");
                 if level == Level::Error || is_lost {
-                    self.ledger.lock().on_failure(|| format!("{}: {line}", self.hosts[host].name));
+                    let name = &self.hosts[host].name;
+                    self.ledger.lock().on_failure(|| Details::quote(format!("{name}: {line}")));
                 }
                 self.watch.note(|| format!("log: {}: {line}", self.hosts[host].name));
             }

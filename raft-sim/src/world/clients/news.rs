@@ -26,7 +26,7 @@ impl World<'_> {
         let node = self.hosts[n].id;
         let Some(judge) = &mut self.layer else { return };
         for (rule, how) in judge.hear(node, news) {
-            self.record_layer_check(rule, Some(node), how.as_deref());
+            self.record_layer_check(rule, Some(node), how);
         }
     }
 

@@ -45,7 +45,7 @@ use super::{World, clients::Caller, tasks::Duty};
 use crate::{
     evidence::Evidence,
     fault::fates::Fates,
-    oracle::{Oracles, Phase, servers},
+    oracle::{About, InGroup, Oracles, Phase, servers},
     runtime::{Application, ledger::SharedLedger},
     schedule::{
         Schedule,
@@ -287,7 +287,7 @@ impl<'a, A: Application> World<'a, A> {
             }
             for (defect, check) in ledger.checks.drain(..) {
                 self.watch.digest.word(defect as u64);
-                self.watch.record(defect.rule().oracle(), check);
+                self.watch.record(defect.rule().oracle(), check.map_err(|it| it.in_group(name)));
             }
         }
     }
@@ -301,7 +301,8 @@ impl<'a, A: Application> World<'a, A> {
         let Group { name, ledger, .. } = &self.groups.all[group];
         let replayed = ledger.lock().replay(self.application);
         if let Err((origin, defect, details)) = replayed {
-            self.record(defect.check(origin.node, Some(format!("in group {name}, {details}"))));
+            let details = details.within(|text| format!("in group {name}, {text}"));
+            self.record(defect.check(origin.node, Some(details.about(&[&InGroup(name)]))));
         }
     }
 

@@ -4,7 +4,7 @@ use raft_core::{Incarnation, LogIndex, Node, NodeId, driver::MemoryLog};
 
 use super::super::{World, oracles, rollback::Suspect, tapes::Tape};
 use crate::{
-    oracle::{Observation, Oracles, Violation, coverage::Point, servers},
+    oracle::{Observation, Oracles, coverage::Point, servers},
     runtime::Application,
     tape::{Replica, Reporter},
     world::observe::Watch,
@@ -151,11 +151,12 @@ impl<A: Application> World<'_, A> {
 
     /// Makes the violation of a group that of the run.
     fn adopt_violation(&mut self, group: usize, generation: usize) {
-        let Some(violation) = self.checker(group, generation).watch.violation.take() else {
-            return;
-        };
-        let Violation { oracle, node, reason, .. } = violation;
-        let reason = format!("{reason}, in group {}", self.groups.all[group].name);
-        self.watch.see(Observation::Judged { oracle, node, broken: Some(&reason) });
+        let watch = &mut self.checker(group, generation).watch;
+        let Some(mut broken) = watch.broken.take() else { return };
+        watch.violation = None;
+
+        let name = &self.groups.all[group].name;
+        broken.reason.push_str(&format!(", in group {name}"));
+        self.watch.report(&broken.in_group(name));
     }
 }

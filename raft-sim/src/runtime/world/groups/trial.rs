@@ -121,7 +121,8 @@ impl<A: Application> World<'_, A> {
             return None;
         }
 
-        self.record(self.awakening(experiment).check(|| self.describe_group(group)));
+        let name = &self.groups.all[group].name;
+        self.record(self.awakening(experiment).check(name, || self.describe_group(group)));
         if !has_written && write_at <= self.now() {
             let members = self.groups.all[group].layout.members();
             let member = members.into_iter().find(|it| *it != leader);
