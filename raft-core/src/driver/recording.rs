@@ -262,7 +262,8 @@ mod tests {
         let voters = Configuration::new([NodeId(1)]).unwrap();
         let mut log = MemoryLog::new(hard.clone(), voters.clone());
         let boot = Boot::new(BootId(1), 7, hard, voters);
-        let mut node = Node::boot(Options::default(), boot, Instant(0)).unwrap();
+        let options = Options { unique_incarnations: true, ..Options::default() };
+        let mut node = Node::boot(options, boot, Instant(0)).unwrap();
         let (now, unix_ns, beginning) = (Instant(0), 5, Beginning::Started);
         let (copy, disk) = (node.clone(), log.clone());
         let checkpoint = Checkpoint { node: copy, now, unix_ns, beginning, disk };

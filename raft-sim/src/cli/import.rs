@@ -44,7 +44,7 @@ mod imp {
     use crate::{
         cli::{print, resolve, run::exit_of},
         files,
-        oracle::OracleLevel,
+        oracle::{OracleLevel, Rule},
         recording::{Imported, Replayed, import, import_without_rules, verify},
         story::{self, Detail},
         trace::write::write_trace,
@@ -118,6 +118,9 @@ mod imp {
                 "{node}: no recording, so the rules that need every voter are not \
                  checked"
             ))?;
+        }
+        if imported.missing.is_empty() && imported.without.contains(Rule::CommittedDurable) {
+            print::result("The rule committed-durable is not checked; see docs/LIMITS.md.")?;
         }
         let explanation = story::explain(&imported.trace(), Detail::Short).unwrap_or_default();
         print::result(&format!("\n{}", explanation.trim_end()))

@@ -21,7 +21,7 @@ use crate::{
     error::CliError,
     oracle::{Observation, OracleId, OracleLevel, OracleSetup, Oracles, Rule, RuleSet},
     outcome::{FatesMet, RunOutcome, RunStats, Verdict},
-    process::{MessageLabel, Promises},
+    process::{Claim, MessageLabel, Promises},
     schedule::{Fault, Schedule, TimedFault, swarm},
     tape::{Disk, Reporter, Step, unknown},
     units::Ns,
@@ -60,6 +60,8 @@ struct Cluster {
     reporter: Reporter,
     /// The end of the last snapshot that covers entries which no recorded node had committed.
     unrecorded: LogIndex,
+    /// The highest index that a node has acknowledged after the end of its recording.
+    unrecorded_match: LogIndex,
     /// The number of messages with each key that were sent but not yet received.
     in_flight: BTreeMap<MessageKey, u64>,
     kills: Vec<TimedFault>,
@@ -67,30 +69,42 @@ struct Cluster {
     missing: BTreeSet<NodeId>,
 }
 
-/// Replays the recordings as one run. If a voter's recording is missing, replays again without the
-/// oracles that need all voters.
+/// What a replay has found to be missing from the recordings.
+struct Gaps {
+    /// See [`Cluster::unrecorded`].
+    entries: LogIndex,
+    /// Whether the run has failed at a commit that rests on an acknowledgement whose sender was killed
+    /// before it had recorded the write.
+    has_unrecorded_copy: bool,
+}
+
+/// Replays the recordings as one run. If they turn out to have gaps, replays again without the rules
+/// that need the missing parts.
 pub(super) fn join(
     paths: &[PathBuf],
     without: RuleSet,
     level: OracleLevel,
 ) -> Result<Imported, CliError> {
-    let (imported, _) = join_all(find(paths)?, without, level, LogIndex::ZERO)?;
+    let (imported, gaps) = join_all(find(paths)?, without, level, LogIndex::ZERO)?;
+    if gaps.has_unrecorded_copy {
+        return join(paths, without.with(&[Rule::CommittedDurable]), level);
+    }
     if imported.missing.is_empty() || level == OracleLevel::None {
         return Ok(imported);
     }
+
     // A violation ends a replay, so only a replay without checks sees every snapshot.
-    let (_, unrecorded) = join_all(find(paths)?, without, OracleLevel::None, LogIndex::ZERO)?;
-    Ok(join_all(find(paths)?, without.with(&NEED_ALL_VOTERS), level, unrecorded)?.0)
+    let (_, gaps) = join_all(find(paths)?, without, OracleLevel::None, LogIndex::ZERO)?;
+    Ok(join_all(find(paths)?, without.with(&NEED_ALL_VOTERS), level, gaps.entries)?.0)
 }
 
-/// Replays `recordings` without comparing the entries up to `unrecorded`. Also returns
-/// [`Cluster::unrecorded`].
+/// Replays `recordings` without comparing the entries up to `unrecorded`.
 fn join_all(
     recordings: Vec<NodeRecording>,
     without: RuleSet,
     level: OracleLevel,
     unrecorded: LogIndex,
-) -> Result<(Imported, LogIndex), CliError> {
+) -> Result<(Imported, Gaps), CliError> {
     // A node that starts with an empty disk has no unrecorded history, so it does not delay the
     // start.
     let late = recordings.iter().map(|recording| &recording.parts[0]).filter(|part| !part.blank);
@@ -115,14 +129,17 @@ fn join_all(
         start: late.or(first).unwrap_or_default(),
         reporter: Reporter::new(before),
         unrecorded: LogIndex::ZERO,
+        unrecorded_match: LogIndex::ZERO,
         in_flight: BTreeMap::new(),
         kills: Vec::new(),
         missing: BTreeSet::new(),
     };
     cluster.watch.see(Observation::Founded { ids: &unknown(before), machine: 0 });
     cluster.run(late.is_some())?;
-    let unrecorded = cluster.unrecorded;
-    Ok((cluster.outcome(&voters, without), unrecorded))
+
+    let gaps =
+        Gaps { entries: cluster.unrecorded, has_unrecorded_copy: cluster.has_unrecorded_copy() };
+    Ok((cluster.outcome(&voters, without), gaps))
 }
 
 impl Cluster {
@@ -255,6 +272,14 @@ impl Cluster {
         if node.log_base().index > self.watch.oracles.committed() {
             self.unrecorded = node.log_base().index;
         }
+
+        if let Some((from, label)) = &step.received
+            && let Claim::Match(index) = label.claim
+            && !self.in_flight.contains_key(&message_key(*from, node.id(), label))
+            && self.has_ended(*from)
+        {
+            self.unrecorded_match = self.unrecorded_match.max(index);
+        }
         if let Some((from, label)) = &step.received
             && let Entry::Occupied(mut count) =
                 self.in_flight.entry(message_key(*from, node.id(), label))
@@ -272,6 +297,18 @@ impl Cluster {
         }
         let at = since(self.start, unix);
         self.reporter.step(&mut self.watch, &mut self.actors[n].replica, at, step);
+    }
+
+    /// Returns whether the recording of the latest process of `node` has no further steps.
+    fn has_ended(&self, node: NodeId) -> bool {
+        let actor = self.actors.iter().find(|actor| actor.id() == node);
+        actor.is_some_and(|actor| !matches!(actor.peek(), Some((_, NextStep::Turn(..)))))
+    }
+
+    fn has_unrecorded_copy(&self) -> bool {
+        let rule = self.watch.broken.as_ref().map(|broken| broken.rule);
+        rule == Some(Rule::CommittedDurable)
+            && self.watch.oracles.committed() <= self.unrecorded_match
     }
 
     fn outcome(mut self, voters: &[NodeId], without: RuleSet) -> Imported {

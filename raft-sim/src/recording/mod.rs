@@ -69,7 +69,7 @@ pub struct Imported {
     pub schedule: Schedule,
     /// The verdict of the oracles and the trace of the run.
     pub outcome: RunOutcome,
-    without: RuleSet,
+    pub(crate) without: RuleSet,
 }
 
 /// Replays the recordings in the given files and directories as one cluster. With

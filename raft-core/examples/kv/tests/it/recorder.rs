@@ -54,7 +54,7 @@ fn recorded(tamper: impl Fn(u32, &Path)) -> Imported {
 }
 
 /// Waits until the recorder of each of three servers has written several times, as heartbeats cause
-/// it to. A kill loses what a recorder has not written, and a commit would then seem to lack copies.
+/// it to. A kill loses what a recorder has not written.
 fn await_recorders(recordings: &Path) {
     let sizes = || -> BTreeMap<PathBuf, u64> {
         let files = fs::read_dir(recordings).unwrap().map(Result::unwrap);
@@ -105,6 +105,39 @@ fn disks_that_lose_synced_writes_are_named() {
     assert!(broken.reason.contains("its disk acknowledged"), "{}", broken.reason);
     let told = explain(&imported.trace(), Detail::Short).unwrap();
     assert!(told.contains("BROKEN"), "{told}");
+}
+
+/// The recordings of two servers end early, so one of three attempts leaves the leader's alone.
+#[test]
+fn a_commit_is_not_blamed_for_copies_that_a_kill_has_kept_out_of_the_recordings() {
+    let dir = tempfile::tempdir().unwrap();
+    let recordings = dir.path().join("recordings");
+    let mut servers = Children::new(KV.into(), dir.path(), 3).unwrap();
+    let book = servers.book.clone();
+    for id in book.keys() {
+        servers.start(*id, &book, &["--record", recordings.to_str().unwrap(), "--new"]).unwrap();
+    }
+
+    let client = servers.connect(TIMEOUT).unwrap().1;
+    let write_and_copy = || -> BTreeMap<PathBuf, Vec<u8>> {
+        client.write(KvCommand::put("x", "1")).wait().unwrap();
+        await_recorders(&recordings);
+        let paths = fs::read_dir(&recordings).unwrap().map(|file| file.unwrap().path());
+        paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+    };
+    let early = write_and_copy();
+    let late = write_and_copy();
+    drop(servers);
+
+    let mut verdicts = Vec::new();
+    for (longest, bytes) in &late {
+        early.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+        fs::write(longest, bytes).unwrap();
+
+        let imported = import(std::slice::from_ref(&recordings), &[], OracleLevel::Safety).unwrap();
+        verdicts.push(imported.outcome.verdict);
+    }
+    assert_eq!(verdicts, [Verdict::Clean, Verdict::Clean, Verdict::Clean]);
 }
 
 /// Each file of a recording replays without the earlier ones.
