@@ -255,6 +255,9 @@ pub struct Options {
     /// kept its incarnation. A group that needs its vote before then stays without a leader. With this
     /// option, the disk votes for any candidate whose configuration names its incarnation.
     ///
+    /// If the configuration has voters without an incarnation, upgrade all nodes to a release with this
+    /// option before you switch it on, because earlier candidates name any disk that has responded.
+    ///
     /// Serde omits this field, because the stored form of a node cannot gain one.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub unique_incarnations: bool,

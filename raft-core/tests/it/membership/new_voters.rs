@@ -66,3 +66,29 @@ fn an_empty_voter_remembers_its_vote_after_a_restart() {
     rig.receive(request).unwrap();
     assert!(matches!(rig.only_reply(3), Message::VoteReply(reply) if !reply.granted));
 }
+
+#[test]
+fn a_candidate_without_the_option_gets_no_vote_from_a_disk_that_it_has_only_heard_from() {
+    let mut rig = Rig::with(3, plain());
+    rig.elect_among(2, &[1, 2]);
+    rig.lose_all();
+    rig.elect_among(1, &[1, 3]);
+    rig.propose(1, "committed without n2");
+    rig.deliver_among(&[1, 3]);
+    rig.lose_all();
+    rig.options.unique_incarnations = true;
+    rig.restart_on_new_disk(3, Incarnation(77));
+
+    // The deposed leader n2 gets a reply from the new disk, and then learns of the newer term.
+    for peer in [3, 1] {
+        rig.pass(200 * MS);
+        rig.tick(2);
+        rig.deliver(|it| it.from.0 == 2 && it.to.0 == peer);
+        rig.deliver(|it| it.to.0 == 2 && matches!(it.message, Message::AppendReply(_)));
+        rig.lose_all();
+    }
+
+    rig.expire(2);
+    rig.deliver_among(&[2, 3]);
+    assert_eq!(rig.node(2).role(), Role::Candidate);
+}
