@@ -12,6 +12,9 @@ use crate::{
     store::{ARCHIVE_END, ARCHIVE_MAGIC, archive_label},
 };
 
+/// The most times that a drain starts over in one group, because other operators keep changing it.
+const MOVE_ATTEMPTS_MAX: usize = 16;
+
 /// Names the group in the error of a call that concerns many.
 fn in_group(name: &str, error: &Error) -> Error {
     let why = format!("in the group `{name}`: {error}");
@@ -46,7 +49,8 @@ impl Runtime {
     ///
     /// Each group gets a new member in the same role, on the running host with the fewest replicas. The
     /// application there must open the group, which it learns from [`Runtime::wanted_groups`]. A group
-    /// that already has a member on every other running host only loses `host`.
+    /// that already has a member on every other running host only loses `host`. The call is declined if
+    /// each remaining host has a replica that is not a member, such as one that was removed and not deleted.
     ///
     /// The timeout applies to each step. The call ends at the first group that fails, and can be repeated.
     pub fn drain(&self, host: impl Into<NodeId>) -> Call<()> {
@@ -57,8 +61,8 @@ impl Runtime {
             let mut loads = runtime.replica_counts(&groups, timeout).await?;
             loads.remove(&host);
 
-            for group in groups.iter().filter(|it| it.hosts.contains(&host) || it.is_member(host)) {
-                let moved = runtime.move_replica(group, host, &mut loads, timeout).await;
+            for group in groups.iter().filter(|it| involves(it, host)) {
+                let moved = runtime.drain_group(&group.name, host, &mut loads, timeout).await;
                 moved.map_err(|error| in_group(&group.name, &error))?;
             }
             Ok(())
@@ -90,30 +94,61 @@ impl Runtime {
         Ok(servers.iter().map(|server| (server.id, count(server.id))).collect())
     }
 
-    async fn move_replica(
+    async fn live_group(&self, name: &str, timeout: Timeout) -> Result<Option<GroupInfo>> {
+        let hosts = self.admin();
+        let deadline = hosts.port.deadline(timeout).await?;
+        let group =
+            hosts.ask_about_group(CatalogueCommand::Describe(name.into()), deadline).await?;
+        Ok(group.filter(|group| group.phase == GroupPhase::Live))
+    }
+
+    /// Reads the row before each step, because the group may have been deleted or created again, and
+    /// another drain may have taken the successor.
+    async fn drain_group(
         &self,
-        group: &GroupInfo,
+        name: &str,
         from: NodeId,
         loads: &mut BTreeMap<NodeId, usize>,
         timeout: Timeout,
     ) -> Result<()> {
-        let hosts = self.admin();
-        let admin = self.admin_of(&group.name)?;
-        let name = group.name.clone();
-        let generation = LogIndex(group.generation);
+        for _ in 0..MOVE_ATTEMPTS_MAX {
+            let group = self.live_group(name, timeout).await?;
+            let Some(group) = group.filter(|group| involves(group, from)) else { return Ok(()) };
 
-        let mut voters = group.voters.clone();
-        if let Some(to) = choose_successor(group, from, loads).filter(|_| group.is_member(from)) {
-            if voters.contains(&from) && !voters.contains(&to) {
-                voters.push(to);
+            match choose_successor(&group, from, loads)? {
+                Some(to) if !has_joined(&group, to) => {
+                    *loads.entry(to).or_default() += 1;
+                    self.invite(&group, from, to, timeout).await?;
+                }
+                _ => return self.evict(&group, from, timeout).await,
             }
-            *loads.entry(to).or_default() += 1;
-            let invite = CatalogueCommand::Invite { name: name.clone(), generation, from, to };
-            let has_joined = |it: &GroupInfo| it.is_member(to) && !it.joining.contains(&to);
-            let problem = format!("{to} has not opened the group, or has not caught up");
-            hosts.repeat_until(invite, generation, has_joined, &problem, timeout).await?;
         }
+        Err(Error::Unknown("its members keep changing; repeat the call".into()))
+    }
 
+    /// Waits until `to` has joined in the role of `from`, or can no longer do so.
+    async fn invite(
+        &self,
+        group: &GroupInfo,
+        from: NodeId,
+        to: NodeId,
+        timeout: Timeout,
+    ) -> Result<()> {
+        let generation = LogIndex(group.generation);
+        let invite = CatalogueCommand::Invite { name: group.name.clone(), generation, from, to };
+        let has_ended = |it: &GroupInfo| {
+            let is_taken = involves(it, to) && !it.moves.contains(&(from, to));
+            has_joined(it, to) || is_taken || !it.is_member(from) || it.phase != GroupPhase::Live
+        };
+
+        let problem = format!("{to} has not opened the group, or has not caught up");
+        self.admin().repeat_until(invite, generation, has_ended, &problem, timeout).await
+    }
+
+    /// Removes `from` from the members of `group`, and has it delete its replica.
+    async fn evict(&self, group: &GroupInfo, from: NodeId, timeout: Timeout) -> Result<()> {
+        let admin = self.admin_of(&group.name)?;
+        let mut voters = group.voters.clone();
         let deadline = admin.port.deadline(timeout).await?;
         if voters.contains(&from) {
             voters.retain(|voter| *voter != from);
@@ -121,12 +156,13 @@ impl Runtime {
         }
         admin.remove_member(from, deadline).await?;
 
-        let evict = CatalogueCommand::Evict { name, generation, host: from };
+        let generation = LogIndex(group.generation);
+        let evict = CatalogueCommand::Evict { name: group.name.clone(), generation, host: from };
         let is_gone = |it: &GroupInfo| {
             !it.is_member(from) && (!it.hosts.contains(&from) || it.unavailable.contains(&from))
         };
         let problem = format!("{from} has not deleted its replica");
-        hosts.repeat_until(evict, generation, is_gone, &problem, timeout).await
+        self.admin().repeat_until(evict, generation, is_gone, &problem, timeout).await
     }
 
     /// Writes an archive with a backup of each group to `out`, which errors call `file`.
@@ -157,17 +193,36 @@ impl Runtime {
     }
 }
 
+fn involves(group: &GroupInfo, host: NodeId) -> bool {
+    group.is_member(host) || group.hosts.contains(&host)
+}
+
+fn has_joined(group: &GroupInfo, host: NodeId) -> bool {
+    group.is_member(host) && !group.joining.contains(&host)
+}
+
 /// Returns the running host that is to take the place of `from`, unless all are members already.
 fn choose_successor(
     group: &GroupInfo,
     from: NodeId,
     loads: &BTreeMap<NodeId, usize>,
-) -> Option<NodeId> {
+) -> Result<Option<NodeId>> {
+    if !group.is_member(from) {
+        return Ok(None);
+    }
+
     let begun = group.moves.iter().find(|(old, new)| *old == from && loads.contains_key(new));
-    let is_free = |host: &NodeId| !group.hosts.contains(host) && !group.is_member(*host);
-    let least_loaded =
-        loads.iter().filter(|(host, _)| is_free(host)).min_by_key(|(_, load)| **load);
-    begun.map(|(_, new)| *new).or(least_loaded.map(|(host, _)| *host))
+    let free = loads.iter().filter(|(host, _)| !involves(group, **host));
+    let least_loaded = free.min_by_key(|(_, load)| **load).map(|(host, _)| *host);
+    let successor = begun.map(|(_, new)| *new).or(least_loaded);
+
+    match loads.keys().find(|host| !group.is_member(**host)) {
+        Some(host) if successor.is_none() => Err(Error::Declined(format!(
+            "{host} cannot take the place of {from}, because it has a replica that is not a \
+             member; let that replica join, or call `Runtime::delete` on {host}"
+        ))),
+        _ => Ok(successor),
+    }
 }
 
 fn not_restored() -> Error {

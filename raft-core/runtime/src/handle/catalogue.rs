@@ -139,7 +139,7 @@ impl Admin {
         Ok(())
     }
 
-    async fn ask_about_group(
+    pub(super) async fn ask_about_group(
         &self,
         command: CatalogueCommand,
         deadline: Instant,

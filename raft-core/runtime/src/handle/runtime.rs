@@ -156,6 +156,9 @@ impl Runtime {
     /// To move a replica away, first remove the host from the group with [`Admin::remove`], because
     /// the group otherwise counts it as a member that is down. A group ends with its last replica, or
     /// with [`Runtime::delete_group`]. The call needs a quorum of the hosts.
+    ///
+    /// A host that is not in the cluster deletes only its data. Its group keeps the seat, so the replica
+    /// counts as lost if the host is added.
     pub fn delete(&self, name: &str) -> Call<()> {
         let name = name.to_owned();
         self.call(Effect::Possible, |reply| RuntimeRequest::Delete(name, reply))

@@ -1,5 +1,7 @@
 //! Draining hosts, and removing them from their cluster.
 
+use std::thread;
+
 use raft_runtime::{ConfigAction, ConfigChange, Error, GroupConfig, Handle, Health, NodeId};
 
 use crate::{
@@ -61,6 +63,71 @@ fn a_drain_does_not_take_a_rebuilding_member_for_the_new_one() {
     hosts.host(1).drain(3).wait().unwrap();
     hosts.await_ready();
     assert_eq!(members(&ledger), [1, 2, 4]);
+}
+
+/// Creates the group `a` on `members`, and returns its handle on the first.
+fn create(hosts: &Hosts, members: &[u64]) -> Handle<Ledger> {
+    let group = GroupConfig::new("a").members(members.iter().copied());
+    let ledgers: Vec<_> = members.iter().map(|id| hosts.ledger(*id, group.clone())).collect();
+    add(&ledgers[0], 1);
+    hosts.await_ready();
+    ledgers[0].clone()
+}
+
+#[allow(clippy::disallowed_methods, reason = "a drain blocks until the group has been opened")]
+fn start_drain(hosts: &Hosts, id: u64) -> thread::JoinHandle<Result<(), Error>> {
+    let client = hosts.client();
+    thread::spawn(move || client.drain(id).timeout(PATIENCE).wait())
+}
+
+#[test]
+fn concurrent_drains_choose_different_successors() {
+    let hosts = Hosts::start(5, with_snapshots);
+    let ledger = create(&hosts, &[1, 2, 3]);
+    let drains = [2, 3].map(|id| start_drain(&hosts, id));
+    hosts.until(|| hosts.info("a").joining.len() == 2);
+
+    for id in [4, 5] {
+        hosts.open_wanted(id);
+    }
+    for drain in drains {
+        let _may_meet_the_other_change = drain.join().unwrap();
+    }
+    (2..=3).for_each(|id| hosts.host(1).drain(id).wait().unwrap());
+    assert_eq!(members(&ledger), [1, 4, 5]);
+}
+
+#[test]
+fn a_drain_is_declined_while_a_former_member_occupies_the_only_free_host() {
+    let hosts = Hosts::start(3, with_snapshots);
+    let ledger = create(&hosts, &[1, 2, 3]);
+    ledger.admin().remove(3).wait().unwrap();
+    hosts.until(|| hosts.info("a").voters.len() == 2);
+
+    let drained = hosts.host(1).drain(2).wait();
+    assert!(matches!(&drained, Err(Error::Declined(why)) if why.contains("n3")), "{drained:?}");
+
+    hosts.host(3).delete("a").wait().unwrap();
+    hosts.open_wanted(3);
+    hosts.host(1).drain(2).wait().unwrap();
+    assert_eq!(members(&ledger), [1, 3]);
+}
+
+#[test]
+fn a_drain_moves_a_group_that_has_been_created_again_since_it_began() {
+    let hosts = Hosts::start(3, with_snapshots);
+    create(&hosts, &[1, 2]);
+    add(&hosts.ledger(2, GroupConfig::new("0").members([2])), 1);
+    let drain = start_drain(&hosts, 2);
+    hosts.until(|| !hosts.info("0").joining.is_empty());
+
+    hosts.host(1).delete_group("a").wait().unwrap();
+    let ledger = create(&hosts, &[1, 2]);
+    hosts.host(1).delete_group("0").wait().unwrap();
+    hosts.open_wanted(3);
+
+    drain.join().unwrap().unwrap();
+    assert_eq!(members(&ledger), [1, 3]);
 }
 
 #[test]
