@@ -123,7 +123,9 @@ pub enum DatabaseError {
 impl fmt::Display for DatabaseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const REPLACE: &str = "If it is lost, delete both the database and the data directory, \
-                               remove the node from the cluster and add it again";
+                               remove the node from the cluster and add it again. \
+                               For a named group, call `Runtime::delete` instead of deleting \
+                               the directory, which holds the other groups too";
         match self {
             Self::Failed(failure) => write!(
                 f,

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use raft_runtime::{
     Applying, Error, GroupConfig, GroupMachine, GroupPhase, Health, Machine, Maintenance, NodeId,
-    raft_core::rsm::Serde, store::DEFAULT_GAP,
+    Runtime, raft_core::rsm::Serde, store::DEFAULT_GAP,
 };
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -109,7 +109,7 @@ fn a_backup_of_the_other_kind_does_not_start_a_server() {
     source.ledger(1, "a").admin().backup(&backup).wait().unwrap();
     let hosts = Hosts::stopped(1, |config| config);
     Maintenance::new().restore(&backup, hosts.data(1)).unwrap();
-    let error = raft_runtime::Runtime::start(hosts.config(1)).unwrap_err();
+    let error = Runtime::start(hosts.config(1)).unwrap_err();
     assert!(error.to_string().contains("GroupConfig::restore"), "{error}");
 }
 
@@ -269,4 +269,43 @@ fn a_stopped_backup_includes_the_groups_that_wait_in_the_archive() {
 
     let restored = restore(&next, 1, &[1]);
     assert_eq!(["a", "b"].map(|name| add(&restored.ledger(1, name), 0)), [2, 2]);
+}
+
+#[test]
+fn a_group_is_restored_although_one_of_its_disks_has_been_replaced_meanwhile() {
+    let directory = TempDir::new().unwrap();
+    let backup = directory.path().join("backup");
+    back_up_two_groups(&backup);
+    let mut hosts = restore(&backup, 3, &[1, 2, 3]);
+    hosts.await_ready();
+
+    hosts.stop(3);
+    hosts.remove_with_force(3);
+    fs::remove_dir_all(hosts.data(3)).unwrap();
+    hosts.running.insert(3, Runtime::start(hosts.config(3).wait_until_added()).unwrap());
+    hosts.host(1).admin().add(3).wait().unwrap();
+
+    let ledgers = hosts.ledgers(GroupConfig::new("a").members([1, 2, 3]));
+    assert_eq!(add(&ledgers[0], 10), 11);
+    hosts.until(|| local_total(&ledgers[2]) == Some(11));
+}
+
+#[test]
+fn an_initial_member_that_has_lost_the_backup_votes_for_one_that_has_it() {
+    let mut hosts = Hosts::start(3, with_snapshots);
+    let backup = hosts.data(1).with_file_name("backup");
+    let original = hosts.ledgers("original").remove(0);
+    add(&original, 5);
+    original.admin().backup(&backup).wait().unwrap();
+
+    let group = GroupConfig::new("a").members([1, 2]).restore(&backup);
+    hosts.ledger(2, group.clone());
+    hosts.until(|| hosts.host(1).all_groups().wait().unwrap().len() == 2);
+    hosts.stop(2);
+    let ledger = hosts.ledger(1, group);
+    hosts.until(|| hosts.info("a").phase == GroupPhase::Live);
+
+    hosts.run(2);
+    hosts.ledger(2, "a");
+    assert_eq!(add(&ledger, 1), 6);
 }

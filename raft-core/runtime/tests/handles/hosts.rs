@@ -13,7 +13,7 @@ use crate::cluster::{Command, Ledger, MOMENT, PATIENCE, Query};
 /// Hosts whose sockets stay bound while they are down.
 pub(crate) struct Hosts {
     listeners: BTreeMap<u64, TcpListener>,
-    running: BTreeMap<u64, Runtime>,
+    pub(crate) running: BTreeMap<u64, Runtime>,
     configure: fn(Config) -> Config,
     directory: TempDir,
 }

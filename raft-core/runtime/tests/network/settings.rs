@@ -128,6 +128,31 @@ fn a_named_group_follows_each_change_of_the_configuration_and_no_mere_restart() 
     run(300, &|group| wait_for("the new timeout", || has_election_timeout(group, 300)));
 }
 
+#[test]
+fn a_leader_that_was_down_during_an_operators_change_adopts_a_later_configuration() {
+    let site = Site::new(3);
+    let start = |id, election_ms| {
+        let config = site.config(id).election_timeout(Duration::from_millis(election_ms));
+        let host = Runtime::start(config).unwrap();
+        let group = host.group("texts", Texts::default()).unwrap();
+        (host, group)
+    };
+    let [first, second, (third, group)] = [1, 2, 3].map(|id| start(id, 300));
+    wait_for("the first transfer", || group.admin().transfer_to(3).wait().is_ok());
+    third.shutdown().wait().unwrap();
+    first.1.admin().change(set_election_timeout(700)).wait().unwrap();
+
+    let (_third, group) = start(3, 500);
+    wait_for("the second transfer", || group.admin().transfer_to(3).wait().is_ok());
+    let _others = [(1, first), (2, second)].map(|(id, (host, _))| {
+        host.shutdown().wait().unwrap();
+        let restarted = start(id, 500);
+        restarted.1.write(store(1)).wait().unwrap();
+        restarted
+    });
+    wait_for("the new timeout", || has_election_timeout(&group, 500));
+}
+
 /// A leader accepts a minimum time to live only if that exceeds its maximum election timeout.
 fn has_election_timeout(group: &Handle<Texts>, ms: u64) -> bool {
     let set_minimum = |ttl_ms| {

@@ -1,6 +1,8 @@
 //! State machines on disk in a host with many groups.
 
-use raft_runtime::{DatabaseError, Error, Runtime};
+use std::{thread, time::Duration};
+
+use raft_runtime::{DatabaseError, Error, GroupConfig, Runtime};
 
 use crate::{
     cluster::{Cluster, INTERVAL, add},
@@ -26,6 +28,30 @@ fn a_failed_database_stops_only_its_group_which_reopens_from_its_checkpoint() {
     let group = host.group_on_disk("a", disk.open()).unwrap();
     assert_eq!(group.read(()).wait().unwrap(), 3 * INTERVAL);
     assert_eq!(disk.count("import"), 0);
+}
+
+#[test]
+#[allow(clippy::disallowed_methods, reason = "a drain blocks until the group has been opened")]
+fn a_group_that_returns_to_a_drained_host_overwrites_its_old_database() {
+    let cluster = Cluster::new(2);
+    let hosts = [1, 2].map(|id| Runtime::start(cluster.config(id)).unwrap());
+    let disks = [Disk::default(), Disk::default()];
+    let alone = GroupConfig::new("a").members([1]);
+    let mut group = hosts[0].group_on_disk(alone, disks[0].open()).unwrap();
+
+    for (from, to) in [(0, 1), (1, 0)] {
+        add(&group, 3 * INTERVAL);
+        let drained = hosts[from].clone();
+        let drain = thread::spawn(move || drained.drain(drained.node().unwrap()).wait());
+
+        assert_eq!(
+            hosts[to].wanted_groups().timeout(Duration::from_secs(30)).wait().unwrap(),
+            ["a"]
+        );
+        group = hosts[to].group_on_disk("a", disks[to].open()).unwrap();
+        drain.join().unwrap().unwrap();
+    }
+    assert_eq!(group.read(()).wait().unwrap(), 6 * INTERVAL);
 }
 
 #[cfg(feature = "redb")]

@@ -32,6 +32,8 @@ pub(in crate::engine) struct Row {
     /// The index of the newest configuration that a departed voter may have stored. A group changes its
     /// members without the catalogue, so `members` is in doubt until it has reached this index.
     pub(super) departed_index: LogIndex,
+    /// The last replica that a drain has deleted on each host. Its database may still be there.
+    pub(in crate::engine) evicted: BTreeMap<NodeId, Incarnation>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,10 +59,19 @@ pub(in crate::engine) struct Plan {
 }
 
 impl Plan {
-    fn agrees_with(&self, other: &Self) -> bool {
-        self.members == other.members
-            && self.settings == other.settings
-            && self.backup_id == other.backup_id
+    /// Returns whether all members have this plan among `plans`. Of a backup for which the row is
+    /// `reserved`, only a majority needs a copy, because a disk may have been replaced since the restore.
+    fn is_agreed(&self, plans: &BTreeMap<NodeId, Self>, reserved: Option<u64>) -> bool {
+        let backup_id = reserved.or(self.backup_id);
+        let offers = || self.members.iter().map(|member| plans.get(member));
+        let agrees = |other: &Self| {
+            other.members == self.members
+                && other.settings == self.settings
+                && other.backup_id.or(reserved) == backup_id
+        };
+
+        let copies = offers().flatten().filter(|other| other.backup_id == backup_id).count();
+        offers().all(|other| other.is_some_and(agrees)) && 2 * copies > self.members.len()
     }
 }
 
@@ -203,6 +214,7 @@ impl Row {
             is_split: false,
             backup_id: None,
             departed_index: LogIndex::ZERO,
+            evicted: BTreeMap::new(),
         }
     }
 
@@ -261,6 +273,12 @@ impl Row {
         self.is_live() && holder.is_wanted() && (may_be_member || holder.claim.is_some())
     }
 
+    /// Returns whether `host` has lost a replica that is no member, as far as the catalogue knows. The
+    /// holder stays, because it counts again if the members turn out to be in doubt.
+    pub(in crate::engine) fn has_lost_former_member(&self, host: NodeId) -> bool {
+        self.holders.get(&host).is_some_and(|it| it.is_lost && it.is_wanted()) && !self.needs(host)
+    }
+
     /// Drops the holders that are not among `hosts`, unless they may have data of a group that lives
     /// on. A host is also missing there for a moment while it is repaired, and then needs its holder
     /// to recognise its database. Returns whether the row is still needed.
@@ -281,6 +299,7 @@ impl Row {
             self.note_departure(host, None);
             self.leave(host);
         }
+        self.evicted.retain(|host, _| hosts.contains(host));
         self.is_reserved() || !self.holders.is_empty()
     }
 
@@ -292,7 +311,7 @@ impl Row {
         let Some(seat) = self.members.get(&from).copied().filter(|_| self.is_live()) else {
             return;
         };
-        if self.holders.contains_key(&to) {
+        if self.holders.contains_key(&to) && !self.has_lost_former_member(to) {
             return;
         }
 
@@ -305,6 +324,8 @@ impl Row {
 
     fn evict(&mut self, host: NodeId) {
         if self.is_live() && self.knows_members() && !self.members.contains_key(&host) {
+            let holder = self.holders.get(&host).filter(|holder| !holder.is_invited());
+            self.evicted.extend(holder.map(|holder| (host, holder.incarnation)));
             self.doom(host);
         }
     }
@@ -325,15 +346,11 @@ impl Row {
         let host = context.host;
         self.holders.insert(host, Holder { incarnation, ..Holder::default() });
         plans.insert(host, plan.clone());
-        let is_agreed = plan
-            .members
-            .iter()
-            .all(|member| plans.get(member).is_some_and(|it| it.agrees_with(&plan)));
-        if !is_agreed || self.backup_id.is_some_and(|reserved| plan.backup_id != Some(reserved)) {
+        if !plan.is_agreed(plans, self.backup_id) {
             return;
         }
 
-        self.backup_id = plan.backup_id;
+        self.backup_id = self.backup_id.or(plan.backup_id);
         self.holders.retain(|host, holder| plan.members.contains(host) || holder.is_doomed);
         self.members = plan.members.iter().map(|host| (*host, Seat::VOTER)).collect();
         let holders = self.holders.iter().filter(|(_, holder)| !holder.is_doomed);
@@ -417,7 +434,11 @@ impl Row {
     fn leave(&mut self, host: NodeId) {
         self.doom(host);
         self.holders.remove(&host);
-        if self.is_live() && self.holders.values().all(|it| it.is_doomed || it.is_invited()) {
+
+        let is_empty = |(host, holder): (&NodeId, &Holder)| {
+            holder.is_doomed || holder.is_invited() || self.has_lost_former_member(*host)
+        };
+        if self.is_live() && self.holders.iter().all(is_empty) {
             self.delete();
         }
     }

@@ -328,3 +328,14 @@ fn a_host_adopts_only_members_that_an_application_has_listed() {
     log.change(1, by_default(create(10, &[1, 2])));
     assert!(log.row().is_live());
 }
+
+#[test]
+fn a_lost_former_member_keeps_its_group_only_while_the_members_are_in_doubt() {
+    for (newest, is_live) in [(9, false), (12, true)] {
+        let mut log = Log::with_group();
+        log.report(9, &[1]);
+        log.change(2, Change::Lose(Incarnation(20)));
+        log.depart(1, Some(newest));
+        assert_eq!(log.row().is_live(), is_live);
+    }
+}

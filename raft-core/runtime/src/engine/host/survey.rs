@@ -83,6 +83,7 @@ impl Survey<'_> {
         // A former member that has left the cluster too is of no concern to an operator.
         let mut hosts: Vec<_> = row.holders.keys().copied().collect();
         hosts.retain(|it| row.needs(*it) || self.node.configuration_in_force_ref().is_member(*it));
+        hosts.retain(|it| !row.has_lost_former_member(*it));
 
         let mut unavailable: Vec<_> = row.members.keys().chain(&hosts).copied().collect();
         unavailable.retain(|host| !is_available(host));

@@ -56,6 +56,8 @@ pub(super) struct Application {
     early_request: Option<Envelope>,
     /// Whether the replica has asked to join before a restart.
     was_joining: bool,
+    /// Whether the replica is an initial member that lacks the backup. The first leader may need its vote.
+    may_vote: bool,
 }
 
 impl Entrance {
@@ -171,9 +173,11 @@ impl Member {
                 "the groups `{}` and `{}` have the same id; rename one",
                 self.config.name, row.name
             ))),
-            // An initial member that no longer has the backup gets the data from the leader.
+            // An initial member that no longer has the backup gets the data from the leader, as does
+            // one that has voted meanwhile.
             Some(Row { phase: Phase::Live { initial }, backup_id, .. })
                 if initial.contains(&(me, incarnation))
+                    && self.replica.node().origin().cluster == ClusterId(0)
                     && backup_id
                         .is_none_or(|id| self.seed().is_some_and(|seed| seed.backup_id == id)) =>
             {
@@ -236,6 +240,8 @@ impl Member {
         let me = io.hosts.id();
         let incarnation = self.replica.incarnation();
         let Entrance::Outside(application) = &mut self.entrance else { return };
+        application.may_vote =
+            matches!(&row.phase, Phase::Live { initial } if initial.contains(&(me, incarnation)));
         application.invitation.take_if(|it| it.generation != row.generation);
         // The sender may not have known yet that a recovery has replaced its history.
         application.invitation.take_if(|it| !row.may_have_cluster(it.cluster));
@@ -412,6 +418,9 @@ impl Member {
         let incarnation = self.replica.incarnation();
         match (&mut self.entrance, &envelope.message) {
             (Entrance::Outside(it), Message::PreVote(_) | Message::RequestVote(_)) => {
+                if it.may_vote && envelope.to_incarnation == incarnation {
+                    return true;
+                }
                 it.early_request = Some(envelope.clone());
             }
             // After a vote, the replica could no longer bootstrap.
@@ -460,7 +469,9 @@ fn obstacle_to_creation(row: Option<&Row>, plan: &Plan, io: &Io<'_>) -> String {
     let difference = |host: &NodeId| match plans.get(host) {
         None => Some(format!("{host} has not opened the group for creation")),
         Some(it) if it.members != plan.members => Some(format!("{host} has other members for it")),
-        Some(it) if it.backup_id != plan.backup_id => Some(format!("{host} has another backup")),
+        Some(it) if it.backup_id != plan.backup_id => {
+            Some(format!("{host} has another backup or none"))
+        }
         Some(it) if it.settings != plan.settings => {
             Some(format!("{host} has other timeouts or limits"))
         }

@@ -339,6 +339,7 @@ impl Table {
             || self.stored.contains_key(&id)
             || self.faulty.contains_key(&id);
         let may_be_lost = self.lost.contains_key(&id)
+            || self.lost_former.contains(&id)
             || self.invited.contains_key(&id)
             || matches!(mode, Mode::Unknown | Mode::Stale);
         if !(is_here || may_be_lost) || self.namesake(name).is_some() {

@@ -46,11 +46,15 @@ impl Io<'_> {
 
     /// Returns the replicas of the group `id` that the catalogue knows this host to have had.
     fn lost_replicas(&self, id: GroupId) -> Vec<Incarnation> {
-        let holder =
-            self.shared.registrar.row(id).and_then(|mut it| it.holders.remove(&self.hosts.id()));
-        let Some(mut holder) = holder.filter(|holder| !holder.is_doomed) else { return Vec::new() };
-        holder.predecessors.push(holder.incarnation);
-        holder.predecessors
+        let me = self.hosts.id();
+        let Some(row) = self.shared.registrar.row(id) else { return Vec::new() };
+        let mut replicas: Vec<_> = row.evicted.get(&me).copied().into_iter().collect();
+
+        if let Some(holder) = row.holders.get(&me).filter(|holder| !holder.is_doomed) {
+            replicas.extend(&holder.predecessors);
+            replicas.push(holder.incarnation);
+        }
+        replicas
     }
 }
 

@@ -89,6 +89,7 @@ impl Table {
         let me = io.hosts.id();
         let record = self.stored.get(&id).and_then(|stored| stored.record.as_ref());
         self.lost.remove(&id);
+        self.lost_former.remove(&id);
         self.invited.remove(&id);
         if io.shared.registrar.is_departing(id) {
             return; // The row describes a replica that is about to be deleted, or has been.
@@ -114,6 +115,11 @@ impl Table {
             self.lost.insert(id, row.name.clone());
             if !holder.is_lost && record.is_none_or(|it| it.incarnation != holder.incarnation) {
                 io.outbox.note(Defence::ReplicaLost);
+                io.shared.registrar.submit(id, Change::Lose(holder.incarnation));
+            }
+        } else if is_missing && row.is_live() && holder.is_wanted() {
+            self.lost_former.insert(id);
+            if !holder.is_lost {
                 io.shared.registrar.submit(id, Change::Lose(holder.incarnation));
             }
         } else if is_missing {

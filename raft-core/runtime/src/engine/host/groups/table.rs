@@ -43,6 +43,8 @@ pub(super) struct Table {
     pub(super) invited: BTreeMap<GroupId, String>,
     /// The groups whose open replica a deletion has closed, while the name may be created again.
     pub(super) displaced: BTreeSet<GroupId>,
+    /// The lost replicas that the catalogue takes for former members.
+    pub(super) lost_former: BTreeSet<GroupId>,
     /// The groups whose replica has stopped for the removal of this host, until it is opened again.
     pub(super) suspended: BTreeSet<GroupId>,
     /// The groups that the application is to open, and the callers that wait to learn of them.
