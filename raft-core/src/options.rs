@@ -255,8 +255,10 @@ pub struct Options {
     /// kept its incarnation. A group that needs its vote before then stays without a leader. With this
     /// option, the disk votes for any candidate whose configuration names its incarnation.
     ///
-    /// If the configuration has voters without an incarnation, upgrade all nodes to a release with this
-    /// option before you switch it on, because earlier candidates name any disk that has responded.
+    /// **All nodes of a group must have the same value** whenever a disk is replaced, unless the
+    /// configuration records the incarnation of every voter, as after
+    /// [`Configuration::with_lives`](crate::Configuration::with_lives). A candidate without the option
+    /// names any disk that has responded, so a new disk could elect it without the committed entries.
     ///
     /// Serde omits this field, because the stored form of a node cannot gain one.
     #[cfg_attr(feature = "serde", serde(skip))]

@@ -8,8 +8,9 @@ use crate::{
     error::Rejected,
     message::{Message, PreVote, PreVoteReply, RequestVote, RoundId, VoteReply},
     node::{Node, timer::stretch},
+    peer::Peer,
     role::state::RoleState,
-    types::{NUMBER_MAX, NodeId, Role, Term},
+    types::{Incarnation, NUMBER_MAX, NodeId, Role, Term},
 };
 
 /// How long a less suitable node defers to better candidates, in maximum election timeouts.
@@ -209,11 +210,19 @@ impl Node {
         };
         self.with_peers(|node, peer| {
             if core::mem::take(&mut peer.request_due) {
-                // A disk that has merely responded under a voter's id must not take that for its seat.
-                let incarnation = node.configuration.incarnation(peer.id);
-                node.send_to((peer.id, incarnation), message.clone());
+                node.send_to((peer.id, node.incarnation_to_ask(peer)), message.clone());
             }
         });
+    }
+
+    /// Returns the incarnation to which a vote request for `peer` is addressed.
+    fn incarnation_to_ask(&self, peer: &Peer) -> Incarnation {
+        if self.options.unique_incarnations {
+            // A disk that has merely responded under a voter's id must not take that for its seat.
+            self.configuration.incarnation(peer.id)
+        } else {
+            peer.addressed_incarnation()
+        }
     }
 
     /// Counts the votes without waiting for a reply, because a sole voter already has a quorum and

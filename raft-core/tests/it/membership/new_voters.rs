@@ -68,15 +68,16 @@ fn an_empty_voter_remembers_its_vote_after_a_restart() {
 }
 
 #[test]
-fn a_candidate_without_the_option_gets_no_vote_from_a_disk_that_it_has_only_heard_from() {
-    let mut rig = Rig::with(3, plain());
+fn a_candidate_gets_no_vote_from_a_disk_that_it_has_only_heard_from() {
+    let mut options = plain();
+    options.unique_incarnations = true;
+    let mut rig = Rig::with(3, options);
     rig.elect_among(2, &[1, 2]);
     rig.lose_all();
     rig.elect_among(1, &[1, 3]);
     rig.propose(1, "committed without n2");
     rig.deliver_among(&[1, 3]);
     rig.lose_all();
-    rig.options.unique_incarnations = true;
     rig.restart_on_new_disk(3, Incarnation(77));
 
     // The deposed leader n2 gets a reply from the new disk, and then learns of the newer term.
