@@ -167,6 +167,7 @@ defects! {
     ReadIndexTooLow, ReadIndex, "read index too low";
     LeadershipNotConfirmed, ReadIndex, "read without a quorum";
     RollbackUnnoticed, StoreDurable, "rollback not noticed";
+    DamageNotReported, StatusAccuracy, "damage not reported";
 }
 
 impl Defect {

@@ -37,6 +37,13 @@ pub(crate) fn check_reminder(leader: &Node, follower: &Node) -> Checked {
     Defect::RollbackUnnoticed.check(id, problem)
 }
 
+/// Checks that `node`, which has set its files aside, has told its operator what was wrong with them.
+pub(crate) fn check_damage_report(node: NodeId, is_reported: bool) -> Checked {
+    let problem =
+        || format!("{node} has set its files aside without naming a corrupt one").about(&[&node]);
+    Defect::DamageNotReported.check(node, (!is_reported).then(problem))
+}
+
 /// Checks a `claim` of `node` that its files are corrupt.
 pub(crate) fn check_corruption(
     node: NodeId,

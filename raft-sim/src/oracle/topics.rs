@@ -77,6 +77,7 @@ impl Defect {
             Self::TransferNotCancelled | Self::CannotTransfer | Self::WitnessStepsDownEarly => {
                 &[Transfer]
             }
+            Self::DamageNotReported => &[Files],
             Self::VersionTooOld => &[Election, Transfer],
             Self::FaultyLeader => &[Transfer, Machine],
             Self::LeaseWithheld

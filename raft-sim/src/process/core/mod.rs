@@ -483,7 +483,7 @@ impl Process for Core {
 
     const NAME: &'static str = "core";
     const VERSION: &'static str = env!("CARGO_PKG_VERSION");
-    const PROFILE: &'static str = "harsh";
+    const PROFILE: &'static str = "mixed-harsh";
 
     fn promises() -> Promises {
         Promises::ALL

@@ -119,6 +119,7 @@ impl<A: Application> World<'_, A> {
         let Server { id, ref damage, .. } = self.servers[host];
         let is_damaged = damage.is_some();
         let noticed_at = damage.as_ref().and_then(|damage| damage.noticed_at);
+        let is_reported = damage.as_ref().is_some_and(|damage| damage.is_reported);
 
         // A rollback to the time before the first start leaves an empty directory.
         if noticed_at.is_none() && self.may_be_rolled_back(host) {
@@ -127,6 +128,9 @@ impl<A: Application> World<'_, A> {
             let claim = || format!("{id} started with a new incarnation");
             self.record(servers::check_corruption(id, is_damaged, claim));
             self.record(servers::check_repair(id, noticed_at, self.highest_commit));
+            if noticed_at.is_some() {
+                self.record(servers::check_damage_report(id, is_reported));
+            }
             self.count(Point::FilesSetAside);
         }
         self.forget_disk(host);

@@ -6,7 +6,7 @@ use crate::{
     schedule::{
         Fault, Operation,
         plan::{Axis, Plan},
-        strike::{Moment, Strike},
+        strike::{Hanging, Moment, Strike},
     },
     units::Ns,
 };
@@ -30,17 +30,19 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
         Some(Theme::Membership) => &[interrupted_change, quick_return, hasty_promotion],
         Some(Theme::Witnesses) => &[witness_and_back, disturbed_install],
         Some(Theme::Sessions) => &[lost_reply, deposed_reader],
+        Some(Theme::Outages) => &[stuck_learner, brief_return],
         _ => return Vec::new(),
     };
 
     let e = plan.knobs.election_ns;
+    let stretch = plan.emphasis(&[Theme::Outages]);
     let random = Stream::new(seed, Purpose::THEME_EPISODES);
     let mut script = Script { plan, random, now: 0, faults: Vec::new() };
 
     // A run leaves some kinds of episode out, because each can undo what another has prepared.
     for episode in episodes {
         let is_on = script.random.one_in(2, 3);
-        let gap_ns = if is_on { script.random.log_uniform(6 * e, 24 * e) } else { 0 };
+        let gap_ns = if is_on { stretch * script.random.log_uniform(6 * e, 24 * e) } else { 0 };
         for start in times(plan, gap_ns, &mut script.random) {
             script.now = start;
             episode(&mut script);
@@ -187,6 +189,31 @@ fn long_absence(script: &mut Script<'_>) {
     let node = script.any_node();
     let away_ns = script.tenths(50, 300);
     script.isolate(node, away_ns);
+}
+
+/// A member that has fallen behind returns just long enough to be sent a snapshot.
+fn brief_return(script: &mut Script<'_>) {
+    let node = script.any_voter();
+    let short_ns = script.tenths(40, 120);
+    script.isolate(node, short_ns);
+    script.now += short_ns;
+
+    script.wait(1, 8);
+    let long_ns = script.tenths(200, 800);
+    script.isolate(node, long_ns);
+}
+
+/// A new learner responds, but cannot store the snapshot that it needs.
+fn stuck_learner(script: &mut Script<'_>) {
+    let member = script.any_node();
+    if member <= script.plan.voters.into() {
+        return;
+    }
+
+    let for_ns = script.tenths(200, 1_000);
+    script.ask_leader(Operation::AddLearner { member, witness: false });
+    script.wait(1, 20);
+    script.add(Axis::Snapshots, Fault::Hang { node: member, what: Hanging::Disk, for_ns });
 }
 
 fn restart_before_snapshot(script: &mut Script<'_>) {

@@ -41,6 +41,7 @@ impl Focus {
                 Theme::Membership if s.one_in(1, 3) => Self::Haste,
                 Theme::Witnesses if s.one_in(1, 3) => Self::Succession,
                 Theme::Limits if s.one_in(1, 16) => Self::Bulk,
+                Theme::Outages if s.one_in(1, 2) => Self::Sickness,
                 _ => return None,
             };
             return Some((focus, s));

@@ -92,15 +92,16 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
 
 /// Samples whether the run limits its logs in bytes and whether its entries are large. Also returns
 /// the stream for related samples.
-fn in_bytes(seed: u64) -> (bool, bool, Stream) {
+fn in_bytes(plan: &Plan, seed: u64) -> (bool, bool, Stream) {
     let mut s = Stream::new(seed, Purpose::LOG_BYTES);
-    (s.one_in(1, 4), s.one_in(1, 4), s)
+    let is_theme = Theme::of(&plan.stratum) == Some(Theme::Growth);
+    (s.one_in(1, 4) || is_theme, s.one_in(1, 4) || is_theme, s)
 }
 
 /// In some runs, makes entries so large that their bytes trigger a snapshot before their count
 /// does.
 pub(super) fn adjust_plan(plan: &mut Plan, seed: u64) {
-    let (limited, heavy, _) = in_bytes(seed);
+    let (limited, heavy, _) = in_bytes(plan, seed);
     if limited && heavy {
         plan.work.padding = 8 << 10;
     }
@@ -132,7 +133,7 @@ fn failed_installs(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
 /// In some runs, gives each member its own log limits in bytes, equivalent to a small number of
 /// entries.
 fn log_bytes(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
-    let (limited, heavy, mut s) = in_bytes(seed);
+    let (limited, heavy, mut s) = in_bytes(plan, seed);
     if !limited || !plan.has(Axis::Snapshots) {
         return Vec::new();
     }

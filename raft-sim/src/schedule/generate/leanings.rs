@@ -51,7 +51,12 @@ impl Biases {
                 leanings.lagging = true;
                 leanings.restarts |= s.one_in(1, 4);
             }
+            Some(Theme::Outages) => leanings.lagging = true,
             Some(Theme::Witnesses) => leanings.witnesses = true,
+            Some(Theme::Growth) => {
+                leanings.lagging = false;
+                leanings.restarts = true;
+            }
             _ => {}
         }
         (leanings, s)

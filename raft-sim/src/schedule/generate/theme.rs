@@ -32,10 +32,14 @@ pub(crate) enum Theme {
     Corruption,
     /// The servers of the runtime host named groups.
     Groups,
+    /// Members stay away or hang for longer than the backoffs and deadlines of their leader.
+    Outages,
+    /// Large entries reach the limits of the log in bytes, while nodes keep restarting.
+    Growth,
 }
 
 impl Theme {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
         Self::Elections,
         Self::Leases,
         Self::Snapshots,
@@ -45,6 +49,8 @@ impl Theme {
         Self::Sessions,
         Self::Corruption,
         Self::Groups,
+        Self::Outages,
+        Self::Growth,
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -58,6 +64,8 @@ impl Theme {
             Self::Sessions => "sessions",
             Self::Corruption => "corruption",
             Self::Groups => "groups",
+            Self::Outages => "outages",
+            Self::Growth => "growth",
         }
     }
 
@@ -69,9 +77,9 @@ impl Theme {
     pub(super) fn sample(profile: ProfileId, stratum: &str, seed: u64) -> Option<Self> {
         // The weights are in the order of `ALL`, and the last is that of a broad plan.
         let mut weights = match profile {
-            ProfileId::Mixed => [12, 6, 4, 3, 0, 3, 0, 0, 0, 4],
-            ProfileId::MixedHarsh => [3, 3, 8, 6, 5, 6, 0, 0, 0, 2],
-            ProfileId::MixedRuntime => [2, 2, 3, 4, 1, 3, 7, 6, 2, 2],
+            ProfileId::Mixed => [12, 6, 4, 3, 0, 3, 0, 0, 0, 0, 0, 4],
+            ProfileId::MixedHarsh => [3, 3, 7, 6, 5, 6, 0, 0, 0, 3, 1, 2],
+            ProfileId::MixedRuntime => [2, 2, 3, 4, 1, 3, 7, 6, 2, 0, 0, 2],
             _ => return None,
         };
         if stratum != BROAD_STRATUM {
@@ -106,6 +114,8 @@ impl Theme {
             Self::Limits => (&[], &[Partition, Crash, Delay, Snapshots, Leadership]),
             Self::Sessions => (&[Partition], &[Crash, Pause, Delay, Leadership, Clog]),
             Self::Corruption | Self::Groups => (&[], &[Crash, PowerLoss, Partition, Replace]),
+            Self::Outages => (&[Snapshots, Partition], &[Delay]),
+            Self::Growth => (&[Snapshots, Crash], &[PowerLoss, Admission]),
         };
 
         let is_on = |axis: &Axis| match axis.rare() {
@@ -158,6 +168,16 @@ impl Theme {
                 plan.operate.change_gap_ns = s.log_uniform(e, 8 * e);
                 plan.replace.gap_ns = s.log_uniform(4 * e, 16 * e);
                 plan.knobs.append_entries = s.log_uniform(1, 8) as u32;
+            }
+            Self::Outages => {
+                plan.chaos_ns = e * s.between(100, 160);
+                plan.operate.spares = 2;
+                plan.timed.partition_gap_ns = plan.chaos_ns;
+            }
+            Self::Growth => {
+                plan.snapshots.every_entries = 1_000;
+                plan.work.ops = 240;
+                plan.work.think_mean_ns /= 2;
             }
             _ => {}
         }
