@@ -56,6 +56,11 @@ impl Node {
         self.changed(Changed::VOTE);
     }
 
+    /// Returns whether another member could become the leader.
+    pub(crate) fn has_rivals(&self) -> bool {
+        self.peers.iter().any(|peer| peer.seat.may_lead())
+    }
+
     /// Becomes a follower in `term`, which is the current term or a higher one. `leader` is `None`
     /// if the leader is unknown.
     pub(crate) fn become_follower(&mut self, term: Term, leader: Option<NodeId>) {
@@ -97,10 +102,14 @@ impl Node {
             self.restart_election_timer();
             // With slow disks, give the successor as long as this node's own election took.
             // Otherwise the two would keep deposing each other.
-            self.extend_election_timeout(elected_in_ns.min(self.default_stall_timeout()) / 2);
+            if self.has_rivals() {
+                self.extend_election_timeout(elected_in_ns.min(self.default_stall_timeout()) / 2);
+            }
             if self.own_seat.is_witness() {
                 self.update_contents();
             }
+        } else if was == Role::Candidate && !self.has_rivals() {
+            self.shorten_election_backoff();
         }
         if self.leader != leader {
             self.election.needed &= leader.is_none();
@@ -191,12 +200,12 @@ impl Node {
             return;
         }
         let last = self.log.last_index();
-        // This leader does not know which configuration made each peer a data voter, so it
+        // This leader does not know which configuration made each peer a data member, so it
         // conservatively assumes the newest.
         let (seated, _) = self.markers.history.newest();
         for peer in &mut self.peers {
             peer.begin_leadership(last, self.now);
-            peer.counts_from = if peer.seat.may_lead() { seated } else { LogIndex::ZERO };
+            peer.counts_from = if peer.seat.holds_data() { seated } else { LogIndex::ZERO };
         }
         let opening = last.next();
         self.counters.elections_won = self.counters.elections_won.saturating_add(1);

@@ -46,8 +46,7 @@ impl Node {
             self.restart_election_timer();
             return;
         }
-        let others = self.peers.iter().any(|peer| peer.seat.may_lead());
-        if others
+        if self.has_rivals()
             && !self.is_preferred_leader()
             && !core::mem::replace(&mut self.election.waited, true)
         {
@@ -138,11 +137,11 @@ impl Node {
     }
 
     /// Shortens an extended election timer when a candidate with an outdated log requests a vote in
-    /// a term in which this node has not voted.
+    /// a term in which this node has not voted, or when the only possible leader enters such a term.
     ///
     /// The extension came from this node's own candidacy in an earlier term and no longer serves a
     /// purpose. The new timer leaves just enough time for the other candidate's election.
-    pub(super) fn shorten_election_backoff(&mut self) {
+    pub(crate) fn shorten_election_backoff(&mut self) {
         let most = self.options.election_max_ns.saturating_mul(OTHERS_FIRST_TIMEOUTS);
         let at = self.now.plus(stretch(most, self.options.priority));
         let idle =
