@@ -62,21 +62,39 @@ impl World<'_> {
     /// Returns whether the healed cluster can recover, meaning that the nodes that were able to
     /// boot form a quorum in the configuration of some node.
     fn recoverable(&self) -> bool {
-        let alive =
-            |node: &NodeId| self.healed_nodes().any(|host| !host.refused && host.id == *node);
-        let majority =
-            |half: &[NodeId]| half.iter().filter(|node| alive(node)).count() * 2 > half.len();
+        let majority = |half: &[NodeId]| self.has_healed_quorum(half);
         // Ignore nodes that have missed a committed configuration, because they cannot win an
         // election with their older one.
         let committed =
             self.healed_nodes().map(|host| &host.view).filter(|v| v.configuration <= v.commit);
         let newest = committed.map(|view| view.configuration).max().unwrap_or_default();
-        let counts = |host: &&Host| !host.refused && host.view.configuration >= newest;
+        let counts = |host: &&Host| {
+            let is_joining = host.cannot_vote() && !host.view.voters.contains(&host.id);
+            !host.refused && !host.gone && !is_joining && host.view.configuration >= newest
+        };
         self.healed_nodes().filter(counts).any(|host| {
             let view = &host.view;
             let voters = if view.voters.is_empty() { &self.voters } else { &view.voters };
             majority(voters) && (view.outgoing.is_empty() || majority(&view.outgoing))
         })
+    }
+
+    /// An early voter that has not caught up cannot make up for a voter that is gone. It looks like a
+    /// wiped member that has kept its incarnation, and such a member must not vote.
+    fn has_healed_quorum(&self, voters: &[NodeId]) -> bool {
+        let alive =
+            || self.healed_nodes().filter(|host| !host.refused && voters.contains(&host.id));
+        let must_abstain = |host: &&Host| {
+            host.condition.is_early_voter && (host.cannot_vote() || host.view.voters.is_empty())
+        };
+
+        if !alive().any(|host| must_abstain(&host)) {
+            return 2 * alive().count() > voters.len();
+        }
+
+        let intact = || alive().filter(|host| !host.is_lost());
+        let able = intact().filter(|host| !must_abstain(host)).count();
+        intact().count() == voters.len() || 2 * able > voters.len()
     }
 
     /// Returns whether some node can depose every leader indefinitely. Without Pre-Vote, a node

@@ -198,6 +198,17 @@ fn check_leadership(c: &impl Cluster, leader: &NodeState<'_>, status: &Standing)
     }
 }
 
+/// Returns whether any peer that the removed `node` knows has a configuration without it. Otherwise the
+/// node can ask nobody, and the group cannot call every former member forever.
+fn can_learn_of_removal(c: &impl Cluster, node: &NodeState<'_>) -> bool {
+    let lists = |of: &NodeState<'_>, id| {
+        [&of.view.members, &of.view.voters, &of.view.outgoing].iter().any(|list| list.contains(&id))
+    };
+    let mut peers = (0..c.size()).map(|n| c.node(n)).filter(|peer| lists(node, peer.id));
+    !lists(node, node.id)
+        || peers.any(|peer| !peer.view.voters.is_empty() && !lists(&peer, node.id))
+}
+
 /// Node `n` has no requests pending, and agrees with the leader about its own membership.
 fn check_member(c: &impl Cluster, n: usize, leader: &NodeState<'_>, leading: &Standing) -> Check {
     let node = c.node(n);
@@ -235,6 +246,7 @@ fn check_member(c: &impl Cluster, n: usize, leader: &NodeState<'_>, leading: &St
         _ if matches!(own, Membership::Removed | Membership::Blank | Membership::Witness) => {
             return Ok(());
         }
+        _ if !can_learn_of_removal(c, &node) => return Ok(()),
         _ => return Defect::RemovalUnnoticed.ending_in(own, id, details()),
     };
     if own != configured {

@@ -16,6 +16,9 @@ const FOREVER: Ns = Ns::MAX;
 pub(crate) struct Condition {
     /// Whether the disk was wiped without a change of incarnation.
     pub(crate) emptied: bool,
+    /// Whether the operator has made the node a voter before it had data, by an immediate promotion or by
+    /// a bootstrap that came too late for it.
+    pub(crate) is_early_voter: bool,
     /// Whether the state machine was restored from a snapshot without data.
     pub(crate) machine_lacks_data: bool,
     /// Whether the node has priority 0, so that it leaves elections to other nodes.
@@ -52,8 +55,10 @@ impl Condition {
     /// Records that the state machine was rebuilt, which clears its failure. The node stays
     /// unrepaired only if it was already marked so and still hangs indefinitely.
     pub(crate) const fn machine_replaced(&mut self) {
-        if core::mem::replace(&mut self.broken, false) {
-            self.unrepaired = self.unrepaired && self.hangs_forever();
+        let was_broken = core::mem::replace(&mut self.broken, false);
+        if was_broken && self.unrepaired && !self.hangs_forever() {
+            self.unrepaired = false;
+            self.end_hangs();
         }
     }
 

@@ -97,9 +97,12 @@ impl World<'_> {
             self.watch.see(Observation::LateDelivery { node, from, term, copy, sender_gone });
         }
         let node = self.hosts[n].id;
+        // A node that was downgraded cannot decode the frames that were meant for its newer release.
+        let version = flight.message.wording().map_or(0, |wording| wording.version);
+        let is_readable = self.level(n).is_none_or(|level| version <= level);
         // An implementation that queues incoming messages reports their delivery itself, when it
         // dequeues them.
-        if !foreign && !self.kind.liberties.waits_for_disk {
+        if is_readable && !foreign && !self.kind.liberties.waits_for_disk {
             self.watch.see(Observation::Delivered { node, from, label: &label });
         }
         if self.strict.on && label.kind == MessageKind::APPEND_REPLY {

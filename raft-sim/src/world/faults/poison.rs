@@ -229,7 +229,10 @@ impl World<'_> {
                 && !host.disk.image.is_hollow()
                 && !host.skipped_as_witness()
                 && log.is_some_and(|first| last.next() >= first.position.index);
-            up && comes && !host.machine_failed && members.contains(&host.id)
+            // A state machine that has failed at an earlier entry says nothing about this one.
+            let has_failed = host.machine_failed
+                && (is_poison || host.machine.applied() >= stands_at || host.condition.unrepaired);
+            up && (comes || !is_poison) && !has_failed && members.contains(&host.id)
         })
     }
 }

@@ -224,6 +224,12 @@ impl World<'_> {
             _ => open(host),
         };
         self.watch.see(Observation::Operated { what, accepted, displaced });
+        if accepted
+            && let Operation::PromoteNow { member } = what
+            && let Some(host) = self.hosts.iter_mut().find(|host| host.id.0 == *member)
+        {
+            host.condition.is_early_voter |= host.cannot_vote();
+        }
         // A triggered fault may have crashed the node in this step, which cancels the operation.
         if accepted && self.hosts[n].process.is_some() {
             let begun = self.hosts[n].operations.last().copied() > before;

@@ -106,6 +106,7 @@ impl World<'_> {
         }
         // A node that a leader has already contacted rejects the bootstrap and joins through that
         // leader.
+        self.hosts[n].condition.is_early_voter |= !self.operated;
         let mark = if self.operated { Mark::GroupFounded } else { Mark::FoundingCameLate };
         self.watch.see(Observation::Met { mark });
         true
