@@ -161,6 +161,9 @@ impl World<'_> {
         for n in order {
             let host = &self.hosts[n];
             let idle = !host.excluded && !host.condition.unrepaired && host.disk.open.is_empty();
+            // The run waits only for members, so another node may not have handled its completed writes.
+            let is_member = self.hosts[leader].view.members.contains(&host.id);
+            let idle = idle && (is_member || host.view.durable >= host.view.last.index);
             let Some(process) = host.process.as_ref().filter(|_| idle) else { continue };
             let Some(standing) = process.standing() else { continue };
             let restarted = self.process_from_disk(n).map(|mut copy| {
