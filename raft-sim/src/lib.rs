@@ -137,6 +137,7 @@ mod shipped;
 mod simulation;
 #[doc(hidden)]
 pub mod story;
+mod subject;
 pub mod system;
 #[cfg(feature = "recordings")]
 mod tape;

@@ -44,7 +44,7 @@ mod imp {
     use crate::{
         cli::{print, resolve, run::exit_of},
         files,
-        oracle::{OracleLevel, Rule},
+        oracle::OracleLevel,
         recording::{Imported, Replayed, import, import_without_rules, verify},
         story::{self, Detail},
         trace::write::write_trace,
@@ -119,8 +119,8 @@ mod imp {
                  checked"
             ))?;
         }
-        if imported.missing.is_empty() && imported.without.contains(Rule::CommittedDurable) {
-            print::result("The rule committed-durable is not checked; see docs/LIMITS.md.")?;
+        for rule in &imported.uncheckable {
+            print::result(&format!("{rule}: not checked, because a recording ends too early"))?;
         }
         let explanation = story::explain(&imported.trace(), Detail::Short).unwrap_or_default();
         print::result(&format!("\n{}", explanation.trim_end()))

@@ -11,7 +11,6 @@
 //! | `messages` | describes messages and log entries |
 //! | `records` | describes the entries of the state machine layer |
 //! | `steps` | describes the other inputs and outputs of a node |
-//! | `subject` | states what a violation is about |
 //! | `plain` | turns `Debug` output into words |
 
 pub(crate) mod messages;
@@ -20,37 +19,20 @@ pub(crate) mod plain;
 mod records;
 pub(crate) mod status;
 pub(crate) mod steps;
-pub(crate) mod subject;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use self::subject::Subject;
-use crate::{process::EntryId, schedule::Operation, units::Ns, workload::kv::Call};
+pub(crate) use crate::subject::Topic;
+use crate::{
+    process::EntryId, schedule::Operation, subject::Subject, units::Ns, workload::kv::Call,
+};
 
 /// The field of a trace line that holds its evidence: a string with one JSON object per line. A
 /// tree of JSON values would make traced runs several times slower and larger.
 pub(crate) const FIELD: &str = "evidence";
-
-/// The part of Raft, or of the system around it, that a fact is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Topic {
-    Election,
-    Replication,
-    Snapshot,
-    Membership,
-    Transfer,
-    Read,
-    Disk,
-    Files,
-    Machine,
-    Client,
-    Session,
-    Lifecycle,
-}
 
 /// The terms of consecutive log entries, as pairs of a term and a number of entries.
 pub(crate) type Terms = Vec<(u64, u64)>;

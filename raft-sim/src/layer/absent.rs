@@ -4,7 +4,7 @@ use bytes::Bytes;
 use raft_core::{Accepted, Boot, Input, Instant, LogIndex, Node, NodeId, Options, Rejected};
 
 use super::{Out, Rule, Sight};
-use crate::oracle::Details;
+use crate::subject::Details;
 
 /// Nobody tells any.
 #[derive(Clone, Debug)]

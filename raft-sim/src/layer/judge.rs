@@ -9,10 +9,7 @@ use bytes::Bytes;
 use raft_core::{LogIndex, NodeId, rsm::SessionId};
 
 use super::{Deed, News, Rule, Sight, WatchName, certain::Certain};
-use crate::{
-    evidence::Topic,
-    oracle::{About, Details},
-};
+use crate::subject::{About, Details, Topic};
 
 /// A rule was looked at: what breaks it, if anything does.
 pub(crate) type Finding = (Rule, Option<Details>);

@@ -53,9 +53,9 @@ pub(crate) use self::{
     },
     strictness::Strictness,
 };
-pub(crate) use crate::evidence::subject::{About, Details, Key, Op, Subject};
+pub(crate) use crate::subject::{About, Details, Key, Op, Subject};
 #[cfg(feature = "runtime")]
-pub(crate) use crate::evidence::subject::{InGroup, Part};
+pub(crate) use crate::subject::{InGroup, Part};
 
 use core::fmt;
 

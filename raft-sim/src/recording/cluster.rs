@@ -49,6 +49,10 @@ const NEED_ALL_VOTERS: [Rule; 6] = [
     Rule::CommittedDurable,
 ];
 
+/// The rules that compare a node's entries with what the sender of a message had.
+const NEED_LAST_STEPS: [Rule; 3] =
+    [Rule::CommittedDurable, Rule::PersistBeforeSend, Rule::OnlyVotersCount];
+
 /// The key of a message: its sender, its receiver, and its kind, term, index range and round.
 type MessageKey = (NodeId, NodeId, [u64; 5]);
 
@@ -60,8 +64,8 @@ struct Cluster {
     reporter: Reporter,
     /// The end of the last snapshot that covers entries which no recorded node had committed.
     unrecorded: LogIndex,
-    /// The highest index that a node has acknowledged after the end of its recording.
-    unrecorded_match: LogIndex,
+    /// The highest index in a message that a node has sent after the end of its recording.
+    unrecorded_messages: Option<LogIndex>,
     /// The number of messages with each key that were sent but not yet received.
     in_flight: BTreeMap<MessageKey, u64>,
     kills: Vec<TimedFault>,
@@ -69,13 +73,12 @@ struct Cluster {
     missing: BTreeSet<NodeId>,
 }
 
-/// What a replay has found to be missing from the recordings.
+/// The parts that a replay has found to be missing from the recordings.
 struct Gaps {
     /// See [`Cluster::unrecorded`].
     entries: LogIndex,
-    /// Whether the run has failed at a commit that rests on an acknowledgement whose sender was killed
-    /// before it had recorded the write.
-    has_unrecorded_copy: bool,
+    /// The rule that seems broken only because a killed node had not recorded its last steps.
+    uncheckable: Option<Rule>,
 }
 
 /// Replays the recordings as one run. If they turn out to have gaps, replays again without the rules
@@ -86,8 +89,10 @@ pub(super) fn join(
     level: OracleLevel,
 ) -> Result<Imported, CliError> {
     let (imported, gaps) = join_all(find(paths)?, without, level, LogIndex::ZERO)?;
-    if gaps.has_unrecorded_copy {
-        return join(paths, without.with(&[Rule::CommittedDurable]), level);
+    if let Some(rule) = gaps.uncheckable {
+        let mut imported = join(paths, without.with(&[rule]), level)?;
+        imported.uncheckable.push(rule);
+        return Ok(imported);
     }
     if imported.missing.is_empty() || level == OracleLevel::None {
         return Ok(imported);
@@ -129,7 +134,7 @@ fn join_all(
         start: late.or(first).unwrap_or_default(),
         reporter: Reporter::new(before),
         unrecorded: LogIndex::ZERO,
-        unrecorded_match: LogIndex::ZERO,
+        unrecorded_messages: None,
         in_flight: BTreeMap::new(),
         kills: Vec::new(),
         missing: BTreeSet::new(),
@@ -137,8 +142,7 @@ fn join_all(
     cluster.watch.see(Observation::Founded { ids: &unknown(before), machine: 0 });
     cluster.run(late.is_some())?;
 
-    let gaps =
-        Gaps { entries: cluster.unrecorded, has_unrecorded_copy: cluster.has_unrecorded_copy() };
+    let gaps = Gaps { entries: cluster.unrecorded, uncheckable: cluster.uncheckable_rule() };
     Ok((cluster.outcome(&voters, without), gaps))
 }
 
@@ -274,11 +278,11 @@ impl Cluster {
         }
 
         if let Some((from, label)) = &step.received
-            && let Claim::Match(index) = label.claim
             && !self.in_flight.contains_key(&message_key(*from, node.id(), label))
             && self.has_ended(*from)
         {
-            self.unrecorded_match = self.unrecorded_match.max(index);
+            let index = if let Claim::Match(index) = label.claim { index } else { label.last };
+            self.unrecorded_messages = self.unrecorded_messages.max(Some(index));
         }
         if let Some((from, label)) = &step.received
             && let Entry::Occupied(mut count) =
@@ -305,10 +309,10 @@ impl Cluster {
         actor.is_some_and(|actor| !matches!(actor.peek(), Some((_, NextStep::Turn(..)))))
     }
 
-    fn has_unrecorded_copy(&self) -> bool {
-        let rule = self.watch.broken.as_ref().map(|broken| broken.rule);
-        rule == Some(Rule::CommittedDurable)
-            && self.watch.oracles.committed() <= self.unrecorded_match
+    fn uncheckable_rule(&self) -> Option<Rule> {
+        let broken = self.watch.broken.as_ref().filter(|it| NEED_LAST_STEPS.contains(&it.rule))?;
+        let index = broken.subject.as_ref()?.entries.last()?;
+        self.unrecorded_messages.is_some_and(|last| *index <= last.0).then_some(broken.rule)
     }
 
     fn outcome(mut self, voters: &[NodeId], without: RuleSet) -> Imported {
@@ -337,7 +341,7 @@ impl Cluster {
         let schedule = schedule(voters.len(), timeout, self.kills);
         let nodes = self.actors.into_iter().map(|actor| actor.replayed).collect();
         let missing = self.missing.into_iter().collect();
-        Imported { nodes, missing, schedule, outcome, without }
+        Imported { nodes, missing, schedule, outcome, without, uncheckable: Vec::new() }
     }
 }
 

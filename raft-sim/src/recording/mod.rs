@@ -69,7 +69,9 @@ pub struct Imported {
     pub schedule: Schedule,
     /// The verdict of the oracles and the trace of the run.
     pub outcome: RunOutcome,
-    pub(crate) without: RuleSet,
+    without: RuleSet,
+    /// The rules that need steps which a kill has kept out of the recordings.
+    pub(crate) uncheckable: Vec<Rule>,
 }
 
 /// Replays the recordings in the given files and directories as one cluster. With

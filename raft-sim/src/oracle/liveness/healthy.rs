@@ -199,7 +199,7 @@ fn check_leadership(c: &impl Cluster, leader: &NodeState<'_>, status: &Standing)
 }
 
 /// Returns whether any peer that the removed `node` knows has a configuration without it. Otherwise the
-/// node can ask nobody, and the group cannot call every former member forever.
+/// node has no peer to ask, and the group cannot call every former member forever.
 fn can_learn_of_removal(c: &impl Cluster, node: &NodeState<'_>) -> bool {
     let lists = |of: &NodeState<'_>, id| {
         [&of.view.members, &of.view.voters, &of.view.outgoing].iter().any(|list| list.contains(&id))

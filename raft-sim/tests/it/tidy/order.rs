@@ -24,7 +24,7 @@ const RUNTIME: Order = &[
 ];
 
 const SIMULATOR: Order = &[
-    &["collections", "digest", "escape", "exit", "units"],
+    &["collections", "digest", "escape", "exit", "subject", "units"],
     &["error"],
     &["files", "random"],
     &["workload"],

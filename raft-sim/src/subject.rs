@@ -8,9 +8,25 @@ use std::collections::BTreeSet;
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
-use super::Topic;
+/// The part of Raft, or of the system around it, that a fact is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Topic {
+    Election,
+    Replication,
+    Snapshot,
+    Membership,
+    Transfer,
+    Read,
+    Disk,
+    Files,
+    Machine,
+    Client,
+    Session,
+    Lifecycle,
+}
 
-/// What a violation is about.
+/// The parts of a run that a violation is about.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Subject {
