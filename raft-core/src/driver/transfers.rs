@@ -267,13 +267,11 @@ impl Transfers {
         self.sources.iter().any(|source| source.file == Some(file))
     }
 
-    /// Cancels the transfers to the nodes that `leader` has removed and no longer replicates to.
+    /// Cancels the transfers to the nodes that the leader has removed and no longer replicates to.
     #[cfg(feature = "rsm")]
-    pub(crate) fn cancel_for_removed(&mut self, now: Instant, leader: &crate::Node) {
+    pub(crate) fn cancel_for_removed(&mut self, now: Instant, is_removed: impl Fn(NodeId) -> bool) {
         for sender in &mut self.senders {
-            let to = sender.to();
-            let is_member = leader.configuration_in_force_ref().is_member(to);
-            if !is_member && leader.peers().all(|progress| progress.peer != to) {
+            if is_removed(sender.to()) {
                 sender.step(now, SenderInput::Cancel);
             }
         }

@@ -511,7 +511,11 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// # Errors
     /// Returns [`Halted`] if the server cannot continue.
     pub fn poll(&mut self, now: Instant) -> Result<Option<Todo<M, C>>, Halted> {
-        self.transfers.cancel_for_removed(now, self.replica.node());
+        let node = self.replica.node();
+        self.transfers.cancel_for_removed(now, |to| {
+            !node.configuration_in_force_ref().is_member(to)
+                && node.peers().all(|progress| progress.peer != to)
+        });
 
         loop {
             let position = (self.node().origin(), self.node().term(), self.node().snapshot_above());
