@@ -122,7 +122,7 @@ impl Host {
             main: &self.main,
             is_stand_in: self.repair.is_stand_in(),
             is_repairing: self.record.repair.is_some(),
-            is_joining: self.record.is_joining,
+            awaits_addition: self.record.is_joining && !self.record.was_added,
         };
         Some(groups.dispatch(host, self.resources.lend(now, network)))
     }

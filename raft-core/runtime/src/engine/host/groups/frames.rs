@@ -46,7 +46,7 @@ pub(in crate::engine::host) struct HostState<'a> {
     pub(in crate::engine::host) main: &'a HostedReplica,
     pub(in crate::engine::host) is_stand_in: bool,
     pub(in crate::engine::host) is_repairing: bool,
-    pub(in crate::engine::host) is_joining: bool,
+    pub(in crate::engine::host) awaits_addition: bool,
 }
 
 /// A consequence of a signal that only the host can carry out.
@@ -76,7 +76,7 @@ impl Groups {
             incarnation: host.main.incarnation(),
             is_stand_in: host.is_stand_in,
             is_repairing: host.is_repairing,
-            is_joining: host.is_joining,
+            awaits_addition: host.awaits_addition,
             network,
             peers,
             messages,

@@ -153,7 +153,7 @@ struct Io<'a> {
     /// Whether the data directory is corrupt, and has not been replaced by an empty one yet.
     is_stand_in: bool,
     is_repairing: bool,
-    is_joining: bool,
+    awaits_addition: bool,
     network: &'a mut Network,
     peers: &'a Peers,
     messages: &'a mut Messages,

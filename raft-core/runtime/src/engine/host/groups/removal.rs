@@ -8,8 +8,10 @@ use crate::Error;
 
 impl Io<'_> {
     pub(super) fn is_removed_from_hosts(&self) -> bool {
-        // A new disk passes the removal of its predecessor while it catches up, and cannot vote yet.
-        let is_told = self.hosts.membership() == Membership::Removed && self.hosts.can_vote();
+        // A new disk passes the removal of its predecessor while it catches up. It counts as caught up
+        // even there if its own addition has not been committed yet.
+        let is_new = self.awaits_addition || !self.hosts.can_vote();
+        let is_told = self.hosts.membership() == Membership::Removed && !is_new;
         // A repair removes the host for a moment.
         !self.is_repairing && (is_told || self.has_missed_removal())
     }
