@@ -105,11 +105,14 @@ impl Node {
         debug_assert!(self.peer(own).is_none(), "a node is not its own peer");
     }
 
-    /// Returns the incarnation that a peer reported or that the configuration records, or 0 if
-    /// unknown. For a non-member that has not responded to this leader the result is 0, because the
-    /// stored value may describe a disk that no longer exists.
+    /// Returns the incarnation that the configuration records for a peer, or with which the peer has
+    /// responded to this leader, and otherwise 0. Any other message may be a delayed one from a disk
+    /// that no longer exists.
     pub(crate) fn known_incarnation(&self, node: NodeId) -> Incarnation {
-        let known = |peer: &&Peer| peer.seat.is_member() || peer.heard_at.get().is_some();
+        let known = |peer: &&Peer| {
+            let is_recorded = peer.seat.is_member() && !peer.unstated;
+            is_recorded || peer.heard_at.get().is_some()
+        };
         self.peer(node).filter(known).map_or(Incarnation(0), |peer| peer.incarnation)
     }
 
