@@ -168,6 +168,8 @@ defects! {
     LeadershipNotConfirmed, ReadIndex, "read without a quorum";
     RollbackUnnoticed, StoreDurable, "rollback not noticed";
     DamageNotReported, StatusAccuracy, "damage not reported";
+    ImpostorAdmitted, AccessControl, "server with a wrong certificate admitted";
+    ForbiddenRequestServed, AccessControl, "forbidden request served";
 }
 
 impl Defect {

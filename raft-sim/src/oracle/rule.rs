@@ -227,6 +227,9 @@ rules! {
     ReadIndex, "read-index", ReadFreshness,
         "A node releases a linearizable read only at an index that covers all earlier commits, \
          and only after a quorum has confirmed the leader.";
+    AccessControl, "access-control", OnlyVotersCount,
+        "A server accepts a peer only under the id in its certificate, and carries out only the \
+         requests that a client's certificate allows.";
 }
 
 impl Rule {

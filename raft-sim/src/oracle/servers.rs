@@ -1,6 +1,6 @@
 //! The rules for a server of the runtime as a whole: its disk, its repair, its handle and its resources.
 
-use raft_core::{LogIndex, Node, NodeId, Role, Term, driver::SnapshotFile};
+use raft_core::{Input, LogIndex, Node, NodeId, Role, Term, driver::SnapshotFile};
 use raft_runtime::engine::Queue;
 
 use super::{About, Checked, Defect, Details};
@@ -42,6 +42,18 @@ pub(crate) fn check_damage_report(node: NodeId, is_reported: bool) -> Checked {
     let problem =
         || format!("{node} has set its files aside without naming a corrupt one").about(&[&node]);
     Defect::DamageNotReported.check(node, (!is_reported).then(problem))
+}
+
+/// Checks an `input` of `node`, which runs with the certificate of another node.
+pub(crate) fn check_impostor(node: NodeId, input: Option<&Input>) -> Checked {
+    let problem = match input {
+        Some(Input::Receive(envelope)) => {
+            let from = envelope.from;
+            Some(format!("{from} has sent a Raft message to {node}").about(&[&from, &node]))
+        }
+        _ => None,
+    };
+    Defect::ImpostorAdmitted.check(node, problem)
 }
 
 /// Checks a `claim` of `node` that its files are corrupt.

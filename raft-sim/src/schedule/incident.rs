@@ -57,6 +57,14 @@ pub enum Incident {
     ChangeFrameLimit,
     /// The data directory of the running node is deleted.
     DeleteDirectory,
+    /// A client starts a write and a watch, and receives nothing for about as long as a session lasts.
+    LoseReplies,
+    /// The node runs with the certificate of another node for a while.
+    WrongCertificate,
+    /// The node runs with room for only one client for a while.
+    LimitClients,
+    /// A client without the right to administer the cluster asks for a membership change.
+    ForbiddenRequest,
 }
 
 impl Incident {
@@ -69,9 +77,12 @@ impl Incident {
             | Self::HalfOpen
             | Self::Throttle
             | Self::StrayConnection => AxisId::Connections,
-            Self::KillClient | Self::IsolateClient | Self::FailQuery | Self::FailCapture => {
-                AxisId::ClientFaults
-            }
+            Self::KillClient
+            | Self::IsolateClient
+            | Self::FailQuery
+            | Self::FailCapture
+            | Self::LoseReplies
+            | Self::ForbiddenRequest => AxisId::ClientFaults,
             Self::Restart
             | Self::Move
             | Self::Backup
@@ -79,6 +90,8 @@ impl Incident {
             | Self::RaiseVersion
             | Self::Compare
             | Self::SwapAddresses
+            | Self::WrongCertificate
+            | Self::LimitClients
             | Self::ChangeFrameLimit => AxisId::Operations,
             Self::Corrupt
             | Self::CorruptStopped

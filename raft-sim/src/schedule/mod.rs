@@ -30,6 +30,8 @@ mod target;
 pub use exception::{DiskOpId, Exception, MessageId};
 pub use fault::{Fault, TimedFault};
 pub use generate::swarm;
+#[cfg(feature = "runtime")]
+pub(crate) use generate::theme::Theme;
 pub(crate) use generate::{driver, quiet};
 pub use incident::Incident;
 pub use operation::{Expectation, Operation};

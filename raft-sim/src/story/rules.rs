@@ -168,6 +168,9 @@ const fn summary_and_source(rule: oracle::Rule) -> (&'static str, &'static str) 
             ("a state machine broke the application's invariant", "docs/INVARIANTS.md")
         }
         R::StoreDurable => ("a server lost a write that it had persisted", "docs/FORMATS.md"),
+        R::AccessControl => {
+            ("a server trusted a process beyond its certificate", "docs/OPERATIONS.md")
+        }
         R::CorruptionReal => ("a server reported an intact disk as corrupt", "docs/FORMATS.md"),
         R::BackupComplete => ("a backup lacked an earlier write", "docs/OPERATIONS.md"),
         R::TermRespected => ("a node acted in the wrong term", "thesis §3.3"),

@@ -279,6 +279,14 @@ fn describe_incident(node: u64, what: Incident, for_ns: Ns) -> String {
         Incident::SwapAddresses => format!("n{node} is restarted with two addresses swapped"),
         Incident::ChangeFrameLimit => format!("n{node} is restarted with another frame limit"),
         Incident::DeleteDirectory => format!("the data directory of n{node} is deleted"),
+        Incident::LoseReplies => {
+            "a client writes, and then receives nothing for a while".to_owned()
+        }
+        Incident::WrongCertificate => {
+            format!("n{node} runs with another node's certificate for {long}")
+        }
+        Incident::LimitClients => format!("n{node} runs with room for one client for {long}"),
+        Incident::ForbiddenRequest => "a client asks for a change that it may not make".to_owned(),
         Incident::LoseVolume => format!("n{node} is restarted on an empty volume"),
         Incident::Compare => "an operator compares the replicas".to_owned(),
         Incident::FailQuery => "the next query is made to panic".to_owned(),

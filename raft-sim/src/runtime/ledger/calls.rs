@@ -295,6 +295,13 @@ impl Ledger {
         self.check(Defect::FalseStatus, None, comparison.has_difference().then(problem));
     }
 
+    /// Checks the result of a call that the certificate of its process does not allow.
+    pub(in crate::runtime) fn end_forbidden(&mut self, id: CallId, error: Option<&Error>) {
+        self.end_without_result(id, error);
+        let problem = || format!("operation {id} succeeded").about(&[&operation(id)]);
+        self.check(Defect::ForbiddenRequestServed, None, error.is_none().then(problem));
+    }
+
     /// Checks that a backup that ends at `index` has every write that completed before its call.
     pub(in crate::runtime) fn check_backup(&mut self, id: CallId, index: LogIndex) {
         self.note(|_| format!("call {id} operation {id} returns a backup up to index {index}"));

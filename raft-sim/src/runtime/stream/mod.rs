@@ -14,7 +14,7 @@ use std::{
     io::ErrorKind,
 };
 
-use raft_runtime::engine::{Action, ConnectionId, Event, Identity};
+use raft_runtime::engine::{Access, Action, ConnectionId, Event, Identity};
 
 use self::pipe::{Packet, Pipe};
 use crate::{
@@ -173,7 +173,8 @@ impl Net {
         self.plug_in(host);
     }
 
-    /// Sets the identity that the transport proves to the peers of `host`.
+    /// Sets the identity that the transport proves to the peers of `host`. A client may then not
+    /// administer the cluster.
     pub(crate) fn authenticate(&mut self, host: HostId, identity: Identity) {
         self.host(host).identity = Some(identity);
     }
@@ -375,7 +376,13 @@ impl Net {
                 self.sides.insert((host, connection), side);
                 self.send(side, Packet::Accept);
                 let from = self.host(from).address.clone().unwrap_or(format!("host-{from}"));
-                Event::Accepted { connection, identity, from }
+                let accepted = Event::Accepted { connection, identity, from };
+                if identity == Identity::Client {
+                    self.events.push_back((host, accepted));
+                    Event::Restricted { connection, access: Access::Client }
+                } else {
+                    accepted
+                }
             }
             _ if phase == Phase::Closed => {
                 self.send(side, Packet::Reset);

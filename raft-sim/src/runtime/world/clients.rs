@@ -36,6 +36,8 @@ const OPERATION_DOMAIN: u64 = 0x41;
 const POLL_SLACK_NS: Ns = 25_000_000;
 /// The default number of writes that a session may have in flight.
 const WINDOW: u64 = 64;
+/// The most watches that a process has at a time.
+const WATCHES_MAX: usize = 2;
 
 pub(super) type Machine<A> = Probe<<A as Application>::Machine>;
 /// The operations that a client has not started. They survive a restart of its process.
@@ -142,7 +144,7 @@ impl<'a, A: Application> Caller<'a, A> {
             match choice % 16 {
                 0 => session = None,
                 1..=3 if session.is_none() => session = self.open_session().await.map(Rc::new),
-                4 if self.watches.borrow().len() < 2 => self.start_watch(op),
+                4 if self.watches.borrow().len() < WATCHES_MAX => self.start_watch(op),
                 5 => {
                     if let Some(unused) = session.take().and_then(Rc::into_inner) {
                         self.close_session(unused).await;
@@ -304,6 +306,16 @@ impl<'a, A: Application> Caller<'a, A> {
             }
             caller.watches.borrow_mut().retain(|(other, _)| *other != id);
         });
+    }
+
+    /// Starts a watch, and makes a write that is not in the schedule.
+    pub(super) async fn watch_and_write(self: Rc<Self>, word: u64, timeout_ns: Ns) -> Result<()> {
+        let call = kv::Call::Append { key: 0, value: word };
+        let op = extra_operation(self.process, u32::from(word as u16), call);
+        if self.watches.borrow().len() < WATCHES_MAX {
+            self.start_watch(&op);
+        }
+        self.write(&op, None, Some(timeout_ns)).await
     }
 
     /// Starts a lease read in the background.

@@ -10,6 +10,7 @@ use super::{World, servers::Server, tasks::Duty};
 use crate::{
     oracle::{Phase, coverage::Point, servers},
     runtime::{Application, fs::Corruption},
+    schedule::{Theme, plan::AxisId},
 };
 
 /// The corruption of one incarnation of a data directory.
@@ -69,8 +70,31 @@ impl<A: Application> World<'_, A> {
         let role = configuration.filter(|it| !is_changing && !it.is_joint());
         let role = role.map(|it| (it.is_voter(id), it.is_witness(id)));
 
-        let server = &mut self.servers[host];
         let kind = Corruption::ALL[(word >> 48) as usize % Corruption::ALL.len()];
+        self.corrupt_file(host, kind, role, word)
+    }
+
+    /// In some focused runs, corrupts one of the directories that a restore has just written.
+    pub(super) fn corrupt_restored_copy(&mut self, word: u64) {
+        let plan = &self.schedule.plan;
+        if Theme::of(&plan.stratum) == Some(Theme::Corruption)
+            && plan.is_on(AxisId::Corruption)
+            && plan.voters >= 3
+        {
+            let host = word % u64::from(plan.voters);
+            self.corrupt_file(host as usize, Corruption::FlipBit, None, word);
+        }
+    }
+
+    /// Corrupts a file of the server on `host`, which must then get its `role` back.
+    fn corrupt_file(
+        &mut self,
+        host: usize,
+        kind: Corruption,
+        role: Option<Role>,
+        word: u64,
+    ) -> bool {
+        let server = &mut self.servers[host];
         let Some(description) = server.disk.corrupt(kind, word) else { return false };
         server.role = server.role.or(role.filter(|_| !server.is_lost));
         let damage = server.damage.get_or_insert_default();

@@ -2,7 +2,7 @@
 
 use raft_core::{EntryKind, Input, NodeId, Output, Role};
 
-use super::{Event, World, choose, tasks::Duty};
+use super::{Event, World, choose, mistakes::Misconfiguration, tasks::Duty};
 use crate::{
     net::partition::all_links_of,
     oracle::Phase,
@@ -153,7 +153,7 @@ impl<A: Application> World<'_, A> {
             }
             Fault::LoseDisk { node } => (AxisId::Replace, self.lose_disk(host_of(node))),
             Fault::WipeRemoved { node } => (AxisId::Replace, self.wipe_removed(host_of(node))),
-            Fault::LoseMajority { .. } => (AxisId::Recovery, self.restore()),
+            Fault::LoseMajority { .. } => (AxisId::Recovery, self.restore(word)),
             // The operator skips commands only in the group that the oracles of Raft check.
             Fault::Poison {} if self.groups.has_catalogue => (AxisId::Poison, false),
             Fault::Poison {} => {
@@ -241,7 +241,7 @@ impl<A: Application> World<'_, A> {
                 self.shut_down(host, for_ns, None);
             }
             Incident::Backup => return self.back_up(),
-            Incident::Restore => return self.restore(),
+            Incident::Restore => return self.restore(word),
             Incident::RaiseVersion => return self.raise_version(),
             Incident::Corrupt => return self.corrupt(host, word, false),
             Incident::CorruptStopped => return self.shut_down(host, for_ns, Some(word)),
@@ -250,12 +250,34 @@ impl<A: Application> World<'_, A> {
             Incident::DeleteDirectory => return self.delete_directory(host),
             Incident::SwapAddresses => return self.swap_addresses(host, word),
             Incident::ChangeFrameLimit => return self.change_frame_limit(host),
+            Incident::WrongCertificate => {
+                return self.misconfigure(host, Misconfiguration::WrongCertificate, for_ns);
+            }
+            Incident::LimitClients => {
+                return self.misconfigure(host, Misconfiguration::OneClient, for_ns);
+            }
+            Incident::ForbiddenRequest => {
+                return client.is_some_and(|it| self.administer_as_client(it));
+            }
+            Incident::LoseReplies => return client.is_some_and(|it| self.lose_replies(it, word)),
             Incident::StrayConnection => return self.connect_by_mistake(host, word),
             Incident::FailCapture => self.client_ledger().lock().fails_next_capture = true,
             Incident::Compare => return self.compare(),
             Incident::FailQuery => self.client_ledger().lock().fails_next_read = true,
         }
         true
+    }
+
+    /// Lets the requests of the client on `host` through, but holds back the replies until its sessions
+    /// are about to expire or have expired.
+    fn lose_replies(&mut self, host: usize, word: u64) -> bool {
+        let expiry_ns = self.sizes.link_timeout_ns.saturating_add(self.sizes.session_ttl_ns);
+        let for_ns = (expiry_ns / 4).saturating_mul(2 + (word >> 32) % 6);
+        self.watch.note(|| format!("runtime: this hits {}", self.hosts[host].name));
+        self.cut((0..self.servers.len()).map(|server| (server, host)).collect(), for_ns);
+
+        let timeout_ns = for_ns.saturating_add(self.sizes.link_timeout_ns);
+        self.spawn_client(host, Duty::Calls, |it| it.watch_and_write(word, timeout_ns))
     }
 
     pub(super) fn links_of(&self, host: usize, among: usize) -> Vec<(usize, usize)> {

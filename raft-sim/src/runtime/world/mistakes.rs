@@ -1,13 +1,25 @@
 //! Mistakes of the operator, which a cluster must survive.
 
 use bytes::Bytes;
+use raft_core::{ConfigAction, ConfigChange};
 use raft_runtime::{
     Identity,
-    engine::{ConnectionId, Event},
+    engine::{ConnectionId, Event as EngineEvent},
 };
 
-use super::World;
-use crate::{oracle::coverage::Point, runtime::Application};
+use super::{Event, World, tasks::Duty};
+use crate::{
+    oracle::coverage::Point,
+    runtime::{Application, ledger::Purpose},
+    units::Ns,
+};
+
+/// A setting with which a server cannot do its work.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Misconfiguration {
+    WrongCertificate,
+    OneClient,
+}
 
 impl<A: Application> World<'_, A> {
     /// Starts the server on `host` on an empty directory with its usual command line, by mistake.
@@ -57,6 +69,47 @@ impl<A: Application> World<'_, A> {
         self.shut_down(host, 0, None)
     }
 
+    /// Runs the server on `host` with `mistake` for a while.
+    pub(super) fn misconfigure(
+        &mut self,
+        host: usize,
+        mistake: Misconfiguration,
+        for_ns: Ns,
+    ) -> bool {
+        if mistake == Misconfiguration::WrongCertificate && !self.sizes.is_authenticated {
+            return false;
+        }
+
+        self.reconfigure(host, Some(mistake));
+        self.push_after(for_ns, Event::Reconfigure { host });
+        true
+    }
+
+    pub(super) fn reconfigure(&mut self, host: usize, mistake: Option<Misconfiguration>) {
+        if self.servers[host].misconfiguration != mistake && self.hosts[host].process.is_some() {
+            let id = self.servers[host].id;
+            self.begin_event("operator", host);
+            self.note(|| format!("{id} is killed and started with other settings"));
+            self.crash(host, false, 0);
+        }
+        self.servers[host].misconfiguration = mistake;
+    }
+
+    /// Asks for a membership change with the certificate of the client on `host`.
+    pub(super) fn administer_as_client(&mut self, host: usize) -> bool {
+        if !self.is_restricted(host) {
+            return false;
+        }
+
+        self.spawn(host, Duty::Calls, |caller| async move {
+            let phrase = || "asks for a membership change without the right to".to_owned();
+            let id = caller.begin(&Purpose::Other(&phrase), None);
+            let change = ConfigChange { expect: None, action: ConfigAction::Refresh, force: false };
+            let result = caller.admin().change(change).await;
+            caller.ledger.lock().end_forbidden(id, result.as_ref().err());
+        })
+    }
+
     /// Lets a program that never reads connect to the server on `host`.
     pub(super) fn connect_by_mistake(&mut self, host: usize, word: u64) -> bool {
         let now = self.now();
@@ -67,8 +120,10 @@ impl<A: Application> World<'_, A> {
         // The network numbers its connections from 0, and ignores the actions for any other.
         let connection = ConnectionId::Accepted(word | 1 << 63);
         let from = "a stray program".to_owned();
-        self.hosts[host]
-            .handle(now, Event::Accepted { connection, identity: Identity::Unverified, from });
+        self.hosts[host].handle(
+            now,
+            EngineEvent::Accepted { connection, identity: Identity::Unverified, from },
+        );
 
         let request = match word % 4 {
             0 => None,
@@ -76,7 +131,7 @@ impl<A: Application> World<'_, A> {
             _ => Some(word.to_be_bytes().repeat(8).into()),
         };
         if let Some(bytes) = request {
-            self.hosts[host].handle(now, Event::Received { connection, bytes });
+            self.hosts[host].handle(now, EngineEvent::Received { connection, bytes });
         }
         self.drive(host);
         true

@@ -98,6 +98,10 @@ enum Event {
     Unthrottle {
         host: usize,
     },
+    /// The operator corrects the configuration of the server on `host`.
+    Reconfigure {
+        host: usize,
+    },
     /// An old copy replaces the data directory on `host`.
     RollBack {
         host: usize,
@@ -359,6 +363,7 @@ impl<'a, A: Application> World<'a, A> {
             Event::Fault(index) => self.on_fault(&self.schedule.faults[index]),
             Event::Reconnect(links) => self.reconnect(&links),
             Event::Unthrottle { host } => self.throttle(host, None),
+            Event::Reconfigure { host } => self.reconfigure(host, None),
             Event::RollBack { host, copy } => self.roll_back(host, copy),
             Event::Look => {
                 self.push_after(self.sizes.round_ns / 2, Event::Look);

@@ -238,7 +238,7 @@ impl<'a, A: Application> World<'a, A> {
     }
 
     /// Replaces all processes and disks by a new cluster that starts from the last backup.
-    pub(super) fn restore(&mut self) -> bool {
+    pub(super) fn restore(&mut self, word: u64) -> bool {
         let Some(backup) = self.backup.take().filter(|_| self.groups.is_empty()) else {
             return false;
         };
@@ -264,6 +264,8 @@ impl<'a, A: Application> World<'a, A> {
             }
             self.servers[host] = server;
         }
+
+        self.corrupt_restored_copy(word);
         true
     }
 

@@ -231,6 +231,7 @@ impl<A: Application> World<'_, A> {
             server.disk.cancel_crash();
             server.disk.set_free_bytes(None);
         }
+        (0..self.servers.len()).for_each(|host| self.reconfigure(host, None));
         for host in 0..self.hosts.len() {
             self.hosts[host].scripts.iter().for_each(|script| script.borrow_mut().clear());
             self.throttle(host, None);

@@ -11,7 +11,7 @@ use std::{
 
 use raft_core::Instant;
 use raft_runtime::{
-    Handle, Runtime,
+    Handle, Identity, Runtime,
     engine::{Action, Engine, Entropy, Event as EngineEvent, Level, Queue as WorkQueue, Work},
 };
 
@@ -149,6 +149,12 @@ impl<'a, A: Application> World<'a, A> {
         Entropy { seed, unix_ms: 1_700_000_000_000 + self.now() / 1_000_000 }
     }
 
+    /// Returns whether the certificate of `host` excludes administration. The clients of named groups
+    /// need that right, because they create and delete groups.
+    pub(super) fn is_restricted(&self, host: usize) -> bool {
+        self.sizes.is_authenticated && self.groups.is_empty() && host > self.operator()
+    }
+
     /// Starts a process on `host`, unless one is running.
     pub(super) fn start(&mut self, host: usize) {
         if self.hosts[host].process.is_some() {
@@ -158,6 +164,10 @@ impl<'a, A: Application> World<'a, A> {
         if host < self.servers.len() {
             return self.start_server(host);
         }
+        if self.is_restricted(host) {
+            self.net.authenticate(host as u64, Identity::Client);
+        }
+
         let settings = self.sizes.engine(self.hosts[host].seeds.clone());
         if self.groups.is_empty() {
             let (engine, handle) = Engine::client(settings, self.entropy(host));

@@ -16,6 +16,7 @@ use super::{
     damage::{Damage, Role},
     faults::Trigger,
     groups::FIRST_GROUP,
+    mistakes::Misconfiguration,
     process::Started,
     rollback::Suspect,
     tapes::{GroupTapes, Tape},
@@ -45,6 +46,7 @@ pub(super) struct Server {
     pub(super) moves: u32,
     pub(super) is_upgraded: bool,
     pub(super) has_larger_frames: bool,
+    pub(super) misconfiguration: Option<Misconfiguration>,
     /// Set once a file of this incarnation was corrupted, so that the server may report corruption.
     pub(super) damage: Option<Damage>,
     /// Whether the server has noticed damage, and has not been able to vote since.
@@ -88,6 +90,7 @@ impl Server {
             moves: 0,
             is_upgraded: !schedule.plan.versions.old.contains(&id.0),
             has_larger_frames: false,
+            misconfiguration: None,
             damage: None,
             is_being_repaired: false,
             role: None,
@@ -109,6 +112,15 @@ impl Server {
 
     pub(super) fn address(&self) -> String {
         format!("{}.{}:7000", self.id, self.moves)
+    }
+
+    /// Returns the node that the server's certificate names.
+    fn certified(&self) -> NodeId {
+        match self.misconfiguration {
+            Some(Misconfiguration::WrongCertificate) if self.id == NodeId(1) => NodeId(2),
+            Some(Misconfiguration::WrongCertificate) => NodeId(1),
+            _ => self.id,
+        }
     }
 
     /// Returns the node as of its last step.
@@ -188,7 +200,8 @@ impl<A: Application> World<'_, A> {
             Ok(engine) => {
                 self.report_boot(host);
                 if self.sizes.is_authenticated {
-                    self.net.authenticate(host as u64, Identity::Node(self.servers[host].id));
+                    self.net
+                        .authenticate(host as u64, Identity::Node(self.servers[host].certified()));
                 }
                 self.net.listen(host as u64, &self.servers[host].address());
                 self.launch(host, engine);
@@ -220,6 +233,10 @@ impl<A: Application> World<'_, A> {
         own.crowded_above = [0, 1, 64, 64][self.schedule.key.k0 as usize >> 20 & 3];
         own.observer = Some(Box::new(tape.clone()));
         own.group_observers = Some(server.group_tapes.observers());
+        if server.misconfiguration == Some(Misconfiguration::OneClient) {
+            own.clients_max = 1;
+        }
+
         let mut seeds = self.hosts[host].seeds.clone();
         seeds.remove(host);
         let mut settings = self.sizes.engine(seeds);
@@ -331,6 +348,11 @@ impl<A: Application> World<'_, A> {
 
         let mut trigger = None;
         for recorded in steps {
+            let id = self.servers[host].id;
+            if self.servers[host].certified() != id {
+                self.record(servers::check_impostor(id, recorded.input.as_ref()));
+            }
+
             let replica = self.servers[host].replica.as_mut()?;
             let cause = recorded.input.as_ref().and_then(super::faults::moment_of_input);
             let step = recorded.repeat_on(replica);
@@ -345,7 +367,6 @@ impl<A: Application> World<'_, A> {
                 self.check_match_indexes(host);
             }
             if trigger.is_none() && !self.triggers.is_empty() {
-                let id = self.servers[host].id;
                 let occurs = |moment| {
                     cause == Some(moment) && !step.outputs.is_empty()
                         || step.outputs.iter().any(|it| super::faults::is_moment(moment, id, it))

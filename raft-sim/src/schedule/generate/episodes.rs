@@ -28,6 +28,8 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
         Some(Theme::Leases) => &[deposed_reader, lost_successor, new_timeouts, old_messages],
         Some(Theme::Snapshots) => &[disturbed_install, long_absence, restart_before_snapshot],
         Some(Theme::Membership) => &[interrupted_change, quick_return, hasty_promotion],
+        Some(Theme::Disks) => &[two_new_disks],
+        Some(Theme::Recovery) => &[long_absence],
         Some(Theme::Witnesses) => &[witness_and_back, disturbed_install],
         Some(Theme::Sessions) => &[lost_reply, deposed_reader],
         Some(Theme::Outages) => &[stuck_learner, brief_return],
@@ -249,13 +251,36 @@ fn quick_return(script: &mut Script<'_>) {
     script.ask_leader(Operation::AddVoter { member, witness: false, life: 0 });
 }
 
-/// A new member is promoted before it has caught up, and an old voter leaves.
+/// A member that has just replaced its disk leads while the next one does.
+fn two_new_disks(script: &mut Script<'_>) {
+    let first = script.any_voter();
+    script.add(Axis::Replace, Fault::LoseDisk { node: first });
+    script.wait(40, 120);
+    script.ask_leader(Operation::Transfer { to: first, replace: false });
+    script.wait(5, 20);
+
+    let second = script.any_voter();
+    script.add(Axis::Replace, Fault::LoseDisk { node: second });
+}
+
+/// A new member is promoted before it has caught up, and an old voter leaves. Sometimes the new member's
+/// disk hangs, and another leader takes over.
 fn hasty_promotion(script: &mut Script<'_>) {
     let member = script.plan.nodes().into();
     script.ask_leader(Operation::AddLearner { member, witness: false });
     script.wait(3, 15);
+
+    if script.plan.is_harsh() && script.random.one_in(1, 2) {
+        let for_ns = script.tenths(30, 100);
+        script.add(Axis::Membership, Fault::Hang { node: member, what: Hanging::Disk, for_ns });
+    }
     script.ask_leader(Operation::PromoteNow { member });
     script.wait(3, 15);
+
+    if script.plan.is_harsh() && script.random.one_in(1, 2) {
+        script.ask_leader(Operation::Transfer { to: 0, replace: false });
+        script.wait(5, 20);
+    }
 
     let old = script.any_voter();
     script.ask_leader(Operation::Remove { member: old });

@@ -52,6 +52,7 @@ impl Biases {
                 leanings.restarts |= s.one_in(1, 4);
             }
             Some(Theme::Outages) => leanings.lagging = true,
+            Some(Theme::Disks) => leanings.renewal = true,
             Some(Theme::Witnesses) => leanings.witnesses = true,
             Some(Theme::Growth) => {
                 leanings.lagging = false;

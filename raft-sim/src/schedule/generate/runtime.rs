@@ -43,7 +43,7 @@ const INCIDENTS: [(Incident, u64, u64); 13] = [
 ];
 
 /// The incidents that only focused plans have, in the same form.
-const FOCUSED_INCIDENTS: [(Incident, u64, u64); 9] = [
+const FOCUSED_INCIDENTS: [(Incident, u64, u64); 13] = [
     (Incident::RollBack, 50, 3),
     (Incident::LoseVolume, 20, 8),
     (Incident::Compare, 30, 4),
@@ -53,6 +53,10 @@ const FOCUSED_INCIDENTS: [(Incident, u64, u64); 9] = [
     (Incident::SwapAddresses, 15, 10),
     (Incident::ChangeFrameLimit, 15, 10),
     (Incident::DeleteDirectory, 15, 10),
+    (Incident::LoseReplies, 40, 6),
+    (Incident::WrongCertificate, 15, 10),
+    (Incident::LimitClients, 15, 10),
+    (Incident::ForbiddenRequest, 20, 8),
 ];
 
 /// Drops the kinds of fault that do not apply to the runtime, and makes those more frequent that
@@ -94,6 +98,8 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
                 Incident::Backup | Incident::Restore | Incident::RaiseVersion => (0, 0),
                 Incident::KillClient | Incident::IsolateClient => (0, for_ns),
                 Incident::Compare | Incident::FailQuery | Incident::FailCapture => (0, 0),
+                Incident::LoseReplies | Incident::ForbiddenRequest => (0, 0),
+                Incident::WrongCertificate | Incident::LimitClients => (node, for_ns),
                 Incident::Throttle | Incident::RollBack => (node, for_ns),
                 Incident::Restart | Incident::Move | Incident::CorruptStopped => (node, for_ns / 4),
                 _ => (node, 0),

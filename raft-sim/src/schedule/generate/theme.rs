@@ -36,10 +36,14 @@ pub(crate) enum Theme {
     Outages,
     /// Large entries reach the limits of the log in bytes, while nodes keep restarting.
     Growth,
+    /// Disks are replaced one after another, so that leaders and snapshots disagree about them.
+    Disks,
+    /// A majority is lost, and the operator recovers the group from survivors whose logs differ.
+    Recovery,
 }
 
 impl Theme {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 13] = [
         Self::Elections,
         Self::Leases,
         Self::Snapshots,
@@ -51,6 +55,8 @@ impl Theme {
         Self::Groups,
         Self::Outages,
         Self::Growth,
+        Self::Disks,
+        Self::Recovery,
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -66,6 +72,8 @@ impl Theme {
             Self::Groups => "groups",
             Self::Outages => "outages",
             Self::Growth => "growth",
+            Self::Disks => "disks",
+            Self::Recovery => "recovery",
         }
     }
 
@@ -77,9 +85,9 @@ impl Theme {
     pub(super) fn sample(profile: ProfileId, stratum: &str, seed: u64) -> Option<Self> {
         // The weights are in the order of `ALL`, and the last is that of a broad plan.
         let mut weights = match profile {
-            ProfileId::Mixed => [12, 6, 4, 3, 0, 3, 0, 0, 0, 0, 0, 4],
-            ProfileId::MixedHarsh => [3, 3, 7, 6, 5, 6, 0, 0, 0, 3, 1, 2],
-            ProfileId::MixedRuntime => [2, 2, 3, 4, 1, 3, 7, 6, 2, 0, 0, 2],
+            ProfileId::Mixed => [12, 6, 4, 3, 0, 3, 0, 0, 0, 0, 0, 0, 0, 4],
+            ProfileId::MixedHarsh => [3, 3, 7, 6, 5, 6, 0, 0, 0, 3, 1, 2, 2, 2],
+            ProfileId::MixedRuntime => [2, 2, 3, 4, 1, 3, 7, 6, 2, 0, 0, 0, 0, 2],
             _ => return None,
         };
         if stratum != BROAD_STRATUM {
@@ -116,6 +124,10 @@ impl Theme {
             Self::Corruption | Self::Groups => (&[], &[Crash, PowerLoss, Partition, Replace]),
             Self::Outages => (&[Snapshots, Partition], &[Delay]),
             Self::Growth => (&[Snapshots, Crash], &[PowerLoss, Admission]),
+            Self::Disks => {
+                (&[Replace, Founding, Snapshots, Leadership], &[Partition, Delay, Duplicate])
+            }
+            Self::Recovery => (&[Recovery, Partition, Delay], &[Crash, Snapshots, DiskLatency]),
         };
 
         let is_on = |axis: &Axis| match axis.rare() {
@@ -147,6 +159,7 @@ impl Theme {
         let e = plan.knobs.election_ns;
         let weights = match self {
             Self::Membership | Self::Limits => [2, 4, 9, 1, 1],
+            Self::Recovery => [0, 0, 1, 4, 4], // Several members can survive.
             _ => [0, 1, 12, 1, 2],
         };
         plan.voters = 1 + s.weighted(&weights) as u32;
