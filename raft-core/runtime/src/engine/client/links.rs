@@ -34,7 +34,7 @@ use crate::{
 const WAITING_MAX: usize = 4_096;
 /// The maximum number of servers that a client remembers.
 const SERVERS_MAX: usize = 256;
-const FORMER_ADDRESSES_MAX: usize = 9;
+const SPARE_ADDRESSES_MAX: usize = 9;
 /// The attempts that a request needs if it is redirected to the leader once.
 const USUAL_ATTEMPTS: u32 = 2;
 /// An id that no server has. It stands in for the servers until one has been reached.
@@ -108,16 +108,15 @@ impl Link {
     }
 }
 
-/// The latest address of each server that a book has replaced or omitted. It may still be right, because
-/// books are not ordered by moves, and a repair removes a member for a moment.
+/// One further address for each of a few servers, which only searches use.
 #[derive(Default)]
-struct FormerAddresses(VecDeque<(NodeId, String)>);
+struct SpareAddresses(VecDeque<(NodeId, String)>);
 
-impl FormerAddresses {
+impl SpareAddresses {
     fn insert(&mut self, node: NodeId, address: String) {
         self.0.retain(|(other, _)| *other != node);
         self.0.push_front((node, address));
-        self.0.truncate(FORMER_ADDRESSES_MAX);
+        self.0.truncate(SPARE_ADDRESSES_MAX);
     }
 
     fn iter(&self) -> impl Iterator<Item = &String> {
@@ -131,7 +130,11 @@ pub(super) struct Links {
     local: Option<NodeId>,
     pub(super) local_requests: Vec<Vec<u8>>,
     links: BTreeMap<NodeId, Link>,
-    former: FormerAddresses,
+    /// The addresses that a book has replaced or omitted. They may still be right, because books are not
+    /// ordered by moves, and a repair removes a member for a moment.
+    former: SpareAddresses,
+    /// The differing addresses from servers with an outdated configuration, such as a new disk.
+    hearsay: SpareAddresses,
     /// The server at the other end of each connection. `Err` has the address of a search.
     connections: BTreeMap<ConnectionId, Result<NodeId, String>>,
     /// The index of the newest configuration whose address book has been adopted.
@@ -168,7 +171,8 @@ impl Links {
             local,
             local_requests: Vec::new(),
             links: BTreeMap::new(),
-            former: FormerAddresses::default(),
+            former: SpareAddresses::default(),
+            hearsay: SpareAddresses::default(),
             connections: BTreeMap::new(),
             book_index: LogIndex::ZERO,
             book_source: (None, Term::ZERO),
@@ -415,7 +419,7 @@ impl Links {
         let seeds = self.seeds.iter().map(|(address, _)| address);
         // The local server keeps its handle's address book current once it is a member.
         let known = self.links.values().map(|link| &link.advertised).chain(self.former.iter());
-        let known = known.filter(|_| self.local.is_none());
+        let known = known.chain(self.hearsay.iter()).filter(|_| self.local.is_none());
         let addresses: Vec<&String> = seeds.chain(known).collect();
         let Some(address) =
             self.searches.checked_rem(addresses.len()).map(|at| addresses[at].clone())
@@ -541,9 +545,12 @@ impl Links {
         }
         // A server with an outdated configuration is trusted only about itself.
         let is_current = index == self.book_index;
-        for (node, address) in book.iter().filter(|(node, _)| is_current || sender == Some(**node))
-        {
-            if self.links.len() < SERVERS_MAX || self.links.contains_key(node) {
+        for (node, address) in book {
+            if !is_current && sender != Some(*node) {
+                if self.links.get(node).is_none_or(|link| link.advertised != *address) {
+                    self.hearsay.insert(*node, address.clone());
+                }
+            } else if self.links.len() < SERVERS_MAX || self.links.contains_key(node) {
                 let link = self.links.entry(*node).or_default();
                 let earlier = mem::replace(&mut link.advertised, address.clone());
                 if !earlier.is_empty() && earlier != *address {
@@ -613,6 +620,14 @@ mod tests {
         adopt(links, (1, 1, 1), &[1, 2, 3]);
         assert_eq!(adopt(links, (1, 1, 2), &[1, 3]), [1, 3]);
         assert!(links.former.iter().eq(["2"]));
+    }
+
+    #[test]
+    fn the_addresses_from_a_blank_server_are_kept_for_searches() {
+        let links = &mut Links::new(&Settings::default(), None);
+        adopt(links, (1, 1, 1), &[1, 2]);
+        assert_eq!(adopt(links, (2, 0, 0), &[1, 2, 3]), [1, 2]);
+        assert!(links.hearsay.iter().eq(["3"]));
     }
 
     #[test]
