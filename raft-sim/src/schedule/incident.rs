@@ -57,7 +57,7 @@ pub enum Incident {
     ChangeFrameLimit,
     /// The data directory of the running node is deleted.
     DeleteDirectory,
-    /// A client starts a write and a watch, and receives nothing for about as long as a session lasts.
+    /// A client starts a write and a watch, and it or its leader then hears nothing from the servers.
     LoseReplies,
     /// The node runs with the certificate of another node for a while.
     WrongCertificate,

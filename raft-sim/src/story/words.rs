@@ -279,9 +279,7 @@ fn describe_incident(node: u64, what: Incident, for_ns: Ns) -> String {
         Incident::SwapAddresses => format!("n{node} is restarted with two addresses swapped"),
         Incident::ChangeFrameLimit => format!("n{node} is restarted with another frame limit"),
         Incident::DeleteDirectory => format!("the data directory of n{node} is deleted"),
-        Incident::LoseReplies => {
-            "a client writes, and then receives nothing for a while".to_owned()
-        }
+        Incident::LoseReplies => "a client prepares a write whose reply will be lost".to_owned(),
         Incident::WrongCertificate => {
             format!("n{node} runs with another node's certificate for {long}")
         }

@@ -61,6 +61,8 @@ pub(super) struct Caller<'a, A: Application> {
     pub(super) drift_ppm: u64,
     /// The watches that are running, with their queries.
     pub(super) watches: RefCell<Vec<(CallId, QueryOf<A>)>>,
+    /// A session that is kept for [`Caller::watch_and_write`].
+    pub(super) spare_session: Cell<Option<HeldSession<A>>>,
     /// The term for which the process holds a `Leadership` that is not lost.
     pub(super) leadership: Cell<Option<Term>>,
 }
@@ -308,14 +310,19 @@ impl<'a, A: Application> Caller<'a, A> {
         });
     }
 
-    /// Starts a watch, and makes a write that is not in the schedule.
+    /// Starts a watch, and makes a write that is not in the schedule. A spare session is closed while
+    /// that write is in flight.
     pub(super) async fn watch_and_write(self: Rc<Self>, word: u64, timeout_ns: Ns) -> Result<()> {
         let call = kv::Call::Append { key: 0, value: word };
         let op = extra_operation(self.process, u32::from(word as u16), call);
         if self.watches.borrow().len() < WATCHES_MAX {
             self.start_watch(&op);
         }
-        self.write(&op, None, Some(timeout_ns)).await
+        self.write(&op, self.spare_session.take().map(Rc::new), Some(timeout_ns)).await
+    }
+
+    pub(super) async fn open_spare_session(self: Rc<Self>) {
+        self.spare_session.set(self.open_session().await);
     }
 
     /// Starts a lease read in the background.

@@ -259,7 +259,9 @@ impl<A: Application> World<'_, A> {
             Incident::ForbiddenRequest => {
                 return client.is_some_and(|it| self.administer_as_client(it));
             }
-            Incident::LoseReplies => return client.is_some_and(|it| self.lose_replies(it, word)),
+            Incident::LoseReplies => {
+                return client.is_some_and(|it| self.prepare_lost_replies(it, word));
+            }
             Incident::StrayConnection => return self.connect_by_mistake(host, word),
             Incident::FailCapture => self.client_ledger().lock().fails_next_capture = true,
             Incident::Compare => return self.compare(),
@@ -268,16 +270,31 @@ impl<A: Application> World<'_, A> {
         true
     }
 
-    /// Lets the requests of the client on `host` through, but holds back the replies until its sessions
-    /// are about to expire or have expired.
-    fn lose_replies(&mut self, host: usize, word: u64) -> bool {
-        let expiry_ns = self.sizes.link_timeout_ns.saturating_add(self.sizes.session_ttl_ns);
-        let for_ns = (expiry_ns / 4).saturating_mul(2 + (word >> 32) % 6);
-        self.watch.note(|| format!("runtime: this hits {}", self.hosts[host].name));
-        self.cut((0..self.servers.len()).map(|server| (server, host)).collect(), for_ns);
+    /// Lets the client on `host` open a session, and lose its replies soon afterwards.
+    fn prepare_lost_replies(&mut self, host: usize, word: u64) -> bool {
+        self.push_after(self.sizes.round_ns, Event::LoseReplies { host, word });
+        self.spawn_client(host, Duty::Calls, |it| it.open_spare_session())
+    }
+
+    /// Lets a write of the client on `host` through, and holds back the replies to that client or to its
+    /// leader. That lasts until the connections have timed out, and sometimes the sessions too.
+    pub(super) fn lose_replies(&mut self, host: usize, word: u64) {
+        if self.phase != Some(Phase::Chaos) {
+            return;
+        }
+
+        let extra_ns = self.sizes.session_ttl_ns.saturating_mul(2) >> ((word >> 32) % 6);
+        let for_ns = self.sizes.link_timeout_ns.saturating_add(extra_ns);
+        let deaf = self.leader().filter(|_| word >> 48 & 1 == 0).unwrap_or(host);
+        let senders = (0..self.servers.len()).filter(|server| *server != deaf);
+
+        self.begin_event("operator", deaf);
+        self.watch
+            .note(|| format!("runtime: {} stops hearing from the servers", self.hosts[deaf].name));
+        self.cut(senders.map(|server| (server, deaf)).collect(), for_ns);
 
         let timeout_ns = for_ns.saturating_add(self.sizes.link_timeout_ns);
-        self.spawn_client(host, Duty::Calls, |it| it.watch_and_write(word, timeout_ns))
+        self.spawn_client(host, Duty::Calls, |it| it.watch_and_write(word, timeout_ns));
     }
 
     pub(super) fn links_of(&self, host: usize, among: usize) -> Vec<(usize, usize)> {

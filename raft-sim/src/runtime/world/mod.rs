@@ -102,6 +102,11 @@ enum Event {
     Reconfigure {
         host: usize,
     },
+    /// The client on `host` makes a write whose reply is lost.
+    LoseReplies {
+        host: usize,
+        word: u64,
+    },
     /// An old copy replaces the data directory on `host`.
     RollBack {
         host: usize,
@@ -364,6 +369,7 @@ impl<'a, A: Application> World<'a, A> {
             Event::Reconnect(links) => self.reconnect(&links),
             Event::Unthrottle { host } => self.throttle(host, None),
             Event::Reconfigure { host } => self.reconfigure(host, None),
+            Event::LoseReplies { host, word } => self.lose_replies(host, word),
             Event::RollBack { host, copy } => self.roll_back(host, copy),
             Event::Look => {
                 self.push_after(self.sizes.round_ns / 2, Event::Look);

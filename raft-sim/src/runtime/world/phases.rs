@@ -270,6 +270,7 @@ impl<A: Application> World<'_, A> {
     fn stop_clients(&mut self) {
         for host in 0..self.hosts.len() {
             self.caller(host).inspect(|caller| caller.tasks.cancel());
+            self.client(host).inspect(|client| client.spare_session.set(None));
             self.ledger.lock().excuse(host);
             self.groups.excuse(host);
             if host > self.operator() {

@@ -202,6 +202,7 @@ impl<'a, A: Application> World<'a, A> {
             name: self.hosts[host].name.clone(),
             drift_ppm: self.schedule.plan.knobs.clock_error().into(),
             watches: Default::default(),
+            spare_session: Default::default(),
             leadership: Default::default(),
         })
     }

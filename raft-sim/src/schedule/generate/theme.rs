@@ -86,7 +86,7 @@ impl Theme {
         // The weights are in the order of `ALL`, and the last is that of a broad plan.
         let mut weights = match profile {
             ProfileId::Mixed => [12, 6, 4, 3, 0, 3, 0, 0, 0, 0, 0, 0, 0, 4],
-            ProfileId::MixedHarsh => [3, 3, 7, 6, 5, 6, 0, 0, 0, 3, 1, 2, 2, 2],
+            ProfileId::MixedHarsh => [3, 3, 7, 6, 5, 6, 0, 0, 0, 4, 1, 1, 1, 3],
             ProfileId::MixedRuntime => [2, 2, 3, 4, 1, 3, 7, 6, 2, 0, 0, 0, 0, 2],
             _ => return None,
         };
@@ -119,7 +119,7 @@ impl Theme {
                 &[ConditionalChanges, Membership, Delay],
                 &[Snapshots, Partition, Crash, DiskLatency, Leadership],
             ),
-            Self::Limits => (&[], &[Partition, Crash, Delay, Snapshots, Leadership]),
+            Self::Limits => (&[], &[Partition, Crash, Delay, Snapshots, Leadership, Admission]),
             Self::Sessions => (&[Partition], &[Crash, Pause, Delay, Leadership, Clog]),
             Self::Corruption | Self::Groups => (&[], &[Crash, PowerLoss, Partition, Replace]),
             Self::Outages => (&[Snapshots, Partition], &[Delay]),
@@ -181,6 +181,9 @@ impl Theme {
                 plan.operate.change_gap_ns = s.log_uniform(e, 8 * e);
                 plan.replace.gap_ns = s.log_uniform(4 * e, 16 * e);
                 plan.knobs.append_entries = s.log_uniform(1, 8) as u32;
+                if self == Self::Membership && plan.is_harsh() && s.one_in(1, 2) {
+                    slow_down_catching_up(plan, s);
+                }
             }
             Self::Outages => {
                 plan.chaos_ns = e * s.between(100, 160);
@@ -228,6 +231,15 @@ fn shorten(plan: &mut Plan, s: &mut Stream) {
     for time in times {
         *time = (*time / 3).max(e);
     }
+}
+
+/// Makes a new member fetch the whole log, one entry per round trip.
+fn slow_down_catching_up(plan: &mut Plan, s: &mut Stream) {
+    let e = plan.knobs.election_ns;
+    plan.snapshots.every_entries = 1_000;
+    plan.knobs.append_entries = 1;
+    plan.knobs.inflight_messages = 1;
+    plan.net.delay_mean_ns = s.log_uniform(e / 30, e / 8);
 }
 
 /// Makes terms short, logs diverge, and followers catch up one entry at a time.
