@@ -92,7 +92,9 @@ impl Node {
     /// its log came from messages that were meant for the old disk.
     fn update_newcomer(&mut self, committed: LogIndex) {
         let own_term = self.log.term_at(self.verified) == Some(self.hard.term);
-        let level = own_term && self.verified >= committed;
+        // After a restart, the only message so far may be a delayed one for an earlier disk.
+        let is_outdated = committed < self.commit && !self.own_seat.is_voter();
+        let level = own_term && self.verified >= committed && !is_outdated;
         let newcomer = if self.config_names_other_incarnation() {
             self.hard.joined
         } else {

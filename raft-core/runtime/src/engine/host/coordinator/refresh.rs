@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use raft_core::{
-    Bootstrap, Instant, NodeId,
+    Bootstrap, Instant, Membership, NodeId,
     client::protocol::{Book, Hello},
 };
 
@@ -98,7 +98,8 @@ impl Host {
         if self.is_repairing() {
             needed.extend(self.record.addresses.keys());
         }
-        if !members.contains(&me) || self.is_repairing() {
+        let is_outside = !members.contains(&me) || self.node().membership() == Membership::Removed;
+        if is_outside || self.is_repairing() {
             // The members that this node knows, if any, may all have been replaced.
             needed.extend(self.addresses.rumored_nodes());
         }
