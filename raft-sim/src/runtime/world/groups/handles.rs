@@ -289,6 +289,14 @@ impl<'a, A: Application> World<'a, A> {
                 place.discarded_databases += 1;
                 None
             }
+            // The database was in the directory that the operator has deleted.
+            Err(Error::Database(_)) if server.disk.is_deleted() => None,
+            // A repair cannot reset a state machine that has failed to write its initial state.
+            Err(Error::Halted(_))
+                if server.is_being_repaired && group.ledger.lock().has_capture_failed =>
+            {
+                None
+            }
             Err(error) => Some(error.to_string()),
         };
         let checked = groups::check_stop(&group.name, id, problem);
