@@ -55,6 +55,8 @@ pub struct System {
     how: &'static str,
     /// The command line, if the system runs as a child process.
     command: Option<&'static str>,
+    /// Returns the source code that constructs the system with a given name, if another package does.
+    constructor: Option<fn(&str) -> String>,
     executor: Executor,
     /// The rules that runs of this system do not check.
     ignored: RuleSet,
@@ -103,6 +105,7 @@ impl System {
             process: core::any::type_name::<P>,
             how: "variant",
             command: None,
+            constructor: None,
             version: P::VERSION,
             profile: P::PROFILE,
             promises,
@@ -155,6 +158,13 @@ impl System {
         Self { ignored: self.ignored.with(rules), ..self }
     }
 
+    /// Returns this system with another [`expression`](Self::expression), which `constructor` derives from
+    /// the system's name.
+    #[must_use]
+    pub fn constructed_by(self, constructor: fn(&str) -> String) -> Self {
+        Self { constructor: Some(constructor), ..self }
+    }
+
     /// The rules that were disabled with [`System::without_rules`].
     pub(crate) const fn disabled_rules(&self) -> RuleSet {
         self.ignored
@@ -195,10 +205,11 @@ impl System {
     #[must_use]
     pub fn expression(&self) -> String {
         let (how, process) = (self.how, (self.process)());
-        let system = match self.command {
-            Some(command) => format!("raft_sim::pipe::system({command:?}).unwrap()"),
-            None if self.is_runtime() => "raft_sim::runtime::system()".to_owned(),
-            None => format!("System::{how}::<{process}>({:?}, {})", self.name, self.variant),
+        let system = match (self.constructor, self.command) {
+            (Some(constructor), _) => constructor(self.name),
+            (_, Some(command)) => format!("raft_sim::pipe::system({command:?}).unwrap()"),
+            _ if self.is_runtime() => "raft_sim::runtime::system()".to_owned(),
+            _ => format!("System::{how}::<{process}>({:?}, {})", self.name, self.variant),
         };
         let ignored = self
             .ignored

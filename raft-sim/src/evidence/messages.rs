@@ -41,6 +41,7 @@ pub(crate) fn of_label(label: &MessageLabel) -> Message {
         }
         (MessageKind::APPEND_REPLY, _) => "an append response that acknowledges nothing".to_owned(),
         (MessageKind::HEARTBEAT, _) => "a heartbeat".to_owned(),
+        (MessageKind::SNAPSHOT, _) if last > 0 => format!("a snapshot up to entry {last}"),
         (MessageKind::TIMEOUT_NOW, _) => "TimeoutNow".to_owned(),
         (MessageKind::READ_INDEX, _) => "a read index request".to_owned(),
         (kind, _) => format!("a message of the kind {}", kind.name()),

@@ -89,6 +89,15 @@ pub(crate) struct Deviations {
     pub(crate) early_requests: bool,
     /// A candidate may still request votes when the election is over.
     pub(crate) late_requests: bool,
+    /// A leader may continue its term after a restart.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) resumes_term: bool,
+    /// A stored vote only names the candidate to which the term belongs.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) ballots: bool,
+    /// One step may finish the work of a term and begin the next term.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) merges_terms: bool,
 }
 
 /// The contents of a message.

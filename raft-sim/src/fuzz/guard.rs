@@ -14,7 +14,7 @@ use std::{
 use crate::{
     outcome::{RunOptions, RunOutcome, Verdict},
     schedule::Schedule,
-    system::System,
+    system::{System, panic_text},
 };
 
 /// A panic or hang that ended a run.
@@ -56,6 +56,8 @@ impl Crash {
 thread_local! {
     static GUARDED: Cell<bool> = const { Cell::new(false) };
     static PLACE: RefCell<(PathBuf, u32)> = RefCell::default();
+    /// The first panic on this thread since [`first_panic`] was last called.
+    static FIRST: RefCell<Option<CaughtPanic>> = const { RefCell::new(None) };
 }
 
 static HOOK: Once = Once::new();
@@ -75,9 +77,22 @@ pub fn run(
 /// Calls `work` with panic messages suppressed on this thread, and records the location of any
 /// panic for [`judge`]. It does not catch panics.
 pub fn guarded<T>(work: impl FnOnce() -> T) -> T {
+    install_hook();
+    let was_guarded = GUARDED.replace(true);
+    let done = work();
+    GUARDED.set(was_guarded);
+    done
+}
+
+fn install_hook() {
     HOOK.call_once(|| {
         let before = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
+            let caught =
+                || CaughtPanic { place: place_of(info), message: panic_text(info.payload()) };
+            // A thread that is ending may have dropped the variable.
+            let _ = FIRST.try_with(|first| _ = first.borrow_mut().get_or_insert_with(caught));
+
             if GUARDED.get() {
                 PLACE.with_borrow_mut(|place| *place = place_of(info));
             } else {
@@ -85,16 +100,35 @@ pub fn guarded<T>(work: impl FnOnce() -> T) -> T {
             }
         }));
     });
-    let was_guarded = GUARDED.replace(true);
-    let done = work();
-    GUARDED.set(was_guarded);
-    done
+}
+
+/// A panic that the system under test has caught by itself.
+#[derive(Debug)]
+pub struct CaughtPanic {
+    place: (PathBuf, u32),
+    message: String,
+}
+
+impl CaughtPanic {
+    /// Ends the run as if the panic had not been caught.
+    pub fn resume(self) -> ! {
+        PLACE.set(self.place);
+        panic::resume_unwind(Box::new(self.message))
+    }
+}
+
+/// Calls `work`, and returns the first panic that it has caught, as an executor does for its tasks.
+pub fn first_panic(work: impl FnOnce()) -> Option<CaughtPanic> {
+    install_hook();
+    FIRST.set(None);
+    work();
+    FIRST.take()
 }
 
 /// Calls `work` and catches its panic silently. The error reads `panics at FILE:LINE: MESSAGE`.
 pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     guarded(|| panic::catch_unwind(panic::AssertUnwindSafe(work))).map_err(|payload| {
-        let ((file, line), message) = (PLACE.take(), crate::system::panic_text(payload.as_ref()));
+        let ((file, line), message) = (PLACE.take(), panic_text(payload.as_ref()));
         format!("panics at {}:{line}: {message}", file.display())
     })
 }

@@ -112,6 +112,7 @@ impl Host {
             voters: start.voters,
             variant: start.variant,
             seed: start.seed,
+            now: start.now,
             plan: start.plan,
             term: hard.term,
             vote: hard.vote,
@@ -211,6 +212,7 @@ impl Host {
         let count = self.batch.min(self.inbox.len());
         for _ in 0..count {
             let Some(arrival) = self.inbox.pop_front() else { break };
+            self.core.set_time(self.now);
             match arrival {
                 Arrival::Message(from, message) => {
                     self.heard.push_back((from, message.label));

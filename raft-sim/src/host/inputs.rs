@@ -10,7 +10,6 @@ use raft_core::{LogIndex, NodeId};
 use super::{
     Message,
     hosted::{Arrival, Host, Hosted},
-    members::wanted,
 };
 use crate::{
     digest::Digest,
@@ -61,7 +60,7 @@ impl Host {
             Input::SnapshotTaken { digest, size_bytes, .. } => self.on_taken(digest, size_bytes),
             Input::SnapshotFailed { .. } => self.taking = None,
             Input::Operate(what) => {
-                let voters = wanted(&what, &self.shown.view.voters);
+                let voters = what.voters_after(&self.shown.view.voters);
                 if let Some(voters) = voters.filter(|_| self.shown.leads()) {
                     self.inbox.push_back(Arrival::Reconfigure(voters));
                     answer = Some(Answer::Accepted(0));

@@ -73,19 +73,23 @@ impl Members {
     }
 }
 
-/// Returns the voters that result from applying the operation to the current voters `now`. Returns
-/// `None` if the operation changes no voters or would leave none.
-pub(super) fn wanted(what: &Operation, now: &[NodeId]) -> Option<Vec<NodeId>> {
-    let mut voters = now.to_vec();
-    match what {
-        Operation::AddVoter { member, witness: false, .. } => voters.push(NodeId(*member)),
-        Operation::Remove { member } => voters.retain(|voter| voter.0 != *member),
-        Operation::ReplaceVoters { voters: new, .. } => {
-            voters = new.iter().copied().map(NodeId).collect();
+impl Operation {
+    /// Returns the voters that this request asks for, given the `current` ones in ascending order.
+    /// Returns `None` if it changes no voters or would leave none.
+    #[must_use]
+    pub fn voters_after(&self, current: &[NodeId]) -> Option<Vec<NodeId>> {
+        let mut voters = current.to_vec();
+        match self {
+            Self::AddVoter { member, witness: false, .. } => voters.push(NodeId(*member)),
+            Self::Remove { member } => voters.retain(|voter| voter.0 != *member),
+            Self::ReplaceVoters { voters: new, .. } => {
+                voters = new.iter().copied().map(NodeId).collect();
+            }
+            _ => return None,
         }
-        _ => return None,
+
+        voters.sort_unstable();
+        voters.dedup();
+        (!voters.is_empty() && voters != current).then_some(voters)
     }
-    voters.sort_unstable();
-    voters.dedup();
-    (!voters.is_empty() && voters != now).then_some(voters)
 }

@@ -22,8 +22,8 @@
 //!
 //! Every message needs a correct [`MessageLabel`], because the oracles use labels to check votes
 //! and acknowledgements. All randomness must come from [`Restart::seed`], and all timing from
-//! [`Work::Wait`]. The `pure` oracle detects a core that reads a clock, uses a thread-local RNG or
-//! depends on hash map order.
+//! [`Work::Wait`] and [`Raft::set_time`]. The `pure` oracle detects a core that reads a clock, uses a
+//! thread-local RNG or depends on hash map order.
 //!
 //! ```no_run
 //! use raft_sim::host::*;
@@ -55,7 +55,7 @@ mod work;
 
 /// Re-exports of the types that an adapter needs from other modules and crates.
 pub use crate::process::{Claim, Entry, Liberties, MessageKind, MessageLabel, PeerView, Promises};
-use crate::{process::Kind, schedule::plan::Plan};
+use crate::{process::Kind, schedule::plan::Plan, units::Ns};
 pub use bytes::Bytes;
 pub use hosted::Hosted;
 pub use message::{Body, Message};
@@ -117,6 +117,11 @@ pub trait Raft: 'static {
         Self: Sized,
     {
         ""
+    }
+
+    /// Tells the core its local time in nanoseconds, before each input.
+    fn set_time(&mut self, now: Ns) {
+        let _ = now;
     }
 
     /// Handles a message from node `from`. Messages can be delayed, reordered, duplicated or lost.
@@ -206,6 +211,8 @@ pub struct Restart<'a> {
     /// The seed from which the Raft library must derive all of its randomness. It differs at each
     /// start of the node.
     pub seed: u64,
+    /// The node's local time, in nanoseconds.
+    pub now: Ns,
     /// The plan of the run, with settings such as timeouts, Pre-Vote and message size limits.
     pub plan: &'a Plan,
     /// The last persisted term.

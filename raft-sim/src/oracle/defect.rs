@@ -170,6 +170,8 @@ defects! {
     DamageNotReported, StatusAccuracy, "damage not reported";
     ImpostorAdmitted, AccessControl, "server with a wrong certificate admitted";
     ForbiddenRequestServed, AccessControl, "forbidden request served";
+    ConfigurationNotStored, ConfigurationSafety, "voters differ from the log";
+    ThreadUsed, Pure, "work on another thread";
 }
 
 impl Defect {

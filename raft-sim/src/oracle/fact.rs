@@ -123,6 +123,13 @@ pub(crate) enum Fact<'a> {
     /// The node declared a transfer complete, and the bytes match no snapshot that was sent.
     ReceiveMismatched { meta: &'a SnapshotMeta, from: NodeId },
 
+    /// The node reported success for a write that it has not applied.
+    SucceededUnapplied { op: u64 },
+    /// The idle node reported other voters than those in its log.
+    OtherVoters { voters: &'a [NodeId], outgoing: &'a [NodeId] },
+    /// The node passed work to another thread.
+    ThreadUsed,
+
     /// An operator could not make a second plan for an interrupted recovery, for this reason.
     ReplanFailed(&'a str),
     /// A copy of the node's disk ran as a group of its own, and failed for this reason.

@@ -7,7 +7,7 @@ use super::{
     Observation, OracleId,
     testkit::{Kit, Seen, entry, hard},
 };
-use crate::process::{Claim, Liberties, MessageLabel};
+use crate::process::{Claim, EntryId, Liberties, MessageLabel};
 
 /// Runs the test scenario `story` with the checks set to tolerate the behaviours in `liberties`,
 /// and returns their verdict.
@@ -171,4 +171,106 @@ fn a_vote_may_count_whose_voter_is_in_a_later_term_for_good() {
     let open = free(three(), liberties, |kit| elected(kit, 4));
     let open = open.expect_err("after a crash it may vote for another in this very term");
     assert_eq!(open.oracle, OracleId::LeaderHoldsDurableQuorum);
+}
+
+#[test]
+fn only_a_restarted_leader_may_resume_its_term() {
+    let restart_and_lead = |kit: &mut Kit, node| {
+        kit.elect(1, 5, &[2])?;
+        kit.crash(node)?;
+        kit.boot(node)?;
+        kit.lead(node)
+    };
+    let take = |liberties: &mut Liberties| liberties.resumes_term = true;
+    ends_alarm(three, take, OracleId::ElectionSafety, |kit| restart_and_lead(kit, 1));
+
+    let liberties = Liberties { resumes_term: true, ..Liberties::default() };
+    let other = free(three(), liberties, |kit| restart_and_lead(kit, 2));
+    assert_eq!(other.unwrap_err().oracle, OracleId::ElectionSafety);
+}
+
+/// Lets a leader that has committed nothing in its term leave a joint configuration for `voters`.
+fn leave_joint_early(kit: &mut Kit, voters: &[u64]) -> Seen {
+    let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
+    kit.view(1, |view| {
+        view.voters = nodes(&[1, 2]);
+        view.outgoing = nodes(&[1, 3]);
+    })?;
+    kit.elect(1, 2, &[2, 3])?;
+
+    kit.append(1, 2, 1)?;
+    kit.view(1, |view| {
+        view.configuration = LogIndex(1);
+        view.voters = nodes(voters);
+        view.outgoing.clear();
+    })
+}
+
+#[test]
+fn only_a_joint_change_that_keeps_the_newest_voters_may_precede_a_commit() {
+    let take = |liberties: &mut Liberties| liberties.joint_changes = true;
+    ends_alarm(three, take, OracleId::ConfigurationSafety, |kit| leave_joint_early(kit, &[1, 2]));
+
+    let liberties = Liberties { joint_changes: true, ..Liberties::default() };
+    let reverted = free(three(), liberties, |kit| leave_joint_early(kit, &[1, 3]));
+    assert_eq!(reverted.unwrap_err().oracle, OracleId::ConfigurationSafety);
+}
+
+#[test]
+fn a_resumed_leader_may_replace_only_an_entry_that_nobody_has() {
+    let liberties = Liberties { resumes_term: true, ..Liberties::default() };
+    let replace = |was_sent: bool| {
+        free(Kit::settled(1), liberties, |kit| {
+            kit.append(1, 1, 1)?;
+            if was_sent {
+                kit.append(2, 1, 1)?;
+            }
+
+            kit.crash(1)?;
+            kit.boot(1)?;
+            kit.lead(1)?;
+            kit.log(1, 2, &[EntryId { hash: 77, ..entry(1, 2) }])
+        })
+    };
+
+    replace(false).unwrap();
+    assert_eq!(replace(true).unwrap_err().oracle, OracleId::LogMatching);
+}
+
+#[test]
+fn a_new_leader_may_inherit_only_what_is_committed() {
+    let commit_alone = |kit: &mut Kit, index| {
+        kit.elect(1, 1, &[2])?;
+        kit.replicate(1, 1, 2)?;
+        kit.replicate(2, 1, 2)?;
+        kit.commit(1, 1)?;
+        kit.elect(2, 2, &[3])?;
+        kit.commit_untold(2, index)
+    };
+    let take = |liberties: &mut Liberties| liberties.inherits_commit = true;
+    ends_alarm(three, take, OracleId::OnlyVotersCount, |kit| commit_alone(kit, 1));
+
+    let liberties = Liberties { inherits_commit: true, ..Liberties::default() };
+    let beyond = free(three(), liberties, |kit| commit_alone(kit, 2));
+    assert_eq!(beyond.unwrap_err().oracle, OracleId::OnlyVotersCount);
+}
+
+#[test]
+fn tasks_may_send_an_acknowledgement_that_was_true_when_its_term_ended() {
+    let acknowledge = |kit: &mut Kit, index| {
+        kit.elect(1, 1, &[2])?;
+        kit.replicate(1, 1, 2)?;
+        kit.replicate(2, 1, 1)?;
+        kit.vote(2, 2, 3)?;
+        kit.write(2, None, Some(1), &[])?;
+
+        let label = MessageLabel::append_reply(Term(1), Some(LogIndex(index)));
+        kit.see(Observation::Sent { node: NodeId(2), to: NodeId(1), label: &label })
+    };
+    let take = |liberties: &mut Liberties| liberties.runs_tasks = true;
+    ends_alarm(three, take, OracleId::PersistBeforeSend, |kit| acknowledge(kit, 1));
+
+    let liberties = Liberties { runs_tasks: true, ..Liberties::default() };
+    let untrue = free(three(), liberties, |kit| acknowledge(kit, 2));
+    assert_eq!(untrue.unwrap_err().oracle, OracleId::PersistBeforeSend);
 }

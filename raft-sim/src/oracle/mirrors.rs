@@ -374,6 +374,14 @@ impl Mirrors {
         self.reigns.get(&term).is_some_and(|reign| reign.slot == slot)
     }
 
+    /// Returns whether the node at `slot` has won its current term before its latest restart.
+    pub(super) fn has_resumed(&self, slot: usize) -> bool {
+        let node = &self.nodes[slot];
+        self.reigns
+            .get(&node.term)
+            .is_some_and(|reign| reign.slot == slot && reign.boot < node.boot)
+    }
+
     /// Returns whether the node at `slot` has no reason to discard the messages of `sender`. It is
     /// enabled, takes both for voters, and has had no earlier disk for which a message could be meant.
     pub(super) fn are_peers(&self, slot: usize, sender: usize) -> bool {

@@ -15,7 +15,7 @@ use super::{
         labels::Labels,
         request_completion::{self, RequestCompletion},
         status_accuracy::{self, StatusAccuracy},
-        storage_requests, versions,
+        storage_requests, tasks, versions,
     },
     efficiency::{flow_control, retransmission::Retransmission, snapshot_supply::SnapshotSupply},
     liveness::{
@@ -125,6 +125,11 @@ impl Monitors {
                 self.progress.on_write_rejected(c, n);
                 found.add(error_reasons::on_write_rejected(c, n, why));
             }
+            Fact::SucceededUnapplied { op } => found.add(tasks::succeeded_unapplied(c, n, op)),
+            Fact::OtherVoters { voters, outgoing } => {
+                found.add(tasks::other_voters(c, n, voters, outgoing))
+            }
+            Fact::ThreadUsed => found.add(tasks::thread_used(c, n)),
             Fact::TicketReissued(ticket) => found.add(request_completion::reissued(c, n, ticket)),
             Fact::UnknownTicketCompleted(kind, ticket) => {
                 found.add(request_completion::not_pending(c, n, kind, ticket));

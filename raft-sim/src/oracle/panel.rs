@@ -180,6 +180,10 @@ impl Oracles {
         self.persist_before_send.late_votes = liberties.late_votes;
         self.quorum_at_election.late_votes = liberties.late_votes;
         self.only_voters.in_batches = liberties.waits_for_disk;
+        self.only_voters.inherits_commit = liberties.inherits_commit;
+        self.persist_before_send.log_ends = liberties.runs_tasks.then(Default::default);
+        self.election.resumes_term = liberties.resumes_term;
+        self.configuration.joint_changes = liberties.joint_changes;
         self.steps.liberties = liberties;
         self
     }

@@ -22,7 +22,7 @@ use self::{
     parse::{Fields, Parsed, list, object},
 };
 pub(crate) use self::{child::end_all, frozen::frozen_wording};
-use crate::{host::*, process::Kind, system::System};
+use crate::{host::*, process::Kind, system::System, units::Ns};
 
 /// Returns the system that runs `command` as a child process. The command is split into words by
 /// shell rules, but no shell is started.
@@ -60,6 +60,7 @@ struct PipeNode {
     /// The instance number that identifies this node in the protocol. It differs from the node id
     /// because a node may restart, or run twice for the determinism check.
     core: u64,
+    now: Ns,
     work: Vec<Work>,
     status: Status,
 }
@@ -76,7 +77,8 @@ impl PipeNode {
         RUN.set(Rc::downgrade(&run));
         run.borrow_mut().1 += 1;
         let core = run.borrow().1;
-        let mut new = Self { run, core, work: Vec::new(), status: Status::default() };
+        let mut new =
+            Self { run, core, now: from.now, work: Vec::new(), status: Status::default() };
         new.request(boot(from), "", Ok);
         Ok(new)
     }
@@ -90,6 +92,7 @@ impl PipeNode {
         read: fn(Value) -> Parsed<T>,
     ) -> Option<T> {
         what["core"] = self.core.into();
+        what["now"] = self.now.to_string().into();
         let request_line = format!("{what}\n");
         let (process, _, failed) = &mut *self.run.borrow_mut();
         let raw = (!*failed).then(|| process.request(&request_line))?;
@@ -102,7 +105,9 @@ impl PipeNode {
         let response = raw.and_then(|line| parse_response(&line, &mut take));
         response.unwrap_or_else(|why| {
             *failed = true;
-            self.work.push(Work::Halt(format!("{why}{REQUEST}{:.300}", request_line.trim_end())));
+            // The IDs of stored findings were computed from requests without a time.
+            what.as_object_mut().and_then(|fields| fields.shift_remove("now"));
+            self.work.push(Work::Halt(format!("{why}{REQUEST}{:.300}", what.to_string())));
             None
         })
     }
@@ -111,6 +116,10 @@ impl PipeNode {
 impl Raft for PipeNode {
     fn start(_: &Restart<'_>) -> Result<Self, String> {
         Err("an external system must be started with --command".to_owned())
+    }
+
+    fn set_time(&mut self, now: Ns) {
+        self.now = now;
     }
 
     fn receive(&mut self, from: NodeId, message: &Message) {

@@ -183,6 +183,10 @@ pub(super) fn handshake(of: &mut Fields) -> Parsed<(String, String, Promises, Li
         ("liberties", "hides-progress", &mut liberties.hides_progress),
         ("liberties", "ignores-newer-terms", &mut liberties.ignores_newer_terms),
         ("liberties", "reads-by-lease", &mut liberties.reads_by_lease),
+        ("liberties", "resumes-term", &mut liberties.resumes_term),
+        ("liberties", "joint-changes", &mut liberties.joint_changes),
+        ("liberties", "ballots", &mut liberties.ballots),
+        ("liberties", "inherits-commit", &mut liberties.inherits_commit),
     ];
     let names = |value| list(value, text);
     let mut declared = [of.get("promises", names)?, of.get("liberties", names)?];

@@ -17,8 +17,8 @@ pub(crate) use message::AnyMessage;
 use raft_core::{LogIndex, NodeId, Options, Origin, PeerStatus, RecoveryPlan, SnapshotId};
 
 use super::{
-    BootRefused, Effect, Entry, EntryId, HardRecord, Input, Kind, MessageLabel, NodeView, Ns,
-    Process, Promises, Standing, Start, Stepped, Told, core::Core,
+    BootRefused, Effect, Entry, EntryId, HardRecord, Input, Kind, MessageLabel, NodeView, Notice,
+    Ns, Process, Promises, Standing, Start, Stepped, Told, core::Core,
 };
 use crate::digest::Digest;
 
@@ -101,6 +101,8 @@ macro_rules! forward_methods {
 
 forward_methods! {
     fn heard(mut self) -> Option<(NodeId, MessageLabel)>;
+    fn wake(mut self, now: Ns) -> bool;
+    fn notice(mut self) -> Option<Notice>;
     fn settled(mut self) -> Stepped;
     fn image(mut self, id: u64) -> Bytes;
     fn install(mut self, index: LogIndex, image: Bytes);

@@ -174,6 +174,12 @@ impl MessageLabel {
         Self { first: previous.next(), last, ..Self::plain(MessageKind::APPEND, term) }
     }
 
+    /// Creates the label of a whole snapshot that covers the entries up to `last`.
+    #[must_use]
+    pub const fn snapshot(term: Term, last: LogIndex) -> Self {
+        Self { last, ..Self::plain(MessageKind::SNAPSHOT, term) }
+    }
+
     /// Creates the label of an append response. `matched` is the index up to which the sender's log
     /// matches the leader's, or `None` if the response asserts no match.
     #[must_use]

@@ -56,6 +56,20 @@ pub struct Liberties {
     /// A leader may serve any read under a lease of its own, without a round of heartbeats. A stale
     /// read is still reported.
     pub reads_by_lease: bool,
+    /// A leader may continue its term after a restart, without an election. It is still reported if it
+    /// has lost an entry that it had sent, and writes another one in its place.
+    pub resumes_term: bool,
+    /// Every change of the voters enters, leaves or replaces one half of a joint configuration. A change
+    /// that keeps the newest voters as one half need not wait for a commit in the leader's term.
+    pub joint_changes: bool,
+    /// Each term belongs to one candidate, as a ballot does in Paxos. A node stores that candidate as its
+    /// vote whenever it adopts the term, and only its reply shows whether it has granted the vote.
+    pub ballots: bool,
+    /// A new leader may raise its commit index without a quorum, over entries that are committed already.
+    pub inherits_commit: bool,
+    /// The system consists of tasks that the simulator cannot look into. A message may wait inside the
+    /// node for any time, and the process implements [`Process::wake`] and [`Process::notice`].
+    pub runs_tasks: bool,
 }
 
 /// A description of one of the systems that a process type implements.

@@ -13,6 +13,7 @@ pub(crate) mod erased;
 pub mod inspect;
 mod label;
 mod liberties;
+mod notice;
 mod stored;
 pub mod view;
 
@@ -33,6 +34,7 @@ use crate::{
 pub use inspect::{Standing, Told};
 pub use label::{Claim, MessageKind, MessageLabel};
 pub use liberties::{Kind, Liberties};
+pub use notice::Notice;
 pub use stored::{DiskImage, Entry, EntryId, HardRecord, Publish, Snapshot};
 pub use view::{Changed, NodeView, PeerView};
 
@@ -497,6 +499,19 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
     /// Returns the sender and a summary of the next message that the node has taken from its input
     /// queue and not yet reported. Called only for systems that set [`Liberties::waits_for_disk`].
     fn heard(&mut self) -> Option<(NodeId, MessageLabel)> {
+        None
+    }
+
+    /// Moves the node's clock to its deadline or beyond, and returns whether the node has reacted, so
+    /// that an [`Input::Tick`] must follow. A process that does not know its next timer can thus ask for
+    /// frequent deadlines without filling the trace. Called only with [`Liberties::runs_tasks`].
+    fn wake(&mut self, now: Ns) -> bool {
+        let _ = now;
+        true
+    }
+
+    /// Returns the next notice of the last step. Called only with [`Liberties::runs_tasks`].
+    fn notice(&mut self) -> Option<Notice> {
         None
     }
 

@@ -45,8 +45,12 @@ fn vote(step: &Step<'_>) -> Option<Action> {
         let flaw = Flaw { name, clause: format!(", and now {then}") };
         Action::new(Kind::Vote, Topic::Election, text).flawed(Some(flaw))
     } else if now.vote > 0 && now.vote != step.n && before.boots == now.boots {
-        let text = format!("votes for n{} in term {term}", now.vote);
-        Action::new(Kind::Vote, Topic::Election, text).flawed(step.vote())
+        if step.known.deviations.ballots {
+            Action::new(Kind::Vote, Topic::Election, format!("adopts term {term} of n{}", now.vote))
+        } else {
+            let text = format!("votes for n{} in term {term}", now.vote);
+            Action::new(Kind::Vote, Topic::Election, text).flawed(step.vote())
+        }
     } else {
         return None;
     };

@@ -67,6 +67,10 @@ impl Step<'_> {
 
     /// Returns the leader of the node's term, if it still leads that term.
     fn leader(&self) -> Option<(u64, &NodeNow)> {
+        if self.known.deviations.merges_terms && self.before.term != self.now.term {
+            return None;
+        }
+
         let leads = |(_, it): &(&u64, &NodeNow)| it.role == "Leader" && it.term == self.now.term;
         let (n, leader) = self.cluster.nodes.iter().find(leads).filter(|_| self.is_checkable())?;
         (*n != self.n).then_some((*n, leader))
@@ -92,6 +96,12 @@ impl Step<'_> {
         let (n, term) = (self.n, self.now.term);
         if !self.known.is_present {
             return (format!("wins term {term}"), None);
+        }
+        if self.known.deviations.resumes_term
+            && self.before.role != "Candidate"
+            && self.before.term == term
+        {
+            return (format!("resumes its leadership of term {term}"), None);
         }
         if !self.before.up && self.before.term == term {
             let clause = ", although it has restarted and has not won a new election".to_owned();

@@ -175,6 +175,9 @@ impl Watch {
             votes_for_leader: kind.liberties.votes_for_leader,
             early_requests: !kind.promises.persist_before_send,
             late_requests: kind.liberties.late_votes,
+            resumes_term: kind.liberties.resumes_term,
+            ballots: kind.liberties.ballots,
+            merges_terms: kind.liberties.runs_tasks,
         };
         self.testify(|| {
             (declared != Deviations::default()).then_some(Evidence::Deviations(declared))

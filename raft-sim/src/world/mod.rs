@@ -164,6 +164,8 @@ struct World<'s> {
     reordered: u64,
     effects: Vec<Effect<Erased>>,
     compared: node::shadow::ShadowBuffers,
+    /// Whether the healed nodes must converge before they get a new write.
+    withholds_probe: bool,
     scratch: Vec<EntryId>,
     /// The snapshots that were taken or sent, for looking up the contents of a snapshot that
     /// arrives in messages.
@@ -276,6 +278,7 @@ impl<'s> World<'s> {
             reordered: 0,
             effects: Vec::with_capacity(64),
             compared: node::shadow::ShadowBuffers::default(),
+            withholds_probe: false,
             scratch: Vec::with_capacity(64),
             known_snapshots: Vec::new(),
             script: script::Scripted::default(),

@@ -140,6 +140,12 @@ impl World<'_> {
                 !waits && self.clients.iter().all(|client| client.finished())
                     || self.watch.events >= self.schedule.plan.events_max / 4 * 3
             }
+            Stage::Settle if self.withholds_probe => {
+                if self.has_converged() {
+                    self.send_probe();
+                }
+                false
+            }
             Stage::Settle => self.clients[self.probe_client()].finished(),
             Stage::Drain => self.is_drained(),
             Stage::Quiesce => self.has_converged(),
@@ -201,6 +207,17 @@ impl World<'_> {
     pub(crate) fn on_phase_limit(&mut self, phase: u8) {
         if phase != self.stage as u8 || (self.stage == Stage::Drain && self.extend_draining()) {
             return;
+        }
+
+        let leaders =
+            self.healed_nodes().map(|host| &host.view).filter(|it| it.role == Role::Leader);
+        if let Some(view) = leaders.max_by_key(|it| it.term).filter(|_| self.withholds_probe) {
+            if view.last.term < view.term {
+                // A leader without an entry of its own term needs a write before it can commit.
+                self.limit(self.election().saturating_mul(30));
+                return self.send_probe();
+            }
+            self.stage = Stage::Quiesce;
         }
         if self.stage == Stage::Quiesce {
             self.check_layer_obligations();
@@ -307,7 +324,18 @@ impl World<'_> {
             if self.strict.on { self.strict.longest_election.max(election) } else { election };
         // Nodes with priority 0 wait much longer before they campaign, so extend the deadline.
         let passive = endures && self.hosts.iter().any(|host| host.condition.passive);
-        self.limit(longest.saturating_mul(if passive { 90 } else { 30 }).saturating_add(catch_up));
+
+        // A write wakes every task, and would hide that one has missed its signal.
+        self.withholds_probe = self.kind.liberties.runs_tasks && !self.has_converged();
+        let elections = if passive || self.withholds_probe { 90 } else { 30 };
+        self.limit(longest.saturating_mul(elections).saturating_add(catch_up));
+        if !self.withholds_probe {
+            self.send_probe();
+        }
+    }
+
+    fn send_probe(&mut self) {
+        self.withholds_probe = false;
         let keeper = self.probe_client();
         let probe = Call::Put { key: self.schedule.plan.work.keys, value: 1 << 62 };
         self.clients[keeper].extra.push_back(probe);

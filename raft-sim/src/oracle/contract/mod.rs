@@ -10,4 +10,5 @@ pub(super) mod request_completion;
 pub(super) mod role_order;
 pub(super) mod status_accuracy;
 pub(super) mod storage_requests;
+pub(super) mod tasks;
 pub(super) mod versions;

@@ -307,6 +307,12 @@ impl Point {
     #[must_use]
     pub const fn is_out_of_reach(self, liberties: Liberties) -> bool {
         match self {
+            // Tasks need not overlap their writes, and state no limit for them.
+            Self::AcksOutOfOrder | Self::AckAboveHoleLost | Self::PersistWindowFull
+                if liberties.runs_tasks =>
+            {
+                true
+            }
             // With only one write in flight at a time, writes cannot be reordered and leave no
             // gaps.
             Self::AcksOutOfOrder | Self::AckAboveHoleLost | Self::PersistWindowFull => {
@@ -316,6 +322,9 @@ impl Point {
             // first own entry. With hidden progress, the state cannot be observed.
             Self::CommitBlockedByPriorTerm => liberties.whole_appends || liberties.hides_progress,
             Self::AppendRefused => liberties.hides_progress,
+            Self::VoteSplit => liberties.ballots,
+            // Tasks may report every lost proposal as unknown.
+            Self::ProposalSuperseded => liberties.runs_tasks,
             _ => false,
         }
     }

@@ -262,6 +262,9 @@ impl Oracles {
         let mirror = &self.mirrors.nodes[slot];
         let (before, role) = (mirror.hard, mirror.role);
         let cut = self.mirrors.crash(slot, hard, log);
+        if self.election.resumes_term {
+            self.log_matching.forget_lost(&self.mirrors, slot);
+        }
         let grew = hard != before || cut.is_some_and(|from| from <= LogIndex(log.len() as u64));
         self.coverage.on_crash(event, &self.mirrors, slot, grew);
         self.coverage.hit_if(role == Role::Leader, Mark::LeaderCrashed);
@@ -340,13 +343,14 @@ impl Oracles {
         self.coverage.hit_if(self.lease_bound.was_asked(slot, term), Mark::LeadershipHandedOver);
         self.contacts.on_elected(slot, at);
         self.vote.on_elected(term, self.mirrors.nodes[slot].id);
-        if self.is_on(OracleId::ElectionSafety) {
+        let is_resumed = self.election.is_resumed(reign, held);
+        if self.is_on(OracleId::ElectionSafety) && !is_resumed {
             self.election.judge(term, reign, held)?;
         }
-        if self.is_on(OracleId::LeaderHoldsDurableQuorum) {
+        if self.is_on(OracleId::LeaderHoldsDurableQuorum) && !is_resumed {
             self.quorum_at_election.judge(&self.mirrors, slot, term)?;
         }
-        if self.is_on(OracleId::OnlyVotersCount) {
+        if self.is_on(OracleId::OnlyVotersCount) && !is_resumed {
             self.only_voters.on_elected(&self.mirrors, slot, term)?;
         }
         if self.is_on(OracleId::LeaderCompleteness) {
@@ -462,6 +466,7 @@ impl Oracles {
             let stopped = matches!(hard.disabled, Some(DisableReason::UnsupportedEntry { .. }));
             self.coverage
                 .hit_if(stopped && hard.disabled != before.disabled, Mark::UnknownEntryStopped);
+            self.persist_before_send.on_term(&self.mirrors, slot, hard.term);
             self.mirrors.note_hard(slot, hard);
             if self.is_on(OracleId::OneVotePerTerm) {
                 self.vote.on_durable(slot, node, before, hard)?;

@@ -2,7 +2,7 @@
 //! majorities.
 //!
 //! A step is safe if every majority of the old configuration overlaps every majority of the new
-//! one. That is true for adding or removing one voter, and for entering or leaving a joint
+//! one. That is true for adding or removing one voter, and for keeping one half of a joint
 //! configuration. It holds only for consecutive configurations, so each step must wait until the
 //! previous one is committed. Thesis §4.1–§4.3, and Ongaro's 2015 note on the bug in single-server
 //! changes.
@@ -18,12 +18,20 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConfigurationSafety {
     pub(crate) checks: u64,
+    /// Whether the system changes its voters only by way of joint configurations.
+    pub(crate) joint_changes: bool,
 }
 
-/// Returns the number of voters that are in only one of the two sets.
-fn apart(a: &[NodeId], b: &[NodeId]) -> usize {
-    let missing = |from: &[NodeId], of: &[NodeId]| from.iter().filter(|n| !of.contains(n)).count();
-    missing(a, b) + missing(b, a)
+/// Returns whether every majority of `a` has a node in common with every majority of `b`.
+fn majorities_overlap(a: &[NodeId], b: &[NodeId]) -> bool {
+    let common = a.iter().filter(|node| b.contains(node)).count();
+    let needed_of_common = |all: &[NodeId]| (all.len() / 2 + 1).saturating_sub(all.len() - common);
+    !a.is_empty() && !b.is_empty() && needed_of_common(a) + needed_of_common(b) > common
+}
+
+/// Returns whether the configuration of `view` needs a majority of exactly these `voters`.
+fn has_half(view: &NodeView, voters: &[NodeId]) -> bool {
+    !voters.is_empty() && (view.voters == voters || view.outgoing == voters)
 }
 
 /// Returns whether the change only reverts an uncommitted conversion of members to witnesses. The
@@ -75,7 +83,11 @@ impl ConfigurationSafety {
         before: &NodeView,
         after: &NodeView,
     ) -> Check {
-        self.has_committed(mirrors, slot, before, after)?;
+        // Two such changes by different leaders overlap in the voters that both keep.
+        let is_always_safe = self.joint_changes && has_half(after, &before.voters);
+        if !is_always_safe {
+            self.has_committed(mirrors, slot, before, after)?;
+        }
         let leads = before.role == Role::Leader
             && after.role == Role::Leader
             && before.term == after.term
@@ -85,15 +97,13 @@ impl ConfigurationSafety {
         }
         self.checks += 1;
         let node = mirrors.nodes[slot].id;
-        let step = if before.outgoing.is_empty() && after.outgoing.is_empty() {
-            apart(&before.voters, &after.voters) <= 1
-        } else if before.outgoing.is_empty() {
-            after.outgoing == before.voters
-        } else {
-            // A joint configuration may be left for either the incoming or the outgoing voters.
-            after.outgoing.is_empty() && [&before.voters, &before.outgoing].contains(&&after.voters)
+        let overlaps = |half: &[NodeId]| match self.joint_changes {
+            true => has_half(after, half),
+            false => {
+                majorities_overlap(half, &after.voters) || majorities_overlap(half, &after.outgoing)
+            }
         };
-        if !step {
+        if !overlaps(&before.voters) && !overlaps(&before.outgoing) {
             return broken(
                 OracleId::ConfigurationSafety,
                 node,
@@ -165,6 +175,19 @@ mod tests {
         ] {
             let (kit, seen) = changed_to(voters, members);
             kit.broke(seen, ConfigurationSafety, 1, "an entry of its own term 2");
+        }
+    }
+
+    #[test]
+    fn the_overlap_of_majorities_agrees_with_an_exhaustive_search() {
+        let members =
+            |set: u32| (0..6).filter(|bit| set >> bit & 1 == 1).map(NodeId).collect::<Vec<_>>();
+        let is_majority = |side: u32, set: u32| 2 * (side & set).count_ones() > set.count_ones();
+        for a in 1..64 {
+            for b in 1..64 {
+                let can_split = (0..64).any(|side| is_majority(side, a) && is_majority(!side, b));
+                assert_eq!(super::majorities_overlap(&members(a), &members(b)), !can_split);
+            }
         }
     }
 

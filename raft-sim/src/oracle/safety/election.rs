@@ -12,9 +12,17 @@ use crate::oracle::{About, Check, OracleId, broken, mirrors::Reign};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Election {
     pub(crate) checks: u64,
+    /// Whether a leader may continue its term after a restart.
+    pub(crate) resumes_term: bool,
 }
 
 impl Election {
+    /// Returns whether `reign` lawfully continues the period `held`, and so needs no votes.
+    pub(crate) fn is_resumed(&self, reign: Reign, held: Option<Reign>) -> bool {
+        let is_restart = |held: Reign| held.slot == reign.slot && held.boot < reign.boot;
+        self.resumes_term && reign.number == 1 && held.is_some_and(is_restart)
+    }
+
     /// Checks the new leadership period `reign` of `term`. It is a violation if the term already
     /// had the period `held`.
     pub(crate) fn judge(&mut self, term: Term, reign: Reign, held: Option<Reign>) -> Check {

@@ -11,6 +11,7 @@ use crate::{
     oracle::{
         About, Check, OracleId, broken,
         chain::{Chain, Link},
+        mirrors::Mirrors,
     },
     process::EntryId,
 };
@@ -32,6 +33,27 @@ impl LogMatching {
     pub(crate) fn begin_epoch(&mut self) {
         self.first.clear();
         self.others.clear();
+    }
+
+    /// Forgets the entries that the crashed node at `slot` had in memory, and that no node has any more.
+    /// If a message still carries one, its receiver shows it again.
+    pub(crate) fn forget_lost(&mut self, mirrors: &Mirrors, slot: usize) {
+        let node = &mirrors.nodes[slot];
+        for index in (node.disk.last().0 + 1..=node.memory.last().0).map(LogIndex) {
+            let Some(link) = node.memory.link(index) else { continue };
+            let has = |log: &Chain| log.link(index) == Some(link);
+            if mirrors.which(|it| has(&it.disk) || it.up && has(&it.memory)) != 0 {
+                continue;
+            }
+
+            self.others.remove(&(index, link.term));
+            // An empty place would hide the other terms at this index, and no entry has term 0.
+            if let Some(Some((term, _))) = self.first.get_mut(index.0 as usize - 1)
+                && *term == link.term
+            {
+                *term = Term::ZERO;
+            }
+        }
     }
 
     /// Checks that `entries`, which replace a log that ended at `last` from index `from` on, have

@@ -54,6 +54,8 @@ pub(crate) struct OnlyVoters {
     pub(crate) checks: u64,
     /// Whether one step may process several messages, first of one term and then of the next.
     pub(crate) in_batches: bool,
+    /// Whether a leader may know from its predecessor that entries are committed.
+    pub(crate) inherits_commit: bool,
     /// The vote and append replies that each node has received.
     told: Vec<Replies>,
     /// The replies that each node received in its previous term. Empty unless messages are
@@ -70,6 +72,7 @@ impl Default for OnlyVoters {
         Self {
             checks: 0,
             in_batches: false,
+            inherits_commit: false,
             told: vec![Replies::default(); NODES_MAX],
             earlier: Vec::new(),
             backed: LogIndex::ZERO,
@@ -202,6 +205,10 @@ impl OnlyVoters {
     ) -> Check {
         let node = &mirrors.nodes[slot];
         let commit = after.commit;
+        if self.inherits_commit && !first {
+            return Ok(());
+        }
+
         let led = before.filter(|view| view.role == Role::Leader && first).map(|view| view.term);
         let term = if after.role == Role::Leader { Some(after.term) } else { led };
         let Some(term) = term else {

@@ -4,9 +4,10 @@
 //! sender at that moment, which is the longest completed prefix of its writes. A write that is
 //! acknowledged while an earlier one is incomplete is not durable yet. Thesis §3.8.
 
-use raft_core::{LogIndex, LogPosition, NodeId};
+use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
 use crate::{
+    collections::FixedMap,
     evidence::Topic,
     oracle::{About, Check, Details, OracleId, broken, mirrors::Mirrors},
     process::{Claim, MessageLabel},
@@ -19,9 +20,22 @@ pub(crate) struct PersistBeforeSend {
     /// Whether the implementation may send a vote request after its term already has a leader or
     /// has ended.
     pub(crate) late_votes: bool,
+    /// For a system whose replies may wait in a queue, the end of each node's durable log when it left a
+    /// term, by slot and term.
+    pub(crate) log_ends: Option<FixedMap<(usize, Term), LogIndex>>,
 }
 
 impl PersistBeforeSend {
+    /// Records that the node at `slot` is about to have `term` on its disk.
+    pub(crate) fn on_term(&mut self, mirrors: &Mirrors, slot: usize, term: Term) {
+        let node = &mirrors.nodes[slot];
+        if let Some(log_ends) = &mut self.log_ends
+            && node.hard.term < term
+        {
+            log_ends.insert((slot, node.hard.term), node.disk.last());
+        }
+    }
+
     /// Checks a message that the node at `slot` sends against that node's durable state.
     pub(crate) fn on_sent(
         &mut self,
@@ -108,6 +122,12 @@ impl PersistBeforeSend {
         label: &MessageLabel,
         upto: LogIndex,
     ) -> Check {
+        // A reply that was true when its term ended is like one that the network has delayed.
+        let log_end = self.log_ends.as_ref().and_then(|ends| ends.get(&(slot, label.term)));
+        if log_end.is_some_and(|end| upto <= *end) {
+            return Ok(());
+        }
+
         let node = &mirrors.nodes[slot];
         let Some(chain) = node.disk.at(upto) else {
             return self.early(

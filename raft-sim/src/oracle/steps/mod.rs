@@ -107,7 +107,13 @@ impl Steps {
         let index = from.plus(kept as u64);
 
         let Some(removed) = follower.memory.link(index) else { return Ok(()) };
-        let leader = self.terms.term_of_last_append(slot).and_then(|term| mirrors.leading(term));
+        let term = if self.liberties.runs_tasks {
+            // The follower may be working on any append that it has received.
+            self.terms.newest_append(slot).filter(|term| *term == follower.term)
+        } else {
+            self.terms.term_of_last_append(slot)
+        };
+        let leader = term.and_then(|term| mirrors.leading(term));
         match leader.filter(|leader| leader.memory.link(index) == Some(removed)) {
             Some(leader) => needless_truncation(follower.id, leader.id, index),
             None => Ok(()),

@@ -82,7 +82,10 @@ impl Reads {
         let node = &mirrors.nodes[slot];
         let id = node.id;
 
-        if index < start.committed {
+        // A leader that resumes its term may forget a commit that no client has seen. `read-freshness`
+        // checks the others.
+        let may_forget = liberties.resumes_term && mirrors.has_resumed(slot);
+        if index < start.committed && !may_forget {
             let details = format!(
                 "{id} releases read {op} at index {index}, but entry {} was committed before the \
                  read began",

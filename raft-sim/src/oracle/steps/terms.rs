@@ -53,6 +53,11 @@ impl Terms {
         self.0.get(slot)?.last_append
     }
 
+    /// Returns the highest term of the appends and snapshots that the node at `slot` has received.
+    pub(super) fn newest_append(&self, slot: usize) -> Option<Term> {
+        self.0.get(slot)?.leaders.iter().map(|(term, _)| *term).max()
+    }
+
     pub(super) fn on_delivered(&mut self, mirrors: &Mirrors, message: Message<'_>) {
         let Message { from, to, label } = message;
         let node = &mirrors.nodes[to];

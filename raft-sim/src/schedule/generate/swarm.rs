@@ -63,6 +63,7 @@ pub fn extended_plan(id: ProfileId, seed: u64, filter: &AxisFilter) -> ExtendedP
     let of_theme = Theme::of(&base.stratum).map_or(&[][..], |theme| theme.added_axes(seed));
     let selected = [&ids_of(&axes), id.added_axes(), of_theme].concat();
     let mut plan = ExtendedPlan { base, extension: draw_extension(seed) };
+    plan.extension.until_heal = Theme::of(&plan.base.stratum) == Some(Theme::Idle);
     plan.keep_only(&filter.apply(&selected));
     plan
 }

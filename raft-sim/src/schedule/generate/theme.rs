@@ -40,10 +40,12 @@ pub(crate) enum Theme {
     Disks,
     /// A majority is lost, and the operator recovers the group from survivors whose logs differ.
     Recovery,
+    /// The clients soon stop, so that no later write repairs what the faults have broken.
+    Idle,
 }
 
 impl Theme {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::Elections,
         Self::Leases,
         Self::Snapshots,
@@ -57,6 +59,7 @@ impl Theme {
         Self::Growth,
         Self::Disks,
         Self::Recovery,
+        Self::Idle,
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -74,6 +77,7 @@ impl Theme {
             Self::Growth => "growth",
             Self::Disks => "disks",
             Self::Recovery => "recovery",
+            Self::Idle => "idle",
         }
     }
 
@@ -85,9 +89,9 @@ impl Theme {
     pub(super) fn sample(profile: ProfileId, stratum: &str, seed: u64) -> Option<Self> {
         // The weights are in the order of `ALL`, and the last is that of a broad plan.
         let mut weights = match profile {
-            ProfileId::Mixed => [12, 6, 4, 3, 0, 3, 0, 0, 0, 0, 0, 0, 0, 4],
-            ProfileId::MixedHarsh => [3, 3, 7, 6, 5, 6, 0, 0, 0, 4, 1, 1, 1, 3],
-            ProfileId::MixedRuntime => [2, 2, 3, 4, 1, 3, 7, 6, 2, 0, 0, 0, 0, 2],
+            ProfileId::Mixed => [12, 6, 4, 3, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 4],
+            ProfileId::MixedHarsh => [3, 3, 7, 6, 5, 6, 0, 0, 0, 4, 1, 1, 1, 0, 3],
+            ProfileId::MixedRuntime => [2, 2, 3, 4, 1, 3, 7, 6, 2, 0, 0, 0, 0, 0, 2],
             _ => return None,
         };
         if stratum != BROAD_STRATUM {
@@ -123,6 +127,7 @@ impl Theme {
             Self::Sessions => (&[Partition], &[Crash, Pause, Delay, Leadership, Clog]),
             Self::Corruption | Self::Groups => (&[], &[Crash, PowerLoss, Partition, Replace]),
             Self::Outages => (&[Snapshots, Partition], &[Delay]),
+            Self::Idle => (&[Snapshots], &[Partition, Crash, Membership, DiskLatency, DiskReorder]),
             Self::Growth => (&[Snapshots, Crash], &[PowerLoss, Admission]),
             Self::Disks => {
                 (&[Replace, Founding, Snapshots, Leadership], &[Partition, Delay, Duplicate])
@@ -158,7 +163,7 @@ impl Theme {
 
         let e = plan.knobs.election_ns;
         let weights = match self {
-            Self::Membership | Self::Limits => [2, 4, 9, 1, 1],
+            Self::Membership | Self::Limits | Self::Idle => [2, 4, 9, 1, 1],
             Self::Recovery => [0, 0, 1, 4, 4], // Several members can survive.
             _ => [0, 1, 12, 1, 2],
         };
@@ -189,6 +194,16 @@ impl Theme {
                 plan.chaos_ns = e * s.between(100, 160);
                 plan.operate.spares = 2;
                 plan.timed.partition_gap_ns = plan.chaos_ns;
+            }
+            Self::Idle => {
+                plan.chaos_ns = e * s.between(8, 24);
+                plan.work.ops = s.log_uniform(4, 24) as u32;
+                plan.work.think_mean_ns = s.log_uniform(e / 100, e);
+                plan.snapshots.every_entries = s.between(1, 4) as u32;
+                plan.snapshots.keep_entries = s.between(1, 2) as u32;
+                plan.timed.partition_gap_ns = s.log_uniform(2 * e, 8 * e);
+                plan.timed.crash_gap_ns = s.log_uniform(2 * e, 8 * e);
+                plan.operate.change_gap_ns = s.log_uniform(2 * e, 8 * e);
             }
             Self::Growth => {
                 plan.snapshots.every_entries = 1_000;

@@ -124,6 +124,7 @@ impl World<'_> {
         host.apply_queue.clear();
         host.applying = false;
         host.tickets.clear();
+        host.held_replies.clear();
         host.reads.clear();
         host.operations.clear();
         host.transfer = None;

@@ -108,6 +108,8 @@ pub(crate) struct Host {
     pub(crate) timer_local: Ns,
     pub(crate) timer_generation: u32,
     pub(crate) tickets: FixedMap<u64, ClientRequest>,
+    /// The replies to applied proposals whose success the node's tasks have yet to report.
+    pub(crate) held_replies: FixedMap<u64, ClientResult>,
     pub(crate) reads: FixedMap<u64, ClientRequest>,
     /// The ids of the operator requests that were accepted and have not ended.
     pub(crate) operations: Vec<u64>,
@@ -157,6 +159,7 @@ impl Host {
             timer_local: Ns::MAX,
             timer_generation: 0,
             tickets: FixedMap::default(),
+            held_replies: FixedMap::default(),
             reads: FixedMap::default(),
             operations: Vec::new(),
             transfer: None,
@@ -337,6 +340,9 @@ impl World<'_> {
             }
         }
         self.effects = effects;
+        if self.kind.liberties.runs_tasks {
+            self.handle_notices(n);
+        }
         if self.strict.on && self.watch.events.is_multiple_of(SAMPLE_EVERY) && !self.manual.was_used
         {
             self.report(n, Fact::Sampled);
@@ -612,7 +618,7 @@ impl World<'_> {
         let Some(deadline) = host.process.as_ref().and_then(|it| it.deadline()) else {
             return false;
         };
-        if deadline > local || self.withholds_timer(n, deadline) {
+        if deadline > local || self.withholds_timer(n, deadline) || !self.wake(n) {
             self.arm_timer(n);
             return false;
         }

@@ -9,3 +9,4 @@ pub(super) mod overrides;
 pub(super) mod queues;
 pub(super) mod shadow;
 pub(super) mod snapshots;
+mod tasks;

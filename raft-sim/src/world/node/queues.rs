@@ -303,12 +303,14 @@ impl World<'_> {
             }
             self.watch.see(Observation::OpApplied { op: *op, index });
         }
-        if let Some(ticket) = ticket
-            && let Some(asked) = self.end_ticket(n, ticket, false)
-        {
-            let reply = result.map_or(Reply::Done, |(_, reply)| reply);
-            let client_result =
-                if skipped { ClientResult::Superseded } else { ClientResult::Done(reply, index) };
+
+        let Some(ticket) = ticket else { return };
+        let reply = result.map_or(Reply::Done, |(_, reply)| reply);
+        let client_result =
+            if skipped { ClientResult::Superseded } else { ClientResult::Done(reply, index) };
+        if self.kind.liberties.runs_tasks {
+            self.hosts[n].held_replies.insert(ticket, client_result);
+        } else if let Some(asked) = self.end_ticket(n, ticket, false) {
             self.respond(n, asked, client_result);
         }
     }

@@ -10,6 +10,10 @@ use crate::{
     world::{World, observe::first_difference},
 };
 
+const CAUSES_IN_TASKS: &str = "; look for a clock of `std::time`, an unseeded random number, the \
+    order of a hash map, a `static` or `futures::select!`, and build with `--cfg tokio_unstable`, \
+    which seeds tokio's `select!` and `watch`";
+
 /// Reusable buffers for the determinism check, which compares a node with a second instance that
 /// receives the same inputs.
 #[derive(Debug, Default)]
@@ -78,7 +82,10 @@ impl World<'_> {
             what.get_or_insert("deadline".to_owned());
         }
         host.shadow_steps += 1;
-        if let Some(what) = what {
+        if let Some(mut what) = what {
+            if self.kind.liberties.runs_tasks {
+                what.push_str(CAUSES_IN_TASKS);
+            }
             let node = host.id;
             self.watch.see(Observation::ShadowDiffered { node, what: &what });
         }

@@ -73,7 +73,11 @@ impl World<'_> {
     /// the result to the node.
     pub(crate) fn on_snapshot_done(&mut self, n: usize, id: u64, snapshot: Snapshot) {
         let key = self.hosts[n].id.0 << 32 ^ self.hosts[n].boot << 16 ^ id;
-        if self.injects_failure(CHOOSE_TAKE, key, self.schedule.plan.snapshots.fail_one_in) {
+        // The storage calls of tasks have no error to return.
+        let may_fail = !self.kind.liberties.runs_tasks;
+        if may_fail
+            && self.injects_failure(CHOOSE_TAKE, key, self.schedule.plan.snapshots.fail_one_in)
+        {
             self.axes[Axis::Snapshots as usize].injected += 1;
             self.step(n, Input::SnapshotFailed { id }, None);
             return;

@@ -40,7 +40,7 @@ impl Player<'_, '_> {
 
     fn tick_at(&mut self, n: usize, due: Ns) -> Played {
         self.world.watch.now = self.world.watch.now.max(due);
-        self.tick(n)
+        if self.world.wake(n) { self.tick(n) } else { Ok(()) }
     }
 
     /// Ticks only the node `id` at its deadlines, until `timeout` has fired.
@@ -52,7 +52,9 @@ impl Player<'_, '_> {
             (view.role, view.term, it.servers[n].pre_vote_rounds)
         };
         let (before, appends) = (election(self), self.servers[n].append_rounds);
-        for _ in 0..TICKS_MAX {
+        // Most deadlines of tasks pass without a tick.
+        let ticks = if self.world.kind.liberties.runs_tasks { 32 * TICKS_MAX } else { TICKS_MAX };
+        for _ in 0..ticks {
             let due = self.due(n).ok_or(Halt::Failed(format!("n{id} has no deadline")))?;
             self.tick_at(n, due)?;
             let fired = match timeout {
@@ -65,7 +67,7 @@ impl Player<'_, '_> {
             }
         }
         let what = if timeout == Timeout::Election { "an election" } else { "a round of appends" };
-        Err(Halt::Failed(format!("n{id} did not start {what} in {TICKS_MAX} ticks")))
+        Err(Halt::Failed(format!("n{id} did not start {what} in {ticks} ticks")))
     }
 
     /// Advances the clock to `end`, and ticks each running server at its deadlines.

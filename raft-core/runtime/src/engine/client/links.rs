@@ -419,8 +419,8 @@ impl Links {
         let seeds = self.seeds.iter().map(|(address, _)| address);
         // The local server keeps its handle's address book current once it is a member.
         let known = self.links.values().map(|link| &link.advertised).chain(self.former.iter());
-        let known = known.chain(self.hearsay.iter()).filter(|_| self.local.is_none());
-        let addresses: Vec<&String> = seeds.chain(known).collect();
+        let known = known.filter(|_| self.local.is_none());
+        let addresses: Vec<&String> = seeds.chain(known).chain(self.hearsay.iter()).collect();
         let Some(address) =
             self.searches.checked_rem(addresses.len()).map(|at| addresses[at].clone())
         else {

@@ -1,0 +1,46 @@
+//! The mistakes that a host sees in the tasks of a node.
+
+use raft_core::NodeId;
+
+use crate::oracle::{About, Check, Cluster, Defect, Op};
+
+pub(crate) fn succeeded_unapplied(c: &impl Cluster, n: usize, op: u64) -> Check {
+    let id = c.node(n).id;
+    let details = format!("{id} reports success for operation {op}, which it has not applied");
+    Defect::WriteNotApplied.at(id, details.about(&[&id, &Op(op)]))
+}
+
+pub(crate) fn other_voters(
+    c: &impl Cluster,
+    n: usize,
+    voters: &[NodeId],
+    outgoing: &[NodeId],
+) -> Check {
+    let node = c.node(n);
+    let id = node.id;
+    let index = node.view.configuration;
+    let details = format!(
+        "{id} uses the voters {}, but its newest configuration, at index {index}, has {}",
+        names(voters, outgoing),
+        names(&node.view.voters, &node.view.outgoing)
+    );
+    Defect::ConfigurationNotStored.at(id, details.about(&[&id, &index]))
+}
+
+pub(crate) fn thread_used(c: &impl Cluster, n: usize) -> Check {
+    let id = c.node(n).id;
+    let details = format!(
+        "{id} uses `spawn_blocking`, `tokio::fs` or a thread of its own, whose timing no seed can \
+         repeat; run that work in a task"
+    );
+    Defect::ThreadUsed.at(id, details.about(&[&id]))
+}
+
+fn names(voters: &[NodeId], outgoing: &[NodeId]) -> String {
+    let list =
+        |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
+    match outgoing {
+        [] => list(voters),
+        _ => format!("{} (joint with {})", list(voters), list(outgoing)),
+    }
+}

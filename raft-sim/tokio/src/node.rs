@@ -1,0 +1,233 @@
+//! One running node: passes the simulator's inputs to its tasks, and observes what they do.
+
+use std::{cell::RefCell, rc::Rc};
+
+use raft_sim::{
+    fuzz::guard::CaughtPanic,
+    process::{Answer, Effect, Input, NodeView, Notice, Start},
+    units::Ns,
+    workload::reads::Level,
+};
+
+use crate::{
+    Bytes, Role, Status,
+    executor::Executor,
+    process::TaskHost,
+    server::{Job, Server, Starter},
+    state::Shared,
+};
+
+/// How often in one election timeout the clock of an idle node moves. Tokio does not reveal its next
+/// timer, so a timer may fire late by one such step.
+const STEPS_PER_ELECTION: u64 = 32;
+/// The resolution of tokio's timers.
+const STEP_MIN_NS: Ns = 1_000_000;
+
+pub(crate) struct RunningNode {
+    executor: Executor,
+    pub(crate) shared: Shared,
+    /// The adapter, once it has started.
+    server: Rc<RefCell<Option<Rc<dyn Server>>>>,
+    status: Status,
+    changes_members: bool,
+    step_ns: Ns,
+    last_ticket: u64,
+    has_run: bool,
+    has_halted: bool,
+    /// A panic between two events, which the next event reports.
+    panic: Option<CaughtPanic>,
+}
+
+impl RunningNode {
+    pub(crate) fn boot(
+        starter: &Starter,
+        start: &Start<'_>,
+        words: Bytes,
+        changes_members: bool,
+    ) -> Result<Self, String> {
+        let shared = Shared::load(start, words).ok_or("a cluster needs one to nine voters")?;
+        let reporter = shared.clone();
+        let on_thread = move || reporter.lock().notices.push_back(Notice::ThreadUsed);
+        let executor = Executor::new(start.now, start.seed, on_thread);
+
+        let node = Self {
+            executor: executor.map_err(|error| format!("tokio cannot start: {error}"))?,
+            shared: shared.clone(),
+            server: Rc::default(),
+            status: Status::default(),
+            changes_members,
+            step_ns: (start.plan.knobs.election_ns / STEPS_PER_ELECTION).max(STEP_MIN_NS),
+            last_ticket: 0,
+            has_run: false,
+            has_halted: false,
+            panic: None,
+        };
+
+        let started = (starter.0)(start, &shared);
+        let slot = Rc::clone(&node.server);
+        node.executor.spawn(async move {
+            match started.await {
+                Ok(server) => *slot.borrow_mut() = Some(server),
+                Err(why) => shared.lock().halt(why),
+            }
+        });
+        Ok(node)
+    }
+
+    pub(crate) const fn status(&self) -> &Status {
+        &self.status
+    }
+
+    pub(crate) const fn deadline(&self) -> Ns {
+        self.executor.now().saturating_add(self.step_ns)
+    }
+
+    /// Runs the tasks at the time `now`, and returns whether the simulator can see a difference.
+    pub(crate) fn run(&mut self, now: Ns) -> bool {
+        self.has_run = true;
+        if self.panic.is_none() {
+            self.panic = self.executor.run(now);
+        }
+        if self.panic.is_some() {
+            return true;
+        }
+
+        let status = self.executor.enter(|| self.server.borrow().as_ref().map(|it| it.status()));
+        let mut status = status.unwrap_or_default();
+        status.voters.sort_unstable();
+        status.outgoing.sort_unstable();
+        let has_changed = status != self.status;
+        self.status = status;
+
+        let state = self.shared.lock();
+        has_changed || !state.effects.is_empty() || !state.notices.is_empty()
+    }
+
+    pub(crate) fn step(&mut self, now: Ns, input: Input<TaskHost>) -> Option<Answer> {
+        let answer = self.accept(input);
+        self.run(now);
+        if let Some(panic) = self.panic.take() {
+            panic.resume();
+        }
+
+        self.compare_voters();
+        answer
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Effect<TaskHost>> {
+        if self.has_halted {
+            return None;
+        }
+        // The simulator must see the node as its disk has it, before the library changes anything.
+        if !self.has_run {
+            self.step(self.executor.now(), Input::Tick);
+        }
+
+        let effect = self.shared.lock().effects.pop_front();
+        self.has_halted = matches!(effect, Some(Effect::Halted(_)));
+        effect
+    }
+
+    fn accept(&mut self, input: Input<TaskHost>) -> Option<Answer> {
+        match input {
+            Input::Receive { message, .. } if message.is_reply => {
+                self.shared.lock().calls.on_reply(message)
+            }
+            Input::Receive { from, message } => self.spawn(Job::Serve { from, request: message }),
+            Input::Propose(command) | Input::ProposeWith(command, _) => {
+                return Some(self.admit(|ticket| Job::Write { ticket, command }));
+            }
+            Input::ReadWith(wanted)
+                if wanted.level == Level::Local
+                    || wanted.least > self.shared.lock().machine.applied() =>
+            {
+                return Some(Answer::Refused { why: "not-offered", hint: self.status.leader });
+            }
+            Input::Read | Input::ReadWith(_) => {
+                return Some(self.admit(|ticket| Job::Read { ticket }));
+            }
+            Input::Operate(what) if self.changes_members && self.status.role == Role::Leader => {
+                let current = self.shared.lock().log.configuration().configuration.clone();
+                self.spawn(Job::Reconfigure(what.voters_after(current.voters())?));
+                return Some(Answer::Accepted(0));
+            }
+            Input::Persisted(write) => {
+                // Tasks that are woken from outside would each run to the end of their consequences, so
+                // that two completions could never race.
+                let shared = self.shared.clone();
+                self.executor.spawn(async move {
+                    let mut state = shared.lock();
+                    state.writes.complete(write);
+                    state.release_work();
+                });
+            }
+            Input::PersistFailed(write) => self.shared.lock().halt(format!("write {write} failed")),
+            Input::Applied(index) => self.shared.lock().machine.on_applied(index),
+            Input::SnapshotTaken { id, digest, size_bytes } => {
+                self.shared.lock().machine.on_captured(id, digest, size_bytes);
+            }
+            _ => {}
+        }
+        None
+    }
+
+    fn admit(&mut self, job: impl FnOnce(u64) -> Job) -> Answer {
+        if self.status.role != Role::Leader {
+            return Answer::Refused { why: "not-leader", hint: self.status.leader };
+        }
+
+        self.last_ticket += 1;
+        self.spawn(job(self.last_ticket));
+        Answer::Accepted(self.last_ticket)
+    }
+
+    fn spawn(&self, job: Job) {
+        if let Some(server) = self.server.borrow().clone() {
+            self.executor.spawn(server.task(job, self.shared.clone()));
+        }
+    }
+
+    fn compare_voters(&self) {
+        let Status { voters, outgoing, .. } = &self.status;
+        let mut state = self.shared.lock();
+        if voters.is_empty() || !state.writes.is_idle() || !state.machine.is_idle() {
+            return;
+        }
+
+        let stored = &state.log.configuration().configuration;
+        if voters != stored.voters() || outgoing != stored.outgoing() {
+            let notice = Notice::OtherVoters { voters: voters.clone(), outgoing: outgoing.clone() };
+            state.notices.push_back(notice);
+        }
+    }
+
+    pub(crate) fn view(&self, view: &mut NodeView) {
+        let state = self.shared.lock();
+        view.role = self.status.role;
+        view.term = self.status.term.max(state.hard.term);
+        view.vote = state.hard.vote.filter(|_| state.hard.term == view.term);
+        view.leader = self.status.leader;
+        view.halted = self.has_halted;
+
+        view.base = state.log.base();
+        view.last = state.log.last();
+        view.durable = state.writes.first_open_index().map_or(view.last.index, |it| it.prev());
+        view.commit = self.status.commit.max(state.machine.last().index);
+        view.applied = state.machine.applied();
+
+        if self.changes_members {
+            let placed = state.log.configuration();
+            view.configuration = placed.position.index;
+            placed.configuration.voters().clone_into(&mut view.voters);
+            placed.configuration.outgoing().clone_into(&mut view.outgoing);
+            view.members = placed.configuration.members();
+        }
+    }
+}
+
+impl Drop for RunningNode {
+    fn drop(&mut self) {
+        // The library may use tokio when it is dropped.
+        self.executor.enter(|| drop(self.server.take()));
+    }
+}

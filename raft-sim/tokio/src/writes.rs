@@ -1,0 +1,80 @@
+//! The writes of a node that are not durable yet.
+
+use std::collections::VecDeque;
+
+use tokio::sync::oneshot::Sender;
+
+use crate::{Bytes, LogIndex};
+
+/// The number of a write in this boot, starting at 1.
+pub(crate) type WriteId = u64;
+
+struct Write {
+    id: WriteId,
+    /// The first index that the write changes, if it changes the log.
+    from: Option<LogIndex>,
+    words: Bytes,
+    /// The caller, until the disk has completed the write.
+    caller: Option<Sender<()>>,
+}
+
+#[derive(Default)]
+pub(crate) struct Writes {
+    last: WriteId,
+    open: VecDeque<Write>,
+    /// The callers of the writes that have completed before an earlier one, in that order.
+    completed: Vec<(WriteId, Sender<()>)>,
+}
+
+impl Writes {
+    pub(crate) fn begin(
+        &mut self,
+        from: Option<LogIndex>,
+        words: Bytes,
+        caller: Sender<()>,
+    ) -> WriteId {
+        self.last += 1;
+        self.open.push_back(Write { id: self.last, from, words, caller: Some(caller) });
+        self.last
+    }
+
+    /// A write survives a crash only together with all earlier ones, so its caller waits for those.
+    pub(crate) fn complete(&mut self, id: WriteId) {
+        let write = self.open.iter_mut().find(|write| write.id == id);
+        let Some(caller) = write.and_then(|write| write.caller.take()) else { return };
+        self.completed.push((id, caller));
+
+        while self.open.front().is_some_and(|write| write.caller.is_none()) {
+            self.open.pop_front();
+        }
+
+        let durable = self.durable();
+        for (_, caller) in self.completed.extract_if(.., |(id, _)| *id <= durable) {
+            let _may_have_left = caller.send(());
+        }
+    }
+
+    /// Returns the newest write that is durable, or 0.
+    pub(crate) fn durable(&self) -> WriteId {
+        self.last - self.open.len() as u64
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Returns the lowest index that is not durable.
+    pub(crate) fn first_open_index(&self) -> Option<LogIndex> {
+        self.open.iter().filter_map(|write| write.from).min()
+    }
+
+    /// Returns the write that makes the log durable up to `index`, or 0 if it is durable.
+    pub(crate) fn needed_for(&self, index: LogIndex) -> WriteId {
+        let is_needed = |write: &&Write| write.from.is_some_and(|from| from <= index);
+        self.open.iter().rfind(is_needed).map_or(0, |write| write.id)
+    }
+
+    pub(crate) fn words(&self, id: WriteId) -> Option<Bytes> {
+        self.open.iter().rfind(|write| write.id == id).map(|write| write.words.clone())
+    }
+}

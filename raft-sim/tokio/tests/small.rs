@@ -1,0 +1,145 @@
+//! Runs the example's Raft, as it is and with planted mistakes.
+
+#[path = "../examples/small/adapter.rs"]
+mod adapter;
+#[path = "../examples/small/raft.rs"]
+mod raft;
+
+use std::ops::Range;
+
+use raft_sim::{
+    fuzz::guard,
+    outcome::{RunOptions, Verdict},
+    schedule::swarm,
+    system::System,
+};
+use raft_sim_tokio::*;
+
+use self::{
+    adapter::Small,
+    raft::{Reply, Request},
+};
+
+const EARLY_SUCCESS: u8 = 0;
+const FALSE_REJECTION: u8 = 1;
+const NO_REPLY: u8 = 2;
+const UNCONFIRMED_READ: u8 = 3;
+const WRONG_VOTERS: u8 = 4;
+const BLOCKING_TASK: u8 = 5;
+const SHARED_COUNTER: u8 = 6;
+const PANIC_IN_TIMER: u8 = 7;
+const GAP_IN_LOG: u8 = 8;
+
+struct Flawed<const MISTAKE: u8>(Small);
+
+impl<const MISTAKE: u8> AsyncRaft for Flawed<MISTAKE> {
+    type Request = Request;
+    type Reply = Reply;
+
+    async fn start(node: Node<Request, Reply>) -> Result<Self, String> {
+        match MISTAKE {
+            BLOCKING_TASK => drop(tokio::task::spawn_blocking(|| {})),
+            SHARED_COUNTER => node.storage.save(Save::term(Term(next_number()))).await,
+            PANIC_IN_TIMER => drop(tokio::spawn(async {
+                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+                panic!("the timer has fired");
+            })),
+            GAP_IN_LOG => node.storage.save(Save::log(LogIndex(9), Vec::new())).await,
+            _ => {}
+        }
+        Small::start(node).await.map(Self)
+    }
+
+    async fn serve(&self, from: NodeId, request: Request) -> Option<(MessageLabel, Reply)> {
+        self.0.serve(from, request).await
+    }
+
+    async fn write(&self, command: Bytes) -> Outcome {
+        if MISTAKE == EARLY_SUCCESS {
+            return Outcome::Applied;
+        }
+
+        let outcome = self.0.write(command).await;
+        match MISTAKE {
+            FALSE_REJECTION => Outcome::Rejected,
+            NO_REPLY => std::future::pending().await,
+            _ => outcome,
+        }
+    }
+
+    async fn read(&self) -> bool {
+        MISTAKE == UNCONFIRMED_READ || self.0.read().await
+    }
+
+    fn status(&self) -> Status {
+        let voters = if MISTAKE == WRONG_VOTERS { vec![NodeId(9)] } else { Vec::new() };
+        Status { voters, ..self.0.status() }
+    }
+}
+
+fn next_number() -> u64 {
+    static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(1);
+    NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
+}
+
+/// Returns the rule and the reason of the first failure.
+fn first_failure(system: &System, mut seeds: Range<u64>) -> Option<String> {
+    let options = RunOptions { shadow_one_in: 1, ..RunOptions::default() };
+    seeds.find_map(|seed| {
+        let schedule = swarm::schedule(swarm::plan("mixed", seed).unwrap(), seed, system.name);
+        match guard::run(system, &schedule, &options).map(|outcome| outcome.verdict) {
+            Ok(Verdict::Violation(violation)) => {
+                Some(format!("{}: {}", violation.rule(), violation.reason))
+            }
+            Ok(_) => None,
+            Err(crash) => Some(format!("{}: {}", crash.file.display(), crash.message)),
+        }
+    })
+}
+
+#[track_caller]
+fn assert_found<const MISTAKE: u8>(expected: &str) {
+    let failure = first_failure(&system::<Flawed<MISTAKE>>("flawed"), 0..10).expect("a run fails");
+    assert!(failure.contains(expected), "{failure}");
+}
+
+#[test]
+fn the_example_passes_and_is_deterministic() {
+    raft_sim::check(&system::<Small>("small"), &swarm::plan("mixed", 0).unwrap(), 0..10);
+    assert_eq!(first_failure(&system::<Small>("small"), 10..20), None);
+}
+
+#[test]
+fn the_manual_shows_the_whole_adapter() {
+    let adapter = include_str!("../examples/small/adapter.rs");
+    assert!(include_str!("../../../docs/ASYNC.md").contains(adapter));
+}
+
+#[test]
+fn clients_get_the_results_that_the_library_reports() {
+    assert_found::<EARLY_SUCCESS>("nothing-lost: acknowledged write not applied");
+    assert_found::<FALSE_REJECTION>("nothing-lost:");
+    assert_found::<NO_REPLY>("live:");
+    assert_found::<UNCONFIRMED_READ>("read-index:");
+}
+
+#[test]
+fn voters_that_are_not_in_the_log_are_reported() {
+    assert_found::<WRONG_VOTERS>("configuration-safety: voters differ from the log");
+}
+
+#[test]
+fn nondeterminism_is_reported_with_its_likely_causes() {
+    assert_found::<BLOCKING_TASK>("pure: work on another thread");
+    assert_found::<SHARED_COUNTER>("the order of a hash map, a `static`");
+}
+
+#[test]
+fn a_panic_that_tokio_catches_fails_the_run_with_its_place() {
+    assert_found::<PANIC_IN_TIMER>("small.rs: the timer has fired");
+}
+
+#[test]
+fn a_write_that_leaves_a_gap_stops_the_node() {
+    assert_found::<GAP_IN_LOG>("the node writes after index 9");
+}
