@@ -15,11 +15,13 @@ use crate::{
         print, resolve,
     },
     fuzz::{divergence, guard, recipe::Recipe},
-    outcome::RunOptions,
+    oracle::OracleId,
+    outcome::{RunOptions, Verdict},
     random::{
         prf::{Prf, RunKey},
         token::GENERATOR,
     },
+    schedule::Schedule,
     system::System,
 };
 
@@ -164,14 +166,26 @@ fn run_twice(
     seed: u64,
 ) -> Result<(String, Option<String>), CliError> {
     let (ours, theirs) = (line(recipe, options, seed)?, line(recipe, options, seed)?);
-    if ours == theirs {
-        return Ok((ours, None));
-    }
     let schedule = recipe.schedule(seed).map_err(|error| resolve::refused(&error))?;
+    if ours == theirs {
+        return Ok((ours, impurity(&recipe.system, &schedule, options)));
+    }
+
     let left = guard::run(&recipe.system, &schedule, options);
     let right = guard::run(&recipe.system, &schedule, options);
     let place = divergence::locate(&recipe.system, &schedule, options, &left, &right);
     Ok((ours, Some(place.to_string())))
+}
+
+/// Runs each node twice side by side, which also shows differences that a digest omits.
+fn impurity(system: &System, schedule: &Schedule, options: &RunOptions) -> Option<String> {
+    let options = RunOptions { shadow_one_in: 1, ..options.clone() };
+    match guard::run(system, schedule, &options).ok()?.verdict {
+        Verdict::Violation(violation) if violation.oracle == OracleId::Pure => {
+            Some(violation.reason)
+        }
+        _ => None,
+    }
 }
 
 fn digests_from_child(recipe: &Recipe, args: &DoctorArgs) -> Result<Vec<String>, CliError> {

@@ -117,12 +117,17 @@ impl CaughtPanic {
     }
 }
 
-/// Calls `work`, and returns the first panic that it has caught, as an executor does for its tasks.
+/// Calls `work`, and returns its first panic, even one that it has caught as an executor does.
 pub fn first_panic(work: impl FnOnce()) -> Option<CaughtPanic> {
     install_hook();
     FIRST.set(None);
-    work();
-    FIRST.take()
+    let escaped = panic::catch_unwind(panic::AssertUnwindSafe(work)).err();
+
+    // The hook has seen nothing if the system has replaced it.
+    let place = || (PathBuf::from("an unknown file"), 1);
+    FIRST
+        .take()
+        .or_else(|| escaped.map(|it| CaughtPanic { place: place(), message: panic_text(&*it) }))
 }
 
 /// Calls `work` and catches its panic silently. The error reads `panics at FILE:LINE: MESSAGE`.

@@ -60,7 +60,8 @@ pub struct Liberties {
     /// has lost an entry that it had sent, and writes another one in its place.
     pub resumes_term: bool,
     /// Every change of the voters enters, leaves or replaces one half of a joint configuration. A change
-    /// that keeps the newest voters as one half need not wait for a commit in the leader's term.
+    /// that keeps the newest voters as one half need not wait for a commit in the leader's term, unless
+    /// another leader has dropped that half.
     pub joint_changes: bool,
     /// Each term belongs to one candidate, as a ballot does in Paxos. A node stores that candidate as its
     /// vote whenever it adopts the term, and only its reply shows whether it has granted the vote.

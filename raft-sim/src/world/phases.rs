@@ -200,6 +200,11 @@ impl World<'_> {
         }
         let open = self.clients.iter().filter(|client| client.open.is_some()).count();
         text.push_str(&format!("{open} operations pending"));
+        if self.kind.liberties.runs_tasks && self.watch.oracles.terms() == 0 {
+            text.push_str(
+                "; if the library reads a clock of `std::time`, its timeouts never expire",
+            );
+        }
         text
     }
 

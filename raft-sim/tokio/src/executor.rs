@@ -7,6 +7,8 @@ use raft_sim::{
     random::stream::{Purpose, Stream},
     units::Ns,
 };
+#[cfg(tokio_unstable)]
+use tokio::runtime::{RngSeed, UnhandledPanic};
 use tokio::{
     runtime::{Builder, Runtime},
     sync::Notify,
@@ -57,10 +59,18 @@ impl Executor {
             "blocking task of a simulated node".to_owned()
         });
         #[cfg(tokio_unstable)]
-        builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+        builder.rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()));
+
+        #[cfg_attr(not(tokio_unstable), expect(unused_mut, reason = "the setting is unstable"))]
+        let mut tasks = LocalSet::new();
+        #[cfg(tokio_unstable)]
+        {
+            builder.unhandled_panic(UnhandledPanic::ShutdownRuntime);
+            tasks.unhandled_panic(UnhandledPanic::ShutdownRuntime);
+        }
 
         let runtime = Some(builder.build()?);
-        Ok(Self { tasks: LocalSet::new(), runtime, idle, now, random: seed })
+        Ok(Self { tasks, runtime, idle, now, random: seed })
     }
 
     pub(crate) const fn now(&self) -> Ns {

@@ -15,6 +15,8 @@ pub(crate) struct Machine {
     last: LogPosition,
     configuration: Placed,
     applied: LogIndex,
+    /// The index of the last snapshot whose installation has begun. Later work waits for it.
+    installed: LogIndex,
     /// The newest durable snapshot.
     snapshot: Option<Snapshot>,
     /// The work that waits for a write. The simulator cannot store a state that is ahead of its log.
@@ -34,6 +36,7 @@ impl Machine {
             last,
             configuration,
             applied: last.index,
+            installed: last.index,
             snapshot,
             queue: VecDeque::new(),
             callers: Vec::new(),
@@ -116,9 +119,12 @@ impl Machine {
 
     /// Returns the next work, if it needs no write after `durable`.
     pub(crate) fn release(&mut self, durable: WriteId) -> Option<Effect<TaskHost>> {
-        self.queue.front().filter(|(after, _)| *after <= durable)?;
+        self.queue
+            .front()
+            .filter(|(after, _)| *after <= durable && self.installed <= self.applied)?;
         let (_, effect) = self.queue.pop_front()?;
         if let Effect::InstallSnapshot { meta } = &effect {
+            self.installed = meta.index();
             self.keep_if_newer(&Snapshot(meta.clone()));
         }
         Some(effect)

@@ -76,6 +76,12 @@ impl<Request: Body + Send + Sync, Reply: Clone + 'static> Network<Request, Reply
 
     fn transmit(&self, to: NodeId, label: MessageLabel, request: Request) -> u64 {
         let mut state = self.shared.enter();
+        let nodes = state.nodes;
+        if !(1..=nodes).contains(&to.0) {
+            state
+                .halt(format!("the node sends to {to}, but the ids of the nodes are 1 to {nodes}"));
+        }
+
         state.calls.last += 1;
         let call = state.calls.last;
 

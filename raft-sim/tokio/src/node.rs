@@ -1,6 +1,10 @@
 //! One running node: passes the simulator's inputs to its tasks, and observes what they do.
 
-use std::{cell::RefCell, rc::Rc};
+use std::{
+    cell::RefCell,
+    panic::{AssertUnwindSafe, catch_unwind},
+    rc::Rc,
+};
 
 use raft_sim::{
     fuzz::guard::CaughtPanic,
@@ -162,7 +166,11 @@ impl RunningNode {
                 });
             }
             Input::PersistFailed(write) => self.shared.lock().halt(format!("write {write} failed")),
-            Input::Applied(index) => self.shared.lock().machine.on_applied(index),
+            Input::Applied(index) => {
+                let mut state = self.shared.lock();
+                state.machine.on_applied(index);
+                state.release_work();
+            }
             Input::SnapshotTaken { id, digest, size_bytes } => {
                 self.shared.lock().machine.on_captured(id, digest, size_bytes);
             }
@@ -227,7 +235,8 @@ impl RunningNode {
 
 impl Drop for RunningNode {
     fn drop(&mut self) {
-        // The library may use tokio when it is dropped.
-        self.executor.enter(|| drop(self.server.take()));
+        // A real crash runs no destructors, so their panics are no findings. They may use tokio.
+        let _ignored =
+            self.executor.enter(|| catch_unwind(AssertUnwindSafe(|| drop(self.server.take()))));
     }
 }

@@ -22,6 +22,8 @@ pub(crate) struct State {
     pub(crate) writes: Writes,
     pub(crate) machine: Machine,
     pub(crate) calls: Calls,
+    /// The highest id of a node.
+    pub(crate) nodes: u64,
     pub(crate) effects: VecDeque<Effect<TaskHost>>,
     pub(crate) notices: VecDeque<Notice>,
     /// The thread of the simulation.
@@ -61,6 +63,7 @@ impl Shared {
             writes: Writes::default(),
             machine: Machine::new(snapshot, configuration),
             calls: Calls::new(start.boot),
+            nodes: start.plan.nodes().into(),
             effects: VecDeque::new(),
             notices: VecDeque::new(),
             thread: thread::current().id(),

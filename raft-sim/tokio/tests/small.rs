@@ -29,6 +29,7 @@ const BLOCKING_TASK: u8 = 5;
 const SHARED_COUNTER: u8 = 6;
 const PANIC_IN_TIMER: u8 = 7;
 const GAP_IN_LOG: u8 = 8;
+const PANIC_IN_DROP: u8 = 9;
 
 struct Flawed<const MISTAKE: u8>(Small);
 
@@ -74,6 +75,12 @@ impl<const MISTAKE: u8> AsyncRaft for Flawed<MISTAKE> {
     fn status(&self) -> Status {
         let voters = if MISTAKE == WRONG_VOTERS { vec![NodeId(9)] } else { Vec::new() };
         Status { voters, ..self.0.status() }
+    }
+}
+
+impl<const MISTAKE: u8> Drop for Flawed<MISTAKE> {
+    fn drop(&mut self) {
+        assert_ne!(MISTAKE, PANIC_IN_DROP);
     }
 }
 
@@ -137,6 +144,11 @@ fn nondeterminism_is_reported_with_its_likely_causes() {
 #[test]
 fn a_panic_that_tokio_catches_fails_the_run_with_its_place() {
     assert_found::<PANIC_IN_TIMER>("small.rs: the timer has fired");
+}
+
+#[test]
+fn a_destructor_cannot_fail_a_run_because_a_crash_runs_none() {
+    assert_eq!(first_failure(&system::<Flawed<PANIC_IN_DROP>>("flawed"), 0..2), None);
 }
 
 #[test]

@@ -7,7 +7,7 @@
 //! previous one is committed. Thesis §4.1–§4.3, and Ongaro's 2015 note on the bug in single-server
 //! changes.
 
-use raft_core::{NodeId, Role};
+use raft_core::{LogIndex, NodeId, Role};
 
 use crate::{
     oracle::{About, Check, OracleId, broken, mirrors::Mirrors},
@@ -20,6 +20,8 @@ pub(crate) struct ConfigurationSafety {
     pub(crate) checks: u64,
     /// Whether the system changes its voters only by way of joint configurations.
     pub(crate) joint_changes: bool,
+    /// The indexes of the joint configurations whose new voters some leader has given up.
+    reverted: Vec<LogIndex>,
 }
 
 /// Returns whether every majority of `a` has a node in common with every majority of `b`.
@@ -83,9 +85,9 @@ impl ConfigurationSafety {
         before: &NodeView,
         after: &NodeView,
     ) -> Check {
-        // Two such changes by different leaders overlap in the voters that both keep.
-        let is_always_safe = self.joint_changes && has_half(after, &before.voters);
-        if !is_always_safe {
+        // The successors of a configuration overlap as long as all of them keep its new voters.
+        let keeps_voters = has_half(after, &before.voters);
+        if !self.joint_changes || !keeps_voters || self.reverted.contains(&before.configuration) {
             self.has_committed(mirrors, slot, before, after)?;
         }
         let leads = before.role == Role::Leader
@@ -95,6 +97,10 @@ impl ConfigurationSafety {
         if !leads || (before.voters == after.voters && before.outgoing == after.outgoing) {
             return Ok(());
         }
+        if self.joint_changes && !keeps_voters {
+            self.reverted.push(before.configuration);
+        }
+
         self.checks += 1;
         let node = mirrors.nodes[slot].id;
         let overlaps = |half: &[NodeId]| match self.joint_changes {

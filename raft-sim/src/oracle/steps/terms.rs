@@ -157,9 +157,9 @@ fn check_leadership(mirrors: &Mirrors, message: Message<'_>, liberties: Libertie
         return Ok(());
     }
 
-    // Such a system shows its victory only when its writes have completed, which may be too late.
+    // Such a system shows its victory only when its writes or tasks are done, which may be too late.
     let has_won = node.quorum.is_in(mirrors.durable_votes(term, node.id) | 1 << message.from);
-    if liberties.waits_for_disk && has_won {
+    if (liberties.waits_for_disk || liberties.runs_tasks) && has_won {
         return Ok(());
     }
 
