@@ -259,6 +259,7 @@ impl<'a, A: Application> World<'a, A> {
         let Some(opened) = self.handle_slot(index, host).and_then(Option::take) else { return };
         let server = &self.servers[host];
         let id = server.id;
+        let is_misplaced = server.disk.is_deleted() || self.may_be_rolled_back(host);
         let group = &mut self.groups.all[index];
         let place = &mut group.places[host];
 
@@ -289,8 +290,8 @@ impl<'a, A: Application> World<'a, A> {
                 place.discarded_databases += 1;
                 None
             }
-            // The database was in the directory that the operator has deleted.
-            Err(Error::Database(_)) if server.disk.is_deleted() => None,
+            // The operator has deleted the database, or has put back a log that belongs to another.
+            Err(Error::Database(_)) if is_misplaced => None,
             // A repair cannot reset a state machine that has failed to write its initial state.
             Err(Error::Halted(_))
                 if server.is_being_repaired && group.ledger.lock().has_capture_failed =>
