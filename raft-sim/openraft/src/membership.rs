@@ -24,7 +24,7 @@ impl From<Members> for VoterSets {
 
 impl VoterSets {
     pub fn members(sets: &[BTreeSet<u64>], learners: impl Iterator<Item = u64>) -> Members {
-        assert!(sets.len() <= 2, "`change_membership` joins at most two sets of voters");
+        assert!(sets.len() <= 2, "the simulator stores at most two sets of voters");
         let mut halves = sets.iter().rev().map(|set| set.iter().copied().map(NodeId).collect());
         Members {
             voters: halves.next().unwrap_or_default(),

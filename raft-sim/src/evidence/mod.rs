@@ -95,6 +95,9 @@ pub(crate) struct Deviations {
     /// A stored vote only names the candidate to which the term belongs.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub(crate) ballots: bool,
+    /// A follower whose log conflicts with a committed entry may drop earlier entries too.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) drops_conflicting_log: bool,
     /// One step may finish the work of a term and begin the next term.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub(crate) merges_terms: bool,

@@ -185,6 +185,7 @@ pub(super) fn handshake(of: &mut Fields) -> Parsed<(String, String, Promises, Li
         ("liberties", "reads-by-lease", &mut liberties.reads_by_lease),
         ("liberties", "resumes-term", &mut liberties.resumes_term),
         ("liberties", "joint-changes", &mut liberties.joint_changes),
+        ("liberties", "drops-conflicting-log", &mut liberties.drops_conflicting_log),
         ("liberties", "ballots", &mut liberties.ballots),
         ("liberties", "inherits-commit", &mut liberties.inherits_commit),
     ];

@@ -68,6 +68,9 @@ pub struct Liberties {
     pub ballots: bool,
     /// A new leader may raise its commit index without a quorum, over entries that are committed already.
     pub inherits_commit: bool,
+    /// A follower whose log conflicts with a committed entry may also drop the entries before that one,
+    /// down to its own commit index. The quorum that has committed the entry holds them too.
+    pub drops_conflicting_log: bool,
     /// The system consists of tasks that the simulator cannot look into. A message may wait inside the
     /// node for any time, and the process implements [`Process::wake`] and [`Process::notice`].
     pub runs_tasks: bool,

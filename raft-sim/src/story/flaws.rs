@@ -211,6 +211,14 @@ impl Step<'_> {
         if before.role == "Leader" && now.role == "Leader" && before.term == now.term {
             return flaw("leader-truncates", ", although a leader may only append".to_owned());
         }
+
+        let committed = &self.known.committed;
+        let conflicts =
+            logs::common(&before.log, committed) < before.log.len().min(committed.len());
+        if self.known.deviations.drops_conflicting_log && conflicts {
+            return None;
+        }
+
         let (id, leader) = self.leader()?;
         let term = logs::term_at(&before.log, first);
         let clause =

@@ -177,6 +177,7 @@ impl Watch {
             late_requests: kind.liberties.late_votes,
             resumes_term: kind.liberties.resumes_term,
             ballots: kind.liberties.ballots,
+            drops_conflicting_log: kind.liberties.drops_conflicting_log,
             merges_terms: kind.liberties.runs_tasks,
         };
         self.testify(|| {

@@ -68,6 +68,13 @@ fn a_process_that_misbehaves_is_a_finding_with_node_and_line() {
     );
 }
 
+#[cfg(unix)]
+#[test]
+fn a_request_states_the_time() {
+    let echoed = finding(r#"echo "${line##*,}" >&2"#).reason;
+    assert!(echoed.contains(r#""now":""#), "{echoed}");
+}
+
 #[test]
 fn a_command_that_cannot_be_one_is_refused() {
     let refused = |command: &str| pipe::system(command).unwrap_err();

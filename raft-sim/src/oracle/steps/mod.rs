@@ -107,6 +107,13 @@ impl Steps {
         let index = from.plus(kept as u64);
 
         let Some(removed) = follower.memory.link(index) else { return Ok(()) };
+        if self.liberties.drops_conflicting_log {
+            let common = follower.memory.last().min(mirrors.committed.last());
+            if follower.memory.at(common) != mirrors.committed.at(common) {
+                return Ok(());
+            }
+        }
+
         let term = if self.liberties.runs_tasks {
             // The follower may be working on any append that it has received.
             self.terms.newest_append(slot).filter(|term| *term == follower.term)
@@ -149,5 +156,29 @@ mod tests {
         let label = &MessageLabel::plain(MessageKind::SNAPSHOT, Term(1));
         kit.see(Observation::Delivered { node: NodeId(2), from: NodeId(1), label }).unwrap();
         assert_eq!(kit.log(2, 4, &[]).unwrap_err().rule(), Rule::TruncateOnConflict);
+    }
+
+    #[test]
+    fn a_log_may_be_dropped_only_if_it_conflicts_with_a_committed_entry() {
+        let drop_log_after_commit = |commit| {
+            let mut kit = Kit::settled(1);
+            kit.replicate(1, 1, 2)?;
+            kit.replicate(2, 1, 1)?;
+            kit.replicate(3, 1, 1)?;
+            kit.elect(2, 2, &[3])?;
+            kit.replicate(2, 2, 1)?;
+            kit.replicate(3, 2, 1)?;
+            kit.commit(2, commit)?;
+            kit.view(1, |view| view.role = raft_core::Role::Follower)?;
+
+            let liberties = super::Liberties { drops_conflicting_log: true, ..Default::default() };
+            kit.oracles = kit.oracles.with_liberties(liberties).with_step_rules();
+            let label = &MessageLabel::plain(MessageKind::SNAPSHOT, Term(2));
+            kit.see(Observation::Delivered { node: NodeId(1), from: NodeId(2), label })?;
+            kit.log(1, 2, &[])
+        };
+
+        drop_log_after_commit(3).unwrap();
+        assert_eq!(drop_log_after_commit(1).unwrap_err().rule(), Rule::TruncateOnConflict);
     }
 }

@@ -15,6 +15,7 @@ use raft_sim_openraft::{Metrics, Settings, Store};
 use raft_sim_tokio::{
     AsyncRaft, Bytes, Liberties, MessageLabel, Node, NodeId, Outcome, Status, random, system,
 };
+use tokio::sync::Mutex;
 
 use self::{
     network::{Dialer, Reply, Request},
@@ -29,6 +30,7 @@ fn main() -> ExitCode {
 struct Openraft {
     raft: Raft<Types, Disk>,
     store: Store,
+    changing: Mutex<()>,
 }
 
 impl AsyncRaft for Openraft {
@@ -38,6 +40,7 @@ impl AsyncRaft for Openraft {
     fn declare(liberties: &mut Liberties) {
         liberties.members_only = true;
         liberties.ballots = true;
+        liberties.drops_conflicting_log = true;
         liberties.inherits_commit = true;
     }
 
@@ -62,7 +65,7 @@ impl AsyncRaft for Openraft {
         let disk = Disk(store.clone());
         let raft = Raft::new(node.id.0, Arc::new(config), dialer, disk.clone(), disk);
         let raft = SeededTokio::scope(random(), raft).await;
-        Ok(Self { raft: raft.map_err(|error| error.to_string())?, store })
+        Ok(Self { raft: raft.map_err(|error| error.to_string())?, store, changing: Mutex::new(()) })
     }
 
     async fn serve(&self, from: NodeId, request: Request) -> Option<(MessageLabel, Reply)> {
@@ -89,6 +92,16 @@ impl AsyncRaft for Openraft {
                 return;
             }
         }
+
+        // A change during a joint configuration can add a third set of voters, which the simulator
+        // cannot store. Complete the earlier change instead.
+        let Ok(_only_change) = self.changing.try_lock() else { return };
+        let effective = self.raft.with_raft_state(|it| it.membership_state.effective().clone());
+        let Ok(effective) = effective.await else { return };
+        let voters = match &effective.membership().get_joint_config()[..] {
+            [old, new] if voters != *old => new.clone(),
+            _ => voters,
+        };
         let _may_fail = self.raft.change_membership(voters, false).await;
     }
 

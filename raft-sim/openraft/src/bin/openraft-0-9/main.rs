@@ -38,6 +38,7 @@ impl<const HAS_CAREFUL_STORE: bool> AsyncRaft for Openraft<HAS_CAREFUL_STORE> {
     fn declare(liberties: &mut Liberties) {
         liberties.members_only = true;
         liberties.ballots = true;
+        liberties.drops_conflicting_log = true;
         liberties.joint_changes = true;
         liberties.resumes_term = true;
     }
