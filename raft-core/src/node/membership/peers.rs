@@ -10,7 +10,11 @@ use crate::{
     membership::seat::Seat,
     node::Node,
     output::{ConfigChanged, Output},
-    peer::{Peer, progress::Progress, silence::Silence},
+    peer::{
+        Peer,
+        progress::{Progress, ProgressState},
+        silence::Silence,
+    },
     role::state::RoleState,
     types::{Incarnation, LogIndex, NodeId, Role},
 };
@@ -110,8 +114,12 @@ impl Node {
     /// that no longer exists.
     pub(crate) fn known_incarnation(&self, node: NodeId) -> Incarnation {
         let known = |peer: &&Peer| {
-            let is_recorded = peer.seat.is_member() && !peer.unstated;
-            is_recorded || peer.heard_at.get().is_some()
+            // A request for a snapshot is a response too, but does not count as contact.
+            let progress = &peer.progress;
+            let gets_snapshot =
+                progress.state == ProgressState::Snapshot || progress.supply.given > LogIndex::ZERO;
+            peer.heard_at.get().is_some()
+                || peer.seat.is_member() && (!peer.unstated || gets_snapshot)
         };
         self.peer(node).filter(known).map_or(Incarnation(0), |peer| peer.incarnation)
     }

@@ -169,9 +169,9 @@ mod tests {
             kit.replicate(2, 2, 1)?;
             kit.replicate(3, 2, 1)?;
             kit.commit(2, commit)?;
-            kit.view(1, |view| view.role = raft_core::Role::Follower)?;
+            kit.view(1, |view| view.role = Role::Follower)?;
 
-            let liberties = super::Liberties { drops_conflicting_log: true, ..Default::default() };
+            let liberties = Liberties { drops_conflicting_log: true, ..Default::default() };
             kit.oracles = kit.oracles.with_liberties(liberties).with_step_rules();
             let label = &MessageLabel::plain(MessageKind::SNAPSHOT, Term(2));
             kit.see(Observation::Delivered { node: NodeId(1), from: NodeId(2), label })?;
