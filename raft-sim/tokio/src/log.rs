@@ -11,7 +11,7 @@ pub(crate) struct Log {
     /// The position before the first entry.
     base: LogPosition,
     entries: Vec<Entry>,
-    /// The configuration that is in force unless the log has a later one.
+    /// The active configuration if the log contains no configuration entry.
     base_configuration: Placed,
     configurations: Vec<Placed>,
     /// The lowest index that has changed since the simulator has last asked.

@@ -45,7 +45,7 @@ impl Request {
                 let last = request.last_log_id.map(types::position).unwrap_or_default();
                 MessageLabel::request_vote(term(request.vote), last)
             }
-            // A pre-vote binds nobody, so its label claims no term.
+            // The label has term 0, because the proposed term of a pre-vote is not persisted.
             Self::PreVote(_) => MessageLabel::plain(MessageKind::PRE_VOTE, Term::ZERO),
             Self::Snapshot(vote, data) => MessageLabel::snapshot(term(*vote), data.last().index),
         }
