@@ -121,7 +121,10 @@ impl Node {
         let (since, committed) = self.markers.history.at(self.commit);
         // A leader that is becoming a witness keeps its data while it catches up the other voters.
         let follows = self.role() != Role::Leader;
-        let is_one = follows && self.own_seat.is_witness() && committed.is_witness(self.hard.node);
+        let is_seated = self.own_seat.is_witness() && committed.is_witness(self.hard.node);
+        // A removed witness is never sent data, so it must take a requested snapshot as a witness.
+        let is_removed = self.changes.witness_from.is_some() && !self.own_seat.is_member();
+        let is_one = follows && (is_seated || is_removed && self.snapshots.wanted);
         self.changes.witness_from =
             is_one.then(|| self.changes.witness_from.map_or(since, |from| from.min(since)));
         self.changes.tidy();

@@ -126,3 +126,25 @@ fn a_failed_install_of_what_a_witness_passed_over_is_handed_out_again() {
     assert!(read(&mut rig, LogIndex::ZERO).is_ok());
     assert_eq!(rig.servers[2].machine, rig.servers[0].machine);
 }
+
+#[test]
+fn a_witness_takes_a_requested_snapshot_although_it_is_removed_first() {
+    let mut rig = steady(Options::default());
+    rig.carry(1, ConfigAction::ToWitness { node: NodeId(3) });
+    work(&mut rig, 2);
+
+    // The second request has to wait, because nothing new is durable.
+    rig.step(3, Input::TakeSnapshot).unwrap();
+    let first = rig.node(3).snapshot().unwrap().index();
+    rig.at(3).slow_disk = true;
+    work(&mut rig, 2);
+    rig.step(3, Input::TakeSnapshot).unwrap();
+
+    rig.carry(1, remove(3));
+    rig.at(3).slow_disk = false;
+    rig.ack(3);
+    rig.run(200 * MS);
+
+    let second = rig.node(3).snapshot().unwrap();
+    assert!(second.index() > first && second.lacks_data(), "{second:?}");
+}
