@@ -162,7 +162,6 @@ pub(super) struct Ledger {
     /// Whether the query of the next read panics.
     pub(super) fails_next_read: bool,
     pub(super) fails_next_capture: bool,
-    pub(super) has_capture_failed: bool,
     /// The coverage points that the statistics have not received yet.
     pub(super) points: Vec<Point>,
 }
@@ -207,7 +206,6 @@ impl SharedLedger {
             broken: BTreeSet::new(),
             fails_next_read: false,
             fails_next_capture: false,
-            has_capture_failed: false,
             points: Vec::new(),
         };
         Self { ledger: Arc::new(Mutex::new(ledger)), generation: 0 }
@@ -288,7 +286,6 @@ impl Ledger {
     /// Returns whether a state machine must fail instead of writing its state.
     pub(super) fn take_capture_failure(&mut self) -> bool {
         self.points.extend(self.fails_next_capture.then_some(Point::CaptureFailed));
-        self.has_capture_failed |= self.fails_next_capture;
         core::mem::take(&mut self.fails_next_capture)
     }
 

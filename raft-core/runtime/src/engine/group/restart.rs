@@ -10,6 +10,10 @@ use raft_core::{
 use super::{Group, Requester};
 use crate::{Error, Result, boundary::contain, store::Storage};
 
+/// How often a state machine is asked for its initial state. Unlike a snapshot, that capture cannot be
+/// repeated later, because the first command changes the state.
+const CAPTURE_ATTEMPTS: usize = 3;
+
 /// Starts the new replica. This writes to the storage and calls the state machine, so it may block.
 pub(in crate::engine) type Restart =
     Box<dyn FnOnce(&mut Storage, Recipe) -> Result<Box<dyn Group>> + Send>;
@@ -58,7 +62,9 @@ pub(in crate::engine) fn capture_initial<F: Format>(machine: &F) -> Option<Bytes
     if F::IS_ON_DISK {
         return Some(Bytes::new());
     }
-    contain(|| Some(machine.capture().ok()?.collect::<Vec<_>>().concat().into())).ok().flatten()
+
+    let capture = || Some(machine.capture().ok()?.collect::<Vec<_>>().concat().into());
+    (0..CAPTURE_ATTEMPTS).find_map(|_| contain(capture).ok().flatten())
 }
 
 /// Returns `machine` to the state that [`capture_initial`] has serialized.

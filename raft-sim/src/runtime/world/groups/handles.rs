@@ -291,13 +291,7 @@ impl<'a, A: Application> World<'a, A> {
                 None
             }
             // The operator has deleted the database, or has put back a log that belongs to another.
-            Err(Error::Database(_)) if is_misplaced => None,
-            // A repair cannot reset a state machine that has failed to write its initial state.
-            Err(Error::Halted(_))
-                if server.is_being_repaired && group.ledger.lock().has_capture_failed =>
-            {
-                None
-            }
+            Err(Error::Database(error)) if is_misplaced && is_mismatch(&error) => None,
             Err(error) => Some(error.to_string()),
         };
         let checked = groups::check_stop(&group.name, id, problem);
@@ -322,4 +316,15 @@ impl<'a, A: Application> World<'a, A> {
         }
         self.drive(host);
     }
+}
+
+/// Returns whether `error` reports an intact database that does not belong to the log.
+const fn is_mismatch(error: &DatabaseError) -> bool {
+    matches!(
+        error,
+        DatabaseError::Missing { .. }
+            | DatabaseError::Outdated { .. }
+            | DatabaseError::AheadOfLog { .. }
+            | DatabaseError::OtherIncarnation
+    )
 }
