@@ -274,3 +274,20 @@ fn tasks_may_send_an_acknowledgement_that_was_true_when_its_term_ended() {
     let untrue = free(three(), liberties, |kit| acknowledge(kit, 2));
     assert_eq!(untrue.unwrap_err().oracle, OracleId::PersistBeforeSend);
 }
+
+#[test]
+fn a_late_acknowledgement_must_have_matched_the_log_of_its_leader() {
+    let liberties = Liberties { runs_tasks: true, ..Liberties::default() };
+    let conflicting = free(three(), liberties, |kit| {
+        kit.elect(2, 1, &[3])?;
+        kit.replicate(2, 1, 1)?;
+        kit.elect(1, 2, &[3])?;
+        kit.replicate(1, 2, 1)?;
+        kit.vote(2, 2, 2)?;
+        kit.vote(2, 3, 2)?;
+
+        let label = MessageLabel::append_reply(Term(2), Some(LogIndex(1)));
+        kit.see(Observation::Sent { node: NodeId(2), to: NodeId(1), label: &label })
+    });
+    assert_eq!(conflicting.unwrap_err().oracle, OracleId::PersistBeforeSend);
+}

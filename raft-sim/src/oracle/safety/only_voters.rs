@@ -205,7 +205,8 @@ impl OnlyVoters {
     ) -> Check {
         let node = &mirrors.nodes[slot];
         let commit = after.commit;
-        if self.inherits_commit && !first {
+        let is_older = || node.memory.link(commit).is_none_or(|link| link.term < after.term);
+        if self.inherits_commit && !first && is_older() {
             return Ok(());
         }
 

@@ -20,8 +20,8 @@ pub(crate) struct PersistBeforeSend {
     /// Whether the implementation may send a vote request after its term already has a leader or
     /// has ended.
     pub(crate) late_votes: bool,
-    /// For a system whose replies may wait in a queue, the end of each node's durable log when it left a
-    /// term, by slot and term.
+    /// For a system whose replies may wait in a queue, the last index that each node could have
+    /// acknowledged when it left a term, by slot and term.
     pub(crate) log_ends: Option<FixedMap<(usize, Term), LogIndex>>,
 }
 
@@ -32,7 +32,9 @@ impl PersistBeforeSend {
         if let Some(log_ends) = &mut self.log_ends
             && node.hard.term < term
         {
-            log_ends.insert((slot, node.hard.term), node.disk.last());
+            let leader = mirrors.leading(node.hard.term);
+            let shared = leader.map(|leader| node.disk.shares_with(&leader.memory));
+            log_ends.insert((slot, node.hard.term), shared.unwrap_or(node.disk.last()));
         }
     }
 
