@@ -244,7 +244,7 @@ impl Player<'_, '_> {
             Step::Run { nanos, nodes } => self.run_for(*nanos, nodes),
             Step::Elect { node, with } => self.elect(*node, with.as_deref()),
             Step::Messages(handling, pattern) => self.handle(*handling, pattern),
-            Step::Stabilize(nodes) => self.stabilize(nodes),
+            Step::Stabilize(nodes) => self.settle(nodes),
             Step::Cut(links) => self.set_cut(self.cut.iter().chain(links).copied().collect()),
             Step::Isolate(nodes) => self.isolate(nodes),
             Step::Heal => self.set_cut(BTreeSet::new()),

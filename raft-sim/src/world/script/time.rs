@@ -10,6 +10,8 @@ use crate::{process::Input, units::Ns, world::Event};
 const TICKS_MAX: usize = 200;
 /// The number of elections that `elect` attempts.
 const ELECTIONS_MAX: usize = 4;
+/// How many milliseconds a leader that consists of tasks gets to finish its work.
+const SETTLING_MS: usize = 4;
 
 impl Player<'_, '_> {
     /// Returns the time at which node `n` needs its next tick, which may be in the past.
@@ -82,6 +84,26 @@ impl Player<'_, '_> {
         }
     }
 
+    /// Stabilizes `nodes`. A leader that consists of tasks also gets a moment for its short timers, such
+    /// as one that collects a batch.
+    pub(super) fn settle(&mut self, nodes: &[u64]) -> Played {
+        self.stabilize(nodes)?;
+        if !self.world.kind.liberties.runs_tasks {
+            return Ok(());
+        }
+
+        for _ in 0..SETTLING_MS {
+            let due = self.world.watch.now.saturating_add(1_000_000);
+            for n in nodes.iter().copied().map(host) {
+                if self.is_up(n) && self.world.hosts[n].view.role == Role::Leader {
+                    self.tick_at(n, due)?;
+                }
+            }
+            self.stabilize(nodes)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn run_for(&mut self, nanos: Ns, nodes: &[u64]) -> Played {
         let end = self.world.watch.now.saturating_add(nanos);
         loop {
@@ -107,7 +129,7 @@ impl Player<'_, '_> {
             let mut busy = true;
             while busy {
                 busy = self.keep_among(&side);
-                self.stabilize(&side)?;
+                self.settle(&side)?;
             }
             if self.world.hosts[host(id)].view.role == Role::Leader {
                 return Ok(());
