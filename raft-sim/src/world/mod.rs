@@ -9,6 +9,7 @@ pub(crate) mod clock;
 mod diagnosis;
 mod event;
 pub(crate) mod evidence;
+mod excuses;
 mod faults;
 mod inspect;
 mod layer;

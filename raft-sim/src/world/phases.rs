@@ -3,7 +3,7 @@
 //! Safety is checked throughout. Liveness is checked only after the faults have stopped, and only
 //! if the fault plan left the cluster able to recover.
 
-use raft_core::{NodeId, Role};
+use raft_core::Role;
 
 use super::{Event, World, node::host::Host, queue::Class};
 use crate::{
@@ -57,58 +57,6 @@ impl World<'_> {
 
     pub(super) fn healed_nodes(&self) -> impl Iterator<Item = &Host> {
         self.hosts.iter().filter(|host| !host.excluded)
-    }
-
-    /// Returns whether the healed cluster can recover, meaning that the nodes that were able to
-    /// boot form a quorum in the configuration of some node.
-    fn recoverable(&self) -> bool {
-        let majority = |half: &[NodeId]| self.has_healed_quorum(half);
-        // Ignore nodes that have missed a committed configuration, because they cannot win an
-        // election with their older one.
-        let committed =
-            self.healed_nodes().map(|host| &host.view).filter(|v| v.configuration <= v.commit);
-        let newest = committed.map(|view| view.configuration).max().unwrap_or_default();
-        let counts = |host: &&Host| {
-            let is_joining = host.cannot_vote() && !host.view.voters.contains(&host.id);
-            !host.refused && !host.gone && !is_joining && host.view.configuration >= newest
-        };
-        self.healed_nodes().filter(counts).any(|host| {
-            let view = &host.view;
-            let voters = if view.voters.is_empty() { &self.voters } else { &view.voters };
-            majority(voters) && (view.outgoing.is_empty() || majority(&view.outgoing))
-        })
-    }
-
-    /// An early voter that has not caught up cannot make up for a voter that is gone. It looks like a
-    /// wiped member that has kept its incarnation, and such a member must not vote.
-    fn has_healed_quorum(&self, voters: &[NodeId]) -> bool {
-        let alive =
-            || self.healed_nodes().filter(|host| !host.refused && voters.contains(&host.id));
-        let must_abstain = |host: &&Host| {
-            host.condition.is_early_voter && (host.cannot_vote() || host.view.voters.is_empty())
-        };
-
-        if !alive().any(|host| must_abstain(&host)) {
-            return 2 * alive().count() > voters.len();
-        }
-
-        let intact = || alive().filter(|host| !host.is_lost());
-        let able = intact().filter(|host| !must_abstain(host)).count();
-        intact().count() == voters.len() || 2 * able > voters.len()
-    }
-
-    /// Returns whether some node can depose every leader indefinitely. Without Pre-Vote, a node
-    /// that does not know of its removal raises the term of every node that it asks for a vote
-    /// (thesis §4.2.3).
-    fn has_disruptive_node(&self) -> bool {
-        let newest =
-            self.healed_nodes().max_by_key(|host| (host.view.last.term, host.view.last.index));
-        let Some(newest) = newest.filter(|_| !self.schedule.plan.knobs.pre_vote) else {
-            return false;
-        };
-        let votes = |node| newest.view.voters.contains(node) || newest.view.outgoing.contains(node);
-        let campaigns = |host: &Host| host.view.role == Role::Candidate;
-        !newest.view.voters.is_empty() && self.healed_nodes().any(|h| campaigns(h) && !votes(&h.id))
     }
 
     /// Returns the working nodes of the healed cluster that store data according to the leader's
@@ -231,7 +179,7 @@ impl World<'_> {
     }
 
     fn end_phase(&mut self, reached: bool) {
-        let recoverable = self.recoverable() && !self.has_disruptive_node();
+        let recoverable = self.must_recover();
         let missing = if reached { String::new() } else { self.missing() };
         let phase = self.stage.phase();
         self.watch.digest.word(self.stage as u64 | 16 << 8);

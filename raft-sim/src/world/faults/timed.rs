@@ -307,7 +307,7 @@ impl World<'_> {
     pub(crate) fn resume_now(&mut self, n: usize) {
         // Events that the pause postponed stay queued for its original end, so new events overtake
         // them.
-        self.hosts[n].paused_until = 0;
+        self.hosts[n].paused_until = self.hosts[n].paused_until.min(self.watch.now);
         self.hosts[n].cancel_timer();
         self.arm_timer(n);
     }

@@ -72,7 +72,7 @@ impl World<'_> {
             _ => return false,
         };
         let counts = |host: &&Host| match named {
-            [] => view.members.contains(&host.id),
+            [] => view.members.contains(&host.id) || view.voters.contains(&host.id),
             named => named.contains(&host.id.0),
         };
         self.healed_nodes().filter(counts).any(|host| {

@@ -1,0 +1,104 @@
+//! The states from which Raft cannot recover, so that the simulator does not require it.
+
+use raft_core::{NodeId, Role};
+
+use super::{World, node::host::Host};
+
+impl World<'_> {
+    pub(super) fn must_recover(&self) -> bool {
+        self.has_quorum() && !self.has_disruptive_node() && !self.is_blocked_by_learner()
+    }
+
+    /// Returns whether the nodes that were able to boot form a quorum in the configuration of some node.
+    fn has_quorum(&self) -> bool {
+        let majority = |half: &[NodeId]| self.has_healed_quorum(half);
+        // Ignore nodes that have missed a committed configuration, because they cannot win an
+        // election with their older one.
+        let committed =
+            self.healed_nodes().map(|host| &host.view).filter(|v| v.configuration <= v.commit);
+        let newest = committed.map(|view| view.configuration).max().unwrap_or_default();
+        let counts = |host: &&Host| {
+            let is_joining = host.cannot_vote() && !host.view.voters.contains(&host.id);
+            !host.refused && !host.gone && !is_joining && host.view.configuration >= newest
+        };
+        self.healed_nodes().filter(counts).any(|host| {
+            let view = &host.view;
+            let voters = if view.voters.is_empty() { &self.voters } else { &view.voters };
+            majority(voters) && (view.outgoing.is_empty() || majority(&view.outgoing))
+        })
+    }
+
+    /// An early voter that has not caught up cannot make up for a voter that is gone. It looks like a
+    /// wiped member that has kept its incarnation, and such a member must not vote.
+    fn has_healed_quorum(&self, voters: &[NodeId]) -> bool {
+        let alive = || self.healed_among(voters);
+        let must_abstain = |host: &&Host| {
+            host.condition.is_early_voter && (host.cannot_vote() || host.view.voters.is_empty())
+        };
+
+        if !alive().any(|host| must_abstain(&host)) {
+            return 2 * alive().count() > voters.len();
+        }
+
+        let intact = || self.intact_among(voters);
+        let able = intact().filter(|host| !must_abstain(host)).count();
+        intact().count() == voters.len() || 2 * able > voters.len()
+    }
+
+    /// Returns whether some node can depose every leader indefinitely. Without Pre-Vote, a node
+    /// that does not know of its removal raises the term of every node that it asks for a vote
+    /// (thesis §4.2.3).
+    fn has_disruptive_node(&self) -> bool {
+        let newest =
+            self.healed_nodes().max_by_key(|host| (host.view.last.term, host.view.last.index));
+        let Some(newest) = newest.filter(|_| !self.schedule.plan.knobs.pre_vote) else {
+            return false;
+        };
+        let votes = |node| newest.view.voters.contains(node) || newest.view.outgoing.contains(node);
+        let campaigns = |host: &Host| host.view.role == Role::Candidate;
+        !newest.view.voters.is_empty() && self.healed_nodes().any(|h| campaigns(h) && !votes(&h.id))
+    }
+
+    /// Returns whether a voter is gone, and the rules of elections bar all others because of a promotion
+    /// that a later leader has dropped. A node that still has the promotion needs the vote of the learner,
+    /// which must deny it because it has an entry of that leader, and may not campaign itself.
+    fn is_blocked_by_learner(&self) -> bool {
+        let is_blocked = |candidate: &Host| {
+            let view = &candidate.view;
+            let denies = |host: &Host| {
+                let own = &host.view;
+                let is_learner = own.members.contains(&host.id) && !own.voters.contains(&host.id);
+                is_learner
+                    && own.configuration < view.configuration
+                    && own.last.term > view.last.term
+            };
+
+            view.configuration > view.commit
+                && self.intact_among(&view.voters).count() < view.voters.len()
+                && self.intact_among(&view.voters).any(denies)
+        };
+        self.healed_nodes().any(is_blocked) && !self.healed_nodes().any(|host| self.can_win(host))
+    }
+
+    /// Returns whether `candidate` is a voter whose log is as up to date as those of a quorum.
+    fn can_win(&self, candidate: &Host) -> bool {
+        let view = &candidate.view;
+        let wins = |half: &[NodeId]| {
+            let votes = self.intact_among(half).filter(|voter| voter.view.last <= view.last);
+            half.is_empty() || 2 * votes.count() > half.len()
+        };
+
+        let is_voter = view.voters.contains(&candidate.id) || view.outgoing.contains(&candidate.id);
+        let is_intact = !candidate.refused && !candidate.is_lost();
+        is_voter && is_intact && wins(&view.voters) && wins(&view.outgoing)
+    }
+
+    /// Returns those of `nodes` that were healed and able to boot.
+    fn healed_among(&self, nodes: &[NodeId]) -> impl Iterator<Item = &Host> {
+        self.healed_nodes().filter(|host| !host.refused && nodes.contains(&host.id))
+    }
+
+    fn intact_among(&self, nodes: &[NodeId]) -> impl Iterator<Item = &Host> {
+        self.healed_among(nodes).filter(|host| !host.is_lost())
+    }
+}
