@@ -1,23 +1,25 @@
-//! A cluster of `raft-runtime` servers.
+//! Servers of `raft-runtime`.
 
 use raft_runtime::{
-    Applying, Config, Handle, Machine, ReadLevel, Role, Term, transport::InProcess,
+    Applying, Config, Encoding, Handle, Machine, ReadLevel, Role, Term, transport::InProcess,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{ELECTION_TIMEOUT, Result, TIMEOUT};
+use crate::setup::{Add, ELECTION_TIMEOUT, Placement, Result, TIMEOUT};
 
 #[derive(Serialize, Deserialize)]
-struct Counter(u64);
+struct Counter<const IS_CBOR: bool>(u64);
 
-impl Machine for Counter {
-    type Command = u64;
+impl<const IS_CBOR: bool> Machine for Counter<IS_CBOR> {
+    type Command = Add;
     type Reply = u64;
     type Query = ();
     type Answer = u64;
 
-    fn apply(&mut self, _: &Applying, amount: u64) -> u64 {
-        self.0 += amount;
+    const ENCODING: Encoding = if IS_CBOR { Encoding::Cbor } else { Encoding::Postcard };
+
+    fn apply(&mut self, _: &Applying, command: Add) -> u64 {
+        self.0 += command.amount;
         self.0
     }
 
@@ -26,63 +28,86 @@ impl Machine for Counter {
     }
 }
 
-pub(crate) struct Cluster {
-    /// The leader comes first.
-    nodes: Vec<Handle<Counter>>,
-    term: Term,
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Threads {
+    Own,
+    Shared,
 }
 
-impl Cluster {
-    pub(crate) async fn start(count: u64, shares_threads: bool) -> Result<Self> {
-        let network = InProcess::new();
-        let mut nodes = Vec::new();
-        for id in 1..=count {
-            let mut config = Config::new()
-                .id(id)
-                .peers((1..=count).map(|id| (id, format!("n{id}"))))
-                .transport(network.clone())
-                .election_timeout(ELECTION_TIMEOUT)
-                .in_memory();
-            if shares_threads {
+pub(crate) struct Nodes<const IS_CBOR: bool> {
+    handles: Vec<Handle<Counter<IS_CBOR>>>,
+    /// The term in which the first of these nodes leads, if it does.
+    term: Option<Term>,
+}
+
+impl<const IS_CBOR: bool> Nodes<IS_CBOR> {
+    pub(crate) fn start(placement: Placement<'_>, threads: Threads) -> Result<Self> {
+        let mut handles = Vec::new();
+        for mut config in configs(placement) {
+            config = config.election_timeout(ELECTION_TIMEOUT);
+            if threads == Threads::Shared {
                 config = config.executor(tokio::runtime::Handle::current()).apply_inline(true);
             }
-            nodes.push(raft_runtime::start(config, Counter(0))?);
+            handles.push(raft_runtime::start(config, Counter(0))?);
         }
-        nodes[0].read(()).timeout(TIMEOUT).await?;
-        let (position, term) = find_leader(&nodes[0]).await?;
-        nodes.swap(0, position);
-        Ok(Self { nodes, term })
+        Ok(Self { handles, term: None })
     }
 
-    pub(crate) async fn write(&self) -> Result<u64> {
-        Ok(self.nodes[0].write(1).await?)
+    pub(crate) async fn elect_first(&mut self) -> Result<()> {
+        let first = &self.handles[0];
+        first.read(()).timeout(TIMEOUT).await?;
+        first.admin().transfer_to(1).timeout(TIMEOUT).await?;
+        first.read(()).timeout(TIMEOUT).await?;
+
+        self.term = Some(self.leader_term().await?);
+        Ok(())
+    }
+
+    pub(crate) async fn write(&self, command: Add) -> Result<u64> {
+        Ok(self.handles[0].write(command).await?)
     }
 
     pub(crate) async fn counters(&self) -> Result<Vec<u64>> {
         // A handle follows a new leader silently, which would measure something else.
-        if find_leader(&self.nodes[0]).await?.1 != self.term {
+        if let Some(term) = self.term
+            && self.leader_term().await? != term
+        {
             return Err("the leader of raft-runtime has changed; use a less busy host".into());
         }
+
         let mut counters = Vec::new();
-        for node in &self.nodes {
-            counters.push(node.read(()).level(ReadLevel::Local).await?);
+        for handle in &self.handles {
+            counters.push(handle.read(()).level(ReadLevel::Local).await?);
         }
         Ok(counters)
     }
 
     pub(crate) async fn stop(&self) -> Result<()> {
-        for node in &self.nodes {
-            node.shutdown().await?;
+        for handle in &self.handles {
+            handle.shutdown().await?;
         }
         Ok(())
     }
+
+    async fn leader_term(&self) -> Result<Term> {
+        let servers = self.handles[0].admin().status().await?;
+        let mut statuses = servers.into_iter().filter_map(|server| server.status.ok());
+        let leader = statuses.find(|status| status.role == Role::Leader);
+        Ok(leader.ok_or("raft-runtime has no leader")?.term)
+    }
 }
 
-/// Returns the leader's position in the order of ids, and its term.
-async fn find_leader(node: &Handle<Counter>) -> Result<(usize, Term)> {
-    let leader = node.admin().status().await?.into_iter().find_map(|server| {
-        let status = server.status.ok().filter(|status| status.role == Role::Leader)?;
-        Some((server.id.0 as usize - 1, status.term))
-    });
-    Ok(leader.ok_or("raft-runtime has no leader")?)
+fn configs(placement: Placement<'_>) -> Vec<Config> {
+    match placement {
+        Placement::InMemory { nodes } => {
+            let network = InProcess::new();
+            let peers = || (1..=nodes).map(|id| (id, format!("n{id}")));
+            let config = |id| Config::new().id(id).peers(peers()).transport(network.clone());
+            (1..=nodes).map(|id| config(id).in_memory()).collect()
+        }
+        Placement::Deployed(node) => {
+            let peers = (1..).zip(&node.addresses);
+            vec![Config::new().id(node.id).peers(peers).data(node.data_path())]
+        }
+    }
 }

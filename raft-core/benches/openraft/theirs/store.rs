@@ -1,4 +1,4 @@
-//! The log and the state machine of an `openraft` node, both in memory.
+//! The log and the state machine of an `openraft` node. Both are read from memory.
 
 use std::{
     collections::VecDeque,
@@ -16,7 +16,7 @@ use openraft::{
     },
 };
 
-use super::Types;
+use super::{Types, wal::Wal};
 
 type LogId = LogIdOf<Types>;
 pub(super) type Snapshot = SnapshotOf<Types, u64>;
@@ -25,8 +25,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-#[derive(Clone, Default)]
-pub(super) struct Log(Arc<Mutex<LogContents>>);
+#[derive(Clone)]
+pub(super) struct Log {
+    contents: Arc<Mutex<LogContents>>,
+    wal: Option<Wal>,
+}
+
+impl Log {
+    pub(super) fn new(wal: Option<Wal>) -> Self {
+        Self { contents: Arc::default(), wal }
+    }
+}
 
 #[derive(Default)]
 struct LogContents {
@@ -48,7 +57,7 @@ impl RaftLogReader<Types> for Log {
         &mut self,
         range: R,
     ) -> Result<Vec<EntryOf<Types>>> {
-        let log = lock(&self.0);
+        let log = lock(&self.contents);
         let start = log.count_below(match range.start_bound() {
             Bound::Included(index) => *index,
             Bound::Excluded(index) => index + 1,
@@ -63,7 +72,7 @@ impl RaftLogReader<Types> for Log {
     }
 
     async fn read_vote(&mut self) -> Result<Option<VoteOf<Types>>> {
-        Ok(lock(&self.0).vote)
+        Ok(lock(&self.contents).vote)
     }
 }
 
@@ -71,7 +80,7 @@ impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>> {
-        let log = lock(&self.0);
+        let log = lock(&self.contents);
         let last_log_id = log.entries.back().map(|entry| entry.log_id).or(log.purged);
         Ok(LogState { last_purged_log_id: log.purged, last_log_id })
     }
@@ -81,7 +90,7 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<Types>) -> Result<()> {
-        lock(&self.0).vote = Some(*vote);
+        lock(&self.contents).vote = Some(*vote);
         Ok(())
     }
 
@@ -89,20 +98,27 @@ impl RaftLogStorage<Types> for Log {
     where
         I: IntoIterator<Item = EntryOf<Types>>,
     {
-        lock(&self.0).entries.extend(entries);
+        let mut log = lock(&self.contents);
+        let start = log.entries.len();
+        log.entries.extend(entries);
+        if let Some(wal) = &self.wal {
+            return wal.append(log.entries.range(start..), flushed);
+        }
+
+        drop(log);
         flushed.io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<()> {
-        let mut log = lock(&self.0);
+        let mut log = lock(&self.contents);
         let kept = last.map_or(0, |last| log.count_below(last.index + 1));
         log.entries.truncate(kept);
         Ok(())
     }
 
     async fn purge(&mut self, last: LogId) -> Result<()> {
-        let mut log = lock(&self.0);
+        let mut log = lock(&self.contents);
         let count = log.count_below(last.index + 1);
         log.entries.drain(..count);
         log.purged = Some(last);
@@ -145,7 +161,7 @@ impl RaftStateMachine<Types> for Counter {
             last = Some(entry.log_id);
             match entry.payload {
                 EntryPayload::Blank => {}
-                EntryPayload::Normal(amount) => value += amount,
+                EntryPayload::Normal(command) => value += command.amount,
                 EntryPayload::Membership(new) => {
                     membership = Some(StoredMembership::new(last, new))
                 }
