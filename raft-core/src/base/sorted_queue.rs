@@ -132,6 +132,18 @@ impl<K: Ord + Copy, V> SortedQueue<K, V> {
         self.slots.get_mut(self.recent)?.1.as_mut()
     }
 
+    /// Drops the value of `key` in place, which is cheaper than moving a large value out.
+    #[inline]
+    pub(crate) fn discard(&mut self, key: &K) {
+        if let Ok(at) = self.find(key)
+            && let Some((_, slot @ Some(_))) = self.slots.get_mut(at)
+        {
+            *slot = None;
+            self.len = self.len.saturating_sub(1);
+            self.close_holes();
+        }
+    }
+
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (K, &mut V)> {
         self.slots.iter_mut().filter_map(|(key, value)| Some((*key, value.as_mut()?)))
     }
@@ -176,6 +188,9 @@ mod tests {
             if mix(2, step) % 10 < if step / 500 % 2 == 0 { 6 } else { 1 } {
                 sut.insert(key, step);
                 model.insert(key, step);
+            } else if step % 2 == 0 {
+                sut.discard(&key);
+                model.remove(&key);
             } else {
                 assert_eq!(sut.remove(&key), model.remove(&key));
             }

@@ -2,6 +2,7 @@
 //! answers back to the callers.
 
 use alloc::{
+    boxed::Box,
     collections::{BTreeMap, VecDeque},
     string::String,
     vec::Vec,
@@ -10,7 +11,7 @@ use alloc::{
 use super::answer::{Answer, Never, Request};
 use crate::{
     Change, ConfigAction, ConfigChange, DeferredRefusal, Instant, LogIndex, Node, NodeId,
-    OperationFailure, Options, Outcome, ReadError, ReadFailure, ReadRequest, Role, Term,
+    OperationFailure, Options, Outcome, Output, ReadError, ReadFailure, ReadRequest, Role, Term,
     driver::{AnyTicket, Callers, End},
     rsm::{Event, Format, Machine, ProtocolHalf, Refusal, Replica, Response, WatchId, Write},
 };
@@ -31,7 +32,7 @@ enum Expectation {
     /// deadline does not suggest that the node has lost leadership.
     ResponseByDeadline,
     /// The rejection of a session's write, once the log has made it final.
-    Rejection(Never),
+    Rejection(Box<Never>),
     /// The confirmation that the configuration at this index, which needs no change, is current.
     Unchanged(LogIndex),
 }
@@ -220,21 +221,27 @@ impl<M: Format, C: Clone> Desk<M, C> {
     /// Returns the event if the driver still has to handle it. That is the case for every
     /// [`Event::Output`], for events that are not answers, and for the results of requests that
     /// were not submitted through this handler.
+    #[inline]
     pub fn pass(&mut self, event: Event<M>) -> Option<Event<M>> {
+        let Event::Written { ticket, index, response } = event else {
+            return self.pass_other(event);
+        };
+        let Some((caller, expectation)) = self.callers.take(ticket) else {
+            return Some(Event::Written { ticket, index, response });
+        };
+
+        let answer = match (expectation, response) {
+            (Expectation::Rejection(never), Response::Refused(Refusal::NeedsVersion { .. })) => {
+                Answer::Never(*never)
+            }
+            (_, response) => Answer::Written(response),
+        };
+        self.answers.push_back((caller, answer));
+        None
+    }
+
+    fn pass_other(&mut self, event: Event<M>) -> Option<Event<M>> {
         match event {
-            Event::Written { ticket, index, response } => match self.callers.take(ticket) {
-                Some((caller, expectation)) => {
-                    let answer = match (expectation, response) {
-                        (
-                            Expectation::Rejection(never),
-                            Response::Refused(Refusal::NeedsVersion { .. }),
-                        ) => Answer::Never(never),
-                        (_, response) => Answer::Written(response),
-                    };
-                    self.answers.push_back((caller, answer));
-                }
-                None => return Some(Event::Written { ticket, index, response }),
-            },
             Event::Answered { ticket, index, level, staleness_ns, answer } => {
                 let Some((caller, expectation)) = self.callers.take(ticket) else {
                     return Some(Event::Answered { ticket, index, level, staleness_ns, answer });
@@ -271,15 +278,20 @@ impl<M: Format, C: Clone> Desk<M, C> {
                 None => return Some(Event::Fired { watch, fired }),
             },
             Event::Output(output) => {
-                for ((caller, expectation), end) in self.callers.ended(&output) {
-                    self.end_arming(&expectation);
-                    self.answers.push_back((caller, answer(end, &expectation)));
-                }
+                self.on_output(&output);
                 return Some(Event::Output(output));
             }
             other => return Some(other),
         }
         None
+    }
+
+    /// Queues the answers for the requests that `output` ends.
+    pub(crate) fn on_output(&mut self, output: &Output) {
+        for ((caller, expectation), end) in self.callers.ended(output) {
+            self.end_arming(&expectation);
+            self.answers.push_back((caller, answer(end, &expectation)));
+        }
     }
 
     /// Returns the next answer to send and the caller to send it to, or `None` if no answer is
@@ -333,7 +345,7 @@ fn reject<M: Format>(
     match (write, answer) {
         (Write::InSession { session, serial, acknowledged, .. }, Answer::Never(never)) => {
             match replica.write_tombstone(now, *session, (*serial, *acknowledged)) {
-                Ok(ticket) => Ok((ticket.into(), Expectation::Rejection(never))),
+                Ok(ticket) => Ok((ticket.into(), Expectation::Rejection(never.into()))),
                 Err(error) => Err(Answer::of_write_error(error, replica.node().term())),
             }
         }

@@ -174,6 +174,30 @@ struct Call<M: Machine> {
 }
 
 impl<M: Machine> Call<M> {
+    #[inline]
+    fn new(mut request: RequestOf<M>, repeat: Repeat, mut deadline: Option<Instant>) -> Self {
+        // A read's deadline is an instant of this client's clock, which means nothing to a server.
+        if let Request::Read(how, _) = &mut request {
+            deadline = deadline.into_iter().chain(how.deadline.take()).min();
+        }
+
+        Self {
+            repeat: if request.is_read() { Repeat::Safe } else { repeat },
+            request,
+            deadline,
+            outlasts_outage: deadline.is_none(),
+            timeout_max_ns: u64::MAX,
+            attempts: None,
+            transmissions: 0,
+            sent_at: Default::default(),
+            sent: None,
+            overdue: Vec::new(),
+            not_before: Instant::default(),
+            repeated: false,
+            timer: None,
+        }
+    }
+
     /// When the call next needs attention: to be sent, retried or timed out.
     fn due(&self) -> Instant {
         let next = self.sent.map_or(self.not_before, |(_, until)| until);
@@ -314,7 +338,7 @@ where
         deadline: Option<Instant>,
     ) -> CallId {
         let full = !self.has_room();
-        let id = self.start(request, repeat, deadline);
+        let id = self.start(Call::new(request, repeat, deadline));
         if full {
             self.end(id, Err(Failure::QueueFull));
         }
@@ -326,47 +350,25 @@ where
     ///
     /// The request is retried until `deadline`, at intervals of at most `timeout_max_ns` on a
     /// link that is fast enough for that.
+    #[inline]
     pub(super) fn start_internal(
         &mut self,
         request: RequestOf<M>,
         deadline: Option<Instant>,
         timeout_max_ns: u64,
     ) -> CallId {
-        let id = self.start(request, Repeat::Safe, deadline);
-        if let Some(call) = self.calls.get_mut(&id) {
-            (call.outlasts_outage, call.timeout_max_ns) = (true, timeout_max_ns);
-        }
-        id
+        self.start(Call {
+            outlasts_outage: true,
+            timeout_max_ns,
+            ..Call::new(request, Repeat::Safe, deadline)
+        })
     }
 
-    fn start(
-        &mut self,
-        mut request: RequestOf<M>,
-        repeat: Repeat,
-        mut deadline: Option<Instant>,
-    ) -> CallId {
-        // A read's deadline is an instant of this client's clock, which means nothing to a server.
-        if let Request::Read(how, _) = &mut request {
-            deadline = deadline.into_iter().chain(how.deadline.take()).min();
-        }
+    #[inline]
+    fn start(&mut self, call: Call<M>) -> CallId {
         self.next = self.next.saturating_add(1);
         let id = CallId(self.next);
-        let repeat = if request.is_read() { Repeat::Safe } else { repeat };
-        let call = Call {
-            request,
-            repeat,
-            deadline,
-            outlasts_outage: deadline.is_none(),
-            timeout_max_ns: u64::MAX,
-            attempts: None,
-            transmissions: 0,
-            sent_at: Default::default(),
-            sent: None,
-            overdue: Vec::new(),
-            not_before: Instant::default(),
-            repeated: false,
-            timer: None,
-        };
+
         self.fresh.insert(id, ());
         self.calls.insert(id, call);
         id
@@ -501,6 +503,11 @@ where
         fresh.or(self.timers.first_key().map(|(at, _)| at))
     }
 
+    /// Returns whether actions of an earlier poll are left.
+    pub(super) fn has_actions(&self) -> bool {
+        !self.actions.is_empty()
+    }
+
     /// Whether a request may have reached a server, or has ended.
     pub(super) fn was_sent(&self, call: CallId) -> bool {
         self.calls.get(&call).is_none_or(|call| call.transmissions > 0)
@@ -562,7 +569,13 @@ where
     }
 
     fn remove(&mut self, id: CallId) -> Option<Call<M>> {
-        let call = self.calls.remove(&id)?;
+        self.unschedule(id)?;
+        self.calls.remove(&id)
+    }
+
+    #[inline]
+    fn unschedule(&mut self, id: CallId) -> Option<&Call<M>> {
+        let call = self.calls.get(&id)?;
         match call.timer {
             Some(at) => self.timers.remove(&(at, id)),
             None => self.fresh.remove(&id),
@@ -592,8 +605,8 @@ where
     }
 
     fn end(&mut self, id: CallId, result: Result<AnswerOf<M>, Failure>) {
-        if let Some(call) = self.remove(id) {
-            let repeated = call.repeated;
+        if let Some(&Call { repeated, .. }) = self.unschedule(id) {
+            self.calls.discard(&id);
             self.actions.push_back(Action::Done { call: id, result, repeated });
         }
     }

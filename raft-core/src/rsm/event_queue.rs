@@ -10,7 +10,7 @@ use crate::{LogIndex, Ticket};
 /// Nearly all events report a completed write, which needs a fraction of the size of the largest
 /// `Event` variant. Those are stored compactly and all others are boxed, because moving full-size
 /// events through the queue would cost more than executing the command.
-pub(super) struct EventQueue<M: Format>(VecDeque<QueuedEvent<M>>);
+pub struct EventQueue<M: Format>(VecDeque<QueuedEvent<M>>);
 
 enum QueuedEvent<M: Format> {
     Written(Ticket, LogIndex, Response<M::Reply>),
@@ -31,8 +31,23 @@ impl<M: Format> EventQueue<M> {
         self.0.push_back(QueuedEvent::Other(Box::new(event)));
     }
 
+    pub(super) fn reserve(&mut self, events: usize) {
+        self.0.reserve(events);
+    }
+
+    /// Returns whether the state machine has captured a snapshot.
+    #[must_use]
+    pub fn has_snapshot(&self) -> bool {
+        let is_save = |event: &Event<M>| matches!(event, Event::Save(_));
+        self.0.iter().any(|queued| matches!(queued, QueuedEvent::Other(event) if is_save(event)))
+    }
+}
+
+impl<M: Format> Iterator for EventQueue<M> {
+    type Item = Event<M>;
+
     #[inline]
-    pub(super) fn pop_front(&mut self) -> Option<Event<M>> {
+    fn next(&mut self) -> Option<Event<M>> {
         Some(match self.0.pop_front()? {
             QueuedEvent::Written(ticket, index, response) => {
                 Event::Written { ticket, index, response }

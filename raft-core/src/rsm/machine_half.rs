@@ -22,15 +22,15 @@ use super::{
     event_queue::EventQueue,
     format::{Format, FormatError},
     image::{Image, Incoming, Provenance},
-    machine::{Applying, HostFailure},
+    machine::HostFailure,
     ran::UnreportedCommands,
     response::Response,
     state::State,
     watch::{Fired, NotArmed, Scope, WatchId, Watches},
 };
 use crate::{
-    Apply, LogIndex, LogPosition, NodeId, Outcome, Output, ReadFailure, ReadLevel, ReadTicket,
-    SnapshotId, SnapshotMeta, Term, Ticket, UnknownReason,
+    Apply, EntryRef, LogIndex, LogPosition, NodeId, Outcome, Output, ReadFailure, ReadLevel,
+    ReadTicket, SnapshotId, SnapshotMeta, Term, Ticket, UnknownReason,
 };
 
 /// A piece of work for the [`MachineHalf`], the part of a replica that owns the state machine. Jobs
@@ -51,6 +51,13 @@ impl<M: Format> Job<M> {
         let Task::Apply(batch) = self.0 else { return (self, None) };
         let (head, tail) = batch.split_after(index);
         (Self(Task::Apply(head)), tail.map(Task::Apply).map(Self))
+    }
+
+    /// Returns whether this job applies entries that no caller of this node has proposed.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_unawaited(&self) -> bool {
+        matches!(self.0, Task::Apply(Apply { first_ticket: None, .. }))
     }
 
     /// Returns the comparison whose digest this job computes, if it computes one.
@@ -220,7 +227,14 @@ impl<M: Format> MachineHalf<M> {
     /// Returns the next event, if any.
     pub fn poll(&mut self) -> Option<Event<M>> {
         self.recover();
-        self.events.pop_front()
+        self.events.next()
+    }
+
+    /// Returns all events at once.
+    #[doc(hidden)]
+    pub fn take_events(&mut self) -> EventQueue<M> {
+        self.recover();
+        core::mem::replace(&mut self.events, EventQueue::new())
     }
 
     /// Returns a progress report for the part of the replica that owns the Raft node
@@ -626,65 +640,77 @@ impl<M: Format> MachineHalf<M> {
     }
 
     fn apply(&mut self, apply: Apply) {
-        let (entries, skipped) = (apply.entries.clone(), apply.skipped);
-        let mut ticket = apply.first_ticket;
-        let mut stopped = None;
-        let is_plain = !skipped && self.unreported.is_none();
-        let mut at = Applying::default();
         // Keep the batch, so that its proposals can be ended if the state machine panics.
-        self.current = Some(apply);
-        for entry in entries.iter() {
+        self.current = Some(apply.clone());
+        let result = self.apply_batch(&apply);
+
+        self.active_call = None;
+        match result {
+            Ok(()) => self.current = None,
+            Err(stop) => self.stop(stop),
+        }
+    }
+
+    fn apply_batch(&mut self, apply: &Apply) -> Result<(), Stop> {
+        let Some(first) = apply.entries.first() else { return Ok(()) };
+        let ticket_of = |index: LogIndex| {
+            apply.first_ticket.map(|ticket| Ticket(ticket.0.saturating_add(index.since(first))))
+        };
+        if apply.first_ticket.is_some() {
+            self.events.reserve(apply.entries.len().try_into().unwrap_or_default());
+        }
+
+        let is_plain = !apply.skipped && self.unreported.is_none();
+        let mut entries = apply.entries.iter().peekable();
+        while let Some(&entry) = entries.peek() {
             let index = entry.position.index;
             self.active_call = Some(Call::Apply(index));
-            if is_plain && let Some(result) = self.state.apply_fast(entry, &mut at) {
-                match (result, &mut ticket) {
-                    (Ok(reply), Some(ticket)) => {
-                        self.events.written(*ticket, index, Response::Reply(reply));
-                        *ticket = Ticket(ticket.0.saturating_add(1));
-                    }
-                    (Ok(_), None) => {}
-                    (Err(stop), _) => {
-                        stopped = Some(stop);
-                        break;
-                    }
+
+            let on_reply = |index: LogIndex, reply| {
+                if let Some(ticket) = ticket_of(index) {
+                    self.events.written(ticket, index, Response::Reply(reply));
+                } else {
+                    drop(reply);
                 }
-                continue;
+                self.active_call = Some(Call::Apply(index.next()));
+            };
+            if !(is_plain && self.state.apply_fast(&mut entries, on_reply)?) {
+                self.apply_entry(entry, apply.skipped, ticket_of(index))?;
+                entries.next();
             }
-            match self.state.apply(entry, skipped) {
-                Ok(response) => {
-                    if self.state.effects.any() {
-                        self.notify_watchers(index);
-                    }
-                    if core::mem::take(&mut self.state.effects.is_undecodable) {
-                        self.events.push_back(Event::NeverReadable(index));
-                    }
-                    if let Some(unreported) = &mut self.unreported
-                        && let Some(Response::Reply(reply)) = &response
-                    {
-                        let leads = self.lead.is_some();
-                        let payload = &entry.entry.payload;
-                        let keep = || unreported.keep::<M>(entry.position, payload, reply, leads);
-                        self.state.encoder.boundary.call(keep);
-                        self.emit_commands();
-                    }
-                    if let Some(ticket) = ticket
-                        && let Some(response) = response
-                    {
-                        self.events.written(ticket, index, response);
-                    }
-                }
-                Err(stop) => {
-                    stopped = Some(stop);
-                    break;
-                }
-            }
-            ticket = ticket.map(|ticket| Ticket(ticket.0.saturating_add(1)));
         }
-        self.active_call = None;
-        match stopped {
-            Some(stop) => self.stop(stop),
-            None => self.current = None,
+        Ok(())
+    }
+
+    fn apply_entry(
+        &mut self,
+        entry: EntryRef<'_>,
+        skipped: bool,
+        ticket: Option<Ticket>,
+    ) -> Result<(), Stop> {
+        let index = entry.position.index;
+        let response = self.state.apply(entry, skipped)?;
+
+        if self.state.effects.any() {
+            self.notify_watchers(index);
         }
+        if core::mem::take(&mut self.state.effects.is_undecodable) {
+            self.events.push_back(Event::NeverReadable(index));
+        }
+
+        if let Some(unreported) = &mut self.unreported
+            && let Some(Response::Reply(reply)) = &response
+        {
+            let leads = self.lead.is_some();
+            let keep = || unreported.keep::<M>(entry.position, &entry.entry.payload, reply, leads);
+            self.state.encoder.boundary.call(keep);
+            self.emit_commands();
+        }
+
+        if let Some((ticket, response)) = ticket.zip(response) {
+            self.events.written(ticket, index, response);
+        }
+        Ok(())
     }
 
     fn recover(&mut self) {

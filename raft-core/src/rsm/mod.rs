@@ -94,6 +94,7 @@ mod encoding;
 mod error;
 mod event;
 mod event_queue;
+mod fast_apply;
 mod field_digests;
 mod format;
 mod image;
@@ -138,6 +139,8 @@ pub use comparison::{ComparisonId, ComparisonPoint, DigestFailure, PendingDigest
 pub use encoding::Encoding;
 pub use error::{ImageError, StartError, Stop};
 pub use event::{Event, Save};
+#[doc(hidden)]
+pub use event_queue::EventQueue;
 #[doc(hidden)]
 pub use field_digests::FieldDigests;
 pub use format::{Format, FormatError, Plain};

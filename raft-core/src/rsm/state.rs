@@ -20,10 +20,7 @@ use super::{
     sessions::Sessions,
     timer::{Suspension, Timer},
     watch::{Cause, Effects, Ended},
-    write::{
-        EncodedCommand, NotDecoded, Record, RecordError, Write, calls_machine, plain_command,
-        session_command,
-    },
+    write::{EncodedCommand, NotDecoded, Record, RecordError, Write, calls_machine},
 };
 use crate::{
     log::{Entry, EntryKind, EntryRef},
@@ -145,65 +142,13 @@ impl<M: Format> State<M> {
         Ok(response)
     }
 
-    /// Applies the next entry on a fast path that covers the common case: the entry is a valid new
-    /// command, no session or timer is due, and no watch is registered. The caller reuses `at`
-    /// across calls.
-    ///
-    /// Otherwise returns `None`, and the caller must use [`apply`](Self::apply), which is equivalent
-    /// but slower. At most the entry's session has been renewed then, which `apply` would also do.
-    #[inline]
-    pub(super) fn apply_fast(
-        &mut self,
-        entry: EntryRef<'_>,
-        at: &mut Applying,
-    ) -> Option<Result<M::Reply, Stop>> {
-        let (index, clock) = (entry.position.index, self.clock.max(entry.entry.stamp));
-        let next = index == self.index.next() && entry.entry.kind == EntryKind::COMMAND;
-        if !next || self.effects.watched || self.is_due(clock) || self.due_tick(clock).is_some() {
-            return None;
-        }
-        (at.index, at.term, at.now_ns) = (index, entry.position.term, clock);
-        at.version = self.version;
-        let reply = if let Some(command) = plain_command(&entry.entry.payload) {
-            at.session = None;
-            self.machine.try_apply(at, command.decode::<M>(at.version).ok()?)
-        } else {
-            let (id, (serial, acknowledged), command) = session_command(&entry.entry.payload)?;
-            let session = self.sessions.renew(id, acknowledged, (index, clock)).ok()?;
-            session.admit(serial, acknowledged, &self.limits).ok()?;
-            if session.replies.contains(serial) {
-                return None;
-            }
-            at.session = Some(id);
-            let reply = self.machine.try_apply(at, command.decode::<M>(at.version).ok()?);
-            if let Ok(reply) = &reply {
-                let bytes_max = self.limits.replies_bytes_max;
-                session.replies.acknowledge(acknowledged);
-                session.replies.insert_reply::<M>(
-                    serial,
-                    reply,
-                    at.version,
-                    bytes_max,
-                    &mut self.encoder,
-                );
-            }
-            reply
-        };
-        self.clock = clock;
-        if reply.is_ok() {
-            self.timer.deadline = self.machine.replicated_deadline_ns();
-            self.index = index;
-        }
-        Some(reply.map_err(|failure| Stop::Host { index, failure }))
-    }
-
     /// Returns the replicated time until a session or the timer needs another entry.
     pub(super) fn wait_ns(&self) -> Option<u64> {
         let session = self.sessions.next_deadline().map(|at| at.saturating_sub(self.clock));
         session.into_iter().chain(self.timer.wait_ns(self.clock)).min()
     }
 
-    fn is_due(&self, clock: u64) -> bool {
+    pub(super) fn is_due(&self, clock: u64) -> bool {
         self.sessions.next_deadline().is_some_and(|deadline| deadline <= clock)
     }
 

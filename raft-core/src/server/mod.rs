@@ -14,6 +14,7 @@ mod duplicates;
 mod exports;
 mod operate;
 mod pieces;
+mod requests;
 mod work;
 
 use alloc::{
@@ -29,7 +30,7 @@ use crate::{
     Output, Rejected, Role, SnapshotId, SnapshotMeta, SnapshotTaken, TransferRequest,
     chunk::{ChunkMessage, ChunkOptions, Partial},
     client::{
-        Desk, Request, Tag,
+        Desk, Tag,
         protocol::{Book, Frame, FrameOf, Hello},
     },
     driver::{Journal, Mistake, SnapshotFile, StoredSnapshot, TransferOutput, Transfers},
@@ -441,16 +442,7 @@ impl<M: Format, C: Clone> Server<M, C> {
                 }
                 self.remove_garbage(now);
             }
-            Fact::Machine(events, report) => {
-                if let Some(report) = report {
-                    self.replica.report(now, report);
-                }
-                let applied = self.node().applied();
-                if let Some(meta) = self.loading.take_if(|meta| meta.index() <= applied) {
-                    let _reported_above = self.journal.installed(&meta);
-                }
-                events.into_iter().try_for_each(|event| self.pass(now, event))?;
-            }
+            Fact::Machine(events, report) => return self.take_progress(now, events, report),
             Fact::Saved(file, save) if save.id == SnapshotId::EXPORT => {
                 self.on_exported(now, file, *save);
             }
@@ -524,10 +516,12 @@ impl<M: Format, C: Clone> Server<M, C> {
             } else if let Some(work) = self.replica.poll() {
                 match work {
                     Work::Job(job) => return Ok(Some(Todo::Machine(MachineTask::Run(job)))),
-                    Work::Output(output) => self.pass(now, Event::Output(output))?,
+                    Work::Output(output) => {
+                        self.desk.on_output(&output);
+                        self.on_output(now, output)?;
+                    }
                 }
-            } else if let Some(((to, tag), answer)) = self.desk.poll() {
-                self.duplicates.on_answer(tag.call, &answer);
+            } else if let Some(((to, tag), answer)) = self.poll_answer() {
                 return Ok(Some(Todo::Answer(to, Frame::Answer(tag, Box::new(answer)))));
             } else if let Some(output) = self.transfers.poll(now, position, &mut self.journal) {
                 self.transfer(now, output);
@@ -562,7 +556,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.step_or_ignore(now, Input::Shutdown);
         while let Some(work) = self.replica.poll() {
             if let Work::Output(output) = work {
-                let _nobody_waits = self.desk.pass(Event::Output(output));
+                self.desk.on_output(&output);
             }
         }
         self.desk.end();
@@ -679,55 +673,31 @@ impl<M: Format, C: Clone> Server<M, C> {
         }
     }
 
-    fn on_client_frame(&mut self, now: Instant, to: C, frame: FrameOf<M>) {
-        match frame {
-            Frame::Ask(tag, mut request) => {
-                // A client's instants are of its own clock. The client enforces the deadline itself.
-                if let Request::Read(how, _) = &mut *request {
-                    how.deadline = None;
-                }
-                count(&mut self.counters.requests);
-                if let Request::Change(change) = &*request
-                    && let Some(answer) = self.duplicates.on_change(tag.call, change)
-                {
-                    return self
-                        .todo
-                        .push_back(Todo::Answer(to, Frame::Answer(tag, answer.into())));
-                }
-                self.desk.ask_half(now, &mut self.replica, (to, tag), *request);
-            }
-            Frame::Operate(number, what) => {
-                let todo = self.operate(now, (to, number), what);
-                self.todo.push_back(todo);
-            }
-            _ => count(&mut self.counters.unreadable),
-        }
-    }
-
-    fn pass(&mut self, now: Instant, event: Event<M>) -> Result<(), Halted> {
-        let todo = match self.desk.pass(event) {
-            Some(Event::Output(output)) => return self.on_output(now, output),
-            Some(Event::Save(save)) => {
+    /// Handles an event that the request handler has not consumed.
+    fn on_event(&mut self, now: Instant, event: Event<M>) -> Result<(), Halted> {
+        let todo = match event {
+            Event::Output(output) => return self.on_output(now, output),
+            Event::Save(save) => {
                 self.unwritable = None;
                 Todo::File(FileTask::Save(self.new_file()?, save))
             }
-            Some(Event::Database(DatabaseEvent::Committed(id, meta))) => {
+            Event::Database(DatabaseEvent::Committed(id, meta)) => {
                 let (size_bytes, digest) = SnapshotMeta::CHECKPOINT;
                 let (unused, taken) = (self.new_file()?, SnapshotTaken { id, digest, size_bytes });
                 return Ok(self.journal.snapshot_taken(unused.0, *meta, taken)?);
             }
-            Some(Event::Database(DatabaseEvent::NotExported)) => {
+            Event::Database(DatabaseEvent::NotExported) => {
                 self.on_export_failed(now);
                 return Ok(());
             }
-            Some(Event::Load(meta)) => {
+            Event::Load(meta) => {
                 // If a newer snapshot has replaced this one, its install follows.
                 let Some(stored) = self.journal.snapshot_of(&meta) else { return Ok(()) };
                 let file = stored.file();
                 self.loading = Some(meta.clone());
                 Todo::Machine(MachineTask::Install(meta, file))
             }
-            Some(event) => {
+            event => {
                 match &event {
                     Event::Stopped(why) => {
                         self.log(format!("the state machine has stopped: {why}"))
@@ -746,7 +716,6 @@ impl<M: Format, C: Clone> Server<M, C> {
                 }
                 Todo::Tell(event)
             }
-            None => return Ok(()),
         };
         self.todo.push_back(todo);
         Ok(())

@@ -10,8 +10,8 @@ use raft_core::{
 use crate::{Applied, request::feed::FeedSender};
 
 pub(crate) struct Queues<C, Q, R, A> {
-    pub(super) requests: Vec<(Tag, Box<Request<C, Q>>)>,
-    pub(super) answers: Vec<(Tag, Box<Answer<R, A>>)>,
+    pub(super) requests: Vec<(Tag, Request<C, Q>)>,
+    pub(super) answers: Vec<(Tag, Answer<R, A>)>,
     pub(super) subscribers: Vec<FeedSender<Applied<C, R>>>,
     /// Whether the replica has started, and therefore takes the requests in each turn.
     pub(super) is_served: bool,

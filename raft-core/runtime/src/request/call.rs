@@ -10,7 +10,6 @@ use std::{
     time::Duration,
 };
 
-use futures_channel::oneshot;
 use raft_core::{Instant, ReadLevel};
 
 use super::blocking;
@@ -66,7 +65,7 @@ pub(crate) enum Effect {
 /// A call that has started.
 pub(crate) enum Pending<T> {
     /// The engine holds the [`Reply`]. The last field keeps the engine running.
-    Reply(oneshot::Receiver<Result<T>>, Effect, Arc<dyn Owner>),
+    Reply(oneshot::AsyncReceiver<Result<T>>, Effect, Arc<dyn Owner>),
     Future(Pin<Box<dyn Future<Output = Result<T>> + Send>>),
     Failed(Error),
 }
@@ -88,7 +87,7 @@ impl<T> Pending<T> {
         match submit(&owner, reply) {
             Ok(()) => {
                 blocking::note_effect(effect);
-                Self::Reply(receiver, effect, owner)
+                Self::Reply(receiver.into_future(), effect, owner)
             }
             Err(error) => Self::Failed(error),
         }

@@ -100,7 +100,7 @@ pub(super) struct TypedCalls<M: Replicated> {
     /// The server at the other end of the loopback, if the handle has a replica.
     replica: Option<NodeId>,
     /// An empty buffer that is exchanged with the loopback's.
-    answers: Vec<(Tag, Box<AnswerOf<M>>)>,
+    answers: Vec<(Tag, AnswerOf<M>)>,
     agreements: Agreements,
     rebuff: Rebuff,
     /// The interfaces that have arrived since the last turn.
@@ -201,7 +201,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
     fn turn(&mut self, context: &mut Context<'_>) {
         let mut answers = mem::take(&mut self.answers);
         mem::swap(&mut answers, &mut lock(&self.loopback).answers);
-        answers.drain(..).for_each(|(tag, answer)| self.answer(context.now, tag, *answer));
+        answers.drain(..).for_each(|(tag, answer)| self.answer(context.now, tag, answer));
         self.answers = answers;
         for StatedInterface { node, tag, interface } in mem::take(&mut self.stated) {
             self.agreements.learn(context, node, &interface);
@@ -239,7 +239,7 @@ impl<M: Replicated> Calls for TypedCalls<M> {
                     // The log encodes and decodes a command anyway.
                     _ => request,
                 };
-                queues.requests.push((tag, Box::new(request)));
+                queues.requests.push((tag, request));
                 Ok(())
             };
         self.writer.turn(context, &mut send);

@@ -48,8 +48,15 @@ pub(super) struct Session<M: Machine> {
     pub(super) end: Option<raft_core::client::SessionEnd>,
     /// The lowest id of the session's requests. The others follow it closely.
     first_call: Option<CallId>,
+    last_call: CallId,
     timer: Option<Instant>,
     needs_poll: bool,
+}
+
+impl<M: Machine> Session<M> {
+    fn has_sent(&self, call: CallId) -> bool {
+        self.first_call.is_some_and(|first| (first..=self.last_call).contains(&call))
+    }
 }
 
 impl<M: Machine<Command: Clone, Query: Clone>> Session<M> {
@@ -67,6 +74,8 @@ pub(super) struct Sessions<M: Machine> {
     /// Each session with a deadline, under a time that is no later than that deadline.
     timers: BTreeSet<(Instant, usize)>,
     to_poll: Vec<usize>,
+    /// The session that has received the latest response.
+    last_owner: usize,
 }
 
 impl<M: Machine> Sessions<M> {
@@ -76,6 +85,7 @@ impl<M: Machine> Sessions<M> {
             by_first_call: BTreeMap::new(),
             timers: BTreeSet::new(),
             to_poll: Vec::new(),
+            last_owner: 0,
         }
     }
 
@@ -95,6 +105,7 @@ impl<M: Machine> Sessions<M> {
             used_at: now,
             end: None,
             first_call: None,
+            last_call: CallId(0),
             timer: None,
             needs_poll: false,
         });
@@ -134,13 +145,17 @@ impl<M: Machine> Sessions<M> {
     /// Returns the only session that can have sent the request with this tag. A session ignores the
     /// tags of others.
     pub(super) fn touch_owner_of(&mut self, tag: Tag) -> Option<&mut Session<M>> {
-        let (_, at) = self.by_first_call.range(..=tag.call).next_back()?;
-        self.touch(*at)
+        // The responses of one session arrive together.
+        if !self.all.get(self.last_owner).is_some_and(|session| session.has_sent(tag.call)) {
+            self.last_owner = *self.by_first_call.range(..=tag.call).next_back()?.1;
+        }
+        self.touch(self.last_owner)
     }
 
     /// Records that the session at `at` sends a request with this tag.
     pub(super) fn on_send(&mut self, at: usize, tag: Tag) {
         let Some(session) = self.all.get_mut(at) else { return };
+        session.last_call = session.last_call.max(tag.call);
         if session.first_call.is_none_or(|first| tag.call < first) {
             if let Some(first) = session.first_call.replace(tag.call) {
                 self.by_first_call.remove(&first);

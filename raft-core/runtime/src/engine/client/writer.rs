@@ -248,7 +248,7 @@ impl<M: Replicated> Writer<M> {
         }
         let (mut has_changed, mut opening) = (false, 0);
         while let Some((deadline, (key, OpenSession { ttl, opened, ended }))) = self.to_open.pop() {
-            if !opened.is_canceled() {
+            if !opened.is_closed() {
                 let purpose = Purpose::Explicit { key, opened: Some(opened), ended };
                 let at = self.new_session(context, (nanos(ttl), deadline), purpose);
                 self.explicit.insert(key, at);

@@ -4,6 +4,7 @@
 //! only once.
 
 mod comparison;
+mod machine_queue;
 mod replica;
 mod restart;
 mod retries;

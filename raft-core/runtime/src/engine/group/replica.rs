@@ -27,6 +27,7 @@ use raft_core::{
 use super::{
     Caller, Group, GroupOutput, Requester, Restart,
     comparison::{Comparer, Context},
+    machine_queue::MachineQueue,
     retries::Retries,
     snapshot_policy::SnapshotPolicy,
     state_checks::{FinalState, FinalStateJob},
@@ -62,16 +63,14 @@ pub(in crate::engine) struct Replica<F: Format> {
     server: Server<F, Requester>,
     /// `None` once the state machine has been released.
     machine: Option<Arc<Mutex<MachineWorker<F>>>>,
-    /// The tasks for the state machine, which are batched while it is busy.
-    tasks: Vec<Task<F>>,
-    is_machine_busy: bool,
+    tasks: MachineQueue<F>,
     apply_inline: bool,
     files: Arc<Mutex<Snapshots>>,
     loopback: Loopback<F>,
     /// An empty buffer that is exchanged with the loopback's.
-    requests: Vec<(Tag, Box<RequestOf<F>>)>,
+    requests: Vec<(Tag, RequestOf<F>)>,
     /// The responses for the local handle that are not in the loopback yet.
-    answers: Vec<(Tag, Box<AnswerOf<F>>)>,
+    answers: Vec<(Tag, AnswerOf<F>)>,
     /// `None` until the first subscription switches the reporting of commands on.
     subscribers: Option<Vec<Subscriber<F>>>,
     /// The end of the log at the start. The commands up to there are not reported to subscribers.
@@ -128,8 +127,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
                 files(id),
                 Arc::clone(&schema),
             )))),
-            tasks: Vec::new(),
-            is_machine_busy: false,
+            tasks: MachineQueue::new(),
             apply_inline,
             files: Arc::new(Mutex::new(files(id))),
             loopback,
@@ -206,7 +204,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
 
         let from = Requester { caller, encoding: stamp.map(|stamp| stamp.encoding) };
         match typed::decode_request::<F>(content, from.encoding.unwrap_or(Encoding::Postcard)) {
-            Ok(request) => self.on_client_frame(now, from, Frame::Ask(tag, request.into())),
+            Ok(request) => self.ask(now, from, tag, request),
             Err(never) if matches!(caller, Caller::Legacy(_)) => {
                 return Err(Failure::garbage(never));
             }
@@ -215,33 +213,33 @@ impl<F: Format + Replicated + Send> Replica<F> {
         Ok(())
     }
 
-    fn on_client_frame(&mut self, now: Instant, from: Requester, mut frame: FrameOf<F>) {
-        if let Frame::Ask(tag, request) = &frame {
-            let node = self.server.node();
-            if self.retries.is_redundant(now, node, from.caller, *tag, request) {
-                return;
-            }
-            if self.must_redirect(request) {
-                return self.queue_response(from, Frame::Answer(*tag, not_leader(node).into()));
-            }
+    #[inline]
+    fn ask(&mut self, now: Instant, from: Requester, tag: Tag, mut request: RequestOf<F>) {
+        let node = self.server.node();
+        if self.retries.is_redundant(now, node, from.caller, tag, &request) {
+            return;
         }
+        if self.must_redirect(&request) {
+            return self.queue_response(from, Frame::Answer(tag, not_leader(node).into()));
+        }
+
         // Without a lease, for example because leases are off, a quorum confirms the read instead.
-        if let Frame::Ask(_, request) = &mut frame
-            && let Request::Read(how, _) = &mut **request
+        if let Request::Read(how, _) = &mut request
             && how.level == ReadLevel::Lease
-            && self.server.node().lease().is_err()
+            && node.lease().is_err()
         {
             how.level = ReadLevel::Linearizable;
         }
+
         // The core rejects a minimum that an election may outlast, and the default is such a minimum.
-        if let Frame::Ask(_, request) = &mut frame
-            && let Request::Write(Write::SetLimits(limits)) = &mut **request
+        if let Request::Write(Write::SetLimits(limits)) = &mut request
             && limits.ttl_min_ns == Limits::default().ttl_min_ns
         {
-            let election_ns = self.server.node().options().election_max_ns;
+            let election_ns = node.options().election_max_ns;
             limits.ttl_min_ns = limits.ttl_min_ns.max(election_ns.saturating_add(1));
         }
-        self.take(now, Fact::Said(Who::Client(from), frame));
+
+        self.server.ask(now, from, tag, request);
     }
 
     /// Returns whether `request` expects the agreed state, which this follower is known not to have.
@@ -253,7 +251,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
     }
 
     fn notice_at(&self) -> Option<Instant> {
-        self.retries.notice_at().filter(|_| self.is_machine_busy)
+        self.retries.notice_at().filter(|_| self.tasks.is_busy())
     }
 
     /// Keeps the callers of slow queries from having other servers evaluate them too.
@@ -301,7 +299,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             compared_state,
             recorded_state,
         } = progress;
-        self.is_machine_busy = false;
+        self.tasks.on_finished();
         if let Some((id, state)) = compared_state {
             self.comparer.keep_state(id, state);
         }
@@ -315,7 +313,9 @@ impl<F: Format + Replicated + Send> Replica<F> {
             self.outputs.push_back(GroupOutput::Addresses(addresses));
         }
 
-        self.take(now, Fact::Machine(events, report));
+        if let Err(halted) = self.server.take_progress(now, events, report) {
+            self.failure.get_or_insert(explain(halted));
+        }
 
         let before = mem::replace(&mut self.group_version, self.server.replica_mut().version());
         if F::ENCODING.at(before) != F::ENCODING.at(self.group_version) {
@@ -327,12 +327,18 @@ impl<F: Format + Replicated + Send> Replica<F> {
 
     /// Sends a response to the local handle, or returns its encoding for any other caller.
     fn respond(&mut self, to: Requester, frame: FrameOf<F>) -> Option<(Caller, Vec<u8>)> {
+        let encoded = match frame {
+            Frame::Answer(tag, answer) => self.answer(to, tag, *answer),
+            frame => frame.encode(self.frame_bytes_max).ok(),
+        };
+        Some((to.caller, encoded?))
+    }
+
+    #[inline]
+    fn answer(&mut self, to: Requester, tag: Tag, mut answer: AnswerOf<F>) -> Option<Vec<u8>> {
         let Requester { caller, encoding } = to;
         let frame_bytes_max = self.frame_bytes_max;
-        let Frame::Answer(tag, mut answer) = frame else {
-            return Some((caller, frame.encode(frame_bytes_max).ok()?));
-        };
-        if matches!(*answer, Answer::Written(Response::Reply(_))) {
+        if matches!(answer, Answer::Written(Response::Reply(_))) {
             self.comparer.on_command_applied();
         }
         let tag = self.retries.on_answer(caller, tag, &answer);
@@ -351,7 +357,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         }
 
         // An older client could not decode these reasons, and would retry until its timeout.
-        let answer = match *answer {
+        let answer = match answer {
             Answer::Never(Never::OutOfSpace) if matches!(caller, Caller::Legacy(_)) => {
                 Answer::Never(Never::TooLarge { max: 0 })
             }
@@ -360,7 +366,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             }
             answer => answer,
         };
-        Some((caller, delivery.encode_answer::<F>(tag, answer)?))
+        delivery.encode_answer::<F>(tag, answer)
     }
 
     fn on_todo(&mut self, now: Instant, todo: Todo<F, Requester>) -> Option<GroupOutput> {
@@ -403,8 +409,9 @@ impl<F: Format + Replicated + Send> Replica<F> {
         };
 
         self.tasks.push(Task::Core(task));
-        let comparison = comparison.filter(|id| self.comparer.needs_state(*id));
-        self.tasks.extend(comparison.map(Task::EncodeState));
+        if let Some(id) = comparison.filter(|id| self.comparer.needs_state(*id)) {
+            self.tasks.push(Task::EncodeState(id));
+        }
     }
 
     fn on_event(&mut self, event: Event<F>) -> Option<GroupOutput> {
@@ -467,12 +474,12 @@ impl<F: Format + Replicated + Send> Replica<F> {
         });
     }
 
-    fn start_machine(&mut self) -> Option<GroupOutput> {
-        if self.is_machine_busy || self.tasks.is_empty() {
-            return None;
-        }
-        self.is_machine_busy = true;
-        let (machine, tasks) = (self.machine.clone()?, mem::take(&mut self.tasks));
+    fn start_machine(&mut self, now: Instant) -> Option<GroupOutput> {
+        let is_follower = self.server.node().role() == Role::Follower;
+        let may_collect = is_follower && !self.apply_inline && !self.retries.has_reads();
+        let tasks = self.tasks.start(now, may_collect)?;
+        let machine = self.machine.clone()?;
+
         // Loading a snapshot reads a file of any size, which would delay heartbeats.
         let is_install = |task: &Task<F>| matches!(task, Task::Core(MachineTask::Install(..)));
         let is_quick = self.apply_inline && !tasks.iter().any(is_install);
@@ -570,7 +577,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             return self.on_ask(now, from, tag, frame::split(&frame).1);
         }
         let from = Requester { caller: from, encoding: None };
-        self.on_client_frame(now, from, Self::decode(frame, None)?);
+        self.take(now, Fact::Said(Who::Client(from), Self::decode(frame, None)?));
         Ok(())
     }
 
@@ -627,10 +634,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         }
         for (tag, request) in requests.drain(..) {
             let is_local =
-                matches!(*request, Request::Read(how, _) if how.level == ReadLevel::Local);
+                matches!(request, Request::Read(how, _) if how.level == ReadLevel::Local);
             let encoding = (!is_local).then(|| F::ENCODING.at(u32::MAX));
             let from = Requester { caller: Caller::Handle, encoding };
-            self.on_client_frame(now, from, Frame::Ask(tag, request));
+            self.ask(now, from, tag, request);
         }
         self.requests = requests;
         self.notify_waiting_callers(now);
@@ -646,28 +653,31 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         } else if let Some(failure) = self.failure.take() {
             return Err(failure);
         }
+
+        while let Some(((to, tag), answer)) = self.server.poll_answer() {
+            if let Some(frame) = self.answer(to, tag, answer) {
+                return Ok(Some(GroupOutput::Response(to.caller, frame)));
+            }
+        }
         while let Some(todo) = self.server.poll(now).map_err(explain)? {
             if let Some(output) = self.on_todo(now, todo) {
                 return Ok(Some(output));
             }
         }
         self.deliver_answers();
-        Ok(self.start_machine())
+        Ok(self.start_machine(now))
     }
 
     fn deadline(&self) -> Option<Instant> {
-        earliest([self.server.deadline(), self.notice_at()])
+        earliest([self.server.deadline(), self.notice_at(), self.tasks.deadline()])
     }
 
     fn deadline_without_heartbeats(&self) -> Option<Instant> {
-        self.server.deadline_without_heartbeats()
+        earliest([self.server.deadline_without_heartbeats(), self.tasks.deadline()])
     }
 
     fn is_quiescent(&self) -> bool {
-        !self.is_machine_busy
-            && self.tasks.is_empty()
-            && self.server.is_quiescent()
-            && !self.comparer.is_leading()
+        self.tasks.is_idle() && self.server.is_quiescent() && !self.comparer.is_leading()
     }
 
     fn has_local_answers(&self) -> bool {

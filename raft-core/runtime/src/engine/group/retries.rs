@@ -86,7 +86,11 @@ impl Retries {
 
     /// Returns when to call [`Retries::take_waiting_callers`] while the state machine is busy.
     pub(super) fn notice_at(&self) -> Option<Instant> {
-        (!self.reads.0.is_empty()).then_some(self.notice_at)
+        self.has_reads().then_some(self.notice_at)
+    }
+
+    pub(super) fn has_reads(&self) -> bool {
+        !self.reads.0.is_empty()
     }
 
     /// Returns the callers who are due a notice that their queries are slow, and not lost.

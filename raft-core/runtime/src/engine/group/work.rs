@@ -7,7 +7,7 @@ use raft_core::{
     LogIndex, LogPosition, SnapshotMeta,
     client::protocol::{Book, Operated},
     driver::{Fact, FileTask, MachineTask, SnapshotFile},
-    rsm::{ComparisonId, DatabaseError, Event, Format, HostFailure, Job, MachineHalf, Report},
+    rsm::{ComparisonId, DatabaseError, EventQueue, Format, HostFailure, Job, MachineHalf, Report},
 };
 
 use super::{
@@ -63,7 +63,7 @@ pub(super) enum Done<F: Format> {
 }
 
 pub(super) struct Progress<F: Format> {
-    pub(super) events: Vec<Event<F>>,
+    pub(super) events: EventQueue<F>,
     pub(super) report: Option<Report>,
     pub(super) addresses: Arc<Book>,
     pub(super) warnings: Vec<String>,
@@ -126,8 +126,8 @@ impl<F: Format> MachineWorker<F> {
             }
         }
 
-        let events: Vec<_> = std::iter::from_fn(|| self.machine.poll()).collect();
-        if has_older_version && events.iter().any(|event| matches!(event, Event::Save(_))) {
+        let events = self.machine.take_events();
+        if has_older_version && events.has_snapshot() {
             self.warnings.extend(check_older_format(&self.machine));
         }
         Ok(Progress {

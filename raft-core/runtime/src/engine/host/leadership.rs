@@ -21,7 +21,7 @@ pub(super) struct LeadershipEvents {
 impl LeadershipEvents {
     pub(super) fn wait(&mut self, reply: Reply<(Term, End)>) {
         if self.waiting.len() == self.waiting.capacity() {
-            self.waiting.retain(|reply| !reply.is_canceled());
+            self.waiting.retain(|reply| !reply.is_closed());
         }
         if self.waiting.len() < CALLS_MAX {
             self.waiting.push(reply);

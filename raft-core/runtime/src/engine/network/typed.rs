@@ -27,6 +27,8 @@ const NO_REQUEST: u8 = 0x7f;
 const REPLY: &[u8] = &[0, 0];
 const REPLAYED: &[u8] = &[0, 1];
 const READ: &[u8] = &[1];
+/// An upper bound on the size of a response without its value.
+const HEAD_BYTES_MAX: usize = 32;
 
 /// A client's statement of how it has encoded a request. Older servers ignore it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -212,9 +214,9 @@ impl Delivery {
         tag: Tag,
         answer: AnswerOf<M>,
     ) -> Option<Vec<u8>> {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(2 * HEAD_BYTES_MAX);
         let untyped = match self.write_answer::<M>(tag, &answer, &mut out) {
-            Some(Ok(_)) => return Some(out),
+            Some(Ok(())) => return Some(out),
             Some(Err(never)) => substitute(&answer, never),
             None => answer,
         };
@@ -228,34 +230,47 @@ impl Delivery {
         answer: &mut AnswerOf<M>,
         scratch: &mut Vec<u8>,
     ) {
-        scratch.clear();
-        let Some(written) = self.write_answer::<M>(tag, answer, scratch) else { return };
-
-        let passed = written.and_then(|place| {
-            let bytes = &scratch[place];
-            match answer {
-                Answer::Written(Response::Reply(reply) | Response::Replayed(reply)) => {
-                    *reply = read_value(self.encoding, Role::Result, bytes)?;
-                }
-                Answer::Read { answer, .. } => {
-                    *answer = read_value(self.encoding, Role::Result, bytes)?;
-                }
-                _ => {}
+        let mut passed = match answer {
+            Answer::Written(Response::Reply(reply) | Response::Replayed(reply)) => {
+                self.pass_value(reply, scratch)
             }
-            Ok(())
-        });
+            Answer::Read { answer, .. } => self.pass_value(answer, scratch),
+            _ => return,
+        };
+
+        // Only the whole frame shows whether a value near the limit fits.
+        if passed.is_ok() && scratch.len() + HEAD_BYTES_MAX > self.frame_bytes_max {
+            scratch.clear();
+            passed = self.write_answer::<M>(tag, answer, scratch).unwrap_or(passed);
+        }
         if let Err(never) = passed {
             *answer = substitute(answer, never);
         }
     }
 
-    /// Writes the frame of a response that has a value, and returns the place of that value.
+    /// Encodes `value` into `scratch`, and replaces it with its decoded copy.
+    fn pass_value<T: Serialize + DeserializeOwned>(
+        self,
+        value: &mut T,
+        scratch: &mut Vec<u8>,
+    ) -> Result<(), Never> {
+        scratch.clear();
+        write_value(|| self.encoding.write(Role::Result, value, scratch))?;
+        if scratch.len() > self.frame_bytes_max {
+            return Err(Never::TooLarge { max: self.frame_bytes_max as u64 });
+        }
+
+        *value = read_value(self.encoding, Role::Result, scratch)?;
+        Ok(())
+    }
+
+    /// Writes the frame of a response that has a value.
     fn write_answer<M: Replicated>(
         self,
         tag: Tag,
         answer: &AnswerOf<M>,
         out: &mut Vec<u8>,
-    ) -> Option<Result<std::ops::Range<usize>, Never>> {
+    ) -> Option<Result<(), Never>> {
         Some(match answer {
             Answer::Written(Response::Reply(reply)) => self.write(tag, REPLY, reply, &(), out),
             Answer::Written(Response::Replayed(reply)) => {
@@ -273,7 +288,7 @@ impl Delivery {
         value: &impl Serialize,
         tail: &impl Serialize,
         out: &mut Vec<u8>,
-    ) -> Result<std::ops::Range<usize>, Never> {
+    ) -> Result<(), Never> {
         out.extend_from_slice(&[kind::ANSWER, 0, 0, 0, 0]);
         write_head(&tag, out)?;
         out.extend_from_slice(variant);
@@ -283,9 +298,7 @@ impl Delivery {
         if !is_in_place {
             write_head(tail, out)?;
         }
-        let start = out.len();
         write_value(|| self.encoding.write(Role::Result, value, out))?;
-        let place = start..out.len();
         if is_in_place {
             write_head(tail, out)?;
         }
@@ -294,7 +307,7 @@ impl Delivery {
         let length = Some(out.len() - HEADER_BYTES).filter(|it| *it <= self.frame_bytes_max);
         let length = length.and_then(|it| u32::try_from(it).ok()).ok_or(too_large)?;
         out[1..HEADER_BYTES].copy_from_slice(&length.to_le_bytes());
-        Ok(place)
+        Ok(())
     }
 }
 

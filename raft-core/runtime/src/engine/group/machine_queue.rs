@@ -1,0 +1,61 @@
+//! The tasks that wait for a state machine, which runs one batch of them at a time.
+
+use std::mem;
+
+use raft_core::{Instant, driver::MachineTask, rsm::Format};
+
+use super::work::Task;
+
+/// The minimum interval between batches that no caller waits for.
+const COLLECT_NS: u64 = 1_000_000;
+
+pub(super) struct MachineQueue<F: Format> {
+    tasks: Vec<Task<F>>,
+    is_busy: bool,
+    /// Whether any of the tasks does more than apply the commands of other nodes.
+    is_awaited: bool,
+    collects_until: Instant,
+}
+
+impl<F: Format> MachineQueue<F> {
+    pub(super) const fn new() -> Self {
+        Self { tasks: Vec::new(), is_busy: false, is_awaited: false, collects_until: Instant(0) }
+    }
+
+    pub(super) fn push(&mut self, task: Task<F>) {
+        self.is_awaited |=
+            !matches!(&task, Task::Core(MachineTask::Run(job)) if job.is_unawaited());
+        self.tasks.push(task);
+    }
+
+    /// Returns whether a batch is running.
+    pub(super) const fn is_busy(&self) -> bool {
+        self.is_busy
+    }
+
+    pub(super) const fn is_idle(&self) -> bool {
+        !self.is_busy && self.tasks.is_empty()
+    }
+
+    /// Returns when the next batch is due, if one could start.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        (!self.is_busy && !self.tasks.is_empty()).then_some(self.collects_until)
+    }
+
+    /// Returns the next batch if it is due. With `may_collect`, commands that no caller waits for are held
+    /// back for a moment, because a busy follower would otherwise wake a thread for each commit.
+    pub(super) fn start(&mut self, now: Instant, may_collect: bool) -> Option<Vec<Task<F>>> {
+        if now < self.deadline()? && may_collect && !self.is_awaited {
+            return None;
+        }
+
+        self.is_busy = true;
+        self.is_awaited = false;
+        self.collects_until = now.plus(COLLECT_NS);
+        Some(mem::take(&mut self.tasks))
+    }
+
+    pub(super) const fn on_finished(&mut self) {
+        self.is_busy = false;
+    }
+}

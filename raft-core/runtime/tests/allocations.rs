@@ -1,0 +1,64 @@
+//! Counts the allocations of a write, from its caller through three servers and back.
+//!
+//! This is a separate test binary because it installs a counting allocator. That counts per thread, so
+//! the callers and the servers share one.
+
+use std::time::Duration;
+
+use raft_runtime::{
+    Config, Handle,
+    machines::{Counter, CounterCommand},
+    transport::InProcess,
+};
+use tokio::{runtime::Builder, task::JoinSet};
+
+const WRITES: u64 = 8_192;
+
+/// Returns the servers of a new cluster, with the leader first.
+async fn start_cluster() -> Vec<Handle<Counter>> {
+    let network = InProcess::new();
+    let start = |id| {
+        let config = Config::new()
+            .id(id)
+            .peers((1..=3).map(|id| (id, format!("n{id}"))))
+            .transport(network.clone())
+            .election_timeout(Duration::from_secs(2))
+            .in_memory()
+            .executor(tokio::runtime::Handle::current())
+            .apply_inline(true);
+        raft_runtime::start(config, Counter::default()).unwrap()
+    };
+
+    let servers: Vec<_> = (1..=3).map(start).collect();
+    servers[0].admin().transfer_to(1).timeout(Duration::from_secs(60)).await.unwrap();
+    servers
+}
+
+async fn write(leader: &Handle<Counter>, callers: u64) {
+    let call = |leader: Handle<Counter>| async move {
+        for _ in 0..WRITES / callers {
+            leader.write(CounterCommand::Add(1)).await.unwrap();
+        }
+    };
+
+    let tasks: JoinSet<()> = (0..callers).map(|_| call(leader.clone())).collect();
+    tasks.join_all().await;
+}
+
+#[test]
+fn a_write_needs_few_allocations() {
+    let executor = Builder::new_current_thread().enable_all().build().unwrap();
+    let servers = executor.block_on(start_cluster());
+
+    // A write allocates its call, its reply channel and its payload. The rest belongs to its batch.
+    for (callers, allocations_max) in [(256, 4), (1, 72)] {
+        let run = || executor.block_on(write(&servers[0], callers));
+        run(); // This opens the sessions, and grows the queues.
+
+        let total = allocation_counter::measure(run).count_total;
+        assert!(
+            total <= allocations_max * WRITES,
+            "{WRITES} writes of {callers} callers have made {total} allocations"
+        );
+    }
+}

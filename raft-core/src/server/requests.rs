@@ -1,0 +1,84 @@
+//! The way of a client's request through a server, and of its response.
+
+use super::{Halted, Server, Todo, count};
+use crate::{
+    Instant,
+    client::{
+        Answer, Request, Tag,
+        protocol::{Frame, FrameOf},
+    },
+    rsm::{Event, Format, Machine, Report},
+};
+
+type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
+
+impl<M: Format, C: Clone> Server<M, C> {
+    pub(super) fn on_client_frame(&mut self, now: Instant, from: C, frame: FrameOf<M>) {
+        match frame {
+            Frame::Ask(tag, request) => self.ask(now, from, tag, *request),
+            Frame::Operate(number, what) => {
+                let todo = self.operate(now, (from, number), what);
+                self.todo.push_back(todo);
+            }
+            _ => count(&mut self.counters.unreadable),
+        }
+    }
+
+    /// Handles a request that is not wrapped in a frame.
+    #[doc(hidden)]
+    #[inline]
+    pub fn ask(
+        &mut self,
+        now: Instant,
+        from: C,
+        tag: Tag,
+        mut request: Request<M::Command, M::Query>,
+    ) {
+        count(&mut self.counters.requests);
+
+        // A client's instants are of its own clock. The client enforces the deadline itself.
+        if let Request::Read(how, _) = &mut request {
+            how.deadline = None;
+        }
+        if let Request::Change(change) = &request
+            && let Some(answer) = self.duplicates.on_change(tag.call, change)
+        {
+            return self.todo.push_back(Todo::Answer(from, Frame::Answer(tag, answer.into())));
+        }
+
+        self.desk.ask_half(now, &mut self.replica, (from, tag), request);
+    }
+
+    /// Handles the results of the state machine, like [`Fact::Machine`](super::Fact::Machine).
+    #[doc(hidden)]
+    pub fn take_progress(
+        &mut self,
+        now: Instant,
+        events: impl IntoIterator<Item = Event<M>>,
+        report: Option<Report>,
+    ) -> Result<(), Halted> {
+        if let Some(report) = report {
+            self.replica.report(now, report);
+        }
+
+        let applied = self.node().applied();
+        if let Some(meta) = self.loading.take_if(|meta| meta.index() <= applied) {
+            let _reported_above = self.journal.installed(&meta);
+        }
+
+        for event in events {
+            if let Some(event) = self.desk.pass(event) {
+                self.on_event(now, event)?;
+            }
+        }
+        self.take_replacement_snapshot(now);
+        Ok(())
+    }
+
+    /// Returns a response that is ready, which [`Server::poll`] would otherwise wrap in a frame.
+    #[doc(hidden)]
+    #[inline]
+    pub fn poll_answer(&mut self) -> Option<((C, Tag), AnswerOf<M>)> {
+        self.desk.poll().inspect(|((_, tag), answer)| self.duplicates.on_answer(tag.call, answer))
+    }
+}
