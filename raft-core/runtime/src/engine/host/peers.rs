@@ -35,6 +35,8 @@ struct Peer {
     accepted: Option<ConnectionId>,
     /// The peer's latest greeting, while it is connected.
     greeting: Option<Greeting>,
+    /// When the latest handshake was completed.
+    opened_at: Instant,
     /// Selects the address for the next dial.
     attempt: usize,
     failures: u64,
@@ -96,6 +98,11 @@ impl Peers {
     /// has not been tried yet may well be running.
     pub(super) fn is_down(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.greeting.is_none() && peer.failures > 0)
+    }
+
+    /// Returns whether a connection with `node` has opened since `time`, as it does after a restart.
+    pub(super) fn has_connected_since(&self, node: NodeId, time: Instant) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.opened_at >= time)
     }
 
     /// Returns the nodes that have dialed this server.
@@ -172,6 +179,7 @@ impl Peers {
         (node, greeting): (NodeId, Greeting),
     ) {
         let peer = self.peers.entry(node).or_default();
+        peer.opened_at = now;
         let (is_extended, is_dialed) =
             (greeting.extension.is_some(), self.nodes.contains_key(&connection));
         let expects_replies = is_extended || is_dialed;

@@ -21,7 +21,10 @@ use crate::{
     engine::{
         Level,
         group::{Group, GroupOutput},
-        network::{frame::Acknowledged, routed::Route},
+        network::{
+            frame::{Acknowledged, Control},
+            routed::Route,
+        },
     },
     request::command::{Command, CommandReply},
     store::is_named,
@@ -135,6 +138,9 @@ impl HostedReplica {
         let local = self.clock(services.now);
         match output {
             GroupOutput::Message(envelope) => {
+                if is_named(self.id) {
+                    self.remind_if_reconnected(envelope.to, services);
+                }
                 let Services { now, network, peers, messages, .. } = services;
                 messages.send(*now, local, network, peers, self.node(), &envelope);
             }
@@ -202,6 +208,27 @@ impl HostedReplica {
     /// Returns what `peer`, which may have restarted, has acknowledged to this replica.
     pub(super) fn reminder_for(&mut self, peer: NodeId) -> Option<Acknowledged> {
         self.reminders.for_peer(self.group.node(), peer)
+    }
+
+    pub(super) fn on_acknowledgement(&mut self, now: Instant, peer: NodeId) {
+        if self.node().configuration_in_force_ref().is_member(peer) {
+            self.reminders.on_reply(now, peer);
+        }
+    }
+
+    /// Puts a reminder ahead of the next message to `peer`, unless that has replied since it connected.
+    /// One reminder at the handshake would not do, because a named replica may be opened later.
+    fn remind_if_reconnected(&mut self, peer: NodeId, services: &mut Services<'_>) {
+        if self.node().role() == Role::Leader
+            && let Some(replied_at) = self.reminders.replied_at(peer)
+            && services.peers.has_connected_since(peer, replied_at)
+            && let Some(reminder) = self.reminder_for(peer)
+        {
+            let frame = Control::Acknowledged(reminder).encode();
+            for connection in services.peers.open_connections(peer) {
+                services.network.send(services.now, connection, &frame);
+            }
+        }
     }
 
     /// Arranges for a new snapshot if the corrupt `file` holds the newest one.

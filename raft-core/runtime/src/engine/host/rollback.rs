@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{LogIndex, Node, NodeId, Role};
+use raft_core::{Instant, LogIndex, Node, NodeId, Role};
 
 use crate::engine::{group::Group, network::frame::Acknowledged};
 
@@ -17,6 +17,9 @@ pub(super) struct Reminders {
     acknowledged: BTreeMap<NodeId, Acknowledged>,
     /// The commit index at which `acknowledged` was last updated.
     commit: LogIndex,
+    /// When each follower of a named group last replied. The node's own record is of no use here, because
+    /// the pulses of a host advance it.
+    replied_at: BTreeMap<NodeId, Instant>,
 }
 
 impl Reminders {
@@ -45,7 +48,18 @@ impl Reminders {
             };
             self.acknowledged.insert(peer.peer, acknowledged);
         }
-        self.acknowledged.retain(|peer, _| node.configuration_in_force_ref().is_member(*peer));
+
+        let configuration = node.configuration_in_force_ref();
+        self.acknowledged.retain(|peer, _| configuration.is_member(*peer));
+        self.replied_at.retain(|peer, _| configuration.is_member(*peer));
+    }
+
+    pub(super) fn on_reply(&mut self, now: Instant, peer: NodeId) {
+        self.replied_at.insert(peer, now);
+    }
+
+    pub(super) fn replied_at(&self, peer: NodeId) -> Option<Instant> {
+        self.replied_at.get(&peer).copied()
     }
 
     /// Returns the reminder for `peer`, if it has acknowledged anything to `node`.

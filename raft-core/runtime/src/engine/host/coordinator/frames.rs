@@ -217,7 +217,13 @@ impl Host {
             Control::Greeting(greeting) => self.on_greeting(from, *greeting)?,
             Control::Comparison(frame) => self.on_comparison(now, network, from, frame),
             Control::Acknowledged(reminder) => {
-                if let Some(loss) = find_loss(self.main.group.as_ref(), from, reminder) {
+                let loss = match self.dispatch(now, network) {
+                    Some(mut groups) if is_named(reminder.group) => {
+                        groups.on_reminder(from, reminder)
+                    }
+                    _ => find_loss(self.main.group.as_ref(), from, reminder),
+                };
+                if let Some(loss) = loss {
                     self.on_rollback(loss);
                 }
             }

@@ -28,7 +28,7 @@ use crate::{
         },
         network::{
             Failure,
-            frame::{self, Control, Seat, UntypedFrame, kind},
+            frame::{self, Acknowledged, Control, Seat, UntypedFrame, kind},
             routed::{GroupSignal, Report, Route, Signal},
         },
     },
@@ -182,8 +182,19 @@ impl Dispatch<'_> {
 
         if may_follow_a_restart(&envelope.message) {
             member.remind(envelope.from, io);
+        } else if matches!(envelope.message, Message::AppendReply(_)) {
+            member.replica.on_acknowledgement(io.now, envelope.from);
         }
         !member.admits_message(&envelope, io) || member.on_message(envelope, io)
+    }
+
+    /// Describes what the replica lacks of the log that it has acknowledged to `from`, if anything.
+    pub(in crate::engine::host) fn on_reminder(
+        &mut self,
+        from: NodeId,
+        reminder: Acknowledged,
+    ) -> Option<String> {
+        self.table.touch_member(reminder.group)?.on_reminder(from, reminder, &mut self.io)
     }
 
     /// Handles a frame of a snapshot transfer from the host `from`.
@@ -288,6 +299,12 @@ fn decline(me: NodeId, frame: BytesMut) -> Option<Vec<u8>> {
 }
 
 impl Member {
+    fn on_reminder(&self, from: NodeId, reminder: Acknowledged, io: &mut Io<'_>) -> Option<String> {
+        let loss = find_loss(self.replica.group.as_ref(), from, reminder)?;
+        io.outbox.note(Defence::ReplicaRolledBack);
+        Some(format!("in the group `{}`, {loss}", self.config.name))
+    }
+
     /// Handles a request, and returns the response if there is one immediately. Monitoring does not
     /// wake a group.
     fn on_request(
@@ -347,10 +364,7 @@ impl Table {
             GroupSignal::Application(theirs) => member.on_application(from, theirs, io),
             GroupSignal::Invitation(invitation) => member.on_invitation(invitation, io),
             GroupSignal::Acknowledged(reminder) => {
-                let loss = find_loss(member.replica.group.as_ref(), from, reminder)?;
-                let name = &member.config.name;
-                io.outbox.note(Defence::ReplicaRolledBack);
-                return Some(HostTask::Repair(format!("in the group `{name}`, {loss}")));
+                return member.on_reminder(from, reminder, io).map(HostTask::Repair);
             }
             GroupSignal::ConfiguredSince(version) => {
                 member.configured_since = member.configured_since.max(version);
