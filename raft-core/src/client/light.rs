@@ -503,11 +503,6 @@ where
         fresh.or(self.timers.first_key().map(|(at, _)| at))
     }
 
-    /// Returns whether actions of an earlier poll are left.
-    pub(super) fn has_actions(&self) -> bool {
-        !self.actions.is_empty()
-    }
-
     /// Whether a request may have reached a server, or has ended.
     pub(super) fn was_sent(&self, call: CallId) -> bool {
         self.calls.get(&call).is_none_or(|call| call.transmissions > 0)

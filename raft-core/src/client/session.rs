@@ -421,10 +421,7 @@ where
     /// returns `None`, after every other method call and at [`SessionClient::deadline`].
     pub fn poll(&mut self, now: Instant) -> Option<SessionAction<M, K>> {
         while self.actions.is_empty() {
-            // One pass prepares a whole batch of requests.
-            if !self.light.has_actions() {
-                self.advance(now);
-            }
+            self.advance(now);
             match self.light.poll(now) {
                 None => break,
                 Some(Action::Send { to, tag, request }) => {

@@ -30,7 +30,7 @@ use super::{
 };
 use crate::{
     Apply, EntryRef, LogIndex, LogPosition, NodeId, Outcome, Output, ReadFailure, ReadLevel,
-    ReadTicket, SnapshotId, SnapshotMeta, Term, Ticket, UnknownReason,
+    ReadTicket, Run, SnapshotId, SnapshotMeta, Term, Ticket, UnknownReason,
 };
 
 /// A piece of work for the [`MachineHalf`], the part of a replica that owns the state machine. Jobs
@@ -53,11 +53,12 @@ impl<M: Format> Job<M> {
         (Self(Task::Apply(head)), tail.map(Task::Apply).map(Self))
     }
 
-    /// Returns whether this job applies entries that no caller of this node has proposed.
+    /// Returns the last entry that this job applies, if no caller of this node has proposed them.
     #[doc(hidden)]
     #[must_use]
-    pub const fn is_unawaited(&self) -> bool {
-        matches!(self.0, Task::Apply(Apply { first_ticket: None, .. }))
+    pub fn last_unawaited(&self) -> Option<LogIndex> {
+        let Task::Apply(Apply { entries, first_ticket: None, .. }) = &self.0 else { return None };
+        entries.runs().last().map(Run::last)
     }
 
     /// Returns the comparison whose digest this job computes, if it computes one.

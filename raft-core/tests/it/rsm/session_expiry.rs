@@ -153,3 +153,24 @@ fn a_lock_is_never_given_away_before_its_holder_was_told() {
     }
     assert_eq!(town.ended, [(0, SessionEnd::Expired)]);
 }
+
+#[test]
+fn a_session_expires_between_two_requests_of_a_batch() {
+    let peers = Peers::new([NodeId(1)], 100 * MS).unwrap();
+    let start = Instant(0);
+    let mut sut: SessionClient<Plain<Sum>, &str> =
+        SessionClient::open(peers, 2_000 * MS, (7, TTL), (start, Instant(TTL)));
+    let Some(SessionAction::Send { tag, .. }) = sut.poll(start) else { panic!("no request") };
+    let opened = Response::Opened { session: SessionId(9), ttl_ns: TTL, window: 8 };
+    sut.answer(start, tag, Answer::Written(opened));
+    while sut.poll(start).is_some() {}
+
+    sut.write("Ann", 5, None);
+    sut.write("Bob", 5, None);
+    assert!(matches!(sut.poll(start), Some(SessionAction::Send { .. })));
+
+    // Sending the first write blocks until the session has expired.
+    let late = sut.certain_until().unwrap().plus(MS);
+    let _action = sut.poll(late);
+    assert_eq!(sut.session(), None);
+}

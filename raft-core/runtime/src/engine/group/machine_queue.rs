@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use raft_core::{Instant, driver::MachineTask, rsm::Format};
+use raft_core::{Instant, LogIndex, driver::MachineTask, rsm::Format};
 
 use super::work::Task;
 
@@ -12,19 +12,23 @@ const COLLECT_NS: u64 = 1_000_000;
 pub(super) struct MachineQueue<F: Format> {
     tasks: Vec<Task<F>>,
     is_busy: bool,
-    /// Whether any of the tasks does more than apply the commands of other nodes.
-    is_awaited: bool,
+    /// The last entry of the tasks, if they do nothing but apply the commands of other nodes.
+    last_unawaited: Option<LogIndex>,
     collects_until: Instant,
 }
 
 impl<F: Format> MachineQueue<F> {
     pub(super) const fn new() -> Self {
-        Self { tasks: Vec::new(), is_busy: false, is_awaited: false, collects_until: Instant(0) }
+        Self { tasks: Vec::new(), is_busy: false, last_unawaited: None, collects_until: Instant(0) }
     }
 
     pub(super) fn push(&mut self, task: Task<F>) {
-        self.is_awaited |=
-            !matches!(&task, Task::Core(MachineTask::Run(job)) if job.is_unawaited());
+        let last = match &task {
+            Task::Core(MachineTask::Run(job)) => job.last_unawaited(),
+            _ => None,
+        };
+        self.last_unawaited =
+            last.filter(|_| self.tasks.is_empty() || self.last_unawaited.is_some());
         self.tasks.push(task);
     }
 
@@ -42,15 +46,21 @@ impl<F: Format> MachineQueue<F> {
         (!self.is_busy && !self.tasks.is_empty()).then_some(self.collects_until)
     }
 
-    /// Returns the next batch if it is due. With `may_collect`, commands that no caller waits for are held
-    /// back for a moment, because a busy follower would otherwise wake a thread for each commit.
+    /// Returns whether no caller waits for any task, and the tasks reach `commit`. Otherwise the node may
+    /// hold back entries until these have been applied.
+    pub(super) fn can_wait(&self, commit: LogIndex) -> bool {
+        self.last_unawaited == Some(commit)
+    }
+
+    /// Returns the next batch if it is due. With `may_collect`, the tasks are held back for a moment,
+    /// because a busy follower would otherwise wake a thread for each commit.
     pub(super) fn start(&mut self, now: Instant, may_collect: bool) -> Option<Vec<Task<F>>> {
-        if now < self.deadline()? && may_collect && !self.is_awaited {
+        if now < self.deadline()? && may_collect {
             return None;
         }
 
         self.is_busy = true;
-        self.is_awaited = false;
+        self.last_unawaited = None;
         self.collects_until = now.plus(COLLECT_NS);
         Some(mem::take(&mut self.tasks))
     }

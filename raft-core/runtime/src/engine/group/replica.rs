@@ -475,8 +475,11 @@ impl<F: Format + Replicated + Send> Replica<F> {
     }
 
     fn start_machine(&mut self, now: Instant) -> Option<GroupOutput> {
-        let is_follower = self.server.node().role() == Role::Follower;
-        let may_collect = is_follower && !self.apply_inline && !self.retries.has_reads();
+        let node = self.server.node();
+        let may_collect = node.role() == Role::Follower
+            && !self.apply_inline
+            && !self.retries.has_reads()
+            && self.tasks.can_wait(node.commit());
         let tasks = self.tasks.start(now, may_collect)?;
         let machine = self.machine.clone()?;
 

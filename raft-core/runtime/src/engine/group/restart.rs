@@ -81,3 +81,45 @@ pub(in crate::engine) fn reset<F: Format>(machine: &mut F, initial: Bytes) -> Re
         )),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use raft_core::rsm::{Applying, Machine, Serde};
+    use serde::{Deserialize, Serialize, Serializer, ser::Error};
+
+    use super::*;
+
+    #[derive(Deserialize)]
+    struct Flaky {
+        failures: Cell<u8>,
+    }
+
+    impl Serialize for Flaky {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            match self.failures.replace(self.failures.get().saturating_sub(1)) {
+                0 => serializer.serialize_u8(0),
+                _ => Err(S::Error::custom("not yet")),
+            }
+        }
+    }
+
+    impl Machine for Flaky {
+        type Command = ();
+        type Reply = ();
+        type Query = ();
+        type Answer = ();
+
+        fn apply(&mut self, _: &Applying, (): ()) {}
+
+        fn query(&self, (): ()) {}
+    }
+
+    #[test]
+    fn the_initial_state_is_captured_despite_a_temporary_failure() {
+        let capture = |failures| capture_initial(&Serde(Flaky { failures: Cell::new(failures) }));
+        assert_eq!(capture(1).as_deref(), Some(&[0][..]));
+        assert_eq!(capture(u8::MAX), None);
+    }
+}
