@@ -1,12 +1,21 @@
-//! The states from which Raft cannot recover, so that the simulator does not require it.
+//! The states from which the simulator requires no recovery. `docs/INVARIANTS.md` lists them.
 
 use raft_core::{NodeId, Role};
 
 use super::{World, node::host::Host};
 
 impl World<'_> {
-    pub(super) fn must_recover(&self) -> bool {
-        self.has_quorum() && !self.has_disruptive_node() && !self.is_blocked_by_learner()
+    /// Returns the reason why the healed cluster need not recover, if there is one.
+    pub(super) fn excuse(&self) -> Option<&'static str> {
+        if !self.has_quorum() {
+            Some("the healed nodes have no quorum")
+        } else if self.has_disruptive_node() {
+            Some("a removed node campaigns without Pre-Vote")
+        } else if self.is_blocked_by_learner() {
+            Some("an interrupted promotion lets no voter win")
+        } else {
+            None
+        }
     }
 
     /// Returns whether the nodes that were able to boot form a quorum in the configuration of some node.

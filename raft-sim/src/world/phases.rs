@@ -179,15 +179,16 @@ impl World<'_> {
     }
 
     fn end_phase(&mut self, reached: bool) {
-        let recoverable = self.must_recover();
+        let excuse = self.excuse();
+        let recoverable = excuse.is_none();
         let missing = if reached { String::new() } else { self.missing() };
         let phase = self.stage.phase();
         self.watch.digest.word(self.stage as u64 | 16 << 8);
         self.watch.note(|| format!("{phase:?} ends; goal reached: {reached}"));
         self.watch.see(Observation::PhaseEnded { phase, reached, recoverable, missing: &missing });
         if !reached {
-            if !recoverable {
-                self.excused.get_or_insert(format!("{phase:?}: {missing}"));
+            if let Some(excuse) = excuse {
+                self.excused.get_or_insert(format!("{excuse}; {phase:?}: {missing}"));
             }
             // Skip the final checks, because the cluster has not converged.
             self.stage = Stage::Over;

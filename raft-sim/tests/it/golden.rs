@@ -103,6 +103,19 @@ fn the_corpus_is_clean() {
 }
 
 #[test]
+fn an_interrupted_promotion_is_excused_only_while_a_voter_is_gone() {
+    let bytes = include_bytes!("../../testdata/interrupted-promotion.json");
+    let mut schedule = read_schedule(bytes).expect("a schedule");
+    let run = |schedule: &Schedule| System::of::<Core>().run(schedule, &RunOptions::default());
+
+    let verdict = run(&schedule).verdict;
+    assert!(matches!(&verdict, Verdict::Excused(why) if why.contains("promotion")), "{verdict:?}");
+
+    schedule.faults.pop().expect("the last fault destroys the disk of the second leader");
+    assert_eq!(run(&schedule).verdict, Verdict::Clean);
+}
+
+#[test]
 fn every_zoo_patch_still_applies() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let work = tempfile::tempdir().expect("a folder for the copy");
