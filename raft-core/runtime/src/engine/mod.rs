@@ -410,7 +410,7 @@ impl Engine {
         self.leader.1 = hint;
         self.needs_turn |= self.client.has_local_answers();
 
-        if hint.is_none() && (host.is_joining() || host.is_repairing()) {
+        if hint.is_none() && (host.is_joining() || host.is_repairing() || host.is_cut_off()) {
             self.client.search();
         }
         if let Some(join) = &mut self.join

@@ -17,6 +17,7 @@ mod greeter;
 mod groups;
 mod handles;
 mod health;
+mod isolation;
 mod leadership;
 mod messages;
 mod metrics;

@@ -28,6 +28,7 @@ use super::{
     disk::{DiskDone, DiskResult},
     greeter::Greeter,
     groups::{Dispatch, Groups, HostState},
+    isolation::Isolation,
     leadership::LeadershipEvents,
     metrics::Meters,
     proposals::Proposals,
@@ -84,6 +85,7 @@ pub(in crate::engine) struct Host {
     repair: Repair,
     damaged: DamagedPeers,
 
+    isolation: Isolation,
     leadership: LeadershipEvents,
     observer: Option<Box<dyn Observer>>,
     meters: Meters,
@@ -230,6 +232,7 @@ impl Host {
         }
 
         self.needs_refresh |= self.next_refresh().is_some_and(|at| at <= now);
+        self.needs_refresh |= self.isolation.update(now, self.main.node());
         self.needs_refresh |= self.is_joining() && self.main.has_new_commits();
         self.run_main(now, network)?;
         if self.main.has_new_commits() {

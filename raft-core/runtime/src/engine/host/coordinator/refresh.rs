@@ -43,6 +43,10 @@ impl Host {
         self.record.was_added
     }
 
+    pub(in crate::engine) const fn is_cut_off(&self) -> bool {
+        self.isolation.is_cut_off()
+    }
+
     pub(super) fn next_refresh(&self) -> Option<Instant> {
         earliest([
             self.proposals.deadline(),
@@ -99,8 +103,8 @@ impl Host {
             needed.extend(self.record.addresses.keys());
         }
         let is_outside = !members.contains(&me) || self.node().membership() == Membership::Removed;
-        if is_outside || self.is_repairing() {
-            // The members that this node knows, if any, may all have been replaced.
+        if is_outside || self.is_cut_off() || self.is_repairing() {
+            // The members that this node knows, if any, may all have been replaced or moved.
             needed.extend(self.addresses.rumored_nodes());
         }
 

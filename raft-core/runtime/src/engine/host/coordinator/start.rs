@@ -161,6 +161,7 @@ impl Host {
             configured,
             repair,
             damaged: Default::default(),
+            isolation: Default::default(),
             leadership: Default::default(),
             observer: own.observer,
             meters: Meters::new(own.metrics_prefix),
