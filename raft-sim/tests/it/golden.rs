@@ -116,6 +116,19 @@ fn an_interrupted_promotion_is_excused_only_while_a_voter_is_gone() {
 }
 
 #[test]
+fn a_voter_that_missed_its_bootstrap_cannot_make_up_for_a_lost_one() {
+    let bytes = include_bytes!("../../testdata/missed-bootstrap.json");
+    let mut schedule = read_schedule(bytes).expect("a schedule");
+    let run = |schedule: &Schedule| System::of::<Core>().run(schedule, &RunOptions::default());
+
+    let verdict = run(&schedule).verdict;
+    assert!(matches!(&verdict, Verdict::Excused(why) if why.contains("no quorum")), "{verdict:?}");
+
+    schedule.core.push(3);
+    assert_eq!(run(&schedule).verdict, Verdict::Clean);
+}
+
+#[test]
 fn every_zoo_patch_still_applies() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let work = tempfile::tempdir().expect("a folder for the copy");

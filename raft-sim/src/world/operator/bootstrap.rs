@@ -57,6 +57,10 @@ impl World<'_> {
         if self.bootstrap_position().is_none() || !self.needs_bootstrap(n) {
             return;
         }
+
+        // A leader may get there first, and after a restart no request then reaches the node.
+        self.hosts[n].condition.is_early_voter = true;
+
         let host = &self.hosts[n];
         let (node, boot) = (n as u8, host.boot);
         let plan = &self.schedule.plan;
@@ -106,7 +110,7 @@ impl World<'_> {
         }
         // A node that a leader has already contacted rejects the bootstrap and joins through that
         // leader.
-        self.hosts[n].condition.is_early_voter |= !self.operated;
+        self.hosts[n].condition.is_early_voter = !self.operated;
         let mark = if self.operated { Mark::GroupFounded } else { Mark::FoundingCameLate };
         self.watch.see(Observation::Met { mark });
         true
