@@ -21,7 +21,8 @@ pub(super) const VERBS: &[Verb] = &[
         name: "stabilize",
         usage: "[n1,n2]",
         about: "Completes all writes and delivers all messages and snapshots among these servers \
-                (default: all) until none is left. Time does not advance.",
+                (default: all) until none is left. Time advances only for a system of async \
+                tasks.",
         run: stabilize,
     },
     Verb {
