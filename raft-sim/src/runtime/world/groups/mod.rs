@@ -147,6 +147,11 @@ impl Group {
 }
 
 impl Groups {
+    /// Returns whether the operator is moving, extending or deleting a group.
+    pub(super) fn is_any_changing(&self) -> bool {
+        self.all.iter().any(|group| group.stage != Stage::Serving)
+    }
+
     pub(super) fn new<A: Application>(
         schedule: &Schedule,
         fates: &Fates,

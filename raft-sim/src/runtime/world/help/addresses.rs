@@ -34,7 +34,8 @@ impl<A: Application> World<'_, A> {
     pub(in crate::runtime::world) fn is_stranded(&self, host: usize) -> bool {
         let Some(process) = &self.hosts[host].process else { return false };
         let duties = [Duty::Calls, Duty::Progress, Duty::Watch, Duty::Repair];
-        let has_calls = duties.into_iter().any(|duty| process.caller.tasks.has(duty));
+        let has_calls = duties.into_iter().any(|duty| process.caller.tasks.has(duty))
+            || host == self.operator() && self.groups.is_any_changing();
         let is_joining = self.servers.get(host).is_some_and(|server| {
             let is_blank =
                 server.node().is_some_and(|it| it.configuration_in_force_ref().is_blank());
