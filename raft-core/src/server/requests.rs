@@ -1,4 +1,4 @@
-//! The way of a client's request through a server, and of its response.
+//! Passes the requests of clients to the replica, and collects their responses.
 
 use super::{Halted, Server, Todo, count};
 use crate::{
