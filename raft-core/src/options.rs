@@ -19,6 +19,17 @@ const TIMEOUT_NS: u64 = 300 * MILLISECOND;
 /// The default of `pending_after_loss_ns` and `snapshot_retry_ns`.
 const LONG_TIMEOUT_NS: u64 = 1_000 * MILLISECOND;
 
+/// A revision of the node's behaviour. Nodes of all revisions work together, but a recording replays only
+/// under the revision that wrote it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub(crate) enum Revision {
+    First,
+    /// `docs/FORMATS.md` lists the differences.
+    #[default]
+    Second,
+}
+
 /// The timeouts, limits and feature switches of one node.
 ///
 /// Start from [`Options::default`] and change individual fields. The defaults suit a local network.
@@ -263,6 +274,9 @@ pub struct Options {
     /// Serde omits this field, because the stored form of a node cannot gain one.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub unique_incarnations: bool,
+    /// Always the newest revision, except in a node that replays an older recording.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) revision: Revision,
     /// Whether a candidate queues proposals until its election is decided, instead of rejecting
     /// them. Default: `false`, because an immediate rejection is simpler to handle.
     ///
@@ -453,6 +467,7 @@ impl Default for Options {
             priority: 10,
             can_lead: true,
             unique_incarnations: false,
+            revision: Revision::default(),
             buffer_while_candidate: false,
             deferred_max: 250,
             deferred_bytes_max: 4 << 20,

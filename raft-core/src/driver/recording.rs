@@ -17,6 +17,7 @@ use super::{Happened, MemoryLog};
 use crate::{
     Node,
     log::{Entries, stub::stubs},
+    options::Revision,
     types::Instant,
     wire::{RECORD_HEADER_BYTES, RecordError, has_corrupt_length, put_record, validate_record},
 };
@@ -72,8 +73,8 @@ impl Checkpoint {
     pub fn encode(&self) -> Vec<u8> {
         let disk = without_commands(&self.disk);
         let Self { node, now, unix_ns, beginning, disk: _ } = self;
-        let unique_incarnations = node.options().unique_incarnations;
-        put(CHECKPOINT, &(RELEASE, (node, now, unix_ns, beginning, disk), unique_incarnations))
+        let appended = (node.options().unique_incarnations, node.options().revision);
+        put(CHECKPOINT, &(RELEASE, (node, now, unix_ns, beginning, disk), appended))
     }
 }
 
@@ -184,10 +185,15 @@ impl Part {
         }
 
         let (mut checkpoint, appended): (Checkpoint, _) =
-            postcard::take_from_bytes(rest).map_err(|_| unknown)?;
-        checkpoint
-            .node
-            .restore_unique_incarnations(postcard::from_bytes(appended).unwrap_or(false));
+            postcard::take_from_bytes(rest).map_err(|_| unknown.clone())?;
+
+        let options = checkpoint.node.restored_options();
+        let (is_unique, revision) = postcard::take_from_bytes(appended).unwrap_or_default();
+        options.unique_incarnations = is_unique;
+        options.revision = match revision {
+            [] => Revision::First,
+            stated => postcard::from_bytes(stated).map_err(|_| unknown)?,
+        };
         Ok(Some((checkpoint, part)))
     }
 

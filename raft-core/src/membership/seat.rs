@@ -43,6 +43,10 @@ impl Seat {
         self.0 & (Self::INCOMING | Self::OUTGOING) != 0
     }
 
+    pub(crate) const fn is_learner(self) -> bool {
+        self.is_member() && !self.is_voter()
+    }
+
     pub(crate) const fn is_witness(self) -> bool {
         self.0 & Self::WITNESS != 0
     }

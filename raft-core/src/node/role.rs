@@ -105,6 +105,7 @@ impl Node {
             if self.has_rivals() {
                 self.extend_election_timeout(elected_in_ns.min(self.default_stall_timeout()) / 2);
             }
+            self.defer_to_successor();
             if self.own_seat.is_witness() {
                 self.update_contents();
             }

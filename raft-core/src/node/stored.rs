@@ -173,8 +173,8 @@ same! {
 
 #[cfg(feature = "postcard")]
 impl Node {
-    /// Sets the option that the stored form lacks.
-    pub(crate) fn restore_unique_incarnations(&mut self, is_on: bool) {
-        Arc::make_mut(&mut self.options).unique_incarnations = is_on;
+    /// Gives access to the options, so that a recording can set those that the stored form lacks.
+    pub(crate) fn restored_options(&mut self) -> &mut Options {
+        Arc::make_mut(&mut self.options)
     }
 }

@@ -49,7 +49,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.desk.ask_half(now, &mut self.replica, (from, tag), request);
     }
 
-    /// Handles the results of the state machine, like [`Fact::Machine`](super::Fact::Machine).
+    /// Handles the events and the progress report of the state machine.
     #[doc(hidden)]
     pub fn take_progress(
         &mut self,

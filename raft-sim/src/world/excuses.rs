@@ -11,8 +11,6 @@ impl World<'_> {
             Some("the healed nodes have no quorum")
         } else if self.has_disruptive_node() {
             Some("a removed node campaigns without Pre-Vote")
-        } else if self.is_blocked_by_learner() {
-            Some("an interrupted promotion lets no voter win")
         } else {
             None
         }
@@ -66,40 +64,6 @@ impl World<'_> {
         let votes = |node| newest.view.voters.contains(node) || newest.view.outgoing.contains(node);
         let campaigns = |host: &Host| host.view.role == Role::Candidate;
         !newest.view.voters.is_empty() && self.healed_nodes().any(|h| campaigns(h) && !votes(&h.id))
-    }
-
-    /// Returns whether a voter is gone, and the rules of elections bar all others because of a promotion
-    /// that a later leader has dropped. A node that still has the promotion needs the vote of the learner,
-    /// which must deny it because it has an entry of that leader, and may not campaign itself.
-    fn is_blocked_by_learner(&self) -> bool {
-        let is_blocked = |candidate: &Host| {
-            let view = &candidate.view;
-            let denies = |host: &Host| {
-                let own = &host.view;
-                let is_learner = own.members.contains(&host.id) && !own.voters.contains(&host.id);
-                is_learner
-                    && own.configuration < view.configuration
-                    && own.last.term > view.last.term
-            };
-
-            view.configuration > view.commit
-                && self.intact_among(&view.voters).count() < view.voters.len()
-                && self.intact_among(&view.voters).any(denies)
-        };
-        self.healed_nodes().any(is_blocked) && !self.healed_nodes().any(|host| self.can_win(host))
-    }
-
-    /// Returns whether `candidate` is a voter whose log is as up to date as those of a quorum.
-    fn can_win(&self, candidate: &Host) -> bool {
-        let view = &candidate.view;
-        let wins = |half: &[NodeId]| {
-            let votes = self.intact_among(half).filter(|voter| voter.view.last <= view.last);
-            half.is_empty() || 2 * votes.count() > half.len()
-        };
-
-        let is_voter = view.voters.contains(&candidate.id) || view.outgoing.contains(&candidate.id);
-        let is_intact = !candidate.refused && !candidate.is_lost();
-        is_voter && is_intact && wins(&view.voters) && wins(&view.outgoing)
     }
 
     /// Returns those of `nodes` that were healed and able to boot.

@@ -103,19 +103,6 @@ fn the_corpus_is_clean() {
 }
 
 #[test]
-fn an_interrupted_promotion_is_excused_only_while_a_voter_is_gone() {
-    let bytes = include_bytes!("../../testdata/interrupted-promotion.json");
-    let mut schedule = read_schedule(bytes).expect("a schedule");
-    let run = |schedule: &Schedule| System::of::<Core>().run(schedule, &RunOptions::default());
-
-    let verdict = run(&schedule).verdict;
-    assert!(matches!(&verdict, Verdict::Excused(why) if why.contains("promotion")), "{verdict:?}");
-
-    schedule.faults.pop().expect("the last fault destroys the disk of the second leader");
-    assert_eq!(run(&schedule).verdict, Verdict::Clean);
-}
-
-#[test]
 fn a_voter_that_missed_its_bootstrap_cannot_make_up_for_a_lost_one() {
     let bytes = include_bytes!("../../testdata/missed-bootstrap.json");
     let mut schedule = read_schedule(bytes).expect("a schedule");

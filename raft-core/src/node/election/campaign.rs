@@ -8,6 +8,7 @@ use crate::{
     error::Rejected,
     message::{Message, PreVote, PreVoteReply, RequestVote, RoundId, VoteReply},
     node::{Node, timer::stretch},
+    options::Revision,
     peer::Peer,
     role::state::RoleState,
     types::{Incarnation, NUMBER_MAX, NodeId, Role, Term},
@@ -15,6 +16,9 @@ use crate::{
 
 /// How long a less suitable node defers to better candidates, in maximum election timeouts.
 const OTHERS_FIRST_TIMEOUTS: u64 = 4;
+
+/// How long a former leader waits for its successor, in maximum election timeouts.
+const SUCCESSOR_TIMEOUTS: u64 = 2;
 
 /// The time without a leader, in maximum election timeouts, after which a node also sends its
 /// requests to learners.
@@ -105,6 +109,18 @@ impl Node {
         let since = core::mem::replace(&mut self.election.retry_at, self.now);
         let took = self.now.since(since);
         self.extend_election_timeout(took.min(self.options.election_max_ns));
+        self.defer_to_successor();
+    }
+
+    /// Lets the other voters time out first if this node has just given up leadership on request.
+    ///
+    /// The target's election can fail, for example in wire version 0, which cannot release voters from their
+    /// promise. This node would then probably win again, because no promise holds against it.
+    pub(crate) fn defer_to_successor(&mut self) {
+        if self.handover.watched.is_some() && self.options.revision > Revision::First {
+            let wait_ns = self.options.election_max_ns.saturating_mul(SUCCESSOR_TIMEOUTS);
+            self.election.at = self.election.at.max(self.now.plus(wait_ns));
+        }
     }
 
     pub(crate) fn extend_election_timeout(&mut self, took: u64) {

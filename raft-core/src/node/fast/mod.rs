@@ -87,6 +87,7 @@ impl Node {
         let role = match &self.role {
             RoleState::Leader(leader) => {
                 leader.transfer.is_none()
+                    && self.learner_limit().is_none()
                     && !self.must_leave()
                     && !self.leads_as_witness()
                     && !self.peers.iter().any(Peer::is_uncounted_while_replicating)

@@ -11,6 +11,7 @@ use crate::{
     input::Changed,
     log::{Entries, Extent, Run, skips::Lookahead},
     node::Node,
+    options::Revision,
     output::{Apply, Output, ReadEntries},
     storage::fetch::{Fetch, FetchId, FetchPurpose},
     types::{LogIndex, Ticket},
@@ -22,6 +23,8 @@ impl Node {
         if upto > self.machine.handed || self.machine.failed.is_some_and(|at| upto >= at.index) {
             return Err(Rejected::AppliedTooFar);
         }
+
+        let was_installing = self.snapshots.installing.is_some();
         if self.is_before_install(upto) {
             return Ok(());
         }
@@ -30,6 +33,11 @@ impl Node {
             self.changed(Changed::APPLIED);
             self.markers_applied();
             self.decide_skips();
+        }
+
+        // No later commit may follow, for example because the witness has been removed meanwhile.
+        if was_installing && self.options.revision > Revision::First {
+            self.advance_witness();
         }
         Ok(())
     }

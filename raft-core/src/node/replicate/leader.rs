@@ -9,6 +9,7 @@ use crate::{
     log::{Entries, stub::stubs},
     message::{AppendEntries, Message},
     node::Node,
+    options::Revision,
     peer::{
         Content, Peer,
         progress::{Progress, ProgressState},
@@ -35,7 +36,12 @@ impl Node {
         let last = self.log.last_index();
         let any = self.peers.iter().any(|peer| waits(peer.content));
         let copied = if any { self.witness_limit() } else { last };
+        let learner_limit = self.learner_limit();
         let upto = |peer: &Peer| match peer.content {
+            Content::Full if peer.seat.is_learner() => learner_limit.unwrap_or(last),
+            Content::Stubs | Content::FullUptoStubs if peer.seat.is_learner() => {
+                learner_limit.unwrap_or(last).min(copied)
+            }
             Content::Full => last,
             Content::Stubs | Content::FullUptoStubs => copied,
             Content::Nothing => LogIndex::ZERO,
@@ -56,6 +62,19 @@ impl Node {
         } else if leader.notice_at.is_none() {
             leader.notice_at = Some(self.now.plus(self.options.commit_notice_ns));
         }
+    }
+
+    /// Returns the highest index that learners may receive, until this leader's first entry commits.
+    ///
+    /// A voter may hold an uncommitted promotion that this leader lacks, and then needs the learner's vote.
+    /// If this leader reached only the learner and failed, the learner would have the newest log. It would
+    /// deny that vote, but could not campaign itself.
+    pub(crate) fn learner_limit(&self) -> Option<LogIndex> {
+        let RoleState::Leader(leader) = &self.role else { return None };
+        let is_limited = self.commit < leader.opening
+            && self.options.revision > Revision::First
+            && self.peers.iter().any(|peer| peer.seat.is_learner());
+        is_limited.then_some(self.commit)
     }
 
     /// Returns whether `peer` needs a message or a state change. `last` is the highest index that

@@ -93,3 +93,29 @@ fn a_candidate_gets_no_vote_from_a_disk_that_it_has_only_heard_from() {
     rig.deliver_among(&[2, 3]);
     assert_eq!(rig.node(2).role(), Role::Candidate);
 }
+
+#[test]
+fn a_leader_that_reaches_only_a_learner_does_not_block_the_next_election() {
+    let mut rig = Rig::with(3, plain());
+    rig.elect(1);
+    rig.add_blank();
+    rig.carry(1, add_learner(4));
+    rig.run(200 * MS);
+
+    // n3 falls behind, and the promotion reaches no follower.
+    rig.propose(1, "only n2 gets this");
+    rig.deliver_among(&[1, 2]);
+    rig.change_with(1, forced(promote(4))).unwrap();
+    rig.lose_all();
+
+    rig.expire(2);
+    rig.deliver(|it| it.to.0 != 1 && !matches!(it.message, Message::AppendEntries(_)));
+    assert_eq!(rig.node(2).role(), Role::Leader);
+    rig.deliver_among(&[2, 4]);
+    rig.at(2).up = false;
+    rig.lose_all();
+
+    rig.run(5_000 * MS);
+    assert_eq!(rig.node(1).role(), Role::Leader);
+    assert_eq!(rig.voters_at(3).0, [1, 2, 3, 4]);
+}

@@ -342,13 +342,6 @@ fn must_take_effect(c: &impl Cluster, what: &Operation) -> bool {
             let can_lead = |node: NodeState<'_>| {
                 node.id != id && usable(&node) && !node.faults.passive && !node.faults.store_full
             };
-
-            // Wire version 0 cannot release the voters from their leader, so any voter may win next.
-            let is_old = |voter: &NodeId| c.find(*voter).is_some_and(|node| node.level == Some(0));
-            if c.schedule().plan.knobs.check_quorum && view.voters.iter().any(is_old) {
-                return false;
-            }
-
             view.outgoing.is_empty() && with_data.filter_map(|voter| c.find(*voter)).any(can_lead)
         }),
         _ => false,

@@ -73,9 +73,8 @@ impl SnapshotPolicy {
         let node = c.node(n);
         // A removed node receives no more entries, not even a skip. If its state machine failed it
         // is stuck forever, and it cannot take a snapshot between a command and its uncommitted
-        // skip. A removed witness is never sent the data that a snapshot of a non-witness needs.
-        let stuck =
-            removed && (node.faults.machine_failed || c.skip_requested() || node.disk.is_hollow());
+        // skip.
+        let stuck = removed && (node.faults.machine_failed || c.skip_requested());
         match self.0[n].requested {
             Some(index) if c.demands(Demand::PromisedSnapshots) && !stuck => {
                 let (id, newest) = (node.id, node.snapshot_index());

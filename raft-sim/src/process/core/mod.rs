@@ -235,8 +235,13 @@ impl Core {
     }
 
     fn stepped(&self, accepted: &Accepted) -> Stepped {
+        let mut changed = changed_of(accepted.changed);
+        if matches!(accepted.issued, Issued::Deferred(_)) {
+            changed = changed.and(Changed::LOADS); // The node has no flag for its queues.
+        }
+
         Stepped {
-            changed: changed_of(accepted.changed),
+            changed,
             log_from: (accepted.log_from > LogIndex::ZERO).then_some(accepted.log_from),
             answer: match accepted.issued {
                 Issued::Nothing | Issued::Unchanged(_) => None,
