@@ -192,7 +192,6 @@ impl Serve {
             .start_at_newest_version()
             .administrative::<Keyspace>(machine::changes_limits)
             .metrics_prefix("kv")
-            .apply_inline(true)
             .options(|options| options.level = self.level);
         config = self.with_addresses(config, identity.is_some())?;
         if let Some(identity) = identity {

@@ -1,6 +1,6 @@
 //! The encoding of commands, replies and snapshots. `docs/FORMATS.md` specifies it.
 
-use std::{iter, sync::Arc};
+use std::{collections::HashMap, iter, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::{
@@ -30,7 +30,7 @@ struct Head {
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
     // Postcard fails only for sequences of unknown length, which these types do not have.
-    postcard::to_allocvec(value).unwrap_or_default()
+    postcard::to_extend(value, Vec::with_capacity(64)).unwrap_or_default()
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
@@ -68,12 +68,32 @@ fn read<B: Codec, A: DeserializeOwned>(
     }
 }
 
-impl Keyspace {
-    /// Returns whether `event` has written a large value that the store still holds under its key.
-    fn holds_value_of(&self, event: &Event) -> bool {
-        let large = event.written.as_ref().filter(|(_, value)| value.len() >= SHARED_BYTES_MIN);
-        large.is_some_and(|(_, value)| self.kv.get(&event.key).is_some_and(|it| it.value == value))
-    }
+/// Encodes the history. A large value is left out if the store still has it under the same key, which
+/// the newest change of that key shows.
+fn encode_history(events: Vec<(u64, Arc<Event>)>) -> impl Iterator<Item = Bytes> {
+    let mut current = HashMap::new();
+    let newest_first = events.iter().rev().map(|(_, event)| {
+        let value = event.written.as_ref().map(|(_, value)| value);
+        let large = value.filter(|value| value.len() >= SHARED_BYTES_MIN);
+        *current.entry(&event.key).or_insert(large) == large && large.is_some()
+    });
+    let are_shared: Vec<bool> = newest_first.collect();
+
+    let mut events = events.into_iter().zip(are_shared.into_iter().rev());
+    iter::from_fn(move || {
+        let mut piece = Vec::new();
+        while (piece.len() as u64) < PAGE_BYTES
+            && let Some(((time_ns, event), is_shared)) = events.next()
+        {
+            let Event { position, key, written } = &*event;
+            let omitted = Bytes::new();
+            let written = written
+                .as_ref()
+                .map(|(version, value)| (version, if is_shared { &omitted } else { value }));
+            write_part(&(time_ns, (position, key, written), is_shared), &mut piece);
+        }
+        (!piece.is_empty()).then(|| piece.into())
+    })
 }
 
 impl Format for Keyspace {
@@ -106,22 +126,10 @@ impl Format for Keyspace {
             history: history.map(|it| (it.bounds, it.events.len() as u64)),
         };
         write_part(&fields, &mut head);
-        let events = history.iter().flat_map(|it| &it.events);
-        let events = events
-            .map(|(time_ns, event)| (*time_ns, Arc::clone(event), self.holds_value_of(event)));
-        let mut events = events.collect::<Vec<_>>().into_iter();
-        let events = iter::from_fn(move || {
-            let mut piece = Vec::new();
-            while (piece.len() as u64) < PAGE_BYTES
-                && let Some((time_ns, mut event, is_shared)) = events.next()
-            {
-                if is_shared && let Some((_, value)) = &mut Arc::make_mut(&mut event).written {
-                    value.clear();
-                }
-                write_part(&(time_ns, event, is_shared), &mut piece);
-            }
-            (!piece.is_empty()).then(|| piece.into())
-        });
+
+        // Commands wait only for this copy, because the first piece is requested on another thread.
+        let events = history.map(|it| it.events.clone().into());
+        let events = events.into_iter().flat_map(encode_history);
         let pieces = iter::once(head.into())
             .chain(events)
             .chain(self.expiries.by_key.capture(Vec::new()))

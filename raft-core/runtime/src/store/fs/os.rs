@@ -5,6 +5,11 @@ use std::{
     hash::{BuildHasher, RandomState},
     io::{self, ErrorKind},
     path::{Path, PathBuf},
+    sync::{
+        LazyLock,
+        mpsc::{SyncSender, sync_channel},
+    },
+    thread,
 };
 
 use super::{Fs, FsFile, FsLock};
@@ -14,6 +19,12 @@ use crate::store::StoreError;
 const LOCK_FILE: &str = "LOCK";
 /// Names that are not listed. The root of a fresh volume contains the last two.
 const IGNORED: [&str; 3] = [LOCK_FILE, "lost+found", "System Volume Information"];
+/// The size from which freeing a file's blocks takes longer than a sync.
+const LARGE_FILE_BYTES: u64 = 4 << 20;
+/// The free space above which no write depends on the blocks of a file that was just removed.
+const AMPLE_BYTES: u64 = 2 << 30;
+/// The most removed files that wait to be closed.
+const CLOSING_FILES_MAX: usize = 4;
 
 /// A directory of the operating system. On Unix, new files and directories are private to their
 /// owner.
@@ -36,6 +47,18 @@ impl Drop for LockedFiles {
             let _released_by_the_last_close = file.unlock();
         }
     }
+}
+
+/// Closes a removed file on another thread if possible. The last close frees the blocks, which takes tens
+/// of milliseconds for a segment of the log.
+fn close_in_background(file: File) {
+    static CLOSER: LazyLock<SyncSender<File>> = LazyLock::new(|| {
+        let (sender, files) = sync_channel(CLOSING_FILES_MAX);
+        let thread = thread::Builder::new().name("raft-closer".into());
+        let _or_every_send_fails = thread.spawn(move || files.into_iter().for_each(drop));
+        sender
+    });
+    let _or_closed_here = CLOSER.try_send(file);
 }
 
 impl OsFs {
@@ -99,7 +122,16 @@ impl Fs for OsFs {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.dir.join(name))
+        let path = self.dir.join(name);
+        let is_large = fs::metadata(&path).is_ok_and(|file| file.len() >= LARGE_FILE_BYTES);
+        let can_wait = is_large && self.free_bytes().is_ok_and(|free| free >= AMPLE_BYTES);
+        let open = (cfg!(unix) && can_wait).then(|| File::open(&path));
+
+        fs::remove_file(path)?;
+        if let Some(Ok(file)) = open {
+            close_in_background(file);
+        }
+        Ok(())
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
