@@ -211,9 +211,7 @@ impl HostedReplica {
     }
 
     pub(super) fn on_acknowledgement(&mut self, now: Instant, peer: NodeId) {
-        if self.node().configuration_in_force_ref().is_member(peer) {
-            self.reminders.on_reply(now, peer);
-        }
+        self.reminders.on_reply(now, self.group.node(), peer);
     }
 
     /// Puts a reminder ahead of the next message to `peer`, unless that has replied since it connected.

@@ -5,8 +5,6 @@
 //! acknowledged, and the member compares the reminder with its own log. A reminder stays true forever,
 //! so no delay can make it wrong.
 
-use std::collections::BTreeMap;
-
 use raft_core::{Instant, LogIndex, Node, NodeId, Role};
 
 use crate::engine::{group::Group, network::frame::Acknowledged};
@@ -14,12 +12,18 @@ use crate::engine::{group::Group, network::frame::Acknowledged};
 /// The progress that each follower has acknowledged while this replica was the leader.
 #[derive(Default)]
 pub(super) struct Reminders {
-    acknowledged: BTreeMap<NodeId, Acknowledged>,
-    /// The commit index at which `acknowledged` was last updated.
+    /// A map would cost several cache misses for each message of a named group.
+    followers: Vec<Follower>,
+    /// The commit index at which `followers` was last updated.
     commit: LogIndex,
-    /// When each follower of a named group last replied. The node's own record is of no use here, because
+}
+
+struct Follower {
+    id: NodeId,
+    acknowledged: Option<Acknowledged>,
+    /// When the follower of a named group last replied. The node's own record is of no use here, because
     /// the pulses of a host advance it.
-    replied_at: BTreeMap<NodeId, Instant>,
+    replied_at: Option<Instant>,
 }
 
 impl Reminders {
@@ -35,37 +39,52 @@ impl Reminders {
             return;
         }
 
+        let mut recorded = 0;
         for peer in node.peers().filter(|peer| peer.matched > LogIndex::ZERO) {
-            let earlier = self.acknowledged.get(&peer.peer);
-            let earlier = earlier.filter(|it| it.incarnation == peer.incarnation);
+            let Some(follower) = self.find_or_add(node, peer.peer) else { continue };
+            let earlier = follower.acknowledged.filter(|it| it.incarnation == peer.incarnation);
             let committed = peer.matched.min(node.commit());
-            let acknowledged = Acknowledged {
+            follower.acknowledged = Some(Acknowledged {
                 group: node.origin().group,
                 incarnation: peer.incarnation,
                 term: node.term(),
                 matched: peer.matched,
                 committed: earlier.map_or(committed, |earlier| earlier.committed.max(committed)),
-            };
-            self.acknowledged.insert(peer.peer, acknowledged);
+            });
+            recorded += 1;
         }
 
-        let configuration = node.configuration_in_force_ref();
-        self.acknowledged.retain(|peer, _| configuration.is_member(*peer));
-        self.replied_at.retain(|peer, _| configuration.is_member(*peer));
+        if recorded < self.followers.len() {
+            self.followers.retain(|it| node.configuration_in_force_ref().is_member(it.id));
+        }
     }
 
-    pub(super) fn on_reply(&mut self, now: Instant, peer: NodeId) {
-        self.replied_at.insert(peer, now);
+    pub(super) fn on_reply(&mut self, now: Instant, node: &Node, peer: NodeId) {
+        if let Some(follower) = self.find_or_add(node, peer) {
+            follower.replied_at = Some(now);
+        }
     }
 
     pub(super) fn replied_at(&self, peer: NodeId) -> Option<Instant> {
-        self.replied_at.get(&peer).copied()
+        self.find(peer)?.replied_at
     }
 
-    /// Returns the reminder for `peer`, if it has acknowledged anything to `node`.
+    /// Returns the reminder for `peer`, if it is a member that has acknowledged anything to `node`.
     pub(super) fn for_peer(&mut self, node: &Node, peer: NodeId) -> Option<Acknowledged> {
         self.record(node);
-        self.acknowledged.get(&peer).copied()
+        self.find(peer)?.acknowledged.filter(|_| node.configuration_in_force_ref().is_member(peer))
+    }
+
+    fn find(&self, id: NodeId) -> Option<&Follower> {
+        self.followers.iter().find(|follower| follower.id == id)
+    }
+
+    /// Only members are added, which bounds the list.
+    fn find_or_add(&mut self, node: &Node, id: NodeId) -> Option<&mut Follower> {
+        if self.find(id).is_none() && node.configuration_in_force_ref().is_member(id) {
+            self.followers.push(Follower { id, acknowledged: None, replied_at: None });
+        }
+        self.followers.iter_mut().find(|follower| follower.id == id)
     }
 }
 
