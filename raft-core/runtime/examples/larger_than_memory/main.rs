@@ -4,11 +4,13 @@
 //! cargo run --release -p raft-runtime --features redb --example larger_than_memory -- [MEGABYTES]
 //! ```
 //!
-//! The program fills three servers on this host, kills and restarts them, and adds a fourth under
-//! load. It uses the temporary directory (`TMPDIR`), and removes its data at the end. The memory
-//! limit and the memory figures need Linux.
+//! The program fills three servers on this host, kills and restarts them, adds a fourth, and adds a
+//! fifth under load. It compares the fill with plain redb, and the additions with a local copy. It needs
+//! Linux, uses the temporary directory (`TMPDIR`), and removes its data at the end.
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "this is a measurement")]
+
+mod baseline;
 
 use std::{
     env, fs,
@@ -141,13 +143,27 @@ fn report_memory(servers: &[Server]) {
     println!("  peak resident memory of each server, in MB: {peaks:?}");
 }
 
-/// Writes the keys with these numbers in a scattered order, from `callers` threads.
+/// Returns the processor time that the threads of a process have used.
+fn processor_time(process: u32) -> Result<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
+    let (_name, fields) = stat.rsplit_once(')').ok_or("cannot read the processor time")?;
+    let hundredths = fields.split_whitespace().skip(11).take(2).flat_map(str::parse::<u64>);
+    Ok(Duration::from_millis(10 * hundredths.sum::<u64>()))
+}
+
+/// Returns the key and the value with this number. Consecutive numbers have scattered keys.
+fn item(number: u64) -> (Vec<u8>, Vec<u8>) {
+    let key = number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes();
+    (key.into(), key.repeat(VALUE_BYTES / key.len()))
+}
+
+/// Writes the items with these numbers, from `callers` threads.
 fn write(kv: &Kv, numbers: impl Iterator<Item = u64> + Send, callers: usize) -> Result<String> {
     let (started, numbers) = (Instant::now(), Mutex::new(numbers));
     let put = |number: u64| {
-        let (key, sent) =
-            (number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes(), Instant::now());
-        kv.write(KvCommand::put(key.to_vec(), key.repeat(VALUE_BYTES / key.len()))).wait()?;
+        let (key, value) = item(number);
+        let sent = Instant::now();
+        kv.write(KvCommand::put(key, value)).wait()?;
         Ok(sent.elapsed())
     };
     let call =
@@ -170,7 +186,7 @@ fn write(kv: &Kv, numbers: impl Iterator<Item = u64> + Send, callers: usize) -> 
 fn measure(megabytes: u64) -> Result<()> {
     let keys = megabytes.max(1) * 1_000_000 / VALUE_BYTES as u64;
     let directory = tempfile::tempdir()?;
-    let listeners = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0"));
+    let listeners = [(); 5].map(|()| TcpListener::bind("127.0.0.1:0"));
     let addresses = listeners.into_iter().map(|it| Ok(it?.local_addr()?.to_string()));
     let addresses = addresses.collect::<Result<Vec<_>>>()?;
     let start = |id| Server::start(directory.path(), id, &addresses);
@@ -181,8 +197,16 @@ fn measure(megabytes: u64) -> Result<()> {
     let mut servers = (1..=3).map(start).collect::<Result<Vec<_>>>()?;
     println!("fill: {}", write(&connect()?, 0..keys, 128)?);
     report_memory(&servers);
+    let used = servers.iter().map(|server| processor_time(server.0.id()));
+    let per_server = used.sum::<Result<Duration>>()? / 3;
 
     servers.clear();
+    let plain = baseline::fill_redb(directory.path(), keys)?;
+    let ratio = per_server.div_duration_f64(plain);
+    println!(
+        "  processor time: {per_server:.1?} per server, {plain:.1?} for plain redb; ratio {ratio:.2}"
+    );
+
     let (killed, kv): (_, Kv) = (Instant::now(), connect()?);
     let mut servers = (1..=3).map(start).collect::<Result<Vec<_>>>()?;
     write(&kv, 0..1, 1)?;
@@ -191,17 +215,26 @@ fn measure(megabytes: u64) -> Result<()> {
     println!("  all servers ready after {:.1?}", killed.elapsed());
     println!("load alone: {}", write(&kv, (0..keys).take(10_000), 8)?);
 
-    let (joined, is_ready) = (Instant::now(), AtomicBool::new(false));
+    let joined = Instant::now();
     servers.push(start(4)?);
-    thread::scope(|scope| {
+    servers[3].ask("ready")?;
+    let quiet_addition = joined.elapsed();
+    println!("new member: caught up after {quiet_addition:.1?}");
+
+    let joined = Instant::now();
+    let is_ready = AtomicBool::new(false);
+    servers.push(start(5)?);
+    let addition = thread::scope(|scope| {
         let numbers = (0..keys).cycle().take_while(|_| !is_ready.load(Ordering::Relaxed));
         let load = scope.spawn(|| write(&kv, numbers, 8));
-        let ready = servers[3].ask("ready");
+        let ready = servers[4].ask("ready");
         is_ready.store(true, Ordering::Relaxed);
         ready?;
-        println!("new member: caught up after {:.1?}", joined.elapsed());
+
+        let addition = joined.elapsed();
+        println!("new member under load: caught up after {addition:.1?}");
         println!("  load meanwhile: {}", load.join().or(Err("the load has panicked"))??);
-        Result::Ok(())
+        Result::Ok(addition)
     })?;
 
     kv.write(KvCommand::put("end", "")).wait()?;
@@ -210,7 +243,12 @@ fn measure(megabytes: u64) -> Result<()> {
     if !is_complete || digests.iter().any(|digest| *digest != digests[0]) {
         return Err(format!("the servers hold different or incomplete data: {digests:?}").into());
     }
-    println!("all four servers hold {}", digests[0]);
+    println!("all servers hold {}", digests[0]);
     report_memory(&servers);
+
+    servers.clear();
+    let copy = baseline::copy_locally(&directory.path().join("state1"))?;
+    let ratios = [quiet_addition, addition].map(|time| time.div_duration_f64(copy));
+    println!("local export and import: {copy:.1?}; ratios of the two additions: {ratios:.2?}");
     Ok(())
 }

@@ -13,6 +13,13 @@ pub(super) const PIECE_BYTES: u64 = 1 << 20;
 /// Pieces that are smaller than this are collected before they are written.
 const WRITE_BYTES: usize = 256 << 10;
 
+/// Whether a new file must survive a crash.
+#[derive(Clone, Copy)]
+pub(crate) enum Lifetime {
+    Durable,
+    UntilRestart,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Dir(pub(super) Arc<dyn Fs>);
 
@@ -85,7 +92,7 @@ impl Dir {
         name: &str,
         pieces: impl IntoIterator<Item = Result<B, StoreError>>,
     ) -> Result<(), StoreError> {
-        self.write_checked(name, pieces, |_| Ok(()))
+        self.write_checked(name, pieces, Lifetime::Durable, |_| Ok(()))
     }
 
     /// Creates a file like [`Dir::write`], and calls `check` with the length of each write first.
@@ -93,6 +100,7 @@ impl Dir {
         &self,
         name: &str,
         pieces: impl IntoIterator<Item = Result<B, StoreError>>,
+        lifetime: Lifetime,
         check: impl Fn(usize) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let write = || {
@@ -105,8 +113,10 @@ impl Dir {
                 Ok(())
             })?;
 
-            file.sync()?;
-            self.sync()
+            match lifetime {
+                Lifetime::Durable => file.sync().and_then(|()| self.sync()),
+                Lifetime::UntilRestart => Ok(()),
+            }
         };
         write().inspect_err(|_| drop(self.remove(name)))
     }

@@ -49,6 +49,7 @@ pub(crate) use archive::{ARCHIVE_END, ARCHIVE_MAGIC, Archive, archive_label};
 #[cfg(feature = "io")]
 pub use backup::restore;
 pub use backup::{BACKUP_MAGIC, DEFAULT_GAP, restore_into};
+pub(crate) use dir::Lifetime;
 pub(crate) use entries::Reading;
 pub use error::StoreError;
 pub use files::Files;

@@ -17,7 +17,7 @@ use raft_core::{
 use super::{
     SnapshotScrub, StorageOptions, StoreError,
     backup::{self, Backup, RESTORED_FILE},
-    dir::{Dir, File},
+    dir::{Dir, File, Lifetime},
     format::FORMAT_FILE,
     repair::check_present,
 };
@@ -42,7 +42,17 @@ impl Snapshots {
         file: SnapshotFile,
         pieces: impl Iterator<Item = Bytes>,
     ) -> Result<(), StoreError> {
-        self.dir.write_checked(&file.to_string(), pieces.map(Ok), |len| self.check_room(file, len))
+        self.write(file, pieces, Lifetime::Durable)
+    }
+
+    pub(crate) fn write(
+        &self,
+        file: SnapshotFile,
+        pieces: impl Iterator<Item = Bytes>,
+        lifetime: Lifetime,
+    ) -> Result<(), StoreError> {
+        let check = |len| self.check_room(file, len);
+        self.dir.write_checked(&file.to_string(), pieces.map(Ok), lifetime, check)
     }
 
     /// Fails if writing `len` bytes would take the last space, which the log needs more urgently.

@@ -104,12 +104,18 @@ impl Kv {
 impl Kv {
     fn decode(from: &mut Pieces<'_>) -> Result<Self, FormatError> {
         let limits = from.read()?;
-        let items: Pages<Bytes, Item> = Pages::read(from)?;
+        Ok(Self::from_items(Pages::read(from)?, limits))
+    }
+
+    /// Creates a store with these items.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_items(items: Pages<Bytes, Item>, limits: KvLimits) -> Self {
         let owner = |(key, item): (&Bytes, &Item)| Some((item.owner?, key.clone()));
         let owned = items.iter().filter_map(owner).collect();
         let sizes = items.iter().map(|(key, item)| item_bytes(key.len(), item));
         let data_bytes = sizes.fold(0, u64::saturating_add);
-        Ok(Self { items, owned, limits, data_bytes })
+        Self { items, owned, limits, data_bytes }
     }
 
     /// Returns whether `key` satisfies `expect`.

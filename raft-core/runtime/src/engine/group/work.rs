@@ -20,7 +20,7 @@ use crate::{
     boundary::{Panic, contain},
     error::loading_panicked,
     schema::Schema,
-    store::Snapshots,
+    store::{Lifetime, Snapshots},
 };
 
 /// The number of commands that a new leader reports again, from its time as a follower.
@@ -214,8 +214,11 @@ pub(super) fn run_file_task<F: Format>(
     let (mut fact, mut response, mut warning) = (None, None, None);
     match task {
         FileTask::Save(file, mut save) => {
-            let saved =
-                contain(|| files.save(file, save.image.by_ref()).map_err(|it| it.to_string()));
+            // The export of a database only feeds transfers, which verify its digest.
+            let lifetime = if F::IS_ON_DISK { Lifetime::UntilRestart } else { Lifetime::Durable };
+            let saved = contain(|| {
+                files.write(file, save.image.by_ref(), lifetime).map_err(|it| it.to_string())
+            });
             if let Some(failure) = save.image.failure() {
                 return Done::Machine(Err(database_error(failure)));
             }

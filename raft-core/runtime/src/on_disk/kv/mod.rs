@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, fmt, io::Read, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::rsm::{
-    Applying, Codec, Format, Machine, Scope, SessionId,
+    Applying, Machine, Pages, Scope, SessionId,
     machines::{Change, Item, Kv, KvAnswer, KvCommand, KvLimits, KvQuery, KvReply},
 };
 
@@ -84,20 +84,19 @@ fn apply(
     command: KvCommand,
 ) -> DiskResult<KvReply> {
     let keys = keys_of(&command, limits);
-    let before = tables.get_many(keys.iter().cloned())?;
-    let mut kv = Kv::default();
-    let mut state = limits.to_bytes();
-    before.write(&mut state);
-    kv.restore(Kv::VERSION, state.into())?;
+    let mut before = Pages::default();
+    for (key, item) in tables.get_many(keys.iter().cloned())? {
+        before.insert(key, item);
+    }
+
+    let mut kv = Kv::from_items(before.clone(), limits);
     let reply = kv.apply(at, command);
 
-    let mut before = before.iter().peekable();
     for key in keys {
-        let old = before.next_if(|(found, _)| *found == key).map(|(_, item)| item);
-        if let KvAnswer::Item(new) = kv.query(KvQuery::Get(key.clone()))
-            && new.as_ref() != old
-        {
-            tables.replace(&key, old.and_then(|old| old.owner), new.as_ref())?;
+        let old = before.get(&key);
+        let new = kv.get(&key);
+        if new != old {
+            tables.replace(&key, old.and_then(|old| old.owner), new)?;
         }
     }
     Ok(reply)

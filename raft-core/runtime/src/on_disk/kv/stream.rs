@@ -31,7 +31,7 @@ pub(super) fn export(
     })?;
 
     let mut next_piece = move || {
-        let mut piece = Vec::new();
+        let mut piece = Vec::with_capacity(2 * PIECE_BYTES);
         while piece.len() < PIECE_BYTES
             && let Some((key, sealed)) = records.next().transpose()?
         {

@@ -17,6 +17,8 @@ const OWNED: TableDefinition<'_, (u64, &[u8]), ()> = TableDefinition::new("owned
 pub(super) const META: Records = TableDefinition::new("meta");
 const CHECKPOINT: &[u8] = b"checkpoint";
 const LIMITS: &[u8] = b"limits";
+/// The usual maximum size of a record apart from its value.
+const RECORD_BYTES: usize = 64;
 
 fn checksum(key: &[u8], value: &[u8]) -> [u8; 4] {
     let mut hasher = crc32fast::Hasher::new();
@@ -111,7 +113,11 @@ impl<'a> Tables<'a> {
         item: Option<&Item>,
     ) -> DiskResult<()> {
         match item {
-            Some(item) => self.items.insert(key, &*seal(key, item.to_bytes()))?,
+            Some(item) => {
+                let mut record = Vec::with_capacity(item.value.len() + RECORD_BYTES);
+                item.write(&mut record);
+                self.items.insert(key, &*seal(key, record))?
+            }
             None => self.items.remove(key)?,
         };
         let owner = item.and_then(|item| item.owner);

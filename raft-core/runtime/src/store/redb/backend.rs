@@ -55,7 +55,7 @@ impl Backend {
         file: Box<dyn FsFile>,
         table: Box<dyn FsFile>,
     ) -> Result<Self, BackendError> {
-        let backend = Self::new(file, Pages::complete(table), None)?;
+        let backend = Self::new(file, Pages::complete(table).map_err(BackendError::Io)?, None)?;
         // redb copies the file's size into the header, and an earlier process may have ended before
         // it had synced that size.
         backend.sync_data()?;
@@ -98,9 +98,9 @@ impl Backend {
     }
 
     /// Returns the number of bytes that can be verified, which is 0 while writes are held back.
-    pub(super) fn known_bytes(&self) -> io::Result<u64> {
+    pub(super) fn known_bytes(&self) -> u64 {
         let is_held = locked(&self.held).is_some();
-        if is_held { Ok(0) } else { self.pages.known_bytes() }
+        if is_held { 0 } else { self.pages.known_bytes() }
     }
 
     /// Checks that `bytes`, which were read at `offset`, are what was written or read before.

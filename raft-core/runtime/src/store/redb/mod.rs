@@ -5,6 +5,7 @@ mod header;
 mod pages;
 mod parts;
 mod reserve;
+mod sums;
 
 use std::{
     io::ErrorKind,
@@ -338,7 +339,7 @@ impl Store for Open {
         let parts = self.dir.open(FILE).and_then(|first| Parts::open(&self.dir, first));
         let Some(parts) = unless_busy(parts)? else { return Ok(()) };
         let Guarded { backend, path, .. } = &self.database;
-        self.scrubbed = match guard(path, || Ok(backend.known_bytes()?))? {
+        self.scrubbed = match backend.known_bytes() {
             size if self.scrubbed < size => {
                 let mut bytes = vec![0; SCRUB_BYTES.min(size - self.scrubbed) as usize];
                 guard(path, || {

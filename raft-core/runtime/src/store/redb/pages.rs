@@ -3,22 +3,23 @@
 //! redb can verify the whole file when it opens it, but never verifies a page that it reads later.
 //! These checksums reveal a corrupt page before redb interprets it.
 
-use std::io::{self, ErrorKind};
+use std::{
+    io::{self, ErrorKind},
+    sync::Mutex,
+};
 
-use super::PAGE_BYTES;
-use crate::store::{Fs, FsFile, MemoryFs};
+use super::{
+    PAGE_BYTES,
+    sums::{Sum, Sums, UNKNOWN},
+};
+use crate::store::{Fs, FsFile, MemoryFs, memory::locked};
 
 const PAGE: usize = PAGE_BYTES as usize;
-const SUM_BYTES: u64 = 4;
-/// The entry of a page that has been neither read nor completely written.
-const UNKNOWN: Sum = [0; _];
-
-type Sum = [u8; SUM_BYTES as usize];
 
 /// A table with the checksum of each page.
 #[derive(Debug)]
 pub(super) struct Pages {
-    table: Box<dyn FsFile>,
+    table: Mutex<Sums>,
     /// Whether the table covers every page in use. Otherwise the first read of a page records its
     /// checksum, so redb must verify the whole file when it opens it.
     is_complete: bool,
@@ -32,11 +33,11 @@ impl Pages {
     /// Starts a new table, discarding the contents of `table`.
     pub(super) fn empty(table: Box<dyn FsFile>) -> io::Result<Self> {
         table.set_len(0)?;
-        Ok(Self { table, is_complete: false })
+        Ok(Self { table: Sums::new(table)?.into(), is_complete: false })
     }
 
-    pub(super) const fn complete(table: Box<dyn FsFile>) -> Self {
-        Self { table, is_complete: true }
+    pub(super) fn complete(table: Box<dyn FsFile>) -> io::Result<Self> {
+        Ok(Self { table: Sums::new(table)?.into(), is_complete: true })
     }
 
     pub(super) const fn is_complete(&self) -> bool {
@@ -44,40 +45,35 @@ impl Pages {
     }
 
     /// Returns the end of the last page that has been read or written.
-    pub(super) fn known_bytes(&self) -> io::Result<u64> {
-        Ok(self.table.size()? / SUM_BYTES * PAGE_BYTES)
+    pub(super) fn known_bytes(&self) -> u64 {
+        locked(&self.table).len() * PAGE_BYTES
     }
 
     pub(super) fn on_set_len(&self, len: u64) -> io::Result<()> {
-        if len < self.known_bytes()? {
-            self.table.set_len(len / PAGE_BYTES * SUM_BYTES)?;
-        }
-        Ok(())
+        locked(&self.table).truncate(len / PAGE_BYTES)
     }
 
     pub(super) fn on_write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let first = offset / PAGE_BYTES;
         let end = (offset + bytes.len() as u64).div_ceil(PAGE_BYTES);
 
-        let mut sums = vec![UNKNOWN; (end - first) as usize];
-        for (page, bytes) in whole_pages(offset, bytes) {
-            sums[(page - first) as usize] = checksum(bytes);
-        }
-        self.table.write_at(first * SUM_BYTES, sums.as_flattened())
+        let mut table = locked(&self.table);
+        (first..end).try_for_each(|page| table.set(page, UNKNOWN))?;
+        whole_pages(offset, bytes).try_for_each(|(page, bytes)| table.set(page, checksum(bytes)))
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {
-        self.table.sync()
+        locked(&self.table).sync()
     }
 
     /// Checks that the pages in `bytes`, which were read at `offset`, have not changed.
     pub(super) fn verify(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         for (page, bytes) in whole_pages(offset, bytes) {
             let found = checksum(bytes);
-            let expected = self.sum(page)?;
+            let expected = locked(&self.table).get(page)?;
 
             if expected == UNKNOWN && !self.is_complete {
-                self.table.write_at(page * SUM_BYTES, &found)?;
+                locked(&self.table).set(page, found)?;
             } else if found != expected {
                 let cause =
                     format!("the page at byte {} has changed on the disk", page * PAGE_BYTES);
@@ -85,14 +81,6 @@ impl Pages {
             }
         }
         Ok(())
-    }
-
-    fn sum(&self, page: u64) -> io::Result<Sum> {
-        let mut sum = UNKNOWN;
-        match self.table.read_at(page * SUM_BYTES, &mut sum) {
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(UNKNOWN),
-            read => read.map(|()| sum),
-        }
     }
 }
 
