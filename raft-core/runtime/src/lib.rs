@@ -44,6 +44,8 @@ struct OnDiskManual;
 mod boundary;
 #[cfg(feature = "io")]
 mod config;
+#[cfg(feature = "io")]
+mod console;
 #[doc(hidden)]
 pub mod engine;
 mod error;
@@ -68,14 +70,16 @@ pub mod transport;
 mod util;
 
 #[cfg(feature = "io")]
-pub use config::{ClientConfig, Config, RecoverArgs, RestoreArgs};
+pub use config::{ClientConfig, Config, RecoverArgs, RestoreArgs, parse_node_id};
+#[cfg(feature = "io")]
+pub use console::{AdminCommand, Console, MemberChange};
 pub use engine::Observer;
 pub use error::{Error, Result};
 pub use handle::{
     Admin, AppliedCommands, Backup, Handle, Leadership, Runtime, ServerStatus, Session, Watch,
 };
 #[cfg(feature = "io")]
-pub use log::{LogLevel, log_to_stderr, log_to_stderr_at};
+pub use log::{LogFormat, LogLevel, log_to_stderr, log_to_stderr_as, log_to_stderr_at};
 #[cfg(feature = "io")]
 pub use maintenance::{
     GroupMachine, GroupsBackup, GroupsRecovery, Maintenance, Recovery, Restored, Survivor,

@@ -79,6 +79,17 @@ impl Node {
         }
     }
 
+    /// Returns how far the state machine lags behind the commits that this node knows of, in nanoseconds.
+    /// The result is `u64::MAX` if it lags and has not caught up since the boot.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lag_ns(&self) -> u64 {
+        if self.machine.applied >= self.commit.max(self.heard.commit) {
+            return 0;
+        }
+        self.heard.age_ns(self.now, self.machine.applied).unwrap_or(u64::MAX)
+    }
+
     /// Returns the nodes that have granted a vote or pre-vote in the current election, in ascending
     /// order.
     fn votes(&self) -> Vec<NodeId> {

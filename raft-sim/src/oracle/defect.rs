@@ -150,6 +150,7 @@ defects! {
     TimeJumps, Sessions, "replicated time ran backwards or too fast";
     ChangeMisreported, StatusAccuracy, "membership change reported wrongly";
     MatchBeyondLog, CommittedDurable, "match index beyond the follower's log";
+    HungLeaderStays, Live, "leader with a hung disk does not hand over";
     FailureWithoutFault, Live, "failure in a run without faults";
     GroupCreatedTwice, NothingLost, "group created again without a deletion";
     ReplicaVanished, NothingLost, "replica deleted without a request";

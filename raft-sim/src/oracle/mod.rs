@@ -18,6 +18,8 @@ mod fact;
 pub(crate) mod goals;
 #[cfg(feature = "runtime")]
 pub(crate) mod groups;
+#[cfg(feature = "runtime")]
+pub(crate) mod hung_leader;
 #[cfg(test)]
 mod liberties_tests;
 mod liveness;

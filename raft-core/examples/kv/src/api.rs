@@ -17,16 +17,18 @@ use raft_core::rsm::{
     Refusal,
     machines::{KvAnswer, KvQuery, KvReply},
 };
-use raft_runtime::{Error, Handle, Never};
+use raft_runtime::{Error, Handle, Never, ReadLevel};
 
 use crate::{
     commands::Trouble,
+    event_id::EventId,
     machine::{
         Answer, Changes, Entry,
         Extended::{Added, Base},
         Found, Gap, Keys, Keyspace, Listing, Lookup, Operation, Outcome, Page, Position, Rejection,
         Reply, Request, Response, Transaction, Usage, usage_query,
     },
+    settings::parse_time,
 };
 
 /// The largest value that fits into a command together with the largest key.
@@ -34,6 +36,7 @@ pub(crate) const VALUE_BYTES_MAX: usize = 500 << 10;
 pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+const LOCAL_TIMEOUT: Duration = Duration::from_millis(500);
 const TTL_MAX: Duration = Duration::from_secs(3_650 * 86_400);
 /// How often an idle watch advances its position, so that changes of other keys cannot push that
 /// position out of the history.
@@ -89,8 +92,7 @@ pub(crate) fn unexpected() -> Failure {
 
 /// Parses a time to live, such as `30` (seconds), `30s` or `5m`, and returns its milliseconds.
 pub(crate) fn parse_ttl(text: &str) -> Result<u64, String> {
-    let seconds = text.parse().map(Duration::from_secs).ok();
-    match seconds.or_else(|| humantime::parse_duration(text).ok()) {
+    match parse_time(text).ok() {
         Some(ttl) if (Duration::from_millis(1)..=TTL_MAX).contains(&ttl) => {
             Ok(ttl.as_millis() as u64)
         }
@@ -179,6 +181,11 @@ impl Api {
         self.usage().await?.revision.map(Position::end_of).ok_or_else(unexpected)
     }
 
+    /// Returns `id` as one of this cluster, which must have responded before.
+    pub(crate) async fn own_id(&self, id: impl Into<EventId>) -> Result<EventId, Failure> {
+        id.into().within(self.handle.cluster_id().await?).map_err(Failure::Gap)
+    }
+
     /// Returns a page with the key's entry, or with none.
     pub(crate) async fn get(&self, key: Bytes) -> Result<Page, Failure> {
         check_key(&key)?;
@@ -204,7 +211,39 @@ impl Api {
         }
     }
 
+    /// Applies `transaction`. A repetition under an idempotency key gets the first outcome even while the
+    /// cluster accepts no writes.
     pub(crate) async fn transact(&self, transaction: Transaction) -> Result<Outcome, Failure> {
+        let repeatable = transaction.idempotency_key.is_some().then(|| transaction.clone());
+        match (self.submit(transaction).await, repeatable) {
+            (Err(Failure::Cluster(error)), Some(transaction)) => {
+                self.stored_outcome(transaction, error).await
+            }
+            (result, _) => result,
+        }
+    }
+
+    /// Returns the outcome of an earlier copy of `transaction`, or else the `error` of this one.
+    async fn stored_outcome(
+        &self,
+        transaction: Transaction,
+        error: Error,
+    ) -> Result<Outcome, Failure> {
+        let read = self.handle.read(Added(Lookup::Outcome(transaction)));
+        let read = match error {
+            Error::Rejected(Never::OutOfSpace) => read,
+            // There may be no leader. An outcome never changes, so any replica that has it will do.
+            _ => read.level(ReadLevel::Local).timeout(LOCAL_TIMEOUT),
+        };
+
+        match read.await {
+            Ok(Added(Found::Outcome(Ok(Some(outcome))))) => Ok(outcome),
+            Ok(Added(Found::Outcome(Err(why)))) => Err(Failure::Rejected(why)),
+            _ => Err(error.into()),
+        }
+    }
+
+    async fn submit(&self, transaction: Transaction) -> Result<Outcome, Failure> {
         check_sizes(&transaction)?;
         if transaction.idempotency_key.is_some() {
             self.require("an idempotency key").await?;

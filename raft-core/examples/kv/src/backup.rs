@@ -5,7 +5,7 @@ use std::{
     process::ExitCode,
 };
 
-use raft_runtime::{Backup, Error, Maintenance, store};
+use raft_runtime::{Console, Maintenance, store};
 
 #[expect(deprecated, reason = "keeps the old path")]
 pub use crate::legacy::commands::take;
@@ -20,16 +20,8 @@ pub const MAGIC: &[u8] = store::BACKUP_MAGIC;
 impl Group {
     /// Writes a verified backup of the cluster to `file`.
     pub fn backup(&self, file: &Path) -> Result<ExitCode, Trouble> {
-        let taken = self.connect()?.admin().backup(file).wait();
-        let Backup { index, size_bytes, .. } = taken.map_err(|error| match error {
-            Error::TimedOut(_) => format!(
-                "{error}; if the cluster has no leader, stop a server and back up its directory \
-                 with --data"
-            )
-            .into(),
-            error => Trouble::from(error),
-        })?;
-        done(format!("{size_bytes} bytes in {}, up to entry {index}", name(file)))
+        Console::new(self.connect()?.admin()).backup(file)?;
+        Ok(ExitCode::SUCCESS)
     }
 
     /// Writes a verified backup of the stopped server in the directory `data` to `file`.

@@ -30,6 +30,7 @@ use crate::{
     api::{Api, unexpected},
     client,
     machine::{Extended::Base, Keys},
+    settings::parse_seconds,
     tls::Identity,
 };
 
@@ -114,9 +115,9 @@ pub struct Group {
     /// Use mutual TLS with this identity file from `kv certs`
     #[arg(long, global = true, env = "KV_CERTS")]
     pub certs: Option<PathBuf>,
-    /// The timeout of a request, in seconds
+    /// The timeout of a request, in seconds or with a unit
     #[arg(long, global = true, env = "KV_TIMEOUT", default_value_t = 10, help_heading = CLIENTS)]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(value_parser = parse_seconds)]
     pub timeout: u64,
 }
 

@@ -15,7 +15,9 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     api::parse_ttl,
-    machine::{Entry, Event, Operation, Outcome, Position, Transaction, Usage},
+    event_id::EventId,
+    machine::{Entry, Event, Operation, Outcome, Transaction, Usage},
+    unique_fields::UniqueFields,
 };
 
 /// The maximum size of a transaction in JSON.
@@ -56,7 +58,7 @@ pub(crate) fn entry(entry: &Entry, keys_only: bool) -> Value {
     object
 }
 
-fn change(kind: &str, key: &[u8], written: Option<&(u64, Bytes)>, at: Option<Position>) -> Value {
+fn change(kind: &str, key: &[u8], written: Option<&(u64, Bytes)>, at: Option<EventId>) -> Value {
     let mut object = json!({ "type": kind });
     set_bytes(&mut object, "key", key);
     if let Some((version, value)) = written {
@@ -64,18 +66,19 @@ fn change(kind: &str, key: &[u8], written: Option<&(u64, Bytes)>, at: Option<Pos
         object["version"] = (*version).into();
     }
     if let Some(at) = at {
-        (object["revision"], object["id"]) = (at.revision.into(), at.to_string().into());
+        object["revision"] = at.position.revision.into();
+        object["id"] = at.to_string().into();
     }
     object
 }
 
-pub(crate) fn event(event: &Event) -> Value {
+pub(crate) fn event(event: &Event, id: EventId) -> Value {
     let kind = if event.written.is_some() { "put" } else { "delete" };
-    change(kind, &event.key, event.written.as_ref(), Some(event.position))
+    change(kind, &event.key, event.written.as_ref(), Some(id))
 }
 
 /// Returns the state of a key when its watch starts, in the form of an event.
-pub(crate) fn state(key: &[u8], written: Option<&(u64, Bytes)>, at: Option<Position>) -> Value {
+pub(crate) fn state(key: &[u8], written: Option<&(u64, Bytes)>, at: Option<EventId>) -> Value {
     change(if written.is_some() { "present" } else { "absent" }, key, written, at)
 }
 
@@ -129,6 +132,9 @@ pub(crate) fn parse_transaction(text: &[u8]) -> Result<Transaction, String> {
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     let value = serde_json::from_slice(text)
         .map_err(|error| format!("the transaction is not valid JSON: {error}"))?;
+    serde_json::from_slice::<UniqueFields>(text)
+        .map_err(|error| format!("the transaction is ambiguous: {error}; keep one"))?;
+
     let mut fields = Fields::new("the transaction".into(), value, &["if", "then", "else"])?;
     let (mut transaction, names) = (Transaction::default(), CONDITION_FIELDS);
     for condition in fields.list("if", names)? {
@@ -165,9 +171,9 @@ impl Conditions {
     }
 }
 
-/// Accepts `3.0` as well, which some languages write for every number.
+/// Accepts `3.0` as well, which some languages write for every number, unless it may have been rounded.
 fn whole_number(value: Value) -> Option<u64> {
-    let is_whole = |it: &f64| it.fract() == 0.0 && (0.0..u64::MAX as f64).contains(it);
+    let is_whole = |it: &f64| it.fract() == 0.0 && (0.0..2_f64.powi(53)).contains(it);
     value.as_u64().or_else(|| value.as_f64().filter(is_whole).map(|it| it as u64))
 }
 
@@ -192,7 +198,10 @@ fn parse_operation(mut fields: Fields) -> Result<Operation, String> {
             Err(format!("{} has an empty key; name one", fields.place))
         }
         Some("put") => {
-            let seconds = |it: Value| parse_ttl(&whole_number(it)?.to_string()).ok();
+            let seconds = |it: Value| match it {
+                Value::String(text) => parse_ttl(&text).ok(),
+                number => parse_ttl(&whole_number(number)?.to_string()).ok(),
+            };
             let ttl_ms = fields.take("ttl", "a number of seconds from 1 to 315360000", seconds)?;
             Ok(Operation::Put { key, value: fields.required_bytes("value")?, ttl_ms })
         }
@@ -211,7 +220,12 @@ struct Fields {
 
 impl Fields {
     fn new(place: String, value: Value, names: &[&str]) -> Result<Self, String> {
-        let Value::Object(map) = value else { return Err(format!("{place} must be an object")) };
+        let Value::Object(mut map) = value else {
+            return Err(format!("{place} must be an object"));
+        };
+        // Many languages write null for an optional field that is not set.
+        map.retain(|name, value| !value.is_null() || !names.contains(&name.as_str()));
+
         match map.keys().find(|name| !names.contains(&name.as_str())) {
             None => Ok(Self { place, map }),
             Some(name) => Err(format!(

@@ -3,20 +3,19 @@
 use std::{
     ffi::OsString,
     io::{self, Write},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::ExitCode,
 };
 
-use clap::{CommandFactory, Parser};
-use raft_core::NodeId;
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, parser::ValueSource};
 use raft_kv::{
     backup, children,
-    commands::{self, Group, KeyCommand, ReaderGone, Trouble},
+    commands::{Group, KeyCommand, ReaderGone, Trouble},
     footprint,
-    server::{Serve, serve},
+    server::Serve,
     settings, soak, tls, torture,
 };
-use raft_runtime::{Error, RecoverArgs, RestoreArgs};
+use raft_runtime::{AdminCommand, Error, RecoverArgs, RestoreArgs};
 
 /// A replicated key-value store.
 #[derive(Parser)]
@@ -32,6 +31,9 @@ struct Arguments {
     json: bool,
     #[command(flatten)]
     group: Group,
+    /// The text of `kv watch --after`.
+    #[arg(skip)]
+    event_id: Option<String>,
 }
 
 #[derive(clap::Subcommand)]
@@ -49,18 +51,8 @@ enum Command {
         #[arg(last = true, required = true)]
         command: Vec<OsString>,
     },
-    /// Print the status of all servers
-    Status,
-    /// Check that all servers have the same state
-    ///
-    /// The exit code is 1 if two servers differ, and otherwise 2 if a server could not be compared.
-    Compare,
-    /// Change the membership
-    Member { what: commands::Change, id: u64 },
-    /// Transfer leadership to a node, or to any voter that has caught up
-    Transfer { to: Option<u64> },
-    /// Complete a rolling upgrade, after all servers have been upgraded
-    RaiseVersion,
+    #[command(flatten)]
+    Admin(AdminCommand),
     /// Write a consistent backup to a file
     Backup {
         file: PathBuf,
@@ -116,31 +108,49 @@ fn main() -> ExitCode {
 /// Parses the command line, the environment and the file of settings.
 fn parse() -> Result<Arguments, Trouble> {
     let given: Vec<OsString> = std::env::args_os().collect();
-    let arguments = Arguments::try_parse_from(&given)?;
-    let Some(file) = &arguments.config else { return Ok(arguments) };
-    let matches = Arguments::command().try_get_matches_from(&given)?;
-    let all = settings::add_from_file(file, (&Arguments::command(), &matches), given)?;
-    Arguments::try_parse_from(all).map_err(|error| {
+    let program = settings::without_empty_variables(Arguments::command());
+    let matches = program.clone().try_get_matches_from(&given)?;
+    let mut arguments = Arguments::from_arg_matches(&matches)?;
+
+    if let Some(file) = &arguments.config {
+        let all = settings::add_from_file(file, (&program, &matches), given)?;
+        arguments = Arguments::from_arg_matches(&parse_again(program, all, file)?)?;
+    }
+    if let Command::Serve(serve) = &mut arguments.command
+        && matches.value_source("servers") == Some(ValueSource::CommandLine)
+    {
+        serve.warn_of("--servers has no effect on a server; use --peers or --join");
+    }
+
+    let after = matches.subcommand_matches("watch").and_then(|it| it.get_raw("after")?.next());
+    arguments.event_id = after.map(|id| id.to_string_lossy().into());
+    Ok(arguments)
+}
+
+/// Parses the arguments that `file` has completed, so that any mistake is in that file.
+fn parse_again(
+    program: clap::Command,
+    all: Vec<OsString>,
+    file: &Path,
+) -> Result<ArgMatches, Trouble> {
+    program.try_get_matches_from(all).map_err(|error| {
         let message = error.to_string();
         let cause = message.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
         format!("{}: {cause}", file.display()).into()
     })
 }
 
-fn run(Arguments { command, json, group, .. }: Arguments) -> Result<ExitCode, Trouble> {
+fn run(Arguments { command, json, group, event_id, .. }: Arguments) -> Result<ExitCode, Trouble> {
     match command {
-        Command::Keys(command) => command.run(&group, json),
-        Command::Status if json => group.status_as_json(),
-        _ if json => Err("--json works with put, get, delete, cas, list, txn, watch, quota and \
-                          status; leave it out"
-            .into()),
-        Command::Serve(it) => serve(it, &group).map(|()| ExitCode::SUCCESS),
+        Command::Keys(command) => command.run_after(&group, json, event_id.as_deref()),
+        Command::Admin(command) => group.administer(&command, json),
+        _ if json => {
+            Err("--json works with put, get, delete, cas, list, txn, watch, quota, status \
+                          and members; leave it out"
+                .into())
+        }
+        Command::Serve(flags) => flags.run(&group),
         Command::Lock { name, command } => group.lock_os(&name, &command),
-        Command::Status => group.status(),
-        Command::Compare => group.compare(),
-        Command::Member { what, id } => group.member(what, NodeId(id)),
-        Command::Transfer { to } => group.transfer(to.map(NodeId)),
-        Command::RaiseVersion => group.raise_version(),
         Command::Backup { file, data: None } => group.backup(&file),
         Command::Backup { file, data: Some(data) } => group.backup_stopped(&data, &file),
         Command::Verify { file } => backup::verify(&file),

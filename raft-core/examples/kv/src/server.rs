@@ -1,30 +1,34 @@
 //! The command `kv serve`, which turns its flags into a configuration of the runtime.
 
 use std::{
+    io::{self, Write},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     path::PathBuf,
+    process::ExitCode,
     thread,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use clap::builder::BoolishValueParser;
 use raft_core::{NodeId, Options, client::protocol::Book};
 use raft_runtime::{
-    Config, Error, LogLevel,
+    Config, LogFormat, LogLevel,
     store::{Files, Redb},
     transport::{Tcp, Transport},
 };
 use rustix::process::{Resource, getrlimit};
+use serde_json::json;
 use signal_hook::{consts::TERM_SIGNALS, iterator::Signals};
 
 use crate::{
-    api::{Api, Failure},
+    api::Api,
     children,
     commands::{Group, Trouble},
     http,
     machine::{self, Keyspace},
+    quota,
     recorder::Record,
-    settings::parse_size,
+    settings::{parse_boolean, parse_size, parse_time},
     store::{self, Faults, Kind},
     tls::Identity,
 };
@@ -33,13 +37,15 @@ use crate::{
 const DEFAULT_ADDRESS: &str = "127.0.0.1:7001";
 const DEFAULT_HTTP_ADDRESS: &str = "127.0.0.1:8001";
 const CLIENTS_MAX: u64 = 16_384;
+const HTTP_CONNECTIONS: u32 = 8_192;
 const HTTP_THREADS_MAX: usize = 4;
 
 /// The flags of a server.
 #[derive(clap::Args)]
 pub struct Serve {
-    /// The id of this node, which no other node has ever had [default: 1, as a cluster of one]
-    #[arg(long, env = "KV_ID", value_parser = clap::value_parser!(u64).range(1..))]
+    /// The id of this node, which no other node has ever had; a name such as kv-0, or `hostname`, gives its
+    /// ordinal plus 1 [default: 1, as a cluster of one]
+    #[arg(long, env = "KV_ID", value_parser = raft_runtime::parse_node_id)]
     id: Option<u64>,
     /// The address of each node, including this one: 1=127.0.0.1:7001,2=127.0.0.1:7002
     #[arg(long, env = "KV_PEERS", value_parser = parse_peers)]
@@ -56,17 +62,24 @@ pub struct Serve {
     /// The address of the HTTP API, or `off` [default: 127.0.0.1:8001 if no other address is set]
     #[arg(long, env = "KV_HTTP", value_name = "ADDRESS")]
     http: Option<String>,
-    /// The maximum number of HTTP connections, of which three quarters may watch
-    #[arg(long, env = "KV_HTTP_CONNECTIONS", value_name = "NUMBER", default_value_t = 8_192,
+    /// The maximum number of HTTP connections, of which three quarters may watch [default: 8192]
+    #[arg(long, env = "KV_HTTP_CONNECTIONS", value_name = "NUMBER",
           value_parser = clap::value_parser!(u32).range(2..=1_000_000))]
-    http_connections: u32,
+    http_connections: Option<u32>,
+    /// Also serve the probes and metrics at this address, without TLS
+    #[arg(long, env = "KV_PROBES", value_name = "ADDRESS")]
+    probes: Option<String>,
     /// If the directory is empty, bootstrap a cluster of all peers
     #[arg(long, env = "KV_NEW", value_parser = BoolishValueParser::new())]
     new: bool,
     /// If the directory is empty, join the cluster at ADDRESS, or else wait for `kv member add`
     #[arg(long, env = "KV_JOIN", value_name = "ADDRESS", num_args = 0..=1, value_delimiter = ',')]
     join: Option<Vec<String>>,
-    /// Set the cluster's quota, such as 8GiB, whenever this server becomes the leader
+    /// Enter the cluster of --peers without an operator: as a new node, after a removal, or in place of a lost
+    /// disk
+    #[arg(long, env = "KV_AUTO_JOIN", value_parser = BoolishValueParser::new())]
+    auto_join: bool,
+    /// The cluster's first quota, such as 8GiB; `kv quota` changes it later
     #[arg(long, env = "KV_QUOTA", value_name = "SIZE", value_parser = parse_size)]
     quota: Option<u64>,
     /// Stop if the data is corrupt, instead of rebuilding it from the other members
@@ -74,14 +87,23 @@ pub struct Serve {
     no_repair: bool,
     /// The interval at which the leader checks that all servers have the same state [default: never]
     #[arg(long, env = "KV_COMPARE_INTERVAL", value_name = "TIME",
-          value_parser = humantime::parse_duration)]
+          value_parser = parse_time)]
     compare_interval: Option<Duration>,
     /// The log store of a new directory [default: file]
-    #[arg(long, env = "KV_STORE")]
+    #[arg(long, env = "KV_STORE", ignore_case = true)]
     store: Option<Kind>,
     /// The least severe lines to log [default: RUST_LOG, or info]
     #[arg(long, env = "KV_LOG_LEVEL", value_name = "LEVEL", ignore_case = true)]
     log_level: Option<LogLevel>,
+    /// The form of the log
+    #[arg(
+        long,
+        env = "KV_LOG_FORMAT",
+        value_name = "FORMAT",
+        ignore_case = true,
+        default_value = "text"
+    )]
+    log_format: LogFormat,
     /// The highest protocol level to use, for older releases in the cluster
     #[arg(long, env = "KV_LEVEL", default_value_t = Options::LEVEL_MAX,
           value_parser = clap::value_parser!(u8).range(..=i64::from(Options::LEVEL_MAX)))]
@@ -94,6 +116,9 @@ pub struct Serve {
     /// For tests: exit when this process does
     #[arg(long, hide = true)]
     parent: Option<u32>,
+    /// The lines to log about flags that have no effect.
+    #[arg(skip)]
+    warnings: Vec<&'static str>,
 }
 
 fn parse_peers(text: &str) -> Result<Book, String> {
@@ -114,7 +139,9 @@ fn parse_peers(text: &str) -> Result<Book, String> {
 /// Runs a server until it receives SIGTERM, SIGINT or SIGQUIT, or fails.
 pub fn serve(serve: Serve, group: &Group) -> Result<(), Trouble> {
     serve.parent.map(children::die_with).transpose()?;
-    serve.log_level.map_or_else(raft_runtime::log_to_stderr, raft_runtime::log_to_stderr_at)?;
+    raft_runtime::log_to_stderr_as(serve.log_format, serve.log_level)?;
+    serve.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+
     let (identity, mut signals) = (group.identity()?, Signals::new(TERM_SIGNALS)?);
     let (config, port) = serve.with_http(serve.config(group, identity.clone())?, identity)?;
     let keyspace = Keyspace::default();
@@ -125,7 +152,7 @@ pub fn serve(serve: Serve, group: &Group) -> Result<(), Trouble> {
         .spawn(move || signals.forever().for_each(|_| _ = server.shutdown().wait()))?;
     if let Some(bytes) = serve.quota {
         let api = api.clone();
-        thread::Builder::new().spawn(move || set_quota_as_leader(&api, bytes))?;
+        thread::Builder::new().spawn(move || quota::follow_flag(&api, bytes))?;
     }
     let Some(port) = port else { return Ok(kv.stopped().wait()?) };
 
@@ -138,22 +165,36 @@ pub fn serve(serve: Serve, group: &Group) -> Result<(), Trouble> {
     Ok(stopped?)
 }
 
-/// Writes the quota in each of this server's terms as leader, because it is replicated state.
-fn set_quota_as_leader(api: &Api, bytes: u64) -> Result<(), Error> {
-    loop {
-        let leadership = api.handle.leadership().wait()?;
-        match pollster::block_on(api.set_quota(bytes)) {
-            Ok(()) => _ = leadership.lost().wait(),
-            Err(Failure::Cluster(_)) => thread::sleep(Duration::from_secs(1)),
-            Err(failure) => {
-                tracing::warn!("--quota has no effect yet: {failure}");
-                thread::sleep(Duration::from_secs(30));
+impl Serve {
+    /// Runs the server like [`serve`]. If the log is JSON, a failure becomes its last line.
+    pub fn run(self, group: &Group) -> Result<ExitCode, Trouble> {
+        let is_json = self.log_format == LogFormat::Json;
+        match serve(self, group) {
+            Err(trouble) if is_json => {
+                let timestamp = humantime::format_rfc3339_micros(SystemTime::now()).to_string();
+                let message = trouble.to_string();
+                let line = json!({ "timestamp": timestamp, "level": "ERROR", "message": message });
+                let _exit_code_suffices = writeln!(io::stderr(), "{line}");
+                Ok(ExitCode::from(2))
             }
+            result => result.map(|()| ExitCode::SUCCESS),
         }
     }
-}
 
-impl Serve {
+    /// Makes the server log `warning` when it starts.
+    pub fn warn_of(&mut self, warning: &'static str) {
+        self.warnings.push(warning);
+    }
+
+    /// Returns the addresses of `--join`. A variable cannot be a bare flag, so it may be true or false.
+    fn join(&self) -> Option<&[String]> {
+        let addresses = self.join.as_deref()?;
+        match parse_boolean(&addresses.concat()) {
+            Some(is_on) => is_on.then_some(&[]),
+            None => Some(addresses),
+        }
+    }
+
     fn id(&self) -> u64 {
         self.id.unwrap_or(1)
     }
@@ -170,21 +211,31 @@ impl Serve {
     ) -> Result<(Config, Option<http::Port>), Trouble> {
         let address =
             self.http.as_deref().or((!self.has_address()).then_some(DEFAULT_HTTP_ADDRESS));
-        let Some(address) = address.filter(|address| *address != "off") else {
+        let Some(address) = address.filter(|address| parse_boolean(address) != Some(false)) else {
+            if self.http_connections.is_some() {
+                tracing::warn!("--http-connections has no effect without an address in --http");
+            }
             return Ok((config, None));
         };
         // The runtime raises the limit to this maximum. A quarter remains for files and peers.
         let descriptors = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
-        let connections = u64::from(self.http_connections).min(descriptors / 2);
+        let connections =
+            u64::from(self.http_connections.unwrap_or(HTTP_CONNECTIONS)).min(descriptors / 2);
         let clients = CLIENTS_MAX.min((descriptors / 4 * 3).saturating_sub(connections));
         let port = http::Port::bind(address, identity.map(|it| it.transport), connections as u32)?;
         Ok((config.clients_max(clients as usize), Some(port)))
     }
 
     fn config(&self, group: &Group, identity: Option<Identity>) -> Result<Config, Trouble> {
-        if self.id.is_none() && (self.peers.is_some() || self.join.is_some()) {
+        if self.id.is_none() && (self.peers.is_some() || self.join().is_some()) {
             return Err("--peers and --join need --id, a number that no other node has".into());
         }
+        if self.auto_join && self.peers.is_none() && self.join().is_none() {
+            return Err(
+                "--auto-join needs the addresses of the initial members: set --peers".into()
+            );
+        }
+
         let mut config = Config::new()
             .id(self.id())
             .cluster(&group.cluster)
@@ -192,12 +243,13 @@ impl Serve {
             .start_at_newest_version()
             .administrative::<Keyspace>(machine::changes_limits)
             .metrics_prefix("kv")
+            .service()
             .options(|options| options.level = self.level);
         config = self.with_addresses(config, identity.is_some())?;
         if let Some(identity) = identity {
             config = config.transport(identity.transport);
         }
-        config = match self.join.as_deref() {
+        config = match self.join() {
             Some(_) if self.new => return Err("--new cannot be used with --join; keep one".into()),
             Some(_) if !self.has_address() => {
                 return Err("--join needs an address for this node: set --listen".into());
@@ -210,6 +262,12 @@ impl Serve {
             Some([]) => config.wait_until_added(),
             Some(addresses) => config.join(addresses),
         };
+        if self.auto_join {
+            config = config.auto_join();
+        }
+        if let Some(address) = self.probes.as_ref().filter(|it| parse_boolean(it) != Some(false)) {
+            config = config.probes(address);
+        }
         if self.no_repair {
             config = config.no_repair();
         }

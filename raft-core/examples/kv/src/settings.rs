@@ -1,6 +1,6 @@
-//! The file of settings, whose fields have the names of flags.
+//! The values of settings, and their file, whose fields have the names of flags.
 
-use std::{ffi::OsString, fs::File, io::Read, path::Path};
+use std::{env, ffi::OsString, fs::File, io::Read, path::Path, time::Duration};
 
 use clap::{Arg, ArgMatches, Command, parser::ValueSource};
 use toml::{Table, Value};
@@ -51,6 +51,16 @@ pub fn add_from_file(
     Ok(arguments)
 }
 
+/// Makes `command` treat an empty environment variable as one that is not set, as templates produce them.
+#[must_use]
+pub fn without_empty_variables(command: Command) -> Command {
+    let is_empty =
+        |flag: &Arg| flag.get_env().and_then(env::var_os).is_some_and(|it| it.is_empty());
+    command
+        .mut_args(|flag| if is_empty(&flag) { flag.env(None) } else { flag })
+        .mut_subcommands(without_empty_variables)
+}
+
 fn read(path: &Path) -> Result<Table, String> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|it| it.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
@@ -88,7 +98,10 @@ fn argument(flag: &Arg, name: &str, value: Value) -> Result<Option<String>, Stri
     };
     let takes_value = flag.get_action().takes_values();
     let may_be_bare = !takes_value || flag.get_num_args().is_some_and(|it| it.min_values() == 0);
-    let parts: Result<Vec<String>, String> = match value {
+    let switch =
+        value.as_str().filter(|_| may_be_bare).and_then(|it| it.to_lowercase().parse().ok());
+    let parts: Result<Vec<String>, String> = match switch.map_or(value, Value::Boolean) {
+        Value::String(text) if text.is_empty() => return Ok(None),
         Value::Boolean(is_on) if may_be_bare => return Ok(is_on.then(|| format!("--{name}"))),
         _ if !takes_value => return Err(format!("`{name}` must be true or false")),
         Value::Array(values)
@@ -106,25 +119,52 @@ fn argument(flag: &Arg, name: &str, value: Value) -> Result<Option<String>, Stri
     Ok((!parts.is_empty()).then(|| format!("--{name}={}", parts.join(","))))
 }
 
-/// Parses a number of bytes, such as `1000`, `500MB` or `2GiB`.
-pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
-    let (digits, unit) =
-        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-    let unit: Option<u64> = match unit.trim().to_ascii_lowercase().as_str() {
-        "" | "b" => Some(1),
-        "kb" => Some(1_000),
-        "mb" => Some(1_000_000),
-        "gb" => Some(1_000_000_000),
-        "kib" | "k" => Some(1 << 10),
-        "mib" | "m" => Some(1 << 20),
-        "gib" | "g" => Some(1 << 30),
+/// Parses the usual spellings of true and false, in any letter case.
+pub(crate) fn parse_boolean(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Some(true),
+        "false" | "no" | "off" | "0" => Some(false),
         _ => None,
+    }
+}
+
+/// Parses a number of seconds, or a time with a unit.
+pub(crate) fn parse_time(text: &str) -> Result<Duration, humantime::DurationError> {
+    text.parse().map(Duration::from_secs).or_else(|_| humantime::parse_duration(text))
+}
+
+/// Parses a timeout, and rounds it up to seconds.
+pub(crate) fn parse_seconds(text: &str) -> Result<u64, &'static str> {
+    let seconds = parse_time(text).ok().map(|time| time.as_nanos().div_ceil(1_000_000_000));
+    match seconds {
+        Some(seconds @ 1..=86_400) => Ok(seconds as u64),
+        _ => Err("use a number of seconds or a time such as 10s, above zero and up to a day"),
+    }
+}
+
+/// Parses a number of bytes, such as `1000`, `500MB`, `1.5GiB` or `8Gi`.
+pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
+    const ADVICE: &str = "use a number above 0 with a unit, as in 500MB, 2GiB or 8Gi";
+
+    let unit_start = text.find(|it: char| !it.is_ascii_digit() && it != '.').unwrap_or(text.len());
+    let (number, unit) = text.split_at(unit_start);
+    let unit: u128 = match unit.trim().to_ascii_lowercase().as_str() {
+        "" | "b" if !number.contains('.') => 1,
+        "kb" => 1_000,
+        "mb" => 1_000_000,
+        "gb" => 1_000_000_000,
+        "tb" => 1_000_000_000_000,
+        "kib" | "ki" | "k" => 1 << 10,
+        "mib" | "mi" | "m" => 1 << 20,
+        "gib" | "gi" | "g" => 1 << 30,
+        "tib" | "ti" | "t" => 1 << 40,
+        _ => return Err(ADVICE),
     };
-    let bytes =
-        digits.parse().ok().zip(unit).and_then(|(count, unit)| u64::checked_mul(count, unit));
-    bytes
-        .filter(|bytes| *bytes > 0)
-        .ok_or("use a whole number above 0 with a unit, as in 500MB or 2GiB")
+
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits: u64 = [whole, fraction].concat().parse().or(Err(ADVICE))?;
+    let scale = 10_u128.checked_pow(fraction.len() as u32).ok_or(ADVICE)?;
+    u64::try_from(u128::from(digits) * unit / scale).ok().filter(|bytes| *bytes > 0).ok_or(ADVICE)
 }
 
 #[cfg(test)]
@@ -146,9 +186,22 @@ mod tests {
     }
 
     #[test]
+    fn a_timeout_is_rounded_up_to_seconds() {
+        assert_eq!(
+            ["10", "10s", "2m", "500ms"].map(parse_seconds),
+            [Ok(10), Ok(10), Ok(120), Ok(1)]
+        );
+        assert!(["0", "0s", "2d", "soon"].map(parse_seconds).iter().all(Result::is_err));
+    }
+
+    #[test]
     fn sizes_have_units_and_do_not_overflow() {
         assert_eq!(["7", "2 MB", "2GiB"].map(parse_size), [Ok(7), Ok(2_000_000), Ok(2 << 30)]);
-        for wrong in ["", "0", "1.5GB", "-1", "GB", "99999999999GiB"] {
+        assert_eq!(
+            ["8Gi", "1.5GB", "1Ti"].map(parse_size),
+            [Ok(8 << 30), Ok(1_500_000_000), Ok(1 << 40)]
+        );
+        for wrong in ["", "0", "1.5", "1,5GB", "1.2.3GB", "-1", "GB", "99999999999GiB"] {
             assert!(parse_size(wrong).is_err(), "{wrong}");
         }
     }

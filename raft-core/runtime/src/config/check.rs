@@ -11,7 +11,7 @@ use crate::{
     transport::Listener,
 };
 
-const DEFAULT_ADDRESS: &str = "127.0.0.1:7001";
+pub(super) const DEFAULT_ADDRESS: &str = "127.0.0.1:7001";
 /// The range of every timeout. Timers have a resolution of one millisecond.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 86_400);
@@ -84,6 +84,10 @@ impl Config {
         self.settle_peers()?;
         self.settle_start()?;
         self.settle_limits()?;
+        if self.is_service {
+            // A member dials a missing peer again after at most a third of the link timeout.
+            self.server.bootstrap_delay = self.common.settings.link_timeout / 5 * 2;
+        }
         self.common.check_common()?;
         if let Some(address) = &self.advertise {
             self.common.check_address("this node (--advertise)", address, "")?;
@@ -112,7 +116,7 @@ impl Config {
     }
 
     fn is_newcomer(&self) -> bool {
-        self.waits_until_added || !self.join.is_empty()
+        self.waits_until_added || !self.join.is_empty() || self.server.joins_automatically
     }
 
     fn settle_peers(&mut self) -> Result<()> {
@@ -160,13 +164,30 @@ impl Config {
                 || self.advertise.is_some(),
             "a node that enters an existing cluster needs an address of its own: set --listen"
         );
+
+        let joins_automatically = self.server.joins_automatically;
+        require!(
+            !joins_automatically || !self.waits_until_added,
+            "a node cannot both join and wait until it is added: remove --auto-join"
+        );
+        require!(
+            !joins_automatically || !self.peers.is_empty() || !self.join.is_empty(),
+            "--auto-join needs the addresses of the initial members: set --peers"
+        );
+
+        let is_initial = self.may_bootstrap && self.server.peers.contains_key(&self.server.id);
         self.server.start = match (self.join.is_empty(), self.waits_until_added) {
             (false, _) => Start::Join,
+            (true, false) if joins_automatically && !is_initial => Start::Join,
             (true, false) if self.may_bootstrap => Start::Bootstrap,
             (true, _) => Start::Wait,
         };
         self.storage.may_create = self.may_bootstrap || self.is_newcomer();
         self.common.settings.seeds.clone_from(&self.join);
+        if joins_automatically {
+            let others = self.peers.iter().filter(|(id, _)| *id != self.server.id);
+            self.common.settings.seeds.extend(others.map(|(_, address)| address.clone()));
+        }
         require!(
             self.server.start != Start::Bootstrap || self.peers.len() <= VOTERS_MAX,
             "--peers lists {} nodes, and a cluster has at most {VOTERS_MAX} voters: add the others \

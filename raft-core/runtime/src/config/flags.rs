@@ -5,13 +5,16 @@ use std::{ffi::OsString, path::PathBuf, time::Duration};
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand, error::ErrorKind};
 use humantime::parse_duration;
 
-use super::{Config, tasks::Task};
-use crate::{Error, LogLevel, Result, store::Files};
+use super::{ClientCommand, Config, client_task::ClientFlags, parse_node_id, tasks::Task};
+use crate::{Error, LogFormat, LogLevel, Result, store::Files};
+
+const ABOUT: &str = "Runs one server of a Raft cluster";
 
 #[derive(Args)]
 struct RaftFlags {
-    /// The id of this node, a number above 0 [default: 1 in a cluster of one]
-    #[arg(long)]
+    /// The id of this node, a number above 0; a name such as app-0, or `hostname`, gives its ordinal plus 1
+    /// [default: 1 in a cluster of one]
+    #[arg(long, value_parser = parse_node_id)]
     id: Option<u64>,
     /// The data directory [default: raft-nID]
     #[arg(long, value_name = "DIRECTORY")]
@@ -47,7 +50,7 @@ struct RaftFlags {
     #[arg(long)]
     insecure: bool,
     /// The log store of a new directory [default: files]
-    #[arg(long)]
+    #[arg(long, ignore_case = true)]
     store: Option<StoreName>,
     /// The time without a leader after which an election starts [default: 500ms]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
@@ -68,12 +71,29 @@ struct RaftFlags {
     #[arg(long)]
     no_automatic_comparison: bool,
     /// The least severe lines to log [default: from RUST_LOG, or info]
-    #[arg(long, value_name = "LEVEL")]
+    #[arg(long, value_name = "LEVEL", ignore_case = true)]
     log_level: Option<LogLevel>,
+}
+
+// A program that flattens `Config` into its own command line does not get these flags, because it may have
+// its own of the same names.
+#[derive(Args)]
+struct ServiceFlags {
+    /// Enter the cluster of --peers without an operator: as a new node, after a removal, or in place of a lost
+    /// disk
+    #[arg(long)]
+    auto_join: bool,
+    /// Also serve the probes and metrics at this address, without TLS
+    #[arg(long, value_name = "ADDRESS")]
+    probes: Option<String>,
+    /// The form of the log [default: text]
+    #[arg(long, value_name = "FORMAT", ignore_case = true)]
+    log_format: Option<LogFormat>,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum StoreName {
+    #[value(alias = "file")]
     Files,
     #[cfg(feature = "redb")]
     Redb,
@@ -139,24 +159,30 @@ impl Config {
     /// operation, prints the result and, if it has succeeded, exits the process. A
     /// [`Runtime`](crate::Runtime) also needs [`Config::group_machines`] for that.
     ///
-    /// If the process has no `tracing` subscriber when the server starts, the server calls
-    /// [`log_to_stderr`](crate::log_to_stderr).
+    /// The [commands for a running cluster](crate::AdminCommand), such as `status`, work in the same way, and
+    /// always exit the process. `docs/OPERATIONS.md` lists them.
+    ///
+    /// The server is a [service](Config::service). If the process has no `tracing` subscriber
+    /// when the server starts, the server calls [`log_to_stderr`](crate::log_to_stderr).
     ///
     /// # Errors
     /// Returns an error if a flag is unknown or malformed, or if the identity file is unusable.
     pub fn from_args() -> Result<Self> {
-        let command = ["data", "cluster"]
+        let command = ["data", "cluster", "certs"]
             .into_iter()
             .fold(command(), |command, flag| command.mut_arg(flag, |it| it.global(true)));
-        let matches = Task::augment_subcommands(command).try_get_matches().map_err(|error| {
-            match error.kind() {
-                ErrorKind::DisplayHelp => error.exit(),
-                _ => usage_error(&error),
-            }
+        let command = ClientCommand::augment_subcommands(ClientFlags::augment_args(command));
+        let command = Task::augment_subcommands(command).about(ABOUT).long_about(None);
+        let matches = command.try_get_matches().map_err(|error| match error.kind() {
+            ErrorKind::DisplayHelp => error.exit(),
+            _ => usage_error(&error),
         })?;
-        let task = matches.subcommand().map(|_| Task::from_arg_matches(&matches));
-        let task = task.transpose().map_err(|error| usage_error(&error))?;
-        Self { logs_to_stderr: true, task, ..Self::new() }.with_matches(&matches)
+
+        let mut config =
+            Self::new().service().log_format(LogFormat::Text).with_all_matches(&matches)?;
+        config.task = subcommand(&matches)?;
+        parse::<ClientFlags>(&matches)?.apply(subcommand(&matches)?, &mut config)?;
+        Ok(config)
     }
 
     /// Reads the configuration from a list of arguments without the name of a program, such as
@@ -167,16 +193,35 @@ impl Config {
     pub fn from_arg_list(arguments: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self> {
         let arguments = arguments.into_iter().map(Into::<OsString>::into);
         let matches = command().no_binary_name(true).try_get_matches_from(arguments);
-        Self::new().with_matches(&matches.map_err(|error| usage_error(&error))?)
+        Self::new().with_all_matches(&matches.map_err(|error| usage_error(&error))?)
+    }
+
+    fn with_all_matches(mut self, matches: &ArgMatches) -> Result<Self> {
+        let ServiceFlags { auto_join, probes, log_format } = parse(matches)?;
+        self.server.joins_automatically = auto_join;
+        self.probes = probes;
+        self.log_format = log_format.or(self.log_format);
+        self.with_matches(matches)
     }
 
     fn with_matches(self, matches: &ArgMatches) -> Result<Self> {
-        RaftFlags::from_arg_matches(matches).map_err(|error| usage_error(&error))?.apply(self)
+        parse::<RaftFlags>(matches)?.apply(self)
     }
 }
 
 fn command() -> Command {
-    Config::augment_args(Command::new("server").about("Runs one server of a Raft cluster"))
+    let command = Command::new("server").about(ABOUT);
+    ServiceFlags::augment_args(Config::augment_args(command))
+}
+
+fn parse<T: FromArgMatches>(matches: &ArgMatches) -> Result<T> {
+    T::from_arg_matches(matches).map_err(|error| usage_error(&error))
+}
+
+/// Returns the subcommand if it is one of `T`.
+fn subcommand<T: Subcommand>(matches: &ArgMatches) -> Result<Option<T>> {
+    let name = matches.subcommand_name().filter(|name| T::has_subcommand(name));
+    name.map(|_| parse(matches)).transpose()
 }
 
 fn usage_error(error: &clap::Error) -> Error {

@@ -2,19 +2,23 @@
 
 mod check;
 mod client;
+mod client_task;
 mod flags;
 mod group_tasks;
+mod node_id;
 mod tasks;
 
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 pub use client::ClientConfig;
+pub(crate) use client_task::{ClientCommand, ClientTask};
+pub use node_id::parse_node_id;
 use raft_core::{NodeId, Options};
 pub use tasks::{RecoverArgs, RestoreArgs};
 use tokio::runtime;
 
 use crate::{
-    LogLevel, Replicated,
+    LogFormat, LogLevel, Replicated,
     boundary::contain,
     engine::{Observer, ServerSettings, Settings, command_of},
     store::{Fs, Memory, MemoryFs, OpenStore, StorageOptions},
@@ -60,11 +64,14 @@ pub struct Config {
     pub(crate) fs: Option<Arc<dyn Fs>>,
     pub(crate) store: Option<Box<dyn OpenStore>>,
     pub(crate) storage: StorageOptions,
-    pub(crate) logs_to_stderr: bool,
+    pub(crate) probes: Option<String>,
+    pub(crate) is_service: bool,
+    pub(crate) log_format: Option<LogFormat>,
     pub(crate) log_level: Option<LogLevel>,
     pub(crate) machine_threads: Option<usize>,
     /// The subcommand that runs instead of a server.
     pub(crate) task: Option<tasks::Task>,
+    pub(crate) client_task: Option<ClientTask>,
     group_machines: Option<Box<group_tasks::Machines>>,
 }
 
@@ -93,10 +100,13 @@ impl Default for Config {
             fs: None,
             store: None,
             storage: StorageOptions::default(),
-            logs_to_stderr: false,
+            probes: None,
+            is_service: false,
+            log_format: None,
             log_level: None,
             machine_threads: None,
             task: None,
+            client_task: None,
             group_machines: None,
         }
     }
@@ -162,6 +172,18 @@ impl Config {
     /// Makes a node with an empty directory wait until an operator adds it to a cluster.
     pub const fn wait_until_added(mut self) -> Self {
         self.waits_until_added = true;
+        self
+    }
+
+    /// Lets one configuration fit every start of every node, as a StatefulSet needs. Unless this node
+    /// bootstraps with its [`peers`](Self::peers), it enters their cluster by itself:
+    ///
+    /// - With an empty directory, it joins as a voter.
+    /// - If the cluster has another disk under its id, it replaces that disk in the same role, once the
+    ///   other members have a quorum. **The ids must therefore be unique.**
+    /// - If it has been removed before it started, it asks to be added again.
+    pub const fn auto_join(mut self) -> Self {
+        self.server.joins_automatically = true;
         self
     }
 
@@ -369,6 +391,29 @@ impl Config {
     /// no effect if the process already has a `tracing` subscriber.
     pub const fn log_level(mut self, level: LogLevel) -> Self {
         self.log_level = Some(level);
+        self
+    }
+
+    /// Makes the server log to standard error in this format, like [`Config::log_level`].
+    pub const fn log_format(mut self, format: LogFormat) -> Self {
+        self.log_format = Some(format);
+        self
+    }
+
+    /// Also serves `/livez`, `/readyz` and `/metrics` at this address, over plain HTTP and to anyone.
+    pub fn probes(mut self, address: impl Into<String>) -> Self {
+        self.probes = Some(address.into());
+        self
+    }
+
+    /// Declares that this server is the purpose of its process, which [`Config::from_args`] also does:
+    ///
+    /// - SIGHUP reloads the certificates instead of ending the process.
+    /// - The server tells systemd when it is ready.
+    /// - Before a bootstrap, the server waits two fifths of the link timeout, so that the members of an
+    ///   existing cluster can reach it. Its volume may merely be missing.
+    pub const fn service(mut self) -> Self {
+        self.is_service = true;
         self
     }
 

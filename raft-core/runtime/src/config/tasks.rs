@@ -12,7 +12,7 @@ use crate::{Backup, Error, Maintenance, Result, store::DEFAULT_GAP};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
-    /// Write a backup of the stopped server in --data
+    /// Write a backup of the cluster at --servers, or of the stopped server in --data
     Backup {
         file: PathBuf,
         /// Back up only this named group

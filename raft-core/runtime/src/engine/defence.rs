@@ -64,4 +64,8 @@ pub enum Defence {
     OtherGenerationHeard,
     /// A member ignored the claim of a replica that was lost or about to be deleted.
     ClaimIgnored,
+    /// A leader handed over, because it was much slower than a majority.
+    LeaderSlow,
+    /// A server stopped because an older cluster still called it as a member.
+    SecondCluster,
 }

@@ -48,8 +48,17 @@ impl Join {
         Self { port, attempt: None, last_problem: String::new() }
     }
 
+    #[cfg(feature = "io")]
+    pub(super) const fn port(&self) -> &Port {
+        &self.port
+    }
+
     /// Continues the current attempt. Returns a line for the log if it has failed for a new reason.
-    pub(super) fn poll(&mut self, waker: impl FnOnce() -> Waker, host: &Host) -> Option<String> {
+    pub(super) fn poll(
+        &mut self,
+        waker: impl FnOnce() -> Waker,
+        host: &mut Host,
+    ) -> Option<String> {
         if !host.is_joining() {
             self.attempt = None;
             return None;
@@ -64,7 +73,11 @@ impl Join {
         self.attempt = None;
         waker.wake_by_ref();
 
-        let problem = match result.err()? {
+        let Err(error) = result else {
+            host.on_joined();
+            return None;
+        };
+        let problem = match error {
             Error::Rejected(why) => format!("the cluster does not add this node: {why}"),
             Error::Declined(why) => format!("the cluster does not add this node: {why}"),
             Error::Unknown(_) => {

@@ -209,6 +209,12 @@ impl Engine {
         self.doorbell.set_runner(runner);
     }
 
+    /// Returns an access to a server that does not keep the server running.
+    #[cfg(feature = "io")]
+    pub(crate) fn detached_port(&self) -> Option<Port> {
+        self.join.as_ref().map(|join| join.port().clone())
+    }
+
     /// Sets the waker that is woken when a handle has a request. Call [`Engine::poll`] afterwards.
     pub fn register(&self, waker: &Waker) {
         self.doorbell.register(waker);

@@ -72,6 +72,10 @@ pub struct ServerSettings {
     pub peers: Book,
     /// The behaviour of this node while it belongs to no cluster.
     pub start: Start,
+    /// Whether this node enters its cluster by itself after the loss of its disk, or after a removal.
+    pub(crate) joins_automatically: bool,
+    /// How long an empty node waits for the members of an existing cluster before it bootstraps.
+    pub(crate) bootstrap_delay: Duration,
     /// The options of the Raft node.
     pub options: Options,
     /// The maximum number of client connections.
@@ -122,6 +126,8 @@ impl ServerSettings {
             advertise,
             peers: Book::new(),
             start: Start::Bootstrap,
+            joins_automatically: false,
+            bootstrap_delay: Duration::ZERO,
             options,
             clients_max: 16_384,
             apply_inline: false,

@@ -33,7 +33,7 @@ use crate::{
 pub struct Admin {
     pub(super) port: Port,
     /// The application version of this process's code.
-    pub(super) version: u32,
+    pub(crate) version: u32,
     /// The access to the named groups, if the members are their hosts.
     pub(super) hosts: Option<Runtime>,
 }

@@ -1,7 +1,7 @@
 //! The health and status of servers.
 
 use raft_core::{
-    NodeId,
+    ClusterId, NodeId,
     client::protocol::{Operate, Operated},
 };
 
@@ -41,9 +41,16 @@ impl<M: Replicated> Handle<M> {
                     Err(error) => Err(error),
                 };
             };
-            let status = StatusRequest::send(&admin.port, timeout, node).receive().await?;
-            status.health.ok_or_else(Error::unexpected_reply)
+            admin.health_of(node, timeout).await
         })
+    }
+
+    /// Returns the id that tells this cluster from all others of its name. A restore or a recovery changes it.
+    ///
+    /// The result is `None` until this process has reached a member that runs the runtime.
+    pub fn cluster_id(&self) -> Call<Option<ClusterId>> {
+        let port = self.0.port.clone();
+        Call::steps(|_| async move { port.submit(Effect::None, EngineRequest::ClusterId).await })
     }
 
     /// Returns the metrics of the server in this process, in the text format of Prometheus. For a
@@ -72,6 +79,11 @@ impl Admin {
     pub fn status(&self) -> Call<Vec<ServerStatus>> {
         let admin = self.clone();
         Call::steps(|timeout| async move { admin.statuses(timeout).await })
+    }
+
+    pub(crate) async fn health_of(&self, node: NodeId, timeout: Timeout) -> Result<Health> {
+        let status = StatusRequest::send(&self.port, timeout, node).receive().await?;
+        status.health.ok_or_else(Error::unexpected_reply)
     }
 
     pub(super) async fn statuses(&self, timeout: Timeout) -> Result<Vec<ServerStatus>> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_core::{
-    Instant, LogIndex, NodeId, ReadLevel, Term,
+    ClusterId, Instant, LogIndex, NodeId, ReadLevel, Term,
     client::{
         self, Answer,
         protocol::{Book, Operate, Operated},
@@ -101,6 +101,8 @@ pub(crate) enum EngineRequest {
     Metrics(Reply<String>),
     /// Returns whether the removal of a node has revoked this certificate.
     IsRevoked(Identity, Access, Reply<bool>),
+    /// Returns the id of the cluster that this process has reached, if any.
+    ClusterId(Reply<Option<ClusterId>>),
     Shutdown,
 }
 

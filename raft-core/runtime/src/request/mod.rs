@@ -13,6 +13,7 @@ pub(crate) mod identity;
 pub(crate) mod link;
 pub(crate) mod mailbox;
 pub(crate) mod messages;
+pub(crate) mod page;
 pub(crate) mod port;
 mod retries;
 pub(crate) mod simulated;

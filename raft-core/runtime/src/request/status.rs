@@ -15,7 +15,7 @@ pub enum Health {
     NotMember,
     /// The server has no contact with a leader or, as the leader, with a majority.
     NoLeader,
-    /// The server's state machine is far behind the leader's.
+    /// The server's state machine is far behind the leader's, or the server has yet to get its vote.
     CatchingUp,
     /// The server's disk is nearly full.
     DiskLow,
@@ -34,10 +34,14 @@ pub enum Health {
 }
 
 impl Health {
-    /// Returns whether a readiness probe passes, which means that the server can serve requests.
+    /// Returns whether a readiness probe passes, which means that the server can serve requests and
+    /// that the next one may be restarted.
+    ///
+    /// A nearly full disk and a faulty named group pass too, because they tend to strike all servers at once,
+    /// which can still serve reads, deletions and the other groups.
     #[must_use]
     pub const fn is_ready(self) -> bool {
-        matches!(self, Self::Ready)
+        matches!(self, Self::Ready | Self::DiskLow | Self::Degraded)
     }
 
     /// Returns whether a liveness probe passes. It fails only for a fault of the server itself that

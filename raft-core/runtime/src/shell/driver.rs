@@ -14,7 +14,9 @@ use tokio::{
     time::{self, Sleep},
 };
 
-use super::{acceptor::Acceptor, clock::Clock, network::Network, workers::Workers};
+use super::{
+    acceptor::Acceptor, clock::Clock, network::Network, supervision::Supervision, workers::Workers,
+};
 use crate::{
     engine::{Action, Engine, Event, Level, Metric, MetricKind, Sample, Work},
     log,
@@ -36,6 +38,7 @@ pub(super) struct ServerParts {
     pub(super) id: NodeId,
     pub(super) acceptor: Acceptor,
     pub(super) workers: Workers,
+    pub(super) supervision: Supervision,
     pub(super) metrics_prefix: String,
     pub(super) cluster: String,
 }
@@ -95,10 +98,10 @@ impl Driver {
         {
             yield_now().await;
         }
-        if self.server.is_some() {
-            self.publish_metrics();
+        self.publish_metrics();
+        if let Some(mut server) = self.server.take() {
+            server.supervision.stop().await;
         }
-        self.server = None;
         self.network.keep_only_closing();
         poll_fn(|context| self.poll_closing(context)).await;
         log::flush().await;

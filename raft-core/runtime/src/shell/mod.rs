@@ -8,10 +8,15 @@ mod driver;
 mod executor;
 mod limits;
 mod network;
+mod online;
+mod probes;
 mod ready;
 mod runtime;
+#[cfg(unix)]
+mod service;
 mod signal;
 mod socket;
+mod supervision;
 mod workers;
 
 use std::{
@@ -31,12 +36,13 @@ use self::{
     executor::Executor,
     limits::{Limits, raise_descriptor_limit},
     network::Network,
+    supervision::Supervision,
     workers::Workers,
 };
 use crate::{
     ClientConfig, Config, DiskMachine, Error, Handle, Identity, OnDisk, Replicated, Result,
     engine::{Engine, Entropy, ServerSettings, Settings},
-    log_to_stderr, log_to_stderr_at,
+    log_to_stderr_as,
     request::blocking::{Runner, Threads},
     stack::with_large_stack,
     store::{OsFs, Storage},
@@ -82,12 +88,13 @@ pub fn start_on_disk<M: DiskMachine>(config: Config, machine: M) -> Result<Handl
     start_server(config, OnDisk::new(machine))
 }
 
-fn start_server<M, F>(mut config: Config, machine: F) -> Result<Handle<M>>
+fn start_server<M, F>(config: Config, machine: F) -> Result<Handle<M>>
 where
     M: Replicated,
     F: Format<Command = M::Command, Reply = M::Reply, Query = M::Query, Answer = M::Answer>,
     F: Send + 'static,
 {
+    let mut config = config.run_client_command();
     if let Some(task) = config.task.take() {
         task.run(config, machine)?;
         std::process::exit(0);
@@ -104,19 +111,20 @@ fn launch<H: Send>(
     create: impl FnOnce(Settings, ServerSettings, Storage, Entropy) -> Result<(Engine, H)> + Send,
 ) -> Result<H> {
     config.settle()?;
-    match config.log_level {
-        Some(level) => log_to_stderr_at(level)?,
-        None if config.logs_to_stderr => log_to_stderr()?,
-        None => {}
+    if config.log_format.is_some() || config.log_level.is_some() {
+        log_to_stderr_as(config.log_format.unwrap_or_default(), config.log_level)?;
     }
     config.server.has_certificate = config.common.transport.identity() != Identity::Unverified;
     let limits = Limits::new(raise_descriptor_limit(), config.server.clients_max)?;
     let runner = runner_for(&config.common);
     let executor = Executor::new(config.common.executor.take())?;
     let workers = Workers::start(machine_threads, &runner)?;
+    let mut supervision = executor.enter(|| Supervision::new(&config))?;
+
     // If a server is started twice, the locked directory explains more than the occupied port.
     let storage = open_storage(&mut config)?;
     let listener = executor.enter(|| config.bind())?;
+    executor.enter(|| supervision.bind(&config))?;
     if !storage.is_durable() {
         tracing::warn!(
             node = config.server.id.0,
@@ -135,10 +143,11 @@ fn launch<H: Send>(
             limits.clients_max
         );
     }
-    let parts = ServerParts {
+    let mut parts = ServerParts {
         id,
         acceptor: Acceptor::new(id, listener, limits),
         workers,
+        supervision,
         metrics_prefix: server.metrics_prefix.clone(),
         cluster: common.settings.cluster.clone(),
     };
@@ -146,6 +155,10 @@ fn launch<H: Send>(
     // This decodes the newest snapshot, for which the caller's stack may be too small.
     let (engine, handle) = with_large_stack(create)??;
     tracing::info!(node = id.0, "{id} listens at {bound}");
+    if let Some(port) = engine.detached_port() {
+        executor.enter(|| parts.supervision.start(port, id));
+    }
+
     let network = Network::new(common.transport, handshake_timeout);
     executor.spawn(Driver::new(engine, network, Some(parts), runner).run());
     Ok(handle)

@@ -16,6 +16,7 @@ impl Runtime {
     /// # Errors
     /// Returns an error in the same cases as [`start`](crate::start).
     pub fn start(mut config: Config) -> Result<Self> {
+        config.run_client_command_for_groups();
         if let Some(task) = config.task.take() {
             task.run_for_groups(config)?;
             std::process::exit(0);

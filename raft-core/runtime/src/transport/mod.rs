@@ -23,6 +23,7 @@ mod tls;
 use std::{
     fmt, future, io,
     pin::Pin,
+    sync::atomic::AtomicU64,
     task::{Context, Poll},
 };
 
@@ -134,4 +135,13 @@ impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connection").field("identity", &self.identity).finish_non_exhaustive()
     }
+}
+
+/// The number of times that an operator has asked this process to reload its certificates.
+#[cfg_attr(not(unix), allow(dead_code, reason = "only SIGHUP asks"))]
+static RELOAD_REQUESTS: AtomicU64 = AtomicU64::new(0);
+
+#[cfg(unix)]
+pub(crate) fn request_reload() {
+    RELOAD_REQUESTS.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
 }

@@ -1,4 +1,4 @@
-//! A disk in memory that a test can stall or fill.
+//! A disk in memory that a test can stall, slow down or fill.
 
 use std::{
     io,
@@ -14,6 +14,7 @@ use raft_runtime::store::{Fs, FsFile, FsLock, MemoryFs};
 pub(crate) struct Disk {
     /// Each sync waits for this lock.
     pub(crate) syncs: Mutex<()>,
+    pub(crate) is_slow: AtomicBool,
     pub(crate) is_nearly_full: AtomicBool,
 }
 
@@ -71,6 +72,9 @@ impl FsFile for Faulty<Box<dyn FsFile>> {
 
     fn sync(&self) -> io::Result<()> {
         drop(self.1.syncs.lock());
+        if self.1.is_slow.load(SeqCst) {
+            std::thread::sleep(std::time::Duration::from_millis(300));
+        }
         self.0.sync()
     }
 }

@@ -68,3 +68,29 @@ fn a_host_is_stalled_while_the_write_of_a_named_group_hangs() {
     drop(syncs);
     wait_until("n3 is ready again", || health() == Health::Ready);
 }
+
+/// Makes n1 the leader, and then slows its disk down, but not so far that it counts as stalled.
+fn assert_leadership_leaves_a_slow_disk(replicas: &[Handle<Queue>; 3], disks: &[Arc<Disk>; 3]) {
+    let admin = replicas[2].admin();
+    wait_until("n1 leads", || admin.transfer_to(1).wait().is_ok());
+
+    disks[0].is_slow.store(true, SeqCst);
+    wait_until("another node leads", || {
+        replicas[2].write(enqueue("a")).wait().unwrap();
+        admin.members().wait().unwrap()[0] != NodeId(1)
+    });
+}
+
+#[test]
+fn the_leader_of_the_main_group_hands_over_if_its_disk_is_slow() {
+    let (configs, disks) = three();
+    let servers = configs.map(|config| start(config, Queue::default()).unwrap());
+    assert_leadership_leaves_a_slow_disk(&servers, &disks);
+}
+
+#[test]
+fn the_leader_of_a_named_group_hands_over_if_its_disk_is_slow() {
+    let (configs, disks) = three();
+    let hosts = configs.map(|config| Runtime::start(config).unwrap());
+    assert_leadership_leaves_a_slow_disk(&open_on_all(&hosts), &disks);
+}

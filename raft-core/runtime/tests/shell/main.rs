@@ -6,6 +6,8 @@
 mod access;
 mod blocking;
 mod config;
+#[cfg(unix)]
+mod console;
 mod disk;
 mod disk_pressure;
 #[cfg(unix)]
@@ -21,6 +23,7 @@ mod servers;
 mod tls;
 #[cfg(unix)]
 mod upgrade;
+mod volumes;
 
 use raft_runtime::{Applying, Config, Encoding, Machine};
 use serde::{Deserialize, Serialize};

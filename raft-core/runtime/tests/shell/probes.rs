@@ -47,6 +47,8 @@ fn a_server_without_a_quorum_is_live_but_not_ready() {
 }
 
 static GATE: Mutex<()> = Mutex::new(());
+/// Held by the test that uses `GATE`.
+static GATE_OWNER: Mutex<()> = Mutex::new(());
 
 /// A state machine whose commands wait for `GATE` if its flag is set.
 #[derive(Serialize, Deserialize)]
@@ -67,6 +69,7 @@ impl Machine for Gated {
 
 #[test]
 fn a_stalled_state_machine_fails_both_probes_until_it_continues() {
+    let _turn = GATE_OWNER.lock();
     assert_stalls(single(), &GATE, true);
 }
 
@@ -110,4 +113,23 @@ fn the_metrics_have_conventional_names_and_keep_the_earlier_ones() {
         assert_eq!(value(&page, &format!("{stage}_duration_seconds_bucket{{le=\"+Inf\"}}")), count);
     }
     assert!(value(&get(&server, "/metrics").1, "disk_microseconds").is_some());
+}
+
+#[test]
+fn a_follower_that_lags_by_one_entry_for_long_is_not_ready() {
+    let _turn = GATE_OWNER.lock();
+    let network = raft_runtime::transport::InProcess::new();
+    let [leader, follower] = [1, 2].map(|id| {
+        let config = Config::new().in_memory().id(id).peers([(1, "n1"), (2, "n2")]);
+        start(config.transport(network.clone()).no_automatic_comparison(), Gated(id == 2)).unwrap()
+    });
+    let health = || follower.health().wait().unwrap();
+    wait_until("n1 leads", || leader.admin().transfer_to(1).wait().is_ok());
+    wait_until("n2 is ready", || health() == Health::Ready);
+
+    let gate = GATE.lock();
+    leader.write(()).wait().unwrap();
+    wait_until("n2 is behind", || health() == Health::CatchingUp);
+    drop(gate);
+    wait_until("n2 is ready again", || health() == Health::Ready);
 }

@@ -406,6 +406,10 @@ marks! {
     OtherGenerationHeard => "other-generation-heard",
     /// A member ignored the claim of a replica that was lost or about to be deleted.
     ClaimIgnored => "claim-ignored",
+    /// A leader handed over, because it was much slower than a majority.
+    LeaderSlow => "leader-slow",
+    /// A server stopped because an older cluster still called it as a member.
+    SecondCluster => "second-cluster",
     /// A replica of a named group was started.
     GroupOpened => "group-opened",
     /// A state machine failed to write its state.

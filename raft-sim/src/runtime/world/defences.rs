@@ -23,6 +23,8 @@ const fn point_of(defence: Defence) -> Point {
         Defence::JoinDelayed => Point::JoinDelayed,
         Defence::OtherDiskIsMember => Point::OtherDiskIsMember,
         Defence::ClusterReplaced => Point::ClusterReplaced,
+        Defence::LeaderSlow => Point::LeaderSlow,
+        Defence::SecondCluster => Point::SecondCluster,
         Defence::DiskLow => Point::DiskLow,
         Defence::SnapshotCorrupt => Point::SnapshotCorrupt,
         Defence::DirectoryGone => Point::DirectoryGone,

@@ -22,7 +22,7 @@ use super::{
     tasks::{Duty, Tasks},
 };
 use crate::{
-    oracle::{Details, Phase, servers},
+    oracle::{Details, Phase, hung_leader::PendingWrite, servers},
     random::prf::Prf,
     runtime::{Application, ledger::SharedLedger},
     schedule::{DiskOpId, check::TIME_MAX_NS, plan::AxisId},
@@ -78,6 +78,7 @@ pub(super) struct Process<'a, A: Application> {
     pub(super) paused_at: Option<Ns>,
     /// The queues whose first work waits for one of these times.
     stalled: Vec<WorkQueue>,
+    pub(super) pending_write: Option<PendingWrite>,
 }
 
 /// The tasks of a process, which end with it.
@@ -232,6 +233,7 @@ impl<'a, A: Application> World<'a, A> {
             disk_hangs_until: 0,
             machine_hangs_until: 0,
             stalled: Vec::new(),
+            pending_write: None,
         });
         runtime.into_iter().for_each(|runtime| self.open_groups(host, runtime));
         self.drive(host);
@@ -328,6 +330,7 @@ impl<'a, A: Application> World<'a, A> {
         self.check_group_steps(host);
         self.sync_ledger();
         self.check_leadership(host);
+        self.check_hung_leader(host);
         self.observe_groups(host);
         let carried_out = trigger.map_or(usize::MAX, |trigger| trigger.actions_before());
         actions.into_iter().take(carried_out).for_each(|action| self.carry_out(host, action));

@@ -5,7 +5,7 @@ use raft_runtime::engine::Start;
 
 use super::{World, servers::Server};
 use crate::{
-    oracle::{Phase, servers},
+    oracle::{Phase, hung_leader, servers},
     runtime::Application,
 };
 
@@ -51,6 +51,17 @@ impl<A: Application> World<'_, A> {
             Some(servers::Durable { term: disk.hard.term, last: LogIndex(disk.last()) })
         };
         self.record(servers::check_match_indexes(leader, disk_of));
+    }
+
+    /// After a fault of a disk, the other voters may lack the room to take over.
+    pub(super) fn check_hung_leader(&mut self, host: usize) {
+        let now = self.now();
+        if let Some(process) = self.hosts[host].process.as_mut().filter(|_| !self.has_disk_faults)
+            && let Some(node) = process.engine.node()
+        {
+            let checked = hung_leader::check(&mut process.pending_write, now, node);
+            self.record(checked);
+        }
     }
 
     /// Checks that the handle on `host` holds a `Leadership` exactly while its node leads and has

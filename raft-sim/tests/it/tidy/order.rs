@@ -18,6 +18,7 @@ const RUNTIME: Order = &[
     &["engine"],
     &["handle", "recorder", "transport"],
     &["maintenance"],
+    &["console"],
     &["config"],
     &["shell"],
     &["lib"],

@@ -16,8 +16,10 @@ use raft_core::rsm::machines::{Changed, KvReply};
 use super::{Group, Trouble, bytes_of, exit, output, print, print_change, shown, stream};
 use crate::{
     api::{Api, VALUE_BYTES_MAX, parse_ttl},
+    event_id::EventId,
     json::{self, Conditions},
     machine::{Keys, Listing, Operation, Outcome, Position, Transaction},
+    quota,
     settings::parse_size,
 };
 
@@ -156,6 +158,17 @@ pub struct List {
 impl KeyCommand {
     /// Runs the command, and prints its result as text or as lines of JSON.
     pub fn run(self, group: &Group, json: bool) -> Result<ExitCode, Trouble> {
+        self.run_after(group, json, None)
+    }
+
+    /// Runs the command like [`KeyCommand::run`]. `event_id` is the whole text of a watch's `--after`, which
+    /// also names the cluster.
+    pub fn run_after(
+        self,
+        group: &Group,
+        json: bool,
+        event_id: Option<&str>,
+    ) -> Result<ExitCode, Trouble> {
         let run = Run { group, json };
         match self {
             Self::Put(put) => run.put(put, Expectation::default(), None),
@@ -174,6 +187,7 @@ impl KeyCommand {
             }
             Self::Watch { key, prefix, after, count } => {
                 let keys = if prefix { Keys::Prefix } else { Keys::One };
+                let after = event_id.map(str::parse).transpose()?.or(after.map(EventId::from));
                 run.watch(&keys(bytes_of(key)), after, count)
             }
             Self::Quota { size } => run.quota(size),
@@ -325,7 +339,7 @@ impl Run<'_> {
     fn quota(&self, size: Option<u64>) -> Result<ExitCode, Trouble> {
         self.connected(|api| {
             let mut usage = block_on(api.usage())?;
-            if let Some(size) = size {
+            if let Some(size) = size.map(quota::as_chosen) {
                 block_on(api.set_quota(size))?;
                 usage.quota_bytes = size;
             }

@@ -14,6 +14,7 @@ use serde_json::Value;
 use super::{Trouble, exit, keys::Run, shown, stream};
 use crate::{
     api::{Api, Failure, check_key, unexpected},
+    event_id::EventId,
     json,
     machine::{Changes, Entry, Event, Extended::Base, Keys, Position},
 };
@@ -23,7 +24,7 @@ impl Run<'_> {
     pub(super) fn watch(
         &self,
         keys: &Keys,
-        after: Option<Position>,
+        after: Option<EventId>,
         count: Option<u64>,
     ) -> Result<ExitCode, Trouble> {
         let mut left = count.unwrap_or(u64::MAX);
@@ -35,10 +36,11 @@ impl Run<'_> {
                 (_, _, false) => {
                     return Err(Failure::NeedsUpgrade("a watch with --prefix or --after").into());
                 }
-                (_, Some(after), true) => after,
+                (_, Some(after), true) => block_on(api.own_id(after))?,
                 (Keys::One(key), None, true) => {
                     let page = block_on(api.get(key.clone()))?;
                     let start = page.revision.map(Position::end_of).ok_or_else(unexpected)?;
+                    let start = block_on(api.own_id(start))?;
                     stream(&self.state_line(key, page.entries.first(), Some(start)))?;
                     left -= 1;
                     start
@@ -47,15 +49,18 @@ impl Run<'_> {
                     let start = block_on(api.head())?;
                     let _only_a_hint =
                         writeln!(io::stderr(), "kv: watching after revision {start}");
-                    start
+                    block_on(api.own_id(start))?
                 }
             };
             while left > 0 {
-                let changes = await_changes(api, keys, cursor)?;
+                let changes = await_changes(api, keys, cursor.position)?;
                 let events = changes.events.iter().take(left.try_into().unwrap_or(usize::MAX));
-                let lines: Vec<_> = events.map(|event| self.change_line(keys, event)).collect();
+                let lines: Vec<_> = events
+                    .map(|event| self.change_line(keys, event, cursor.at(event.position)))
+                    .collect();
                 stream(&lines.concat())?;
-                (cursor, left) = (changes.until, left - lines.len() as u64);
+                cursor.position = changes.until;
+                left -= lines.len() as u64;
             }
             Ok(())
         })?;
@@ -80,7 +85,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn state_line(&self, key: &Bytes, entry: Option<&Entry>, at: Option<Position>) -> Vec<u8> {
+    fn state_line(&self, key: &Bytes, entry: Option<&Entry>, at: Option<EventId>) -> Vec<u8> {
         let written = entry.map(|entry| (entry.item.version, entry.item.value.clone()));
         if self.json {
             json_line(&json::state(key, written.as_ref(), at))
@@ -89,9 +94,9 @@ impl Run<'_> {
         }
     }
 
-    fn change_line(&self, keys: &Keys, event: &Event) -> Vec<u8> {
+    fn change_line(&self, keys: &Keys, event: &Event, id: EventId) -> Vec<u8> {
         match keys {
-            _ if self.json => json_line(&json::event(event)),
+            _ if self.json => json_line(&json::event(event, id)),
             Keys::One(_) => line(event.written.as_ref()),
             Keys::Prefix(_) => {
                 [&shown(&event.key)[..], b"\t", &line(event.written.as_ref())].concat()

@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 
+use axum::http::StatusCode;
 use bytes::Bytes;
 use raft_runtime::{Health, ReadLevel, transport::Tls};
 use tokio::{
@@ -24,6 +25,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
 };
 
+use self::error::Problem;
 use crate::{
     api::Api,
     commands::Trouble,
@@ -42,6 +44,10 @@ const SHUTDOWN_TIME: Duration = Duration::from_secs(1);
 const METRICS_TIME: Duration = Duration::from_millis(250);
 /// The number of seconds without contact with a leader after which watchers are notified.
 const STALL_SECONDS: u32 = 5;
+/// The numbers of seconds after which watches end, on a server with a fault of its own and on any other
+/// that is not ready. The latter may be the only one that is cut off.
+const OUT_OF_SERVICE_SECONDS: u32 = 3;
+const OUTAGE_SECONDS: u32 = 30;
 
 /// A bound port that does not serve yet.
 pub(crate) struct Port {
@@ -67,6 +73,8 @@ struct Shared {
     request_bytes: Arc<Semaphore>,
     response_bytes: Arc<Semaphore>,
     seconds_without_leader: AtomicU32,
+    /// The time for which this server has been removed, damaged or failed.
+    seconds_out_of_service: AtomicU32,
     is_closing: tokio::sync::watch::Sender<bool>,
 }
 
@@ -115,6 +123,7 @@ impl Port {
             request_bytes: permits(BUFFER_BYTES),
             response_bytes: permits(BUFFER_BYTES),
             seconds_without_leader: AtomicU32::new(0),
+            seconds_out_of_service: AtomicU32::new(0),
             is_closing: tokio::sync::watch::Sender::new(false),
         });
         let scheme = if tls.is_some() { "https" } else { "http" };
@@ -150,12 +159,12 @@ impl Shared {
     async fn follow_health(self: Arc<Self>) {
         loop {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            match self.api.handle.health().await {
-                Ok(Health::Ready | Health::DiskLow) => {
-                    self.seconds_without_leader.store(0, Relaxed)
-                }
-                _ => _ = self.seconds_without_leader.fetch_add(1, Relaxed),
-            }
+            let health = self.api.handle.health().await.unwrap_or(Health::NoLeader);
+            let is_ready = health.is_ready();
+            let may_recover = matches!(health, Health::NoLeader | Health::CatchingUp);
+
+            count_while(&self.seconds_without_leader, !is_ready);
+            count_while(&self.seconds_out_of_service, !is_ready && !may_recover);
         }
     }
 
@@ -185,6 +194,23 @@ impl Shared {
         self.seconds_without_leader.load(Relaxed) >= STALL_SECONDS
     }
 
+    /// Fails if the local replica delivers no changes, although other servers may.
+    async fn check_delivery(&self) -> Result<(), Problem> {
+        if self.seconds_out_of_service.load(Relaxed) < OUT_OF_SERVICE_SECONDS
+            && self.seconds_without_leader.load(Relaxed) < OUTAGE_SECONDS
+        {
+            return Ok(());
+        }
+        // The counts may be a second old.
+        if self.api.handle.health().await.is_ok_and(Health::is_ready) {
+            return Ok(());
+        }
+
+        let why = "this server receives no changes, and /readyz has the reason; resume at another \
+                   server with Last-Event-ID";
+        Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", why))
+    }
+
     /// Counts `body` against the memory for responses until it has been sent. Returns `None` if
     /// that memory is used up, which happens when many clients do not read.
     fn reserve(&self, body: Bytes) -> Option<Bytes> {
@@ -195,6 +221,10 @@ impl Shared {
         let _permit = Arc::clone(&self.response_bytes).try_acquire_many_owned(bytes).ok()?;
         Some(Bytes::from_owner(Reserved { body, _permit }))
     }
+}
+
+fn count_while(seconds: &AtomicU32, holds: bool) {
+    seconds.store(if holds { seconds.load(Relaxed).saturating_add(1) } else { 0 }, Relaxed);
 }
 
 struct Reserved {

@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use axum::{
+    body::HttpBody,
     extract::{Request, State},
-    http::{HeaderMap, StatusCode, Uri, header},
+    http::{HeaderMap, Method, StatusCode, Uri, header},
     middleware::Next,
     response::{IntoResponse, Response},
 };
@@ -14,7 +15,7 @@ use percent_encoding::percent_decode_str;
 use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 
 use super::{SMALL_BYTES, Shared, error::Problem};
-use crate::commands::text;
+use crate::{commands::text, settings::parse_boolean};
 
 const BODY_TIME: Duration = Duration::from_secs(30);
 /// The size up to which a rejected body is read anyway. Many clients cannot receive a response
@@ -55,6 +56,45 @@ pub(super) async fn reject_web_pages(
         return next.run(request).await;
     };
     Problem::new(StatusCode::FORBIDDEN, "forbidden", why).into_response()
+}
+
+/// Rejects a request that would otherwise succeed with another meaning than its sender's.
+pub(super) async fn reject_ambiguity(request: Request, next: Next) -> Response {
+    match ambiguity(&request) {
+        Some(why) => Problem::bad_request(why).into_response(),
+        None => next.run(request).await,
+    }
+}
+
+fn ambiguity(request: &Request) -> Option<String> {
+    let headers = request.headers();
+    let differs =
+        |name: &&str| headers.get_all(*name).iter().any(|it| Some(it) != headers.get(*name));
+    if let Some(name) = ["Idempotency-Key", "Last-Event-ID"].into_iter().find(differs) {
+        return Some(format!("the header {name} has several values; send one"));
+    }
+
+    let has_body = request.body().size_hint().lower() > 0;
+    if has_body && matches!(*request.method(), Method::GET | Method::DELETE) {
+        return Some("this request takes no body; put its parameters into the URL".into());
+    }
+    if request.method().is_safe() {
+        return None;
+    }
+
+    let conditions = [header::IF_MATCH, header::IF_NONE_MATCH, header::IF_UNMODIFIED_SINCE];
+    let encoding = headers.get(header::CONTENT_ENCODING);
+    let why = if conditions.iter().any(|name| headers.contains_key(name)) {
+        "the headers If-Match, If-None-Match and If-Unmodified-Since are not supported; use the \
+         condition `version_is` or `exists`"
+    } else if headers.contains_key(header::CONTENT_RANGE) {
+        "the header Content-Range is not supported; send the whole value"
+    } else if encoding.is_some_and(|it| !it.as_bytes().eq_ignore_ascii_case(b"identity")) {
+        "the server does not decode a body; send it without the header Content-Encoding"
+    } else {
+        return None;
+    };
+    Some(why.into())
 }
 
 pub(super) fn decode(encoded: &str) -> Bytes {
@@ -109,7 +149,7 @@ impl Parameters {
     }
 
     pub(super) fn boolean(&self, name: &str) -> Result<Option<bool>, Problem> {
-        self.parsed(name, |text| text.parse().map_err(|_| "use true or false"))
+        self.parsed(name, |text| parse_boolean(text).ok_or("use true or false"))
     }
 
     /// Returns whether an option is on, for which its name alone is enough.

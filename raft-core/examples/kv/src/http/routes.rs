@@ -6,7 +6,7 @@ use axum::{
     Router,
     extract::{Request, State},
     http::{HeaderValue, Method, StatusCode, Uri, header},
-    middleware::from_fn_with_state,
+    middleware::{from_fn, from_fn_with_state},
     response::{IntoResponse, Response},
     routing::{get, post},
 };
@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use super::{
     Shared,
     error::{JSON, Problem, line, respond},
-    request::{Parameters, decode, idempotency_key, read_body, reject_web_pages},
+    request::{Parameters, decode, idempotency_key, read_body, reject_ambiguity, reject_web_pages},
     watch::watch,
 };
 use crate::{
@@ -63,6 +63,7 @@ pub(super) fn all(shared: &Arc<Shared>) -> Router {
                        /v1/usage, which /openapi.json describes";
             Problem::new(StatusCode::NOT_FOUND, "unknown_path", why)
         })
+        .layer(from_fn(reject_ambiguity))
         .layer(from_fn_with_state(Arc::clone(shared), reject_web_pages))
         .with_state(Arc::clone(shared))
 }
@@ -112,7 +113,10 @@ impl Shared {
         transaction: Transaction,
         describe: fn(&Outcome) -> (StatusCode, Value),
     ) -> Reply {
-        self.require_upgrade().await?;
+        // A transaction with a key needs version 2 anyway, and may have a result without a leader.
+        if transaction.idempotency_key.is_none() {
+            self.require_upgrade().await?;
+        }
         let outcome = self.api.transact(transaction).await?;
         let (status, body) = describe(&outcome);
         let mut response = respond(status, &body);
@@ -172,14 +176,6 @@ const PUT_PARAMETERS: &[&str] = &["ttl", "exists", "version_is", "modified_is", 
 
 /// Returns a transaction with the conditions and the idempotency key of a put or delete.
 fn conditional(request: &Request, given: &Parameters) -> Result<Transaction, Problem> {
-    // Clients that rely on these headers must not get an unconditional write.
-    if [header::IF_MATCH, header::IF_NONE_MATCH].iter().any(|it| request.headers().contains_key(it))
-    {
-        return Err(Problem::bad_request(
-            "the headers If-Match and If-None-Match are not supported; use the parameter \
-             `version_is` or `exists`",
-        ));
-    }
     let conditions = Conditions {
         exists: given.boolean("exists")?,
         version_is: given.number("version_is")?,
@@ -238,11 +234,11 @@ async fn probe(State(shared): Context, uri: Uri) -> Response {
         let passes = if uri.path() == "/livez" { health.is_live() } else { health.is_ready() };
         Ok::<_, Error>((passes, format!("{health}\n")))
     };
-    // A state machine that hangs also stops the runtime's own timeouts.
     let (passes, body) = match tokio::time::timeout(PROBE_TIME, check).await {
         Ok(result) => result.unwrap_or_else(|error| (false, format!("{error}\n"))),
         Err(_) => (false, "the server does not respond\n".into()),
     };
     let status = if passes { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (status, [(header::CONTENT_TYPE, "text/plain; version=0.0.4")], body).into_response()
+    (status, [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], body)
+        .into_response()
 }

@@ -22,6 +22,7 @@ use tokio::{
 use super::{SMALL_BYTES, Shared, error::Problem, request::Parameters, watchers_max};
 use crate::{
     api::{Api, Failure, PROGRESS_INTERVAL, check_key},
+    event_id::EventId,
     json,
     machine::{
         Event, Keys, Position,
@@ -52,7 +53,8 @@ pub(super) async fn watch(
     let resumed = resumed.transpose().map_err(|advice| {
         Problem::bad_request(format!("the header Last-Event-ID is invalid; {advice}"))
     })?;
-    let after = resumed.or(given.parsed("after", str::parse::<Position>)?);
+    let after = resumed.or(given.parsed("after", str::parse::<EventId>)?);
+    shared.check_delivery().await?;
     let _permit = Arc::clone(&shared.watchers).try_acquire_owned().map_err(|_| {
         let most = watchers_max(shared.connections_max);
         let why = format!(
@@ -64,15 +66,21 @@ pub(super) async fn watch(
 
     // Subscribe before the read, so that no change falls between the two.
     let subscription = shared.subscribers.subscribe(keys.clone());
-    let cursor = match after {
-        Some(after) => shared.read(|api| api.changes(&keys, after)).await.map(|_| after)?,
-        None => shared.read(Api::head).await?,
+    let start = match after {
+        Some(after) => {
+            shared.read(|api| api.changes(&keys, after.position)).await.map(|_| after)?
+        }
+        None => shared.read(Api::head).await?.into(),
     };
-    let ready = format!("id: {cursor}\n{}", notice("ready", &json!({ "id": cursor.to_string() })));
+    let start = shared.api.own_id(start).await?;
+    let cursor = start.position;
+
+    let ready = format!("id: {start}\n{}", notice("ready", &json!({ "id": start.to_string() })));
     let watcher = Watcher {
         shared,
         keys,
         subscription,
+        start,
         cursor,
         backlog: VecDeque::new(),
         is_behind: after.is_some(),
@@ -93,8 +101,10 @@ pub(super) async fn watch(
         })
     });
     let chunks = stream::iter([Bytes::from(ready)]).chain(rest).map(Ok::<_, Infallible>);
-    let headers =
-        [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store")];
+    let headers = [
+        (header::CONTENT_TYPE, "text/event-stream; charset=utf-8"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
     Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
@@ -102,14 +112,11 @@ fn notice(name: &str, data: &Value) -> String {
     format!("event: {name}\ndata: {data}\n\n")
 }
 
-fn write_event(event: &Event, out: &mut String) {
-    let _infallible = write!(out, "id: {}\ndata: {}\n\n", event.position, json::event(event));
-}
-
 struct Watcher {
     shared: Arc<Shared>,
     keys: Keys,
     subscription: Subscription,
+    start: EventId,
     /// All changes up to this position have been sent.
     cursor: Position,
     /// The changes from the local replica that have not been sent yet.
@@ -126,6 +133,7 @@ impl Watcher {
     /// Waits for the next chunk of the stream. An error ends the stream.
     async fn next(&mut self) -> Result<Bytes, Problem> {
         loop {
+            self.shared.check_delivery().await?;
             let (text, until) = if !self.backlog.is_empty() {
                 self.drain_backlog()
             } else if self.is_behind {
@@ -149,6 +157,11 @@ impl Watcher {
         }
     }
 
+    fn write_event(&self, event: &Event, out: &mut String) {
+        let id = self.start.at(event.position);
+        let _infallible = write!(out, "id: {id}\ndata: {}\n\n", json::event(event, id));
+    }
+
     /// Returns the text of the next changes, and the position up to which it is complete.
     fn drain_backlog(&mut self) -> (String, Position) {
         let (mut text, mut until) = (String::new(), self.cursor);
@@ -158,7 +171,7 @@ impl Watcher {
             match event.upgrade() {
                 Some(event) if event.position <= until => {}
                 Some(event) => {
-                    write_event(&event, &mut text);
+                    self.write_event(&event, &mut text);
                     until = event.position;
                 }
                 None => (self.backlog, self.is_behind) = (VecDeque::new(), true),
@@ -173,7 +186,7 @@ impl Watcher {
         let mut text = String::new();
         match self.shared.read(|api| api.changes(&self.keys, self.cursor)).await {
             Ok(changes) => {
-                changes.events.iter().for_each(|event| write_event(event, &mut text));
+                changes.events.iter().for_each(|event| self.write_event(event, &mut text));
                 self.is_behind = changes.has_more;
                 Ok((text, changes.until))
             }
@@ -197,14 +210,15 @@ impl Watcher {
     fn idle_chunk(&mut self) -> Option<String> {
         let (is_stalled, silence) = (self.shared.is_stalled(), self.sent.1.elapsed());
         let was_stalled = std::mem::replace(&mut self.has_reported_stall, is_stalled);
+        let id = self.start.at(self.cursor);
         let chunk = if is_stalled && !was_stalled {
             let why = "this server has no contact with a leader, so changes are delayed; wait, or \
                        resume at another server with Last-Event-ID";
-            format!("id: {}\n{}", self.cursor, notice("stalled", &json::error("stalled", why)))
+            format!("id: {id}\n{}", notice("stalled", &json::error("stalled", why)))
         } else if !self.backlog.is_empty() {
             return None;
         } else if self.cursor > self.sent.0 && silence >= PROGRESS_INTERVAL {
-            format!("id: {}\n\n", self.cursor)
+            format!("id: {id}\n\n")
         } else if silence >= KEEP_ALIVE_INTERVAL {
             ":\n\n".into()
         } else {

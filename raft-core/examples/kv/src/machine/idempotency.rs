@@ -82,15 +82,19 @@ impl Outcomes {
 
     /// Returns the outcome of an earlier copy of the transaction, or `None` if it may be applied.
     pub(super) fn check(&self, print: Fingerprint) -> Result<Option<Outcome>, Rejection> {
-        match self.by_key.get(&print.key) {
+        match self.find(print)? {
             None if self.bytes >= BYTES_MAX => Err(Rejection::TooManyIdempotencyKeys),
-            None => Ok(None),
-            Some(record) => match postcard::from_bytes(&record.outcome) {
-                Ok(outcome) if record.request == print.request => {
-                    Ok(Some(Outcome { is_replayed: true, ..outcome }))
-                }
-                _ => Err(Rejection::IdempotencyKeyReused),
-            },
+            found => Ok(found),
+        }
+    }
+
+    pub(super) fn find(&self, print: Fingerprint) -> Result<Option<Outcome>, Rejection> {
+        let Some(record) = self.by_key.get(&print.key) else { return Ok(None) };
+        match postcard::from_bytes(&record.outcome) {
+            Ok(outcome) if record.request == print.request => {
+                Ok(Some(Outcome { is_replayed: true, ..outcome }))
+            }
+            _ => Err(Rejection::IdempotencyKeyReused),
         }
     }
 

@@ -28,7 +28,7 @@ use self::{
     Extended::{Added, Base},
     expiries::Expiries,
     history::History,
-    idempotency::Outcomes,
+    idempotency::{Fingerprint, Outcomes},
     locks::{Waiters, wake_key},
     subscribers::Subscribers,
     types::prefix_end,
@@ -51,7 +51,7 @@ pub type Query = Extended<KvQuery, Lookup>;
 pub type Answer = Extended<KvAnswer, Found>;
 
 const SECOND_NS: u64 = 1_000_000_000;
-const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+pub(crate) const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 /// The size at which a result with several keys or changes is cut short, so that it fits a frame.
 const PAGE_BYTES: u64 = 256 << 10;
 
@@ -133,6 +133,9 @@ impl Keyspace {
                 None => Err(Gap::UnknownPosition),
             }),
             Lookup::Lock(key, session) => Found::Lock(self.lock_state(&key, session)),
+            Lookup::Outcome(transaction) => Found::Outcome(
+                Fingerprint::of(&transaction).map_or(Ok(None), |print| self.outcomes.find(print)),
+            ),
         }
     }
 
@@ -258,6 +261,7 @@ impl Machine for Keyspace {
                 Scope::Range(prefix.clone(), prefix_end(prefix))
             }
             Added(Lookup::List(it)) => Scope::Range(it.from.clone(), it.to.clone()),
+            Added(Lookup::Outcome(_)) => Scope::Everything,
             // This reports the end of the wait. A holder watches the lock's key instead.
             Added(Lookup::Lock(_, session)) => Scope::Keys(vec![wake_key(*session)]),
         }

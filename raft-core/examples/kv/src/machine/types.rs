@@ -206,6 +206,8 @@ pub enum Lookup {
     Changes(Keys, Position),
     /// Returns the state of a session's request for the lock with this key.
     Lock(Bytes, SessionId),
+    /// Returns the stored outcome of a transaction with an idempotency key, without applying it.
+    Outcome(Transaction),
 }
 
 /// Returns a query that a server of any version can decode. Version 1 sees an empty range, and
@@ -280,6 +282,8 @@ pub enum Found {
     Lock(LockState),
     /// The result of [`usage_query`].
     Usage(Usage),
+    /// The result of `Outcome`.
+    Outcome(Result<Option<Outcome>, Rejection>),
 }
 
 /// Consecutive keys, as of one revision.
@@ -332,7 +336,7 @@ pub struct Usage {
 }
 
 /// A point in the sequence of all changes. It is written as `REVISION.NUMBER`, or as `REVISION` for
-/// the end of that revision.
+/// the end of that revision. The id of an event, which also names its cluster, parses as its position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
     /// The index of the log entry.
@@ -362,6 +366,7 @@ impl FromStr for Position {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.split_once('@').map_or(text, |(position, _cluster)| position);
         let position = match text.split_once('.') {
             None => text.parse().map(Self::end_of),
             Some((revision, number)) => {
@@ -416,7 +421,7 @@ impl fmt::Display for Gap {
             ),
             Self::UnknownPosition => f.write_str(
                 "the watch's position is not in this cluster's history, for example because the \
-                 cluster was restored from a backup",
+                 cluster was created again or restored from a backup",
             ),
         }?;
         f.write_str("; read the keys again, and watch after the revision of that read")

@@ -183,3 +183,69 @@ fn watchers_and_connections_are_limited_and_the_probes_go_on() {
     drop((watchers, silent));
     wait_for("a free connection", || code("GET /v1/keys/a") == "not_found");
 }
+
+#[test]
+fn ambiguous_requests_are_rejected_and_usual_spellings_are_accepted() {
+    let cluster = Cluster::start(1, &[]);
+    let ambiguous = [
+        ("POST /v1/txn", "", r#"{"if": [{"key": "a", "exists": true}], "if": []}"#),
+        ("POST /v1/txn", "", r#"{"then": [{"op": "delete", "key": "a", "k\u0065y": "b"}]}"#),
+        ("POST /v1/txn", "", r#"{"if": [{"key": "a", "version_is": null}]}"#),
+        ("POST /v1/txn", "If-Match: 3\r\n", "{}"),
+        ("PUT /v1/keys/a", "Idempotency-Key: 1\r\nIdempotency-Key: 2\r\n", "x"),
+        ("PUT /v1/keys/a", "Content-Encoding: gzip\r\n", "x"),
+        ("DELETE /v1/keys/a", "", "version_is=3"),
+    ];
+    for (request, headers, body) in ambiguous {
+        assert_eq!(cluster.call(0, request, headers, body.as_bytes()).0, 400, "{headers}{body}");
+    }
+
+    cluster.ok(0, "PUT /v1/keys/a?exists=False", b"x");
+    let nulls =
+        br#"{"if": null, "then": [{"op": "delete", "key": "a", "value": null, "ttl": null}]}"#;
+    assert_eq!(cluster.ok(0, "POST /v1/txn", nulls)["results"], json!([{ "deleted": true }]));
+}
+
+#[test]
+fn a_repeated_request_gets_its_first_result_from_a_server_that_cannot_write() {
+    let mut cluster = Cluster::start(2, &["--faults", "lossy", "--timeout", "3s"]);
+    let repeat = |it: &Cluster| it.call(0, "PUT /v1/keys/a", "Idempotency-Key: 1\r\n", b"x");
+    wait_for("the first write", || repeat(&cluster).0 == 200);
+    let first = repeat(&cluster);
+
+    for id in [NodeId(1), NodeId(2)] {
+        std::fs::write(cluster.servers.data(id).join("disk-low"), "").unwrap();
+    }
+    wait_for("full disks", || cluster.call(0, "PUT /v1/keys/b", "", b"x").0 == 507);
+    assert_eq!(repeat(&cluster), first);
+    wait_for("readiness", || cluster.call(0, "GET /readyz", "", b"").0 == 200);
+
+    cluster.servers.kill(NodeId(2)).unwrap();
+    wait_for("the outage", || cluster.call(0, "GET /readyz", "", b"").0 == 503);
+    assert_eq!(repeat(&cluster), first);
+}
+
+#[test]
+fn a_watch_ends_on_a_removed_server_and_resumes_only_in_its_own_cluster() {
+    let cluster = Cluster::start(2, &[]);
+    let mut stream = cluster.send(1, "GET /v1/watch", "", b"");
+    let mut text = String::new();
+    while !text.contains("event: ready") {
+        assert_ne!(stream.read_line(&mut text).unwrap(), 0, "{text}");
+    }
+
+    cluster.servers.connect(TIMEOUT).unwrap().1.admin().remove(2).wait().unwrap();
+    stream.take(1_000).read_to_string(&mut text).unwrap();
+    assert!(text.contains("charset=utf-8") && text.contains("event: error"), "{text}");
+
+    let id = text.lines().find_map(|line| line.strip_prefix("id: ")).unwrap();
+    let resume =
+        |it: &Cluster| it.send(0, &format!("GET /v1/watch?after={id}"), "", b"").lines().next();
+    assert!(resume(&cluster).unwrap().unwrap().contains("200"));
+
+    let other = Cluster::start(1, &[]);
+    (0..20).for_each(|_| _ = other.ok(0, "PUT /v1/keys/a", b"x"));
+    assert!(resume(&other).unwrap().unwrap().contains("410"));
+    let watch = ["watch", "a", "--count", "1", "--after", id];
+    assert_eq!(crate::kv(&other.servers.addresses()[0], &watch).0, 2);
+}

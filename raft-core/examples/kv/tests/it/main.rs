@@ -15,6 +15,8 @@ mod legacy {
 }
 mod manual;
 mod recorder;
+mod service;
+mod statefulset;
 #[cfg(target_os = "linux")]
 mod supervise;
 mod upgrade;

@@ -8,12 +8,14 @@ use crate::{KV, result_of};
 
 const MANUAL: &str = include_str!("../../../../../docs/SERVER.md");
 
-/// Removes the numbers that depend on the log's indexes.
+/// Removes the numbers that depend on the log's indexes, and the ids of clusters.
 fn without_revisions(text: &str) -> String {
     let labels = [r#""revision":"#, r#""created":"#, r#""modified":"#, r#""id":""#, "id: "];
     let mut kept = String::new();
     for letter in text.chars() {
-        if !letter.is_ascii_digit() || !labels.iter().any(|label| kept.ends_with(label)) {
+        let is_revision = letter.is_ascii_digit() && labels.iter().any(|it| kept.ends_with(it));
+        let is_cluster = letter.is_ascii_hexdigit() && kept.ends_with('@');
+        if !is_revision && !is_cluster {
             kept.push(letter);
         }
     }

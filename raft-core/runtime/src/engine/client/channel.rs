@@ -118,6 +118,7 @@ impl Channel {
             EngineRequest::Lead(reply) => complete(reply, Err(Error::NotAServer)),
             EngineRequest::Metrics(reply) => complete(reply, Err(Error::NotAServer)),
             EngineRequest::IsRevoked(.., reply) => complete(reply, Err(Error::NotAServer)),
+            EngineRequest::ClusterId(reply) => complete(reply, Ok(context.links.cluster_id())),
             EngineRequest::Shutdown => self.shut_down(now),
         }
     }

@@ -193,6 +193,10 @@ impl Links {
         self.local
     }
 
+    pub(super) fn cluster_id(&self) -> Option<ClusterId> {
+        self.greeting.cluster_id()
+    }
+
     pub(super) fn node(&self, connection: ConnectionId) -> Option<NodeId> {
         self.connections.get(&connection)?.as_ref().ok().copied()
     }

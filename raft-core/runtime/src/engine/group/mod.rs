@@ -148,6 +148,9 @@ pub(super) trait Group: Any + Send {
     /// Returns whether responses wait for the local handle.
     fn has_local_answers(&self) -> bool;
 
+    /// Returns whether any query waits for its result.
+    fn has_reads(&self) -> bool;
+
     /// Starts to record the steps for [`Group::report_to`].
     fn record_steps(&mut self);
 

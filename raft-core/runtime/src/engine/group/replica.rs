@@ -683,6 +683,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.tasks.is_idle() && self.server.is_quiescent() && !self.comparer.is_leading()
     }
 
+    fn has_reads(&self) -> bool {
+        self.retries.has_reads()
+    }
+
     fn has_local_answers(&self) -> bool {
         lock(&self.loopback).has_responses()
     }

@@ -26,7 +26,9 @@ pub(super) struct PendingBootstrap {
     arguments: Bootstrap,
     pub(super) proposal: Proposal,
     me: (NodeId, Incarnation),
-    pub(super) report_at: Instant,
+    report_at: Instant,
+    /// The time until which this node only listens for an existing cluster.
+    pub(super) listens_until: Option<Instant>,
 }
 
 pub(super) enum Decision {
@@ -48,7 +50,13 @@ impl PendingBootstrap {
     ) -> Self {
         let data = (arguments.position, arguments.digest);
         let proposal = Proposal { members, data, settings: settings.encode() };
-        Self { arguments, proposal, me, report_at: Instant(REPORT_INTERVAL_NS) }
+        Self {
+            arguments,
+            proposal,
+            me,
+            report_at: Instant(REPORT_INTERVAL_NS),
+            listens_until: None,
+        }
     }
 
     /// Creates the bootstrap of a node whose restored backup is corrupt. The node never bootstraps,
@@ -64,6 +72,10 @@ impl PendingBootstrap {
         pending
     }
 
+    pub(super) fn deadline(&self) -> Instant {
+        self.listens_until.map_or(self.report_at, |until| until.min(self.report_at))
+    }
+
     /// Returns whether it is time to log why the bootstrap waits.
     pub(super) fn take_report(&mut self, now: Instant) -> bool {
         let is_due = self.report_at <= now;
@@ -74,7 +86,8 @@ impl PendingBootstrap {
     }
 
     /// Only the greetings of connected peers count, because others may be outdated.
-    pub(super) fn decide(&self, peers: &Peers) -> Decision {
+    pub(super) fn decide(&mut self, now: Instant, peers: &Peers) -> Decision {
+        self.listens_until.take_if(|until| *until <= now);
         if self.proposal.data == CORRUPT_BACKUP {
             let why =
                 "waiting for the data of the other members, because this node's backup is corrupt";
@@ -124,7 +137,9 @@ impl PendingBootstrap {
                 corrupt.join(", ")
             ));
         }
-        if missing.is_empty() {
+        if missing.is_empty() && self.listens_until.is_some() {
+            return Decision::Wait("listening for the members of an existing cluster".into());
+        } else if missing.is_empty() {
             return self.with_disks(&disks, are_all_extended);
         }
         Decision::Wait(format!(

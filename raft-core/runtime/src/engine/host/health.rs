@@ -1,8 +1,25 @@
 //! The health and status of one replica.
 
-use raft_core::{Lifecycle, Membership, Stall};
+use raft_core::{Lifecycle, Membership, Node, Role, Stall};
 
 use crate::{FailedEntry, Health, NodeStatus, engine::group::Group};
+
+/// The lag at which a follower is no longer ready, in maximum election timeouts.
+const LAG_TIMEOUTS: u64 = 2;
+
+/// Returns whether `node` lags, and has not caught up since it started.
+pub(super) fn is_starting_behind(node: &Node) -> bool {
+    node.lag_ns() == u64::MAX
+}
+
+/// The lag is a time, because a number of entries says little about the wait for them. An overload of all
+/// members leaves the leader ready.
+fn is_catching_up(node: &Node) -> bool {
+    match node.role() {
+        Role::Leader => node.term_at(node.applied()) != Some(node.term()),
+        _ => node.lag_ns() > node.options().election_max_ns.saturating_mul(LAG_TIMEOUTS),
+    }
+}
 
 pub(super) fn health_of(group: &dyn Group, is_disk_low: bool) -> Health {
     let node = group.node();
@@ -24,7 +41,7 @@ pub(super) fn health_of(group: &dyn Group, is_disk_low: bool) -> Health {
         Health::Diverged
     } else if health.stale || status.leader.is_none() {
         Health::NoLeader
-    } else if health.lagging || is_installing {
+    } else if is_catching_up(node) || is_installing {
         Health::CatchingUp
     } else if is_disk_low {
         Health::DiskLow

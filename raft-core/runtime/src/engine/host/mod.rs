@@ -32,10 +32,12 @@ mod repair;
 mod replaced;
 mod replica;
 mod report;
+mod rival;
 mod rollback;
 mod saves;
 mod seats;
 mod services;
+mod slowness;
 mod survey;
 
 pub(super) use self::{coordinator::Host, groups::Groups, seats::Claim};

@@ -5,13 +5,18 @@ use std::{
     mem,
 };
 
+use raft_core::Instant;
+
 use crate::engine::{Action, Defence, Level, Work};
+
+const RARE_WARNING_INTERVAL_NS: u64 = 1_000_000_000;
 
 #[derive(Default)]
 pub(super) struct Outbox {
     actions: VecDeque<Action>,
     work_in_flight: usize,
     given_warnings: BTreeSet<String>,
+    next_rare_warning: Instant,
     defences: BTreeSet<Defence>,
     /// The encoded responses to this process's administrative requests.
     local_responses: Vec<Vec<u8>>,
@@ -27,6 +32,16 @@ impl Outbox {
         if self.given_warnings.insert(line.clone()) {
             self.log(Level::Warn, line);
         }
+    }
+
+    /// Logs a warning that thousands of groups may give together. Only one per second keeps its level.
+    pub(super) fn warn_rarely(&mut self, now: Instant, line: String) {
+        if now < self.next_rare_warning {
+            return self.log(Level::Debug, line);
+        }
+
+        self.next_rare_warning = now.plus(RARE_WARNING_INTERVAL_NS);
+        self.log(Level::Warn, line);
     }
 
     pub(super) fn note(&mut self, defence: Defence) {

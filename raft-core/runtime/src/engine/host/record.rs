@@ -47,6 +47,14 @@ pub(super) struct HostRecord {
     pub(super) incarnations: Vec<Incarnation>,
     /// Whether this node is known to have become a learner after it has asked to join.
     pub(super) was_added: bool,
+    /// Whether this node has bootstrapped its cluster without data, at a start that allowed a bootstrap like
+    /// all starts since.
+    pub(super) may_be_accident: bool,
+    /// A member of an older cluster that has shown the bootstrap to be an accident.
+    pub(super) rival: Option<NodeId>,
+    /// Whether this node asks to be added again after its removal. Its own configuration is outdated
+    /// meanwhile, so only the leader's shows when that is complete.
+    pub(super) is_returning: bool,
 }
 
 /// The durable state of a repair that is not complete.

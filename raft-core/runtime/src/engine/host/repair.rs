@@ -51,6 +51,11 @@ pub(super) fn new_incarnation(random: &mut impl Rng, unix_ms: u64) -> Incarnatio
     Incarnation(created | random.random_range(1..1 << RANDOM_BITS))
 }
 
+/// Returns when a disk was created, in milliseconds since 1970.
+pub(super) const fn creation_ms(incarnation: Incarnation) -> u64 {
+    incarnation.0 >> RANDOM_BITS
+}
+
 /// Returns the hard state of a new disk, and a random secret for its journal.
 pub(super) fn blank_disk(
     group: GroupId,
@@ -77,6 +82,8 @@ pub(super) struct Repair {
     has_seeds: bool,
     /// Whether this server has been started with an address to join.
     joins: bool,
+    /// Whether any other disk with this node's id counts as lost.
+    joins_automatically: bool,
     random: ChaCha8Rng,
     /// The wall clock at the start of the engine.
     unix_ms: u64,
@@ -99,12 +106,17 @@ impl Repair {
             options: own.options.clone(),
             initial,
             has_seeds,
-            joins: own.start == Start::Join,
+            joins: own.start == Start::Join || own.joins_automatically,
+            joins_automatically: own.joins_automatically,
             random: ChaCha8Rng::seed_from_u64(seed),
             unix_ms,
             is_stand_in: false,
             next: None,
         }
+    }
+
+    pub(super) const fn unix_ms(&self, now: Instant) -> u64 {
+        self.unix_ms + now.0 / 1_000_000
     }
 
     pub(super) const fn has_next_step(&self) -> bool {
@@ -173,6 +185,7 @@ impl Repair {
 
         let seat = record.repair.take().and_then(|earlier| earlier.seat);
         record.repair = Some(RepairRecord { description, seat });
+        record.may_be_accident = false; // The next disk is younger than its cluster.
         self.is_stand_in = true;
     }
 
@@ -194,6 +207,9 @@ impl Repair {
         } else if listed.is_some_and(|disk| record.incarnations.contains(&disk)) {
             // A joining server may replace only its own disk. Otherwise it goes on asking to be added.
             repair.seat = Some(Seat::VOTER);
+            record.is_joining = false;
+        } else if self.joins_automatically && seat.is_some() {
+            repair.seat = seat;
             record.is_joining = false;
         }
 
@@ -217,8 +233,8 @@ impl Repair {
         };
 
         // A later disk must have a higher incarnation, even if the wall clock has not advanced.
-        let earliest_ms = (main.incarnation().0 >> RANDOM_BITS) + 1;
-        let unix_ms = earliest_ms.max(self.unix_ms + now.0 / 1_000_000);
+        let earliest_ms = creation_ms(main.incarnation()) + 1;
+        let unix_ms = earliest_ms.max(self.unix_ms(now));
         let recipe = Recipe {
             blank: blank_disk(main.id, main.node().id(), unix_ms, &mut self.random),
             options: self.options.clone(),

@@ -15,11 +15,12 @@ use super::{
     read_ahead::{Read, ReadAhead, ReadResult},
     rollback::Reminders,
     services::Services,
+    slowness::Slowness,
 };
 use crate::{
     Result,
     engine::{
-        Level,
+        Defence, Level,
         group::{Group, GroupOutput},
         network::{
             frame::{Acknowledged, Control},
@@ -39,6 +40,9 @@ pub(super) struct HostedReplica {
     opened_at: Instant,
     reminders: Reminders,
     read_ahead: ReadAhead,
+    slowness: Slowness,
+    /// The target of the latest handover.
+    last_successor: Option<NodeId>,
 }
 
 /// An output that concerns the owner of the replica.
@@ -66,6 +70,8 @@ impl HostedReplica {
             opened_at,
             reminders: Reminders::default(),
             read_ahead: ReadAhead::default(),
+            slowness: Slowness::default(),
+            last_successor: None,
         }
     }
 
@@ -126,12 +132,16 @@ impl HostedReplica {
 
     /// Carries out the replica's outputs, up to the next one that concerns its owner.
     pub(super) fn poll(&mut self, services: &mut Services<'_>) -> Result<Option<Notice>> {
-        while let Some(output) = self.group.poll(self.clock(services.now))? {
-            if let Some(notice) = self.carry_out(output, services) {
-                return Ok(Some(notice));
+        loop {
+            while let Some(output) = self.group.poll(self.clock(services.now))? {
+                if let Some(notice) = self.carry_out(output, services) {
+                    return Ok(Some(notice));
+                }
+            }
+            if self.hand_over_if_slow(services).is_none() {
+                return Ok(None);
             }
         }
-        Ok(None)
     }
 
     fn carry_out(&mut self, output: GroupOutput, services: &mut Services<'_>) -> Option<Notice> {
@@ -262,14 +272,37 @@ impl HostedReplica {
         peers.connected().map(|(peer, _)| peer).filter(is_suitable).collect()
     }
 
-    /// Transfers leadership to the first successor that the node accepts.
+    /// Transfers leadership to a voter whose disk has room.
     pub(super) fn hand_over(&mut self, now: Instant, peers: &Peers) {
-        for successor in self.successors(peers) {
-            let transfer = TransferRequest { to: Some(successor), replace: false };
-            if self.step(now, Input::TransferLeader(transfer)) {
-                return;
-            }
-        }
+        self.transfer_to_any(now, self.successors(peers));
+    }
+
+    /// Returns the successor if a transfer has begun.
+    fn hand_over_if_slow(&mut self, services: &mut Services<'_>) -> Option<NodeId> {
+        let node = self.group.node();
+        let lag = self.slowness.update(services.now, node, self.group.has_reads())?;
+
+        let mut successors = self.successors(services.peers);
+        successors.retain(|id| node.peers().any(|peer| peer.peer == *id && lag.is_ahead(&peer)));
+        let successor = self.transfer_to_any(services.now, successors)?;
+
+        let what = if is_named(self.id) { "the leadership of a named group" } else { "leadership" };
+        let line = format!("this node hands {what} over to {successor}, because {lag}");
+        services.outbox.note(Defence::LeaderSlow);
+        services.outbox.warn_rarely(services.now, line);
+        Some(successor)
+    }
+
+    /// Starts a transfer to one of `successors`, and returns that voter. They take turns, because one may
+    /// decline.
+    fn transfer_to_any(&mut self, now: Instant, mut successors: Vec<NodeId>) -> Option<NodeId> {
+        successors.sort_by_key(|id| Some(*id) <= self.last_successor);
+        let successor = successors.into_iter().find(|id| {
+            self.step(now, Input::TransferLeader(TransferRequest { to: Some(*id), replace: false }))
+        })?;
+
+        self.last_successor = Some(successor);
+        Some(successor)
     }
 
     pub(super) fn on_command(

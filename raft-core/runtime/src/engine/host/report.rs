@@ -12,7 +12,11 @@ use super::{
     replica::HostedReplica,
     services::Resources,
 };
-use crate::{Health, NodeStatus, engine::network::frame::Greeting};
+use crate::{
+    Health, NodeStatus,
+    engine::network::frame::Greeting,
+    request::page::{self, Page},
+};
 
 /// The number of maximum election timeouts after which a pending write counts as a stalled disk.
 const WRITE_TIMEOUTS: u64 = 3;
@@ -49,6 +53,9 @@ impl Report<'_> {
                 }
                 Health::Diverged => Health::Diverged,
                 _ if !self.has_leader() => Health::NoLeader,
+                health @ (Health::NoLeader | Health::CatchingUp) => health,
+                _ if self.record.is_joining || self.record.is_returning => Health::CatchingUp,
+                _ if self.groups.is_some_and(Groups::is_catching_up) => Health::CatchingUp,
                 _ if self.groups.is_some_and(Groups::has_faulty_replicas) => Health::Degraded,
                 health => health,
             }
@@ -116,25 +123,10 @@ impl Report<'_> {
 
     /// Returns the HTTP response for a probe or for the metrics.
     pub(super) fn http_response(&self, path: &str, metrics: impl FnOnce() -> String) -> String {
-        let probe = |passes: fn(Health) -> bool| match self.health() {
-            health if passes(health) => ("200 OK", format!("{health}\n")),
-            health => {
-                let damage = self.damage_report().map_or_else(String::new, |damage| damage + "\n");
-                ("503 Service Unavailable", format!("{health}\n{damage}"))
-            }
-        };
-        let (status, body) = match path {
-            "/livez" => probe(Health::is_live),
-            "/readyz" | "/health" => probe(Health::is_ready),
-            "/metrics" | "/" => ("200 OK", metrics()),
-            // A probe with a mistyped path must not pass.
-            _ => ("404 Not Found", "this port serves /livez, /readyz and /metrics\n".into()),
-        };
-
-        format!(
-            "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4\r\n\
-             Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
-            body.len()
-        )
+        match Page::at(path) {
+            Some(Page::Probe(passes)) => page::probe(self.health(), passes, self.damage_report()),
+            Some(Page::Metrics) => page::metrics(&metrics()),
+            None => page::not_found(),
+        }
     }
 }

@@ -15,7 +15,8 @@ use std::{
 use super::{Fs, FsFile, FsLock};
 use crate::store::StoreError;
 
-/// The file that is locked on systems that cannot lock a directory.
+/// The file that is locked where a directory cannot be. For example, `flock(2)` states that an exclusive lock
+/// on NFS needs a file that is open for writing.
 const LOCK_FILE: &str = "LOCK";
 /// Names that are not listed. The root of a fresh volume contains the last two.
 const IGNORED: [&str; 3] = [LOCK_FILE, "lost+found", "System Volume Information"];
@@ -39,6 +40,14 @@ pub struct OsFs {
 
 struct LockedFiles(Vec<File>);
 
+impl LockedFiles {
+    fn lock(files: impl IntoIterator<Item = File>) -> io::Result<FsLock> {
+        let locked = Self(files.into_iter().collect());
+        locked.0.iter().try_for_each(File::try_lock)?;
+        Ok(Box::new(locked))
+    }
+}
+
 impl Drop for LockedFiles {
     /// Closing a file is not enough, because a child process that another thread is just starting
     /// has a copy of it.
@@ -47,6 +56,18 @@ impl Drop for LockedFiles {
             let _released_by_the_last_close = file.unlock();
         }
     }
+}
+
+/// Returns whether `dir` is on NFS or SMB, where other hosts would not see the lock of a directory.
+#[cfg(target_os = "linux")]
+fn is_on_network(dir: &Path) -> bool {
+    const MAGIC_NUMBERS: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
+    rustix::fs::statfs(dir).is_ok_and(|fs| MAGIC_NUMBERS.contains(&(fs.f_type as u32)))
+}
+
+#[cfg(not(target_os = "linux"))]
+const fn is_on_network(_: &Path) -> bool {
+    false
 }
 
 /// Closes a removed file on another thread if possible. The last close frees the blocks, which takes tens
@@ -156,18 +177,15 @@ impl Fs for OsFs {
     }
 
     fn lock(&self) -> io::Result<FsLock> {
-        let mut files = Vec::new();
-        if cfg!(unix) {
-            files.push(File::open(&self.dir)?);
+        if cfg!(unix) && !is_on_network(&self.dir) {
             // Releases with formats 1 and 2 lock only this file.
-            files.extend(File::open(self.dir.join(crate::store::format::FORMAT_FILE)).ok());
-        } else {
-            files.push(self.file(LOCK_FILE, true)?);
+            let format = File::open(self.dir.join(crate::store::format::FORMAT_FILE));
+            match LockedFiles::lock([File::open(&self.dir)?].into_iter().chain(format)) {
+                Err(error) if error.kind() != ErrorKind::WouldBlock => {}
+                result => return result,
+            }
         }
-
-        let locked = LockedFiles(files);
-        locked.0.iter().try_for_each(File::try_lock)?;
-        Ok(Box::new(locked))
+        LockedFiles::lock([self.file(LOCK_FILE, true)?])
     }
 
     fn exists(&self) -> io::Result<bool> {

@@ -139,10 +139,13 @@ fn guard<T>(path: &str, call: impl FnOnce() -> Result<T, Error>) -> Result<T, St
         {
             StoreError::io("access", path, error)
         }
-        Error::PreviousIo | Error::DatabaseClosed | Error::ValueTooLarge(_) => {
-            StoreError::other(format!("cannot access {path}: {it}"))
-        }
-        error => StoreError::corrupt(path, error),
+        Error::Io(_)
+        | Error::Corrupted(_)
+        | Error::TableDoesNotExist(_)
+        | Error::TableIsMultimap(_)
+        | Error::TableTypeMismatch(_) => StoreError::corrupt(path, it),
+        // A repair gives up the data, so it needs evidence. For example, an old file format is none.
+        _ => StoreError::other(format!("cannot access {path}: {it}")),
     })
 }
 
@@ -351,5 +354,19 @@ impl Store for Open {
             _ => 0,
         };
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_evidence_of_corruption_starts_a_repair() {
+        let is_corruption = |error| guard::<()>(FILE, || Err(error)).unwrap_err().is_corruption();
+
+        assert!(is_corruption(Error::Corrupted("a checksum differs".into())));
+        assert!(!is_corruption(Error::UpgradeRequired(2)));
+        assert!(!is_corruption(Error::DatabaseAlreadyOpen));
     }
 }

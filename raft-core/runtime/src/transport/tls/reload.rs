@@ -17,7 +17,7 @@ use super::{
     keys::{Keys, date},
     pem,
 };
-use crate::{Error, Result, util::lock};
+use crate::{Error, Result, transport::RELOAD_REQUESTS, util::lock};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The remaining lifetime below which a certificate gets warnings, and the time between them.
@@ -88,8 +88,14 @@ pub(super) fn follow(
     let absolute = |path: &PathBuf| std::path::absolute(path).ok().filter(|it| it.is_file());
     let paths = paths.iter().map(absolute).collect();
     let (current, warn_at) = (Arc::downgrade(current), SystemTime::UNIX_EPOCH);
-    let follower =
-        Follower { name, paths, previous: text.clone(), loaded: text, problem: None, warn_at };
+    let follower = Follower {
+        name,
+        paths,
+        previous: text.clone(),
+        loaded: Some(text),
+        problem: None,
+        warn_at,
+    };
     let thread = thread::Builder::new().name("raft-certs".into());
     let spawned = thread.spawn(move || follower.run(&current));
     spawned.map(drop).map_err(|why| Error::io("start the thread that reloads certificates", why))
@@ -98,7 +104,7 @@ pub(super) fn follow(
 struct Follower {
     name: String,
     paths: Option<Vec<PathBuf>>,
-    loaded: String,
+    loaded: Option<String>,
     /// The text at the previous poll.
     previous: String,
     /// The problem that was logged last.
@@ -108,9 +114,18 @@ struct Follower {
 
 impl Follower {
     fn run(mut self, current: &Weak<Current>) {
+        let mut requests = RELOAD_REQUESTS.load(Ordering::Relaxed);
         loop {
             thread::sleep(POLL_INTERVAL);
             let Some(current) = current.upgrade() else { return };
+
+            // A request always gets a line in the log, even if nothing has changed.
+            let earlier = std::mem::replace(&mut requests, RELOAD_REQUESTS.load(Ordering::Relaxed));
+            if earlier != requests {
+                self.loaded = None;
+                self.problem = None;
+            }
+
             let problem = self.reload(&current).err().map(|why| why.to_string());
             if let Some(why) = problem.as_ref().filter(|_| problem != self.problem) {
                 let name = &self.name;
@@ -126,9 +141,10 @@ impl Follower {
         let text = read(paths)?;
         // Files that are still being written differ from one poll to the next.
         let is_settled = std::mem::replace(&mut self.previous, text.clone()) == text;
-        if is_settled && text != self.loaded {
+        if is_settled && self.loaded.as_ref() != Some(&text) {
             current.replace(&text)?;
-            (self.loaded, self.warn_at) = (text, SystemTime::UNIX_EPOCH);
+            self.loaded = Some(text);
+            self.warn_at = SystemTime::UNIX_EPOCH;
             let expiry = date(current.keys().expires_at);
             tracing::info!("reloaded {}; its certificate expires at {expiry}", self.name);
         }

@@ -218,42 +218,62 @@ async fn measure_idling(groups: u64, period: Duration) -> Result<()> {
 async fn measure_throughput(writers: &[u64], period: Duration) -> Result<()> {
     let mut hosts = Hosts::new(&[1, LAYOUT.partitions])?;
     hosts.start()?;
-    println!(
-        "writes of {VALUE_BYTES} bytes per second (processor time per write on the busiest host)"
-    );
+
     for &writers in writers {
-        let mut rates = Vec::new();
-        print!("  {writers:>5} writers:");
-        for groups in [1, LAYOUT.partitions] {
-            hosts.until_idle(true).await?;
-            let (table, mut writes) = (hosts.table(groups, THROUGHPUT_TTL)?, 0);
-            write_to_all(&table).await?;
-            write_for(&table, writers, period / 5).await?;
-            let load = async { write_for(&table, writers, period).await.map(|it| writes = it) };
-            let Cost(wall, used) = hosts.measure(load).await?;
-            let (rate, each) = (writes as f64 / wall.as_secs_f64(), used / writes.max(1));
-            print!("  {groups} groups {rate:.0} ({each:.1?})");
-            rates.push(rate);
-        }
-        println!("  ratio {:.2}", rates[1] / rates[0]);
+        println!("{writers} writers of {VALUE_BYTES} bytes");
+        let one = measure_rate(&hosts, 1, writers, period).await?;
+        let many = measure_rate(&hosts, LAYOUT.partitions, writers, period).await?;
+        println!("  ratio {:.2}", many / one);
     }
     Ok(())
 }
 
-/// Lets each of `writers` tasks make one write after another. Returns the number of writes.
-async fn write_for(table: &Arc<Table>, writers: u64, period: Duration) -> Result<u32> {
-    let (until, mut tasks) = (Instant::now() + period, JoinSet::new());
-    for writer in 0..writers {
-        let table = Arc::clone(table);
-        tasks.spawn(async move {
-            let mut writes = 0;
-            while Instant::now() < until {
-                let key = (writer * 7_919 + u64::from(writes)) % 100_000;
-                table.put(format!("key {key}"), "v".repeat(VALUE_BYTES)).await?;
-                writes += 1;
-            }
-            Ok(writes)
-        });
+/// Prints the figures of one load, and returns its writes per second.
+async fn measure_rate(hosts: &Hosts, groups: u64, writers: u64, period: Duration) -> Result<f64> {
+    hosts.until_idle(true).await?;
+    let table = hosts.table(groups, THROUGHPUT_TTL)?;
+    write_to_all(&table).await?;
+    write_for(&table, writers, period / 5).await?;
+
+    let mut latencies = Vec::new();
+    let load = async { write_for(&table, writers, period).await.map(|it| latencies = it) };
+    let Cost(wall, used) = hosts.measure(load).await?;
+    if latencies.is_empty() {
+        return Err("no write was made; raise --seconds or --writers".into());
     }
-    tasks.join_all().await.into_iter().sum()
+
+    latencies.sort_unstable();
+    let writes = latencies.len();
+    let [p50, p99] = [50, 99].map(|percent| latencies[writes * percent / 100]);
+    let rate = writes as f64 / wall.as_secs_f64();
+    let each = used / writes as u32;
+    println!(
+        "  {groups} groups: {rate:.0} writes/s, p50 {p50:.1?}, p99 {p99:.1?}, and {each:.1?} of \
+         processor time on the busiest host"
+    );
+    Ok(rate)
+}
+
+/// Lets each of `writers` tasks make one write after another. Returns the latency of each write.
+async fn write_for(table: &Arc<Table>, writers: u64, period: Duration) -> Result<Vec<Duration>> {
+    let until = Instant::now() + period;
+    let mut tasks = JoinSet::new();
+    for writer in 0..writers {
+        tasks.spawn(write_until(Arc::clone(table), writer, until));
+    }
+
+    let latencies: Result<Vec<_>> = tasks.join_all().await.into_iter().collect();
+    Ok(latencies?.concat())
+}
+
+async fn write_until(table: Arc<Table>, writer: u64, until: Instant) -> Result<Vec<Duration>> {
+    let mut latencies = Vec::new();
+    while let began = Instant::now()
+        && began < until
+    {
+        let key = (writer * 7_919 + latencies.len() as u64) % 100_000;
+        table.put(format!("key {key}"), "v".repeat(VALUE_BYTES)).await?;
+        latencies.push(began.elapsed());
+    }
+    Ok(latencies)
 }

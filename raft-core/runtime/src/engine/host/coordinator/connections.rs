@@ -9,7 +9,7 @@ use crate::engine::{
         admission::{Admission, may_be},
         handles,
         rebuild::remember_claim,
-        replaced,
+        replaced, rival,
     },
     network::{
         Closed, Failure, FailureKind, Network,
@@ -81,6 +81,7 @@ impl Host {
             self.stop_if_replaced(network, connection, &theirs);
         } else {
             self.answer_handshake(now, network, connection, &theirs, handle_of.is_some())?;
+            self.stop_if_accident(now, network, connection, &theirs);
         }
         replaced::check_peer(self.greeter.current(), &theirs)?;
 
@@ -133,6 +134,25 @@ impl Host {
         {
             self.note(Defence::ClusterReplaced);
             self.failure.get_or_insert(error);
+        }
+    }
+
+    fn stop_if_accident(
+        &mut self,
+        now: Instant,
+        network: &Network,
+        connection: ConnectionId,
+        theirs: &Greeting,
+    ) {
+        let own = self.greeter.current();
+        if self.record.may_be_accident
+            && self.failure.is_none()
+            && let Some(rival) = rival::find(self.node(), own, theirs, self.repair.unix_ms(now))
+            && may_be(rival, network, connection)
+        {
+            self.note(Defence::SecondCluster);
+            self.record.rival = Some(rival);
+            self.failure = Some(rival::reason_to_stop(self.node().id(), rival));
         }
     }
 

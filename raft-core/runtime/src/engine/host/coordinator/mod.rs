@@ -6,9 +6,11 @@
 //! | `start` | creating the parts from the data directory |
 //! | `connections`, `frames` | the events of the network |
 //! | `refresh` | following changes of the members and the peers |
+//! | `entering` | joining the cluster, also after a removal or the loss of the disk |
 //! | `replacement` | exchanging the replicas during a repair |
 
 mod connections;
+mod entering;
 mod frames;
 mod refresh;
 mod replacement;
@@ -80,6 +82,9 @@ pub(in crate::engine) struct Host {
     record: HostRecord,
     saved_record: HostRecord,
     bootstrap: Option<PendingBootstrap>,
+    /// Whether this node may still enter its cluster automatically. That ends when it has run as a member,
+    /// so that it does not undo an operator's removal.
+    may_enter: bool,
     proposals: Proposals,
     configured: Configured,
     repair: Repair,
@@ -234,6 +239,9 @@ impl Host {
         self.needs_refresh |= self.next_refresh().is_some_and(|at| at <= now);
         self.needs_refresh |= self.isolation.update(now, self.main.node());
         self.needs_refresh |= self.is_joining() && self.main.has_new_commits();
+        if self.may_enter {
+            self.enter_automatically(now);
+        }
         self.run_main(now, network)?;
         if self.main.has_new_commits() {
             self.main.record_progress();
@@ -453,6 +461,13 @@ impl Host {
             _ if self.repair.has_next_step() => self.disconnect(now, network),
             Some(failure) => self.log(Level::Error, failure.to_string()),
             None => self.close_storage(),
+        }
+
+        // A supervisor will start the server again, which must not reopen the second cluster.
+        if self.record.rival.is_some() && !self.repair.has_next_step() {
+            let Resources { disk, outbox, .. } = &mut self.resources;
+            let record = self.record.encode();
+            outbox.run(disk.close(|save: &mut Save| save.set_host_record(record)));
         }
     }
 

@@ -12,7 +12,11 @@ use crate::{
     Error, Result,
     engine::{
         Defence, Level,
-        host::{bootstrap::Decision, replaced, services::Resources},
+        host::{
+            bootstrap::{Decision, PendingBootstrap},
+            replaced,
+            services::Resources,
+        },
         network::{
             Network,
             frame::{Extension, Greeting, LinkLimits, Seat},
@@ -34,15 +38,6 @@ impl Host {
         self.needs_refresh = true;
     }
 
-    pub(in crate::engine) const fn is_joining(&self) -> bool {
-        self.record.is_joining && !self.repair.is_stand_in()
-    }
-
-    /// Returns whether this joining node has been a member of a committed configuration.
-    pub(in crate::engine) const fn was_added(&self) -> bool {
-        self.record.was_added
-    }
-
     pub(in crate::engine) const fn is_cut_off(&self) -> bool {
         self.isolation.is_cut_off()
     }
@@ -50,7 +45,7 @@ impl Host {
     pub(super) fn next_refresh(&self) -> Option<Instant> {
         earliest([
             self.proposals.deadline(),
-            self.bootstrap.as_ref().map(|bootstrap| bootstrap.report_at),
+            self.bootstrap.as_ref().map(PendingBootstrap::deadline),
             self.damaged.deadline(),
             self.configured.deadline(),
         ])
@@ -193,13 +188,20 @@ impl Host {
         self.bootstrap.take_if(|_| !self.main.is_blank());
         let Some(pending) = &mut self.bootstrap else { return Ok(()) };
 
-        match pending.decide(&self.resources.peers) {
+        match pending.decide(now, &self.resources.peers) {
             Decision::Wait(why) => {
                 if pending.take_report(now) {
                     self.note(Defence::BootstrapDelayed);
                     self.log(Level::Warn, why);
                 }
                 return Ok(());
+            }
+            Decision::Abandon(node) if self.may_enter => {
+                self.log(
+                    Level::Info,
+                    format!("{node} belongs to a cluster, which this node joins"),
+                );
+                self.record.is_joining = true;
             }
             Decision::Abandon(node) => {
                 let line = format!(
@@ -230,6 +232,7 @@ impl Host {
         if self.main.bootstrap(now, arguments).map_err(failed)? {
             self.record.replicates_addresses |= are_all_extended;
             if !is_restored {
+                self.record.may_be_accident = true;
                 self.log(Level::Warn, NEW_CLUSTER.into());
             }
         }
@@ -238,8 +241,10 @@ impl Host {
 
     /// Explains once why a node with a member's id gets no data.
     fn warn_if_replaced(&mut self, now: Instant) {
+        let replaces_itself = self.may_enter && self.main.is_blank();
         if !self.has_warned_of_disk
             && !self.is_repairing()
+            && !replaces_itself
             && self.report(now).is_other_disk_member()
         {
             self.note(Defence::OtherDiskIsMember);

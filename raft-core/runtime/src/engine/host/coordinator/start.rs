@@ -32,6 +32,7 @@ use crate::{
             removals::Removals,
             repair::{Repair, blank_disk},
             replica::HostedReplica,
+            rival,
             services::Resources,
         },
         loopback::Loopback,
@@ -40,6 +41,7 @@ use crate::{
     error::loading_panicked,
     schema::Schema,
     store::{Storage, StoreError, StoredData, initial_digest},
+    util::nanos,
 };
 
 impl Host {
@@ -92,12 +94,15 @@ impl Host {
 
         let seat = saved_record.repair.as_ref().map(|repair| repair.seat);
         let is_new = is_blank && damage.is_none() && seat.flatten().is_none();
-        let is_joining = own.start == Start::Join && (is_new || saved_record.is_joining);
+        let is_joining = match own.start {
+            Start::Join => is_new || saved_record.is_joining,
+            _ => own.joins_automatically && saved_record.is_joining,
+        };
         let mut bootstrap = None;
         let mut corrupt_backup = None;
         if !is_blank {
             let _retried_at_the_next_start = storage.files(id).remove_backup();
-        } else if own.start == Start::Bootstrap && is_new && seat.is_none() {
+        } else if own.start == Start::Bootstrap && is_new && seat.is_none() && !is_joining {
             let members: BTreeSet<_> = own.peers.keys().copied().chain([own.id]).collect();
             let members = Vec::from_iter(members);
             let me = (own.id, incarnation);
@@ -114,7 +119,17 @@ impl Host {
             });
         }
 
+        if let Some(bootstrap) = &mut bootstrap {
+            bootstrap.listens_until = Some(Instant(nanos(own.bootstrap_delay)));
+        }
+
         let mut record = HostRecord { is_joining, ..saved_record.clone() };
+        record.is_returning &= own.joins_automatically;
+        record.may_be_accident &= own.start == Start::Bootstrap;
+        if let Some(rival) = record.rival.take().filter(|_| record.may_be_accident) {
+            return Err(rival::reason_to_stop(own.id, rival));
+        }
+
         record.record_types(types);
         if !is_blank {
             if !machine.is_stale() {
@@ -157,6 +172,7 @@ impl Host {
             record,
             saved_record,
             bootstrap,
+            may_enter: own.joins_automatically,
             proposals: Proposals::new(own.starts_at_newest_version),
             configured,
             repair,
@@ -175,6 +191,11 @@ impl Host {
             Some(damage) if host.can_repair() => host.begin_waiting(&damage),
             Some(damage) => return Err(Error::Store(damage)),
             None => {}
+        }
+        if own.start == Start::Join && !own.joins_automatically && !is_blank && !is_joining {
+            let line =
+                "this node has data, so it uses the addresses to join only to find its peers";
+            host.log(Level::Info, line.into());
         }
         if let Some(error) = corrupt_backup {
             let line = format!(

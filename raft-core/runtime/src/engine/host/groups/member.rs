@@ -15,6 +15,7 @@ use crate::{
         client::ReplicaNews,
         group::Group,
         host::{
+            health::is_starting_behind,
             replica::{HostedReplica, Notice},
             seats::Probe,
         },
@@ -37,6 +38,8 @@ pub(super) struct Member {
     /// The latest leader that the handle was told about, and the node's current belief.
     leader: (Option<NodeId>, Option<NodeId>),
     is_retiring: bool,
+    /// Whether the replica had data when it was opened.
+    was_stored: bool,
     /// The number of groups with which the node shares the budget for its log.
     other_groups: u32,
     /// The version to which this replica is to raise the group that it has created, or 0.
@@ -76,6 +79,7 @@ impl Member {
         Self {
             id,
             entrance: Entrance::new(group.node(), &config, record.and_then(Record::claim)),
+            was_stored: !group.node().configuration_in_force_ref().is_blank(),
             idling: Idling::new(id, io),
             seed: Some(seed),
             pace: Pace::default(),
@@ -196,6 +200,17 @@ impl Member {
     /// Returns whether the replica runs, but its state is of no use.
     pub(super) fn is_faulty(&self) -> bool {
         self.replica.node().apply_halted().is_some() || self.is_diverged()
+    }
+
+    /// Returns whether the group still waits for this replica after a restart. One without a leader does not
+    /// count, because that could take all hosts out of service.
+    pub(super) fn is_behind(&self) -> bool {
+        let node = self.replica.node();
+        self.was_stored
+            && is_starting_behind(node)
+            && node.leader_hint().is_some()
+            && node.stall().is_none()
+            && !self.is_faulty()
     }
 
     /// Reminds the replica on `host`, which may have restarted, of what it has acknowledged.

@@ -329,6 +329,11 @@ impl Groups {
             || self.shared.is_repaired && self.shared.registrar.mode == Mode::Stale
     }
 
+    /// Returns whether a stored replica has yet to catch up after it was opened.
+    pub(super) fn is_catching_up(&self) -> bool {
+        !self.table.behind.is_empty()
+    }
+
     pub(super) fn has_faulty_replicas(&self) -> bool {
         !self.table.faulty.is_empty()
     }

@@ -39,6 +39,8 @@ pub(super) struct Table {
     pub(super) lost: BTreeMap<GroupId, String>,
     /// The names of the groups whose replica has failed or diverged, until it is closed or reopened.
     pub(super) faulty: BTreeMap<GroupId, String>,
+    /// The stored replicas that have not caught up with their leader since they were opened.
+    pub(super) behind: BTreeSet<GroupId>,
     /// The names of the groups that a drain moves to this host, until they are opened.
     pub(super) invited: BTreeMap<GroupId, String>,
     /// The groups whose open replica a deletion has closed, while the name may be created again.
@@ -200,6 +202,11 @@ impl Table {
             self.faulty.entry(id).or_insert_with(|| entry.name().into());
         } else {
             self.faulty.remove(&id);
+        }
+        if entry.member_mut().is_some_and(|member| member.is_behind()) {
+            self.behind.insert(id);
+        } else {
+            self.behind.remove(&id);
         }
 
         let deadline = entry.member_mut().and_then(|member| member.deadline(io));

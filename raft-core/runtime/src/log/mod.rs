@@ -1,5 +1,7 @@
 //! A `tracing` subscriber that writes to standard error without ever blocking its caller.
 
+mod json;
+
 use std::{
     io::{self, Write},
     sync::{
@@ -13,7 +15,7 @@ use std::{
 
 use tokio::{sync::oneshot, time::timeout};
 use tracing::level_filters::LevelFilter;
-use tracing_subscriber::{filter::Targets, layer::SubscriberExt};
+use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt};
 
 use crate::{Error, Result};
 
@@ -45,6 +47,17 @@ pub enum LogLevel {
     Debug,
 }
 
+/// The form of a line in a log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+#[non_exhaustive]
+pub enum LogFormat {
+    /// Text for people
+    #[default]
+    Text,
+    /// A JSON object with the fields timestamp, level and message
+    Json,
+}
+
 /// Installs a `tracing` subscriber that writes timestamped lines to standard error. It does nothing
 /// if the process already has a global subscriber.
 ///
@@ -55,11 +68,7 @@ pub enum LogLevel {
 /// # Errors
 /// Returns an error if the thread that writes the lines cannot be started.
 pub fn log_to_stderr() -> Result<()> {
-    let filter = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
-    let filter: Targets = filter.and_then(|text| text.parse().ok()).unwrap_or_default();
-    // A misspelled level parses as the name of a module, and must not switch the log off.
-    let level = filter.default_level().unwrap_or(LevelFilter::INFO);
-    install(filter.with_default(level))
+    log_to_stderr_as(LogFormat::Text, None)
 }
 
 /// Installs a subscriber like [`log_to_stderr`], which uses `level` instead of `RUST_LOG`.
@@ -67,15 +76,14 @@ pub fn log_to_stderr() -> Result<()> {
 /// # Errors
 /// Returns an error in the same case as [`log_to_stderr`].
 pub fn log_to_stderr_at(level: LogLevel) -> Result<()> {
-    install(Targets::new().with_default(match level {
-        LogLevel::Error => LevelFilter::ERROR,
-        LogLevel::Warn => LevelFilter::WARN,
-        LogLevel::Info => LevelFilter::INFO,
-        LogLevel::Debug => LevelFilter::DEBUG,
-    }))
+    log_to_stderr_as(LogFormat::Text, Some(level))
 }
 
-fn install(filter: Targets) -> Result<()> {
+/// Installs a subscriber like [`log_to_stderr`] in this format. A `level` overrides `RUST_LOG`.
+///
+/// # Errors
+/// Returns an error in the same case as [`log_to_stderr`].
+pub fn log_to_stderr_as(format: LogFormat, level: Option<LogLevel>) -> Result<()> {
     if QUEUE.get().is_some() {
         return Ok(());
     }
@@ -90,12 +98,34 @@ fn install(filter: Targets) -> Result<()> {
         .with_ansi(false)
         .log_internal_errors(false)
         .with_writer(move || LineWriter(writer.clone()));
+    let lines = match format {
+        LogFormat::Text => lines.boxed(),
+        LogFormat::Json => lines.event_format(json::JsonLine).boxed(),
+    };
+
     // If another subscriber exists, all senders are dropped here, which ends the thread.
-    let subscriber = tracing_subscriber::registry().with(filter).with(lines);
+    let subscriber = tracing_subscriber::registry().with(filter(level)).with(lines);
     if tracing::subscriber::set_global_default(subscriber).is_ok() {
         QUEUE.get_or_init(|| queue);
     }
     Ok(())
+}
+
+fn filter(level: Option<LogLevel>) -> Targets {
+    let Some(level) = level else {
+        let text = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
+        let filter: Targets = text.and_then(|text| text.parse().ok()).unwrap_or_default();
+        // A misspelled level parses as the name of a module, and must not switch the log off.
+        let level = filter.default_level().unwrap_or(LevelFilter::INFO);
+        return filter.with_default(level);
+    };
+
+    Targets::new().with_default(match level {
+        LogLevel::Error => LevelFilter::ERROR,
+        LogLevel::Warn => LevelFilter::WARN,
+        LogLevel::Info => LevelFilter::INFO,
+        LogLevel::Debug => LevelFilter::DEBUG,
+    })
 }
 
 /// Waits for a short time until all earlier lines have been written.

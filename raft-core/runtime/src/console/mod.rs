@@ -1,0 +1,198 @@
+//! The commands with which an operator administers a running cluster.
+
+mod groups;
+mod members;
+mod status;
+
+use std::{
+    env,
+    io::{self, Write},
+    num::ParseIntError,
+    path::Path,
+};
+
+pub use members::MemberChange;
+use raft_core::{LogIndex, NodeId};
+
+use crate::{Admin, Backup, Error, Result};
+
+/// A command for a running cluster, which a [`Console`] carries out.
+#[derive(Clone, Debug, clap::Subcommand)]
+#[non_exhaustive]
+pub enum AdminCommand {
+    /// Print the status of all servers
+    Status,
+    /// List the members with their roles
+    Members,
+    /// Check that all servers have the same state
+    ///
+    /// The exit code is 1 if two servers differ, and otherwise 2 if a server could not be compared.
+    Compare,
+    /// Change the membership
+    Member {
+        /// The change
+        what: MemberChange,
+        /// The id of the node
+        id: u64,
+    },
+    /// Transfer leadership to a node, or to any voter that has caught up
+    Transfer {
+        /// The id of the next leader
+        to: Option<u64>,
+    },
+    /// Complete a rolling upgrade, after all servers have been upgraded
+    RaiseVersion,
+    /// Skip a command that crashes the state machine
+    Skip {
+        /// The index of the failed entry, from `status`
+        index: u64,
+        /// The digest of that entry in hexadecimal, from `status`
+        #[arg(value_parser = parse_digest)]
+        digest: u64,
+    },
+}
+
+fn parse_digest(text: &str) -> Result<u64, ParseIntError> {
+    u64::from_str_radix(text.trim_start_matches("0x"), 16)
+}
+
+/// Carries out an operator's commands, and prints their results to standard output.
+///
+/// [`Config::from_args`](crate::Config::from_args) already offers them. A program with its own command line
+/// adds [`AdminCommand`] to its subcommands with `#[command(flatten)]`, and passes it to [`Console::run`].
+#[derive(Debug)]
+#[must_use]
+pub struct Console {
+    admin: Admin,
+    /// The name of this program, for advice.
+    program: String,
+    prints_json: bool,
+    has_certificates: bool,
+    pub(crate) is_named_group: bool,
+}
+
+impl Console {
+    /// Creates a console for the cluster of `admin`.
+    pub fn new(admin: Admin) -> Self {
+        let path = env::args_os().next().unwrap_or_default();
+        let program = Path::new(&path).file_stem().unwrap_or_default().to_string_lossy().into();
+        Self { admin, program, prints_json: false, has_certificates: false, is_named_group: false }
+    }
+
+    /// Prints the status and the members as JSON. Other commands are then rejected.
+    pub const fn json(mut self, prints_json: bool) -> Self {
+        self.prints_json = prints_json;
+        self
+    }
+
+    /// States that the cluster uses certificates, which even the removal of a non-member revokes.
+    pub const fn certificates(mut self, has_certificates: bool) -> Self {
+        self.has_certificates = has_certificates;
+        self
+    }
+
+    /// Runs `command`. Returns `false` if there is no leader for a status, if the replicas differ, or if a
+    /// node to remove is not a member.
+    ///
+    /// # Errors
+    /// Returns the error of the call. If a change cannot be printed, that is [`Error::Unknown`].
+    pub fn run(&self, command: &AdminCommand) -> Result<bool> {
+        if !matches!(command, AdminCommand::Status | AdminCommand::Members) {
+            self.reject_json()?;
+        }
+
+        match *command {
+            AdminCommand::Status => self.status(),
+            AdminCommand::Members => self.list_members(),
+            AdminCommand::Compare => self.compare(),
+            AdminCommand::Member { what, id } => self.change_member(what, NodeId(id)),
+            AdminCommand::Transfer { to } => self.transfer(to.map(NodeId)),
+            AdminCommand::RaiseVersion => self.raise_version(),
+            AdminCommand::Skip { index, digest } => self.skip(LogIndex(index), digest),
+        }
+    }
+
+    /// Writes a verified backup to `file`, and returns `true`.
+    ///
+    /// # Errors
+    /// Returns the error of [`Admin::backup`].
+    pub fn backup(&self, file: &Path) -> Result<bool> {
+        self.reject_json()?;
+        let taken = self.admin.backup(file).wait();
+        let Backup { index, size_bytes, .. } = taken.map_err(|error| match error {
+            Error::TimedOut(_) => Error::Declined(format!(
+                "{error}; if the cluster has no leader, stop a server and back up its directory \
+                 with --data"
+            )),
+            error => error,
+        })?;
+
+        print(&format!("{size_bytes} bytes in {}, up to entry {index}", file.display()))?;
+        Ok(true)
+    }
+
+    fn reject_json(&self) -> Result<()> {
+        let why = "this command does not print JSON; leave --json out";
+        if self.prints_json { Err(Error::Config(why.into())) } else { Ok(()) }
+    }
+
+    fn compare(&self) -> Result<bool> {
+        let comparison = self.admin.compare().wait().map_err(|error| match error {
+            // A large state takes long, which is no sign of an outage.
+            Error::TimedOut(why) => {
+                Error::Declined(format!("{why}: see {} status, or raise --timeout", self.program))
+            }
+            error => error,
+        })?;
+        comparison.to_string().lines().try_for_each(print)?;
+
+        if comparison.has_difference() || comparison.is_complete() {
+            return Ok(!comparison.has_difference());
+        }
+        let why = "some members were not compared; fix the reasons above, and compare again";
+        Err(Error::Declined(why.into()))
+    }
+
+    /// The console may not know the state machine, so it asks for the newest version that any member has.
+    fn raise_version(&self) -> Result<bool> {
+        let members = self.admin.members().wait()?;
+        let mut servers = self.admin.status().wait()?;
+        servers.retain(|server| members.contains(&server.id));
+        let versions = servers.into_iter().filter_map(|server| server.status.ok()?.version);
+
+        let mut admin = self.admin.clone();
+        admin.version = versions.fold(admin.version, u32::max);
+        admin.raise_version().wait()?;
+        print_change(&format!(
+            "the version is raised to {}; servers of older releases can no longer follow",
+            admin.version
+        ))
+    }
+
+    fn skip(&self, index: LogIndex, digest: u64) -> Result<bool> {
+        self.admin.skip(index, digest).wait()?;
+        print_change(&format!(
+            "the leader has proposed to skip entry {index}; start each server again that stops for it"
+        ))
+    }
+}
+
+/// Prints a line with its control characters escaped, because it may have text from a server.
+fn print(line: &str) -> Result<()> {
+    let escape =
+        |it: char| if it.is_control() { it.escape_debug().collect() } else { it.to_string() };
+    write_line(&line.chars().map(escape).collect::<String>())
+}
+
+fn print_json(value: &impl miniserde::Serialize) -> Result<()> {
+    write_line(&miniserde::json::to_string(value))
+}
+
+fn write_line(line: &str) -> Result<()> {
+    writeln!(io::stdout(), "{line}").map_err(|error| Error::io("write to standard output", error))
+}
+
+/// Prints the result of a change. If that fails, the error must not claim that the command had no effect.
+fn print_change(line: &str) -> Result<bool> {
+    print(line).map(|()| true).map_err(Error::into_unknown)
+}

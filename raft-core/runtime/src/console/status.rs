@@ -1,0 +1,163 @@
+//! The command `status`.
+
+use std::{
+    io::{self, Write},
+    time::Duration,
+};
+
+use miniserde::Serialize;
+use raft_core::{NodeId, Role};
+
+use super::{Console, print, print_json};
+use crate::{Error, NodeStatus, Result, ServerStatus};
+
+/// How long the command waits for a server.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+const LEGEND: &str = "
+Each line has a server's address, id, membership and role, and then:
+  term      the number of the latest election that the server knows of
+  last      the end of its log, as term/index (snapshot: the end of its newest snapshot)
+  durable   the index up to which its log is on disk
+  commit    the index up to which it knows that a majority has the log
+  applied   the index up to which it has applied the log
+  match     on the leader, the index up to which a peer has the log; the peer is receiving
+            entries (Replicate) or a snapshot (Snapshot), or its log end is unknown (Probe)
+  silent    on the leader, a peer that does not respond
+";
+
+/// The reports of all servers, with the members first and the leader first among them.
+struct Survey {
+    has_leader: bool,
+    rows: Vec<Row>,
+}
+
+struct Row {
+    id: NodeId,
+    /// `None` if there is no leader, because only a leader can list the members.
+    is_member: Option<bool>,
+    /// `None` for a member whose address is unknown.
+    server: Option<ServerStatus>,
+}
+
+#[derive(Serialize)]
+struct StatusJson {
+    leader: Option<u64>,
+    servers: Vec<ServerJson>,
+}
+
+#[derive(Serialize)]
+struct ServerJson {
+    id: u64,
+    address: Option<String>,
+    member: Option<bool>,
+    role: Option<String>,
+    term: Option<u64>,
+    applied: Option<u64>,
+    ready: Option<bool>,
+    health: Option<String>,
+    summary: Option<String>,
+    failed_entry: Option<EntryJson>,
+    error: Option<String>,
+}
+
+#[derive(Serialize)]
+struct EntryJson {
+    index: u64,
+    digest: String,
+}
+
+impl Row {
+    fn line(&self) -> String {
+        let Some(ServerStatus { id, address, status, .. }) = &self.server else {
+            return format!("{} is a member whose address is unknown", self.id);
+        };
+        let summary = match status {
+            Ok(NodeStatus { summary, failed_entry: Some(entry), .. }) => format!(
+                "{summary}; not ready: it has failed at entry {} with the digest {:016x}",
+                entry.index, entry.digest
+            ),
+            Ok(NodeStatus { summary, health: Some(health), .. }) if !health.is_ready() => {
+                format!("{summary}; not ready: {health}")
+            }
+            Ok(status) => status.summary.clone(),
+            Err(error) => format!("{id} does not respond: {}", reason(error)),
+        };
+        format!("{address}  {summary}")
+    }
+
+    fn json(&self) -> ServerJson {
+        let result = self.server.as_ref().map(|server| &server.status);
+        let status = result.and_then(|result| result.as_ref().ok());
+        let health = status.and_then(|status| status.health);
+        let error = match result {
+            Some(result) => result.as_ref().err().map(reason),
+            None => Some("the address is unknown".into()),
+        };
+
+        ServerJson {
+            id: self.id.0,
+            address: self.server.as_ref().map(|server| server.address.clone()),
+            member: self.is_member,
+            role: status.map(|status| status.role.to_string().to_lowercase()),
+            term: status.map(|status| status.term.0),
+            applied: status.and_then(|status| status.applied).map(|index| index.0),
+            ready: if status.is_some() { health.map(|it| it.is_ready()) } else { Some(false) },
+            health: health.map(|health| health.to_string()),
+            summary: status.map(|status| status.summary.clone()),
+            failed_entry: status.and_then(|status| status.failed_entry).map(|entry| EntryJson {
+                index: entry.index.0,
+                digest: format!("{:016x}", entry.digest),
+            }),
+            error,
+        }
+    }
+}
+
+fn reason(error: &Error) -> String {
+    match error {
+        Error::TimedOut(why) => why.clone(),
+        error => error.to_string(),
+    }
+}
+
+impl Console {
+    /// Prints a line for each member, and then for each other server. Returns whether there is a leader. The
+    /// legend goes to standard error, so that scripts see only these lines.
+    pub(super) fn status(&self) -> Result<bool> {
+        let Survey { has_leader, rows } = self.survey()?;
+        if self.prints_json {
+            let leader = rows.first().filter(|_| has_leader).map(|row| row.id.0);
+            let servers: Vec<_> = rows.iter().map(Row::json).collect();
+            print_json(&StatusJson { leader, servers })?;
+            return Ok(has_leader);
+        }
+
+        let first_other = rows.iter().position(|row| row.is_member == Some(false));
+        for (at, row) in rows.iter().enumerate() {
+            if first_other == Some(at) {
+                print("no members:")?;
+            }
+            print(&row.line())?;
+        }
+        let _only_a_hint = io::stderr().write_all(LEGEND.as_bytes());
+        Ok(has_leader)
+    }
+
+    fn survey(&self) -> Result<Survey> {
+        let admin = &self.admin;
+        let mut servers = admin.status().timeout(STATUS_TIMEOUT).wait()?;
+        let leads = |it: &ServerStatus| it.status.as_ref().is_ok_and(|it| it.role == Role::Leader);
+        // A leader that has lost its majority keeps its role for a moment.
+        let members = servers.iter().any(leads).then(|| admin.members().timeout(STATUS_TIMEOUT));
+        let members = members.and_then(|call| call.wait().ok());
+        let mut rows = Vec::new();
+        for &id in members.iter().flatten() {
+            let server = servers.iter().position(|it| it.id == id).map(|at| servers.remove(at));
+            rows.push(Row { id, is_member: Some(true), server });
+        }
+        let is_member = members.as_ref().map(|_| false);
+        rows.extend(servers.into_iter().map(|it| Row { id: it.id, is_member, server: Some(it) }));
+        Ok(Survey { has_leader: members.is_some(), rows })
+    }
+}

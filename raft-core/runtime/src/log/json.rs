@@ -1,0 +1,49 @@
+//! Formats an event as one line of JSON.
+
+use std::{collections::BTreeMap, fmt, time::SystemTime};
+
+use tracing::{
+    Event, Subscriber,
+    field::{Field, Visit},
+};
+use tracing_subscriber::{
+    fmt::{FmtContext, FormatEvent, FormatFields, format::Writer},
+    registry::LookupSpan,
+};
+
+/// The JSON format of `tracing-subscriber` would link `serde_json` into every application.
+pub(super) struct JsonLine;
+
+#[derive(Default)]
+struct Fields(BTreeMap<&'static str, String>);
+
+impl Visit for Fields {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.0.insert(field.name(), value.into());
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.0.insert(field.name(), format!("{value:?}"));
+    }
+}
+
+impl<S, N> FormatEvent<S, N> for JsonLine
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        _: &FmtContext<'_, S, N>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+
+        let now = SystemTime::now().max(SystemTime::UNIX_EPOCH);
+        fields.0.insert("timestamp", humantime::format_rfc3339_micros(now).to_string());
+        fields.0.insert("level", event.metadata().level().to_string());
+        writeln!(writer, "{}", miniserde::json::to_string(&fields.0))
+    }
+}

@@ -1,0 +1,86 @@
+//! Runs the subcommands of [`Config::from_args`] that address a running cluster.
+
+use std::{
+    io::{self, Write},
+    process,
+};
+
+use super::connect_with;
+use crate::{
+    Admin, AdminCommand, Config, Console, Error, Identity, Result, Runtime,
+    config::{ClientCommand, ClientTask},
+    replicated::Stateless,
+};
+
+impl Config {
+    /// If [the command line](Config::from_args) has a command for a running cluster, such as `status`, runs
+    /// it and exits the process.
+    ///
+    /// [`start`](crate::start) does this too. Call it earlier if the program first opens something that the
+    /// running server has locked, such as a database. Set the cluster's name and transport before. It is not
+    /// for a [`Runtime`], which opens its groups after its start.
+    pub fn run_client_command(mut self) -> Self {
+        match self.client_task.take() {
+            Some(task) => exit(self.run_for_one_group(&task)),
+            None => self,
+        }
+    }
+
+    pub(super) fn run_client_command_for_groups(&mut self) {
+        if let Some(task) = self.client_task.take() {
+            exit(self.run_for_hosts(&task));
+        }
+    }
+
+    fn run_for_one_group(&self, task: &ClientTask) -> Result<bool> {
+        let connect = || {
+            let handle = connect_with::<Stateless>(task.client(self))?;
+            handle.connected().wait().map(|()| self.console(handle.admin(), task))
+        };
+
+        match (&task.command, &task.group) {
+            (ClientCommand::Admin(command), None) => connect()?.run(command),
+            (ClientCommand::Backup(file), None) => connect()?.backup(file),
+            _ => Err(Error::Config("this program has no named groups; see --help".into())),
+        }
+    }
+
+    fn run_for_hosts(&self, task: &ClientTask) -> Result<bool> {
+        let hosts = Runtime::connect_with(task.client(self))?;
+        hosts.hosts.connected().wait()?;
+        let admin = match &task.group {
+            Some(name) => hosts.handle::<Stateless>(name)?.admin(),
+            None => hosts.admin(),
+        };
+        let mut console = self.console(admin, task);
+        console.is_named_group = task.group.is_some();
+
+        match (&task.command, &task.group) {
+            (ClientCommand::Admin(AdminCommand::RaiseVersion), None) => {
+                console.raise_all_versions(&hosts)
+            }
+            (ClientCommand::Admin(command), _) => console.run(command),
+            (ClientCommand::Backup(file), _) => console.backup(file),
+            (_, Some(_)) => Err(Error::Config("this command takes no --group".into())),
+            (ClientCommand::Groups, None) => console.list_groups(&hosts),
+            (ClientCommand::DeleteGroup { name }, None) => console.delete_group(&hosts, name),
+            (ClientCommand::Drain { host }, None) => console.drain(&hosts, (*host).into()),
+        }
+    }
+
+    fn console(&self, admin: Admin, task: &ClientTask) -> Console {
+        let has_certificate = self.common.transport.identity() != Identity::Unverified;
+        Console::new(admin).json(task.prints_json).certificates(has_certificate)
+    }
+}
+
+fn exit(result: Result<bool>) -> ! {
+    process::exit(match result {
+        Ok(true) => 0,
+        Ok(false) => 1,
+        Err(error) => {
+            let _exit_code_suffices = writeln!(io::stderr(), "Error: {error}");
+            if error.is_unknown() { 3 } else { 2 }
+        }
+    })
+}

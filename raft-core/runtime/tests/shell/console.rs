@@ -1,0 +1,57 @@
+//! The operator's commands of the examples, against servers in this process.
+
+use std::process::Command;
+
+use raft_runtime::{Runtime, start};
+
+use crate::{Queue, enqueue, processes::executable, single};
+
+/// Runs a command of an example in an empty directory, and checks its exit code and output.
+#[track_caller]
+fn assert_prints(example: &str, address: &str, line: &str, code: i32, expected: &str) {
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = Command::new(executable(example));
+    command.args(line.split(' ')).args(["--servers", address]).current_dir(&directory);
+
+    let output = command.output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.code() == Some(code) && text.contains(expected), "{line}: {text}");
+}
+
+#[test]
+fn a_program_with_one_group_has_the_commands() {
+    let server = start(single(), Queue::default()).unwrap();
+    server.write(enqueue("a")).wait().unwrap();
+
+    for (line, code, expected) in [
+        ("status --json", 0, r#""leader":1"#),
+        ("members", 0, "n1 voter"),
+        ("member remove 2", 1, "n2 is no member"),
+        ("transfer 1", 0, "n1 leads already"),
+        ("backup file", 0, "bytes in file"),
+        ("raise-version", 0, "raised to 1"),
+        ("skip 1 00ff", 2, "Error"),
+        ("groups", 2, "no named groups"),
+        ("backup file --data n1", 1, "--servers is for"),
+    ] {
+        assert_prints("queue", server.address().unwrap(), line, code, expected);
+    }
+}
+
+#[test]
+fn a_program_with_named_groups_has_the_commands() {
+    let host = Runtime::start(single()).unwrap();
+    host.group("jobs", Queue::default()).unwrap().write(enqueue("a")).wait().unwrap();
+
+    for (line, code, expected) in [
+        ("groups", 0, "jobs: live; voters n1"),
+        ("members --group jobs", 0, "n1 voter"),
+        ("backup file --group jobs", 0, "bytes in file"),
+        ("backup file", 0, "bytes in file"),
+        ("raise-version", 0, "highest version"),
+        ("delete-group jbos", 1, "there is no group"),
+        ("delete-group jobs", 0, "is deleted"),
+    ] {
+        assert_prints("scripted_host", host.address().unwrap(), line, code, expected);
+    }
+}

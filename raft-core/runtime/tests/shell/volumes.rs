@@ -1,0 +1,65 @@
+//! Servers that start without their volume.
+
+use std::{sync::Arc, time::Duration};
+
+use raft_runtime::{Config, Handle, Health, NodeId, start, store::MemoryFs, transport::InProcess};
+
+use crate::{Queue, enqueue, start_error, wait_until};
+
+fn config(network: &InProcess, id: u64) -> Config {
+    let config = Config::new().id(id).listen(format!("n{id}")).transport(network.clone());
+    config.fs(Arc::new(MemoryFs::new())).call_timeout(Duration::from_secs(60))
+}
+
+fn start_ready(config: Config) -> Handle<Queue> {
+    let server = start(config, Queue::default()).unwrap();
+    wait_until("the server is ready", || server.health().wait().unwrap() == Health::Ready);
+    server
+}
+
+/// Returns n2 and n3, which have joined n1 before that has stopped.
+fn survivors_of_the_first_server(network: &InProcess) -> [Handle<Queue>; 2] {
+    let first = start_ready(config(network, 1));
+    first.write(enqueue("a")).wait().unwrap();
+
+    let others = [2, 3].map(|id| start_ready(config(network, id).join(["n1"])));
+    first.shutdown().wait().unwrap();
+    others
+}
+
+#[test]
+fn a_second_cluster_stops_until_an_operator_chooses_to_keep_it() {
+    let network = InProcess::new();
+    let _survivors = survivors_of_the_first_server(&network);
+    let volume = Arc::new(MemoryFs::new());
+    let on_empty_volume = || config(&network, 1).fs(volume.clone());
+
+    // The bootstrap happens where no survivor can prevent it.
+    start_ready(on_empty_volume().transport(InProcess::new())).shutdown().wait().unwrap();
+    let second = start(on_empty_volume(), Queue::default()).unwrap();
+    let reason = second.stopped().timeout(Duration::from_secs(60)).wait().unwrap_err().to_string();
+    assert!(reason.contains("belongs to an older one"), "{reason}");
+    assert_eq!(start_error(on_empty_volume()), reason);
+
+    assert_eq!(start_ready(on_empty_volume().no_bootstrap()).read(()).wait().unwrap(), 0);
+}
+
+#[test]
+fn an_automatic_join_replaces_a_lost_disk_in_its_role() {
+    let network = InProcess::new();
+    let [survivor, _other] = survivors_of_the_first_server(&network);
+    let peers = [(2, "n2"), (3, "n3")];
+    let replace = |id| start_ready(config(&network, id).peers(peers).auto_join());
+    let voter = replace(1);
+
+    let learner =
+        start(config(&network, 4).peers(peers).wait_until_added(), Queue::default()).unwrap();
+    survivor.admin().add_learner(4).wait().unwrap();
+    learner.shutdown().wait().unwrap();
+    let _learner = replace(4);
+
+    let members = survivor.admin().configuration().wait().unwrap().configuration;
+    assert_eq!(members.voters(), [1, 2, 3].map(NodeId));
+    assert!(members.is_member(NodeId(4)));
+    assert_eq!(voter.read(()).wait().unwrap(), 1);
+}
