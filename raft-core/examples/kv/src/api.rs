@@ -217,29 +217,28 @@ impl Api {
         let repeatable = transaction.idempotency_key.is_some().then(|| transaction.clone());
         match (self.submit(transaction).await, repeatable) {
             (Err(Failure::Cluster(error)), Some(transaction)) => {
-                self.stored_outcome(transaction, error).await
+                let has_leader = matches!(error, Error::Rejected(Never::OutOfSpace));
+                self.stored_outcome(transaction, has_leader).await?.ok_or_else(|| error.into())
             }
             (result, _) => result,
         }
     }
 
-    /// Returns the outcome of an earlier copy of `transaction`, or else the `error` of this one.
-    async fn stored_outcome(
+    /// Returns the outcome of an earlier copy of `transaction`, if it can be found.
+    pub(crate) async fn stored_outcome(
         &self,
         transaction: Transaction,
-        error: Error,
-    ) -> Result<Outcome, Failure> {
-        let read = self.handle.read(Added(Lookup::Outcome(transaction)));
-        let read = match error {
-            Error::Rejected(Never::OutOfSpace) => read,
-            // There may be no leader. An outcome never changes, so any replica that has it will do.
-            _ => read.level(ReadLevel::Local).timeout(LOCAL_TIMEOUT),
-        };
+        has_leader: bool,
+    ) -> Result<Option<Outcome>, Failure> {
+        let mut read = self.handle.read(Added(Lookup::Outcome(transaction)));
+        if !has_leader {
+            // An outcome never changes, so any replica that has it will do.
+            read = read.level(ReadLevel::Local).timeout(LOCAL_TIMEOUT);
+        }
 
         match read.await {
-            Ok(Added(Found::Outcome(Ok(Some(outcome))))) => Ok(outcome),
-            Ok(Added(Found::Outcome(Err(why)))) => Err(Failure::Rejected(why)),
-            _ => Err(error.into()),
+            Ok(Added(Found::Outcome(found))) => found.map_err(Failure::Rejected),
+            _ => Ok(None),
         }
     }
 

@@ -17,6 +17,7 @@ use crate::{
     api::parse_ttl,
     event_id::EventId,
     machine::{Entry, Event, Operation, Outcome, Transaction, Usage},
+    quota,
     unique_fields::UniqueFields,
 };
 
@@ -115,7 +116,7 @@ pub(crate) fn write_outcome(outcome: &Outcome) -> Value {
 
 pub(crate) fn usage(usage: &Usage) -> Value {
     let Usage { revision, keys, used_bytes, quota_bytes } = *usage;
-    let object = json!({ "keys": keys, "used_bytes": used_bytes, "quota_bytes": quota_bytes });
+    let object = json!({ "keys": keys, "used_bytes": used_bytes, "quota_bytes": quota::as_shown(quota_bytes) });
     with_revision(object, revision)
 }
 

@@ -20,6 +20,11 @@ pub(crate) const fn as_chosen(bytes: u64) -> u64 {
     if bytes == DEFAULT_QUOTA_BYTES { bytes + 1 } else { bytes }
 }
 
+/// Returns the quota that the operator has asked for.
+pub(crate) const fn as_shown(stored: u64) -> u64 {
+    if stored == as_chosen(DEFAULT_QUOTA_BYTES) { DEFAULT_QUOTA_BYTES } else { stored }
+}
+
 /// Gives the cluster its first quota, or warns that it has another one.
 pub(crate) fn follow_flag(api: &Api, bytes: u64) {
     loop {

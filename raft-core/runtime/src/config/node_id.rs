@@ -22,7 +22,7 @@ pub fn parse_node_id(text: &str) -> Result<u64> {
     let number = text.parse().ok().filter(|id| *id > 0);
     number.or_else(|| ordinal(&name)?.checked_add(1)).ok_or_else(|| {
         Error::Config(format!(
-            "`{name}` is not an id: use a number above 0, or a name with an ordinal such as kv-0"
+            "{name} is not a node id: use a number above 0, or a name with an ordinal such as kv-0"
         ))
     })
 }

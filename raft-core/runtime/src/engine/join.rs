@@ -27,12 +27,14 @@ const ID_IN_USE: &str =
     "another disk is a member with this id; choose another id, or remove the old member first";
 const REMOVED: &str = "it has been removed; stop it, or call `Admin::add`";
 
-type Attempt = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
+type Attempt = Pin<Box<dyn Future<Output = (Applicant, Result<()>)> + Send>>;
 
 /// Asks the cluster to add this node as a voter, for as long as its host is joining.
 pub(super) struct Join {
     port: Port,
     attempt: Option<Attempt>,
+    /// The disk that an earlier attempt has added. The host learns of that only when it has caught up.
+    added: Option<Incarnation>,
     last_problem: String,
 }
 
@@ -45,7 +47,7 @@ struct Applicant {
 
 impl Join {
     pub(super) const fn new(port: Port) -> Self {
-        Self { port, attempt: None, last_problem: String::new() }
+        Self { port, attempt: None, added: None, last_problem: String::new() }
     }
 
     #[cfg(feature = "io")]
@@ -61,16 +63,22 @@ impl Join {
     ) -> Option<String> {
         if !host.is_joining() {
             self.attempt = None;
+            self.added = None;
             return None;
         }
 
         let waker = &waker();
-        let start = || -> Attempt { Box::pin(Applicant::new(self.port.clone(), host).attempt()) };
+        let start = || -> Attempt {
+            Box::pin(Applicant::new(self.port.clone(), host, self.added).attempt())
+        };
         let attempt = self.attempt.get_or_insert_with(start);
-        let Poll::Ready(result) = attempt.as_mut().poll(&mut Context::from_waker(waker)) else {
+        let Poll::Ready((applicant, result)) =
+            attempt.as_mut().poll(&mut Context::from_waker(waker))
+        else {
             return None;
         };
         self.attempt = None;
+        self.added = applicant.was_added.then_some(applicant.claim.incarnation);
         waker.wake_by_ref();
 
         let Err(error) = result else {
@@ -95,15 +103,16 @@ impl Join {
 }
 
 impl Applicant {
-    fn new(port: Port, host: &Host) -> Self {
+    fn new(port: Port, host: &Host, added: Option<Incarnation>) -> Self {
         let claim =
             Claim { node: host.node().id(), incarnation: host.incarnation(), seat: Seat::VOTER };
-        Self { port, claim, was_added: host.was_added() }
+        Self { port, claim, was_added: host.was_added() || added == Some(host.incarnation()) }
     }
 
-    async fn attempt(mut self) -> Result<()> {
+    async fn attempt(mut self) -> (Self, Result<()>) {
         let result = self.request().await;
-        result.and(self.port.sleep(RETRY_INTERVAL).await.map(drop))
+        let paused = self.port.sleep(RETRY_INTERVAL).await.map(drop);
+        (self, result.and(paused))
     }
 
     async fn request(&mut self) -> Result<()> {

@@ -1,13 +1,17 @@
 //! Formats an event as one line of JSON.
 
-use std::{collections::BTreeMap, fmt, time::SystemTime};
+use std::{collections::BTreeMap, fmt};
 
 use tracing::{
     Event, Subscriber,
     field::{Field, Visit},
 };
 use tracing_subscriber::{
-    fmt::{FmtContext, FormatEvent, FormatFields, format::Writer},
+    fmt::{
+        FmtContext, FormatEvent, FormatFields,
+        format::Writer,
+        time::{FormatTime, SystemTime},
+    },
     registry::LookupSpan,
 };
 
@@ -41,8 +45,9 @@ where
         let mut fields = Fields::default();
         event.record(&mut fields);
 
-        let now = SystemTime::now().max(SystemTime::UNIX_EPOCH);
-        fields.0.insert("timestamp", humantime::format_rfc3339_micros(now).to_string());
+        let mut timestamp = String::new();
+        SystemTime.format_time(&mut Writer::new(&mut timestamp))?;
+        fields.0.insert("timestamp", timestamp);
         fields.0.insert("level", event.metadata().level().to_string());
         writeln!(writer, "{}", miniserde::json::to_string(&fields.0))
     }

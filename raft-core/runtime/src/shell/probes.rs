@@ -26,6 +26,12 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_BYTES_MAX: u64 = 16 << 10;
 const HEADERS_MAX: usize = 100;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const END_OF_HEAD: &str = "\r\n\r\n";
+
+struct Request {
+    page: Option<Page>,
+    is_head: bool,
+}
 
 /// Must be called in the context of a tokio runtime.
 pub(super) fn bind(address: &str) -> Result<TcpListener> {
@@ -55,13 +61,14 @@ pub(super) async fn serve(listener: TcpListener, port: Port, node: NodeId) {
 
         let exchange = timeout(CONNECTION_TIMEOUT, respond(socket, port.clone(), node));
         open.push_back(tokio::spawn(exchange).abort_handle());
-        // A complete request is then answered before a burst of connections can displace it.
+        // This gives the new task a chance to run before a burst of connections displaces it.
         tokio::task::yield_now().await;
     }
 }
 
 async fn respond(mut socket: TcpStream, port: Port, node: NodeId) -> io::Result<()> {
-    let response = match read_request(&mut socket).await? {
+    let Request { page, is_head } = read_request(&mut socket).await?;
+    let response = match page {
         Some(Page::Probe(passes)) => {
             let health = Admin::new(port, 0).health_of(node, Timeout::Default).await;
             health.map(|health| page::probe(health, passes, None))
@@ -72,10 +79,15 @@ async fn respond(mut socket: TcpStream, port: Port, node: NodeId) -> io::Result<
         }
         None => Ok(page::not_found()),
     };
-    socket.write_all(response.map_err(io::Error::other)?.as_bytes()).await
+
+    let mut response = response.map_err(io::Error::other)?;
+    if is_head && let Some(at) = response.find(END_OF_HEAD) {
+        response.truncate(at + END_OF_HEAD.len());
+    }
+    socket.write_all(response.as_bytes()).await
 }
 
-async fn read_request(socket: &mut TcpStream) -> io::Result<Option<Page>> {
+async fn read_request(socket: &mut TcpStream) -> io::Result<Request> {
     let mut socket = socket.take(REQUEST_BYTES_MAX);
     let mut head = Vec::new();
 
@@ -83,7 +95,8 @@ async fn read_request(socket: &mut TcpStream) -> io::Result<Option<Page>> {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut request = httparse::Request::new(&mut headers);
         if request.parse(&head).map_err(io::Error::other)?.is_complete() {
-            return Ok(request.path.and_then(|target| Page::at(target.split('?').next()?)));
+            let page = request.path.and_then(|target| Page::at(target.split('?').next()?));
+            return Ok(Request { page, is_head: request.method == Some("HEAD") });
         }
     }
     Err(io::ErrorKind::UnexpectedEof.into())

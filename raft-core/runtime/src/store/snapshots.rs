@@ -169,6 +169,11 @@ impl Snapshots {
         Ok(meta)
     }
 
+    /// Returns whether a restore has left a backup.
+    pub(crate) fn has_backup(&self) -> Result<bool, StoreError> {
+        Ok(backup::restored(&self.dir)?.is_some())
+    }
+
     /// Removes the backup that a restore has left, once the cluster has been bootstrapped.
     pub fn remove_backup(&mut self) -> Result<(), StoreError> {
         self.dir.remove(RESTORED_FILE)

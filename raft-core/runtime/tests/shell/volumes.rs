@@ -2,7 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raft_runtime::{Config, Handle, Health, NodeId, start, store::MemoryFs, transport::InProcess};
+use raft_runtime::{
+    Config, Handle, Health, Maintenance, NodeId, start, store::MemoryFs, transport::InProcess,
+};
 
 use crate::{Queue, enqueue, start_error, wait_until};
 
@@ -62,4 +64,38 @@ fn an_automatic_join_replaces_a_lost_disk_in_its_role() {
     assert_eq!(members.voters(), [1, 2, 3].map(NodeId));
     assert!(members.is_member(NodeId(4)));
     assert_eq!(voter.read(()).wait().unwrap(), 1);
+}
+
+#[test]
+fn a_start_that_has_found_no_cluster_does_not_prevent_a_bootstrap() {
+    let network = InProcess::new();
+    let volume = Arc::new(MemoryFs::new());
+    let initial = |id| config(&network, id).peers([(1, "n1"), (2, "n2")]).auto_join();
+
+    let early = start(initial(1).fs(volume.clone()).no_bootstrap(), Queue::default()).unwrap();
+    assert_eq!(early.health().wait().unwrap(), Health::NotMember);
+    early.shutdown().wait().unwrap();
+
+    let _second = start(initial(2), Queue::default()).unwrap();
+    start_ready(initial(1).fs(volume)).write(enqueue("a")).wait().unwrap();
+}
+
+#[test]
+fn an_automatic_join_does_not_discard_a_restored_backup() {
+    let network = InProcess::new();
+    let survivors = survivors_of_the_first_server(&network);
+    let scratch = tempfile::tempdir().unwrap();
+    let [backup, data] = ["backup", "data"].map(|name| scratch.path().join(name));
+    survivors[0].admin().backup(&backup).wait().unwrap();
+
+    Maintenance::new().restore(&backup, &data).unwrap();
+    let restored = || {
+        let config = Config::new().id(1).data(&data).transport(network.clone());
+        config.peers([(1, "n1"), (2, "n2"), (3, "n3")]).auto_join()
+    };
+    assert!(start_error(restored().no_bootstrap()).contains("has a restored backup"));
+
+    let server = start(restored(), Queue::default()).unwrap();
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(server.health().wait().unwrap(), Health::NotMember);
 }

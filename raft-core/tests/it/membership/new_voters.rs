@@ -109,7 +109,8 @@ fn a_leader_that_reaches_only_a_learner_does_not_block_the_next_election() {
     rig.lose_all();
 
     rig.expire(2);
-    rig.deliver(|it| it.to.0 != 1 && !matches!(it.message, Message::AppendEntries(_)));
+    rig.deliver(|it| it.to.0 == 3);
+    rig.deliver(|it| matches!(it.message, Message::VoteReply(_)));
     assert_eq!(rig.node(2).role(), Role::Leader);
     rig.deliver_among(&[2, 4]);
     rig.at(2).up = false;

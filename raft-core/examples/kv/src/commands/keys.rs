@@ -343,7 +343,10 @@ impl Run<'_> {
                 block_on(api.set_quota(size))?;
                 usage.quota_bytes = size;
             }
-            let (keys, used, quota) = (usage.keys, usage.used_bytes, usage.quota_bytes);
+
+            let keys = usage.keys;
+            let used = usage.used_bytes;
+            let quota = quota::as_shown(usage.quota_bytes);
             let line = match self.json {
                 true => json::usage(&usage).to_string(),
                 false => format!("{keys} keys use {used} bytes of a quota of {quota} bytes"),

@@ -181,7 +181,7 @@ impl Shared {
             gauges.extend([
                 ("keys", "Keys on this server.", usage.keys),
                 ("quota_used_bytes", "Bytes that count towards the quota.", usage.used_bytes),
-                ("quota_bytes", "The quota.", usage.quota_bytes),
+                ("quota_bytes", "The quota.", crate::quota::as_shown(usage.quota_bytes)),
             ]);
         }
         let lines = gauges.iter().map(|(name, help, value)| {
@@ -192,6 +192,10 @@ impl Shared {
 
     fn is_stalled(&self) -> bool {
         self.seconds_without_leader.load(Relaxed) >= STALL_SECONDS
+    }
+
+    fn is_unready(&self) -> bool {
+        self.seconds_without_leader.load(Relaxed) > 0
     }
 
     /// Fails if the local replica delivers no changes, although other servers may.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use axum::{
-    body::HttpBody,
+    body::{Body, HttpBody, to_bytes},
     extract::{Request, State},
     http::{HeaderMap, Method, StatusCode, Uri, header},
     middleware::Next,
@@ -59,11 +59,22 @@ pub(super) async fn reject_web_pages(
 }
 
 /// Rejects a request that would otherwise succeed with another meaning than its sender's.
-pub(super) async fn reject_ambiguity(request: Request, next: Next) -> Response {
-    match ambiguity(&request) {
-        Some(why) => Problem::bad_request(why).into_response(),
-        None => next.run(request).await,
+pub(super) async fn reject_ambiguity(mut request: Request, next: Next) -> Response {
+    if let Some(why) = ambiguity(&request) {
+        return Problem::bad_request(why).into_response();
     }
+
+    let takes_no_body = matches!(*request.method(), Method::GET | Method::DELETE);
+    if takes_no_body && !is_empty(std::mem::take(request.body_mut())).await {
+        let why = "this request takes no body; put its parameters into the URL";
+        return Problem::bad_request(why).into_response();
+    }
+    next.run(request).await
+}
+
+/// A body in chunks states no length, so it has to be read.
+async fn is_empty(body: Body) -> bool {
+    body.is_end_stream() || matches!(timeout(BODY_TIME, to_bytes(body, 0)).await, Ok(Ok(_)))
 }
 
 fn ambiguity(request: &Request) -> Option<String> {
@@ -74,23 +85,23 @@ fn ambiguity(request: &Request) -> Option<String> {
         return Some(format!("the header {name} has several values; send one"));
     }
 
-    let has_body = request.body().size_hint().lower() > 0;
-    if has_body && matches!(*request.method(), Method::GET | Method::DELETE) {
-        return Some("this request takes no body; put its parameters into the URL".into());
-    }
     if request.method().is_safe() {
         return None;
     }
 
     let conditions = [header::IF_MATCH, header::IF_NONE_MATCH, header::IF_UNMODIFIED_SINCE];
-    let encoding = headers.get(header::CONTENT_ENCODING);
+    let is_other = |name: header::HeaderName, plain: &[u8]| {
+        headers.get_all(name).iter().any(|it| !it.as_bytes().eq_ignore_ascii_case(plain))
+    };
     let why = if conditions.iter().any(|name| headers.contains_key(name)) {
         "the headers If-Match, If-None-Match and If-Unmodified-Since are not supported; use the \
          condition `version_is` or `exists`"
     } else if headers.contains_key(header::CONTENT_RANGE) {
         "the header Content-Range is not supported; send the whole value"
-    } else if encoding.is_some_and(|it| !it.as_bytes().eq_ignore_ascii_case(b"identity")) {
-        "the server does not decode a body; send it without the header Content-Encoding"
+    } else if is_other(header::CONTENT_ENCODING, b"identity")
+        || is_other(header::TRANSFER_ENCODING, b"chunked")
+    {
+        "the server does not decode a body; send it uncompressed, without Content-Encoding"
     } else {
         return None;
     };

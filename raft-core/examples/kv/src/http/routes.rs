@@ -77,6 +77,18 @@ pub(super) fn only_probes(shared: &Arc<Shared>, problem: Problem) -> Router {
 }
 
 impl Shared {
+    async fn outcome_of(&self, transaction: Transaction) -> Result<Outcome, Problem> {
+        // A transaction with a key needs version 2 anyway, and may have a result without a leader.
+        if transaction.idempotency_key.is_none() {
+            self.require_upgrade().await?;
+        } else if self.is_unready()
+            && let Some(outcome) = self.api.stored_outcome(transaction.clone(), false).await?
+        {
+            return Ok(outcome);
+        }
+        Ok(self.api.transact(transaction).await?)
+    }
+
     async fn require_upgrade(&self) -> Result<(), Failure> {
         self.api.require("the HTTP API").await
     }
@@ -113,11 +125,7 @@ impl Shared {
         transaction: Transaction,
         describe: fn(&Outcome) -> (StatusCode, Value),
     ) -> Reply {
-        // A transaction with a key needs version 2 anyway, and may have a result without a leader.
-        if transaction.idempotency_key.is_none() {
-            self.require_upgrade().await?;
-        }
-        let outcome = self.api.transact(transaction).await?;
+        let outcome = self.outcome_of(transaction).await?;
         let (status, body) = describe(&outcome);
         let mut response = respond(status, &body);
         if outcome.is_replayed {

@@ -200,6 +200,15 @@ fn ambiguous_requests_are_rejected_and_usual_spellings_are_accepted() {
         assert_eq!(cluster.call(0, request, headers, body.as_bytes()).0, 400, "{headers}{body}");
     }
 
+    for (chunks, status) in [("3\r\na=1\r\n", "400"), ("", "200")] {
+        let mut socket = TcpStream::connect(&cluster.http[0]).unwrap();
+        let head = "GET /livez HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked";
+        socket.write_all(format!("{head}\r\n\r\n{chunks}0\r\n\r\n").as_bytes()).unwrap();
+
+        let line = BufReader::new(socket).lines().next().unwrap().unwrap();
+        assert!(line.contains(status), "{line}");
+    }
+
     cluster.ok(0, "PUT /v1/keys/a?exists=False", b"x");
     let nulls =
         br#"{"if": null, "then": [{"op": "delete", "key": "a", "value": null, "ttl": null}]}"#;

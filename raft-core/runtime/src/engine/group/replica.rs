@@ -749,7 +749,12 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn skip(&mut self, now: Instant, index: LogIndex, digest: u64) -> Result<(), String> {
-        self.step(now, Input::SkipEntry { index, digest }).map_err(|why| why.to_string())
+        self.step(now, Input::SkipEntry { index, digest }).map_err(|why| {
+            format!(
+                "the leader does not skip entry {index} ({why}); check in the status that all members \
+                 have failed at this index and digest"
+            )
+        })
     }
 
     fn comparer(&self) -> &Comparer {

@@ -72,6 +72,10 @@ impl PendingBootstrap {
         pending
     }
 
+    pub(super) const fn has_backup(&self) -> bool {
+        self.arguments.digest != 0
+    }
+
     pub(super) fn deadline(&self) -> Instant {
         self.listens_until.map_or(self.report_at, |until| until.min(self.report_at))
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{ChangeError, Incarnation, Instant, Node, NodeId, Role};
+use raft_core::{ChangeError, Incarnation, Instant, LogIndex, Node, NodeId, Role};
 
 use super::{
     outbox::Outbox,
@@ -175,7 +175,10 @@ pub(super) fn remember_claim(own: &Node, node: NodeId, greeting: &Greeting, seat
         && greeting.hello.disks.get(&node) != Some(&members.incarnation(node));
 
     let extension = greeting.extension.as_ref();
+    let is_blank = extension.is_some_and(|it| it.configuration_index == LogIndex::ZERO);
     let claim = match extension.and_then(|it| it.damage.as_ref()).map(|damage| damage.stage) {
+        // An empty disk says nothing about the member with its id, whose role it may still need.
+        None if has_id_of_another && is_blank => return,
         None => extension.and_then(|it| it.claim).filter(|_| !has_id_of_another),
         Some(RepairStage::Rebuilding(Some(seat))) => Some(seat),
         Some(_) => return,

@@ -16,6 +16,8 @@ const HEADER_BYTES: usize = 320;
 const FLAGS: usize = 9;
 const TWO_PHASE_FLAG: u8 = 4;
 const SEAL: Range<usize> = 56..64;
+/// The offsets of the file format in the two commit slots.
+const VERSIONS: [usize; 2] = [64, 192];
 const TAG: [u8; 4] = *b"sums";
 
 /// The header of redb's file format 3.
@@ -40,6 +42,12 @@ impl Header {
         // such a commit, and only redb's own verification can tell that from corruption.
         let is_two_phase = header.0[FLAGS] & TWO_PHASE_FLAG != 0;
         Ok(if is_two_phase { header.sealed() } else { header })
+    }
+
+    /// redb reads the format before the checksum, and would take a flipped bit for an older format.
+    pub(super) fn has_two_formats(&self) -> bool {
+        let [first, second] = VERSIONS.map(|at| self.0[at]);
+        first != second
     }
 
     pub(super) fn has_seal(&self) -> bool {

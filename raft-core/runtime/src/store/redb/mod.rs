@@ -152,7 +152,12 @@ fn guard<T>(path: &str, call: impl FnOnce() -> Result<T, Error>) -> Result<T, St
 impl Guarded {
     fn open(dir: &Dir, file: File) -> Result<Self, StoreError> {
         let path = file.path.clone();
-        let file = WithReserve::new(dir, Box::new(Parts::open(dir, file)?));
+        let parts = Parts::open(dir, file)?;
+        if header::Header::read(&parts).is_ok_and(|header| header.has_two_formats()) {
+            return Err(StoreError::corrupt(&path, "its header states two file formats"));
+        }
+
+        let file = WithReserve::new(dir, Box::new(parts));
         let backend = guard(&path, || Ok(Backend::guarded(Box::new(file))?))?;
         let mut builder = Database::builder();
         builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);

@@ -39,9 +39,21 @@ impl Host {
             self.record.is_returning = true;
             self.may_enter = false;
             self.needs_refresh = true;
-        } else if self.report(now).health().is_ready() {
+        } else if self.is_id_listed(now) {
+            // An operator means any later removal.
             self.may_enter = false;
         }
+    }
+
+    /// Returns whether the cluster is known to have a member with this node's id at present.
+    fn is_id_listed(&self, now: Instant) -> bool {
+        let me = self.node().id();
+        let leader = self.node().status().leader;
+        let greeting = leader.and_then(|leader| self.resources.peers.greeting(leader));
+
+        leader == Some(me)
+            || greeting.is_some_and(|it| it.hello.disks.contains_key(&me))
+            || self.report(now).is_other_disk_member()
     }
 
     /// Has the leader treat the other disk like a corrupt one. It then proves that the other members have a

@@ -188,7 +188,18 @@ impl Host {
         self.bootstrap.take_if(|_| !self.main.is_blank());
         let Some(pending) = &mut self.bootstrap else { return Ok(()) };
 
-        match pending.decide(now, &self.resources.peers) {
+        let decision = match pending.decide(now, &self.resources.peers) {
+            // Joining would discard the backup.
+            Decision::Abandon(node) if self.may_enter && pending.has_backup() => {
+                Decision::Wait(format!(
+                    "this node has a restored backup, but {node} belongs to an existing cluster; stop the \
+                     servers of that cluster, or delete this node's directory to join it"
+                ))
+            }
+            decision => decision,
+        };
+
+        match decision {
             Decision::Wait(why) => {
                 if pending.take_report(now) {
                     self.note(Defence::BootstrapDelayed);

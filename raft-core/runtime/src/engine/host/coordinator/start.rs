@@ -44,6 +44,10 @@ use crate::{
     util::nanos,
 };
 
+const BACKUP_UNUSED: &str = "the data directory has a restored backup, which only a bootstrap uses: \
+    start this node as one of --peers, without --no-bootstrap or, for kv, with --new. To join an existing \
+    cluster instead, delete the directory";
+
 impl Host {
     pub(in crate::engine) fn start<F: Format + Replicated + Send>(
         settings: &Settings,
@@ -96,8 +100,13 @@ impl Host {
         let is_new = is_blank && damage.is_none() && seat.flatten().is_none();
         let is_joining = match own.start {
             Start::Join => is_new || saved_record.is_joining,
-            _ => own.joins_automatically && saved_record.is_joining,
+            // The earlier start may have found no cluster, so only a trace of one rules out a bootstrap.
+            _ => own.joins_automatically && saved_record.is_joining && (!is_new || seat.is_some()),
         };
+        if own.joins_automatically && is_joining && is_new && storage.files(id).has_backup()? {
+            return Err(Error::Config(BACKUP_UNUSED.into()));
+        }
+
         let mut bootstrap = None;
         let mut corrupt_backup = None;
         if !is_blank {
