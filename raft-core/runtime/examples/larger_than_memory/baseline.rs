@@ -1,4 +1,4 @@
-//! The same work without a cluster, with which the program compares its servers.
+//! The baselines, which do the work of the servers without a cluster.
 
 use std::{
     fs::File,

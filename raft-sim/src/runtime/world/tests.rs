@@ -63,6 +63,28 @@ fn a_server_that_starts_from_an_older_directory_has_lost_durable_writes() {
     assert_eq!(violation.rule(), Rule::StoreDurable);
 }
 
+#[test]
+fn a_leader_whose_disk_hangs_is_replaced_long_before_it_counts_as_stalled() {
+    const SECOND_NS: u64 = 1_000_000_000;
+
+    let mut plan = swarm::plan("calm", 0).unwrap();
+    plan.voters = 3;
+    plan.knobs.election_ns = SECOND_NS / 2;
+    plan.chaos_ns = 20 * SECOND_NS;
+    let schedule = swarm::schedule(plan, 0, "runtime");
+    let sample = Sample { padding: 0, ballast: 0 };
+    let options = RunOptions::default();
+
+    let mut world = World::new(&sample, &schedule, &options, RuleSet::default());
+    world.queue_schedule();
+    world.run_until(3 * SECOND_NS);
+    let hung = world.leader().unwrap();
+    world.hosts[hung].process.as_mut().unwrap().disk_hangs_until = 20 * SECOND_NS;
+
+    world.run_until(6 * SECOND_NS);
+    assert_ne!(world.leader().unwrap(), hung);
+}
+
 /// Runs three voters without faults until they have a leader, calls `tamper` with the leader's host,
 /// and returns the reason of the violation that follows.
 fn violation_after(tamper: impl FnOnce(&mut World<'_, Sample>, usize)) -> String {
