@@ -27,6 +27,7 @@ mod tapes;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod work;
 
 use core::cell::{Cell, RefCell};
 use std::{collections::BTreeMap, rc::Rc};

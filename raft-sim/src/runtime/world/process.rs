@@ -1,4 +1,4 @@
-//! Runs one process: its engine, its work queues and the tasks that use its handle.
+//! Runs one process: its engine and the tasks that use its handle.
 
 use core::{
     pin::pin,
@@ -25,7 +25,7 @@ use crate::{
     oracle::{Details, Phase, hung_leader::PendingWrite, servers},
     random::prf::Prf,
     runtime::{Application, ledger::SharedLedger},
-    schedule::{DiskOpId, check::TIME_MAX_NS, plan::AxisId},
+    schedule::check::TIME_MAX_NS,
     units::Ns,
     world::clock::Clock,
 };
@@ -34,8 +34,6 @@ use crate::{
 const SPINS_MAX: usize = 10_000;
 /// The interval below which a timer counts as immediate.
 const IMMEDIATE_NS: Ns = 1_000;
-/// The number of jobs in one work queue that counts as unbounded growth.
-const WORK_MAX: usize = 1_000;
 
 /// An engine with its handle, and with a `Runtime` if the run has named groups.
 pub(super) struct Started<A: Application> {
@@ -69,11 +67,12 @@ pub(super) struct Process<'a, A: Application> {
     started_at: Ns,
     /// The time of the earliest timer in the queue.
     timer: Option<Ns>,
-    spins: usize,
+    /// The number of turns in a row after which the engine's timer was immediate.
+    immediate_timers: usize,
     /// The addresses that the process has tried.
     pub(super) dialed: BTreeSet<String>,
     pub(super) work: BTreeMap<WorkQueue, VecDeque<Work>>,
-    works_started: u64,
+    pub(super) works_started: u64,
     /// The times until which the process is paused, its disk hangs and its state machine hangs.
     pub(super) paused_until: Ns,
     pub(super) disk_hangs_until: Ns,
@@ -81,8 +80,44 @@ pub(super) struct Process<'a, A: Application> {
     /// The start of the current pause.
     pub(super) paused_at: Option<Ns>,
     /// The queues whose first work waits for one of these times.
-    stalled: Vec<WorkQueue>,
+    pub(super) stalled: Vec<WorkQueue>,
     pub(super) pending_write: Option<PendingWrite>,
+}
+
+impl<A: Application> Process<'_, A> {
+    /// Runs the engine and the tasks until they wait. Returns `None` if they are in a busy loop.
+    fn run_until_idle(&mut self, now: Instant) -> Option<Vec<Action>> {
+        let mut actions = Vec::new();
+        for _ in 0..SPINS_MAX {
+            if let Some(action) = self.engine.poll(now) {
+                actions.push(action);
+            } else if !self.caller.tasks.run() {
+                return Some(actions);
+            }
+        }
+        None
+    }
+
+    /// Follows the engine's deadline, and returns its world time if it needs a new timer event.
+    fn update_timer(&mut self, clock: &Clock, now: Ns) -> Option<Ns> {
+        let Some(deadline) = self.engine.deadline().filter(|at| at.0 < TIME_MAX_NS) else {
+            self.immediate_timers = 0;
+            return None;
+        };
+
+        let at = clock.world(deadline.0.saturating_add(self.started_at));
+        if at < now + IMMEDIATE_NS {
+            self.immediate_timers += 1;
+        } else {
+            self.immediate_timers = 0;
+        }
+
+        if self.timer.is_some_and(|timer| timer <= at) {
+            return None;
+        }
+        self.timer = Some(at);
+        self.timer
+    }
 }
 
 /// The tasks of a process, which end with it.
@@ -231,7 +266,7 @@ impl<'a, A: Application> World<'a, A> {
             groups: None,
             started_at: clock.local(self.watch.now),
             timer: None,
-            spins: 0,
+            immediate_timers: 0,
             dialed: BTreeSet::new(),
             work: BTreeMap::new(),
             works_started: 0,
@@ -256,12 +291,18 @@ impl<'a, A: Application> World<'a, A> {
         }
         caller.watch_leadership();
 
-        // Without a subscriber, commands are applied on a faster path.
         if let Some(node) = engine.node()
-            && self.schedule.key.k1 >> (8 + host) & 1 == 0
+            && self.has_subscriber(host)
         {
             caller.subscribe(node.id(), node.last());
         }
+    }
+
+    /// Returns whether the server on `host` gets a subscriber. One bit of the schedule's key decides,
+    /// because a server without one applies commands on a faster path.
+    fn has_subscriber(&self, host: usize) -> bool {
+        const FIRST_BIT: usize = 8;
+        self.schedule.key.k1 & (1 << (FIRST_BIT + host)) == 0
     }
 
     /// Drops the process on `host` without notifying the network or the disk.
@@ -286,7 +327,9 @@ impl<'a, A: Application> World<'a, A> {
             }
         }
 
-        receivers.into_iter().for_each(|host| self.drive(host as usize));
+        for host in receivers {
+            self.drive(host as usize);
+        }
     }
 
     /// Notifies the engines of the bytes that the network has just taken. That causes no action, so
@@ -321,31 +364,22 @@ impl<'a, A: Application> World<'a, A> {
 
         let local = Instant(clock.local(read_at) - process.started_at);
         process.paused_at = None;
-        let mut actions = Vec::new();
-        let mut spins = 0;
-        while spins < SPINS_MAX {
-            match process.engine.poll(local) {
-                Some(action) => actions.push(action),
-                None if process.caller.tasks.run() => {}
-                None => break,
-            }
-            spins += 1;
-        }
+        let actions = process.run_until_idle(local);
 
-        let deadline = process.engine.deadline().filter(|at| at.0 < TIME_MAX_NS);
-        let deadline = deadline.map(|at| clock.world(at.0.saturating_add(process.started_at)));
-        let is_immediate = deadline.is_some_and(|at| at < now + IMMEDIATE_NS);
-        process.spins = if is_immediate { process.spins + 1 } else { 0 };
-        let is_spinning = spins.max(process.spins) >= SPINS_MAX;
-        if let Some(at) = deadline.filter(|at| process.timer.is_none_or(|timer| *at < timer)) {
-            process.timer = Some(at);
+        let new_timer = process.update_timer(clock, now);
+        let timer_spins = process.immediate_timers >= SPINS_MAX;
+        if let Some(at) = new_timer {
             self.push_at(at.max(now), Event::Timer { host });
         }
-        if is_spinning {
-            self.record(servers::report_spinning(&self.hosts[host].name));
-            return;
-        }
 
+        match actions {
+            Some(actions) if !timer_spins => self.finish_turn(host, actions),
+            _ => self.record(servers::report_spinning(&self.hosts[host].name)),
+        }
+    }
+
+    /// Checks the turn of the engine on `host`, and carries out its actions until a fault strikes.
+    fn finish_turn(&mut self, host: usize, actions: Vec<Action>) {
         self.count_defences(host);
         let trigger = self.report_steps(host);
         self.check_group_steps(host);
@@ -355,15 +389,17 @@ impl<'a, A: Application> World<'a, A> {
         self.observe_groups(host);
 
         let carried_out = trigger.map_or(usize::MAX, |trigger| trigger.actions_before());
-        actions.into_iter().take(carried_out).for_each(|action| self.carry_out(host, action));
+        for action in actions.into_iter().take(carried_out) {
+            self.carry_out(host, action);
+        }
         if let Some(trigger) = trigger {
             self.strike(host, trigger);
         }
     }
 
     fn carry_out(&mut self, host: usize, action: Action) {
-        if let (Action::Dial { address, .. }, Some(process)) =
-            (&action, &mut self.hosts[host].process)
+        if let Action::Dial { address, .. } = &action
+            && let Some(process) = &mut self.hosts[host].process
         {
             process.dialed.insert(address.clone());
         }
@@ -372,22 +408,6 @@ impl<'a, A: Application> World<'a, A> {
             Some(Action::Run(work)) => self.queue_work(host, work),
             Some(Action::Log(level, line)) => self.on_log(host, level, &line),
             Some(Action::Stop) => self.on_stop(host),
-            _ => {}
-        }
-    }
-
-    fn queue_work(&mut self, host: usize, work: Work) {
-        let Some(process) = &mut self.hosts[host].process else { return };
-        let queue = work.queue();
-        let jobs = process.work.entry(queue).or_default();
-        jobs.push_back(work);
-
-        match jobs.len() {
-            1 => self.start_work(host, queue),
-            WORK_MAX => {
-                let name = &self.hosts[host].name;
-                self.record(servers::report_backlog(name, queue, WORK_MAX));
-            }
             _ => {}
         }
     }
@@ -418,64 +438,6 @@ impl<'a, A: Application> World<'a, A> {
         } else if self.phase != Some(Phase::Quiesce) {
             self.push_after(0, Event::Start { host });
         }
-    }
-
-    /// Schedules the completion of the first work in `queue`, if there is one.
-    fn start_work(&mut self, host: usize, queue: WorkQueue) {
-        let Host { process: Some(process), boots: boot, .. } = &mut self.hosts[host] else {
-            return;
-        };
-        let Some(work) = process.work.get(&queue).and_then(VecDeque::front) else { return };
-        let boot = *boot;
-        let is_quick = work.is_quick();
-        let nth = process.works_started;
-        process.works_started += 1;
-
-        let (kind, floor_ns) = match queue {
-            WorkQueue::Log => (DiskOpId::WRITE, self.sizes.write_ns),
-            WorkQueue::Files => (DiskOpId::READ, 0),
-            WorkQueue::Machine(_) => (DiskOpId::APPLY, 0),
-        };
-        let id = DiskOpId { node: host as u64 + 1, boot, kind, first: 0, last: 0, nth };
-        let (latency_ns, axes) = if is_quick { (0, 0) } else { self.fates.disk_with_axes(&id) };
-        for axis in [AxisId::DiskLatency, AxisId::SlowNode] {
-            self.stats.axes[axis as usize].injected += u64::from(axes >> axis as u32 & 1);
-        }
-
-        self.push_after(latency_ns.max(floor_ns), Event::WorkDone { host, boot, queue });
-    }
-
-    pub(super) fn on_work_done(&mut self, host: usize, boot: u64, queue: WorkQueue) {
-        let now = self.now();
-        if self.hosts[host].boots != boot {
-            return;
-        }
-        let Some(process) = &mut self.hosts[host].process else { return };
-
-        let is_disk = !matches!(queue, WorkQueue::Machine(_));
-        let hangs_until =
-            if is_disk { process.disk_hangs_until } else { process.machine_hangs_until };
-        if hangs_until.max(process.paused_until) > now {
-            process.stalled.push(queue);
-            return;
-        }
-
-        let Some(work) = process.work.get_mut(&queue).and_then(VecDeque::pop_front) else { return };
-        let job = process.works_started;
-        self.arm_disk_trigger(host);
-        let rehearsal = if is_disk { self.prepare_rehearsal(host, job) } else { None };
-        let completion = work.run();
-        self.record_files(host);
-        if let Some(word) = rehearsal {
-            self.rehearse(host, word);
-        }
-        if self.strike_if_disk_crashed(host) {
-            return;
-        }
-
-        self.start_work(host, queue);
-        self.hosts[host].handle(now, EngineEvent::Finished(completion));
-        self.drive(host);
     }
 
     /// Continues whatever no longer waits for a pause or a hang on `host`.
