@@ -158,6 +158,8 @@ struct World<'s> {
     /// Whether the latest operator request was accepted.
     operation_accepted: bool,
     versions: faults::versions::Versions,
+    /// The latest time to which a pause may have postponed an event.
+    last_pause_end: Ns,
     poison: faults::poison::Poison,
     replacement: operator::replace_disk::DiskReplacement,
     recovery: operator::recover::RecoveryState,
@@ -254,6 +256,7 @@ impl<'s> World<'s> {
             snapshots_taken: 0,
             operation_accepted: false,
             versions: faults::versions::Versions::new(mixed, nodes),
+            last_pause_end: 0,
             poison: faults::poison::Poison::default(),
             replacement: operator::replace_disk::DiskReplacement::default(),
             recovery: operator::recover::RecoveryState::default(),

@@ -20,6 +20,9 @@ pub(super) const PHASE_TIMEOUTS: u64 = 30;
 const QUIESCE_TIMEOUTS: u64 = 60;
 /// The deadline for the probe write if an election or the probe is delayed, in election timeouts.
 const SLOW_SETTLE_TIMEOUTS: u64 = 90;
+/// The number of election timeouts after healing for which a pause may still delay a node's work.
+/// This is the longest pause of a generated plan, which [`PHASE_TIMEOUTS`] allows for.
+const POSTPONED_TIMEOUTS: u64 = 20;
 /// The number of consecutive slow writes for which a deadline allows.
 const SLOW_WRITES_PER_PHASE: u64 = 60;
 /// The election priority that healing gives to a node.
@@ -277,6 +280,7 @@ impl World<'_> {
                 self.heal_node(n);
             }
         }
+        self.release_postponed_work();
         self.poison.disarm();
         self.finish_upgrades();
 
@@ -285,6 +289,31 @@ impl World<'_> {
         self.set_deadline(self.settle_timeout());
         if !self.withholds_probe {
             self.send_probe();
+        }
+    }
+
+    /// Completes the drivers' work now if a pause may have postponed it for too long. Nodes wait for
+    /// these events without a timeout, whereas they retry a postponed message.
+    fn release_postponed_work(&mut self) {
+        let now = self.watch.now;
+        let delay_max = self.election().saturating_mul(POSTPONED_TIMEOUTS);
+        if self.last_pause_end.saturating_sub(now) <= delay_max {
+            return;
+        }
+
+        let work = self.queue.remove_where(|event| {
+            matches!(
+                event,
+                Event::WriteAck { .. }
+                    | Event::ReadDone { .. }
+                    | Event::SnapshotDone { .. }
+                    | Event::SnapshotArrives(_)
+                    | Event::Transfer { .. }
+                    | Event::Bootstrap { .. }
+            )
+        });
+        for event in work {
+            self.push(now, Class::Storage, 0, 0, event);
         }
     }
 

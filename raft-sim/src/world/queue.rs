@@ -146,6 +146,12 @@ impl<T> Queue<T> {
         }
     }
 
+    /// Removes and returns the events that match `predicate`. Their keys stay queued, and
+    /// [`Queue::pop`] skips them.
+    pub(crate) fn remove_where(&mut self, predicate: impl Fn(&T) -> bool) -> Vec<T> {
+        self.slab.iter_mut().filter_map(|slot| slot.take_if(|body| predicate(body))).collect()
+    }
+
     /// Moves all queued events into the presorted list, without changing their order. Must be
     /// called at most once.
     pub(crate) fn begin(&mut self) {

@@ -56,6 +56,24 @@ fn a_fault_hits_the_leader_wherever_it_names_it() {
 }
 
 #[test]
+fn healing_acknowledges_the_writes_that_a_long_pause_has_postponed() {
+    // The disk is slow, so that a write is in flight when the pause starts.
+    let pause = json!({ "kind": "pause", "node": 1, "for_ns": 1000 * SECOND });
+    let outcome = traced(&read(&json!({
+        "plan": {
+            "voters": 1,
+            "disk": { "latency_min_ns": SECOND / 20 },
+            "work": { "think_mean_ns": SECOND / 1000 },
+        },
+        "heal_at_ns": 2 * SECOND,
+        "faults": [{ "at_ns": SECOND, "fault": pause }],
+    })));
+
+    assert_eq!(outcome.verdict, Verdict::Clean);
+    assert!(outcome.trace.iter().any(|line| line.ev == "write-told"));
+}
+
+#[test]
 fn without_a_leader_the_fault_is_counted_as_not_applied() {
     let outcome = traced(&read(&with_fault(1, &json!({ "kind": "pause", "node": "leader" }))));
     let pauses = outcome.stats.axes[AxisId::Pause as usize];

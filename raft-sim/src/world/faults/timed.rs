@@ -180,6 +180,7 @@ impl World<'_> {
         if let Some(n) = target {
             let host = &mut self.hosts[n];
             host.paused_until = host.paused_until.max(self.watch.now.saturating_add(duration));
+            self.last_pause_end = self.last_pause_end.max(host.paused_until);
         }
         self.count_fault(Axis::Pause, target.is_some());
     }
@@ -362,7 +363,7 @@ impl World<'_> {
     /// Resumes the paused node `n` immediately.
     pub(crate) fn resume_now(&mut self, n: usize) {
         // Events that the pause postponed stay queued for its original end, so new events overtake
-        // them.
+        // them, unless `release_postponed_work` moves them.
         self.hosts[n].paused_until = self.hosts[n].paused_until.min(self.watch.now);
         self.hosts[n].cancel_timer();
         self.arm_timer(n);
