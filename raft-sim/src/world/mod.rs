@@ -255,7 +255,7 @@ impl<'s> World<'s> {
             unknown_ops: 0,
             snapshots_taken: 0,
             operation_accepted: false,
-            versions: faults::versions::Versions::new(mixed, nodes),
+            versions: faults::versions::Versions::new(mixed),
             last_pause_end: 0,
             poison: faults::poison::Poison::default(),
             replacement: operator::replace_disk::DiskReplacement::default(),

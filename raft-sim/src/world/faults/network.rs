@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::{
     explain::evidence::Evidence,
-    oracle::{Fact, Observation},
+    oracle::{Fact, Observation, coverage::Mark},
     process::{Input, MessageKind, erased::AnyMessage},
     schedule::MessageId,
     world::{
@@ -29,10 +29,13 @@ impl World<'_> {
     pub(crate) fn send(&mut self, n: usize, to: NodeId, message: AnyMessage) {
         let Some(target) = self.host_index(to) else { return };
         let label = message.label();
-        if let Some(wording) = message.wording()
-            && !self.note_encoded(n, usize::from(target), wording, &label)
-        {
-            return;
+        if let Some(wording) = message.wording() {
+            if !wording.sayable {
+                // The wire version for this receiver cannot represent the message.
+                self.watch.see(Observation::Met { mark: Mark::MessageNotInVersion });
+                return;
+            }
+            self.record_wire_version(n, usize::from(target), wording.version, &label);
         }
 
         // Skip the monitors for client traffic, which may be sent regardless of the node's state.

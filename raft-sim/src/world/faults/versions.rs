@@ -4,47 +4,92 @@
 //! valid only while no log contains an entry kind that the older level does not know. A node that
 //! is downgraded anyway must disable itself for that reason instead of skipping the entry. After
 //! the node has been upgraded again, the operator re-enables it.
+//!
+//! A *level* belongs to a node, and a *wire version* to a message. The two are comparable, because a
+//! node at level `k` can decode the wire versions up to `k`.
 
 use raft_core::{DisableReason, EntryKind, Options};
 
 use crate::{
+    collections::FixedMap,
     oracle::{Fact, Observation, coverage::Mark},
-    process::{Entry, Input, MessageLabel, Wording},
+    process::{Entry, Input, MessageLabel},
     schedule::{Operation, strike::Demand},
     units::Ns,
     world::World,
 };
 
-/// The state of wire version negotiation between nodes.
-#[derive(Debug, Default)]
+/// The wire versions that the nodes have used with each other.
+#[derive(Debug)]
 pub(crate) struct Versions {
-    /// Whether the run has mixed versions, in which case messages are encoded and decoded.
-    pub(crate) mixed: bool,
-    /// The wire version of the last message, for each pair of sender and receiver.
-    last_sent: Vec<Option<u8>>,
+    /// Whether the run mixes levels, in which case messages are encoded and decoded.
+    mixed: bool,
+    /// The wire version of the last message, by the host indexes of its sender and its receiver.
+    last_sent: FixedMap<(usize, usize), u8>,
 }
 
 impl Versions {
-    pub(crate) fn new(mixed: bool, nodes: usize) -> Self {
-        Self { mixed, last_sent: if mixed { vec![None; nodes * nodes] } else { Vec::new() } }
+    pub(crate) fn new(mixed: bool) -> Self {
+        Self { mixed, last_sent: FixedMap::default() }
+    }
+
+    /// Returns whether either node has sent a message to the other.
+    fn have_had_contact(&self, a: usize, b: usize) -> bool {
+        self.last_sent.contains_key(&(a, b)) || self.last_sent.contains_key(&(b, a))
+    }
+
+    /// Records the wire version of a message, and returns that of the previous message on its link.
+    fn record(&mut self, from: usize, to: usize, version: u8) -> Option<u8> {
+        self.last_sent.insert((from, to), version)
     }
 }
 
 impl World<'_> {
-    /// Returns the protocol version with which node `n` starts, or `None` if the run does not mix
-    /// versions.
+    /// Returns the level at which node `n` boots, or `None` if the run does not mix levels.
     pub(crate) fn level(&self, n: usize) -> Option<u8> {
         self.versions.mixed.then(|| self.hosts[n].level)
     }
 
-    /// Returns whether all nodes that may still participate run the newest protocol version.
+    /// Returns whether all nodes run the newest level, except those that healing has excluded.
     pub(crate) fn all_at_newest_level(&self) -> bool {
-        let mut taking_part = self.hosts.iter().filter(|host| !host.excluded);
-        taking_part.all(|host| host.level == Options::LEVEL_MAX)
+        self.hosts.iter().all(|host| host.excluded || host.level == Options::LEVEL_MAX)
     }
 
-    /// Returns whether any log or pending write contains an entry that protocol version `level`
-    /// does not support.
+    /// Upgrades or downgrades node `n` to `level`. Returns whether its level has changed.
+    ///
+    /// A running node restarts after `down_ns`. An invalid downgrade is skipped unless
+    /// `allow_invalid` is set.
+    pub(crate) fn restart_at_level(
+        &mut self,
+        n: usize,
+        level: u8,
+        down_ns: Ns,
+        allow_invalid: bool,
+    ) -> bool {
+        let old_level = self.hosts[n].level;
+        if !self.versions.mixed || level == old_level {
+            return false;
+        }
+
+        let is_downgrade = level < old_level;
+        if is_downgrade && !allow_invalid && self.has_entry_unknown_to(level) {
+            return false;
+        }
+
+        let node = self.hosts[n].id;
+        let mark = if is_downgrade { Mark::NodeDowngraded } else { Mark::NodeUpgraded };
+        self.watch.note(|| format!("{node} goes from level {old_level} to {level}"));
+        self.watch.see(Observation::Met { mark });
+
+        self.hosts[n].level = level;
+        if self.hosts[n].process.is_some() {
+            self.crash(n, false);
+            self.boot_later(n, down_ns, 0);
+        }
+        true
+    }
+
+    /// Returns whether any log or pending write contains an entry that `level` does not support.
     fn has_entry_unknown_to(&self, level: u8) -> bool {
         let unknown = |entry: &Entry| !EntryKind(entry.kind).is_known(level);
         self.hosts.iter().any(|host| {
@@ -53,58 +98,13 @@ impl World<'_> {
         })
     }
 
-    /// Restarts node `n` with protocol version `level` after `down_ns`. An invalid downgrade is
-    /// performed only if `hostile` is set. Returns whether the version changed.
-    pub(crate) fn restart_at_level(
-        &mut self,
-        n: usize,
-        level: u8,
-        down_ns: Ns,
-        hostile: bool,
-    ) -> bool {
-        let host = &self.hosts[n];
-        let before = host.level;
-        if !self.versions.mixed || before == level {
-            return false;
-        }
-        if level < before && !hostile && self.has_entry_unknown_to(level) {
-            // The manual forbids this downgrade.
-            return false;
-        }
-
-        let node = host.id;
-        self.hosts[n].level = level;
-        self.watch.note(|| format!("{node} goes from level {before} to {level}"));
-        let mark = if level > before { Mark::NodeUpgraded } else { Mark::NodeDowngraded };
-        self.watch.see(Observation::Met { mark });
-
-        if self.hosts[n].process.is_some() {
-            self.crash(n, false);
-            self.boot_later(n, down_ns, 0);
-        }
-        true
-    }
-
-    /// Upgrades all remaining nodes during healing, if the fault plan or the state of the cluster
-    /// requires it.
+    /// Upgrades the remaining nodes during healing, if the plan asks for it or the cluster cannot
+    /// become healthy otherwise.
     pub(crate) fn finish_upgrades(&mut self) {
-        // A faulty leader must transfer leadership to a working node, and a caught-up learner must
-        // be promoted. Both need the peers' applied indexes, which only the newest level reports.
-        let unrepaired = self.hosts.iter().any(|host| host.condition.unrepaired);
-        // A leader with the older protocol version does not need its peers' applied indexes, so a
-        // cluster that runs only that version can add members.
-        let endures = self.strict.demands(Demand::Endurance);
-        let all_old = self.hosts.iter().all(|host| host.level < Options::LEVEL_MAX);
-        let adds_members = (self.upkeep.adds_members()
-            || endures && self.membership_work_pending())
-            && !(all_old && endures);
-
-        let must_upgrade = self.schedule.plan.versions.finish
-            || unrepaired
-            || adds_members
-            || self.has_stuck_machine()
-            || self.has_entry_unknown_to(Options::LEVEL_MAX - 1);
-        if !self.versions.mixed || !must_upgrade {
+        if !self.versions.mixed {
+            return;
+        }
+        if !self.schedule.plan.versions.finish && !self.needs_newest_level() {
             return;
         }
 
@@ -115,14 +115,38 @@ impl World<'_> {
         }
     }
 
-    /// Returns whether a disk is being replaced or an operator request is pending.
-    fn membership_work_pending(&self) -> bool {
-        self.replacement.is_in_progress()
+    /// Returns whether a node at an older level could keep the cluster from becoming healthy.
+    fn needs_newest_level(&self) -> bool {
+        // A leader picks a working successor, or promotes a learner, by its peers' applied indexes.
+        // Only the newest level reports them.
+        let has_faulty_node = self.hosts.iter().any(|host| host.condition.unrepaired);
+        if has_faulty_node || self.promotion_needs_applied_index() {
+            return true;
+        }
+
+        // The operator frees a stuck state machine with a skip entry, which older levels do not know.
+        self.has_stuck_machine() || self.has_entry_unknown_to(Options::LEVEL_MAX - 1)
+    }
+
+    /// Returns whether a leader may have to wait for the applied index of a new member.
+    fn promotion_needs_applied_index(&self) -> bool {
+        // Only schedules with this option let members join while old releases are running.
+        if !self.strict.demands(Demand::Endurance) {
+            return self.upkeep.adds_members();
+        }
+
+        // A leader at an older level promotes a learner without knowing its applied index.
+        if self.hosts.iter().all(|host| host.level < Options::LEVEL_MAX) {
+            return false;
+        }
+
+        self.upkeep.adds_members()
+            || self.replacement.is_in_progress()
             || self.hosts.iter().any(|host| !host.operations.is_empty())
     }
 
     /// Re-enables node `n` after a restart if it had disabled itself because of an entry kind that
-    /// its current protocol version supports.
+    /// its current level supports.
     pub(crate) fn reenable_after_upgrade(&mut self, n: usize) {
         let host = &self.hosts[n];
         let Some(DisableReason::UnsupportedEntry { kind, .. }) = host.disk.image.hard.disabled
@@ -134,37 +158,30 @@ impl World<'_> {
         }
     }
 
-    /// Records the wire version of a message from node `n` to node `to`. Returns `false` if that
-    /// version cannot represent the message, which is then dropped.
-    pub(crate) fn note_encoded(
+    /// Records that node `from` sends a message in wire `version` to node `to`, for the oracles and
+    /// the coverage points.
+    pub(crate) fn record_wire_version(
         &mut self,
-        n: usize,
+        from: usize,
         to: usize,
-        wording: Wording,
+        version: u8,
         label: &MessageLabel,
-    ) -> bool {
-        let Wording { version, sayable } = wording;
-        if !sayable {
-            self.watch.see(Observation::Met { mark: Mark::MessageNotInVersion });
-            return false;
-        }
-        if version < self.hosts[n].level && self.hosts[to].level < self.hosts[n].level {
+    ) {
+        let sender_level = self.hosts[from].level;
+        let receiver_level = self.hosts[to].level;
+        if version < sender_level && receiver_level < sender_level {
             self.watch.see(Observation::Met { mark: Mark::VersionsMixed });
         }
 
-        let at = n * self.hosts.len() + to;
-        let before = self.versions.last_sent[at].replace(version);
-        let common = self.hosts[n].level.min(self.hosts[to].level);
-        let is_first_contact =
-            before.is_none() && self.versions.last_sent[to * self.hosts.len() + n].is_none();
-        if is_first_contact {
-            self.report(n, Fact::FirstContact { to, label, version, common });
+        if !self.versions.have_had_contact(from, to) {
+            let common = sender_level.min(receiver_level);
+            self.report(from, Fact::FirstContact { to, label, version, common });
         }
 
-        let risen = before.is_some_and(|before| before < version);
-        if risen && version == Options::LEVEL_MAX && self.all_at_newest_level() {
+        let previous = self.versions.record(from, to, version);
+        let has_risen = previous.is_some_and(|previous| previous < version);
+        if has_risen && version == Options::LEVEL_MAX && self.all_at_newest_level() {
             self.watch.see(Observation::Met { mark: Mark::LevelRaised });
         }
-        true
     }
 }
