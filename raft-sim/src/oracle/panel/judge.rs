@@ -30,6 +30,9 @@ struct Write<'a> {
 
 impl Oracles {
     /// Passes `observation` to its handler, and returns the first violation.
+    ///
+    /// A rule that can be ignored while its oracle is on must come last in its handler, because the
+    /// run continues after that rule has returned early.
     pub(super) fn dispatch(&mut self, event: u64, at: Ns, observation: &Observation<'_>) -> Check {
         match *observation {
             Observation::Booted { node, boot, hard, log, view } => {

@@ -175,7 +175,7 @@ impl ReadFreshness {
 mod tests {
     use crate::oracle::testkit::{ALL, Kit};
     use crate::{
-        oracle::{Observation, OracleId::ReadFreshness},
+        oracle::{Observation, OracleId::ReadFreshness, Rule, RuleSet},
         process::{MessageKind, MessageLabel, NodeView, Promises},
         workload::reads::Level,
     };
@@ -330,6 +330,24 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn an_ignored_rule_does_not_hide_a_forbidden_step() {
+        let release_unconfirmed_read = |ignored: &[Rule]| {
+            let mut kit = Kit::settled(3);
+            kit.oracles = kit.oracles.with_step_rules().ignoring(RuleSet::default().with(ignored));
+            kit.oracles.demand_confirmed_reads();
+
+            round(&mut kit, 7, false);
+            invoke(&mut kit, 1);
+            kit.observe(Observation::OpAccepted { op: 1, node: NodeId(1) }).unwrap();
+            kit.observe(ready(1, Level::Linearizable, 3, 0)).map_err(|violation| violation.rule())
+        };
+
+        assert_eq!(release_unconfirmed_read(&[]), Err(Rule::ReadQuorumConfirmed));
+        assert_eq!(release_unconfirmed_read(&[Rule::ReadQuorumConfirmed]), Err(Rule::ReadIndex));
+        assert_eq!(release_unconfirmed_read(&[Rule::ReadQuorumConfirmed, Rule::ReadIndex]), Ok(()));
     }
 
     #[test]
