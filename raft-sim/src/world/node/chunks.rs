@@ -74,8 +74,8 @@ pub(crate) struct Transfers {
     written_at: Ns,
     /// The submitted writes, which take effect in this order. A pause can reorder their events.
     writes: VecDeque<ChunkWrite>,
-    /// The completions that are waiting for a hanging disk.
-    held: VecDeque<TransferEvent>,
+    /// The number of `writes` that are due, but wait for a hanging disk.
+    held: usize,
     /// Whether a partial snapshot was on disk at boot, and no chunk has been requested since.
     has_partial: bool,
 }
@@ -378,13 +378,14 @@ impl World<'_> {
         self.begin("piece", n);
         match transfer_event {
             TransferEvent::Due => self.handle_transfer_event(n, transfer_event),
-            _ => self.hosts[n].transfers.held.push_back(transfer_event),
+            TransferEvent::Written => self.hosts[n].transfers.held += 1,
         }
 
         while !self.hosts[n].condition.disk_hangs(self.watch.now)
-            && let Some(transfer_event) = self.hosts[n].transfers.held.pop_front()
+            && self.hosts[n].transfers.held > 0
         {
-            self.handle_transfer_event(n, transfer_event);
+            self.hosts[n].transfers.held -= 1;
+            self.handle_transfer_event(n, TransferEvent::Written);
         }
         self.arm_transfer_timer(n);
         true
@@ -428,7 +429,7 @@ impl World<'_> {
         let sending = sending.iter().filter_map(|sending| sending.sender.deadline());
         let receiver = receiver.iter().filter_map(ChunkReceiver::deadline);
         let due = sending.chain(receiver).min().map(|due| host.clock.world(due.0));
-        let retry = (!held.is_empty()).then_some(retry_at);
+        let retry = (*held > 0).then_some(retry_at);
         let Some(at) = due.into_iter().chain(retry).min() else { return };
 
         let at = at.max(self.watch.now + 1);
