@@ -202,11 +202,17 @@ pub(super) fn replayed(
     schedule: &Schedule,
     options: &RunOptions,
 ) -> (Ended, Vec<u64>) {
-    let result = guard::run(system, schedule, options);
-    let marks = result.as_ref().map(|outcome| outcome.stats.marks.clone()).unwrap_or_default();
-    let passed = result.is_ok_and(|outcome| outcome.verdict == Verdict::Clean);
-    // Only another verdict needs the slower, traced run.
-    (if passed { Ended::Clean } else { ended(system, schedule, options) }, marks)
+    let outcome = match guard::run(system, schedule, options) {
+        Ok(outcome) => outcome,
+        Err(crash) => return (crashed(&crash, schedule.clone()), Vec::new()),
+    };
+
+    // Only a violation needs the slower, traced run, for its fingerprint.
+    let result = match &outcome.verdict {
+        Verdict::Violation(_) => ended(system, schedule, options),
+        verdict => end(verdict, None, schedule.clone()),
+    };
+    (result, outcome.stats.marks)
 }
 
 /// Builds the result for a seed whose run hangs.
