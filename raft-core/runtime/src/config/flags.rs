@@ -1,6 +1,6 @@
 //! The command line of a server.
 
-use std::{ffi::OsString, path::PathBuf, time::Duration};
+use std::{env, ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand, error::ErrorKind};
 use humantime::parse_duration;
@@ -171,27 +171,30 @@ impl Config {
     ///
     /// # Errors
     /// Returns an error if a flag is unknown or malformed, or if the identity file is unusable.
+    ///
+    /// If the subcommand is unknown or is one for a running cluster, this function instead prints the
+    /// error and exits with code 2. An error from `main` would give code 1, which means the result "no".
     pub fn from_args() -> Result<Self> {
-        let command = command_with_subcommands();
-        let lenient = command.clone().ignore_errors(true).try_get_matches().unwrap_or_default();
-        let is_client = lenient.subcommand_name().is_some_and(ClientCommand::has_subcommand);
-        match Self::from_command(command) {
-            // An error from `main` would give exit code 1, which these commands use for the result "no".
-            Err(error) if is_client => super::exit(Err(error)),
+        let config = match command_with_subcommands().try_get_matches() {
+            Ok(matches) => Self::from_process_matches(&matches),
+            Err(error) => match error.kind() {
+                ErrorKind::DisplayHelp => error.exit(),
+                ErrorKind::InvalidSubcommand => super::exit(Err(usage_error(&error))),
+                _ => Err(usage_error(&error)),
+            },
+        };
+
+        match config {
+            Err(error) if has_client_command() => super::exit(Err(error)),
             result => result,
         }
     }
 
-    fn from_command(command: Command) -> Result<Self> {
-        let matches = command.try_get_matches().map_err(|error| match error.kind() {
-            ErrorKind::DisplayHelp => error.exit(),
-            _ => usage_error(&error),
-        })?;
-
+    fn from_process_matches(matches: &ArgMatches) -> Result<Self> {
         let mut config =
-            Self::new().service().log_format(LogFormat::Text).with_all_matches(&matches)?;
-        config.task = subcommand(&matches)?;
-        parse::<ClientFlags>(&matches)?.apply(subcommand(&matches)?, &mut config)?;
+            Self::new().service().log_format(LogFormat::Text).with_all_matches(matches)?;
+        config.task = subcommand(matches)?;
+        parse::<ClientFlags>(matches)?.apply(subcommand(matches)?, &mut config)?;
         Ok(config)
     }
 
@@ -232,6 +235,27 @@ fn command_with_subcommands() -> Command {
 
     let with_client = ClientCommand::augment_subcommands(ClientFlags::augment_args(server));
     Task::augment_subcommands(with_client).about(ABOUT).long_about(None)
+}
+
+/// Returns whether the command line names a command for a running cluster. clap cannot report that for
+/// an invalid line, because it stops at the first bad flag.
+fn has_client_command() -> bool {
+    let server = command();
+    let takes_value = |name: &str| {
+        server
+            .get_arguments()
+            .any(|flag| flag.get_long() == Some(name) && flag.get_action().takes_values())
+    };
+
+    let mut is_value = false;
+    for argument in env::args_os().skip(1) {
+        let argument = argument.to_string_lossy();
+        if !is_value && ClientCommand::has_subcommand(&argument) {
+            return true;
+        }
+        is_value = argument.strip_prefix("--").is_some_and(takes_value);
+    }
+    false
 }
 
 fn parse<T: FromArgMatches>(matches: &ArgMatches) -> Result<T> {

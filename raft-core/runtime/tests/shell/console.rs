@@ -26,6 +26,11 @@ fn a_program_with_one_group_has_the_commands() {
     for (line, code, expected) in [
         ("status --json", 0, r#""leader":1"#),
         ("status --timeout soon", 2, "--timeout"),
+        ("--json --timeout 10 status", 0, r#""leader":1"#),
+        ("--timeout soon status", 2, "--timeout"),
+        ("--nonsense status", 2, "--nonsense"),
+        ("stauts", 2, "stauts"),
+        ("--data status --nonsense", 1, "--nonsense"),
         ("members", 0, "n1 voter"),
         ("member remove 2", 1, "n2 is no member"),
         ("transfer 1", 0, "n1 leads already"),
