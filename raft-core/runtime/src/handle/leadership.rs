@@ -53,6 +53,10 @@ impl<M: Replicated> Handle<M> {
         if self.node().is_none() {
             sender.end(Error::NotAServer);
         }
+
+        self.0.mailbox.withdraw_excess(
+            |request| matches!(request, Request::Subscribe(earlier) if !earlier.has_receiver()),
+        );
         self.0.mailbox.push_release(Request::Subscribe(sender));
         AppliedCommands { commands, port: self.0.port.clone() }
     }

@@ -79,12 +79,50 @@ impl<M: Replicated> Watch<M> {
 
 impl<M: Machine> Drop for Watch<M> {
     fn drop(&mut self) {
-        self.handle.0.mailbox.push_release(Request::Unwatch { key: self.key });
+        let mailbox = &self.handle.0.mailbox;
+        let registration = mailbox.withdraw_excess(
+            |request| matches!(request, Request::Watch { key, .. } if *key == self.key),
+        );
+        if registration.is_none() {
+            mailbox.push_release(Request::Unwatch { key: self.key });
+        }
     }
 }
 
 impl<M: Machine> fmt::Debug for Watch<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Watch").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use crate::{
+        Handle,
+        replicated::Stateless,
+        request::{
+            feed::feed,
+            link::Link,
+            mailbox::{CALLS_MAX, Mailbox},
+            port::Port,
+        },
+    };
+
+    #[test]
+    fn dropped_watches_and_subscriptions_do_not_pile_up_at_a_stalled_engine() {
+        let (_running, stopped) = feed();
+        let port = Port::owning(Arc::new(Mailbox::new(Arc::default())), stopped);
+        let mailbox = Arc::new(Mailbox::new(Arc::default()));
+        let handle = Handle::<Stateless>::new(Link { mailbox, port, server: None });
+
+        for _ in 0..CALLS_MAX {
+            drop(handle.watch(()));
+            drop(handle.applied());
+        }
+
+        // The excess is the last subscription, and the release of the last watch within the limit.
+        assert!(handle.0.mailbox.close().len() <= CALLS_MAX + 2);
     }
 }

@@ -97,10 +97,19 @@ impl<T> Mailbox<T> {
     }
 
     /// Queues a request that releases an object, or registers a watch or a subscription. It is exempt
-    /// from the limit, because the caller cannot report an error.
+    /// from the limit, because the caller cannot report an error. Abandoned registrations must be
+    /// [withdrawn](Self::withdraw_excess), so that the application's live objects bound the excess.
     pub(crate) fn push_release(&self, request: T) {
         // An engine that has stopped has nothing left to release.
         let _ = self.push_below(usize::MAX, request);
+    }
+
+    /// Removes and returns the newest request beyond the limit that `is_abandoned`.
+    pub(crate) fn withdraw_excess(&self, is_abandoned: impl Fn(&T) -> bool) -> Option<T> {
+        let mut guard = lock(&self.queue);
+        let queue = guard.as_mut()?;
+        let offset = queue.get(CALLS_MAX..)?.iter().rposition(is_abandoned)?;
+        Some(queue.remove(CALLS_MAX + offset))
     }
 
     fn push_below(&self, limit: usize, request: T) -> Result<()> {

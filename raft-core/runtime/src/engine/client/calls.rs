@@ -26,6 +26,7 @@ use crate::{
     },
     request::{
         call::{Reply, complete},
+        feed::FeedSender,
         mailbox::Mailbox,
         messages::Request,
     },
@@ -181,7 +182,10 @@ impl<M: Replicated> TypedCalls<M> {
             Request::Next { key } => self.writer.watches.want(key),
             Request::Unwatch { key } => self.writer.unwatch(context.now, key),
             Request::Subscribe(subscriber) if self.replica.is_some() => {
-                lock(&self.loopback).subscribers.push(subscriber);
+                // A replica that has not started does not empty this queue.
+                let mut queues = lock(&self.loopback);
+                queues.subscribers.retain(FeedSender::has_receiver);
+                queues.subscribers.push(subscriber);
             }
             Request::Subscribe(_) => {}
         }
