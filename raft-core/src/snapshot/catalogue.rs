@@ -154,6 +154,9 @@ impl Catalogue {
     /// Records a durable snapshot, whether it was taken locally, received, or found at startup.
     /// Adding it again has no effect, except that it replaces a corrupt snapshot at the same index.
     ///
+    /// A replacement is archived like a new snapshot, because an earlier copy may be corrupt too.
+    /// Abandon a copy of the corrupt snapshot that is still in progress, and do not report it.
+    ///
     /// # Errors
     /// Returns [`CatalogueError::Conflict`] if an intact snapshot with different metadata has the
     /// same index.
@@ -163,11 +166,14 @@ impl Catalogue {
 
         match self.position(index) {
             Ok(at) => match self.kept.get_mut(at) {
-                Some(kept) if kept.damaged || kept.meta == meta => {
+                Some(kept) if kept.damaged => {
                     kept.meta = meta;
                     kept.damaged = false;
+                    kept.archive = archive;
+                    kept.archive_failures = 0;
                     Ok(())
                 }
+                Some(kept) if kept.meta == meta => Ok(()),
                 _ => Err(CatalogueError::Conflict { index }),
             },
             Err(at) => {
@@ -386,6 +392,21 @@ mod tests {
             assert_eq!(deletable(&mut catalogue), [3]);
             assert_eq!(catalogue.newest().unwrap().meta, again);
         }
+    }
+
+    #[test]
+    fn the_replacement_of_a_corrupt_snapshot_is_archived() {
+        let mut catalogue = catalogue_of(1, true, &[3]);
+        catalogue.begin_archive().unwrap();
+        catalogue.archived(LogIndex(3)).unwrap();
+        catalogue.add(meta(3)).unwrap();
+        assert_eq!(catalogue.begin_archive(), None);
+
+        catalogue.mark_damaged(LogIndex(3)).unwrap();
+        catalogue.add(meta(3)).unwrap();
+        catalogue.add(meta(6)).unwrap();
+        assert!(deletable(&mut catalogue).is_empty());
+        assert_eq!(catalogue.begin_archive(), Some(&meta(3)));
     }
 
     #[test]
