@@ -173,12 +173,15 @@ impl Cluster {
     }
 
     /// Delivers messages and, unless `slow_parcels` is set, snapshots until none is in flight.
+    /// Held messages stay in the network.
     ///
     /// # Errors
     /// Fails if an invariant is violated, or if the nodes never stop sending.
     pub fn deliver_all(&mut self) -> Result<(), String> {
         for _ in 0..ROUNDS_MAX {
-            if self.net.is_empty() && (self.parcels.is_empty() || self.slow_parcels) {
+            let has_messages = self.net.flights.iter().any(|flight| !flight.held);
+            let has_parcels = !self.slow_parcels && !self.parcels.is_empty();
+            if !has_messages && !has_parcels {
                 return Ok(());
             }
             self.deliver(|_| true)?;

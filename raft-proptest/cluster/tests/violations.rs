@@ -92,3 +92,13 @@ fn a_deadline_is_never_converted_to_an_earlier_time() {
         assert!(clock.read(at) >= reading && clock.read(Instant(at.0 - 1)) < reading);
     }
 }
+
+#[test]
+fn a_held_message_is_not_reported_as_endless_sending() {
+    let (mut cluster, leader) = cluster_with_leader();
+    cluster.step(leader, Input::Propose("b".into())).unwrap().unwrap();
+    cluster.net.flights[0].held = true;
+
+    cluster.deliver_all().unwrap();
+    assert_eq!(cluster.net.len(), 1);
+}
