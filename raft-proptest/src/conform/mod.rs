@@ -37,7 +37,7 @@ pub mod transport;
 use std::{
     any::Any,
     cell::RefCell,
-    fmt,
+    env, fmt,
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
@@ -52,8 +52,6 @@ use broken::{Checked, Violation};
 pub use disk::Disk;
 pub use journal::JournalFile;
 
-/// The number of cases that proptest runs unless `PROPTEST_CASES` is set.
-const PROPTEST_DEFAULT_CASES: u32 = 256;
 const SHRINK_ITERATIONS_MAX: u32 = 4_096;
 /// The time after which the smallest case so far is reported, because tests that use real disks or
 /// sockets are slow.
@@ -101,11 +99,9 @@ impl Kit {
             ..Config::default()
         };
 
-        // A value that differs from proptest's default was set in the environment and takes
-        // precedence.
-        if config.cases == PROPTEST_DEFAULT_CASES {
-            config.cases = self.cases;
-        }
+        // The environment takes precedence.
+        let requested_cases = env::var("PROPTEST_CASES").ok().and_then(|text| text.parse().ok());
+        config.cases = requested_cases.unwrap_or(self.cases);
         if config.rng_seed == RngSeed::Random {
             config.rng_seed = RngSeed::Fixed(self.seed);
         }
@@ -171,4 +167,25 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
 /// fault was injected.
 fn require_ok<T>(operation: &str, result: Result<T>) -> Checked<T> {
     result.map_err(|error| Violation::new(Promise::Works, format!("{operation} failed: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{env, process::Command};
+
+    use super::Kit;
+
+    #[test]
+    fn the_environment_can_request_256_cases() {
+        if env::var("PROPTEST_CASES").is_ok_and(|cases| cases == "256") {
+            assert_eq!(Kit::default().cases(20).config().cases, 256);
+            return;
+        }
+
+        // Changing this process's environment is unsafe, so the test repeats itself in a child.
+        let mut child = Command::new(env::current_exe().unwrap());
+        child.arg("the_environment_can_request_256_cases").env("PROPTEST_CASES", "256");
+        let output = child.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
 }

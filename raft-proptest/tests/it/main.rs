@@ -18,8 +18,6 @@ mod wire;
 
 /// The default seed. Its value is arbitrary, but fixed so that runs are reproducible.
 const SEED: u64 = 20_140_801;
-/// The number of cases that proptest runs unless `PROPTEST_CASES` is set.
-const PROPTEST_DEFAULT_CASES: u32 = 256;
 
 /// Returns a proptest configuration with `cases` cases and a fixed seed, unless the environment
 /// overrides them.
@@ -31,9 +29,8 @@ fn config(cases: u32) -> Config {
         ..Config::default()
     };
 
-    if config.cases == PROPTEST_DEFAULT_CASES {
-        config.cases = cases;
-    }
+    let requested_cases = std::env::var("PROPTEST_CASES").ok().and_then(|text| text.parse().ok());
+    config.cases = requested_cases.unwrap_or(cases);
     if config.rng_seed == RngSeed::Random {
         config.rng_seed = RngSeed::Fixed(SEED);
     }
