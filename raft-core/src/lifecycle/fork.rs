@@ -98,6 +98,9 @@ impl core::error::Error for ForkError {}
 /// Computes the changes that turn a copy of a member's disk into the disk of a new single-voter
 /// group. This function writes nothing; the caller persists the returned [`Forked`].
 ///
+/// If you use labels, set [`Boot::last_label`]. This function cannot read the log, so labels
+/// otherwise restart at 0.
+///
 /// # Errors
 /// Returns a [`ForkError`] if the copy is invalid, blank or from a witness, or if the new identity
 /// is not acceptable.

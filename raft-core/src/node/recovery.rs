@@ -29,6 +29,8 @@ impl Node {
     /// reports the returned ticket when the configuration of the survivors is committed. See
     /// `docs/embed/procedures.md` for the full procedure.
     ///
+    /// If you use labels, [`Node::last_label`] must be known. Otherwise labels restart at 0.
+    ///
     /// # Errors
     /// Returns a [`RecoveryError`] if `plan.data_may_be_lost` is not set or the plan does not match
     /// this node's state. The node is unchanged.
