@@ -32,7 +32,7 @@ impl Node {
             && last.term == self.hard.term
             && [self.commit, self.machine.applied, self.writes.durable()] == [last.index; 3]
             && self.writes.open() == 0
-            && self.requests.tickets.open_count() == 0
+            && self.requests.tickets.pending_count() == 0
             && self.snapshots.taking.is_none()
             && self.snapshot_deadline().is_none()
             && self.is_settled()

@@ -131,13 +131,13 @@ impl Node {
                 read_round => round.saturating_sub(read_round),
             });
         });
-        self.requests.tickets.fold(|term, opening, last, ended, expires| {
-            hash.word(term.0);
-            for index in [opening, last, ended] {
+        for leadership in self.requests.tickets.leaderships() {
+            hash.word(leadership.term.0);
+            for index in [leadership.opening, leadership.last, leadership.ended] {
                 hash.word(index.0);
             }
-            hash.deadline(now, expires);
-        });
+            hash.deadline(now, leadership.expires);
+        }
 
         self.changes.fold(self.was_member, now, |word| hash.word(word));
         hash.fetch(now, &self.machine.fetch);

@@ -123,7 +123,7 @@ impl Node {
     fn end_leader_work(&mut self) {
         self.operations_leadership_ends();
         self.fail_leader_reads(ReadFailure::LeadershipLost);
-        self.requests.tickets.close(self.now.plus(self.options.pending_after_loss()));
+        self.requests.tickets.lose_leadership(self.now.plus(self.options.pending_after_loss()));
         self.transfer_leadership_ends();
         self.change_leadership_ends();
         self.snapshot_leadership_ends();
@@ -262,7 +262,7 @@ impl Node {
         self.changed(Changed::ROLE);
 
         let ended = &mut self.requests.ended;
-        self.requests.tickets.open(self.hard.term, opening, |range| {
+        self.requests.tickets.begin_leadership(self.hard.term, opening, |range| {
             ended.push((range, Outcome::Unknown(UnknownReason::LeadershipLost)));
         });
 

@@ -149,7 +149,7 @@ impl Node {
         let ended = &mut self.requests.ended;
         let outcome = Outcome::Unknown(UnknownReason::ApplyHalted);
         let last = self.log.last_index();
-        self.requests.tickets.covered(last, |range| ended.push((range, outcome)));
+        self.requests.tickets.end_covered(last, |range| ended.push((range, outcome)));
 
         self.refuse_deferred(DeferredRefusal::ApplyHalted);
         if let Some(reads) = self.requests.reads.allocated() {

@@ -123,7 +123,7 @@ impl Node {
             tail_bytes: self.log.tail().bytes(),
             persists: self.writes.open(),
             reads: self.requests.reads.len(),
-            proposals: self.requests.tickets.open_count(),
+            proposals: self.requests.tickets.pending_count(),
             buffered,
             deferred,
             deferred_bytes: self.requests.deferred.waiting_bytes(),

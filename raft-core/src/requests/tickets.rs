@@ -15,23 +15,23 @@ use crate::{
 /// The proposals that this node accepted during one term as leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-struct Leadership {
-    term: Term,
+pub(crate) struct Leadership {
+    pub(crate) term: Term,
     /// The index of the leader's first entry in its term, which is not a caller's proposal.
-    opening: LogIndex,
-    /// The proposal handle that corresponds to the leader's first entry. Later entries have
-    /// consecutive handles.
+    pub(crate) opening: LogIndex,
+    /// The ticket that corresponds to the leader's first entry. Later entries have
+    /// consecutive tickets.
     base: Ticket,
     /// The last index appended in this term that is not known to be superseded.
-    last: LogIndex,
+    pub(crate) last: LogIndex,
     /// The index up to which all proposals have ended.
-    ended: LogIndex,
-    /// The indexes above `ended` of the entries that the node appended for itself rather than for a
-    /// caller, in ascending order.
+    pub(crate) ended: LogIndex,
+    /// The indexes above `ended` of the internal entries, which the node appended for itself rather
+    /// than for a caller, in ascending order.
     core: VecDeque<LogIndex>,
     /// When the remaining proposals end with an unknown outcome. `None` while the node is still
     /// leader.
-    expires: Option<Instant>,
+    pub(crate) expires: Option<Instant>,
 }
 
 impl Leadership {
@@ -39,16 +39,58 @@ impl Leadership {
         Ticket(self.base.0.saturating_add(index.since(self.opening)))
     }
 
-    /// Marks all proposals up to index `upto` as ended.
-    fn end_upto(&mut self, upto: LogIndex) {
+    #[inline]
+    fn pending_count(&self) -> u64 {
+        let entries = self.last.since(self.ended);
+        entries.saturating_sub(self.core.len() as u64)
+    }
+
+    /// Marks all proposals up to index `upto` as ended, without reporting them.
+    fn mark_ended(&mut self, upto: LogIndex) {
         self.ended = self.ended.max(upto);
         while self.core.front().is_some_and(|index| *index <= self.ended) {
             self.core.pop_front();
         }
     }
+
+    /// Ends the pending proposals up to index `upto`, and reports each range between internal
+    /// entries.
+    fn end_through(&mut self, upto: LogIndex, mut report: impl FnMut(EndedRange)) {
+        let upto = upto.min(self.last);
+        while self.ended < upto {
+            let first = self.ended.next();
+            let internal = self.core.front().copied().filter(|index| *index <= upto);
+            let last = internal.map_or(upto, LogIndex::prev);
+
+            if last >= first {
+                let count = last.since(self.ended);
+                report(EndedRange { first: self.ticket(first), count });
+            }
+            self.mark_ended(internal.unwrap_or(upto));
+        }
+    }
+
+    /// Ends and reports the pending proposals at or above index `from`. Earlier ones stay pending.
+    fn end_from(&mut self, from: LogIndex, report: impl FnMut(EndedRange)) {
+        let last_kept = from.prev().max(self.ended);
+        if last_kept >= self.last {
+            return;
+        }
+
+        let internal_kept = self.core.partition_point(|index| *index <= last_kept);
+        let internal_suffix = self.core.split_off(internal_kept);
+        let mut suffix = Self { ended: last_kept, core: internal_suffix, ..*self };
+        suffix.end_all(report);
+        self.last = last_kept;
+    }
+
+    /// Ends and reports all pending proposals.
+    fn end_all(&mut self, report: impl FnMut(EndedRange)) {
+        self.end_through(LogIndex(u64::MAX), report);
+    }
 }
 
-/// A range of proposals with consecutive handles that ended with the same outcome.
+/// A range of proposals with consecutive tickets that ended with the same outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct EndedRange {
@@ -62,6 +104,7 @@ pub(crate) struct EndedRange {
 pub(crate) struct Tickets {
     #[cfg_attr(feature = "serde", serde(rename = "reigns"))]
     leaderships: VecDeque<Leadership>,
+    /// The number of tickets used so far, including those of internal entries.
     minted: u64,
 }
 
@@ -70,16 +113,17 @@ pub(crate) struct Tickets {
 const LEADERSHIPS_MAX: usize = 16;
 
 impl Tickets {
-    /// Starts tracking a new term as leader, whose first entry is at `opening`. Calls `ended` for
+    /// Starts tracking a new term as leader, whose first entry is at `opening`. Calls `report` for
     /// any proposals that are evicted to make room.
-    pub(crate) fn open(&mut self, term: Term, opening: LogIndex, ended: impl FnMut(EndedRange)) {
-        self.minted = self.minted.saturating_add(1);
-        if self.leaderships.len() >= LEADERSHIPS_MAX
-            && let Some(mut oldest) = self.leaderships.pop_front()
-        {
-            end_proposals(&mut oldest, LogIndex(u64::MAX), ended);
-        }
+    pub(crate) fn begin_leadership(
+        &mut self,
+        term: Term,
+        opening: LogIndex,
+        report: impl FnMut(EndedRange),
+    ) {
+        self.evict_oldest_if_full(report);
 
+        self.minted = self.minted.saturating_add(1);
         self.leaderships.push_back(Leadership {
             term,
             opening,
@@ -91,30 +135,32 @@ impl Tickets {
         });
     }
 
+    fn evict_oldest_if_full(&mut self, report: impl FnMut(EndedRange)) {
+        if self.leaderships.len() >= LEADERSHIPS_MAX
+            && let Some(mut oldest) = self.leaderships.pop_front()
+        {
+            oldest.end_all(report);
+        }
+    }
+
     /// Returns whether no term is tracked.
     pub(crate) fn is_empty(&self) -> bool {
         self.leaderships.is_empty()
     }
 
-    /// Issues the proposal handle for the entry that the current leader appended at `index`.
+    /// Issues the ticket for the entry that the current leader appended at `index`.
     pub(crate) fn mint(&mut self, index: LogIndex) -> Ticket {
         self.minted = self.minted.saturating_add(1);
-        match self.leaderships.back_mut() {
-            Some(leadership) => {
-                leadership.last = index;
-                let ticket = leadership.ticket(index);
-                debug_assert_eq!(
-                    ticket.0, self.minted,
-                    "tickets are issued in the order of log indexes"
-                );
-                ticket
-            }
-            None => Ticket(self.minted),
-        }
+        let Some(leadership) = self.leaderships.back_mut() else { return Ticket(self.minted) };
+
+        leadership.last = index;
+        let ticket = leadership.ticket(index);
+        debug_assert_eq!(ticket.0, self.minted, "tickets are issued in the order of log indexes");
+        ticket
     }
 
-    /// Records an internal entry at `index`. It uses up a proposal handle, to keep handles and log
-    /// indexes aligned, but no caller receives that handle.
+    /// Records an internal entry at `index`. It uses up a ticket, to keep tickets and log
+    /// indexes aligned, but no caller receives that ticket.
     pub(crate) fn mint_internal(&mut self, index: LogIndex) {
         self.mint(index);
         if let Some(leadership) = self.leaderships.back_mut() {
@@ -123,7 +169,7 @@ impl Tickets {
     }
 
     /// Records the loss of leadership. The pending proposals may stay pending until `expires`.
-    pub(crate) fn close(&mut self, expires: Instant) {
+    pub(crate) fn lose_leadership(&mut self, expires: Instant) {
         if let Some(leadership) =
             self.leaderships.back_mut().filter(|leadership| leadership.expires.is_none())
         {
@@ -143,7 +189,7 @@ impl Tickets {
 
     /// Ends the proposals of `term` from `index` to `last` as applied, and returns the ticket for
     /// `index`. Returns `None` if this node did not append those entries in a tracked term.
-    pub(crate) fn applied(
+    pub(crate) fn end_applied(
         &mut self,
         term: Term,
         index: LogIndex,
@@ -154,7 +200,7 @@ impl Tickets {
             return None;
         }
 
-        leadership.end_upto(last);
+        leadership.mark_ended(last);
         Some(leadership.ticket(index))
     }
 
@@ -162,7 +208,7 @@ impl Tickets {
     /// contains only proposals. Ends them as applied and returns the first ticket. In any other
     /// case, changes nothing and returns `None`.
     #[inline(always)]
-    pub(crate) fn applied_in_only_term(
+    pub(crate) fn end_applied_in_only_term(
         &mut self,
         term: Term,
         index: LogIndex,
@@ -184,33 +230,26 @@ impl Tickets {
 
     /// Ends the proposals that can no longer be committed. Given the term of a leadership and the
     /// index of its first entry, `lost_from` returns the index from which that holds, if any.
-    pub(crate) fn superseded(
+    pub(crate) fn end_superseded(
         &mut self,
         lost_from: impl Fn(Term, LogIndex) -> Option<LogIndex>,
-        mut ended: impl FnMut(EndedRange),
+        mut report: impl FnMut(EndedRange),
     ) {
         for leadership in &mut self.leaderships {
-            let Some(from) = lost_from(leadership.term, leadership.opening) else { continue };
-            let kept = from.prev().max(leadership.ended);
-            if kept < leadership.last {
-                let core = leadership
-                    .core
-                    .split_off(leadership.core.partition_point(|index| *index <= kept));
-                let mut lost = Leadership { ended: kept, core, ..*leadership };
-                end_proposals(&mut lost, leadership.last, &mut ended);
-                leadership.last = kept;
+            if let Some(from) = lost_from(leadership.term, leadership.opening) {
+                leadership.end_from(from, &mut report);
             }
         }
-        self.forget();
+        self.drop_finished();
     }
 
     /// Ends all proposals up to index `last` whose outcome this node can no longer observe, for
     /// example because a snapshot covers them.
-    pub(crate) fn covered(&mut self, last: LogIndex, mut ended: impl FnMut(EndedRange)) {
+    pub(crate) fn end_covered(&mut self, last: LogIndex, mut report: impl FnMut(EndedRange)) {
         for leadership in &mut self.leaderships {
-            end_proposals(leadership, last, &mut ended);
+            leadership.end_through(last, &mut report);
         }
-        self.forget();
+        self.drop_finished();
     }
 
     /// Ends the proposals of lost leaderships whose timeout has passed. A leadership with pending
@@ -221,7 +260,7 @@ impl Tickets {
         now: Instant,
         will_apply: LogIndex,
         renewed: Instant,
-        mut ended: impl FnMut(EndedRange),
+        mut report: impl FnMut(EndedRange),
     ) {
         for leadership in &mut self.leaderships {
             if leadership.expires.is_none_or(|at| now < at) {
@@ -230,22 +269,22 @@ impl Tickets {
             if leadership.ended < will_apply {
                 leadership.expires = Some(renewed);
             } else {
-                end_proposals(leadership, LogIndex(u64::MAX), &mut ended);
+                leadership.end_all(&mut report);
             }
         }
-        self.forget();
+        self.drop_finished();
     }
 
     /// Ends all pending proposals.
-    pub(crate) fn end_all(&mut self, mut ended: impl FnMut(EndedRange)) {
+    pub(crate) fn end_all(&mut self, mut report: impl FnMut(EndedRange)) {
         for mut leadership in self.leaderships.drain(..) {
-            end_proposals(&mut leadership, LogIndex(u64::MAX), &mut ended);
+            leadership.end_all(&mut report);
         }
     }
 
     /// Whether proposals of a lost leadership may be pending.
     #[inline(always)]
-    pub(crate) fn any_lost(&self) -> bool {
+    pub(crate) fn has_lost_leadership(&self) -> bool {
         self.leaderships.front().is_some_and(|leadership| leadership.expires.is_some())
     }
 
@@ -255,14 +294,9 @@ impl Tickets {
     }
 
     /// Returns the number of pending proposals.
-    pub(crate) fn open_count(&self) -> u64 {
-        let pending = |leadership: &Leadership| {
-            let entries = leadership.last.since(leadership.ended);
-            entries.saturating_sub(leadership.core.len() as u64)
-        };
-
+    pub(crate) fn pending_count(&self) -> u64 {
         // Almost always, only the current term is tracked.
-        let newest = self.leaderships.back().map_or(0, pending);
+        let newest = self.leaderships.back().map_or(0, Leadership::pending_count);
         if self.leaderships.len() <= 1 {
             return newest;
         }
@@ -270,46 +304,24 @@ impl Tickets {
             .iter()
             .rev()
             .skip(1)
-            .fold(newest, |sum, leadership| sum.saturating_add(pending(leadership)))
+            .fold(newest, |sum, leadership| sum.saturating_add(leadership.pending_count()))
     }
 
     /// Returns whether proposals of `term` may still be pending.
-    pub(crate) fn knows(&self, term: Term) -> bool {
+    pub(crate) fn tracks(&self, term: Term) -> bool {
         self.leaderships.iter().any(|leadership| leadership.term == term)
     }
 
-    /// Calls `visit` for each tracked term with its term, first index, last index, last ended
-    /// index and expiry.
-    pub(crate) fn fold(
-        &self,
-        mut visit: impl FnMut(Term, LogIndex, LogIndex, LogIndex, Option<Instant>),
-    ) {
-        for tracked in &self.leaderships {
-            visit(tracked.term, tracked.opening, tracked.last, tracked.ended, tracked.expires);
-        }
+    /// Iterates over the tracked terms, oldest first.
+    pub(crate) fn leaderships(&self) -> impl Iterator<Item = &Leadership> {
+        self.leaderships.iter()
     }
 
     /// Drops the lost leaderships that have no pending proposal left.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn drop_finished(&mut self) {
         self.leaderships.retain(|leadership| {
             leadership.expires.is_none() || leadership.ended < leadership.last
         });
-    }
-}
-
-/// Ends the pending proposals of one term up to index `upto`, calling `ended` for each range
-/// between internal entries.
-fn end_proposals(leadership: &mut Leadership, upto: LogIndex, mut ended: impl FnMut(EndedRange)) {
-    let upto = upto.min(leadership.last);
-    while leadership.ended < upto {
-        let next = leadership.ended.next();
-        let internal = leadership.core.front().copied().filter(|index| *index <= upto);
-        let last = internal.map_or(upto, LogIndex::prev);
-        if last >= next {
-            let count = last.since(leadership.ended);
-            ended(EndedRange { first: leadership.ticket(next), count });
-        }
-        leadership.end_upto(internal.unwrap_or(upto));
     }
 }
 
@@ -324,7 +336,7 @@ mod tests {
 
     fn three_in_term_two() -> Tickets {
         let mut tickets = Tickets::default();
-        tickets.open(Term(2), LogIndex(5), |_| ());
+        tickets.begin_leadership(Term(2), LogIndex(5), |_| ());
         for index in 6..=8 {
             assert_eq!(tickets.mint(LogIndex(index)), Ticket(index - 4));
         }
@@ -334,49 +346,49 @@ mod tests {
     #[test]
     fn applied_entries_name_their_tickets_once() {
         let mut tickets = three_in_term_two();
-        assert_eq!(tickets.open_count(), 3);
-        assert_eq!(tickets.applied(Term(2), LogIndex(5), LogIndex(7)), Some(Ticket(1)));
-        assert_eq!(tickets.applied(Term(1), LogIndex(4), LogIndex(4)), None);
-        assert_eq!(tickets.open_count(), 1);
+        assert_eq!(tickets.pending_count(), 3);
+        assert_eq!(tickets.end_applied(Term(2), LogIndex(5), LogIndex(7)), Some(Ticket(1)));
+        assert_eq!(tickets.end_applied(Term(1), LogIndex(4), LogIndex(4)), None);
+        assert_eq!(tickets.pending_count(), 1);
     }
 
     #[test]
     fn another_term_at_the_index_supersedes() {
         let mut tickets = three_in_term_two();
-        tickets.close(Instant(100));
+        tickets.lose_leadership(Instant(100));
 
         let mut ended = Vec::new();
-        tickets.superseded(|_, _| Some(LogIndex(7)), |range| ended.push(range));
+        tickets.end_superseded(|_, _| Some(LogIndex(7)), |range| ended.push(range));
         assert_eq!(ended, [EndedRange { first: Ticket(3), count: 2 }]);
 
         ended.clear();
-        tickets.superseded(|_, opening| Some(opening), |range| ended.push(range));
+        tickets.end_superseded(|_, opening| Some(opening), |range| ended.push(range));
         assert_eq!(ended, [EndedRange { first: Ticket(2), count: 1 }]);
-        assert_eq!(tickets.open_count(), 0);
+        assert_eq!(tickets.pending_count(), 0);
         assert_eq!(tickets.deadline(), None);
     }
 
     #[test]
     fn a_later_term_does_not_complete_the_proposals_of_an_earlier_one() {
         let mut tickets = three_in_term_two();
-        tickets.close(Instant(100));
-        tickets.open(Term(4), LogIndex(6), |_| ());
+        tickets.lose_leadership(Instant(100));
+        tickets.begin_leadership(Term(4), LogIndex(6), |_| ());
         let other = tickets.mint(LogIndex(7));
         assert_eq!(other, Ticket(6));
 
         let mut ended = Vec::new();
-        tickets.superseded(
+        tickets.end_superseded(
             |term, _| (term < Term(4)).then_some(LogIndex(6)),
             |range| ended.push(range),
         );
         assert_eq!(ended, [EndedRange { first: Ticket(2), count: 3 }]);
-        assert_eq!(tickets.applied(Term(4), LogIndex(6), LogIndex(7)), Some(Ticket(5)));
+        assert_eq!(tickets.end_applied(Term(4), LogIndex(6), LogIndex(7)), Some(Ticket(5)));
     }
 
     #[test]
     fn a_timeout_or_a_halt_ends_the_remaining_proposals() {
         let mut tickets = three_in_term_two();
-        tickets.close(Instant(100));
+        tickets.lose_leadership(Instant(100));
 
         let mut ended = Vec::new();
         tickets.expire(Instant(99), LogIndex(5), Instant(199), |range| ended.push(range));
@@ -389,7 +401,7 @@ mod tests {
         ended.clear();
         tickets.end_all(|range| ended.push(range));
         assert_eq!(ended, [EndedRange { first: Ticket(2), count: 3 }]);
-        assert_eq!(tickets.open_count(), 0);
+        assert_eq!(tickets.pending_count(), 0);
     }
 
     #[test]
@@ -397,22 +409,22 @@ mod tests {
         let mut tickets = three_in_term_two();
         tickets.mint_internal(LogIndex(9));
         assert_eq!(tickets.mint(LogIndex(10)), Ticket(6));
-        assert_eq!(tickets.open_count(), 4);
+        assert_eq!(tickets.pending_count(), 4);
         assert_eq!(tickets.next_internal(Term(2), LogIndex(5)), Some(LogIndex(5)));
         assert_eq!(tickets.next_internal(Term(2), LogIndex(6)), Some(LogIndex(9)));
         assert_eq!(tickets.next_internal(Term(2), LogIndex(10)), None);
         assert_eq!(tickets.next_internal(Term(3), LogIndex(1)), None);
 
-        tickets.close(Instant(100));
+        tickets.lose_leadership(Instant(100));
         let mut ended = Vec::new();
-        tickets.superseded(|_, _| Some(LogIndex(8)), |range| ended.push(range));
+        tickets.end_superseded(|_, _| Some(LogIndex(8)), |range| ended.push(range));
         let alone = |ticket| EndedRange { first: Ticket(ticket), count: 1 };
         assert_eq!(ended, [alone(4), alone(6)]);
-        assert_eq!(tickets.open_count(), 2);
+        assert_eq!(tickets.pending_count(), 2);
 
         // A term with only internal entries produces no ranges.
         let mut tickets = Tickets::default();
-        tickets.open(Term(2), LogIndex(5), |_| ());
+        tickets.begin_leadership(Term(2), LogIndex(5), |_| ());
         tickets.mint_internal(LogIndex(6));
         tickets.end_all(|range| panic!("{range:?}"));
     }
@@ -420,8 +432,8 @@ mod tests {
     #[test]
     fn a_lost_leadership_keeps_its_first_deadline() {
         let mut tickets = three_in_term_two();
-        tickets.close(Instant(100));
-        tickets.close(Instant(900));
+        tickets.lose_leadership(Instant(100));
+        tickets.lose_leadership(Instant(900));
         assert_eq!(tickets.deadline(), Some(Instant(100)));
     }
 }

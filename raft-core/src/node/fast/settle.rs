@@ -216,7 +216,8 @@ impl Node {
             && bytes <= bytes_max
             && bytes_max > 0
         {
-            let first_ticket = self.requests.tickets.applied_in_only_term(run.term(), first, last);
+            let first_ticket =
+                self.requests.tickets.end_applied_in_only_term(run.term(), first, last);
             if first_ticket.is_some() || self.requests.tickets.is_empty() {
                 self.machine.emitted = last;
                 self.snapshots.handed_out.add(run);

@@ -217,7 +217,7 @@ impl Node {
 
     /// Checks that the log has room for the entry of a read through the log.
     fn check_query_entry(&mut self) -> Result<(), Rejected> {
-        if self.requests.tickets.open_count() >= self.options.proposals_max {
+        if self.requests.tickets.pending_count() >= self.options.proposals_max {
             return Err(Rejected::QueueFull);
         }
 

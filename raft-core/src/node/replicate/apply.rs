@@ -209,12 +209,12 @@ impl Node {
 
         match self.requests.tickets.next_internal(term, first).filter(|index| *index <= last) {
             None => {
-                let ticket = self.requests.tickets.applied(term, first, last);
+                let ticket = self.requests.tickets.end_applied(term, first, last);
                 self.emit_apply(run, ticket);
             }
             Some(internal) => self.emit_around_internal_entries(run, internal),
         }
-        self.requests.tickets.forget();
+        self.requests.tickets.drop_finished();
     }
 
     /// Emits a run that contains entries that this leader appended internally, such as its initial
@@ -234,7 +234,7 @@ impl Node {
 
             let next = part.last().next();
             rest = run.suffix(next);
-            let ticket = self.requests.tickets.applied(part.term(), part.first(), part.last());
+            let ticket = self.requests.tickets.end_applied(part.term(), part.first(), part.last());
             internal = self.requests.tickets.next_internal(part.term(), next);
             self.emit_apply(part, if is_internal { None } else { ticket });
         }

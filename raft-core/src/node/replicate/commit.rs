@@ -71,7 +71,7 @@ impl Node {
 
         self.counters.entries_committed =
             self.counters.entries_committed.saturating_add(commit.since(before));
-        if self.requests.tickets.any_lost() {
+        if self.requests.tickets.has_lost_leadership() {
             self.end_superseded(self.committed_position());
         }
     }

@@ -152,7 +152,7 @@ impl Node {
         let applied = self.machine.applied;
         let tickets = &self.requests.tickets;
         self.requests.deferred.appended.retain(|range| {
-            range.last > applied && (range.last <= emitted || tickets.knows(range.term))
+            range.last > applied && (range.last <= emitted || tickets.tracks(range.term))
         });
     }
 

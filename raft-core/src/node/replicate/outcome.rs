@@ -48,7 +48,7 @@ impl Node {
     pub(crate) fn end_superseded(&mut self, committed: LogPosition) {
         let mut tickets = core::mem::take(&mut self.requests.tickets);
         let mut ended = core::mem::take(&mut self.requests.ended);
-        tickets.superseded(
+        tickets.end_superseded(
             |term, opening| self.lost_from(term, opening, committed),
             |range| ended.push((range, Outcome::Superseded)),
         );
@@ -60,7 +60,7 @@ impl Node {
 
     /// Ends the proposals of lost leaderships that stayed undecided for too long.
     pub(crate) fn expire_proposals(&mut self) {
-        if !self.requests.tickets.any_lost() {
+        if !self.requests.tickets.has_lost_leadership() {
             return;
         }
 

@@ -213,7 +213,7 @@ impl Node {
         size: u64,
         exempt: DeferredUsage,
     ) -> Result<(), Rejected> {
-        let pending = self.requests.tickets.open_count().saturating_sub(exempt.open);
+        let pending = self.requests.tickets.pending_count().saturating_sub(exempt.open);
         if pending >= self.options.proposals_max {
             return Err(Rejected::QueueFull);
         }

@@ -64,7 +64,7 @@ impl Node {
         self.adopt_configuration(&meta, log_matches);
 
         let ended = &mut self.requests.ended;
-        self.requests.tickets.covered(position.index, |range| {
+        self.requests.tickets.end_covered(position.index, |range| {
             ended.push((range, Outcome::Unknown(UnknownReason::CoveredBySnapshot)));
         });
         if position.index > self.commit {
