@@ -7,8 +7,15 @@ use raft_runtime::store::{Files, OpenStore, Redb, Storage, StorageOptions, Store
 
 use crate::{Contents, SEGMENT_BYTES, contents, disk_with, open, start};
 
+const RECORD_BEFORE_REPAIR: &str = "before";
+const RECORD_AFTER_REPAIR: &str = "after";
+/// A file that does not belong to the store.
+const UNRELATED_FILE: &str = "notes";
+/// A file that an earlier repair has set aside, and that the next repair does not overwrite.
+const STALE_FILE: &str = "damaged.snapshot-1";
+
 /// Opens the directory as a server does. Only with a `kind` may the server create a store.
-fn open_or_stand_in(disk: &Disk, kind: Option<&dyn OpenStore>) -> Result<Storage, StoreError> {
+fn open_as_server(disk: &Disk, kind: Option<&dyn OpenStore>) -> Result<Storage, StoreError> {
     let mut options = StorageOptions::default();
     options.may_create = kind.is_some();
     options.segment_bytes = SEGMENT_BYTES;
@@ -16,55 +23,77 @@ fn open_or_stand_in(disk: &Disk, kind: Option<&dyn OpenStore>) -> Result<Storage
 }
 
 /// Returns a directory that has lost `FORMAT`, and has the files of an earlier repair.
-fn damaged(kind: &dyn OpenStore) -> Contents {
+fn corrupt_directory(kind: &dyn OpenStore) -> Contents {
     let disk = Disk::default();
-    let mut storage = open_or_stand_in(&disk, Some(kind)).unwrap();
+    let mut storage = open_as_server(&disk, Some(kind)).unwrap();
     start(&mut storage, 1).unwrap();
-    storage.save(&[], Some("before".into())).unwrap();
+    storage.save(&[], Some(RECORD_BEFORE_REPAIR.into())).unwrap();
 
     let mut files = contents(&disk);
     files.remove("FORMAT");
-    let others = ["damaged.MANIFEST", "damaged.snapshot-1", "notes"];
-    files.extend(others.map(|name| (name.into(), b"other".into())));
+    for name in ["damaged.MANIFEST", STALE_FILE, UNRELATED_FILE] {
+        files.insert(name.into(), b"other".into());
+    }
     files
+}
+
+/// Starts a server on `disk`, after setting its files aside if they are corrupt.
+fn repair(disk: &Disk) -> Result<(), StoreError> {
+    let mut storage = open_as_server(disk, None)?;
+    if storage.damage().is_some() {
+        storage.set_aside(RECORD_AFTER_REPAIR.into())?;
+    }
+    start(&mut storage, 1).map(drop)
+}
+
+/// Asserts that a crash has left a host record, and that a second repair succeeds.
+fn assert_repair_resumes(disk: &Disk, case: &str) {
+    let record = open_as_server(disk, None).unwrap().host_record();
+    assert!(record.is_some(), "{case}: the peers are forgotten");
+
+    repair(disk).unwrap_or_else(|error| panic!("{case}: {error}"));
+}
+
+/// Asserts that the store's files in `original` have replaced those of the earlier repair.
+fn assert_set_aside(disk: &Disk, original: &Contents, case: &str) {
+    let files = contents(disk);
+    for (name, bytes) in original {
+        if name == "MANIFEST" || name.starts_with("journal") {
+            assert!(files[&format!("damaged.{name}")] == *bytes, "{case}: {name} has changed");
+        }
+    }
+
+    assert!(files.contains_key(UNRELATED_FILE), "{case}: {UNRELATED_FILE} is missing");
+    assert!(!files.contains_key(STALE_FILE), "{case}: {STALE_FILE} remains");
+}
+
+/// Crashes a repair of `original` at each disk operation in turn, until a repair completes.
+/// `survival` selects the unsynced writes that survive, as in [`Disk::crash`].
+fn crash_at_each_operation(kind: &dyn OpenStore, original: &Contents, survival: u64) {
+    for operations in 0.. {
+        let disk = disk_with(original);
+        disk.cut_power(operations);
+        let has_completed = repair(&disk).is_ok();
+        disk.crash(survival);
+
+        let case = format!("{kind:?}, crash after {operations} operations, survival {survival}");
+        assert_repair_resumes(&disk, &case);
+        assert_set_aside(&disk, original, &case);
+        let storage = open(&disk, Some(kind), false).unwrap();
+        assert_eq!(storage.host_record(), Some(RECORD_AFTER_REPAIR.into()), "{case}");
+
+        if has_completed {
+            break;
+        }
+    }
 }
 
 #[test]
 fn setting_files_aside_can_crash_at_any_point() {
-    for (kind, survivals) in [(&Files as &dyn OpenStore, 6), (&Redb, 1)] {
-        let before = damaged(kind);
-        for survival in 0..survivals {
-            for after in 0.. {
-                let disk = disk_with(&before);
-                let repair = || {
-                    let mut storage = open_or_stand_in(&disk, None)?;
-                    if storage.damage().is_some() {
-                        storage.set_aside("after".into())?;
-                    }
-                    start(&mut storage, 1).map(drop)
-                };
-
-                disk.cut_power(after);
-                let is_done = repair().is_ok();
-                disk.crash(survival);
-
-                let record = open_or_stand_in(&disk, None).unwrap().host_record();
-                assert!(record.is_some(), "{kind:?}, {after}, {survival}: the peers are forgotten");
-                repair().unwrap_or_else(|error| panic!("{kind:?}, {after}, {survival}: {error}"));
-
-                let files = contents(&disk);
-                for name in
-                    before.keys().filter(|name| *name == "MANIFEST" || name.starts_with("journal"))
-                {
-                    assert!(files[&format!("damaged.{name}")] == before[name], "{after}: {name}");
-                }
-                assert!(files.contains_key("notes") && !files.contains_key("damaged.snapshot-1"));
-                let storage = open(&disk, Some(kind), false).unwrap();
-                assert_eq!(storage.host_record(), Some("after".into()));
-                if is_done {
-                    break;
-                }
-            }
+    for (kind, survival_patterns) in [(&Files as &dyn OpenStore, 6), (&Redb, 1)] {
+        let original = corrupt_directory(kind);
+        for survival in 0..survival_patterns {
+            crash_at_each_operation(kind, &original, survival);
         }
     }
 }
@@ -80,5 +109,6 @@ fn corruption_found_at_run_time_is_reported_after_a_restart() {
     disk.crash(0);
 
     let error = open(&disk, None, true).err().unwrap();
-    assert!(error.is_corruption() && error.to_string().contains("it has gone back"), "{error}");
+    assert!(error.is_corruption(), "{error}");
+    assert!(error.to_string().contains("it has gone back"), "{error}");
 }
