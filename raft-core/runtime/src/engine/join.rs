@@ -22,6 +22,8 @@ use crate::{
 
 /// The pause after an attempt, unless that has made the node a learner.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after an attempt that has only lacked a connection with a member.
+const POSTPONEMENT: Duration = Duration::from_millis(100);
 
 const ID_IN_USE: &str =
     "another disk is a member with this id; choose another id, or remove the old member first";
@@ -41,6 +43,8 @@ struct Applicant {
     claim: Claim,
     /// Whether the node is known to have become a learner.
     was_added: bool,
+    /// Whether the node may have been added and removed without knowing it.
+    awaits_removals: bool,
 }
 
 /// The result of one attempt.
@@ -49,6 +53,8 @@ enum Outcome {
     Added(Incarnation),
     Promoted,
     IdInUse,
+    /// The node must first receive the removals from a member.
+    Postponed,
 }
 
 impl Join {
@@ -106,6 +112,7 @@ impl Outcome {
         match self {
             Self::Added(disk) => host.on_added(disk),
             Self::Promoted => host.on_joined(),
+            Self::Postponed => {}
             Self::IdInUse => {
                 host.on_id_in_use();
                 return Err(Error::Declined(ID_IN_USE.into()));
@@ -119,14 +126,18 @@ impl Applicant {
     fn new(port: Port, host: &Host) -> Self {
         let claim =
             Claim { node: host.node().id(), incarnation: host.incarnation(), seat: Seat::VOTER };
-        Self { port, claim, was_added: host.was_added() }
+        Self { port, claim, was_added: host.was_added(), awaits_removals: host.awaits_removals() }
     }
 
     async fn attempt(self) -> Result<Outcome> {
         let result = self.request().await;
-        if !matches!(result, Ok(Outcome::Added(_))) {
-            self.port.sleep(RETRY_INTERVAL).await?;
-        }
+        let pause = match result {
+            Ok(Outcome::Added(_)) => return result,
+            Ok(Outcome::Postponed) => POSTPONEMENT,
+            _ => RETRY_INTERVAL,
+        };
+
+        self.port.sleep(pause).await?;
         result
     }
 
@@ -147,6 +158,9 @@ impl Applicant {
             Some(ConfigAction::Remove { .. }) => return Ok(Outcome::IdInUse),
             Some(ConfigAction::AddLearner { .. }) if self.was_added => {
                 return Err(Error::Declined(REMOVED.into()));
+            }
+            Some(ConfigAction::AddLearner { .. }) if self.awaits_removals => {
+                return Ok(Outcome::Postponed);
             }
             Some(action) => action,
         };

@@ -1,6 +1,6 @@
 //! Servers that join under awkward circumstances, and changes that outlive the disk that they meant.
 
-use std::{path::Path, time::Duration};
+use std::{net::TcpListener, path::Path, time::Duration};
 
 use raft_core::{ConfigExpect, Configuration, Incarnation};
 use raft_runtime::{Admin, Config, ConfigAction, ConfigChange, Handle, Health, NodeId};
@@ -121,6 +121,33 @@ fn a_joining_server_that_has_lost_its_record_becomes_a_voter() {
 
     cluster.run(10);
     cluster.until(|| configuration(&admin).is_voter(NodeId(10)));
+}
+
+#[test]
+fn a_removed_server_that_has_not_recorded_its_addition_stays_out() {
+    let (mut cluster, admin) = led_by_first(3);
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    cluster.run_with(4, |config| config.join([silent.local_addr().unwrap().to_string()]));
+    observe(&cluster.server(4));
+    cluster.stop(4).unwrap();
+
+    // Only a copy of the directory learns of the addition.
+    let copy = tempfile::tempdir().unwrap();
+    for file in cluster.data(4).read_dir().unwrap() {
+        let file = file.unwrap();
+        std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
+    }
+    let seed = cluster.address(1);
+    cluster.run_with(4, |config| config.data(copy.path()).join([seed]));
+    cluster.until(|| configuration(&admin).is_voter(NodeId(4)));
+    cluster.stop(4).unwrap();
+    cluster.until(|| admin.remove(4).wait().is_ok());
+    // The old leader would keep sending its log to the removed server for a while.
+    cluster.until(|| admin.transfer_to(2).wait().is_ok());
+
+    cluster.run(4);
+    observe(&cluster.server(1));
+    assert!(!configuration(&admin).is_member(NodeId(4)));
 }
 
 #[tokio::test]

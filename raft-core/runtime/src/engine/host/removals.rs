@@ -1,8 +1,9 @@
-//! Revokes the certificates of the nodes that operators have removed.
+//! Remembers the nodes that operators have removed, and revokes their certificates.
 //!
 //! A configuration does not show whether a node was removed or has yet to join, and a repair also
 //! removes a node for a moment. The leader therefore records each removal that an operator requests.
-//! The members pass these records to each other and keep them in their host records.
+//! The members pass these records to each other and keep them in their host records. A joining node
+//! receives them too, because it may have missed both its addition and its removal.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +29,8 @@ use crate::engine::{
 const REMOVALS_MAX: usize = 1_024;
 /// The number of removals that fit into a frame under the lowest frame limit.
 const REMOVALS_PER_FRAME: usize = 128;
+/// The time of a removal in a cluster without certificates. Such a removal revokes nothing.
+const UNDATED: u64 = 0;
 
 #[derive(Default)]
 pub(super) struct Removals {
@@ -90,7 +93,6 @@ impl Removals {
         own: &Node,
         peers: &Peers,
     ) -> Option<Requested> {
-        let started_ms = self.unix_ms?;
         if !is_change(frame) || own.role() != Role::Leader {
             return None;
         }
@@ -115,7 +117,11 @@ impl Removals {
                 Some(Access::Member { issued_unix_ms }) => issued_unix_ms,
                 _ => 0,
             });
-            let unix_ms = issued.fold(started_ms + now.0 / 1_000_000, u64::max);
+            let unix_ms = match self.unix_ms {
+                Some(started_ms) => issued.fold(started_ms + now.0 / 1_000_000, u64::max),
+                None => UNDATED,
+            };
+
             // A retry finds the node only in the committed configuration.
             let (committed, ..) = own.configuration(ConfigLevel::Committed);
             let listing = if configuration.is_member(node) { configuration } else { committed };
@@ -206,7 +212,8 @@ impl Removals {
         let Some(removal) = self.known.iter().find(|removal| removal.node == node) else {
             return Ok(());
         };
-        if issued_unix_ms > removal.unix_ms || !is_committed(removal) {
+        let is_covered = removal.unix_ms != UNDATED && issued_unix_ms <= removal.unix_ms;
+        if !is_covered || !is_committed(removal) {
             return Ok(());
         }
 
@@ -236,7 +243,7 @@ impl Removals {
         own: &Node,
         clients: &Clients,
     ) {
-        if self.known.is_empty() {
+        if self.known.last().is_none_or(|latest| latest.unix_ms == UNDATED) {
             return;
         }
 

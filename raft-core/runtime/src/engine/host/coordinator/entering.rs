@@ -1,9 +1,13 @@
 //! When a server asks to be added to its cluster. `join.rs` has the requests.
 
-use raft_core::{Incarnation, Instant, Membership};
+use raft_core::{Incarnation, Instant, LogIndex, Membership};
 
 use super::Host;
-use crate::engine::{Level, host::record::RepairRecord};
+use crate::engine::{
+    Level,
+    host::record::RepairRecord,
+    network::frame::{Greeting, Removal},
+};
 
 impl Host {
     pub(in crate::engine) const fn is_joining(&self) -> bool {
@@ -20,6 +24,33 @@ impl Host {
     pub(in crate::engine) const fn on_added(&mut self, disk: Incarnation) {
         self.record.added_disk = Some(disk);
         self.needs_refresh = true;
+    }
+
+    /// Takes a removal of this disk as proof of its addition, whose confirmation may have been lost.
+    pub(super) fn note_own_removal(&mut self, removals: &[Removal]) {
+        let me = self.node().id();
+        let disk = self.incarnation();
+        let is_own = |removal: &Removal| removal.node == me && removal.incarnation == disk;
+        let may_return = self.may_enter || self.record.is_returning;
+
+        if self.record.is_joining && !may_return && removals.iter().any(is_own) {
+            self.on_added(disk);
+        }
+    }
+
+    /// Returns whether this joining node has yet to learn if it was removed while it was down.
+    pub(in crate::engine) fn awaits_removals(&self) -> bool {
+        let me = self.node().id();
+        // A peer sends its removals before the greeting that lists a new visitor's address.
+        let has_sent_removals = |greeting: &Greeting| {
+            greeting.has_configuration_after(LogIndex::ZERO)
+                && greeting.hello.book.contains_key(&me)
+                && greeting.hello.disks.get(&me) != Some(&self.incarnation())
+        };
+
+        let mut peers = self.resources.peers.connected();
+        self.resumes_join
+            && !peers.any(|(_, theirs)| theirs.extension.is_none() || has_sent_removals(theirs))
     }
 
     /// Records that the leader has made this node a voter.

@@ -247,6 +247,7 @@ impl Host {
             }
             Control::Removed(removals) => {
                 self.removals.on_received(from, &removals);
+                self.note_own_removal(&removals);
                 self.needs_refresh = true;
             }
             Control::NeedsEntryAfter(index) => self.main.ensure_entry_after(now, index),

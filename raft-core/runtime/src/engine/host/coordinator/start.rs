@@ -137,6 +137,7 @@ impl Host {
         let removals =
             Removals::new(record.removals.clone(), own.has_certificate.then_some(unix_ms));
         let stored_addresses = saved_record.addresses.clone();
+        let resumes_join = saved_record.is_joining && record.is_joining && !own.joins_automatically;
         let mut host = Self {
             main: HostedReplica::new(group, Instant(0)),
             named: None,
@@ -155,6 +156,7 @@ impl Host {
             saved_record,
             bootstrap,
             may_enter: own.joins_automatically,
+            resumes_join,
             proposals: Proposals::new(own.starts_at_newest_version),
             configured,
             repair,
@@ -179,6 +181,10 @@ impl Host {
         if own.start == Start::Join && !own.joins_automatically && has_joined {
             let line =
                 "this node has data, so it uses the addresses to join only to find its peers";
+            host.log(Level::Info, line.into());
+        }
+        if resumes_join {
+            let line = "this node continues to join once it reaches a member's advertised address";
             host.log(Level::Info, line.into());
         }
         if let Some(error) = corrupt_backup {
