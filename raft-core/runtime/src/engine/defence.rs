@@ -62,7 +62,7 @@ pub enum Defence {
     ReplicaBarred,
     /// A replica ignored a message from another generation of its group.
     OtherGenerationHeard,
-    /// A member ignored the claim of a replica that was lost or about to be deleted.
+    /// A member ignored the claim of a replica that was lost, removed or about to be deleted.
     ClaimIgnored,
     /// A leader handed over, because it was much slower than a majority.
     LeaderSlow,

@@ -3,11 +3,13 @@
 use std::{net::TcpListener, path::Path, time::Duration};
 
 use raft_core::{ConfigExpect, Configuration, Incarnation};
-use raft_runtime::{Admin, Config, ConfigAction, ConfigChange, Handle, Health, NodeId};
+use raft_runtime::{
+    Admin, Config, ConfigAction, ConfigChange, GroupConfig, Handle, Health, NodeId, Runtime,
+};
 
 use crate::{
     cluster::{Cluster, Ledger},
-    hosts::{add, local_total},
+    hosts::{Hosts, add, local_total},
 };
 
 /// The time in which a wrong membership change would be made.
@@ -148,6 +150,25 @@ fn a_removed_server_that_has_not_recorded_its_addition_stays_out() {
     cluster.run(4);
     observe(&cluster.server(1));
     assert!(!configuration(&admin).is_member(NodeId(4)));
+}
+
+#[test]
+fn the_claim_of_a_replica_does_not_undo_its_removal() {
+    // The limit of nine voters keeps the tenth replica a learner.
+    let hosts = Hosts::start(9, |config| config);
+    let ledgers = hosts.ledgers("a");
+    let admin = ledgers[0].admin();
+    add(&ledgers[0], 1);
+
+    let config = Config::new().id(10).data(hosts.data(10)).listen("127.0.0.1:0");
+    let tenth = Runtime::start(config.join([hosts.address(1)])).unwrap();
+    let learner = tenth.group(GroupConfig::new("a").join(), Ledger::default()).unwrap();
+    hosts.until(|| local_total(&learner) == Some(1));
+
+    hosts.until(|| admin.remove(10).wait().is_ok());
+    observe(&ledgers[0]);
+    assert!(!configuration(&admin).is_member(NodeId(10)));
+    tenth.shutdown().wait().unwrap();
 }
 
 #[tokio::test]

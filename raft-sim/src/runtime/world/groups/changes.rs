@@ -204,8 +204,8 @@ impl<A: Application> World<'_, A> {
         configuration.is_voter(id) && configuration.incarnation(id) == replica.incarnation
     }
 
-    /// Returns a former member that the group lists again. That happens if its replica was being
-    /// rebuilt during its removal, because such a replica keeps asking for its role.
+    /// Returns a former member that the group lists again. That happens if the removal has hit a lost
+    /// replica, because its successor keeps asking for its role.
     fn returned_member(&self, group: usize) -> Option<usize> {
         let group = &self.groups.all[group];
         let (_, configuration) = group.committed.as_ref()?;

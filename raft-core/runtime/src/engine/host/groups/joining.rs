@@ -1,7 +1,7 @@
 //! How a replica claims its role in an existing group. It repeats its request until it has the role,
 //! and the leader takes the next step of `seats.rs` for each request.
 
-use raft_core::{Incarnation, Instant, NodeId, Role};
+use raft_core::{Incarnation, Instant, Membership, NodeId, Role};
 
 use super::{Io, entrance::Entrance, member::Member};
 use crate::engine::{
@@ -55,8 +55,16 @@ impl Member {
         joining.ask_at = io.now.plus(node.options().heartbeat_ns.saturating_mul(pause));
         if joining.requests == PAUSE_HEARTBEATS_MAX {
             let line = "this replica does not have its role yet; check that the group exists and \
-                        has a leader, and that this host is in the cluster of hosts";
+                        has a leader, that this host is in the cluster of hosts, and that the \
+                        replica has not been removed";
             io.log(Level::Warn, &self.config.name, line);
+        }
+
+        // A leader that has joined after the removal does not know of it.
+        if node.membership() == Membership::Removed
+            && self.learners.was_removed(node, node.id(), incarnation)
+        {
+            return;
         }
 
         // Earlier releases know only the request for a vote.
@@ -87,7 +95,8 @@ impl Member {
             .shared
             .registrar
             .read(|catalogue| catalogue.row(self.id)?.holders.get(&node).map(Holder::is_wanted));
-        if is_outdated || is_wanted == Some(false) {
+        let was_removed = self.learners.was_removed(leader, node, incarnation);
+        if is_outdated || was_removed || is_wanted == Some(false) {
             io.outbox.note(Defence::ClaimIgnored);
             return;
         } else if leader.role() != Role::Leader {

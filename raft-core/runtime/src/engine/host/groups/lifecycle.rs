@@ -222,10 +222,12 @@ impl Entry {
         let claim = member.claimed_seat();
         let is_blank = member.replica.is_blank();
         let index = (!is_blank).then(|| member.replica.node().configuration_index());
-        if claim != earlier_claim || index != self.configuration_index {
+        let has_new_learner = member.learners.follow(member.replica.node());
+        if claim != earlier_claim || index != self.configuration_index || has_new_learner {
             self.configuration_index = index;
             self.change_record(member.id, stored, io, |record| {
                 record.set_claim(claim);
+                record.learners.clone_from(&member.learners);
                 record.is_blank = is_blank;
                 record.configuration_index = index;
                 record.initial_version = member.initial_version;

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use raft_core::{GroupId, Incarnation, Instant, Lifecycle, NodeId, Term};
 
 use super::{
-    Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling, record::Record,
+    Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling,
+    learners::KnownLearners, record::Record,
 };
 use crate::{
     GroupConfig, Result,
@@ -57,6 +58,7 @@ pub(super) struct Member {
     pub(super) must_check_row: bool,
     /// On a leader, the latest replica that has claimed a role on each host, with its probe.
     pub(super) probes: BTreeMap<NodeId, (Incarnation, Probe)>,
+    pub(super) learners: KnownLearners,
     observer: Option<Box<dyn Observer>>,
 }
 
@@ -100,6 +102,7 @@ impl Member {
             is_given_up: false,
             must_check_row: true,
             probes: BTreeMap::new(),
+            learners: record.map(|record| record.learners.clone()).unwrap_or_default(),
             observer,
         }
     }

@@ -9,6 +9,7 @@
 //! | `recovered`, `stopped` | a replica that has been recovered from a lost majority |
 //! | `registrar`, `rows` | reading the catalogue, and keeping it in agreement with the replicas |
 //! | `entrance`, `joining`, `rounds` | how an empty replica creates its group, or is added to it |
+//! | `learners` | recognising a replica that was removed while it joined |
 //! | `removal` | stopping the replicas of a host that has been removed |
 //! | `restore` | the groups of a restored archive, until they have been created |
 //! | `inquiry` | the creation of a group in a cluster without a catalogue |
@@ -28,6 +29,7 @@ mod frames;
 mod idle;
 mod inquiry;
 mod joining;
+mod learners;
 mod lifecycle;
 mod liveness;
 mod loading;

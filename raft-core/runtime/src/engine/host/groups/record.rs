@@ -4,7 +4,10 @@ use bytes::Bytes;
 use raft_core::{GroupId, Incarnation, LogIndex};
 use serde::{Deserialize, Serialize};
 
-use super::recovered::{Progress, Recovered};
+use super::{
+    learners::KnownLearners,
+    recovered::{Progress, Recovered},
+};
 use crate::{
     Error, Result,
     engine::{
@@ -43,6 +46,7 @@ pub(super) struct Record {
     pub(super) timeouts: Option<ConfiguredTimeouts>,
     /// The index of the replica's newest configuration, unless it is empty or that is unknown.
     pub(super) configuration_index: Option<LogIndex>,
+    pub(super) learners: KnownLearners,
 }
 
 impl Record {
