@@ -171,6 +171,21 @@ fn the_claim_of_a_replica_does_not_undo_its_removal() {
     tenth.shutdown().wait().unwrap();
 }
 
+#[test]
+fn a_namesake_of_a_running_member_learns_of_its_rejection() {
+    let (cluster, _admin) = led_by_first(3);
+    let directory = tempfile::tempdir().unwrap();
+    let config = Config::new().id(3).data(directory.path()).listen("127.0.0.1:0");
+    let server = raft_runtime::start(config.join([cluster.address(1)]), Ledger::default()).unwrap();
+
+    // The server counts the rejections that it logs.
+    let shows_rejection = |line: &str| {
+        line.contains("foreign_connections") && !line.starts_with('#') && !line.ends_with(" 0")
+    };
+    cluster.until(|| server.metrics().wait().unwrap().lines().any(shows_rejection));
+    server.shutdown().wait().unwrap();
+}
+
 #[tokio::test]
 async fn a_pending_promotion_spares_the_next_disk() {
     for expect in [None, Some(ConfigExpect::Voters([1, 2, 3].map(NodeId).into()))] {

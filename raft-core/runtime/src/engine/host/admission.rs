@@ -1,12 +1,15 @@
 //! The checks that another process must pass before a server accepts its connection.
 
-use raft_core::{NodeId, client::protocol::Stranger};
+use raft_core::{Instant, NodeId, client::protocol::Stranger};
 
 use super::{clients::Clients, peers::Peers};
 use crate::engine::{
     ConnectionId, Identity,
     group::Group,
-    network::{Failure, FailureKind, Network, frame::Greeting},
+    network::{
+        Failure, FailureKind, Network,
+        frame::{Control, Greeting},
+    },
 };
 
 /// The maximum number of connected nodes that are not members, such as those about to join.
@@ -29,6 +32,7 @@ impl Admission<'_> {
     /// Checks a new connection with the server `node`.
     pub(super) fn admit_peer(
         &self,
+        now: Instant,
         network: &mut Network,
         connection: ConnectionId,
         node: NodeId,
@@ -41,7 +45,14 @@ impl Admission<'_> {
             return Err(Failure::new(FailureKind::Unauthenticated, reason));
         }
 
-        self.choose_between_disks(network, node, theirs)
+        let choice = self.choose_between_disks(network, node, theirs);
+        // The rejected server cannot tell this reason from the greeting.
+        if let Err(failure) = &choice
+            && theirs.extension.is_some()
+        {
+            network.send(now, connection, &Control::Rejected(failure.to_string()).encode());
+        }
+        choice
     }
 
     /// Returns a warning if the size limit of a command depends on whether this server or `node` leads.

@@ -333,7 +333,7 @@ impl Connection {
                         self.progress_at = self.received_at;
                         continue;
                     }
-                    Some(Control::Rejected(reason)) => {
+                    Some(Control::Rejected(reason)) if self.phase != Phase::Open => {
                         return Err(Failure::new(FailureKind::Excess, reason));
                     }
                     Some(Control::Ping) | None => None,

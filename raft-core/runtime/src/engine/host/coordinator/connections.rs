@@ -94,7 +94,7 @@ impl Host {
             return Ok(());
         };
 
-        self.admission().admit_peer(network, connection, node, &theirs)?;
+        self.admission().admit_peer(now, network, connection, node, &theirs)?;
         self.on_peer_connected(now, network, connection, node, theirs);
         if dialed.is_some() {
             // This server's greeting may have changed since it dialed.

@@ -250,6 +250,10 @@ impl Host {
                 self.note_own_removal(&removals);
                 self.needs_refresh = true;
             }
+            // The peer closes the connection. Until then, its greeting shows the member's disk.
+            Control::Rejected(reason) => {
+                self.note_failure(&from.to_string(), &Failure::new(FailureKind::Foreign, reason));
+            }
             Control::NeedsEntryAfter(index) => self.main.ensure_entry_after(now, index),
             _ => {}
         }
