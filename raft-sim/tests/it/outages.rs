@@ -62,6 +62,23 @@ fn a_leader_that_receives_nothing_has_an_outage_without_any_request() {
 }
 
 #[test]
+fn random_loss_is_an_outage_only_if_no_message_arrives() {
+    let output_with = |options: &str| {
+        play(&format!("cluster nodes=(1,2,3) disk=auto {options}; mute all; elect n1; run 2s")).1
+    };
+
+    for options in ["pre-vote=on net.loss=100%", "pre-vote=off net.loss=100%"] {
+        assert_mentions(
+            &output_with(options),
+            &["no write could commit for 2.0 s", "no message that n1 sent it after"],
+        );
+    }
+
+    let lossy = output_with("pre-vote=on net.loss=10%");
+    assert!(!lossy.contains("OUTAGE"), "{lossy}");
+}
+
+#[test]
 fn time_without_events_is_an_outage_only_if_no_quorum_works() {
     let (_, broken) =
         play(&format!("{THREE_VOTERS}; power-loss n1; power-loss n2; power-loss n3; run 20s"));

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use raft_core::Stall;
 
-use super::Period;
+use super::{Period, blackouts::Blackouts};
 use crate::{
     explain::evidence::Obstacle,
     story::{
@@ -32,14 +32,15 @@ enum Service {
 
 /// Returns the outages in order. Every commit ends an outage.
 pub(super) fn outages(history: &History<'_>) -> Vec<Period> {
-    let times = times_of_changes(history);
+    let blackouts = Blackouts::of(history);
+    let times = times_of_changes(history, &blackouts);
     let end = history.timeline.end;
     let mut outages = Vec::new();
     let mut began: Option<Ns> = None;
     let mut worst = Service::Ready;
 
     for &at in &times {
-        let service = service_at(history, at);
+        let service = service_at(history, &blackouts, at);
         let is_over = service == Service::Ready || history.commits.binary_search(&at).is_ok();
 
         if (is_over || at == end)
@@ -65,13 +66,14 @@ pub(super) fn outages(history: &History<'_>) -> Vec<Period> {
     outages
 }
 
-/// Returns the times at which a node or an obstacle changes, from the first start of a node on.
-fn times_of_changes(history: &History<'_>) -> BTreeSet<Ns> {
+/// Returns the times at which a node or a link changes, from the first start of a node on.
+fn times_of_changes(history: &History<'_>, blackouts: &Blackouts) -> BTreeSet<Ns> {
     let states = history.nodes().flat_map(|n| history.states(n));
     let mut times: BTreeSet<Ns> = states.map(|state| state.at).collect();
     let Some(&start) = times.first() else { return times };
 
     times.extend(history.timeline.spans.iter().flat_map(|span| [span.from, span.until]));
+    times.extend(blackouts.times());
     times.extend(&history.commits);
     for name in ["lifecycle", "stall"] {
         times.extend(history.nodes().flat_map(|n| history.values(n, name)).map(|change| change.at));
@@ -81,13 +83,13 @@ fn times_of_changes(history: &History<'_>) -> BTreeSet<Ns> {
     times
 }
 
-fn service_at(history: &History<'_>, at: Ns) -> Service {
+fn service_at(history: &History<'_>, blackouts: &Blackouts, at: Ns) -> Service {
     let conditions = history.timeline.conditions(at);
     let full = Stall::Store.to_string();
     let of_node = |n: u64| {
         let state = history.state(n, at);
         let accepts_writes = state.role == Role::Leader && history.field(n, "stall", at) != full;
-        if !accepts_writes || !has_quorum(history, &conditions, n, at) {
+        if !accepts_writes || !has_quorum(history, &conditions, blackouts, n, at) {
             Service::Unavailable
         } else if state.last_term == state.term && state.commit < state.last {
             Service::Committing
@@ -102,6 +104,7 @@ fn service_at(history: &History<'_>, at: Ns) -> Service {
 pub(super) fn has_quorum(
     history: &History<'_>,
     conditions: &Conditions,
+    blackouts: &Blackouts,
     leader: u64,
     at: Ns,
 ) -> bool {
@@ -109,6 +112,7 @@ pub(super) fn has_quorum(
     let can_acknowledge = |n: &u64| {
         conditions.runs(*n)
             && conditions.connects(leader, *n)
+            && !blackouts.separate(leader, *n, at)
             && !conditions.has(Obstacle::DiskHangs(*n))
             && history.field(*n, "lifecycle", at).is_empty()
             && history.state(*n, at).term <= term

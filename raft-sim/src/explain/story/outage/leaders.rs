@@ -2,6 +2,7 @@
 
 use super::{
     Period,
+    blackouts::Blackouts,
     elections::{circumstances, last_contact},
     find::has_quorum,
     reach::{barrier, list_by_node},
@@ -74,12 +75,13 @@ fn blockage(history: &History<'_>, n: u64, at: Ns) -> Vec<String> {
     let state = history.state(n, at);
     let voters = history.voters(n, at);
     let conditions = history.timeline.conditions(at);
+    let blackouts = Blackouts::of(history);
 
     let mut clauses = vec![format!("leads term {}{}", state.term, circumstances(history, n, at))];
     if !conditions.runs(n) {
         return clauses;
     }
-    if !has_quorum(history, &conditions, n, at) {
+    if !has_quorum(history, &conditions, &blackouts, n, at) {
         clauses.push("it reaches no quorum of working voters".to_owned());
     }
     if state.commit < state.last {
@@ -94,10 +96,23 @@ fn blockage(history: &History<'_>, n: u64, at: Ns) -> Vec<String> {
     }
 
     let peers = history.nodes().filter(|peer| *peer != n && voters.concat().contains(peer));
-    let findings: Vec<_> = peers.map(|peer| (peer, replication(history, n, peer, at))).collect();
+    let describe =
+        |peer: u64| replication(history, n, peer, at) + &blackout(&blackouts, n, peer, at);
+    let findings: Vec<_> = peers.map(|peer| (peer, describe(peer))).collect();
     let mut lines = vec![clauses.join("; ")];
     list_by_node(&mut lines, &findings);
     lines
+}
+
+/// Returns a clause on the blackout between `leader` and `peer` at the time `at`, if there is one.
+fn blackout(blackouts: &Blackouts, leader: u64, peer: u64, at: Ns) -> String {
+    if let Some(start) = blackouts.start(leader, peer, at) {
+        format!("; no message that n{leader} sent it after {} has arrived", words::time(start))
+    } else if let Some(start) = blackouts.start(peer, leader, at) {
+        format!("; no message that it sent n{leader} after {} has arrived", words::time(start))
+    } else {
+        String::new()
+    }
 }
 
 /// Describes where the replication from `leader` to `peer` has stopped at the time `at`.

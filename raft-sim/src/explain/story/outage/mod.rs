@@ -3,12 +3,14 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `find` | finds the outages |
+//! | `blackouts` | finds the links that lose all messages without being cut |
 //! | `reach` | describes which node could reach which |
 //! | `elections` | explains why a node did not become leader |
 //! | `ballots` | follows one vote request to its outcome |
 //! | `leaders` | explains why a leader did not commit, and why it lost its role |
 
 mod ballots;
+mod blackouts;
 mod elections;
 mod find;
 pub(super) mod leaders;
