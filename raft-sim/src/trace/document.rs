@@ -14,7 +14,10 @@ use crate::{
     digest::Digest,
     files,
     schedule::{Schedule, check::Impossible, keep::Kept, plan::Plan, sparse},
-    trace::error::{Problem, ReadError, beginning, format_name, offset},
+    trace::{
+        error::{Problem, ReadError, beginning, format_name, offset},
+        layout,
+    },
 };
 
 /// The contents of a `plan.json` file.
@@ -36,13 +39,16 @@ pub const PLAN_VERSION: u32 = 1;
 /// format or version, or contains an invalid value.
 pub fn read_plan(text: &[u8]) -> Result<PlanFile, ReadError> {
     let text = &*as_utf8(text);
-    let raw = parse("plan", text)?;
-    check_header(&raw, "plan", PLAN_VERSION, text).map_err(|problem| at_start("plan", problem))?;
+    let raw = parse_json("plan", text)?;
+    check_header(&raw, "plan", PLAN_VERSION, text)
+        .map_err(|problem| error_at_start("plan", problem))?;
 
-    let plan: Plan = serde_json::from_slice(text).map_err(|e| mistyped("plan", text, &e))?;
-    plan.check().map_err(|error| locate_error("plan", text, error))?;
-    let typed = plan_value(&plan);
-    Ok(PlanFile { kept: Kept::between(&raw, &typed), plan })
+    let plan: Plan =
+        serde_json::from_slice(text).map_err(|error| syntax_error("plan", text, &error))?;
+    plan.check().map_err(|error| validation_error("plan", text, error))?;
+
+    let kept = Kept::between(&raw, &plan_value(&plan));
+    Ok(PlanFile { plan, kept })
 }
 
 /// Serializes a plan as the contents of a `plan.json` file.
@@ -50,7 +56,7 @@ pub fn read_plan(text: &[u8]) -> Result<PlanFile, ReadError> {
 pub fn write_plan(file: &PlanFile) -> String {
     let mut value = plan_value(&file.plan);
     file.kept.restore(&mut value);
-    layout(&value)
+    layout::format(&value)
 }
 
 /// Parses and validates the contents of a `schedule.json` file. Missing fields get their defaults.
@@ -69,40 +75,48 @@ pub(crate) fn read_edited_schedule(
     edit: impl FnOnce(&mut Map<String, Value>),
 ) -> Result<Schedule, ReadError> {
     let text = &*as_utf8(text);
-    let written = parse("schedule", text)?;
+    let original = parse_json("schedule", text)?;
 
-    let mut raw = written.clone();
-    if sparse::is_schedule(&written)
-        && let Value::Object(fields) = &mut raw
-    {
-        fields.entry("format").or_insert_with(|| format_name("schedule").into());
-    }
-    if let Value::Object(fields) = &mut raw {
-        fields.entry("version").or_insert(Schedule::VERSION.into());
-    }
+    let mut raw = original.clone();
+    add_missing_header(&mut raw);
     check_header(&raw, "schedule", Schedule::VERSION, text)
-        .map_err(|problem| at_start("schedule", problem))?;
+        .map_err(|problem| error_at_start("schedule", problem))?;
     if let Value::Object(fields) = &mut raw {
         edit(fields);
     }
 
     // Prefer to read the text itself, because only its errors have an exact position.
-    let mut schedule: Schedule = match serde_json::from_slice(text) {
-        Ok(schedule) if raw == written => schedule,
-        Err(error) if !error.to_string().contains("missing field") => {
-            return Err(mistyped("schedule", text, &error));
+    let schedule = match serde_json::from_slice::<Schedule>(text) {
+        Ok(schedule) if raw == original => Ok(schedule),
+        Err(error) if !is_missing_field(&error) => {
+            return Err(syntax_error("schedule", text, &error));
         }
-        _ => completed(&mut raw).map_err(|error| locate_error("schedule", text, error))?,
+        _ => deserialize_with_defaults(&mut raw),
     };
 
-    schedule.unknown.shift_remove("format");
-    schedule.check().map_err(|error| locate_error("schedule", text, error))?;
-    schedule.kept = Kept::between(&raw, &bare_schedule_value(&schedule));
-    Ok(schedule)
+    schedule
+        .and_then(|schedule| finish_schedule(schedule, &raw))
+        .map_err(|error| validation_error("schedule", text, error))
+}
+
+/// Adds the `format` and `version` fields, which a hand-written schedule may omit.
+fn add_missing_header(raw: &mut Value) {
+    let is_schedule = sparse::is_schedule(raw);
+    let Value::Object(fields) = raw else { return };
+
+    if is_schedule {
+        fields.entry("format").or_insert_with(|| format_name("schedule").into());
+    }
+    fields.entry("version").or_insert(Schedule::VERSION.into());
+}
+
+/// Returns whether `error` reports a missing field, which serde reveals only in its message.
+fn is_missing_field(error: &serde_json::Error) -> bool {
+    error.to_string().contains("missing field")
 }
 
 /// Converts `raw` to a schedule, with defaults for its missing fields.
-fn completed(raw: &mut Value) -> Result<Schedule, Impossible> {
+fn deserialize_with_defaults(raw: &mut Value) -> Result<Schedule, Impossible> {
     sparse::complete(raw);
     serde_path_to_error::deserialize(&*raw).map_err(|error| Impossible {
         field: error.path().to_string(),
@@ -110,10 +124,18 @@ fn completed(raw: &mut Value) -> Result<Schedule, Impossible> {
     })
 }
 
+/// Validates a `schedule` that was deserialized from `raw`, and attaches the unknown fields of `raw`.
+fn finish_schedule(mut schedule: Schedule, raw: &Value) -> Result<Schedule, Impossible> {
+    schedule.unknown.shift_remove("format");
+    schedule.check()?;
+    schedule.kept = Kept::between(raw, &bare_schedule_value(&schedule));
+    Ok(schedule)
+}
+
 /// Serializes a schedule as the contents of a `schedule.json` file.
 #[must_use]
 pub fn write_schedule(schedule: &Schedule) -> String {
-    layout(&schedule_value(schedule))
+    layout::format(&schedule_value(schedule))
 }
 
 /// Converts a file that was saved in another encoding. Other content is left for the parser to
@@ -153,7 +175,7 @@ pub fn schedule_value(schedule: &Schedule) -> Value {
 
 /// Parses and validates a schedule that is embedded in another JSON document.
 pub(crate) fn schedule_of_value(raw: &Value) -> Result<Schedule, String> {
-    let mut schedule: Schedule = typed(raw)?;
+    let schedule: Schedule = typed(raw)?;
     if schedule.version != Schedule::VERSION {
         return Err(format!(
             "the schedule has version {}, but this release reads version {}",
@@ -162,12 +184,10 @@ pub(crate) fn schedule_of_value(raw: &Value) -> Result<Schedule, String> {
         ));
     }
 
-    schedule.unknown.shift_remove("format");
-    schedule.check().map_err(|error| error.to_string())?;
-    schedule.kept = Kept::between(raw, &bare_schedule_value(&schedule));
-    Ok(schedule)
+    finish_schedule(schedule, raw).map_err(|error| error.to_string())
 }
 
+/// Converts a schedule to a JSON value without the fields in [`Schedule::kept`].
 fn bare_schedule_value(schedule: &Schedule) -> Value {
     with_header("schedule", None, serde_json::to_value(schedule).unwrap_or_default())
 }
@@ -189,9 +209,9 @@ fn with_header(artefact: &str, version: Option<u32>, body: Value) -> Value {
     Value::Object(fields)
 }
 
-fn parse(artefact: &'static str, text: &[u8]) -> Result<Value, ReadError> {
+fn parse_json(artefact: &'static str, text: &[u8]) -> Result<Value, ReadError> {
     if text.trim_ascii().is_empty() {
-        return Err(at_start(artefact, Problem::Empty));
+        return Err(error_at_start(artefact, Problem::Empty));
     }
 
     serde_json::from_slice(text).map_err(|error| {
@@ -202,15 +222,15 @@ fn parse(artefact: &'static str, text: &[u8]) -> Result<Value, ReadError> {
         } else {
             Problem::Syntax { message: error.to_string() }
         };
-        ReadError { problem, ..mistyped(artefact, text, &error) }
+        ReadError { problem, ..syntax_error(artefact, text, &error) }
     })
 }
 
-const fn at_start(artefact: &'static str, problem: Problem) -> ReadError {
+const fn error_at_start(artefact: &'static str, problem: Problem) -> ReadError {
     ReadError { artefact, line: 1, byte: 0, problem }
 }
 
-fn mistyped(artefact: &'static str, text: &[u8], error: &serde_json::Error) -> ReadError {
+fn syntax_error(artefact: &'static str, text: &[u8], error: &serde_json::Error) -> ReadError {
     ReadError {
         artefact,
         line: error.line().max(1) as u64,
@@ -241,28 +261,11 @@ pub(crate) fn check_header(
     }
 }
 
-/// Converts a validation error into a read error. The line is a best guess, found by searching for
-/// the last component of the field's path.
-fn locate_error(artefact: &'static str, text: &[u8], error: Impossible) -> ReadError {
-    let name = error.field.rsplit('.').next().unwrap_or_default();
-    let name = name.split('[').next().unwrap_or_default();
-    let quoted = format!("\"{name}\"");
-    let index = error
-        .field
-        .split_once('[')
-        .and_then(|(_, rest)| rest.split_once(']'))
-        .and_then(|(index, _)| index.parse::<usize>().ok())
-        .unwrap_or(0);
-
-    // Find the list by its name, and then the n-th occurrence of the field after it.
-    let list = error.field.split_once('[').map(|(list, _)| format!("\"{list}\""));
-    let text_str = String::from_utf8_lossy(text);
-    let from = list.and_then(|list| text_str.find(&list)).unwrap_or(0);
-    let byte = text_str
-        .get(from..)
-        .and_then(|rest| rest.match_indices(&quoted).nth(index))
-        .map_or(from, |(at, _)| from + at);
-    let line = 1 + text_str.as_bytes()[..byte].iter().filter(|b| **b == b'\n').count();
+/// Converts a validation error into a read error.
+fn validation_error(artefact: &'static str, text: &[u8], error: Impossible) -> ReadError {
+    let text = String::from_utf8_lossy(text);
+    let byte = guess_offset(&text, &error.field);
+    let line = 1 + text[..byte].matches('\n').count();
 
     ReadError {
         artefact,
@@ -272,49 +275,20 @@ fn locate_error(artefact: &'static str, text: &[u8], error: Impossible) -> ReadE
     }
 }
 
-/// Formats JSON with one field per line for the top two levels, and one line per object in a list.
-fn layout(value: &Value) -> String {
-    let mut text = String::new();
-    write_value(&mut text, value, 0);
-    text.push('\n');
-    text
-}
-
-fn write_value(text: &mut String, value: &Value, depth: usize) {
-    let indent = |text: &mut String, depth: usize| {
-        text.push('\n');
-        text.extend(core::iter::repeat_n("  ", depth));
+/// Guesses the byte offset of the field at `path`. For example, `ops[2].client` is taken to be the
+/// third `"client"` after `"ops"`.
+fn guess_offset(text: &str, path: &str) -> usize {
+    let last_component = path.rsplit('.').next().unwrap_or_default();
+    let name = last_component.split('[').next().unwrap_or_default();
+    let key = format!("\"{name}\"");
+    let Some((list, subscript)) = path.split_once('[') else {
+        return text.find(&key).unwrap_or(0);
     };
 
-    match value {
-        Value::Object(fields) if depth < 2 && !fields.is_empty() => {
-            text.push('{');
-            for (i, (name, value)) in fields.iter().enumerate() {
-                if i > 0 {
-                    text.push(',');
-                }
-                indent(text, depth + 1);
-                text.push_str(&Value::from(name.as_str()).to_string());
-                text.push_str(": ");
-                write_value(text, value, depth + 1);
-            }
-            indent(text, depth);
-            text.push('}');
-        }
-        Value::Array(items) if depth < 2 && items.iter().any(Value::is_object) => {
-            text.push('[');
-            for (i, item) in items.iter().enumerate() {
-                if i > 0 {
-                    text.push(',');
-                }
-                indent(text, depth + 1);
-                text.push_str(&item.to_string());
-            }
-            indent(text, depth);
-            text.push(']');
-        }
-        flat => text.push_str(&flat.to_string()),
-    }
+    let list_start = text.find(&format!("\"{list}\"")).unwrap_or(0);
+    let index = subscript.split_once(']').and_then(|(digits, _)| digits.parse::<usize>().ok());
+    let occurrence = text[list_start..].match_indices(&key).nth(index.unwrap_or(0));
+    list_start + occurrence.map_or(0, |(at, _)| at)
 }
 
 #[cfg(test)]
@@ -428,8 +402,8 @@ mod tests {
         let twice = good.replacen("\"system\"", "\"heal_at_ns\": 5,\n  \"system\"", 1);
         assert!(error(&twice).contains("duplicate field `heal_at_ns`"), "{}", error(&twice));
 
-        let typed = good.replacen("\"voters\": ", "\"voters\": -", 1);
-        assert!(error(&typed).contains("invalid value"), "{}", error(&typed));
+        let negative = good.replacen("\"voters\": ", "\"voters\": -", 1);
+        assert!(error(&negative).contains("invalid value"), "{}", error(&negative));
 
         let float = good.replacen("\"heal_at_ns\": ", "\"heal_at_ns\": 0.5", 1);
         assert!(error(&float).contains("floating point"), "{}", error(&float));

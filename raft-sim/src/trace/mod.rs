@@ -8,6 +8,7 @@ pub mod diff;
 pub mod document;
 pub mod error;
 pub(crate) mod hand_written;
+mod layout;
 pub(crate) mod note;
 pub mod read;
 pub mod record;

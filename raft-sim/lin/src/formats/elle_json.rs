@@ -21,7 +21,7 @@ pub(super) fn read(text: &str, jepsen: &mut JepsenReader<'_>) -> Result<(), Hist
     let mut values = Values::new(text, jepsen.meter.elements_max);
     while let Some((line, mut map)) = values.next::<Fields>().transpose()? {
         if map.has_decimals {
-            for (name, digits) in decimals(values.last()) {
+            for (name, digits) in decimals(values.last_text()) {
                 map.set_exact(&name, digits);
             }
         }

@@ -11,22 +11,27 @@ use super::{datum::NOT_FINITE, limits::TOO_MANY_ELEMENTS};
 use crate::history::HistoryError;
 
 /// The number of bytes in which a value is expected to end. A longer value is parsed again from a
-/// longer piece of the text, so that its size is known before it is allocated.
-const PIECE_MIN: usize = 64 << 10;
+/// longer prefix of the text, so that its size is known before it is allocated.
+const PREFIX_MIN: usize = 64 << 10;
+/// The factor by which the prefix grows between two attempts.
+const PREFIX_GROWTH: usize = 8;
+/// The size in bytes up to which an object is searched for numbers that are not finite.
+const REWRITE_MAX: usize = 64 << 10;
 
 /// A reader that yields each JSON value in a text with its starting line number.
 #[derive(Clone, Debug)]
 pub(super) struct Values<'a> {
     text: &'a str,
-    at: usize,
-    /// The line number at byte offset `counted`.
+    /// The byte offset of the unread text.
+    offset: usize,
+    /// The line number at the byte offset `counted_until`.
     line: usize,
-    counted: usize,
+    counted_until: usize,
     in_array: bool,
     /// The byte offset of the value that was returned last.
-    start: usize,
-    /// The text from which that value was parsed, if some of its numbers had to be quoted.
-    quoted: Option<String>,
+    last_start: usize,
+    /// The text from which the last value was parsed, if some of its numbers had to be quoted.
+    last_rewritten: Option<String>,
     elements_max: usize,
 }
 
@@ -35,19 +40,19 @@ impl<'a> Values<'a> {
     pub(super) const fn new(text: &'a str, elements_max: usize) -> Self {
         Self {
             text,
-            at: 0,
+            offset: 0,
             line: 1,
-            counted: 0,
+            counted_until: 0,
             in_array: false,
-            start: 0,
-            quoted: None,
+            last_start: 0,
+            last_rewritten: None,
             elements_max,
         }
     }
 
     /// Returns the text of the value that was returned last.
-    pub(super) fn last(&self) -> &str {
-        self.quoted.as_deref().unwrap_or(&self.text[self.start..self.at])
+    pub(super) fn last_text(&self) -> &str {
+        self.last_rewritten.as_deref().unwrap_or(&self.text[self.last_start..self.offset])
     }
 
     /// Returns the next value with its line number, or `None` at the end of the text. The caller
@@ -55,136 +60,163 @@ impl<'a> Values<'a> {
     pub(super) fn next<T: DeserializeOwned>(&mut self) -> Option<Result<(usize, T), HistoryError>> {
         loop {
             self.skip_blanks();
-            match self.text.as_bytes().get(self.at) {
+            match self.text.as_bytes().get(self.offset) {
                 None if self.in_array => {
-                    return Some(self.fail(
+                    return Some(Err(self.error(
                         "the array is not closed; add `]`, or check whether the file is truncated",
-                    ));
+                    )));
                 }
                 None => return None,
                 Some(b'[') if !self.in_array => self.in_array = true,
                 Some(b']') if self.in_array => self.in_array = false,
-                Some(_) => return Some(self.value()),
+                Some(_) => return Some(self.read_value()),
             }
-            self.at += 1;
+            self.offset += 1;
         }
     }
 
-    fn value<T: DeserializeOwned>(&mut self) -> Result<(usize, T), HistoryError> {
-        let line = self.line();
-        let rest = &self.text[self.at..];
-        let mut length = PIECE_MIN;
-        let mut is_last = false;
+    fn read_value<T: DeserializeOwned>(&mut self) -> Result<(usize, T), HistoryError> {
+        let line = self.current_line();
+        let rest = &self.text[self.offset..];
+        self.last_start = self.offset;
+        self.last_rewritten = None;
 
-        let (value, used) = loop {
-            let end = (length..rest.len()).find(|&at| rest.is_char_boundary(at));
-            let mut values =
-                Deserializer::from_str(&rest[..end.unwrap_or(rest.len())]).into_iter::<T>();
-            match values.next() {
-                Some(Err(error)) if end.is_some() && error.to_string().contains("EOF while") => {}
-                value => break (value, values.byte_offset()),
+        let value = match parse_bounded::<T>(rest, self.elements_max) {
+            Ok((value, length)) => {
+                self.offset += length;
+                value
             }
-            if is_last {
-                return self.fail(TOO_MANY_ELEMENTS);
+            Err(ParseError::Invalid(error)) => {
+                self.read_non_finite::<T>().ok_or_else(|| self.syntax_error(&error))?
             }
-
-            let piece = &rest.as_bytes()[..length.saturating_mul(8).min(rest.len())];
-            let excess = memchr::memchr3_iter(b',', b'[', b'{', piece).nth(self.elements_max);
-            length = excess.unwrap_or(piece.len());
-            is_last = excess.is_some();
+            Err(ParseError::TooManyElements) => return Err(self.error(TOO_MANY_ELEMENTS)),
+            Err(ParseError::Empty) => {
+                return Err(self.error("expected a JSON value, found the end of the file"));
+            }
         };
-
-        self.start = self.at;
-        self.quoted = None;
-        if matches!(value, Some(Err(_)))
-            && let Some((quoted, length)) = quote_non_finite(rest)
-            && let Ok(value) = serde_json::from_str(&quoted)
-        {
-            self.at += length;
-            self.quoted = Some(quoted);
-            return Ok((line, value));
-        }
-
-        match value {
-            Some(Ok(value)) => {
-                self.at += used;
-                Ok((line, value))
-            }
-            Some(Err(error)) => self.fail_with_advice(&error),
-            None => self.fail("expected a JSON value, found the end of the file"),
-        }
+        Ok((line, value))
     }
 
-    /// Reports `error`, whose position is relative to the current value, and ends the reading.
-    fn fail_with_advice<T>(&mut self, error: &serde_json::Error) -> Result<T, HistoryError> {
-        let rest = &self.text[self.at..];
+    /// Reads a value that is valid JSON except for numbers that are not finite.
+    fn read_non_finite<T: DeserializeOwned>(&mut self) -> Option<T> {
+        let (rewritten, length) = quote_non_finite(&self.text[self.offset..])?;
+        let value = serde_json::from_str(&rewritten).ok()?;
+
+        self.offset += length;
+        self.last_rewritten = Some(rewritten);
+        Some(value)
+    }
+
+    /// Converts `error`, whose position is relative to the current value, and ends the reading.
+    fn syntax_error(&mut self, error: &serde_json::Error) -> HistoryError {
         let line_offset = error.line().saturating_sub(1);
         let column = if line_offset == 0 { self.column() + error.column() } else { error.column() };
 
-        self.line += line_offset;
-        self.at = self.text.len();
-        self.counted = self.at;
+        let with_position = error.to_string();
+        let message = with_position.split(" at line ").next().unwrap_or_default();
+        let advice = advice_for(message, &self.text[self.offset..], line_offset);
 
-        let message = error.to_string();
-        let message = message.split(" at line ").next().unwrap_or_default();
-        let advice = if message.contains("EOF while") {
-            "; the file ends inside this object, so check whether it is truncated"
-        } else if rest.starts_with("{'") {
-            "; this looks like a printed Python dictionary, so write it with json.dumps instead"
-        } else if rest.lines().nth(line_offset).is_some_and(|line| line.contains('\u{a0}')) {
-            "; the line contains non-breaking spaces, so replace them with ordinary spaces"
-        } else {
-            ""
-        };
-        self.fail(&format!("{message} (column {column}){advice}"))
+        self.line += line_offset;
+        self.offset = self.text.len();
+        self.counted_until = self.offset;
+        self.error(&format!("{message} (column {column}){advice}"))
     }
 
-    fn fail<T>(&mut self, reason: &str) -> Result<T, HistoryError> {
-        Err(HistoryError::Line { line: self.line(), reason: reason.to_owned() })
+    fn error(&mut self, reason: &str) -> HistoryError {
+        HistoryError::Line { line: self.current_line(), reason: reason.to_owned() }
     }
 
     fn skip_blanks(&mut self) {
-        self.at = self.text.len() - skip_comments(&self.text[self.at..]).len();
+        self.offset = self.text.len() - skip_comments(&self.text[self.offset..]).len();
     }
 
-    fn line(&mut self) -> usize {
-        self.line += newlines(&self.text[self.counted..self.at]);
-        self.counted = self.at;
+    fn current_line(&mut self) -> usize {
+        self.line += newlines(&self.text[self.counted_until..self.offset]);
+        self.counted_until = self.offset;
         self.line
     }
 
     /// Returns the number of bytes between the start of the line and the current position.
     fn column(&self) -> usize {
-        self.at - self.text[..self.at].rfind('\n').map_or(0, |end| end + 1)
+        self.offset - self.text[..self.offset].rfind('\n').map_or(0, |end| end + 1)
+    }
+}
+
+enum ParseError {
+    Empty,
+    TooManyElements,
+    Invalid(serde_json::Error),
+}
+
+/// Parses the first value of `text` from ever longer prefixes, until a prefix has about
+/// `elements_max` elements. Returns the value and its length in bytes.
+fn parse_bounded<T: DeserializeOwned>(
+    text: &str,
+    elements_max: usize,
+) -> Result<(T, usize), ParseError> {
+    let mut prefix_len = PREFIX_MIN;
+    let mut is_at_limit = false;
+
+    loop {
+        let end = (prefix_len..text.len()).find(|&at| text.is_char_boundary(at));
+        let prefix = &text[..end.unwrap_or(text.len())];
+        let mut values = Deserializer::from_str(prefix).into_iter::<T>();
+        let error = match values.next().ok_or(ParseError::Empty)? {
+            Ok(value) => return Ok((value, values.byte_offset())),
+            Err(error) => error,
+        };
+
+        let needs_more = prefix.len() < text.len() && reports_eof(&error.to_string());
+        if !needs_more {
+            return Err(ParseError::Invalid(error));
+        }
+        if is_at_limit {
+            return Err(ParseError::TooManyElements);
+        }
+
+        let longer = &text.as_bytes()[..prefix_len.saturating_mul(PREFIX_GROWTH).min(text.len())];
+        let limit = memchr::memchr3_iter(b',', b'[', b'{', longer).nth(elements_max);
+        prefix_len = limit.unwrap_or(longer.len());
+        is_at_limit = limit.is_some();
+    }
+}
+
+/// Returns whether serde's `message` reports the end of the input. `Error::is_eof` would miss an
+/// error that a `Deserialize` implementation has wrapped.
+fn reports_eof(message: &str) -> bool {
+    message.contains("EOF while")
+}
+
+/// Returns a clause on how to fix the error `message`, which is `line_offset` lines into `text`.
+fn advice_for(message: &str, text: &str, line_offset: usize) -> &'static str {
+    if reports_eof(message) {
+        "; the file ends inside this object, so check whether it is truncated"
+    } else if text.starts_with("{'") {
+        "; this looks like a printed Python dictionary, so write it with json.dumps instead"
+    } else if text.lines().nth(line_offset).is_some_and(|line| line.contains('\u{a0}')) {
+        "; the line contains non-breaking spaces, so replace them with ordinary spaces"
+    } else {
+        ""
     }
 }
 
 /// Copies the object at the start of `text` with a marked string in place of each number that is not
 /// finite, such as the `NaN` that Python writes. Also returns the original length of the object.
 fn quote_non_finite(text: &str) -> Option<(String, usize)> {
-    let is_in_word = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
     let mut copy = String::new();
     let mut rest = text;
     let mut depth = 0;
 
-    while copy.len() < PIECE_MIN {
-        let length = match rest.chars().next()? {
-            '"' => {
-                let mut strings = Deserializer::from_str(rest).into_iter::<IgnoredAny>();
-                strings.next()?.ok()?;
-                strings.byte_offset()
-            }
-            first if is_in_word(first) => rest.find(|c| !is_in_word(c))?,
-            first => first.len_utf8(),
-        };
-        let token = &rest[..length];
-        rest = &rest[length..];
+    while copy.len() < REWRITE_MAX {
+        let token = first_token(rest)?;
+        rest = &rest[token.len()..];
 
         if token.parse::<f64>().is_ok_and(|number| !number.is_finite()) {
             copy.push_str(&serde_json::to_string(&format!("{NOT_FINITE}{token}")).ok()?);
         } else {
             copy.push_str(token);
         }
+
         match token {
             "{" => depth += 1,
             "}" => depth -= 1,
@@ -197,29 +229,53 @@ fn quote_non_finite(text: &str) -> Option<(String, usize)> {
     None
 }
 
+/// Returns the string, the unquoted word or the single other character at the start of `text`.
+fn first_token(text: &str) -> Option<&str> {
+    let is_in_word = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
+    let length = match text.chars().next()? {
+        '"' => parse_first::<IgnoredAny>(text)?.source.len(),
+        first if is_in_word(first) => text.find(|c| !is_in_word(c))?,
+        first => first.len_utf8(),
+    };
+    Some(&text[..length])
+}
+
+/// A value at the start of a text.
+struct Parsed<'a, T> {
+    value: T,
+    /// The value as it is written.
+    source: &'a str,
+    /// The text after the value.
+    rest: &'a str,
+}
+
+fn parse_first<T: DeserializeOwned>(text: &str) -> Option<Parsed<'_, T>> {
+    let mut values = Deserializer::from_str(text).into_iter::<T>();
+    let value = values.next()?.ok()?;
+    let (source, rest) = text.split_at(values.byte_offset());
+    Some(Parsed { value, source, rest })
+}
+
+/// Parses the value after the brace, colon or comma at the start of `text`.
+fn parse_after_delimiter<T: DeserializeOwned>(text: &str) -> Option<Parsed<'_, T>> {
+    parse_first(text.trim_start().get(1..)?.trim_start())
+}
+
 /// Returns the names of the fields of the valid JSON `object` that hold a number, and the digits as
 /// written. A parsed float would have lost some of them.
 pub(super) fn decimals(object: &str) -> Vec<(String, String)> {
-    fn split<T: DeserializeOwned>(text: &str) -> Option<(T, &str, &str)> {
-        // Skip the brace, colon or comma before the value.
-        let text = text.trim_start().get(1..)?.trim_start();
-        let mut values = Deserializer::from_str(text).into_iter::<T>();
-        let value = values.next()?.ok()?;
-        let (written, rest) = text.split_at(values.byte_offset());
-        Some((value, written, rest))
-    }
-
-    let mut found = Vec::new();
+    let mut numbers = Vec::new();
     let mut rest = object;
-    while let Some((name, _, after_name)) = split::<String>(rest)
-        && let Some((_, written, after_value)) = split::<IgnoredAny>(after_name)
+
+    while let Some(name) = parse_after_delimiter::<String>(rest)
+        && let Some(content) = parse_after_delimiter::<IgnoredAny>(name.rest)
     {
-        if written.starts_with(|c: char| c == '-' || c.is_ascii_digit()) {
-            found.push((name, written.to_owned()));
+        if content.source.starts_with(|c: char| c == '-' || c.is_ascii_digit()) {
+            numbers.push((name.value, content.source.to_owned()));
         }
-        rest = after_value;
+        rest = content.rest;
     }
-    found
+    numbers
 }
 
 /// Returns the number of newlines in `text`.
@@ -231,10 +287,10 @@ pub(super) fn newlines(text: &str) -> usize {
 /// hand-edited or pasted files often contain them.
 pub(super) fn skip_comments(text: &str) -> &str {
     // A byte order mark in the middle comes from concatenated files.
-    let blank = |c: char| c.is_whitespace() || matches!(c, ',' | '\u{feff}' | '\u{1e}');
-    let mut rest = text.trim_start_matches(blank);
-    while ["//", "```", "# "].iter().any(|note| rest.starts_with(note)) {
-        rest = rest.split_once('\n').map_or("", |(_, rest)| rest).trim_start_matches(blank);
+    let is_blank = |c: char| c.is_whitespace() || matches!(c, ',' | '\u{feff}' | '\u{1e}');
+    let mut rest = text.trim_start_matches(is_blank);
+    while ["//", "```", "# "].iter().any(|marker| rest.starts_with(marker)) {
+        rest = rest.split_once('\n').map_or("", |(_, rest)| rest).trim_start_matches(is_blank);
     }
     rest
 }
