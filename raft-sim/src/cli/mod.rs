@@ -7,7 +7,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `args` | the arguments as typed |
-//! | `resolve` | validation of arguments and conversion to settings |
+//! | `environment`, `resolve` | validation of arguments and conversion to settings |
 //! | `print`, `progress`, `interrupt` | output, progress display and signal handling |
 //! | `subject` | selection of a run from a file or a seed |
 //! | all others | one module per command, such as `run`, `fuzz`, `replay`, `shrink`, `explain` and `check` |
@@ -19,6 +19,7 @@ mod branch;
 mod check;
 mod diff;
 mod doctor;
+mod environment;
 mod explain;
 mod explore;
 mod export;
@@ -99,6 +100,10 @@ pub fn main(systems: &[System]) -> ExitCode {
 /// others are printed.
 fn parse_and_run(mut systems: Vec<System>) -> Result<Exit, clap::Error> {
     let mut matches = args::command().try_get_matches()?;
+    if let Err(error) = environment::check_spelling(&matches) {
+        return Ok(report_error(error));
+    }
+
     if let Some(command) = args::command_line(&matches) {
         match pipe::system(&command) {
             Ok(system) => systems.insert(0, system),

@@ -67,6 +67,25 @@ fn environment_variables_are_flags() {
 }
 
 #[test]
+fn only_a_misspelt_environment_variable_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let args = ["fuzz", "--runs", "1", "--profile", "smoke", "--quiet"];
+    for (name, code) in [
+        ("RAFT_SIM_SYSTME", 2),
+        ("RAFTSIM_SEED", 2),
+        ("RAFT_SIM_MAX_FINDING", 2),
+        ("RAFT_SIM", 0),
+        ("RAFT_SIM_VERSION", 0),
+        ("RAFT_SIM_MODEL", 0),
+        ("RAFT_SIM_MODE", 0),
+        ("RAFT_SIM_PROFILES", 0),
+    ] {
+        let output = program(dir.path()).args(args).env(name, "1").output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{name}: {output:?}");
+    }
+}
+
+#[test]
 fn missing_and_unrecognised_files_are_rejected_by_name() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("poem.txt"), "roses are red\n").unwrap();
