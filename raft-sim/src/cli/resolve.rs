@@ -258,7 +258,7 @@ pub fn recipe(
 
     let only = names("fault kind", &args.only, AxisId::ALL, AxisId::name)?;
     let without = names("fault kind", &args.without, AxisId::ALL, AxisId::name)?;
-    warn_of_idle_kinds(&system, &only, &without);
+    check_only(&system, &only, &without)?;
 
     let mut recipe = Recipe {
         system,
@@ -276,17 +276,47 @@ pub fn recipe(
     Ok(recipe)
 }
 
-/// Prints a warning for each kind of fault that `--only` names although it cannot occur.
-fn warn_of_idle_kinds(system: &System, only: &[AxisId], without: &[AxisId]) {
-    const OF_RUNTIME: [&str; 4] = ["connections", "client-faults", "operations", "corruption"];
-
-    for kind in only {
-        let name = kind.name();
-        if without.contains(kind) {
-            print::note(&format!("warning: both --only and --without name `{name}`"));
-        } else if OF_RUNTIME.contains(&name) && system.name != "runtime" {
-            print::note(&format!("warning: --only {name} has no effect without --system runtime"));
+/// Warns of each kind of fault that `--only` names although it cannot occur. Fails if none of them
+/// can, because the runs would pass without any fault.
+fn check_only(system: &System, only: &[AxisId], without: &[AxisId]) -> Result<(), CliError> {
+    let mut idle = Vec::new();
+    for &kind in only {
+        if let Some(why) = why_idle(system, kind, without) {
+            print::note(&format!("warning: --only {} has no effect, because {why}", kind.name()));
+            idle.push(kind.name());
         }
+    }
+
+    if only.is_empty() || idle.len() < only.len() {
+        return Ok(());
+    }
+    Err(CliError::BadValue {
+        what: "--only".to_owned(),
+        given: idle.join(","),
+        expected: format!("at least one kind of fault that can occur on `{}`", system.name),
+    })
+}
+
+/// Returns the reason why no fault of `kind` can occur on `system`, if there is one.
+fn why_idle(system: &System, kind: AxisId, without: &[AxisId]) -> Option<&'static str> {
+    const OF_RUNTIME: &[AxisId] =
+        &[AxisId::Connections, AxisId::ClientFaults, AxisId::Operations, AxisId::Corruption];
+    const OF_OPERABLE: &[AxisId] = &[
+        AxisId::MixedVersions,
+        AxisId::Poison,
+        AxisId::Replace,
+        AxisId::Recovery,
+        AxisId::Founding,
+    ];
+
+    if without.contains(&kind) {
+        Some("--without names it too")
+    } else if OF_RUNTIME.contains(&kind) && !system.is_runtime() {
+        Some("it needs --system runtime")
+    } else if OF_OPERABLE.contains(&kind) && !system.promises.operable {
+        Some("the system does not declare `operable`")
+    } else {
+        None
     }
 }
 

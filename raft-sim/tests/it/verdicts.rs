@@ -113,7 +113,10 @@ fn a_name_that_matches_nothing_is_reported() {
     let fuzz = "fuzz --system naive --profile smoke --runs 1 --quiet";
     expect(root.path(), &format!("{fuzz} --out out"), 0, "0123abcd matched no");
     expect(root.path(), "merge out", 0, "0123abcd matched no");
-    expect(root.path(), &format!("{fuzz} --only corruption"), 0, "has no effect");
+    expect(root.path(), &format!("{fuzz} --only loss,corruption"), 0, "has no effect");
+    for idle in ["corruption", "poison", "loss --without loss"] {
+        expect(root.path(), &format!("{fuzz} --only {idle}"), 2, "has no effect");
+    }
     expect(root.path(), "selftest vote-without-log nonsense", 4, "`nonsense`");
 }
 
