@@ -42,7 +42,8 @@ pub(super) fn run(systems: &[System], args: &RunArgs) -> Result<Exit, CliError> 
         .is_plain()
         .then(|| SeedToken { profile: recipe.profile.clone(), seed: seed.number }.to_string());
     let identity = json!({ "seed": seed.number, "token": token });
-    publish(&recipe.system, &run, args, identity, exit_of(&run.outcome.verdict))
+    let verdict = &run.outcome.verdict;
+    publish(&recipe.system, &run, args, identity, &story::verdict(verdict), exit_of(verdict))
 }
 
 /// A finished run, with the options and the schedule that repeat it.
@@ -119,6 +120,7 @@ pub(super) fn publish(
     run: &FinishedRun,
     args: &RunArgs,
     identity: Value,
+    verdict: &str,
     exit: Exit,
 ) -> Result<Exit, CliError> {
     let FinishedRun { outcome, options, schedule } = run;
@@ -126,7 +128,7 @@ pub(super) fn publish(
         let mut report = identity;
         report["system"] = json!(system.name);
         report["exit"] = exit.to_json();
-        report["verdict"] = json!(story::verdict(&outcome.verdict));
+        report["verdict"] = json!(verdict);
         report["digest"] = json!(format!("{:016x}", outcome.digest));
         report["stats"] = stats(outcome);
         print::result(&format!("{report:#}"))?;

@@ -21,7 +21,7 @@ use crate::{
     },
     outcome::{RunOptions, RunOutcome, Verdict},
     script::output,
-    story::words::printable,
+    story::{self, words::printable},
     system::System,
     units::Ns,
 };
@@ -201,8 +201,13 @@ impl Job<'_> {
         let failed = performed.iter().filter_map(|done| done.failed).collect();
         let extent = format!("ran {} of {} commands", performed.len(), scenario.commands.len());
         let identity = self.report(&comparison, failed, &extent)?;
+
+        let sentence = match comparison.failure() {
+            Some(failure) if run::exit_of(verdict) == Exit::Clean => failure,
+            _ => story::verdict(verdict),
+        };
         let exit = comparison.exit(run::exit_of(verdict));
-        let exit = run::publish(&self.system, &finished, self.args, identity, exit)?;
+        let exit = run::publish(&self.system, &finished, self.args, identity, &sentence, exit)?;
 
         let mut output_errors = OutputErrors::default();
         if let Some(out) = &self.args.out {
@@ -226,9 +231,10 @@ impl Job<'_> {
 
         let exit = comparison.exit(Exit::Clean);
         if self.args.output.json {
+            let passed = || format!("{extent}; {}", comparison.summary);
             report["system"] = json!(self.system.name);
             report["exit"] = exit.to_json();
-            report["verdict"] = json!(format!("{extent}; {}", comparison.summary));
+            report["verdict"] = json!(comparison.failure().unwrap_or_else(passed));
             print::result(&format!("{report:#}"))?;
         }
         Ok(exit)

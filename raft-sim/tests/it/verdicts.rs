@@ -245,3 +245,11 @@ fn a_merged_finding_of_a_child_process_is_reproducible() {
     fs::remove_dir_all(root.path().join("part/findings")).unwrap();
     expect_reproducible(root.path(), "merge part");
 }
+
+#[test]
+fn the_json_verdict_of_a_script_reports_different_output() {
+    let script =
+        "cluster nodes=(1,2,3) disk=auto; mute all\nelect n1; probe 1s\n----\ncommitted=no\n";
+    let root = directory(&[("s.txt", script)]);
+    expect(root.path(), "run s.txt --json", 1, r#""verdict": "OUTPUT DIFFERS: line 4"#);
+}

@@ -92,6 +92,14 @@ impl Comparison {
         }
     }
 
+    /// Describes the first problem that the comparison has found, if any.
+    pub(super) fn failure(&self) -> Option<String> {
+        match self.differences.first() {
+            Some(difference) => Some(format!("OUTPUT DIFFERS: {difference}")),
+            None => self.failed.as_ref().map(|why| format!("NOT PERFORMED: {why}")),
+        }
+    }
+
     /// Adds the differences to the explanation in the directory `out`, which knows only the rules.
     pub(in crate::cli) fn add_to_story(&self, out: &Path) -> Result<(), CliError> {
         if self.differences.is_empty() {
