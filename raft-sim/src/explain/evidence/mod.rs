@@ -8,6 +8,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `status` | names the parts of a node's state |
+//! | `field` | gives types to the parts on which decisions depend |
 //! | `internals` | lists the private fields of a node |
 //! | `messages` | describes messages and log entries |
 //! | `records` | describes the entries of the state machine layer |
@@ -15,6 +16,7 @@
 //! | `obstacle` | names the lasting effects of faults |
 //! | `plain` | turns `Debug` output into words |
 
+mod field;
 pub(crate) mod internals;
 pub(crate) mod messages;
 mod obstacle;
@@ -30,7 +32,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-pub(crate) use self::obstacle::{Obstacle, Obstacles};
+pub(crate) use self::{
+    field::{Field, FieldValue, Meaning},
+    obstacle::{Obstacle, Obstacles},
+};
 pub(crate) use crate::subject::Topic;
 use crate::{
     process::EntryId, schedule::Operation, subject::Subject, units::Ns, workload::kv::Call,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{HardState, Lifecycle, LogPosition, NoLease, Node, Options, Role, Status};
 
-use super::{Topic, nodes, plain};
+use super::{Field, Topic, nodes, plain};
 use crate::{process::NodeView, units::time};
 
 /// The parts of a node's state, by name.
@@ -20,20 +20,20 @@ pub(crate) const STORED: &str = "stored ";
 pub(crate) const OPTION: &str = "option ";
 
 impl Fields {
-    fn put(&mut self, name: impl Into<String>, value: impl ToString) {
+    fn put(&mut self, name: impl ToString, value: impl ToString) {
         let value = value.to_string();
         if !value.is_empty() {
-            self.0.insert(name.into(), value);
+            self.0.insert(name.to_string(), value);
         }
     }
 
-    fn put_if(&mut self, is_unusual: bool, name: &str, value: impl ToString) {
+    fn put_if(&mut self, is_unusual: bool, name: impl ToString, value: impl ToString) {
         if is_unusual {
             self.put(name, value);
         }
     }
 
-    fn count(&mut self, name: &str, count: u64) {
+    fn count(&mut self, name: impl ToString, count: u64) {
         self.put_if(count > 0, name, count);
     }
 }
@@ -59,16 +59,16 @@ pub(crate) fn topic(name: &str) -> Topic {
 /// Returns the state that every system exposes. `has_timer` is whether the node has a deadline.
 pub(crate) fn of_view(view: &NodeView, has_timer: bool) -> Fields {
     let mut fields = Fields::default();
-    fields.put("voters", nodes(&view.voters));
-    fields.put("outgoing voters", nodes(&view.outgoing));
+    fields.put(Field::Voters, nodes(&view.voters));
+    fields.put(Field::OutgoingVoters, nodes(&view.outgoing));
     fields.count("configuration index", view.configuration.0);
-    fields.count("log base", view.base.index.0);
-    fields.put_if(!has_timer, "timer", "not set");
+    fields.count(Field::LogBase, view.base.index.0);
+    fields.put_if(!has_timer, Field::Timer, "not set");
 
     for peer in &view.peers {
-        fields.put(format!("match index for {}", peer.peer), peer.matched);
-        fields.put(format!("next index for {}", peer.peer), peer.next);
-        fields.count(&format!("appends in flight to {}", peer.peer), peer.inflight);
+        fields.put(Field::MatchIndex(peer.peer.0), peer.matched);
+        fields.put(Field::NextIndex(peer.peer.0), peer.next);
+        fields.count(Field::AppendsInFlight(peer.peer.0), peer.inflight);
     }
     fields
 }
@@ -77,13 +77,13 @@ pub(crate) fn of_view(view: &NodeView, has_timer: bool) -> Fields {
 pub(crate) fn add_core(fields: &mut Fields, node: &Node) {
     let status = node.status();
     let parts = status.configuration.parts();
-    fields.put("learners", nodes(&parts.learners));
+    fields.put(Field::Learners, nodes(&parts.learners));
     fields.put("future learners", nodes(&parts.learners_next));
     fields.put("witnesses", nodes(&parts.witnesses));
-    fields.put_if(!status.configuration_committed, "configuration", "uncommitted");
-    fields.put("membership", status.membership);
-    fields.put_if(!node.can_vote(), "right to vote", "withheld");
-    fields.put_if(!node.options().can_lead, "eligibility as leader", "switched off");
+    fields.put_if(!status.configuration_committed, Field::Configuration, "uncommitted");
+    fields.put(Field::Membership, status.membership);
+    fields.put_if(!node.can_vote(), Field::RightToVote, "withheld");
+    fields.put_if(!node.options().can_lead, Field::Eligibility, "switched off");
     fields.put("incarnation", short(status.incarnation.0));
     fields.count("recovery epoch", status.epoch.number);
 
@@ -91,29 +91,29 @@ pub(crate) fn add_core(fields: &mut Fields, node: &Node) {
     let why = halted.or(status.disabled.map(|reason| reason.to_string()));
     let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
     let lifecycle = format!("{}{why}", status.lifecycle);
-    fields.put_if(status.lifecycle != Lifecycle::Running, "lifecycle", lifecycle);
+    fields.put_if(status.lifecycle != Lifecycle::Running, Field::Lifecycle, lifecycle);
 
     fields.put_if(status.role == Role::Candidate, "votes", nodes(&status.votes));
-    fields.count("snapshot index", status.snapshot.map_or(0, |at| at.index.0));
+    fields.count(Field::SnapshotIndex, status.snapshot.map_or(0, |at| at.index.0));
     fields.put_if(status.known_commit > status.commit, "known commit index", status.known_commit);
     fields.count("last label", status.label.unwrap_or(0));
     fields.put_if(status.label.is_none(), "last label", "unknown");
     fields.count("settings version", status.settings.version);
     fields.put("election timeout", time(status.settings.election_min_ns));
     if let Some(stall) = status.stall {
-        fields.put("stall", stall);
+        fields.put(Field::Stall, stall);
     }
     if let Some(failure) = status.apply_halted {
-        fields.put("state machine", format!("failed at entry {}", failure.index));
+        fields.put(Field::StateMachine, format!("failed at entry {}", failure.index));
     }
 
     let queues = status.queues;
-    fields.count("pending reads", queues.reads);
-    fields.count("pending proposals", queues.proposals);
-    fields.count("proposals waiting to be appended", queues.buffered + queues.deferred);
-    fields.count("pending operator requests", queues.operations);
-    fields.count("writes in flight", queues.persists);
-    fields.count("entries being applied", queues.applying);
+    fields.count(Field::PendingReads, queues.reads);
+    fields.count(Field::PendingProposals, queues.proposals);
+    fields.count(Field::WaitingProposals, queues.buffered + queues.deferred);
+    fields.count(Field::PendingOperatorRequests, queues.operations);
+    fields.count(Field::WritesInFlight, queues.persists);
+    fields.count(Field::EntriesBeingApplied, queues.applying);
 
     add_leadership(fields, &status);
 }
@@ -121,14 +121,14 @@ pub(crate) fn add_core(fields: &mut Fields, node: &Node) {
 fn add_leadership(fields: &mut Fields, status: &Status) {
     if let Some(transfer) = status.transfer {
         let step = if transfer.told { "TimeoutNow sent" } else { "TimeoutNow not sent yet" };
-        fields.put("leadership transfer", format!("to {}, {step}", transfer.to));
+        fields.put(Field::Transfer, format!("to {}, {step}", transfer.to));
     }
 
     match status.lease {
-        Ok(_) => fields.put("lease", "valid"),
+        Ok(_) => fields.put(Field::Lease, "valid"),
         Err(NoLease::NotLeader | NoLease::SwitchedOff) => {}
-        Err(NoLease::Expired { .. }) => fields.put("lease", "expired"),
-        Err(why) => fields.put("lease", format!("none ({why})")),
+        Err(NoLease::Expired { .. }) => fields.put(Field::Lease, "expired"),
+        Err(why) => fields.put(Field::Lease, format!("none ({why})")),
     }
 
     for peer in &status.peers {
@@ -136,8 +136,8 @@ fn add_leadership(fields: &mut Fields, status: &Status) {
         let replaced =
             if peer.replaced_by.is_some() { ", marked as having a new disk" } else { "" };
         let state = format!("in {} mode{silent}{replaced}", plain::words(&peer.state));
-        fields.put(format!("replication to {}", peer.peer), state);
-        fields.count(&format!("applied index for {}", peer.peer), peer.applied.0);
+        fields.put(Field::Replication(peer.peer.0), state);
+        fields.count(format!("applied index for {}", peer.peer), peer.applied.0);
     }
 }
 
@@ -164,7 +164,7 @@ pub(crate) fn of_options(options: &Options) -> Fields {
 pub(crate) fn of_hard_state(hard: &HardState) -> Fields {
     let mut fields = Fields::default();
     let mut position = |name: &str, at: LogPosition| {
-        fields.count(&format!("{STORED}{name}"), at.index.0);
+        fields.count(format!("{STORED}{name}"), at.index.0);
     };
     position("disk watermark", hard.mark);
     position("known commit index", hard.committed);
@@ -172,7 +172,7 @@ pub(crate) fn of_hard_state(hard: &HardState) -> Fields {
 
     fields.count("stored index of its removal", hard.removed.0);
     fields.count("stored recovery epoch", hard.epoch.number);
-    fields.put_if(hard.promise_ns > 0, "stored vote promise", time(hard.promise_ns));
+    fields.put_if(hard.promise_ns > 0, Field::StoredVotePromise, time(hard.promise_ns));
     fields.put_if(hard.joined, "stored flag for a node that joined", "set");
     fields.put_if(hard.newcomer, "stored flag for a new member that has not caught up", "set");
     if let Some(reason) = hard.disabled {

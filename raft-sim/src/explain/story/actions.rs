@@ -12,14 +12,12 @@ use super::{
     flaws::{Flaw, Step},
     groups::REMARK,
     knowledge::{Knowledge, Moment},
-    mentions::numbers_after,
-    notes, words,
+    notes,
+    tag::Tag,
+    words,
 };
 use crate::{
-    explain::evidence::{
-        self, Evidence, Message, Topic,
-        steps::{REJECTS, TO_INSTALL},
-    },
+    explain::evidence::{self, Evidence, Field, Message, Topic},
     outcome::Line,
     schedule::{ClientOp, Schedule},
     trace::note::{self, Note},
@@ -105,6 +103,7 @@ pub(super) struct Action {
     /// Whether the node was the leader before the event, and still acts as the leader.
     pub(super) led: bool,
     pub(super) kind: Kind,
+    pub(super) tag: Tag,
     pub(super) topic: Topic,
     /// The name of the mistake, if Raft does not allow the action.
     pub(super) flaw: Option<&'static str>,
@@ -128,6 +127,7 @@ impl Action {
             peer: NO_NODE,
             led: false,
             kind,
+            tag: Tag::Plain,
             topic,
             flaw: None,
             entries: (0, 0),
@@ -266,7 +266,7 @@ impl<'a> Narrator<'a> {
         let mut actions = Vec::new();
         for (at, fact) in facts {
             if let Evidence::Status { n, fields } = fact
-                && (line.ev != "boot" || !self.known.field(*n, "voters").is_empty())
+                && (line.ev != "boot" || !self.known.field(*n, Field::Voters).is_empty())
             {
                 let is_restart = line.ev == "boot" && line.n == *n;
                 for change in facts::status_changes(&self.known, *n, fields, is_restart) {
@@ -338,10 +338,8 @@ impl<'a> Narrator<'a> {
             actions.extend(changes.into_iter().map(|action| Action { node: n, ..action }));
 
             // A restart or a snapshot changes the applied index without an apply note in the trace.
-            let installs = outputs
-                .iter()
-                .filter(|action| action.node == n && action.text.contains(TO_INSTALL));
-            let installed = installs.flat_map(|action| numbers_after(&action.text, "index")).max();
+            let own_outputs = outputs.iter().filter(|action| action.node == n);
+            let installed = own_outputs.filter_map(|action| action.tag.installed_index()).max();
             let passed = self.passed.entry(n).or_default();
             let earlier = if before.boots < now.boots { 0 } else { *passed };
             *passed = earlier.max(now.applied).max(installed.unwrap_or(0));
@@ -443,7 +441,7 @@ impl<'a> Narrator<'a> {
             return Action::new(Kind::Start, Topic::Lifecycle, "starts".to_owned());
         }
 
-        let snapshot = match self.known.field(n, "snapshot index") {
+        let snapshot = match self.known.field(n, Field::SnapshotIndex) {
             "" => String::new(),
             index => format!(" (its snapshot is at index {index})"),
         };
@@ -503,12 +501,13 @@ fn state_at_crash(line: &Line, n: u64, before: &NodeNow, now: &NodeNow) -> NodeN
 
 /// Makes each rejection of an input a part of the sentence about that input.
 fn fold_rejections(actions: &mut Vec<Action>) {
-    while let Some(at) = actions.iter().position(|action| action.text.starts_with(REJECTS)) {
+    while let Some(at) = actions.iter().position(|action| action.tag == Tag::Rejection) {
         let Action { node, text, .. } = actions.remove(at);
         let is_input = |action: &&mut Action| action.node == node && action.is_input();
         if let Some(input) = actions[..at].iter_mut().rfind(is_input)
-            && !input.text.contains(REJECTS)
+            && input.tag != Tag::RejectedInput
         {
+            input.tag = Tag::RejectedInput;
             input.text.push_str(&format!(", and {text}"));
         }
     }

@@ -6,6 +6,7 @@ use super::{
     history::{Dated, History, Role},
     words,
 };
+use crate::explain::evidence::Field;
 
 /// The maximum number of responses that are described.
 const RESPONSES_MAX: usize = 4;
@@ -74,7 +75,7 @@ fn describe_response(history: &History<'_>, op: u64, response: &Dated<u64>) -> S
         own.commit,
         own.applied
     ));
-    let lease = history.field(n, "lease", response.at);
+    let lease = history.field(n, Field::Lease, response.at);
     if !lease.is_empty() {
         text.push_str(&format!(" (lease: {lease})"));
     }

@@ -173,7 +173,7 @@ fn progress(step: &Step<'_>) -> Vec<Action> {
             }
             Kind::Commit => {
                 let entries = logs::describe(&now.log, first, last);
-                if now.role == "Leader" || before.role == "Leader" && before.term == now.term {
+                if now.role == "Leader" || (before.role == "Leader" && before.term == now.term) {
                     let (evidence, flaw) = step.leader_commit();
                     (format!("commits {entries}{evidence}"), flaw)
                 } else {

@@ -9,16 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     Detail,
     actions::{Action, Kind},
-    facts::COMES_BACK,
     focus::Focus,
     mentions::nodes_in,
     stall::Stall,
+    tag::Tag,
     unfinished::Unfinished,
 };
-use crate::explain::evidence::{
-    Topic,
-    steps::{REJECTS, is_housekeeping},
-};
+use crate::explain::evidence::{Topic, steps::is_housekeeping};
 
 /// A run with more faults than this is assumed not to be shrunk, so that most of its faults are
 /// irrelevant.
@@ -125,7 +122,8 @@ impl Criteria<'_> {
     /// The causes of a stall are early and rare, whereas the retries of clients are only its effect.
     fn weight_in_stall(&self, action: &Action, few_faults: bool) -> Option<u32> {
         let stall = self.stall?;
-        let is_rejected = action.text.contains(REJECTS) && self.focus.nodes.contains(&action.node);
+        let is_rejected =
+            action.tag == Tag::RejectedInput && self.focus.nodes.contains(&action.node);
         let is_retry = action.operation.is_some() && action.has_node();
 
         match action.kind {
@@ -255,7 +253,7 @@ impl Criteria<'_> {
             Kind::Fault => either(nodes_in(&action.text).iter().any(is_own), 60, 44),
             Kind::Heal => 70,
             Kind::Restart => either(node, 80, either(few_faults, 66, 40)),
-            Kind::State if node && action.text.starts_with(COMES_BACK) => 80,
+            Kind::State if node && action.tag == Tag::RestoredState => 80,
             Kind::Loss => either(node || entry, 79, 45),
             Kind::Stop => either(node, 50, 20),
             Kind::Win => either(term || node, 82, 55),
@@ -277,7 +275,7 @@ impl Criteria<'_> {
             _ if object => 73,
             Kind::Request => either(involved, 75, 56),
             Kind::Input | Kind::Output if entry && topic && involved => 86,
-            Kind::Output if action.text.starts_with("executes operation") => 20,
+            Kind::Output if action.tag == Tag::Execution => 20,
             // Taking a snapshot is routine, unlike sending or installing one.
             Kind::Input | Kind::Output if !topic && is_housekeeping(&action.text) => {
                 either(node, 46, 10)

@@ -167,10 +167,10 @@ fn state(n: u64, focus: &Focus, is_stall: bool, narrator: &Narrator<'_>) -> Opti
         let peer = nodes_in(name).first().copied();
         let is_topical = focus.topics.contains(&topic);
         match peer {
-            Some(peer) => focus.nodes.contains(&peer) || is_stall && topic == Topic::Replication,
+            Some(peer) => focus.nodes.contains(&peer) || (is_stall && topic == Topic::Replication),
             None if name.starts_with(status::OPTION) || name.starts_with("election") => is_topical,
             None if name.starts_with(status::STORED) => {
-                is_topical || !is_routine(name) && topic != Topic::Read
+                is_topical || (!is_routine(name) && topic != Topic::Read)
             }
             None if name == "incarnation" => focus.topics.contains(&Topic::Membership),
             None => true,

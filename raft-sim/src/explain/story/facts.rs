@@ -9,10 +9,13 @@ use super::{
     knowledge::Knowledge,
     logs,
     mentions::nodes_in,
+    tag::Tag,
     words,
 };
 use crate::{
-    explain::evidence::{Evidence, Message, Topic, plain, status, steps::RELEASES_READ},
+    explain::evidence::{
+        Evidence, Field, Meaning, Message, Topic, plain, status, steps::RELEASES_READ,
+    },
     schedule::Operation,
     units::Ns,
 };
@@ -21,8 +24,6 @@ use crate::{
 pub(super) const STOPS: &str = "stops before it has persisted";
 /// Replaces [`STOPS`] if some of the pending writes may have survived the crash.
 pub(super) const STOPS_UNCONFIRMED: &str = "stops before its disk has confirmed";
-/// The start of the description of what a restart has changed.
-pub(super) const COMES_BACK: &str = "comes back with a different state";
 /// The start of the clause on what a leader lacks when it releases a read. Finding IDs are derived
 /// from the rest of that clause.
 pub(super) const HAS_NOT: &str = "; it has not";
@@ -90,14 +91,15 @@ impl ChangeGroup {
         let verb = if self.is_stored {
             "writes its hard state"
         } else if is_restart {
-            COMES_BACK
+            "comes back with a different state"
         } else {
             "updates its state"
         };
 
         let kind = if self.is_routine { Kind::Bookkeeping } else { Kind::State };
+        let tag = if is_restart && !self.is_stored { Tag::RestoredState } else { Tag::Plain };
         let text = format!("{verb} ({})", changes.join("; "));
-        Action { peer: self.peer, ..Action::new(kind, self.topic, text) }
+        Action { peer: self.peer, tag, ..Action::new(kind, self.topic, text) }
     }
 }
 
@@ -110,13 +112,15 @@ pub(super) fn status_changes(
     is_restart: bool,
 ) -> Vec<Action> {
     // A node that halts or restarts loses its timer and its vote, which needs no mention.
-    let lifecycle =
-        [known.field(n, "lifecycle"), fields.get("lifecycle").map_or("", String::as_str)];
-    let is_halt = lifecycle.iter().any(|state| state.starts_with("Halted"));
+    let lost_by_halt =
+        [Field::Lifecycle, Field::Timer, Field::RightToVote].map(|field| field.to_string());
+    let new_lifecycle = fields.get(&Field::Lifecycle.to_string()).map(|text| Meaning::parse(text));
+    let is_halt = known.meaning(n, Field::Lifecycle) == Meaning::Halted
+        || new_lifecycle == Some(Meaning::Halted);
 
     let mut groups: BTreeMap<ChangeGroup, Vec<String>> = BTreeMap::new();
     for (name, new) in fields.iter().filter(|(name, _)| !name.starts_with(status::OPTION)) {
-        let old = known.field(n, name);
+        let old = known.field_named(n, name);
         let peer = nodes_in(name).first().copied().unwrap_or(NO_NODE);
         // A leader starts and stops tracking its peers with every change of its role.
         let is_tracked =
@@ -125,9 +129,7 @@ pub(super) fn status_changes(
         let shown = name.strip_prefix(status::STORED).unwrap_or(name);
         let text = match (old, new.as_str()) {
             _ if is_tracked || old == new => continue,
-            _ if is_halt && matches!(name.as_str(), "lifecycle" | "timer" | "right to vote") => {
-                continue;
-            }
+            _ if is_halt && lost_by_halt.contains(name) => continue,
             ("", _) if is_number => format!("{shown}: 0 → {new}"),
             (_, "") if is_number => format!("{shown}: {old} → 0"),
             ("", _) => format!("{shown}: {new}"),
@@ -172,7 +174,8 @@ pub(super) fn other(
             let basis = basis_of_read(*n, text, cluster, known, now).unwrap_or_default();
             let main_clause = text.split('(').next().unwrap_or(text);
             let peer = nodes_in(main_clause).first().copied().unwrap_or(NO_NODE);
-            (n, Action { peer, ..Action::new(Kind::Output, *topic, plain::json(text) + &basis) })
+            let action = Action::new(Kind::Output, *topic, plain::json(text) + &basis);
+            (n, Action { peer, tag: Tag::of_output(text), ..action })
         }
         _ => return None,
     };

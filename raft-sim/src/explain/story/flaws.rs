@@ -9,7 +9,7 @@ use super::{
     knowledge::Knowledge,
     logs, words,
 };
-use crate::explain::evidence::Message;
+use crate::explain::evidence::{Field, Message};
 
 /// A step that Raft does not allow.
 pub(super) struct Flaw {
@@ -202,8 +202,8 @@ impl Step<'_> {
     /// Returns the leader and the nodes whose match index has reached `index`.
     fn counted(&self, index: u64) -> Vec<u64> {
         let has_reached = |peer: &u64| {
-            let matched = self.known.field(self.n, &format!("match index for n{peer}"));
-            *peer == self.n || matched.parse().is_ok_and(|matched: u64| matched >= index)
+            let matched = self.known.meaning(self.n, Field::MatchIndex(*peer)).number();
+            *peer == self.n || matched.is_some_and(|matched| matched >= index)
         };
         self.cluster.nodes.keys().copied().filter(has_reached).collect()
     }

@@ -11,7 +11,12 @@ use super::{
     obstacles::Timeline,
     traffic::Traffic,
 };
-use crate::{explain::evidence::Evidence, outcome::Line, schedule::Schedule, units::Ns};
+use crate::{
+    explain::evidence::{Evidence, Field, FieldValue, Meaning},
+    outcome::Line,
+    schedule::Schedule,
+    units::Ns,
+};
 
 /// A value with the event that has set it.
 #[derive(Debug)]
@@ -114,7 +119,7 @@ pub(super) struct History<'a> {
     /// The trace index of each pending request of an operator, by node and ticket.
     pub(super) tickets: BTreeMap<(u64, u64), usize>,
     states: BTreeMap<u64, Vec<Dated<State>>>,
-    fields: BTreeMap<u64, BTreeMap<String, Vec<Dated<String>>>>,
+    fields: BTreeMap<u64, BTreeMap<String, Vec<Dated<FieldValue>>>>,
 }
 
 impl<'a> History<'a> {
@@ -225,7 +230,8 @@ impl<'a> History<'a> {
                 Evidence::Crash { n, .. } => self.tickets.retain(|(node, _), _| *node != n),
                 Evidence::Status { n, fields } => {
                     let known = self.fields.entry(n).or_default();
-                    for (name, value) in fields {
+                    for (name, text) in fields {
+                        let value = FieldValue::parse(text);
                         known.entry(name).or_default().push(Dated { at, position, value });
                     }
                 }
@@ -253,24 +259,37 @@ impl<'a> History<'a> {
         latest(self.states(n), |state| state.position < position).copied().unwrap_or_default()
     }
 
-    /// Returns every value that the part `name` of the state of node `n` has had.
-    pub(super) fn values(&self, n: u64, name: &str) -> &[Dated<String>] {
-        self.fields.get(&n).and_then(|fields| fields.get(name)).map_or(&[], Vec::as_slice)
+    /// Returns every value that the `field` of node `n` has had.
+    pub(super) fn values(&self, n: u64, field: Field) -> &[Dated<FieldValue>] {
+        self.fields
+            .get(&n)
+            .and_then(|fields| fields.get(&field.to_string()))
+            .map_or(&[], Vec::as_slice)
     }
 
     /// Returns a part of the state of node `n` at the time `at`. Its usual value is the empty string.
-    pub(super) fn field(&self, n: u64, name: &str, at: Ns) -> &str {
-        latest(self.values(n, name), |value| value.at <= at).map_or("", String::as_str)
+    pub(super) fn field(&self, n: u64, field: Field, at: Ns) -> &str {
+        self.value(n, field, at).map_or("", |value| value.text.as_str())
+    }
+
+    /// Returns the meaning of the `field` of node `n` at the time `at`.
+    pub(super) fn meaning(&self, n: u64, field: Field, at: Ns) -> Meaning {
+        self.value(n, field, at).map_or(Meaning::Usual, |value| value.meaning)
+    }
+
+    fn value(&self, n: u64, field: Field, at: Ns) -> Option<&FieldValue> {
+        latest(self.values(n, field), |value| value.at <= at)
     }
 
     /// Returns the match index that `leader` has for `peer` at the time `at`, if it exposes that.
     pub(super) fn match_index(&self, leader: u64, peer: u64, at: Ns) -> Option<u64> {
-        self.field(leader, &format!("match index for n{peer}"), at).parse().ok()
+        self.meaning(leader, Field::MatchIndex(peer), at).number()
     }
 
     /// Returns the voters that node `n` knows at the time `at`, as two lists if they are joint.
     pub(super) fn voters(&self, n: u64, at: Ns) -> Vec<Vec<u64>> {
-        let halves = ["voters", "outgoing voters"].map(|name| nodes_in(self.field(n, name, at)));
+        let halves =
+            [Field::Voters, Field::OutgoingVoters].map(|field| nodes_in(self.field(n, field, at)));
         halves.into_iter().filter(|half| !half.is_empty()).collect()
     }
 

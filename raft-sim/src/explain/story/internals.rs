@@ -92,7 +92,7 @@ fn compare(path: &str, value: &str, others: &[Fields<'_>]) -> Option<(Difference
     let Some(&usual) = theirs.first() else {
         let is_number = value.contains(|c: char| c.is_ascii_digit());
         let is_routine =
-            is_number && (others.is_empty() && !path.contains("[0]") || is_part_of_role(path));
+            is_number && ((others.is_empty() && !path.contains("[0]")) || is_part_of_role(path));
         let difference = if is_routine { Difference::Number } else { Difference::Presence };
         return (!is_unset(value)).then(|| (difference, format!("{path} = {value}")));
     };
@@ -100,7 +100,7 @@ fn compare(path: &str, value: &str, others: &[Fields<'_>]) -> Option<(Difference
     let is_time = value.starts_with("in ") || value.ends_with(" ago");
     let is_alike = words::without_numbers(value) == words::without_numbers(usual);
     let is_outlier = value != usual && theirs.iter().all(|other| *other == usual);
-    if !is_outlier || value.starts_with('…') || is_time && !is_unset(usual) {
+    if !is_outlier || value.starts_with('…') || (is_time && !is_unset(usual)) {
         return None;
     }
 

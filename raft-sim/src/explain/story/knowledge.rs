@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{cluster::Cluster, logs};
 use crate::{
-    explain::evidence::{Deviations, Evidence, Message, Topic},
+    explain::evidence::{Deviations, Evidence, Field, FieldValue, Meaning, Message, Topic},
     units::Ns,
 };
 
@@ -30,7 +30,7 @@ pub(super) struct Knowledge {
     /// The leaders so far, by term.
     pub(super) leaders: BTreeMap<u64, u64>,
     /// The named parts of each node's state.
-    status: BTreeMap<u64, BTreeMap<String, String>>,
+    status: BTreeMap<u64, BTreeMap<String, FieldValue>>,
     /// The terms of the entries on each node's disk.
     disks: BTreeMap<u64, Vec<u64>>,
     /// The highest index that was ever durable, by node and term of the entry.
@@ -59,8 +59,10 @@ impl Knowledge {
             Evidence::Deviations(declared) => self.deviations = *declared,
             Evidence::Status { n, fields } => {
                 let status = self.status.entry(*n).or_default();
-                status.extend(fields.clone());
-                status.retain(|_, value| !value.is_empty());
+                for (name, text) in fields {
+                    status.insert(name.clone(), FieldValue::parse(text.clone()));
+                }
+                status.retain(|_, value| value.meaning != Meaning::Usual);
                 self.is_rewritten |= status.contains_key("recovery epoch");
             }
             Evidence::Entry { index, term, topic, text, .. } => {
@@ -118,18 +120,32 @@ impl Knowledge {
 
     /// Returns the named parts of the state of node `n`.
     pub(super) fn status(&self, n: u64) -> impl Iterator<Item = (&String, &String)> {
-        self.status.get(&n).into_iter().flatten()
+        self.status.get(&n).into_iter().flatten().map(|(name, value)| (name, &value.text))
     }
 
     /// Returns one part of the state of node `n`, or an empty string if it has its usual value.
-    pub(super) fn field(&self, n: u64, name: &str) -> &str {
-        self.status.get(&n).and_then(|status| status.get(name)).map_or("", String::as_str)
+    pub(super) fn field(&self, n: u64, field: Field) -> &str {
+        self.field_named(n, &field.to_string())
+    }
+
+    /// Returns a part like [`Self::field`], by the `name` that it has in the trace.
+    pub(super) fn field_named(&self, n: u64, name: &str) -> &str {
+        self.value(n, name).map_or("", |value| value.text.as_str())
+    }
+
+    /// Returns the meaning of the `field` of node `n`.
+    pub(super) fn meaning(&self, n: u64, field: Field) -> Meaning {
+        self.value(n, &field.to_string()).map_or(Meaning::Usual, |value| value.meaning)
+    }
+
+    fn value(&self, n: u64, name: &str) -> Option<&FieldValue> {
+        self.status.get(&n)?.get(name)
     }
 
     /// Returns the voters that node `n` knows: one list, or two in a joint configuration.
     pub(super) fn voters(&self, n: u64) -> Vec<Vec<u64>> {
-        let list = |name| super::mentions::nodes_in(self.field(n, name));
-        ["voters", "outgoing voters"]
+        let list = |field| super::mentions::nodes_in(self.field(n, field));
+        [Field::Voters, Field::OutgoingVoters]
             .map(list)
             .into_iter()
             .filter(|half| !half.is_empty())

@@ -12,6 +12,7 @@
 //! | `actions` | translates events into protocol-level actions, with the next four modules |
 //! | `changes`, `facts`, `notes` | describe changes of state, evidence and notes |
 //! | `clients` | identifies client operations |
+//! | `tag` | marks the actions that need special treatment |
 //! | `flaws` | recognizes steps that Raft does not allow |
 //! | `groups` | extracts the steps of a named group |
 //! | `history`, `traffic` | keep the past states and messages of all nodes |
@@ -60,6 +61,7 @@ mod requests;
 pub mod rules;
 mod sentences;
 mod stall;
+mod tag;
 mod traffic;
 mod unfinished;
 pub mod words;

@@ -6,6 +6,7 @@ use super::{
     cluster::{self, NodeNow},
     flaws::Flaw,
     mentions::nodes_in,
+    tag::Tag,
     words,
 };
 use crate::{
@@ -45,12 +46,10 @@ pub(super) fn describe(
             return None;
         }
         Note::Operation { op, step } => operation(op, step, n, clients)?,
-        Note::Call { op, text } => {
-            Action { operation: op, ..Action::new(Kind::Client, Topic::Client, text.to_owned()) }
-        }
+        Note::Call { op, text } => Action { operation: op, ..call(text.to_owned()) },
         Note::InGroup { group, note } => {
             let sentence = if let Note::Call { text, .. } = Note::of(note) { text } else { note };
-            Action::new(Kind::Client, Topic::Client, format!("in group {group}: {sentence}"))
+            call(format!("in group {group}: {sentence}"))
         }
         Note::Runtime(sentence) if note::mentions_session(sentence) => {
             Action::new(Kind::Output, Topic::Session, sentence.to_owned())
@@ -75,6 +74,11 @@ pub(super) fn describe(
         },
         _ => fault(describe_fault(text)),
     })
+}
+
+fn call(text: String) -> Action {
+    let tag = Tag::of_call(&text);
+    Action { tag, ..Action::new(Kind::Client, Topic::Client, text) }
 }
 
 /// Describes a `line` in the log of `server`, unless other actions cover it.
@@ -154,7 +158,12 @@ fn operation(
         OperationStep::RejectedByNode { why } => {
             let text = format!("rejects operation {op}: {}", why.replace('-', " "));
             let action = Action::new(Kind::Client, Topic::Client, text);
-            return Some(Action { node: n, operation: Some(op), ..action });
+            return Some(Action {
+                node: n,
+                tag: Tag::RejectedOperation,
+                operation: Some(op),
+                ..action
+            });
         }
     };
 

@@ -7,7 +7,7 @@ use super::{
     unfinished::{Unfinished, is_old},
     words,
 };
-use crate::explain::evidence::Topic;
+use crate::explain::evidence::{Field, FieldValue, Topic};
 
 /// The maximum number of operator requests per node that are described.
 const REQUESTS_MAX: usize = 2;
@@ -26,8 +26,8 @@ pub(super) fn unanswered(history: &History<'_>, n: u64) -> Vec<Unfinished> {
         );
 
         for peer in nodes_in(&request.text) {
-            let matched = history.field(n, &format!("match index for n{peer}"), end);
-            let role = history.field(peer, "membership", end).to_lowercase();
+            let matched = history.field(n, Field::MatchIndex(peer), end);
+            let role = history.field(peer, Field::Membership, end).to_lowercase();
             if !matched.is_empty() && !role.is_empty() {
                 let last = history.state(n, end).last;
                 text.push_str(&format!(
@@ -48,22 +48,22 @@ pub(super) fn unanswered(history: &History<'_>, n: u64) -> Vec<Unfinished> {
 
 /// Returns the last steps in which node `n` has removed proposals or reads without any output.
 pub(super) fn dropped(history: &History<'_>, n: u64) -> Vec<Unfinished> {
-    let describe = |(name, topic): (&str, Topic)| {
-        let count = |change: &Dated<String>| change.value.parse::<u64>().unwrap_or(0);
+    let describe = |(queue, topic): (Field, Topic)| {
+        let count = |change: &Dated<FieldValue>| change.value.meaning.number().unwrap_or(0);
         let is_outcome = |action: &Action| match action.kind {
             Kind::Output => action.topic == topic || action.topic == Topic::Lifecycle,
             Kind::Commit | Kind::ApplyRequest | Kind::Apply | Kind::Restart | Kind::Stop => true,
             _ => false,
         };
-        let is_silent = |pair: &&[Dated<String>]| {
+        let is_silent = |pair: &&[Dated<FieldValue>]| {
             count(&pair[1]) < count(&pair[0]) && !history.event(pair[1].position).any(is_outcome)
         };
 
-        let [before, after] = history.values(n, name).windows(2).rfind(is_silent)? else {
+        let [before, after] = history.values(n, queue).windows(2).rfind(is_silent)? else {
             return None;
         };
         let text = format!(
-            "at {}, the {name} of n{n} fall from {} to {} in a step that reports no outcome; \
+            "at {}, the {queue} of n{n} fall from {} to {} in a step that reports no outcome; \
              n{n} was {} when the number last changed, and is {} after this step",
             words::time(after.at),
             count(before),
@@ -74,6 +74,6 @@ pub(super) fn dropped(history: &History<'_>, n: u64) -> Vec<Unfinished> {
         Some(Unfinished { node: n, position: Some(after.position), text })
     };
 
-    let queues = [("pending proposals", Topic::Client), ("pending reads", Topic::Read)];
+    let queues = [(Field::PendingProposals, Topic::Client), (Field::PendingReads, Topic::Read)];
     queues.into_iter().filter_map(describe).collect()
 }

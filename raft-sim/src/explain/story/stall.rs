@@ -13,10 +13,11 @@ use super::{
     logs,
     mentions::nodes_in,
     sentences::with_subject,
+    tag::Tag,
     words,
 };
 use crate::{
-    explain::evidence::{Obstacle, Topic, steps::REJECTS},
+    explain::evidence::{Field, Meaning, Obstacle, Topic},
     units::Ns,
 };
 
@@ -154,11 +155,12 @@ impl Stall {
             Kind::Log => true,
             _ if is_covered => false,
             Kind::Client => {
-                action.text.contains(" fails: ") || action.led && action.text.starts_with("rejects")
+                action.tag == Tag::FailedCall
+                    || (action.led && action.tag == Tag::RejectedOperation)
             }
             _ if !is_involved || is_routine => false,
             Kind::Send => is_own && (self.nodes.len() > 1 || action.topic != Topic::Replication),
-            Kind::Cause => is_own && action.text.contains(REJECTS),
+            Kind::Cause => is_own && action.tag == Tag::RejectedInput,
             Kind::Input
             | Kind::Request
             | Kind::Output
@@ -205,8 +207,8 @@ fn unanswered(leader: u64, pending: &[&Action]) -> Diagnosis {
 
 /// Returns the unusual parts of the state of node `n`, without their numbers.
 fn unusual(narrator: &Narrator<'_>, n: u64) -> Vec<String> {
-    let names = ["lifecycle", "right to vote", "state machine"];
-    let fields = names.iter().map(|name| (name, narrator.known.field(n, name)));
+    let names = [Field::Lifecycle, Field::RightToVote, Field::StateMachine];
+    let fields = names.iter().map(|name| (name, narrator.known.field(n, *name)));
     let fields = fields.filter(|(_, value)| !value.is_empty());
     fields
         .map(|(name, value)| format!("{name} {}", value.split(' ').next().unwrap_or(value)))
@@ -238,9 +240,9 @@ fn behind(
 
     let shared = |node: &NodeNow| logs::common(&node.log, &leader.log) as u64;
     let matched =
-        |peer: u64| known.field(n, &format!("match index for n{peer}")).parse().unwrap_or(u64::MAX);
+        |peer: u64| known.meaning(n, Field::MatchIndex(peer)).number().unwrap_or(u64::MAX);
     // A node whose disk or state machine hangs is expected to lag, so look at the others first.
-    let is_stalled = |peer: u64| !known.field(peer, "stall").is_empty();
+    let is_stalled = |peer: u64| !known.field(peer, Field::Stall).is_empty();
     peers.sort_by_key(|(peer, node)| {
         (is_stalled(*peer), shared(node).min(matched(*peer)), node.applied)
     });
@@ -272,7 +274,7 @@ fn behind(
     };
 
     let (peer, expected) = lagging.or_else(unapplied).or_else(uncommitted)?;
-    let mode = known.field(n, &format!("replication to n{peer}")).split(',').next().unwrap_or("");
+    let mode = known.field(n, Field::Replication(peer)).split(',').next().unwrap_or("");
     let mut traits = unusual(narrator, peer);
     traits.push(mode.to_owned());
     let nodes = if peer == n { vec![n] } else { vec![n, peer] };
@@ -283,7 +285,7 @@ fn behind(
 fn leaderless(narrator: &Narrator<'_>, excused: &Excused) -> Option<Diagnosis> {
     let nodes = &narrator.cluster.nodes;
     let known = &narrator.known;
-    let is_witness = |n: u64| known.field(n, "membership") == "Witness";
+    let is_witness = |n: u64| known.meaning(n, Field::Membership) == Meaning::Witness;
     let running = nodes.iter().filter(|(n, node)| node.up && !excused.cut_off.contains(n));
     let (n, best) = running.max_by_key(|(n, node)| {
         (logs::end(&node.log), node.role != "Follower", !is_witness(**n))
@@ -301,7 +303,7 @@ fn leaderless(narrator: &Narrator<'_>, excused: &Excused) -> Option<Diagnosis> {
     );
 
     let mut traits = unusual(narrator, *n);
-    traits.push(known.field(*n, "membership").to_owned());
+    traits.push(known.field(*n, Field::Membership).to_owned());
     traits.push(if best.role == "Follower" { "waits" } else { "campaigns" }.to_owned());
     Some(Diagnosis { nodes: involved, expected, traits })
 }

@@ -10,26 +10,29 @@ use super::{
     flaws::is_majority,
     history::{Dated, History, Role},
     mentions::nodes_in,
-    requests, words,
+    requests,
+    traffic::Transit,
+    words,
 };
-use crate::explain::evidence::{Obstacle, Topic};
+use crate::explain::evidence::{Field, FieldValue, Meaning, Obstacle, Topic};
 
 /// The parts of a node's state that are temporary in a healthy cluster, each with its description.
-const TEMPORARY: &[(&str, &str)] = &[
-    ("outgoing voters", "has been in a joint configuration (outgoing voters: {})"),
-    ("configuration", "has had an {} configuration"),
-    ("leadership transfer", "has been transferring its leadership ({})"),
-    ("pending operator requests", "has had operator requests without a result ({} at the end)"),
-    ("pending proposals", "has had proposals without an outcome ({} at the end)"),
-    ("proposals waiting to be appended", "has held proposals back from its log ({} at the end)"),
-    ("pending reads", "has had reads without a response ({} at the end)"),
-    ("writes in flight", "has been waiting for its disk"),
-    ("entries being applied", "has been waiting for its state machine"),
-    ("state machine", "has had a state machine that {}"),
-    ("stall", "has reported a stall ({})"),
-    ("lifecycle", "has been in the state {}"),
-    ("right to vote", "has withheld its vote"),
-    ("timer", "has had no timer set"),
+/// `{}` stands for the last value.
+const TEMPORARY: &[(Field, &str)] = &[
+    (Field::OutgoingVoters, "has been in a joint configuration (outgoing voters: {})"),
+    (Field::Configuration, "has had an {} configuration"),
+    (Field::Transfer, "has been transferring its leadership ({})"),
+    (Field::PendingOperatorRequests, "has had operator requests without a result ({} at the end)"),
+    (Field::PendingProposals, "has had proposals without an outcome ({} at the end)"),
+    (Field::WaitingProposals, "has held proposals back from its log ({} at the end)"),
+    (Field::PendingReads, "has had reads without a response ({} at the end)"),
+    (Field::WritesInFlight, "has been waiting for its disk"),
+    (Field::EntriesBeingApplied, "has been waiting for its state machine"),
+    (Field::StateMachine, "has had a state machine that {}"),
+    (Field::Stall, "has reported a stall ({})"),
+    (Field::Lifecycle, "has been in the state {}"),
+    (Field::RightToVote, "has withheld its vote"),
+    (Field::Timer, "has had no timer set"),
 ];
 /// The number of election timeouts after which work counts as unfinished.
 const OVERDUE_TIMEOUTS: u64 = 3;
@@ -48,11 +51,7 @@ pub(super) struct Unfinished {
 /// `cut_off` are not expected to finish anything.
 pub(super) fn find(history: &History<'_>, in_focus: &[u64], cut_off: &[u64]) -> Vec<Unfinished> {
     let state = |n: u64| history.state(n, history.timeline.end);
-    let is_active = |n: &u64| state(*n).role != Role::Down && !cut_off.contains(n);
-    let is_removed = |n: u64| history.field(n, "membership", history.timeline.end) == "Removed";
-    let is_used = |n: &u64| state(*n).term > 0 && !is_removed(*n) || in_focus.contains(n);
-    let mut nodes: Vec<u64> = history.nodes().filter(is_active).filter(is_used).collect();
-    nodes.sort_by_key(|n| !in_focus.contains(n));
+    let nodes = active_nodes(history, in_focus, cut_off);
 
     let mut found = Vec::new();
     let leaders = nodes.iter().filter(|n| state(**n).role == Role::Leader);
@@ -74,57 +73,90 @@ pub(super) fn find(history: &History<'_>, in_focus: &[u64], cut_off: &[u64]) -> 
     found
 }
 
+/// Returns the nodes that are expected to finish their work, starting with those `in_focus`.
+fn active_nodes(history: &History<'_>, in_focus: &[u64], cut_off: &[u64]) -> Vec<u64> {
+    let is_active = |n: &u64| {
+        let state = history.state(*n, history.timeline.end);
+        let is_reachable = state.role != Role::Down && !cut_off.contains(n);
+        let is_member = state.term > 0 && !knows_its_removal(history, *n);
+        is_reachable && (is_member || in_focus.contains(n))
+    };
+
+    let mut nodes: Vec<u64> = history.nodes().filter(is_active).collect();
+    nodes.sort_by_key(|n| !in_focus.contains(n));
+    nodes
+}
+
+fn knows_its_removal(history: &History<'_>, n: u64) -> bool {
+    history.meaning(n, Field::Membership, history.timeline.end) == Meaning::Removed
+}
+
 /// Returns whether work that began at the time `at` had enough time to finish.
 pub(super) fn is_old(history: &History<'_>, at: u64) -> bool {
     history.timeline.end.saturating_sub(at) >= history.timeouts(OVERDUE_TIMEOUTS)
 }
 
-/// Returns the change since which the part `name` has had its last value or, if it counts, has only
-/// grown. A count of pending requests may also have fallen, but not to zero.
-fn onset_of<'a>(history: &'a History<'_>, n: u64, name: &str) -> Option<&'a Dated<String>> {
-    let values = history.values(n, name);
-    let last = values.last().filter(|change| !change.value.is_empty())?;
-    let count = |change: &Dated<String>| change.value.parse::<u64>().ok();
+/// Returns the change that began the unusual condition that `field` shows at the end of the run.
+fn onset_of<'a>(history: &'a History<'_>, n: u64, field: Field) -> Option<&'a Dated<FieldValue>> {
+    let mut changes = history.values(n, field).iter().rev();
+    let mut onset = changes.next().filter(|last| last.value.meaning != Meaning::Usual)?;
 
-    let grows = |pair: &&[Dated<String>]| match (count(&pair[0]), count(&pair[1])) {
-        (Some(before), Some(after)) => before < after,
-        _ => false,
-    };
-    let is_request = name.starts_with("pending");
-    let lasts = |pair: &&[Dated<String>]| grows(pair) || is_request && !pair[0].value.is_empty();
-    Some(values.windows(2).rev().take_while(lasts).last().map_or(last, |pair| &pair[0]))
+    for earlier in changes {
+        if !is_same_condition(field, earlier.value.meaning, onset.value.meaning) {
+            break;
+        }
+        onset = earlier;
+    }
+    Some(onset)
+}
+
+/// Returns whether a change of `field` continues its condition. That is the case if a count grows,
+/// or if a queue of requests was not empty `before`.
+fn is_same_condition(field: Field, before: Meaning, after: Meaning) -> bool {
+    match field {
+        Field::PendingOperatorRequests | Field::PendingProposals | Field::PendingReads => {
+            before != Meaning::Usual
+        }
+        _ => before.number().zip(after.number()).is_some_and(|(before, after)| before < after),
+    }
 }
 
 fn temporary_states(history: &History<'_>, n: u64) -> Vec<Unfinished> {
+    TEMPORARY
+        .iter()
+        .filter_map(|&(field, template)| temporary_state(history, n, field, template))
+        .collect()
+}
+
+/// Describes the `field` of node `n` with `template`, if the field has long had an unusual value.
+fn temporary_state(
+    history: &History<'_>,
+    n: u64,
+    field: Field,
+    template: &str,
+) -> Option<Unfinished> {
     let end = history.timeline.end;
-    let describe = |(name, template): &(&str, &str)| {
-        let onset = onset_of(history, n, name).filter(|change| is_old(history, change.at))?;
-        // A follower that only shares the configuration of its leader adds nothing.
-        let leader = history.state(n, end).leader;
-        let is_shared = leader != n && history.field(leader, name, end) == onset.value;
-        if is_shared && matches!(*name, "outgoing voters" | "configuration") {
-            return None;
-        }
+    let onset = onset_of(history, n, field).filter(|change| is_old(history, change.at))?;
+    let then = history.state_before(n, onset.position + 1);
+    let now = history.state(n, end);
 
-        let condition = template.replace("{}", history.field(n, name, end));
-        let mut text = format!("since {}, n{n} {condition}", words::time(onset.at));
+    // A follower that only shares the configuration of its leader adds nothing.
+    let is_shared = now.leader != n && history.field(now.leader, field, end) == onset.value.text;
+    if is_shared && matches!(field, Field::OutgoingVoters | Field::Configuration) {
+        return None;
+    }
 
-        let then = history.state_before(n, onset.position + 1);
-        let now = history.state(n, end);
-        if then.role == Role::Leader && (now.role != then.role || now.term != then.term) {
-            text.push_str(&format!(
-                "; it was {} then and is {} now",
-                then.describe(),
-                now.describe()
-            ));
-        }
-        let is_committed = history.field(n, "configuration", end).is_empty();
-        if *name == "outgoing voters" && now.role == Role::Leader && is_committed {
-            text.push_str("; it leads, but has not appended the final configuration");
-        }
-        Some(Unfinished { node: n, position: Some(onset.position), text })
-    };
-    TEMPORARY.iter().filter_map(describe).collect()
+    let condition = template.replace("{}", history.field(n, field, end));
+    let mut text = format!("since {}, n{n} {condition}", words::time(onset.at));
+    if then.role == Role::Leader && (now.role != then.role || now.term != then.term) {
+        text.push_str(&format!("; it was {} then and is {} now", then.describe(), now.describe()));
+    }
+
+    let is_committed = history.meaning(n, Field::Configuration, end) == Meaning::Usual;
+    if field == Field::OutgoingVoters && now.role == Role::Leader && is_committed {
+        text.push_str("; it leads, but has not appended the final configuration");
+    }
+    Some(Unfinished { node: n, position: Some(onset.position), text })
 }
 
 /// Describes a running node that has long been without any input or output.
@@ -154,8 +186,8 @@ fn defect(history: &History<'_>, n: u64) -> Option<String> {
         ));
     }
 
-    let failure = onset_of(history, n, "state machine")?;
-    Some(format!("its state machine {} (at {})", failure.value, words::time(failure.at)))
+    let failure = onset_of(history, n, Field::StateMachine)?;
+    Some(format!("its state machine {} (at {})", failure.value.text, words::time(failure.at)))
 }
 
 fn unfit_leader(history: &History<'_>, leader: u64, nodes: &[u64]) -> Option<Unfinished> {
@@ -178,13 +210,13 @@ fn unfit_leader(history: &History<'_>, leader: u64, nodes: &[u64]) -> Option<Unf
 }
 
 fn stuck_replication(history: &History<'_>, leader: u64, peer: u64) -> Option<Unfinished> {
-    let onset = onset_of(history, leader, &format!("replication to n{peer}"))?;
-    let is_stuck = onset.value != "in replicate mode" && is_old(history, onset.at);
+    let onset = onset_of(history, leader, Field::Replication(peer))?;
+    let is_stuck = onset.value.meaning != Meaning::Replicating && is_old(history, onset.at);
 
     let text = format!(
         "since {}, the replication from n{leader} to n{peer} has been {}",
         words::time(onset.at),
-        onset.value
+        onset.value.text
     );
     is_stuck.then_some(Unfinished { node: leader, position: Some(onset.position), text })
 }
@@ -192,11 +224,10 @@ fn stuck_replication(history: &History<'_>, leader: u64, peer: u64) -> Option<Un
 fn unnoticed_removal(history: &History<'_>, leader: u64, n: u64) -> Option<Unfinished> {
     let end = history.timeline.end;
     let is_listed_by = |node: u64| {
-        let lists = ["voters", "outgoing voters", "learners"];
-        lists.iter().any(|name| nodes_in(history.field(node, name, end)).contains(&n))
+        let lists = [Field::Voters, Field::OutgoingVoters, Field::Learners];
+        lists.iter().any(|list| nodes_in(history.field(node, *list, end)).contains(&n))
     };
-    let has_noticed = history.field(n, "membership", end) == "Removed";
-    if is_listed_by(leader) || !is_listed_by(n) || has_noticed {
+    if is_listed_by(leader) || !is_listed_by(n) || knows_its_removal(history, n) {
         return None;
     }
 
@@ -214,38 +245,52 @@ fn unnoticed_removal(history: &History<'_>, leader: u64, n: u64) -> Option<Unfin
 /// Returns the latest messages that were lost and were the last of their kind on their link.
 fn lost_messages(history: &History<'_>, nodes: &[u64], in_focus: &[u64]) -> Vec<Unfinished> {
     let links = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (*from, *to)));
-    let mut lost = Vec::new();
-
-    for (from, to) in links.filter(|(from, to)| in_focus.contains(from) || in_focus.contains(to)) {
-        let link = history.traffic.link(from, to);
-        let now = history.state(from, history.timeline.end);
-        let mut kinds = BTreeSet::new();
-
-        for sent in link.sent.iter().rev() {
-            let is_last_of_kind = kinds.insert(&sent.message.kind);
-            if !is_last_of_kind {
-                continue;
-            }
-
-            let then = history.state_before(from, sent.position + 1);
-            let is_decided = now.leader > 0 && sent.is(&["vote-reply", "pre-vote-reply"]);
-            let receiver = history.state(to, history.timeline.end);
-            let is_obsolete = receiver.term > now.term
-                || sent.is(&["append"]) && receiver.log_end() == now.log_end();
-            let is_needed =
-                then.term == now.term && then.role == now.role && !is_decided && !is_obsolete;
-            if is_needed && is_old(history, sent.at) && link.arrival(sent).is_none() {
-                let text = format!(
-                    "at {}, n{from} sent to n{to}: {}; that message never arrived, and n{from} never \
-                     sent n{to} another of its kind",
-                    words::time(sent.at),
-                    sent.message.text
-                );
-                lost.push(Unfinished { node: from, position: Some(sent.position), text });
-            }
-        }
-    }
+    let mut lost: Vec<Unfinished> = links
+        .filter(|(from, to)| in_focus.contains(from) || in_focus.contains(to))
+        .flat_map(|(from, to)| lost_on_link(history, from, to))
+        .collect();
 
     lost.sort_by_key(|work| work.position);
     lost.split_off(lost.len().saturating_sub(MESSAGES_MAX))
+}
+
+fn lost_on_link(history: &History<'_>, from: u64, to: u64) -> Vec<Unfinished> {
+    let link = history.traffic.link(from, to);
+    let mut kinds = BTreeSet::new();
+    let mut lost = Vec::new();
+
+    for sent in link.sent.iter().rev() {
+        let is_last_of_kind = kinds.insert(&sent.message.kind);
+        if is_last_of_kind
+            && is_old(history, sent.at)
+            && is_still_needed(history, from, to, sent)
+            && link.arrival(sent).is_none()
+        {
+            let text = format!(
+                "at {}, n{from} sent to n{to}: {}; that message never arrived, and n{from} never \
+                 sent n{to} another of its kind",
+                words::time(sent.at),
+                sent.message.text
+            );
+            lost.push(Unfinished { node: from, position: Some(sent.position), text });
+        }
+    }
+    lost
+}
+
+/// Returns whether the message `sent` would still serve its purpose at the end of the run.
+fn is_still_needed(history: &History<'_>, from: u64, to: u64, sent: &Transit) -> bool {
+    let sender_then = history.state_before(from, sent.position + 1);
+    let sender = history.state(from, history.timeline.end);
+    let receiver = history.state(to, history.timeline.end);
+    if sender.term != sender_then.term
+        || sender.role != sender_then.role
+        || receiver.term > sender.term
+    {
+        return false;
+    }
+
+    let is_decided = sent.is(&["vote-reply", "pre-vote-reply"]) && sender.leader > 0;
+    let is_replicated = sent.is(&["append"]) && receiver.log_end() == sender.log_end();
+    !is_decided && !is_replicated
 }

@@ -47,7 +47,7 @@ pub fn evidence(reason: &str) -> String {
     let mut shown = String::new();
     for part in text.split("; ") {
         let is_state =
-            part.contains(", log to ") || part.contains(" durable ") && part.contains(" last ");
+            part.contains(", log to ") || (part.contains(" durable ") && part.contains(" last "));
         // The first node's state may follow a colon rather than a semicolon.
         let first_state = if is_state && shown.is_empty() { part.rfind(": n") } else { None };
         match first_state {

@@ -5,12 +5,15 @@ use super::{
     elections::{circumstances, last_contact},
     reach::barrier,
 };
-use crate::story::{
-    actions::{Action, Kind, NO_NODE},
-    flaws::describe_end,
-    history::{History, Role},
-    traffic::{Transit, from_event},
-    words,
+use crate::{
+    explain::evidence::Field,
+    story::{
+        actions::{Action, Kind, NO_NODE},
+        flaws::describe_end,
+        history::{History, Role},
+        traffic::{Transit, from_event},
+        words,
+    },
 };
 
 /// The number of election timeouts for which a restart counts as recent.
@@ -174,7 +177,7 @@ impl<'a> Ballot<'a> {
             history.actions.iter().filter(is_restart).rfind(|action| action.at <= arrival.at)?;
 
         let age = arrival.at - restart.at;
-        let promise = history.field(voter, "stored vote promise", arrival.at);
+        let promise = history.field(voter, Field::StoredVotePromise, arrival.at);
         if promise.is_empty() || age >= history.timeouts(RECENT_TIMEOUTS) {
             return None;
         }
@@ -200,7 +203,7 @@ impl<'a> Ballot<'a> {
             format!("it is {}", own.describe())
         } else if is_taken && request.is(&["request-vote"]) {
             format!("it has voted for n{} in term {}", own.vote, own.term)
-        } else if !history.field(voter, "right to vote", arrival.at).is_empty() {
+        } else if !history.field(voter, Field::RightToVote, arrival.at).is_empty() {
             format!(
                 "it does not consider itself able to vote{}",
                 circumstances(history, voter, arrival.at)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Period, ballots::Ballot, leaders::terms_led, reach::list_by_node};
 use crate::{
-    explain::evidence::{Obstacle, Topic},
+    explain::evidence::{Field, Meaning, Obstacle, Topic},
     story::{
         actions::Kind,
         flaws::{describe_end, describe_voters, is_majority},
@@ -259,15 +259,15 @@ pub(super) fn last_contact(history: &History<'_>, leader: u64, n: u64, at: Ns) -
 
 /// Returns the unusual parts of the state of node `n` at the time `at`, in parentheses.
 pub(super) fn circumstances(history: &History<'_>, n: u64, at: Ns) -> String {
-    const NAMES: &[&str] = &[
-        "membership",
-        "configuration",
-        "lifecycle",
-        "eligibility as leader",
-        "stall",
-        "state machine",
-        "timer",
-        "leadership transfer",
+    const FIELDS: &[Field] = &[
+        Field::Membership,
+        Field::Configuration,
+        Field::Lifecycle,
+        Field::Eligibility,
+        Field::Stall,
+        Field::StateMachine,
+        Field::Timer,
+        Field::Transfer,
     ];
 
     let conditions = history.timeline.conditions(at);
@@ -275,10 +275,9 @@ pub(super) fn circumstances(history: &History<'_>, n: u64, at: Ns) -> String {
     let obstacles = obstacles.into_iter().filter(|obstacle| conditions.has(*obstacle));
     let mut parts: Vec<String> = obstacles.map(words::obstacle).collect();
 
-    for name in NAMES {
-        let value = history.field(n, name, at);
-        if !matches!(value, "" | "Voter") {
-            parts.push(format!("{name}: {value}"));
+    for &field in FIELDS {
+        if !matches!(history.meaning(n, field, at), Meaning::Usual | Meaning::Voter) {
+            parts.push(format!("{field}: {}", history.field(n, field, at)));
         }
     }
     if parts.is_empty() { String::new() } else { format!(" ({})", parts.join("; ")) }

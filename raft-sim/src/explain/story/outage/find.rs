@@ -5,11 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use raft_core::Stall;
-
 use super::{Period, blackouts::Blackouts};
 use crate::{
-    explain::evidence::Obstacle,
+    explain::evidence::{Field, Meaning, Obstacle},
     story::{
         flaws::is_majority,
         history::{History, Role},
@@ -75,8 +73,9 @@ fn times_of_changes(history: &History<'_>, blackouts: &Blackouts) -> BTreeSet<Ns
     times.extend(history.timeline.spans.iter().flat_map(|span| [span.from, span.until]));
     times.extend(blackouts.times());
     times.extend(&history.commits);
-    for name in ["lifecycle", "stall"] {
-        times.extend(history.nodes().flat_map(|n| history.values(n, name)).map(|change| change.at));
+    for field in [Field::Lifecycle, Field::Stall] {
+        times
+            .extend(history.nodes().flat_map(|n| history.values(n, field)).map(|change| change.at));
     }
     times.insert(history.timeline.end);
     times.retain(|at| (start..=history.timeline.end).contains(at));
@@ -85,10 +84,10 @@ fn times_of_changes(history: &History<'_>, blackouts: &Blackouts) -> BTreeSet<Ns
 
 fn service_at(history: &History<'_>, blackouts: &Blackouts, at: Ns) -> Service {
     let conditions = history.timeline.conditions(at);
-    let full = Stall::Store.to_string();
     let of_node = |n: u64| {
         let state = history.state(n, at);
-        let accepts_writes = state.role == Role::Leader && history.field(n, "stall", at) != full;
+        let accepts_writes = state.role == Role::Leader
+            && history.meaning(n, Field::Stall, at) != Meaning::StorageFull;
         if !accepts_writes || !has_quorum(history, &conditions, blackouts, n, at) {
             Service::Unavailable
         } else if state.last_term == state.term && state.commit < state.last {
@@ -114,7 +113,7 @@ pub(super) fn has_quorum(
             && conditions.connects(leader, *n)
             && !blackouts.separate(leader, *n, at)
             && !conditions.has(Obstacle::DiskHangs(*n))
-            && history.field(*n, "lifecycle", at).is_empty()
+            && history.field(*n, Field::Lifecycle, at).is_empty()
             && history.state(*n, at).term <= term
     };
 

@@ -8,7 +8,7 @@ use super::{
     reach::{barrier, list_by_node},
 };
 use crate::{
-    explain::evidence::{Obstacle, Topic},
+    explain::evidence::{Field, Meaning, Obstacle, Topic},
     story::{
         actions::Kind,
         flaws::describe_voters,
@@ -186,14 +186,13 @@ fn unknown_round(
 
 /// Returns a clause on what `leader` believes about `peer` at the time `at`, if the system exposes that.
 fn window(history: &History<'_>, leader: u64, peer: u64, at: Ns) -> String {
-    let next = history.field(leader, &format!("next index for n{peer}"), at);
-    if next.is_empty() {
+    let Meaning::Number(next) = history.meaning(leader, Field::NextIndex(peer), at) else {
         return String::new();
-    }
+    };
 
-    let in_flight = history.field(leader, &format!("appends in flight to n{peer}"), at);
-    let in_flight = words::count(in_flight.parse().unwrap_or(0), "append");
-    let origin = next.parse().ok().and_then(|next| source(history, leader, peer, next, at));
+    let in_flight = history.meaning(leader, Field::AppendsInFlight(peer), at);
+    let in_flight = words::count(in_flight.number().unwrap_or(0), "append");
+    let origin = source(history, leader, peer, next, at);
     format!(
         "; n{leader} has next index {next} for it and counts {in_flight} in flight{}",
         origin.unwrap_or_default()
@@ -203,10 +202,10 @@ fn window(history: &History<'_>, leader: u64, peer: u64, at: Ns) -> String {
 /// Returns a clause on where the entry `next` for `peer` must come from, unless `leader` can send it
 /// from memory.
 fn source(history: &History<'_>, leader: u64, peer: u64, next: u64, at: Ns) -> Option<String> {
-    let base = history.field(leader, "log base", at).parse().unwrap_or(0);
-    let mode = history.field(leader, &format!("replication to n{peer}"), at);
-    if next <= base || mode.starts_with("in snapshot mode") {
-        let snapshot = match history.field(leader, "snapshot index", at) {
+    let base = history.meaning(leader, Field::LogBase, at).number().unwrap_or(0);
+    let mode = history.meaning(leader, Field::Replication(peer), at);
+    if next <= base || mode == Meaning::NeedsSnapshot {
+        let snapshot = match history.field(leader, Field::SnapshotIndex, at) {
             "" => "none".to_owned(),
             index => format!("one at index {index}"),
         };
