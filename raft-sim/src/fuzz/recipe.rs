@@ -252,6 +252,9 @@ impl Recipe {
                 _ => fields.push(setting.clone()),
             }
         }
+
+        // The coverage check would otherwise require faults that cannot occur.
+        filter.without.extend(fields.iter().filter_map(setting::axis_disabled_by));
         Ok((filter, fields))
     }
 }

@@ -47,9 +47,12 @@ const SECTIONS: &[(&str, AxisId)] = &[
     ("example", AxisId::Example),
 ];
 
-/// Returns the kind of fault that `setting` enables, if any. `axis.NAME` enables its kind whatever
-/// the value. Any other field enables none if it is set to 0, `false` or an empty value.
+/// Returns the kind of fault that `setting` enables, if any. A field of a section enables none if
+/// it is set to 0, `false` or an empty value.
 pub(crate) fn axis_of(setting: &Setting) -> Result<Option<AxisId>, RecipeError> {
+    if axis_disabled_by(setting).is_some() {
+        return Ok(None);
+    }
     if let Some(name) = setting.path.strip_prefix("axis.") {
         return chance_of_axis(name).map(|(axis, _)| Some(axis));
     }
@@ -62,6 +65,17 @@ pub(crate) fn axis_of(setting: &Setting) -> Result<Option<AxisId>, RecipeError> 
 
     let section = SECTIONS.iter().find(|(start, _)| setting.path.starts_with(start));
     Ok(section.map(|(_, axis)| *axis))
+}
+
+/// Returns the kind of fault that cannot occur because `setting` gives it a probability of 0.
+pub(super) fn axis_disabled_by(setting: &Setting) -> Option<AxisId> {
+    let name = setting.path.strip_prefix("axis.");
+    let &(_, axis) =
+        CHANCES.iter().find(|(path, axis)| *path == setting.path || name == Some(axis.name()))?;
+
+    // These kinds also raise the ordinary latency, and their probability is only that of outliers.
+    let has_other_effects = matches!(axis, AxisId::Delay | AxisId::DiskLatency);
+    (!has_other_effects && chance(&setting.value) == Some(0)).then_some(axis)
 }
 
 /// Enables the kinds of fault without which `settings` would have no effect on `plan`.

@@ -87,6 +87,16 @@ fn setting_a_field_enables_its_axis() {
     }
 }
 
+#[test]
+fn a_probability_of_zero_disables_its_axis() {
+    for seed in 0..20 {
+        let settings = [("axis.loss", "0"), ("net.duplicate", "0%"), ("axis.delay", "0")];
+        let reliable = plan(seed, &settings).unwrap();
+        assert!(!reliable.is_on(AxisId::Loss) && !reliable.is_on(AxisId::Duplicate), "seed {seed}");
+        assert!(reliable.is_on(AxisId::Delay), "seed {seed}");
+    }
+}
+
 /// `AxisId::Example` is a placeholder for a kind of fault that a later release adds.
 #[test]
 fn a_new_axis_and_its_setting_reach_the_schedule_and_the_trace() {
