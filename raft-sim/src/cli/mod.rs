@@ -116,7 +116,8 @@ fn parse_and_run(mut systems: Vec<System>) -> Result<Exit, clap::Error> {
     let arguments = Arguments::from_arg_matches(&matches)?;
     disable_rules(&mut systems, &matches);
 
-    let handles_signals = matches!(arguments.command, Command::Fuzz(_) | Command::Replay(_));
+    let handles_signals =
+        matches!(arguments.command, Command::Fuzz(_) | Command::Replay(_) | Command::Shrink(_));
     if args::command_line(&matches).is_some() && !handles_signals {
         interrupt::exit_on_first_signal();
     }

@@ -74,3 +74,36 @@ fn input_that_cannot_be_shrunk_is_reported() {
         assert!(ran.err.contains(expected), "{ran:?}");
     }
 }
+
+#[cfg(unix)]
+#[test]
+fn an_interrupt_leaves_the_best_result_of_a_child_process() {
+    use std::{
+        io::{BufRead, BufReader},
+        process::{Command, Stdio},
+    };
+
+    use rustix::process::{Pid, Signal, kill_process};
+
+    use crate::cli_run::{CommandOutput, program};
+
+    if Command::new("python3").arg("--version").output().is_err() {
+        return;
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("toy.py"), include_str!("../../examples/toy.py")).unwrap();
+    let mut command = program(dir.path());
+    command.args(["shrink", "--command", "python3 toy.py --careless"]);
+    command.args(["--seed", "rs1:smoke:00000003", "--jobs", "1", "--out", "out", "--json"]);
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+
+    // The command prints its first line after it has installed the signal handler.
+    BufReader::new(child.stderr.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+    kill_process(Pid::from_child(&child), Signal::INT).unwrap();
+
+    let ran = CommandOutput::of(&child.wait_with_output().unwrap());
+    assert_eq!(ran.code, Some(130), "{ran:?}");
+    assert_eq!(at(&ran.json(), "/ended"), "stopped");
+    assert!(dir.path().join("out/story.txt").exists());
+}
