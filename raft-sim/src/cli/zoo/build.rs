@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, env::consts::EXE_SUFFIX, fs, path::PathBuf, pro
 use raft_patch::{Patch, SWITCH_VARIABLE, Workspace, make_switchable};
 
 use super::patch::PatchFile;
-use crate::cli::error::CliError;
+use crate::{cli::error::CliError, fuzz::finding::quoted};
 
 /// Builds `raft-sim` executables with deliberate bugs patched in, on demand and in a copy of the
 /// workspace.
@@ -107,6 +107,11 @@ impl Program {
             command.arg("--known").arg(known);
         }
         command
+    }
+
+    /// Returns the shell command that starts this program with the bug active.
+    pub(super) fn shell_command(&self) -> String {
+        self.with_switch(&quoted(&self.path.to_string_lossy()))
     }
 
     /// Prefixes a shell command with the variable that activates the bug.

@@ -196,6 +196,10 @@ fn fuzz(
     let report: Value = serde_json::from_slice(&output.stdout)
         .map_err(|error| failed(format!("its report cannot be read: {error}")))?;
     let Some(finding) = report.pointer("/findings/0") else {
+        if let Some(finding) = first_divergence(&report, &program.shell_command()) {
+            return Ok(Some(finding));
+        }
+
         let why = report.get("first_internal").and_then(Value::as_str).unwrap_or("no finding");
         return Err(failed(format!("it exited with {:?}: {why}", output.status.code())));
     };
@@ -207,6 +211,23 @@ fn fuzz(
         reason: text("reason"),
         command: program.with_switch(&text("command")),
     }))
+}
+
+/// Returns the first seed in `report` whose two runs differed. `program` is the shell command that
+/// starts the patched program.
+fn first_divergence(report: &Value, program: &str) -> Option<Finding> {
+    let seed = report.pointer("/determinism/divergences/0/seed")?.as_u64()?;
+    let system = report.pointer("/versions/system")?.as_str()?;
+    let profile = report.pointer("/plan/profile")?.as_str()?;
+
+    // `fuzz` always runs its first seed twice.
+    let flags = format!("--system {system} --profile {profile} --seed {seed} --runs 1");
+    Some(Finding {
+        oracle: "nondeterminism".to_owned(),
+        seed,
+        reason: "two runs of the same schedule differed".to_owned(),
+        command: format!("{program} fuzz {flags}"),
+    })
 }
 
 fn describe(outcome: &Outcome) -> String {
@@ -257,4 +278,25 @@ fn to_json(outcome: &Outcome) -> Value {
         "wall_s": decimal(&seconds(outcome.wall_ms)),
         "killed": killed,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::first_divergence;
+
+    #[test]
+    fn nondeterminism_alone_reveals_a_bug() {
+        let mut report = json!({
+            "versions": { "system": "core" },
+            "plan": { "profile": "smoke" },
+            "determinism": { "divergences": [{ "seed": 7 }] },
+        });
+        let finding = first_divergence(&report, "sim").unwrap();
+        assert_eq!(finding.command, "sim fuzz --system core --profile smoke --seed 7 --runs 1");
+
+        report["determinism"]["divergences"] = json!([]);
+        assert!(first_divergence(&report, "sim").is_none());
+    }
 }
