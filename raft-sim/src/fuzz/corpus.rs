@@ -322,8 +322,16 @@ fn pairs(hit: &[usize]) -> impl Iterator<Item = usize> + '_ {
 
 #[cfg(test)]
 mod tests {
+    use core::ops::ControlFlow;
+
     use super::{Corpus, POINTS, SCHEDULES_MAX};
-    use crate::schedule::{Schedule, swarm};
+    use crate::{
+        exit::Exit,
+        fuzz::{Campaign, recipe::Recipe},
+        naive::Bug,
+        outcome::RunOptions,
+        schedule::{Schedule, axes::AxisChoice, swarm},
+    };
 
     fn schedule(seed: u64) -> Schedule {
         swarm::schedule(swarm::plan("calm", seed).unwrap(), seed, "naive")
@@ -351,6 +359,37 @@ mod tests {
         let again = Corpus::open(&directory.path().join("new")).unwrap();
         assert_eq!(again.score().schedules, 3);
         assert!(again.stored.iter().all(|(_, schedule)| schedule.unknown.contains_key("reached")));
+    }
+
+    #[test]
+    fn an_internal_error_in_a_replay_is_not_clean() {
+        let directory = tempfile::tempdir().unwrap();
+        let campaign = Campaign {
+            recipe: Recipe {
+                system: Bug::None.as_system(),
+                profile: "calm".to_owned(),
+                axes: AxisChoice::default(),
+                settings: Vec::new(),
+            },
+            first: 0,
+            count: Some(0),
+            jobs: 1,
+            options: RunOptions::default(),
+            max_findings: 1,
+            check_determinism: false,
+            gate: false,
+            findings_folder: directory.path().join("findings"),
+        };
+
+        // Loading would reject this schedule, so running it is an internal error.
+        let mut invalid = schedule(1);
+        invalid.plan.voters = 0;
+        let mut corpus = Corpus::open(directory.path()).unwrap();
+        corpus.stored.push(("invalid.json".into(), invalid));
+
+        let error = corpus.replay(&campaign, &mut |_| ControlFlow::Continue(())).unwrap_err();
+        assert_eq!(error.exit(), Exit::Internal);
+        assert!(error.to_string().contains("invalid.json"), "{error}");
     }
 
     #[test]
