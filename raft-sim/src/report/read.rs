@@ -417,15 +417,17 @@ fn read_findings(root: &Field<'_>, subject: &Subject) -> Result<Findings, String
         let finding = read_finding(&field, id, &disabled)?;
         if let Some(shrunk) = field.at("shrunk")?.optional(shrunk)? {
             findings.add_shrunk(id, shrunk);
+            // Only a shrunk finding was probed for related ones. Recording the empty list of any
+            // other finding would allow it to be grouped by its message.
+            if let Ok(beside) = field.at("beside") {
+                findings.add_beside(id, beside.each(fingerprint)?);
+            }
         }
         if let Some(rerun_args) = field.at("unwritten")?.optional(Field::text)? {
             findings.add_unwritten(id, rerun_args);
         }
         if let Some(traits) = field.at("traits")?.optional(Field::counts)? {
             findings.rates_mut().add_found(id, finding.count, &traits);
-        }
-        if let Ok(beside) = field.at("beside") {
-            findings.add_beside(id, beside.each(fingerprint)?);
         }
         findings.add(finding);
     }

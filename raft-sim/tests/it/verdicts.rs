@@ -253,3 +253,21 @@ fn the_json_verdict_of_a_script_reports_different_output() {
     let root = directory(&[("s.txt", script)]);
     expect(root.path(), "run s.txt --json", 1, r#""verdict": "OUTPUT DIFFERS: line 4"#);
 }
+
+#[test]
+fn merging_does_not_group_findings_that_were_not_shrunk() {
+    let root = directory(&[]);
+    let fuzz = "fuzz --system naive+half-is-majority --profile smoke --runs 12 --shrink-events 0";
+    let mut report = expect(root.path(), &format!("{fuzz} --json"), 1, "").json();
+
+    // Findings of this rule are grouped by their messages once they are shrunk.
+    let mut first = at(&report, "/findings/0").clone();
+    first["oracle"] = json!("election-safety");
+    let mut second = first.clone();
+    second["fingerprint"] = json!("0123abcd");
+    report["findings"] = json!([first, second]);
+    fs::write(root.path().join("report.json"), report.to_string()).unwrap();
+
+    let merged = expect(root.path(), "merge report.json --json", 1, "").json();
+    assert_eq!(at(&merged, "/findings").as_array().unwrap().len(), 2);
+}
