@@ -117,12 +117,12 @@ fn fault_mistakes(schedule: &Schedule) -> Vec<String> {
 
 /// Describes what is wrong with the nodes that `fault` names, in a cluster of `nodes` nodes.
 pub(crate) fn fault_mistake(fault: &Fault, nodes: u64) -> Option<String> {
-    let has_only_loops = match fault {
-        Fault::Cut { links, .. } => !links.is_empty() && links.iter().all(|(from, to)| from == to),
+    let has_loop = match fault {
+        Fault::Cut { links, .. } => links.iter().any(|(from, to)| from == to),
         Fault::Clog { from, to, .. } => from == to,
         _ => false,
     };
-    if has_only_loops {
+    if has_loop {
         return Some("names a link from a node to itself; name two different nodes".to_owned());
     }
     missing_node(&fault.nodes(), nodes)

@@ -59,7 +59,10 @@ fn a_mistake_in_a_hand_written_schedule_is_an_error() {
         (schedule(SECOND, &json!({ "kind": "kil", "node": 1 })), "`kill`"),
         (schedule(SECOND, &json!({ "kind": "kill", "node": 1, "down": 5 })), "`down_ns`"),
         (schedule(SECOND, &json!({ "kind": "clog", "from": 1, "to": 1 })), "to itself"),
+        (schedule(SECOND, &json!({ "kind": "cut", "links": [[1, 2], [2, 2]] })), "to itself"),
         (schedule(SECOND, &remove), "node 22"),
+        (r#"{"plan": {"nodes": 5}}"#.to_owned(), "nodes"),
+        (r#"{"plan": {"votres": 5}, "owner": "x"}"#.to_owned(), "`voters`"),
         (r#"{"plan": {}, "fualts": []}"#.to_owned(), "`faults`"),
         (r#"{"fualts": []}"#.to_owned(), "s.json"),
         (r#"{"faults": [],}"#.to_owned(), "s.json"),
@@ -72,6 +75,15 @@ fn a_mistake_in_a_hand_written_schedule_is_an_error() {
             expect(root.path(), command, 2, named);
         }
     }
+}
+
+#[test]
+fn the_plan_of_another_tool_is_not_a_schedule() {
+    let root = directory(&[
+        ("s.json", r#"{"ops": [], "heal_at_ns": 1000}"#),
+        ("billing.json", r#"{"plan": {"name": "pro"}, "ops": ["ann"], "owner": "x"}"#),
+    ]);
+    expect(root.path(), "replay .", 0, "billing.json`: not a schedule");
 }
 
 #[test]

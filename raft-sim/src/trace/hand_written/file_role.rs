@@ -4,7 +4,18 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::{files, trace::error::format_name};
+use crate::{
+    files,
+    schedule::{
+        plan::{ExtendedPlan, PlanExtension},
+        quiet,
+    },
+    trace::error::format_name,
+};
+
+/// The top-level fields of a schedule, including those for comments.
+const FIELDS: &str = "version system token key plan plan_extension drawn heal_at_ns core \
+                      drift_ppb ops faults exceptions note comment description title";
 
 /// The role of a file in a directory of schedules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,17 +51,47 @@ impl FileRole {
             return if is_schedule { Self::Schedule } else { Self::Doubtful };
         };
 
-        let mut parts = fields.as_object().into_iter().flatten();
-        let has_part = parts.any(|(name, value)| {
-            is_part_of_schedule(name) && (value.is_array() || value.is_object())
-        });
         match fields["format"].as_str() {
             Some(format) if resembles(format, &format_name("schedule")) => Self::Schedule,
             Some(format) if format.starts_with("raft-sim-") => Self::Unrelated,
-            None if has_part => Self::Schedule,
+            None if has_part_of_schedule(&fields) => Self::Schedule,
             _ => Self::Doubtful,
         }
     }
+}
+
+fn has_part_of_schedule(fields: &Value) -> bool {
+    // Other tools also use the names `plan` and `ops`. Next to a field that no schedule has, they
+    // count only if their content fits.
+    let is_known = |name: &str| FIELDS.split(' ').any(|known| resembles(name, known));
+    let has_only_known = names_in(fields).all(is_known);
+
+    let mut parts = fields.as_object().into_iter().flatten();
+    parts.any(|(name, value)| {
+        is_part_of_schedule(name)
+            && (value.is_array() || value.is_object())
+            && (has_only_known || content_fits(name, value))
+    })
+}
+
+/// Returns whether `value` is plausible as the content of the schedule's field `part`.
+fn content_fits(part: &str, value: &Value) -> bool {
+    let has_field =
+        |object: &Value, known: &str| names_in(object).any(|name| resembles(name, known));
+    match (part, value) {
+        ("plan", Value::Object(fields)) => {
+            let base = quiet::plan(quiet::ELECTION_NS);
+            let plan = ExtendedPlan { base, extension: PlanExtension::default() }.with_all_fields();
+            fields.is_empty() || names_in(&plan).any(|known| has_field(value, known))
+        }
+        ("ops", Value::Array(ops)) => ops.is_empty() || ops.iter().any(|op| has_field(op, "call")),
+        ("plan" | "ops", _) => false,
+        _ => true,
+    }
+}
+
+fn names_in(object: &Value) -> impl Iterator<Item = &str> {
+    object.as_object().into_iter().flatten().map(|(name, _)| name.as_str())
 }
 
 fn is_part_of_schedule(name: &str) -> bool {
