@@ -146,10 +146,19 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Removes and returns the events that match `predicate`. Their keys stay queued, and
-    /// [`Queue::pop`] skips them.
+    /// Removes the events that match `predicate`, and returns them with the earliest first. Their
+    /// keys stay queued, and [`Queue::pop`] skips them.
     pub(crate) fn remove_where(&mut self, predicate: impl Fn(&T) -> bool) -> Vec<T> {
-        self.slab.iter_mut().filter_map(|slot| slot.take_if(|body| predicate(body))).collect()
+        let mut keys: Vec<_> = self.near.iter().chain(&self.heap).chain(&self.planned).collect();
+        keys.sort_unstable();
+
+        let mut removed = Vec::new();
+        for key in keys.into_iter().rev() {
+            if let Some(body) = self.slab[key.slot as usize].take_if(|body| predicate(body)) {
+                removed.push(body);
+            }
+        }
+        removed
     }
 
     /// Moves all queued events into the presorted list, without changing their order. Must be
@@ -187,6 +196,18 @@ mod tests {
         let expected =
             ["early", "world", "first of equals", "second of equals", "late tie", "client"];
         assert_eq!(order, expected);
+    }
+
+    #[test]
+    fn removed_events_keep_their_order() {
+        let mut queue = Queue::new();
+        for time in [3, 1, 4, 2] {
+            queue.push(time, Class::Storage, 0, time);
+        }
+
+        assert_eq!(queue.remove_where(|time| *time != 2), [1, 3, 4]);
+        assert_eq!(queue.pop(), Some((2, 2)));
+        assert_eq!(queue.pop(), None);
     }
 
     #[test]
