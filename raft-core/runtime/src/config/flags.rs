@@ -172,16 +172,13 @@ impl Config {
     /// # Errors
     /// Returns an error if a flag is unknown or malformed, or if the identity file is unusable.
     ///
-    /// If the subcommand is unknown or is one for a running cluster, this function instead prints the
+    /// If the subcommand is one for a running cluster, this function instead prints the
     /// error and exits with code 2. An error from `main` would give code 1, which means the result "no".
     pub fn from_args() -> Result<Self> {
         let config = match command_with_subcommands().try_get_matches() {
             Ok(matches) => Self::from_process_matches(&matches),
-            Err(error) => match error.kind() {
-                ErrorKind::DisplayHelp => error.exit(),
-                ErrorKind::InvalidSubcommand => super::exit(Err(usage_error(&error))),
-                _ => Err(usage_error(&error)),
-            },
+            Err(error) if error.kind() == ErrorKind::DisplayHelp => error.exit(),
+            Err(error) => Err(usage_error(&error)),
         };
 
         match config {

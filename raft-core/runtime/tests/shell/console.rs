@@ -29,7 +29,7 @@ fn a_program_with_one_group_has_the_commands() {
         ("--json --timeout 10 status", 0, r#""leader":1"#),
         ("--timeout soon status", 2, "--timeout"),
         ("--nonsense status", 2, "--nonsense"),
-        ("stauts", 2, "stauts"),
+        ("stauts", 1, "stauts"),
         ("--data status --nonsense", 1, "--nonsense"),
         ("members", 0, "n1 voter"),
         ("member remove 2", 1, "n2 is no member"),
