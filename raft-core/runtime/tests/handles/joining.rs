@@ -168,6 +168,11 @@ fn the_claim_of_a_replica_does_not_undo_its_removal() {
     hosts.until(|| admin.remove(10).wait().is_ok());
     observe(&ledgers[0]);
     assert!(!configuration(&admin).is_member(NodeId(10)));
+
+    // The catalogue no longer counts on the replica, so its host may leave.
+    hosts.until(|| tenth.all_groups().wait().is_ok_and(|groups| groups[0].joining.is_empty()));
+    let client = Runtime::connect([hosts.address(1)]).unwrap();
+    hosts.until(|| client.admin().remove(10).wait().is_ok());
     tenth.shutdown().wait().unwrap();
 }
 

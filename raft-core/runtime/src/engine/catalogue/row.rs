@@ -126,6 +126,8 @@ pub(in crate::engine) enum Change {
     Lose(Incarnation),
     /// An operator has recovered the replica from a lost majority.
     Recover(History),
+    /// The group has removed the replica before it had the role that it has claimed.
+    Withdraw(Incarnation),
 }
 
 impl Holder {
@@ -187,6 +189,7 @@ impl Change {
                 row.enter(host, incarnation, claim);
             }
             Self::Settle(incarnation) => row.settle(host, incarnation),
+            Self::Withdraw(incarnation) => row.withdraw(host, incarnation),
             Self::Adopt { incarnation, cluster, .. } => row.adopt(host, incarnation, cluster),
             Self::Lose(incarnation) => row.lose(host, incarnation),
             Self::Recover(history) => row.recover(&history),
@@ -413,6 +416,15 @@ impl Row {
             && !self.members.is_empty()
         {
             self.members.entry(host).or_insert(seat);
+        }
+    }
+
+    fn withdraw(&mut self, host: NodeId, incarnation: Incarnation) {
+        if let Some(holder) = self.holders.get_mut(&host)
+            && holder.incarnation == incarnation
+        {
+            holder.claim = None;
+            holder.replaces = None;
         }
     }
 

@@ -94,6 +94,8 @@ pub(in crate::engine) enum GroupSignal {
     /// The sender's host has been configured with the hosts' timeouts after this version of the group's
     /// settings.
     ConfiguredSince(u64),
+    /// The response to the claim of the replica with this incarnation, which the group has removed.
+    Removed(Incarnation),
 }
 
 /// A leader's response to an empty replica, which may then enter the group's row in the catalogue.

@@ -375,6 +375,7 @@ impl Table {
             }
             GroupSignal::Join(theirs) => member.on_claim(from, theirs, Seat::VOTER, io),
             GroupSignal::Claim(theirs, seat) => member.on_claim(from, theirs, seat, io),
+            GroupSignal::Removed(incarnation) => member.on_removed(incarnation),
             GroupSignal::Application(theirs) => member.on_application(from, theirs, io),
             GroupSignal::Invitation(invitation) => member.on_invitation(invitation, io),
             GroupSignal::Acknowledged(reminder) => {

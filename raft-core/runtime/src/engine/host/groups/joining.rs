@@ -1,12 +1,12 @@
 //! How a replica claims its role in an existing group. It repeats its request until it has the role,
 //! and the leader takes the next step of `seats.rs` for each request.
 
-use raft_core::{Incarnation, Instant, Membership, NodeId, Role};
+use raft_core::{Incarnation, Instant, NodeId, Role};
 
-use super::{Io, entrance::Entrance, member::Member};
+use super::{Io, entrance::Entrance, member::Member, registrar::Mode};
 use crate::engine::{
     Defence, Level,
-    catalogue::Holder,
+    catalogue::{Change, Holder},
     host::seats::{Claim, Probe, prepare_seat},
     network::{frame::Seat, routed::GroupSignal},
 };
@@ -18,11 +18,13 @@ pub(super) struct Joining {
     pub(super) seat: Seat,
     requests: u64,
     pub(super) ask_at: Instant,
+    /// Whether a member has reported the removal of this replica.
+    is_removed: bool,
 }
 
 impl Joining {
     pub(super) const fn new(seat: Seat) -> Self {
-        Self { seat, requests: 0, ask_at: Instant(0) }
+        Self { seat, requests: 0, ask_at: Instant(0), is_removed: false }
     }
 }
 
@@ -55,15 +57,12 @@ impl Member {
         joining.ask_at = io.now.plus(node.options().heartbeat_ns.saturating_mul(pause));
         if joining.requests == PAUSE_HEARTBEATS_MAX {
             let line = "this replica does not have its role yet; check that the group exists and \
-                        has a leader, that this host is in the cluster of hosts, and that the \
-                        replica has not been removed";
+                        has a leader, and that this host is in the cluster of hosts";
             io.log(Level::Warn, &self.config.name, line);
         }
 
-        // A leader that has joined after the removal does not know of it.
-        if node.membership() == Membership::Removed
-            && self.learners.was_removed(node, node.id(), incarnation)
-        {
+        if joining.is_removed || self.learners.was_removed(node, node.id(), incarnation) {
+            self.withdraw_claim(io);
             return;
         }
 
@@ -77,6 +76,40 @@ impl Member {
                 io.signal(to, self.id, request.clone());
             }
         }
+    }
+
+    /// Handles a member's report that the group has removed the replica with this `incarnation`.
+    pub(super) fn on_removed(&mut self, incarnation: Incarnation) {
+        if let Entrance::Joining(joining) | Entrance::Admitted(_, Some(joining)) =
+            &mut self.entrance
+        {
+            joining.is_removed |= incarnation == self.replica.incarnation();
+        }
+    }
+
+    /// Takes the next step to end the claim of this removed replica. The row goes first, because a
+    /// replica that no longer joins would settle the claim there, and so count as a member.
+    fn withdraw_claim(&mut self, io: &mut Io<'_>) {
+        let me = io.hosts.id();
+        let incarnation = self.replica.incarnation();
+        let registrar = &mut io.shared.registrar;
+        if matches!(registrar.mode, Mode::Unknown | Mode::Stale) {
+            return;
+        }
+
+        let claim =
+            registrar.read(|catalogue| catalogue.row(self.id)?.holder(me, incarnation)?.claim);
+        if claim.is_some() {
+            registrar.submit(self.id, Change::Withdraw(incarnation));
+            return;
+        }
+
+        self.entrance = match self.entrance {
+            Entrance::Admitted(cluster, _) => Entrance::Admitted(cluster, None),
+            _ => Entrance::Done,
+        };
+        self.must_check_row = true;
+        io.log(Level::Info, &self.config.name, "this replica has been removed while it joined");
     }
 
     /// Handles the request of the replica with this `incarnation` on the host `node`.
@@ -96,6 +129,10 @@ impl Member {
             .registrar
             .read(|catalogue| catalogue.row(self.id)?.holders.get(&node).map(Holder::is_wanted));
         let was_removed = self.learners.was_removed(leader, node, incarnation);
+        if was_removed {
+            io.signal(node, self.id, GroupSignal::Removed(incarnation));
+        }
+
         if is_outdated || was_removed || is_wanted == Some(false) {
             io.outbox.note(Defence::ClaimIgnored);
             return;

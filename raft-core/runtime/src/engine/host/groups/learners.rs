@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{ConfigLevel, Incarnation, Node, NodeId};
+use raft_core::{ConfigLevel, Incarnation, LogIndex, Node, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// The most hosts whose learner a replica remembers.
@@ -13,7 +13,14 @@ const HOSTS_MAX: usize = 256;
 
 /// The latest replica on each host that a committed configuration has listed as a learner.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct KnownLearners(BTreeMap<NodeId, Incarnation>);
+pub(super) struct KnownLearners(BTreeMap<NodeId, Learner>);
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Learner {
+    incarnation: Incarnation,
+    /// A committed index at which the replica was a learner. After a crash, the log may end before it.
+    listed_at: LogIndex,
+}
 
 impl KnownLearners {
     /// Adds the committed learners of `own`, and returns whether any of them is new.
@@ -22,8 +29,8 @@ impl KnownLearners {
         let mut has_changed = false;
         for host in committed.learners() {
             let incarnation = committed.incarnation(*host);
-            if self.0.get(host).is_none_or(|known| *known < incarnation) {
-                self.0.insert(*host, incarnation);
+            if self.0.get(host).is_none_or(|known| known.incarnation < incarnation) {
+                self.0.insert(*host, Learner { incarnation, listed_at: own.commit() });
                 has_changed = true;
             }
         }
@@ -34,8 +41,14 @@ impl KnownLearners {
         has_changed
     }
 
-    /// Returns whether the replica on `host` has been a learner, and `own` no longer lists that host.
+    /// Returns whether the replica on `host` has been a learner, and `own` has committed its removal.
     pub(super) fn was_removed(&self, own: &Node, host: NodeId, incarnation: Incarnation) -> bool {
-        self.0.get(&host) == Some(&incarnation) && !own.configuration_in_force_ref().is_member(host)
+        let Some(known) = self.0.get(&host) else { return false };
+        let index = own.configuration_index();
+
+        known.incarnation == incarnation
+            && known.listed_at < index
+            && index <= own.commit()
+            && !own.configuration_in_force_ref().is_member(host)
     }
 }

@@ -45,6 +45,7 @@ impl Topic {
             Change::Create { .. }
             | Change::Enter { .. }
             | Change::Settle(_)
+            | Change::Withdraw(_)
             | Change::Recover(_)
             | Change::Adopt { .. } => Self::Holder,
         }
