@@ -55,6 +55,8 @@ pub(super) fn all(shared: &Arc<Shared>) -> Router {
         .route("/v1/watch", get(watch))
         .route("/v1/usage", get(usage))
         .route("/openapi.json", get(description))
+        // The fallbacks come later, so that a wrong method or path is reported first.
+        .route_layer(from_fn(reject_ambiguity))
         .method_not_allowed_fallback(|method: Method| async move {
             let reason =
                 format!("this path does not accept {method}; the header Allow lists the methods");
@@ -65,7 +67,6 @@ pub(super) fn all(shared: &Arc<Shared>) -> Router {
                        /v1/usage, which /openapi.json describes";
             Problem::new(StatusCode::NOT_FOUND, "unknown_path", reason)
         })
-        .layer(from_fn(reject_ambiguity))
         .layer(from_fn_with_state(Arc::clone(shared), reject_web_pages))
         .with_state(Arc::clone(shared))
 }

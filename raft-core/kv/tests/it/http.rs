@@ -77,11 +77,13 @@ fn mistakes_get_an_error_with_a_code_and_change_nothing() {
     let many = json!({ "then": vec![json!({ "op": "delete", "key": "a" }); 1_001] }).to_string();
     assert_eq!(cluster.call(0, "PUT /v1/keys/big", "Idempotency-Key: 1\r\n", &value[1..]).0, 200);
 
-    let cases: [(&str, &str, &[u8], u16, &str); 18] = [
+    let cases: [(&str, &str, &[u8], u16, &str); 20] = [
         ("GET /v1/keys/a", "", b"", 404, "not_found"),
         ("GET /v2", "", b"", 404, "unknown_path"),
         ("PUT /v1/keys/", "", b"", 400, "bad_request"),
         ("POST /v1/keys/a", "", b"", 405, "method_not_allowed"),
+        ("GET /v1/txn", "", b"{}", 405, "method_not_allowed"),
+        ("GET /v2", "", b"{}", 404, "unknown_path"),
         ("PUT /v1/keys/a?version=1", "", b"", 400, "bad_request"),
         ("PUT /v1/keys/a?ttl=0", "", b"", 400, "bad_request"),
         ("PUT /v1/keys/a?exists=true", "", b"", 412, "condition_failed"),
