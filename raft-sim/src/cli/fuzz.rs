@@ -193,6 +193,9 @@ pub(super) fn print_reports(
     for warning in account.result.findings.known_warnings() {
         print::note(&format!("warning: {warning}"));
     }
+    if account.result.summary.has_only_rejected_faults() {
+        print::note("warning: the runs had no faults, because the system rejected all of them");
+    }
 
     let text = if details { text::of(account) } else { brief::of(account) };
     if !output.quiet {

@@ -19,7 +19,10 @@ use crate::{
         error::CliError,
         print, script,
     },
-    fuzz::recipe::{Recipe, RecipeError, SCRIPT, Setting, nanoseconds},
+    fuzz::{
+        recipe::{Recipe, RecipeError, SCRIPT, Setting, nanoseconds},
+        setting::disabled_axes,
+    },
     oracle::{OracleId, Rule},
     random::token::{self, SeedArgument},
     schedule::{
@@ -258,7 +261,9 @@ pub fn recipe(
 
     let only = names("fault kind", &args.only, AxisId::ALL, AxisId::name)?;
     let without = names("fault kind", &args.without, AxisId::ALL, AxisId::name)?;
-    check_only(&system, &only, &without)?;
+    let mut disabled = disabled_axes(&settings);
+    disabled.extend_from_slice(&without);
+    check_only(&system, &only, &disabled)?;
 
     let mut recipe = Recipe {
         system,
@@ -278,10 +283,10 @@ pub fn recipe(
 
 /// Warns of each kind of fault that `--only` names although it cannot occur. Fails if none of them
 /// can, because the runs would pass without any fault.
-fn check_only(system: &System, only: &[AxisId], without: &[AxisId]) -> Result<(), CliError> {
+fn check_only(system: &System, only: &[AxisId], disabled: &[AxisId]) -> Result<(), CliError> {
     let mut idle = Vec::new();
     for &kind in only {
-        if let Some(why) = why_idle(system, kind, without) {
+        if let Some(why) = why_idle(system, kind, disabled) {
             print::note(&format!("warning: --only {} has no effect, because {why}", kind.name()));
             idle.push(kind.name());
         }
@@ -298,7 +303,7 @@ fn check_only(system: &System, only: &[AxisId], without: &[AxisId]) -> Result<()
 }
 
 /// Returns the reason why no fault of `kind` can occur on `system`, if there is one.
-fn why_idle(system: &System, kind: AxisId, without: &[AxisId]) -> Option<&'static str> {
+fn why_idle(system: &System, kind: AxisId, disabled: &[AxisId]) -> Option<&'static str> {
     const OF_RUNTIME: &[AxisId] =
         &[AxisId::Connections, AxisId::ClientFaults, AxisId::Operations, AxisId::Corruption];
     const OF_OPERABLE: &[AxisId] = &[
@@ -309,8 +314,8 @@ fn why_idle(system: &System, kind: AxisId, without: &[AxisId]) -> Option<&'stati
         AxisId::Founding,
     ];
 
-    if without.contains(&kind) {
-        Some("--without names it too")
+    if disabled.contains(&kind) {
+        Some("--without or a probability of 0 disables it")
     } else if OF_RUNTIME.contains(&kind) && !system.is_runtime() {
         Some("it needs --system runtime")
     } else if OF_OPERABLE.contains(&kind) && !system.promises.operable {

@@ -254,7 +254,7 @@ impl Recipe {
         }
 
         // The coverage check would otherwise require faults that cannot occur.
-        filter.without.extend(fields.iter().filter_map(setting::axis_disabled_by));
+        filter.without.extend(setting::disabled_axes(&fields));
         Ok((filter, fields))
     }
 }

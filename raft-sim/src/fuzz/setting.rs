@@ -67,11 +67,27 @@ pub(crate) fn axis_of(setting: &Setting) -> Result<Option<AxisId>, RecipeError> 
     Ok(section.map(|(_, axis)| *axis))
 }
 
-/// Returns the kind of fault that cannot occur because `setting` gives it a probability of 0.
-pub(super) fn axis_disabled_by(setting: &Setting) -> Option<AxisId> {
+/// Returns the kinds of fault whose last probability in `settings` is 0.
+pub(crate) fn disabled_axes(settings: &[Setting]) -> Vec<AxisId> {
+    let mut disabled: Vec<AxisId> = Vec::new();
+    for setting in settings {
+        disabled.retain(|axis| axis_of_chance(setting) != Some(*axis));
+        disabled.extend(axis_disabled_by(setting));
+    }
+    disabled
+}
+
+/// Returns the kind of fault whose probability `setting` specifies, if any.
+fn axis_of_chance(setting: &Setting) -> Option<AxisId> {
     let name = setting.path.strip_prefix("axis.");
-    let &(_, axis) =
-        CHANCES.iter().find(|(path, axis)| *path == setting.path || name == Some(axis.name()))?;
+    let found =
+        CHANCES.iter().find(|(path, axis)| *path == setting.path || name == Some(axis.name()));
+    found.map(|(_, axis)| *axis)
+}
+
+/// Returns the kind of fault that cannot occur because `setting` gives it a probability of 0.
+fn axis_disabled_by(setting: &Setting) -> Option<AxisId> {
+    let axis = axis_of_chance(setting)?;
 
     // These kinds also raise the ordinary latency, and their probability is only that of outliers.
     let has_other_effects = matches!(axis, AxisId::Delay | AxisId::DiskLatency);

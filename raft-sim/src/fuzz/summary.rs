@@ -153,6 +153,12 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// Returns whether faults were attempted, but none of them took effect.
+    pub(crate) fn has_only_rejected_faults(&self) -> bool {
+        let has_rejected = self.axes.iter().any(|sum| sum.refused > 0);
+        has_rejected && self.axes.iter().all(|sum| sum.injected == 0)
+    }
+
     /// Returns the kinds of fault that a report lists, with their counts.
     pub(crate) fn listed_axes(&self) -> impl Iterator<Item = (AxisId, &AxisSum)> {
         let all = AxisId::ALL.iter().copied().zip(&self.axes);

@@ -67,10 +67,11 @@ fn random_loss_is_an_outage_only_if_no_message_arrives() {
         play(&format!("cluster nodes=(1,2,3) disk=auto {options}; mute all; elect n1; run 2s")).1
     };
 
+    // The outage begins with the first lost heartbeat, and not with the last arrival.
     for options in ["pre-vote=on net.loss=100%", "pre-vote=off net.loss=100%"] {
         assert_mentions(
             &output_with(options),
-            &["no write could commit for 2.0 s", "no message that n1 sent it after"],
+            &["no write could commit for 1.9 s", "no message that n1 sent it after"],
         );
     }
 

@@ -62,6 +62,8 @@ fn a_mistake_in_a_hand_written_schedule_is_an_error() {
         (schedule(SECOND, &json!({ "kind": "cut", "links": [[1, 2], [2, 2]] })), "to itself"),
         (schedule(SECOND, &remove), "node 22"),
         (r#"{"plan": {"nodes": 5}}"#.to_owned(), "nodes"),
+        (r#"{"plan": {"nodes": 5}, "heal_at_ns": 5, "seed": 1}"#.to_owned(), "nodes"),
+        (r#"{"plan": {"nodes": 5}, "script": {"lines": []}}"#.to_owned(), "s.json"),
         (r#"{"plan": {"votres": 5}, "owner": "x"}"#.to_owned(), "`voters`"),
         (r#"{"plan": {}, "fualts": []}"#.to_owned(), "`faults`"),
         (r#"{"fualts": []}"#.to_owned(), "s.json"),
@@ -126,7 +128,9 @@ fn a_name_that_matches_nothing_is_reported() {
     expect(root.path(), &format!("{fuzz} --out out"), 0, "0123abcd matched no");
     expect(root.path(), "merge out", 0, "0123abcd matched no");
     expect(root.path(), &format!("{fuzz} --only loss,corruption"), 0, "has no effect");
-    for idle in ["corruption", "poison", "loss --without loss"] {
+    let unsupported = "fuzz --system naive --runs 5 --only membership";
+    expect(root.path(), unsupported, 0, "the runs had no faults");
+    for idle in ["corruption", "poison", "loss --without loss", "loss --set axis.loss=0"] {
         expect(root.path(), &format!("{fuzz} --only {idle}"), 2, "has no effect");
     }
     expect(root.path(), "selftest vote-without-log nonsense", 4, "`nonsense`");

@@ -97,6 +97,15 @@ fn a_probability_of_zero_disables_its_axis() {
     }
 }
 
+#[test]
+fn a_later_probability_overrides_zero() {
+    for seed in 0..20 {
+        let overridden = plan(seed, &[("net.hold", "0"), ("net.hold", "5%")]).unwrap();
+        let direct = plan(seed, &[("net.hold", "5%")]).unwrap();
+        assert_eq!(overridden.axes, direct.axes, "seed {seed}");
+    }
+}
+
 /// `AxisId::Example` is a placeholder for a kind of fault that a later release adds.
 #[test]
 fn a_new_axis_and_its_setting_reach_the_schedule_and_the_trace() {

@@ -15,7 +15,7 @@ use crate::{
 
 /// The top-level fields of a schedule, including those for comments.
 const FIELDS: &str = "version system token key plan plan_extension drawn heal_at_ns core \
-                      drift_ppb ops faults exceptions note comment description title";
+                      drift_ppb ops faults exceptions script note comment description title";
 
 /// The role of a file in a directory of schedules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,15 +62,16 @@ impl FileRole {
 
 fn has_part_of_schedule(fields: &Value) -> bool {
     // Other tools also use the names `plan` and `ops`. Next to a field that no schedule has, they
-    // count only if their content fits.
+    // count only if their content fits, or if the file has a field that only schedules have.
     let is_known = |name: &str| FIELDS.split(' ').any(|known| resembles(name, known));
     let has_only_known = names_in(fields).all(is_known);
+    let has_distinctive = names_in(fields).any(|name| matches!(name, "heal_at_ns" | "drift_ppb"));
 
     let mut parts = fields.as_object().into_iter().flatten();
     parts.any(|(name, value)| {
         is_part_of_schedule(name)
             && (value.is_array() || value.is_object())
-            && (has_only_known || content_fits(name, value))
+            && (has_only_known || has_distinctive || content_fits(name, value))
     })
 }
 

@@ -42,7 +42,8 @@ impl Blackouts {
 }
 
 /// Returns a period for each series of losses that lasts an election timeout or longer. The period
-/// extends to the arrivals before and after the series, unless the link was idle in between.
+/// extends to the next arrival, unless the link was idle in between. It begins only with the first
+/// loss, because two periods would otherwise join and hide the arrival between them.
 fn of_link(history: &History<'_>, sender: u64, receiver: u64) -> Vec<Period> {
     let arrived = &history.traffic.link(sender, receiver).arrived;
     let arrivals_until = |at: Ns| arrived.partition_point(|arrival| arrival.at <= at);
@@ -57,14 +58,12 @@ fn of_link(history: &History<'_>, sender: u64, receiver: u64) -> Vec<Period> {
             continue;
         }
 
-        let (earlier, later) = arrived.split_at(arrivals_until(first));
-        let previous = earlier.last().map_or(first, |arrival| arrival.at);
+        let later = &arrived[arrivals_until(first)..];
         let next = later.first().map_or(history.timeline.end, |arrival| arrival.at);
 
-        let from = if is_near(previous, first) { previous } else { first };
         let until = if is_near(last, next) { next } else { last };
         let is_over = !later.is_empty() || until < history.timeline.end;
-        periods.push(Period { from, until, is_over });
+        periods.push(Period { from: first, until, is_over });
     }
     periods
 }
