@@ -8,12 +8,15 @@ use crate::Error;
 
 impl Io<'_> {
     pub(super) fn is_removed_from_hosts(&self) -> bool {
-        // A new disk passes the removal of its predecessor while it catches up. It counts as caught up
-        // even there if its own addition has not been committed yet.
-        let is_new = self.awaits_addition || !self.hosts.can_vote();
-        let knows_removal = self.hosts.membership() == Membership::Removed && !is_new;
-        // A repair removes the host for a moment.
-        !self.is_repairing && (knows_removal || self.has_missed_removal())
+        // A repair removes the host for a moment. A joining host may see its predecessor's removal, or
+        // a new leader may discard its uncommitted addition. In each case the host asks for its role.
+        if self.is_repairing || self.awaits_addition {
+            return false;
+        }
+
+        // A disk that an operator has added also passes that removal while it catches up.
+        let knows_removal = self.hosts.membership() == Membership::Removed && self.hosts.can_vote();
+        knows_removal || self.has_missed_removal()
     }
 
     /// Returns whether most voters greet this host with a newer configuration that lacks its disk. The
