@@ -182,6 +182,7 @@ impl Host {
         let is_restricted = network.access(connection) == Some(Access::Client);
 
         let reply = if is_restricted && !access::is_public(&command) {
+            self.note_forbidden();
             CommandReply::Declined(Never::Forbidden.to_string())
         } else {
             self.on_command(now, &command)
