@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-/// The number of entries committed in one measured run.
+/// The number of entries committed in one measured run. The encoded systems commit a quarter.
 pub(crate) const ENTRIES: usize = 200_000;
 
 /// The number of proposal rounds in flight at once in a pipelined cell.

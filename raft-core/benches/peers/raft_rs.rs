@@ -29,8 +29,8 @@ pub(crate) struct Server {
     pub(crate) machine: Machine,
 }
 
-/// Creates a server in a cluster of `voters` voters. The limits match those of the raft-core
-/// benchmark: 1 MiB per message, and the crate's default of 256 messages in flight.
+/// Creates a server in a cluster of `voters` voters. A message is limited to 1 MiB, as in the raft-core
+/// benchmark. The limit on messages in flight is the crate's default of 256.
 pub(crate) fn fresh(id: u64, voters: usize) -> Server {
     let config = Config {
         id,

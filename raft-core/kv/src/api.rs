@@ -31,7 +31,7 @@ use crate::{
     settings::parse_time,
 };
 
-/// The largest value that fits into a command together with the largest key.
+/// The size limit of a value, which leaves room in a command for the largest key.
 pub(crate) const VALUE_BYTES_MAX: usize = 500 << 10;
 pub(crate) const KEY_BYTES_MAX: usize = 4 << 10;
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
@@ -180,7 +180,7 @@ impl Api {
         response(self.handle.write(Added(Request::SetQuota(bytes))).await?).map(drop)
     }
 
-    /// Returns the position of the latest change.
+    /// Returns the position at the end of the store's current revision.
     pub(crate) async fn head(&self) -> Result<Position, Failure> {
         self.usage().await?.revision.map(Position::end_of).ok_or_else(unexpected)
     }

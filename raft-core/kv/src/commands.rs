@@ -135,7 +135,7 @@ impl Group {
         result
     }
 
-    /// Changes a key. The exit code is 1 if the key was not as expected.
+    /// Changes a key. The exit code is 1 unless a `Set` or `Cas` has written or deleted the key.
     pub fn write(&self, command: KvCommand) -> Result<ExitCode, Trouble> {
         let Base(reply) = self.with_api(|api| Ok(api.handle.write(Base(command)).wait()?))? else {
             return Err(unexpected().into());
@@ -156,7 +156,8 @@ impl Group {
         Run { group: self, json: false }.get(key.into(), raw)
     }
 
-    /// Prints the value of a key, and then every change, `count` lines in all.
+    /// Prints the value of a key, and then every change, `count` lines in all. A cluster at version 1
+    /// may skip changes.
     pub fn watch(&self, key: &str, count: Option<u64>) -> Result<ExitCode, Trouble> {
         Run { group: self, json: false }.watch(&Keys::One(key.to_owned().into()), None, count)
     }

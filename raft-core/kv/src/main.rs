@@ -84,7 +84,7 @@ enum Command {
     Soak(soak::Plan),
 }
 
-/// The exit code of a command that has failed without any effect.
+/// The exit code of any failure other than a request with an unknown outcome.
 const EXIT_ERROR: u8 = 2;
 /// The exit code of a command that may have taken effect.
 const EXIT_UNKNOWN_OUTCOME: u8 = 3;

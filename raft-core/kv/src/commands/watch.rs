@@ -20,7 +20,7 @@ use crate::{
 };
 
 impl Run<'_> {
-    /// Prints every change of `keys`. Without a position, the watch of one key starts with its value.
+    /// Prints the changes of `keys`. Without a position, the watch of one key starts with its value.
     pub(super) fn watch(
         &self,
         keys: &Keys,

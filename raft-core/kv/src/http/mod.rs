@@ -44,7 +44,7 @@ const SHUTDOWN_TIME: Duration = Duration::from_secs(1);
 const METRICS_TIME: Duration = Duration::from_millis(250);
 /// The number of seconds for which the server must be unready before watchers are notified.
 const STALL_SECONDS: u32 = 5;
-/// The number of seconds after which watches end on a server that is removed, corrupt or failed.
+/// The number of seconds after which watches end on a server that is out of service.
 const OUT_OF_SERVICE_SECONDS: u32 = 3;
 /// The number of seconds after which watches end on any server that is not ready, because it may be
 /// the only one that is partitioned.
@@ -74,7 +74,8 @@ struct Shared {
     request_bytes: Arc<Semaphore>,
     response_bytes: Arc<Semaphore>,
     seconds_unready: AtomicU32,
-    /// The time for which this server has been removed, damaged or failed.
+    /// The time for which this server has been unready for a reason other than having no leader or
+    /// catching up, for example because it is removed, corrupt or stalled.
     seconds_out_of_service: AtomicU32,
     is_closing: tokio::sync::watch::Sender<bool>,
 }
@@ -222,7 +223,7 @@ impl Shared {
         Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", reason))
     }
 
-    /// Counts `body` against the memory for responses until it has been sent. Returns `None` if
+    /// Counts a large `body` against the memory for responses until it has been sent. Returns `None` if
     /// that memory is used up, which happens when many clients do not read.
     fn reserve(&self, body: Bytes) -> Option<Bytes> {
         if body.len() <= SMALL_BYTES {

@@ -182,8 +182,8 @@ pub(super) fn idempotency_key_of(headers: &HeaderMap) -> Option<Bytes> {
     headers.get("idempotency-key").map(|key| Bytes::copy_from_slice(key.as_bytes()))
 }
 
-/// Reads a body of at most `bytes_max` bytes. It counts against the memory for requests until the
-/// permit is dropped.
+/// Reads a body of at most `bytes_max` bytes. A large body counts against the memory for requests until
+/// the permit is dropped.
 pub(super) async fn read_body(
     shared: &Shared,
     request: Request,

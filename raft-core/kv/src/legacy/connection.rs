@@ -197,7 +197,7 @@ impl Outgoing {
 }
 
 impl Incoming {
-    /// Returns whether the other side is `node`.
+    /// Returns whether the other side is `node`. Without TLS, this is always true.
     pub fn is_from(&self, node: NodeId) -> bool {
         self.shared.channel.is(node)
     }
@@ -227,7 +227,7 @@ impl Incoming {
         }
     }
 
-    /// Discards input until the other side closes the connection.
+    /// Discards input until the connection ends, or is silent for `FRAME_TIME`.
     pub fn drain(&mut self) {
         while self.read(Instant::now() + FRAME_TIME).is_ok() {
             self.buffer.clear();

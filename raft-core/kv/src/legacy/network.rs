@@ -108,7 +108,7 @@ impl Network {
         }
     }
 
-    /// Dials `node`, and returns when the connection breaks.
+    /// Dials `node`, and returns when the connection breaks, or after `IDLE_TIME` without input.
     fn link(&self, node: NodeId) -> io::Result<()> {
         let hello = lock(&self.hello).clone();
         let address = hello.book.get(&node).ok_or(ErrorKind::NotFound)?;

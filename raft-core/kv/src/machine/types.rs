@@ -41,7 +41,8 @@ pub struct Transaction {
     pub then: Vec<Operation>,
     /// The operations if a condition fails.
     pub otherwise: Vec<Operation>,
-    /// A later transaction with the same key returns the first outcome, and changes nothing.
+    /// For at least 10 minutes, a repetition with this key returns the first outcome and changes
+    /// nothing, and a different transaction with this key is rejected.
     pub idempotency_key: Option<Bytes>,
 }
 
@@ -325,7 +326,8 @@ pub enum LockState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Usage {
-    /// The log index of the latest change, or `None` before the first command at version 2.
+    /// The log index of the latest change, or of the history's start if there is none. `None` until the
+    /// first command or end of a session at version 2.
     pub revision: Option<u64>,
     /// The number of keys.
     pub keys: u64,
@@ -341,7 +343,7 @@ pub struct Usage {
 pub struct Position {
     /// The index of the log entry.
     pub revision: u64,
-    /// The number of earlier changes in the same entry.
+    /// The number of earlier changes in the same entry, or `u32::MAX` for the end of the entry.
     pub number: u32,
 }
 

@@ -20,7 +20,7 @@ use crate::{children::Children, commands::print, error::Trouble, store::Kind};
 
 const NODE: NodeId = NodeId(1);
 const KEY_BYTES: u64 = 16;
-/// The approximate size of one transaction, in bytes.
+/// The target size of one transaction, in bytes. A transaction has 1 to 64 items in any case.
 const TRANSACTION_BYTES: u64 = 64_000;
 const CLIENTS: u64 = 8;
 const TIMEOUT: Duration = Duration::from_secs(600);

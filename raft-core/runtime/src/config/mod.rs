@@ -378,10 +378,11 @@ impl Config {
         self
     }
 
-    /// Runs the state machine on the server's own task instead of a separate thread. This is faster
-    /// if running a command or query and taking a snapshot are quick; a slow one delays heartbeats.
-    /// Snapshots are still loaded on a separate thread. With [`executor`](Self::executor), the
-    /// runtime's stacks must be large enough for your most deeply nested value.
+    /// Runs the state machine on the server's own task instead of a separate thread. This is faster if
+    /// running a command or query and taking a snapshot are quick; a slow one delays heartbeats.
+    /// Snapshots are still loaded on a separate thread, and a state machine on disk ignores this
+    /// setting. With [`executor`](Self::executor), the runtime's stacks must be large enough for your
+    /// most deeply nested value.
     pub const fn apply_inline(mut self, inline: bool) -> Self {
         self.server.apply_inline = inline;
         self
@@ -449,7 +450,8 @@ impl Config {
         self
     }
 
-    /// Passes every step of the Raft node to `observer`, for example to record it.
+    /// Passes every step of the Raft node to `observer`, for example to record it. Named groups are not
+    /// covered.
     pub fn observer(mut self, observer: impl Observer + 'static) -> Self {
         self.server.observer = Some(Box::new(observer));
         self

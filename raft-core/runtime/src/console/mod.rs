@@ -95,7 +95,8 @@ impl Console {
     /// node to remove is not a member.
     ///
     /// # Errors
-    /// Returns the error of the call. If a change cannot be printed, that is [`Error::Unknown`].
+    /// Returns an error if the command is rejected, fails, or cannot compare every member and finds no
+    /// difference. If a change cannot be printed, that is [`Error::Unknown`].
     pub fn run(&self, command: &AdminCommand) -> Result<bool> {
         if !matches!(command, AdminCommand::Status | AdminCommand::Members) {
             self.reject_json()?;
@@ -115,7 +116,8 @@ impl Console {
     /// Writes a verified backup to `file`, and returns `true`.
     ///
     /// # Errors
-    /// Returns the error of [`Admin::backup`].
+    /// Returns the error of [`Admin::backup`], except that a timeout becomes `Error::Declined`. Also
+    /// fails if JSON was requested, or if the result cannot be printed.
     pub fn backup(&self, file: &Path) -> Result<bool> {
         self.reject_json()?;
         let taken = self.admin.backup(file).wait();

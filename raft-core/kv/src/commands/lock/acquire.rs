@@ -45,8 +45,9 @@ struct Waiter<'a> {
 }
 
 impl Lock {
-    /// Waits for the lock `name`, through outages too. Returns `None` once `is_cancelled` is true.
-    /// The cluster releases the lock of a client that has been unreachable for `ttl`.
+    /// Waits for the lock `name`. Fails if a request, such as opening a session, times out. Returns
+    /// `None` once `is_cancelled` is true. The cluster releases the lock of a client that has been
+    /// unreachable for `ttl`.
     pub(crate) fn acquire(
         api: &Api,
         name: &[u8],

@@ -168,7 +168,8 @@ impl Signals {
     }
 }
 
-/// Returns whether SIGHUP is ignored. Catching it would then expose the command to it.
+/// Returns whether `/proc` shows that SIGHUP is ignored. Catching it would then expose the command to
+/// it.
 pub(super) fn is_under_nohup() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let digits = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

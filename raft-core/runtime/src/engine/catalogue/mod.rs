@@ -53,7 +53,8 @@ pub(super) struct Catalogue {
     rows: BTreeMap<GroupId, Row>,
     /// The id of the latest batch of each host.
     batches: BTreeMap<NodeId, u64>,
-    /// The hosts that have registered the replicas that are older than the catalogue.
+    /// The hosts that have registered the replicas that are older than the catalogue. The set is
+    /// cleared once all hosts have registered.
     registered: BTreeSet<NodeId>,
     /// Whether all hosts have registered. Until then, a group without a row may still exist.
     is_complete: bool,

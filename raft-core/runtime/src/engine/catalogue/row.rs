@@ -15,12 +15,13 @@ const PREDECESSORS_MAX: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Row {
     pub(in crate::engine) name: String,
-    /// The index of the entry that has created the row, which tells groups with the same name apart.
+    /// The index of the entry that has created the row or restarted its creation, which tells groups
+    /// with the same name apart.
     pub(in crate::engine) generation: LogIndex,
     pub(in crate::engine) phase: Phase,
     /// The replicas that may hold data of the group. A lost one stays here until it is replaced.
     pub(in crate::engine) holders: BTreeMap<NodeId, Holder>,
-    /// The members in the latest configuration that a replica has reported, if any.
+    /// The members as far as the catalogue knows them. Empty while they are unknown.
     pub(in crate::engine) members: BTreeMap<NodeId, Seat>,
     pub(in crate::engine) configuration_index: LogIndex,
     /// The group's cluster id, or 0 until a replica has reported it.
@@ -38,7 +39,7 @@ pub(in crate::engine) struct Row {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) enum Phase {
-    /// The plan of each holder. No replica has data yet.
+    /// The plan of each holder that is not doomed. No replica has data yet.
     Creating(BTreeMap<NodeId, Plan>),
     /// Only these replicas may bootstrap the group. There are none if it is older than its row, or
     /// has been recovered.
@@ -243,7 +244,8 @@ impl Row {
         !self.members.is_empty() && self.departed_index <= self.configuration_index
     }
 
-    /// Returns whether the replica with this `incarnation` on `host` may hold data of this group.
+    /// Returns whether the replica with this `incarnation` on `host` may hold data of this group, and
+    /// has not been given up.
     pub(in crate::engine) fn lists(&self, host: NodeId, incarnation: Incarnation) -> bool {
         let holder =
             self.holders.get(&host).filter(|holder| !holder.is_invited() && !holder.is_given_up);
@@ -443,7 +445,7 @@ impl Row {
         self.note_cluster(cluster);
     }
 
-    /// Records the `newest` configuration of the replica on `host`, which is about to leave the row.
+    /// Records the `newest` configuration of a voter on `host`, which is about to leave the row.
     fn note_departure(&mut self, host: NodeId, newest: Option<LogIndex>) {
         let is_voter = self.members.get(&host).is_some_and(|seat| seat.is_voter);
         if !is_voter {

@@ -77,7 +77,7 @@ pub(super) trait Calls: Send {
 
     fn on_servers_changed(&mut self, servers: &[NodeId]);
 
-    /// Directs requests to `leader`, which the local server has recognized.
+    /// Directs requests to `leader`, which is the recognized leader or the first connected server.
     fn on_leader(&mut self, leader: NodeId);
 
     fn has_watches(&self) -> bool;

@@ -39,7 +39,7 @@ impl Context<'_> {
         timeout.deadline(self.now, self.call_timeout)
     }
 
-    /// Encodes and sends a request, or returns the reason why no server could ever accept it.
+    /// Encodes and sends a request, or returns the reason why the server `to` could never accept it.
     pub(super) fn send<C: Serialize, Q: Serialize>(
         &mut self,
         to: NodeId,

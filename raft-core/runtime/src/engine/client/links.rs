@@ -64,7 +64,7 @@ pub(super) struct Origin {
 }
 
 pub(super) enum LinkEvent {
-    /// The request was not sent, because the server cannot be reached.
+    /// The request was not sent, for example because the server is unreachable or a queue is full.
     NotSent(Origin),
     /// The command with this number was not sent, because the server is too old.
     Unsupported(u64),
@@ -284,7 +284,7 @@ impl Links {
         })
     }
 
-    /// Returns whether `node` is known to run a release that states its limits.
+    /// Returns whether `node` is local, or is connected and runs a release that states its limits.
     pub(super) fn states_limits(&self, node: NodeId) -> bool {
         let link = self.links.get(&node).filter(|link| link.connection().is_some());
         self.local == Some(node) || link.is_some_and(|link| link.states_limits)
@@ -460,7 +460,8 @@ impl Links {
         }
     }
 
-    /// Makes each open connection prove that it works, because notifications may be due on it.
+    /// Makes each open connection prove that it works, because notifications may be due on it. Skips
+    /// the servers that predate the runtime.
     pub(super) fn ping(&self, now: Instant, network: &mut Network) {
         for link in self.links.values() {
             if let State::Open { connection, is_extended: true } = link.state {
