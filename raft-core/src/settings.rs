@@ -61,9 +61,9 @@ pub struct Settings {
     /// How long a leader may go without responses from a quorum before it steps down, in
     /// nanoseconds. Default: 300 ms.
     ///
-    /// Too low a value makes healthy leaders step down, and a higher one keeps clients waiting at
-    /// an isolated leader. It must be at least `election_min_ns`. Whether check-quorum is enabled
-    /// at all is a local option of each node.
+    /// Too low a value makes healthy leaders step down, and a higher one keeps clients waiting at an
+    /// isolated leader. It must be at least `election_min_ns`, and a value below `2 * heartbeat_ns`
+    /// acts as that. Whether check-quorum is enabled at all is a local option of each node.
     pub check_quorum_ns: u64,
     /// Whether the leader may serve `ReadLevel::Lease` reads without a heartbeat round. Default:
     /// `false`.

@@ -46,7 +46,8 @@ pub struct PeerStatus {
     pub next: LogIndex,
     /// The applied index that the peer has reported in this term. It falls if the peer restarts.
     pub applied: LogIndex,
-    /// When the peer's last reply in this leader's term arrived.
+    /// When the peer last replied in this leader's term or, in a quiescent group, was last known to
+    /// be alive.
     pub answered_at: Option<Instant>,
     /// The number of unacknowledged append messages.
     pub inflight: u64,
@@ -181,7 +182,8 @@ pub struct Health {
     /// than `Options::lagging_entries`.
     pub lagging: bool,
     /// Whether the node is a running member that has had no contact with a leader within
-    /// `Options::stale_ns` or, as leader, with a quorum within `Options::check_quorum_ns`.
+    /// `Options::stale_ns` or, as leader, with a quorum within `max(check_quorum_ns, 2 *
+    /// heartbeat_ns)`.
     pub stale: bool,
 }
 
@@ -261,7 +263,8 @@ pub struct Status {
     pub vote: Option<NodeId>,
     /// The current leader as far as this node knows. This may be out of date.
     pub leader: Option<NodeId>,
-    /// When the node last received a message from a leader.
+    /// When the node last received a message from a leader. Some events, such as a forced recovery,
+    /// clear it.
     pub contact: Option<Instant>,
     /// During an election or pre-vote, the nodes that have granted their vote so far, in ascending
     /// order. Otherwise empty.
@@ -371,8 +374,8 @@ impl Status {
         since.map(|since| since.map(|at| self.now.since(at)))
     }
 
-    /// Returns the nanoseconds since `peer` last replied to this leader, or `None` if it has not
-    /// replied or this node is not the leader.
+    /// Returns the nanoseconds since the `answered_at` of `peer`, or `None` if `peers` has no such
+    /// time for it.
     #[must_use]
     pub fn answer_age_ns(&self, peer: NodeId) -> Option<u64> {
         let peer = self.peers.iter().find(|other| other.peer == peer)?;

@@ -313,9 +313,9 @@ pub enum Lifecycle {
     /// The node is operating normally.
     #[default]
     Running,
-    /// The node's disk has lost acknowledged data, or has an incarnation that the group does not
-    /// expect. The node neither votes, acknowledges nor campaigns until it is added again with a
-    /// new incarnation.
+    /// The node's disk has lost acknowledged data, has diverged, or has an incarnation that the group
+    /// does not expect. The node neither votes, acknowledges nor campaigns until it is added again
+    /// with a new incarnation.
     ///
     /// A former witness that has become a data member is also in this state until it has received
     /// its data.

@@ -283,8 +283,8 @@ impl<M: Format> MachineHalf<M> {
         self.state.encoder.boundary = boundary;
     }
 
-    /// Recovers from a panic that the caller has caught, and passes its message to the query that
-    /// has caused it, if any.
+    /// Recovers from a panic that the caller has caught, and passes its message to the query or
+    /// digest that has caused it, if any.
     #[doc(hidden)]
     pub fn on_panic(&mut self, message: &str) {
         if let Some(call) = self.active_call.take() {
@@ -326,8 +326,8 @@ impl<M: Format> MachineHalf<M> {
         self.state.has_released_data
     }
 
-    /// Commits the database, if there is one, or stops the state machine. Returns whether the
-    /// commit has succeeded.
+    /// Commits the database, if there is one. If that fails, stops the state machine and returns
+    /// `false`.
     fn commit(&mut self, meta: &SnapshotMeta) -> bool {
         if let Err(failure) = self.state.commit(self.owner, meta) {
             self.stop_after_failure(failure);

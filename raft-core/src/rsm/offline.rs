@@ -28,7 +28,8 @@ use crate::{
 /// commands that the group never committed. Use it only to start a new group.
 pub struct Replay<M: Format> {
     state: State<M>,
-    /// The metadata as of the last applied entry, except for the configuration.
+    /// The metadata as of the last applied entry, but only its position, timestamp and settings
+    /// advance.
     meta: SnapshotMeta,
     skipped: Vec<LogIndex>,
     owner: Owner,

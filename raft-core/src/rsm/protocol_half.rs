@@ -49,7 +49,7 @@ pub enum Work<M: Format> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// The Raft node rejected the proposal.
+    /// The Raft node rejected the proposal, or the address book is too large.
     Node(ProposeError),
     /// The command could not be encoded.
     Format(FormatError),
@@ -61,8 +61,8 @@ pub enum WriteError {
         /// The group's version or, when raising the version, this code's.
         version: u32,
     },
-    /// The node has only just become leader, and does not know yet whether the group has reached
-    /// the version that the command needs. Retry shortly.
+    /// The node is a candidate or a new leader, and does not know yet whether the group has reached
+    /// the version that the write needs. Retry shortly.
     VersionUnknown {
         /// The application version required.
         needs: u32,
@@ -231,8 +231,8 @@ impl<M: Format> ProtocolHalf<M> {
     /// and [`ProtocolHalf::report`] for the state machine's progress.
     ///
     /// # Errors
-    /// Returns the node's [`Rejected`] error, or `Malformed` for a raw proposal or for apply
-    /// progress that the state machine half has not reported.
+    /// Returns the node's [`Rejected`] error, or `Malformed` for a raw proposal, for `ApplyFailed`,
+    /// or for apply progress that the state machine half has not reported.
     pub fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
         self.now = self.now.max(now);
         match input {
@@ -466,7 +466,7 @@ impl<M: Format> ProtocolHalf<M> {
     /// also registers a watch on the keys that the result depends on.
     ///
     /// # Errors
-    /// Returns a [`ReadError`] if the node rejects the read.
+    /// Returns a [`ReadError`] if the node rejects the read, or if too many queries are pending.
     pub fn read(
         &mut self,
         now: Instant,

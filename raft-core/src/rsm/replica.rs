@@ -187,8 +187,8 @@ impl<M: Format> Replica<M> {
     /// Passes an input to the node, like [`Node::step`].
     ///
     /// # Errors
-    /// Returns the node's [`Rejected`] error, or `Malformed` for a raw proposal or an apply report,
-    /// which the replica generates itself.
+    /// Returns the node's [`Rejected`] error, or `Malformed` for a raw proposal, for `ApplyFailed`,
+    /// or for `Applied` beyond the applied index. The replica generates these itself.
     pub fn step(&mut self, now: Instant, input: Input) -> Result<Accepted, Rejected> {
         self.now = self.now.max(now);
         self.protocol.step(now, input)
@@ -279,8 +279,8 @@ impl<M: Format> Replica<M> {
     /// Requests a linearizable read, and registers a watch on the keys that its result depends on.
     /// Watches work only on the leader.
     ///
-    /// [`Event::Fired`] is emitted once, when those keys may have changed, when this node loses
-    /// leadership, or when the watch's session ends.
+    /// [`Event::Fired`] is emitted once, when those keys may have changed, when this node loses or
+    /// begins to transfer leadership, or when the watch's session ends.
     ///
     /// # Errors
     /// Returns a [`ReadError`] if the node rejects the read. An accepted request may still end in

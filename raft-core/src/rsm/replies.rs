@@ -27,7 +27,8 @@ pub(super) enum CachedReply {
     Skipped,
     /// The command could not be decoded.
     Malformed,
-    /// The command needed a higher application version than the group's.
+    /// The command needed a higher application version than the group's, or the write was a
+    /// tombstone.
     NeedsVersion { needs: u32, version: u32 },
     /// Like `Reply`, but in the encoding to which the group has moved.
     MovedReply(u64),
@@ -75,7 +76,7 @@ impl ReplyEncoder {
 }
 
 /// The results of a session's writes that its client has not acknowledged. The replies share one
-/// buffer, so that caching one does not allocate.
+/// buffer, so that caching one rarely allocates.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Replies {
     /// The serial up to which the client has acknowledged the replies.

@@ -53,12 +53,13 @@ pub enum Response<R> {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The session has expired or was closed.
+    /// The session is not open, normally because it has expired or was closed.
     ///
     /// This write had no effect, but earlier attempts with an unknown outcome may have. Check the
     /// state before repeating them in a new session.
     SessionEnded,
-    /// The session id has never existed, or the session belongs to another client or cluster.
+    /// The session id is not the index of an earlier entry, or the session belongs to another client
+    /// or cluster.
     NoSuchSession,
     /// The client has already acknowledged the reply to the session's write with this sequence
     /// number (`serial`).
@@ -74,9 +75,10 @@ pub enum Refusal {
     },
     /// [`Limits::sessions_max`](super::Limits::sessions_max) sessions are already open.
     TooManySessions,
-    /// The state machine cannot decode the command from its own encoding.
+    /// The write or its command cannot be decoded.
     Malformed,
-    /// The command needs a higher application version than the group's.
+    /// The command needs a higher application version than the group's. If `needs` is `u32::MAX`, the
+    /// leader has rejected an earlier copy of the command instead.
     NeedsVersion {
         /// The application version that the command needs.
         needs: u32,

@@ -13,7 +13,7 @@ use super::{
 
 /// The maximum number of ticks at one entry.
 const TICKS_MAX: usize = 1_024;
-/// The minimum time before the leader appends an entry for the timer.
+/// The minimum time before the leader appends an entry for a timer that is not suspended.
 const WAIT_MIN_NS: u64 = 1_000_000;
 /// The time before the leader appends an entry for a tick that did not advance its deadline.
 const WAIT_STUCK_NS: u64 = 1_000_000_000;

@@ -60,7 +60,7 @@ pub enum Cause {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Ended {
-    /// The group received nothing from the session for its whole time to live.
+    /// The group applied no write or keep-alive of the session for its whole time to live.
     Expired,
     /// The client closed the session.
     Closed,
@@ -70,7 +70,7 @@ pub enum Ended {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Fired {
-    /// State that the watched query depends on was changed.
+    /// State that the watched query depends on may have changed.
     Changed {
         /// The index of the log entry that made the change.
         index: LogIndex,
@@ -78,8 +78,8 @@ pub enum Fired {
         /// machine does not report which keys it changes, or if the key does not fit into a frame.
         key: Option<(Bytes, Cause)>,
     },
-    /// The node that held the watch is no longer the leader, or the client lost contact with it, so
-    /// a change may have been missed. Query again.
+    /// The node that held the watch has lost or begun to transfer leadership, or the client lost
+    /// contact with it, so a change may have been missed. Query again.
     LeaderChanged,
     /// The session that owned the watch has ended.
     SessionEnded(Ended),
@@ -91,7 +91,7 @@ pub enum Fired {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum NotArmed {
-    /// The watch's session is not open.
+    /// The watch's session is not open, or belongs to another client.
     NeedsSession,
     /// The requested read consistency is too weak. A watch requires `Linearizable` or `ThroughLog`.
     NeedsStrongRead,
@@ -128,7 +128,7 @@ impl core::error::Error for NotArmed {}
 /// sessions. They are local to this node and not replicated.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Effects {
-    /// Whether any watch is registered on this node.
+    /// Whether a watch may be registered on this node. Cancelling the last watch does not clear it.
     pub(super) watched: bool,
     /// The changes so far. `Unwatched` also means that nothing has changed.
     pub(super) touched: ChangedKeys,

@@ -14,7 +14,8 @@ use crate::{
 const NODES_MAX: usize = 64;
 
 impl<M: Format, C: Clone> Server<M, C> {
-    /// Merges the `received` addresses into the address book, and forwards new nodes to all peers.
+    /// Merges the `received` addresses into the address book, and forwards new nodes to the peers
+    /// that were already known.
     ///
     /// `is_listed` returns whether the sender considers a node a member. When the book is full, the
     /// address of a member or of the sender replaces that of a non-member, such as a removed node.

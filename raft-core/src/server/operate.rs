@@ -60,7 +60,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         response
     }
 
-    /// Returns the newest snapshot if it covers `index`, and otherwise requests a new one.
+    /// Offers a snapshot or an export that covers `index`. If there is none, requests one or reports
+    /// why it cannot be made.
     fn snapshot(&mut self, now: Instant, index: LogIndex) -> Operated {
         if let Some(offer) = self.exports.as_mut().and_then(|exports| exports.offer(now, index)) {
             return offer;

@@ -121,8 +121,9 @@ pub struct Catalogue {
 }
 
 impl Catalogue {
-    /// Creates an empty catalogue that keeps the newest `keep` intact snapshots. If `archive` is
-    /// set, each intact snapshot must be archived before it can be deleted.
+    /// Creates an empty catalogue that keeps the newest `keep` intact snapshots. If `archive` is set,
+    /// each intact snapshot must be archived before it can be deleted, unless the operator gives that
+    /// up.
     ///
     /// # Errors
     /// Returns [`CatalogueError::KeepsNone`] if `keep` is 0.

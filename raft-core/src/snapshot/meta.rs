@@ -29,10 +29,11 @@ pub struct SnapshotMeta {
     pub label: u64,
     /// The `Options::machine_id` of the state machine that wrote the data.
     pub machine_id: u64,
-    /// The digest of the data, as computed by the driver, or 0 for an empty state machine.
+    /// The digest of the data, as computed by the driver, or 0 for an empty state machine. Omitted
+    /// data and checkpoints have special values.
     pub digest: u64,
-    /// The size of the data in bytes: 0 if there is none, or [`SnapshotMeta::SIZE_UNKNOWN`] if it
-    /// has not been filled in.
+    /// The size of the data in bytes: 0 if there is none, or [`SnapshotMeta::SIZE_UNKNOWN`] if it has
+    /// not been filled in. A checkpoint has the placeholder 1.
     pub size_bytes: u64,
 }
 

@@ -67,7 +67,7 @@ impl Sizes {
     }
 
     /// Returns how many of the `total` bytes lie after `index`, measured from the nearest sample at
-    /// or below it.
+    /// or below it, or else from the oldest sample.
     pub(crate) fn since(&self, index: LogIndex, total: u64) -> u64 {
         let sample = self.0.iter().rev().find(|(at, _)| *at <= index).or_else(|| self.0.front());
         sample.map_or(0, |(_, bytes)| total.saturating_sub(*bytes))

@@ -72,7 +72,7 @@ impl FromStr for SnapshotFile {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct StoredSnapshot {
-    /// The id of the file that holds the snapshot's data, or `None` if it never had one.
+    /// The stage id of the snapshot, if it has one. An id does not imply that there is a file.
     pub stage: Option<StageId>,
     /// The snapshot metadata.
     pub meta: SnapshotMeta,

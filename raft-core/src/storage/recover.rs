@@ -77,9 +77,10 @@ pub enum BootError {
         /// not, or the reverse, this is the length of the list.
         run: usize,
     },
-    /// The log contains more than `max(Options::term_runs_max, 1024)` distinct terms.
+    /// The log contains more than `max(Options::term_runs_max, 1024)` distinct terms after the
+    /// snapshot.
     TooManyTerms {
-        /// The number of distinct terms.
+        /// The number of distinct terms after the snapshot.
         runs: usize,
     },
     /// The hard state's term is lower than a term in the log or snapshot, so the hard state was
@@ -182,8 +183,8 @@ impl fmt::Display for BootError {
 
 impl core::error::Error for BootError {}
 
-/// Returns whether the disk has lost acknowledged entries: the log ends below the disk watermark,
-/// or has a different term there. Entries covered by a snapshot do not count as lost.
+/// Returns whether the disk has lost acknowledged entries: the log ends below the disk watermark, or
+/// has a different term there. Compacted entries do not count as lost.
 pub(crate) fn has_lost_entries(boot: &Boot) -> bool {
     let mark = boot.hard_state.mark;
     mark.index > boot.last || term_at(boot, mark.index).is_some_and(|term| term != mark.term)

@@ -168,7 +168,8 @@ pub(crate) struct WriteQueue {
     publish: Lazy<Option<LogIndex>>,
     /// The last log index covered by the fully acknowledged prefix of writes.
     durable: LogIndex,
-    /// The durable values of the tracked hard state fields, while they differ from those in memory.
+    /// The durable values of the tracked hard state fields, while they may differ from those in
+    /// memory.
     durable_hard: Option<Box<HardFields>>,
     /// The index of the newest snapshot durably published in this boot.
     published: Lazy<Option<LogIndex>>,
@@ -309,8 +310,8 @@ impl WriteQueue {
         self.emitted >= index && self.truncate_from.is_none_or(|from| from > index)
     }
 
-    /// Returns whether the hard state is durable and all pending or unwritten changes are plain
-    /// appends.
+    /// Returns whether the hard state is durable, no snapshot is being published, and no truncation
+    /// is waiting to be emitted.
     pub(crate) fn is_settled(&self, hard: &TrackedHardState) -> bool {
         self.durable_hard.as_deref().is_none_or(|durable| *durable == HardFields::of(hard))
             && self.open.iter().all(|write| write.hard.is_none() && write.published.is_none())
@@ -383,8 +384,9 @@ impl WriteQueue {
         }
     }
 
-    /// Completes the oldest pending write if `ack` is its token, it only appended entries, and the
-    /// next write is not yet acknowledged. Otherwise changes nothing and returns `false`.
+    /// Completes the oldest pending write if `ack` is its token, it changes no tracked hard state
+    /// field and publishes no snapshot, and the next write is not yet acknowledged. Otherwise changes
+    /// nothing and returns `false`.
     #[inline(always)]
     pub(crate) fn finish_oldest(&mut self, ack: PersistAck) -> bool {
         let oldest = self.issued.saturating_sub(self.open()).saturating_add(1);

@@ -17,8 +17,9 @@ const NOT_QUEUED: u64 = 0;
 /// session that has waited longest. Replicate it as `Plain<Locks>`.
 ///
 /// A client whose session has expired may still believe that it holds a lock. Each grant therefore
-/// has a fencing token that is higher than all earlier ones. Pass the token to the protected
-/// resource, which should reject any token lower than the highest that it has seen.
+/// has a fencing token that is higher than those that earlier holders of the lock received. Pass the
+/// token to the protected resource, which should reject any token lower than the highest that it has
+/// seen.
 ///
 /// Each grant is reported as [`LockReply::Held`] only once, so two callers that share a session
 /// cannot both acquire a lock. A further attempt of the holding session returns

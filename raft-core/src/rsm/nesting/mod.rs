@@ -65,7 +65,7 @@ pub(super) trait Dialect: Copy {
     /// Called when a type reads a value of which it may drop parts without a further call.
     fn on_unseen_loss(self) {}
 
-    /// Called before a type discards the next value.
+    /// Called before a type discards the next value, unless that is a null.
     fn on_ignored(self) {}
 
     /// Called before an enum with these variants is read.

@@ -48,7 +48,7 @@ pub(super) struct Form {
     pub(super) kind: Kind,
     pub(super) members: usize,
     pub(super) names: Names,
-    /// `None` for the content of a variant, whose visitor has no unique name.
+    /// `None` for the content of a tuple or struct variant, whose visitor has no unique name.
     pub(super) key: Option<TypeKey>,
     /// The memory that the part occupies in its parent, in bytes.
     pub(super) size_bytes: usize,

@@ -67,7 +67,8 @@ pub enum ReceiverInput {
         /// [`crate::Node::snapshot_above`].
         commit: LogIndex,
     },
-    /// Sets whether to reject new transfers as overloaded. A transfer in progress continues.
+    /// Sets whether to reject new transfers as overloaded. A transfer in progress continues, and a
+    /// newer offer may still replace it.
     Busy(bool),
 }
 
