@@ -32,8 +32,8 @@ pub enum Note {
         /// The position of this node's last entry.
         ours: LogPosition,
     },
-    /// The node ignored a vote request, or rejected a pre-vote, because it recently had contact
-    /// with a leader.
+    /// The node ignored a vote request, or rejected a pre-vote, because it is a leader, recently
+    /// had contact with one, or has just restarted and may have promised one not to vote.
     LeaderAlive {
         /// The node that sent the request.
         candidate: NodeId,

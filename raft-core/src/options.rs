@@ -120,10 +120,10 @@ pub struct Options {
     pub inflight_messages_max: u32,
     /// The maximum unacknowledged payload sent to one peer, in bytes. Default: 4 MiB.
     ///
-    /// Replication throughput is at most this value per round trip, and the transport may have to
-    /// buffer this much per peer. The leader also never has more in flight than `tail_entries_max`
-    /// and `tail_bytes_max`, so that a peer with the same options can hold all of it. It must be
-    /// above 0.
+    /// The limit can be exceeded by one message. Replication throughput is limited to about this
+    /// value per round trip, and the transport may have to buffer this much per peer. The leader
+    /// also never has more in flight than `tail_entries_max` and `tail_bytes_max`, so that a peer
+    /// with the same options can hold all of it. It must be above 0.
     pub inflight_bytes_max: u64,
     /// The maximum number of entries in one append message. Default: 4,096.
     ///
@@ -175,8 +175,9 @@ pub struct Options {
     /// The maximum number of proposals that this node has accepted and that have not ended yet.
     /// Default: 65,536.
     ///
-    /// Further proposals are rejected with `QueueFull`. A higher value absorbs larger bursts at the
-    /// cost of longer queueing. It must be above 0.
+    /// Further proposals are rejected with `QueueFull`. Deferred and low-priority proposals count
+    /// against `deferred_max` instead. A higher value absorbs larger bursts at the cost of longer
+    /// queueing. It must be above 0.
     pub proposals_max: u64,
     /// The maximum number of reads that this node has accepted and that have not ended yet.
     /// Default: 5,000.
@@ -356,8 +357,8 @@ pub struct Options {
     /// The maximum log payload, in bytes, that a leader retains for lagging peers instead of
     /// compacting. Default: 1 GiB.
     ///
-    /// Only bytes applied since the process started are counted, and the limit is enforced at
-    /// snapshot boundaries.
+    /// Entries covered by the snapshot from which the node booted are not counted, and the limit is
+    /// enforced at snapshot boundaries.
     ///
     /// This is the only limit on the entries written while a snapshot is being transferred to a
     /// peer. In the last quarter of it, the leader throttles proposals with `CommitStalled` so that
@@ -390,7 +391,8 @@ pub struct Options {
     /// ms.
     ///
     /// The leader rejects requests during a transfer, so a higher value lengthens the outage if the
-    /// target does not respond.
+    /// target does not respond. A transfer always gets at least twice as long as the leader's own
+    /// election took.
     ///
     /// If the field is left at its default, the effective value is at least
     /// `0.6 * election_min_ns`, which is about three round trips.
@@ -670,7 +672,7 @@ impl Options {
         self.apply_queue_bytes_max = settings.apply_queue_bytes_max;
     }
 
-    /// Returns the name and value of every option that must be above 0.
+    /// Returns the name and value of every option for which 0 is reported as `OptionsError::Zero`.
     fn limits(&self) -> [(&'static str, u64); 22] {
         [
             ("inflight_messages_max", u64::from(self.inflight_messages_max)),

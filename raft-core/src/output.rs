@@ -121,7 +121,8 @@ pub enum Output {
         ticket: OperationTicket,
         /// The cause of failure or, on success, the log index of the operation's final
         /// configuration, settings or skip entry. For a transfer, this is the index of the new
-        /// leader's first entry, or 0 if unknown.
+        /// leader's first entry, or 0 if unknown. For a bootstrap, it is the index of the initial
+        /// snapshot. Other operations without an entry report 0.
         result: Result<LogIndex, OperationFailure>,
     },
     /// Asks the driver to capture the state machine, which is exactly at `meta.index()` when this
@@ -289,8 +290,8 @@ pub struct Apply {
     pub entries: Entries,
     /// The ticket of the first entry, if the entries were proposed on this node. The following
     /// entries have consecutive tickets, and all of these proposals have succeeded unless `skipped`
-    /// is set. Internal entries, such as a leader's initial no-op, are emitted separately without a
-    /// ticket.
+    /// is set. A batch with a ticket contains no internal entries, such as a leader's initial
+    /// no-op.
     pub first_ticket: Option<Ticket>,
     /// Whether the group has decided to skip this batch, which then has a single entry.
     ///

@@ -37,11 +37,11 @@ pub(crate) struct Election {
     /// Whether this node may be the only one that can win. Set while no leader is known, if it
     /// rejected a candidate with an outdated log or no other node campaigned for a long time.
     pub(crate) needed: bool,
-    /// The number of elections lost, since a leader was last known, in which this node's own vote
-    /// was slow to persist.
+    /// The number of elections, since a leader was last known, in which this node's own vote was
+    /// slow to persist and a voter rejected it. The count is capped.
     pub(crate) slow_losses: u8,
     /// For a node with priority 0, the number of timeouts at which a quorum would have elected it
-    /// and there was still no leader.
+    /// and there was still no leader. A timeout without such a quorum lowers the count by one.
     pub(crate) unopposed: u8,
 }
 

@@ -30,7 +30,8 @@ pub(crate) struct PendingReplies {
     /// The pending vote reply: whether the vote is granted.
     pub(crate) vote: Option<bool>,
     pub(crate) pre_vote: Option<PreVoteReply>,
-    /// Whether the peer sent an append with an older term and needs a `StaleTerm` reply.
+    /// Whether the peer sent an append or a snapshot with an older term and needs a `StaleTerm`
+    /// reply.
     pub(crate) stale_append: bool,
     /// Whether the peer requested a vote although it is not in the committed configuration.
     pub(crate) not_member: bool,
@@ -151,21 +152,21 @@ pub(crate) struct Peer {
     /// The applied index that the peer has reported. It falls if the peer restarts.
     pub(crate) applied: LogIndex,
     /// When the peer's last reply in this leader's term arrived. A request for a snapshot clears
-    /// it.
+    /// the time, and `Input::Resume` may advance it.
     pub(crate) heard_at: Moment,
     /// The allocation of the peer's latest reply, which is reused for the next append.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) spare: Cached<Option<Box<Envelope>>>,
-    /// On a leader, the index of the configuration that made the peer a data member. A lower match
-    /// index does not count towards quorums, because the peer may not know yet that it must store
-    /// data instead of stubs.
+    /// On a leader, an index at or above the configuration that made the peer a data member. A
+    /// lower match index does not count towards quorums, because the peer may not know yet that it
+    /// must store data instead of stubs.
     pub(crate) counts_from: LogIndex,
     #[cfg_attr(feature = "serde", serde(rename = "owed"))]
     pub(crate) replies: Lazy<PendingReplies>,
     /// The peer's latest promise not to elect another leader, counted from the start of the
     /// heartbeat round that it acknowledged.
     pub(crate) promise: Lazy<Promise>,
-    /// Set while this leader keeps replicating to the peer after removing it.
+    /// Set while this leader replicates to a non-member, so that it learns of its removal.
     pub(crate) departing: Lazy<Option<Departure>>,
 }
 

@@ -38,14 +38,15 @@ pub(crate) struct SnapshotSupply {
     pub(crate) requests: u32,
     /// The earliest time at which another snapshot may be sent.
     pub(crate) after: Instant,
-    /// The number of consecutive transfers that failed or did not help.
+    /// The number of attempts to supply a snapshot since the peer last made progress or became
+    /// responsive again.
     pub(crate) failures: u32,
     /// The incarnation of a different disk that has responded under this peer's id since its last
     /// reply, or 0 for none.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) replaced_by: Incarnation,
-    /// The highest applied index that the peer reported before a restart lowered it. It is not
-    /// serialized, because the stored form of a node cannot gain a field.
+    /// The highest applied index that the peer reported before it restarted or this node became
+    /// leader. It is not serialized, because the stored form of a node cannot gain a field.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) applied_earlier: Cached<LogIndex>,
     /// The peer's match index and the time since which it has not risen. Updated only while a change

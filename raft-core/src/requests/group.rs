@@ -88,7 +88,7 @@ pub enum Unfit {
     Incarnation(Incarnation),
     /// The configuration has several voters, and lists no incarnation for this one.
     Life(NodeId),
-    /// The term and index of the starting position must be above 0 and below 2^62.
+    /// The term and index of the starting position must be above 0 and below 2^62 - 1.
     Position(LogPosition),
     /// The settings are inconsistent with each other or with this node's options.
     Settings(OptionsError),
@@ -241,8 +241,8 @@ pub enum RecoveryError {
     NotMember(NodeId),
     /// The node that is to carry out the plan is a witness or lacks data.
     KeeperIsWitness,
-    /// This node's log has changed since the plan was made. Inspect the disks again and make a new
-    /// plan.
+    /// This node's log does not fit the plan, for example because it has changed since. Inspect the
+    /// disks again and make a new plan.
     LogMoved {
         /// The position of this node's last entry.
         last: LogPosition,

@@ -17,7 +17,8 @@ pub struct TransferRequest {
     /// The target, or `None` to choose the most up-to-date voter that is ready.
     pub to: Option<NodeId>,
     /// Whether to replace a transfer in progress, which then ends as cancelled. Naming the leader
-    /// itself as the target then just cancels that transfer.
+    /// itself as the target then just cancels that transfer, unless its target has already been
+    /// told to campaign or `can_lead` is off.
     pub replace: bool,
 }
 
@@ -38,7 +39,8 @@ pub enum TransferError {
     TargetIsWitness,
     /// The target is a learner. Promote it first.
     TargetIsLearner,
-    /// The target has not responded recently. Retry later, or choose another target.
+    /// The target has not responded recently, or its disk was wiped. Retry later, or choose another
+    /// target.
     TargetUnresponsive,
     /// The target's log or state machine is too far behind. Retry later, or choose another target.
     TargetLagging {

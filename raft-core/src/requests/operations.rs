@@ -11,7 +11,8 @@ use crate::{
     types::{Instant, LogIndex, LogPosition, OperationTicket},
 };
 
-/// The maximum number of pending operations. Further ones are rejected as busy.
+/// The maximum number of pending operations, apart from membership or settings changes and
+/// leadership transfers. Further ones are rejected as busy.
 pub(crate) const OPERATIONS_MAX: usize = 16;
 
 /// The condition that completes a pending operation.

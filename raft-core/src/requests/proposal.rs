@@ -18,7 +18,7 @@ use crate::types::{Instant, Priority};
 ///
 /// A deferred proposal with a label is appended only if the log's last label is unchanged since it
 /// was proposed. Otherwise it ends with [`DeferredRefusal::LabelOutdated`]. If several labelled
-/// proposals are deferred together, only the first is appended.
+/// proposals are deferred together, none is appended after the first that changes the label.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Proposal {

@@ -33,7 +33,8 @@ pub struct ReadRequest {
     /// The time at which the read fails if it is not ready.
     ///
     /// With `None`, a read that could otherwise wait forever fails after
-    /// [`crate::Options::pending_after_loss_ns`]. That applies to follower reads, to reads that
-    /// wait for an index that does not exist yet, and to local reads of an uncommitted index.
+    /// [`crate::Options::pending_after_loss_ns`]. That applies to linearizable reads on a follower,
+    /// to reads that wait for an index that does not exist yet, and to local reads of an
+    /// uncommitted index.
     pub deadline: Option<Instant>,
 }

@@ -11,7 +11,8 @@ use crate::types::{LogIndex, LogPosition};
 pub(crate) struct ReplyState {
     /// The latest heartbeat round received from this leader.
     pub(crate) round: u64,
-    /// The rejected index and the conflict hint for the leader, if the latest append was rejected.
+    /// The rejected index and the conflict hint for the leader, if the latest append was rejected,
+    /// wholly or in part, and the reply has not been sent.
     pub(crate) refused: Option<Box<(LogIndex, LogPosition)>>,
     /// The round that the last reply acknowledged.
     pub(crate) told_round: u64,

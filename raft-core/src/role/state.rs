@@ -39,8 +39,8 @@ pub(crate) struct Leader {
     pub(crate) open_rounds: VecDeque<(u64, Instant)>,
     /// The latest round acknowledged by a quorum.
     pub(crate) quorum_round: u64,
-    /// The start time of the latest round acknowledged by a quorum, which is the latest time at
-    /// which this node is known to have been leader.
+    /// The start time of the latest round acknowledged by a quorum, or a lower bound on it, at
+    /// which this node is known to have been leader. Initially the time of its election.
     pub(crate) contact: Instant,
     pub(crate) heartbeat_at: Instant,
     /// When to send a new commit index in an empty append, if no other append has carried it by

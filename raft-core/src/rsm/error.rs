@@ -202,7 +202,7 @@ pub enum StartError {
     /// The snapshot data is invalid, or does not belong to the newest snapshot.
     Image(ImageError),
     /// [`Boot::applied`](crate::Boot::applied) is beyond the snapshot. A replica's state machine
-    /// lives in memory and starts from the snapshot, so do not set that field.
+    /// starts from the snapshot or its database's checkpoint, so do not set that field.
     Applied {
         /// The value of `Boot::applied`.
         applied: LogIndex,

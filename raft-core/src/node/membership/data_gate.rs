@@ -32,8 +32,8 @@ const GATE_TIMEOUTS: u64 = 4;
 /// The number of snapshots that a peer may fail to store before the leader stops waiting for it.
 const SNAPSHOT_ATTEMPTS: u32 = 3;
 
-/// Returns whether the match index of a lagging peer should be rising. It does not during a snapshot
-/// transfer, which may take very long.
+/// Returns whether the match index of a lagging peer should be rising. It need not while the peer
+/// is probed or gets a snapshot, which may take very long, unless several snapshots have failed.
 fn should_advance(progress: &Progress) -> bool {
     progress.state == ProgressState::Replicate || progress.supply.failures >= SNAPSHOT_ATTEMPTS
 }

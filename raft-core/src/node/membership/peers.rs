@@ -146,7 +146,8 @@ impl Node {
     }
 
     /// Removes the non-member with the lowest id if there are more than `max`, and returns whether
-    /// it did. The current leader is exempt, because it may still lead while being removed.
+    /// it did. Peers that this node replicates to are exempt. So is the current leader, because it
+    /// may still lead while being removed.
     fn evict_non_member(&mut self, max: usize) -> bool {
         let leader = self.leader;
         let unknown = |peer: &&Peer| !peer.is_replicated_to() && Some(peer.id) != leader;

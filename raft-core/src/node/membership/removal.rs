@@ -90,9 +90,9 @@ impl Node {
             && self.markers.history.newest().0 <= self.commit
     }
 
-    /// Returns whether this leader is a witness in the active configuration. Such a leader appends
-    /// nothing. If it were partitioned with a longer log than every data voter, it would deny its
-    /// vote to every node that can lead.
+    /// Returns whether this leader is a witness in the active configuration. Such a leader accepts
+    /// no proposals or changes. If it were partitioned with a longer log than every data voter, it
+    /// would deny its vote to every node that can lead.
     pub(crate) fn leads_as_witness(&self) -> bool {
         self.own_seat.is_witness()
     }

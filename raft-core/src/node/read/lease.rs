@@ -125,7 +125,7 @@ impl Node {
 
     /// Makes a vote promise on receiving a leader's message: this node will not help elect another
     /// node for `election_min_ns`, even across a restart. With leases enabled, the promise is
-    /// included in the reply and cannot be shortened.
+    /// included in the reply and cannot be shortened. Does nothing without `check_quorum`.
     #[inline(always)]
     pub(crate) fn give_promise(&mut self) {
         if !self.options.check_quorum {

@@ -30,7 +30,7 @@ impl Node {
     }
 
     /// Returns the number and payload bytes of entries that are committed but not applied. Entries
-    /// that were evicted from memory add to the bytes only once they are read back.
+    /// that were not cached when they were committed add to the bytes only once they are emitted.
     pub(crate) fn apply_backlog(&self) -> (u64, u64) {
         let bytes = self.machine.applying_bytes.saturating_add(self.machine.backlog.bytes);
         (self.commit.since(self.machine.applied), bytes)

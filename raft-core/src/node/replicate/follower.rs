@@ -225,7 +225,7 @@ impl Node {
     }
 
     /// Schedules a rejection, with a conflict hint, of an append whose `previous` position is not
-    /// in the log.
+    /// in the log. Halts the node instead if that index is committed.
     fn reject_append(&mut self, previous: LogPosition) {
         if previous.index <= self.commit {
             // Every leader must have all committed entries, so this mismatch indicates corruption.
@@ -410,7 +410,7 @@ impl Node {
         (fits || tail.entries() == 0).then_some(part)
     }
 
-    /// Returns whether all append replies must be withheld for now.
+    /// Returns whether append replies to the current leader must be withheld for now.
     fn reply_is_held(&self) -> bool {
         self.quarantined
             || self.config_names_other_incarnation() && !self.changes.addressed
@@ -481,7 +481,8 @@ impl Node {
         }
     }
 
-    /// Schedules a `StaleTerm` reply to `from`, which sent an append with an older term.
+    /// Schedules a `StaleTerm` reply to `from`, which sent an append or a snapshot with an older
+    /// term.
     pub(crate) fn queue_stale_reply(&mut self, from: NodeId) {
         if let Some(peer) = self.peer_mut(from) {
             peer.replies.stale_append = true;

@@ -21,7 +21,7 @@ use crate::{
 /// How a node handles a proposal that it accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Admission {
-    /// Append it immediately.
+    /// Append the proposal immediately, unless it has low priority.
     Append,
     /// Defer it until the election is decided and earlier deferred proposals have been appended.
     Defer,

@@ -152,7 +152,7 @@ impl Node {
         Ok(())
     }
 
-    /// At a heartbeat, marks each peer that has not responded within `request_timeout_ns` as
+    /// At a heartbeat, marks each member that has not responded within `request_timeout_ns` as
     /// unresponsive, so that it is only probed.
     pub(crate) fn detect_silent_peers(&mut self) {
         let now = self.now;

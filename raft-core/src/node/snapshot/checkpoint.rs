@@ -4,8 +4,9 @@ use crate::{log::EntryRef, node::Node, snapshot::meta::SnapshotMeta};
 
 impl Node {
     /// Returns the metadata of a snapshot that ends with `entry`, which has been emitted for
-    /// applying. Returns `None` if no snapshot may end there, or if a later configuration has been
-    /// emitted too, because the node then no longer has the earlier one.
+    /// applying. Returns `None` if no snapshot may end there, if another snapshot is being
+    /// published, or if a later configuration has been emitted too, because the node then no longer
+    /// has the earlier one.
     ///
     /// The settings are those of the last emitted entry.
     pub(crate) fn metadata_at(&self, entry: EntryRef<'_>) -> Option<SnapshotMeta> {

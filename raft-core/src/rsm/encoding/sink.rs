@@ -29,7 +29,7 @@ impl Sink for Vec<u8> {
 /// Compares the bytes with an earlier encoding, without storing them. Their order does not matter,
 /// because a decoded hash table has another order.
 pub(super) struct Matcher<'a> {
-    /// The part of the earlier encoding from the first difference on.
+    /// The part of the earlier encoding that has not been matched in order.
     expected: &'a [u8],
     /// The checksum of the bytes from the first difference on, if there has been one.
     differing: Option<u64>,
