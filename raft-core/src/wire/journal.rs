@@ -172,7 +172,8 @@ pub(crate) const ALIGNMENT: usize = 8;
 /// The reason why a record could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrameReadError {
-    /// The record is truncated or corrupt. `end` is its end offset, if the length prefix is intact.
+    /// The record is truncated or corrupt. `end` is its end offset, the end of the length prefix if that
+    /// prefix is truncated, or `None` if the prefix is corrupt.
     Broken { end: Option<usize> },
     /// The record is intact, but has an unknown kind or format, or invalid contents.
     Unknown(RecordError),

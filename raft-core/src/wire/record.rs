@@ -52,7 +52,7 @@ pub enum RecordError {
     Short {
         /// The number of bytes required.
         needed: usize,
-        /// The number of bytes given.
+        /// The number of bytes given, or 0 if the rest of a log contains only zeros.
         found: usize,
     },
     /// There are extra bytes after the record.

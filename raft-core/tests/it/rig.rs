@@ -182,7 +182,7 @@ impl Rig {
         self.cluster.stage(to, image, sender).unwrap()
     }
 
-    /// Delivers all in-flight snapshots and reports success to their senders.
+    /// Delivers the in-flight snapshots, and reports success or failure to each running sender.
     pub(crate) fn deliver_parcels(&mut self) {
         self.cluster.deliver_parcels().unwrap();
     }
@@ -383,7 +383,7 @@ impl Rig {
 
     // Multi-step operations.
 
-    /// Makes node `id` leader with the votes of all running nodes, and delivers all messages.
+    /// Makes node `id` leader, and delivers the messages among the running nodes.
     pub(crate) fn elect(&mut self, id: u64) {
         let side: Vec<u64> = self.ids().into_iter().filter(|id| self.at(*id).up).collect();
         self.elect_among(id, &side);
@@ -444,7 +444,7 @@ impl Rig {
         }
     }
 
-    /// Returns the result of the operation `ticket` at node `id`, or `None` if it is still pending.
+    /// Returns the result of the operation `ticket` at node `id`, or `None` if none was reported.
     /// Asserts that it completed at most once.
     pub(crate) fn operation_result(
         &mut self,

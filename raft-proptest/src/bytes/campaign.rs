@@ -85,7 +85,7 @@ pub struct Figures {
     pub meant: u64,
     /// The number of envelopes that were decoded.
     pub envelopes: u64,
-    /// The number of rejected inputs for each kind of error.
+    /// The number of rejected inputs for each kind of error. The map is empty in `steps` mode.
     pub errors: BTreeMap<String, u64>,
     /// The counters of `steps` mode, summed over all inputs.
     pub tally: Tally,

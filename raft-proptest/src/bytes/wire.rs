@@ -31,7 +31,7 @@ impl Reached {
     }
 }
 
-/// Decodes `bytes` as a frame and as each kind of stored record, and returns the result for the
+/// Decodes `bytes` as a frame and as several kinds of stored record, and returns the result for the
 /// frame.
 ///
 /// # Panics
@@ -88,8 +88,8 @@ fn check_frame(frame: &Bytes, decoded: Decoded) {
     assert_eq!(encoded, *frame, "encoding the decoded frame must reproduce its bytes");
 }
 
-/// Checks that `bytes` round-trips through each storage record and entry payload format that can
-/// decode it.
+/// Checks that `bytes` round-trips if it decodes as a hard state, snapshot metadata, a configuration,
+/// settings or log entries.
 fn fuzz_records(bytes: &Bytes) {
     if let Ok(hard) = HardState::decode(bytes.clone()) {
         assert_eq!(hard.encode(), *bytes);

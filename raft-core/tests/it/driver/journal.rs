@@ -19,8 +19,8 @@ use crate::{
 
 const SECTOR: usize = 512;
 
-/// Runs a random workload with elections, truncations, snapshots and compactions. Returns each
-/// journal batch with the contents of the file before that batch.
+/// Runs a random workload with elections, truncations, snapshots and compactions. Returns each journal
+/// batch, except the first of a boot, with the contents of the file before that batch.
 fn batches(seed: u64) -> (World, Vec<(Vec<u8>, Batch)>) {
     let mut world = World::new(seed);
     for _ in 0..1_500 {

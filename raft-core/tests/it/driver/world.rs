@@ -108,7 +108,7 @@ pub(crate) struct World {
     pub(crate) crashes: u32,
     pub(crate) torn: u32,
     pub(crate) installed: u32,
-    /// Each batch that was written, with the contents of the journal file before it.
+    /// Each batch that was started, except the first of a boot, with the journal file before it.
     pub(crate) batches: Vec<(Vec<u8>, Batch)>,
 }
 
@@ -376,8 +376,8 @@ impl World {
         reports.into_iter().for_each(|report| self.step(at, report));
     }
 
-    /// Cuts the power of server `at`. The in-flight batch is torn: it may end early, and any of its
-    /// sectors may be missing.
+    /// Cuts the power of server `at`. An in-flight batch that starts a new file is lost. Any other is
+    /// torn: it may end early, and any of its sectors may be missing.
     fn crash(&mut self, at: usize) {
         self.crashes += 1;
         let host = &mut self.hosts[at];

@@ -9,7 +9,7 @@ use raft_core::{Message, NodeId, Options, Rejected, Role, RoundId};
 
 use crate::rig::*;
 
-/// Returns one message of each type, as sent by a peer in `term` whose log ends at `last`.
+/// Returns vote, append and Pre-Vote messages, as sent by a peer in `term` whose log ends at `last`.
 fn one_of_each(term: u64, last: (u64, u64)) -> Vec<Message> {
     let round = RoundId { number: 1, ..RoundId::default() };
     vec![
@@ -27,7 +27,7 @@ fn one_of_each(term: u64, last: (u64, u64)) -> Vec<Message> {
 }
 
 /// Returns one three-node group per role, in which n1 has that role in term 5. Its log has two
-/// entries of term 1, plus the no-op if it is the leader.
+/// entries of term 1, plus one of term 5 if it is the leader.
 fn in_each_role() -> Vec<Rig> {
     let begin = |term| {
         let mut rig = Rig::new(3);

@@ -114,7 +114,7 @@ impl Group {
 struct Tally {
     /// The time that each group was without a leader, in nanoseconds and in ascending order.
     downtimes: Vec<u64>,
-    /// The number of elections that no candidate won.
+    /// The number of elections that no candidate won, in the groups that elected a new leader.
     splits: u64,
     /// The number of groups that still had no leader after ten maximum election timeouts.
     leaderless: u64,

@@ -130,8 +130,8 @@ fn a_node_halts_when_it_reads_a_configuration_that_its_driver_omitted() {
     }
 }
 
-/// Returns a group of three voters and the servers n4 and n5, whose log contains settings changes,
-/// membership changes and a skipped command. Also returns the index and kind of each control entry.
+/// Returns a group of five servers whose log contains settings changes, membership changes and a skipped
+/// command. Also returns the index and kind of each control entry after the log's first entry.
 fn with_control_entries() -> (Rig, Vec<(u64, EntryKind)>) {
     let mut rig = Rig::with_spares(3, 2, basic_options());
     rig.elect_among(1, &[1, 2, 3]);

@@ -37,7 +37,7 @@ fn in_role(role: Role) -> Rig {
     rig
 }
 
-/// Returns messages of every type with all combinations of a few extreme field values.
+/// Returns vote, append and Pre-Vote requests and replies with extreme field values.
 fn extreme_messages() -> Vec<Message> {
     let mut all = Vec::new();
     for a in EXTREMES {

@@ -148,7 +148,7 @@ fn summarize_sent(sent: &[Envelope]) -> Option<String> {
     (!parts.is_empty()).then(|| format!("sends {}", parts.join(" and ")))
 }
 
-/// Describes each difference between the node's state before and after a message.
+/// Describes the main differences between the node's state before and after a message.
 fn changes(before: &Node, after: &Node) -> Vec<String> {
     let mut effects = Vec::new();
     if after.role() != before.role() {

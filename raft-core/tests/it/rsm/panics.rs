@@ -123,7 +123,7 @@ struct SingleNode {
     boots: u64,
     now: Instant,
     options: Options,
-    /// The events that the replica has emitted, except storage requests.
+    /// The events that the replica has emitted, except storage requests and halts.
     events: Vec<String>,
     saved: u32,
 }

@@ -74,7 +74,7 @@ fn a_new_leader_repeats_recent_reports_but_none_from_before_its_restart() {
     assert_eq!(world.ran.len(), before + 1);
 }
 
-/// Leaders stall, transfer leadership and crash on a lossy network. Each command must be reported
+/// Leaders stall and transfer leadership on a lossy network. Each command must be reported
 /// at least once, and at most once per term.
 #[test]
 fn each_command_is_reported_at_least_once_and_at_most_once_per_term() {

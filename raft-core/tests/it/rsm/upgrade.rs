@@ -165,7 +165,7 @@ impl MixedCluster {
     }
 
     /// Runs until `ended` returns the result of a write, and returns its reply. Returns `None` on a
-    /// timeout.
+    /// timeout, or if the response has no reply.
     fn await_reply<M: Format<Reply = u64>>(
         &mut self,
         mut ended: impl FnMut(&mut Self) -> Option<Ended<M>>,

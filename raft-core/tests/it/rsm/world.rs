@@ -348,7 +348,7 @@ impl<M: Format> World<M> {
         other.in_flight.extend(packets);
     }
 
-    /// Runs the cluster for `nanos`.
+    /// Runs the cluster for at least `nanos`.
     pub(crate) fn wait(&mut self, nanos: u64) {
         let until = self.now.plus(nanos);
         while self.now < until {

@@ -5,7 +5,7 @@ use raft_core::{Capacity, Input, LogIndex, NodeId, ProgressState, Rejected};
 
 use crate::{rig::*, snapshots::sending::eager};
 
-/// A command of 100 bytes. The tests take a snapshot after every three entries.
+/// A command of 100 bytes.
 const COMMAND: &str = "0123456789012345678901234567890123456789012345678901234567890123456789\
                        012345678901234567890123456789";
 

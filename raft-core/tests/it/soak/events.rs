@@ -8,7 +8,8 @@ use super::{MS, Soak, Verdict};
 /// The most messages that are kept for [`Event::DeliverOld`].
 const ARCHIVE_MAX: usize = 200;
 
-/// One thing that can happen. An event that concerns one server picks it at random.
+/// One thing that can happen. An event that concerns one server picks it at random, but most requests go
+/// to the leader.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
     /// Delivers, duplicates or drops any message in flight.
@@ -56,12 +57,12 @@ pub(super) enum Event {
     Propose,
     /// Reads at any level.
     Read,
-    /// Reads with a minimum index that is not committed yet.
+    /// Reads with a minimum index above the node's commit index.
     ReadAhead,
     LeaseRead,
     /// Requests a change of membership or settings.
     Change,
-    /// Makes any other request of an operator.
+    /// Makes a random request or report about leadership, capacity, reachability or disabling.
     Operate,
     Transfer,
     /// Asks a node to campaign and to forget its leader.

@@ -5,7 +5,8 @@ use raft_core::{Capacity, ConfigAction, ConfigLevel, Input, Lifecycle, Membershi
 use super::{MS, Soak, Verdict, profiles::Recovery, set_slow};
 
 const SECOND: u64 = 1_000 * MS;
-/// A busy cluster runs at least this long, so that a removed node has time to disrupt it.
+/// A busy cluster that has converged keeps running until this many seconds have passed or its time is
+/// up, so that a removed node has time to disrupt it.
 const STABLE_SECONDS: u64 = 5;
 
 impl Soak {

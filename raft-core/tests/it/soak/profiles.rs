@@ -169,7 +169,7 @@ pub(super) fn membership(seed: u64) -> Profile {
     profile
 }
 
-/// Every kind of request at every moment, while old messages reappear, clocks go back and disks are
+/// Many kinds of request at any moment, while old messages reappear, clocks go back and disks are
 /// replaced.
 pub(super) fn operator(seed: u64) -> Profile {
     let events = [

@@ -72,8 +72,8 @@ impl NodeState {
         Ok(())
     }
 
-    /// Checks that `reported` covers every difference between this state and `next`, because a
-    /// driver may look only at the parts that an accepted step reports as changed.
+    /// Checks that `reported` covers the differences between this state and `next`, except a cleared
+    /// vote, because a driver may look only at the parts that an accepted step reports as changed.
     pub(crate) fn check_reported(&self, next: &Self, reported: Changed) -> Result<(), String> {
         let parts = [
             (self.term != next.term, Changed::TERM),
@@ -102,7 +102,7 @@ pub(crate) fn consistent(node: &Node) -> Result<(), String> {
         .map_err(|violation| format!("Node::check failed: {violation}; status: {}", node.status()))
 }
 
-/// Checks that a rejected input changed nothing in the node except counters.
+/// Checks that a rejected input changed nothing in the node except counters, its time and its lease.
 pub(crate) fn unchanged(before: &Node, after: &Node, now: Instant) -> Result<(), String> {
     let old = before.status();
     let mut new = after.status();

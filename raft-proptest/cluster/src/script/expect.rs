@@ -16,7 +16,7 @@ pub enum Verdict {
     /// The output differed and the caller asked to accept it. Holds the new text of the script
     /// file.
     Rewrite(String),
-    /// The script failed. Holds the complete failure message, including how to rerun the script.
+    /// The script is invalid or has failed. Holds the complete failure message.
     Failed(String),
 }
 

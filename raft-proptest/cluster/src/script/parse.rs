@@ -18,7 +18,7 @@ pub(super) const SEPARATOR: &str = "----";
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Script {
     pub(super) blocks: Vec<Block>,
-    /// The comment lines after the last block.
+    /// The comments and blank lines after the last block.
     tail: Vec<String>,
     has_byte_order_mark: bool,
     /// Whether the first line ends in CRLF. All lines are written back with that line's ending.
@@ -310,7 +310,7 @@ pub(super) fn position(text: &str) -> Result<LogPosition, String> {
 /// Parses a duration such as `150ms`, `20us`, `3s` or `7ns` into nanoseconds.
 ///
 /// # Errors
-/// Fails unless `text` is a whole number with a unit.
+/// Fails unless `text` is a whole number with a unit, and the nanoseconds fit into a `u64`.
 pub fn duration(text: &str) -> Result<u64, String> {
     const UNITS: [(&str, u64); 4] =
         [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000)];

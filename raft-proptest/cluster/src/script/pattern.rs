@@ -83,7 +83,7 @@ impl Pattern {
     /// yields for each message in flight whether it [matches](Self::matches).
     ///
     /// # Errors
-    /// Fails if no message matches, or fewer than `nth` requires.
+    /// Fails if no message matches, or if a number in `nth` is 0 or exceeds the number of matches.
     pub fn select(&self, queue: impl Iterator<Item = bool>) -> Result<Vec<usize>, String> {
         let found: Vec<usize> =
             queue.zip(0..).filter_map(|(fits, at)| fits.then_some(at)).collect();
@@ -106,7 +106,7 @@ impl Pattern {
         self.nth.iter().map(pick).collect()
     }
 
-    /// Removes the matching messages from the network and returns them.
+    /// Removes and returns the selected messages. Held messages are ignored.
     pub(super) fn take(&self, net: &mut Network) -> Result<Vec<Envelope>, String> {
         let mut found = self.find(net, false)?;
         let taken = found.iter().map(|at| net.flights[*at].envelope.clone()).collect();
@@ -119,7 +119,7 @@ impl Pattern {
         Ok(taken)
     }
 
-    /// Appends a copy of each matching message to the end of the network queue.
+    /// Appends a copy of each selected message to the network queue. Held messages are ignored.
     pub(super) fn duplicate(&self, net: &mut Network) -> Result<(), String> {
         for at in self.find(net, false)? {
             net.flights.push(net.flights[at].clone());
@@ -127,7 +127,7 @@ impl Pattern {
         Ok(())
     }
 
-    /// Reverses the order of the matching messages in the network queue.
+    /// Reverses the order of the selected messages in the network queue. Held messages are ignored.
     pub(super) fn reverse(&self, net: &mut Network) -> Result<(), String> {
         let found = self.find(net, false)?;
         for (left, right) in found.iter().zip(found.iter().rev()).take(found.len() / 2) {

@@ -128,8 +128,8 @@ impl Scenario {
     /// Parses the script `text`, for a runner that also knows [`Extension`]s.
     ///
     /// # Errors
-    /// Fails on the first command that is invalid, names a server that does not exist, or is not
-    /// supported by the simulator. The message starts with the line number.
+    /// Fails if a block is malformed, or if a command is invalid, names a server that does not exist, or
+    /// is not supported by the simulator. The message starts with the line number.
     pub fn parse_extended(text: &str) -> Result<Self, String> {
         let file = ScriptFile::parse(text)?;
         if let Some(why) = file.unsimulated() {

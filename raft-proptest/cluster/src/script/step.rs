@@ -101,7 +101,7 @@ pub enum Handling {
 
 /// The largest number of reads in one command.
 const READS_MAX: u64 = 1_000;
-/// The largest term that a script can write to a disk or campaign for.
+/// The largest value of `term=` in `boot` and of `min-term=` in `campaign`.
 const TERM_MAX: u64 = u32::MAX as u64;
 /// The longest time that one command can let pass, which is a day.
 const NANOS_MAX: u64 = 86_400_000_000_000;

@@ -14,7 +14,7 @@ use crate::{Checks, Cluster, Contents, Disk, Server, hard_state};
 /// A script's notes on one server, which it needs to print changes and to repeat old reports.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Memo {
-    /// The newest write that was acknowledged.
+    /// The write that was acknowledged most recently.
     pub(super) last_ack: Option<PersistAck>,
     /// The newest snapshot that the node asked to take, in any boot.
     pub(super) last_take: Option<SnapshotId>,

@@ -180,7 +180,8 @@ fn drive(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Completes the work that has waited for the state machine of `id`, unless that is still slow.
+/// Completes the work that has waited for the state machine of `id`, unless that state machine is still
+/// slow or has failed.
 fn resume_applying(world: &mut World, id: u64) -> Result<(), String> {
     let server = world.cluster.server(id)?;
     let last = match server.lane.back() {

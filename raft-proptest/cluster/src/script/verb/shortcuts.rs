@@ -56,7 +56,8 @@ fn is_among(envelope: &Envelope, nodes: &[u64]) -> bool {
     nodes.contains(&envelope.from.0) && nodes.contains(&envelope.to.0)
 }
 
-/// Completes writes and delivers messages and snapshots among `nodes` until none is pending.
+/// Completes writes and delivers messages and snapshots among `nodes` until they are idle. Held
+/// messages, and snapshots whose sender is down, stay in flight.
 fn settle(world: &mut World, nodes: &[u64]) -> Result<(), String> {
     for _ in 0..ROUNDS_MAX {
         let writing = nodes.iter().copied().find(|id| {
@@ -91,8 +92,8 @@ fn settle(world: &mut World, nodes: &[u64]) -> Result<(), String> {
     Err(format!("the nodes are still busy after {ROUNDS_MAX} writes and messages"))
 }
 
-/// Removes and returns the first pending snapshot transfer whose sender is running and whose sender
-/// and receiver are both in `nodes`.
+/// Removes and returns a pending snapshot transfer whose sender is running and whose sender and receiver
+/// are both in `nodes`. Senders are tried in the order of `nodes`.
 fn next_shipment(world: &mut World, nodes: &[u64]) -> Option<Parcel> {
     let at = nodes.iter().filter(|from| world.node(**from).is_ok()).find_map(|from| {
         let mut parcels = world.cluster.parcels.iter();
