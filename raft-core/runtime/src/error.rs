@@ -15,7 +15,8 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// The reason why a server did not start or has stopped, or why a call failed.
 ///
 /// A call that fails has had no effect and never will, with two exceptions: [`Error::Unknown`] and
-/// [`Error::ReplyLost`].
+/// [`Error::ReplyLost`]. An administrative call with several steps, such as a drain, also keeps the
+/// effects of the steps that it has completed.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -40,7 +41,7 @@ pub enum Error {
     /// The server cannot continue, for the given reason.
     #[error("the server has halted: {0}")]
     Halted(String),
-    /// No server could be reached, for the given reason.
+    /// No server could be reached, or not the one that the call needs, for the given reason.
     #[error("{0}")]
     Unreachable(String),
     /// The call did not complete before its timeout. Contains the most likely reason.
@@ -70,7 +71,7 @@ pub enum Error {
     /// The session has ended or could not be opened.
     #[error("{0}")]
     SessionEnded(SessionEnd),
-    /// A server rejected an administrative request, for the given reason.
+    /// A server or a check in the handle rejected an administrative request, for the given reason.
     #[error("{0}")]
     Declined(String),
     /// The handle has too many pending calls.
@@ -79,7 +80,8 @@ pub enum Error {
     /// The reader of [`Handle::applied`](crate::Handle::applied) has fallen too far behind.
     #[error("applied commands were dropped because they were not read in time; subscribe again")]
     Lagged,
-    /// The call needs the handle of a server, but this handle has no replica in this process.
+    /// The call needs the handle of a server, but this handle has no replica in this process. The
+    /// handle of a named group also returns this for calls that concern its host, such as `metrics`.
     #[error("this call works only on a handle whose replica is in this process")]
     NotAServer,
     /// The server or client of this handle has been shut down, or has failed.
@@ -99,7 +101,7 @@ impl Error {
         if self.is_unknown() { self } else { Self::Unknown(self.to_string()) }
     }
 
-    /// Returns whether the call may have taken effect, or may still do so.
+    /// Returns whether the outcome of the call is unknown, so that it may or may not take effect.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown(_))

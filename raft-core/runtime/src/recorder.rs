@@ -29,7 +29,7 @@ const WAITING_BYTES_MAX: u64 = 64 << 20;
 const TASKS_MAX: usize = 4_096;
 /// The interval between digests of the node, with which a replay verifies itself.
 const DIGEST_INTERVAL_NS: u64 = 1_000_000_000;
-/// The number of observations after which the first digest is recorded, even in a short run.
+/// The number of observations at which a digest is recorded early, so that a short run has one too.
 const FIRST_DIGEST: u64 = 64;
 /// A file is full once its steps take `limit / PARTS` bytes, and at least as many as its checkpoint.
 const PARTS: u64 = 8;

@@ -80,7 +80,7 @@ impl Schema {
         shared::<F, _>(Self::of::<F>)
     }
 
-    /// Returns a digest that differs between programs that may serialize equal states differently.
+    /// Returns a digest of the state's shape.
     pub(crate) fn layout(&self) -> u64 {
         digest(&self.state)
     }
@@ -302,7 +302,7 @@ fn digest(value: &impl Serialize) -> u64 {
 }
 
 /// Encodes a description for another process. Its `shapes` are sent as unknown, in their order, until
-/// it fits into a quarter of a frame.
+/// it fits into both a quarter of a frame and `SENT_BYTES_MAX`.
 fn encode_within<T: Clone + Serialize>(
     description: &T,
     frame_bytes_max: usize,

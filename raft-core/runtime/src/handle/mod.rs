@@ -97,14 +97,14 @@ impl<M: Replicated> Handle<M> {
         Admin::new(self.0.port.clone(), M::VERSION)
     }
 
-    /// Returns the id of the server in this process, or `None` for a handle from `connect`.
+    /// Returns the id of the server in this process, or `None` for a handle without a replica.
     #[must_use]
     pub fn node(&self) -> Option<NodeId> {
         self.0.server.as_ref().map(|(node, _)| *node)
     }
 
     /// Returns the address that the server in this process advertises, with the real port if it was
-    /// configured with port 0. Returns `None` for a handle from `connect`.
+    /// configured with port 0. Returns `None` for a handle without a replica.
     #[must_use]
     pub fn address(&self) -> Option<&str> {
         self.0.server.as_ref().map(|(_, address)| address.as_str())

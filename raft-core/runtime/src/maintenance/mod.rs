@@ -117,7 +117,8 @@ impl Maintenance {
     }
 
     /// Checks a backup like [`Maintenance::verify`], and then loads it into `machine` as a restored
-    /// server would. That needs as much memory as the state.
+    /// server would. That needs as much memory as the state. A state machine on disk loads nothing,
+    /// because that would overwrite its database.
     ///
     /// # Errors
     /// Returns an error in the same cases as `verify`, or if `machine` cannot load the state.
@@ -203,7 +204,7 @@ impl Maintenance {
     /// Returns what [`Maintenance::recover`] would do with these directories, and changes nothing.
     ///
     /// # Errors
-    /// Returns an error in the same cases as `recover`.
+    /// Returns an error in the same cases as `recover`, except that no state is loaded.
     pub fn plan_recovery(&self, dirs: &[impl AsRef<Path>]) -> Result<Recovery> {
         let mut nodes = self.open_survivors(distinct(dirs)?)?;
         Ok(Plan::new(&mut nodes, self.gap)?.report())

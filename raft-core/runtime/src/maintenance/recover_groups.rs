@@ -194,7 +194,8 @@ fn is_in_service(replica: &Stopped<'_>) -> bool {
     disk.disabled.is_none() && !disk.lost_data && disk.configuration.is_member(disk.node)
 }
 
-/// Drops the replicas that the most up-to-date one with data does not know as members.
+/// Drops the replicas that the most up-to-date one with data does not know as members, unless their
+/// history is unrelated. Drops all replicas if none has data.
 fn retain_members(replicas: &mut Vec<&mut Stopped<'_>>) {
     let with_data = replicas.iter().filter(|replica| {
         !replica.disk.lacks_data && !replica.disk.configuration.is_witness(replica.disk.node)

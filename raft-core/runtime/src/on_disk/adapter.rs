@@ -17,7 +17,7 @@ use crate::boundary::contain;
 /// The [`Machine`] type of the handles of a [`DiskMachine`], as in `Handle<OnDisk<M>>`.
 pub struct OnDisk<M> {
     machine: M,
-    /// Blows if an operation fails that no entry has caused, which ends the replica.
+    /// Blows if `checkpoint`, `commit`, `export` or `import` fails, which ends the replica.
     fuse: Fuse,
     /// Blows if an entry fails. The latest commit is intact, and an import replaces the transaction.
     entry_fuse: Fuse,

@@ -27,9 +27,11 @@ pub type DiskResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 /// - From `query`, the error goes to the caller, and the replica continues.
 /// - From `apply`, `session_ended` or `replicated_tick`, it stops the state machine like a panic. The
 ///   server keeps running, so that an operator can restart it or skip the entry.
-/// - From any other method, it stops the group with [`Error::Database`](crate::Error::Database).
+/// - From any other method except `export_for_comparison`, it stops the group with
+///   [`Error::Database`](crate::Error::Database).
 ///
-/// The provided methods mean the same as those of [`Machine`](crate::Machine).
+/// Apart from `export_for_comparison`, the provided methods mean the same as those of
+/// [`Machine`](crate::Machine).
 ///
 /// `docs/build/on-disk.md` has an example.
 pub trait DiskMachine: Send + 'static {

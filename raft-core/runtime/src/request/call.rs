@@ -55,7 +55,7 @@ pub(crate) struct CallOptions {
     pub(crate) level: ReadLevel,
 }
 
-/// Whether a request can change anything, which determines its result if the engine disappears.
+/// Whether the outcome of a request is reported as unknown if the engine disappears.
 #[derive(Clone, Copy)]
 pub(crate) enum Effect {
     None,
@@ -176,7 +176,8 @@ impl<T, Kind> Call<T, Kind> {
     ///   not run the handle for the call's timeout or the default one, and for at least 3 seconds.
     ///   A single-threaded executor needs only the thread that last ran the handle. Other threads
     ///   outlast its pauses, up to the timeout that the caller has set.
-    /// - After the default timeout inside the server's own state machine, even if the call has none.
+    /// - Inside the server's own state machine, 3 seconds after the default timeout, unless the caller
+    ///   has set a timeout.
     pub fn wait(self) -> Result<T> {
         let timeout = match self.options.timeout {
             Timeout::After(timeout) => Some(timeout),

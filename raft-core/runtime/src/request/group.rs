@@ -157,7 +157,8 @@ pub struct GroupInfo {
     pub voters: Vec<NodeId>,
     /// The learners, as the group's replicas have last reported them.
     pub learners: Vec<NodeId>,
-    /// The hosts that have a replica or have lost one. A former member remains until it deletes its data.
+    /// The hosts that have a replica or have lost one. A former member remains until it deletes or
+    /// loses its data, or leaves the cluster.
     pub hosts: Vec<NodeId>,
     /// The hosts that are to become members, or are rebuilding a lost replica.
     pub joining: Vec<NodeId>,

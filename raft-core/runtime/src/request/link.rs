@@ -10,7 +10,7 @@ use crate::{Replicated, Result};
 pub(crate) struct Link<M: Machine> {
     pub(crate) mailbox: Arc<Mailbox<Request<M>>>,
     pub(crate) port: Port,
-    /// The id and the address of the server in this process, if there is one.
+    /// The id and the address of the server in this process, if the handle has a replica there.
     pub(crate) server: Option<(NodeId, String)>,
 }
 

@@ -90,7 +90,7 @@ impl<T> Mailbox<T> {
         }
     }
 
-    /// Queues a request, unless the queue is full or closed.
+    /// Queues a request, unless the queue is full or closed, or the call would block its own engine.
     pub(crate) fn push(&self, request: T) -> Result<()> {
         self.doorbell.note_call()?;
         self.push_below(CALLS_MAX, request)

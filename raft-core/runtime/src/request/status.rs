@@ -15,7 +15,7 @@ pub enum Health {
     NotMember,
     /// The server has no contact with a leader or, as the leader, with a majority.
     NoLeader,
-    /// The server's state machine is far behind the leader's, or the server has yet to get its vote.
+    /// The server or one of its named replicas is catching up, or the server has yet to get its vote.
     CatchingUp,
     /// The server's disk is nearly full.
     DiskLow,
@@ -23,7 +23,8 @@ pub enum Health {
     Failed,
     /// The server's data is corrupt. The repair starts once the other members have a quorum.
     Damaged,
-    /// The server has set its corrupt data aside, and is being rebuilt from its peers.
+    /// The server or one of its named replicas has lost its data, and has yet to be rebuilt from its
+    /// peers.
     Repairing,
     /// The server's disk or state machine has stopped making progress.
     Stalled,

@@ -26,7 +26,7 @@ use crate::{
 
 /// The most bytes that are read from one connection before the others have had their turn.
 const READ_BYTES: usize = 64 << 10;
-/// The most connections and bytes that are read before the engine acts on them.
+/// The numbers of connections and bytes after which reading pauses, so that the engine can act.
 const BATCH_CONNECTIONS: usize = 1_024;
 const BATCH_BYTES: usize = 1 << 20;
 /// The time after which a handshake must make room for a new connection at a limit.

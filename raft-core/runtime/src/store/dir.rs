@@ -106,7 +106,8 @@ impl Dir {
         self.write_checked(name, pieces, Lifetime::Durable, |_| Ok(()))
     }
 
-    /// Creates a file like [`Dir::write`], and calls `check` with the length of each write first.
+    /// Creates a file like [`Dir::write`], but syncs it only if `lifetime` requires that. Calls `check`
+    /// with the length of each write first.
     pub(super) fn write_checked<B: AsRef<[u8]>>(
         &self,
         name: &str,

@@ -123,7 +123,7 @@ pub enum StoreError {
         /// The difference, and how to make the change safely.
         cause: String,
     },
-    /// Another process has locked the directory.
+    /// The directory is already locked, by this process or another.
     #[error("another server runs on {dir}; stop it, or name another directory with --data")]
     #[non_exhaustive]
     InUse {

@@ -23,7 +23,8 @@ use super::{
 const KIND_SHIFT: u32 = 62;
 const JOURNAL: u64 = 1;
 const RECORD: u64 = 2;
-/// The most memory for the newest entries of a named group while it is loaded, in bytes.
+/// The most memory for the newest entries of a named group while it is loaded, in bytes. A store in
+/// memory has no such limit.
 const CACHE_BYTES_MAX: u64 = 64 << 10;
 
 /// Returns the id of the group called `name`.
@@ -36,7 +37,7 @@ pub(crate) const fn is_named(id: GroupId) -> bool {
     id.0 >> KIND_SHIFT == JOURNAL
 }
 
-/// Returns whether `key` belongs to the group that `start` replicates.
+/// Returns whether `key` belongs to the group that `start` replicates, or to that of all hosts.
 pub(super) const fn is_unnamed(key: GroupId) -> bool {
     key.0 >> KIND_SHIFT == 0
 }

@@ -187,7 +187,7 @@ impl<R: FnMut(GroupId, LogIndex) -> Result<Entries, StoreError>> StoredData<'_, 
     }
 
     /// Fails if `F` cannot decode a command that it has to apply, or would misread any because of
-    /// `conflict`.
+    /// `conflict`. With `is_same_machine`, an undecodable command counts only if `F` would stop at it.
     fn check_log<F: Format>(
         &mut self,
         schema: &Schema,

@@ -71,7 +71,8 @@ impl Storage {
         self.damage.as_ref()
     }
 
-    /// Returns whether all of the store's data is in the directory, so that it can be set aside.
+    /// Returns whether all of the store's data is known to be in the directory, so that it can be set
+    /// aside. Only `open_or_stand_in` determines that.
     pub const fn is_repairable(&self) -> bool {
         self.repairable_kind.is_some()
     }
@@ -86,7 +87,7 @@ impl Storage {
         self.home.0.path()
     }
 
-    /// Makes every later start fail with `damage`, until the files have been set aside.
+    /// Makes every later start find the corruption `damage`, until the files have been set aside.
     pub fn mark_damaged(&mut self, damage: &StoreError) -> Result<(), StoreError> {
         self.has_ended = true;
         check_present(&self.home)?;
@@ -148,8 +149,9 @@ impl Storage {
         Ok(())
     }
 
-    /// Rewrites the copy of the host record if it is missing, outdated or corrupt. A failure only
-    /// delays that until the next call, because the copy is not needed while the log is intact.
+    /// In a repairable directory, rewrites the copy of the host record if it is missing, outdated or
+    /// corrupt. A failure only delays that until the next call, because the copy is not needed while
+    /// the log is intact.
     pub(super) fn update_copy(&self) {
         let Some(record) = &self.host_record else { return };
         if !self.is_repairable() {
@@ -215,7 +217,7 @@ pub(super) fn check_present(dir: &Dir) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Returns whether a file holds data of the node. Files that others have put there stay in place.
+/// Returns whether a repair sets a file aside. Files that others have put there stay in place.
 fn is_data(name: &str) -> bool {
     [FORMAT_FILE, NEXT_FORMAT_FILE, MANIFEST_FILE, SINGLE_FILE, NOTE_FILE, RESTORED_FILE]
         .contains(&name)

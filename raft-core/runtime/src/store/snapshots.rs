@@ -108,7 +108,8 @@ impl Snapshots {
         Ok(self.dir.open(&file.to_string())?.read(offset, len.into())?.into())
     }
 
-    /// Verifies the next piece of a snapshot file. Returns the file as the error if it is corrupt.
+    /// Verifies the next piece of a snapshot file. Returns the file as the error if it is missing,
+    /// unreadable or corrupt.
     pub fn scrub(&self, scrub: SnapshotScrub) -> Result<SnapshotScrub, SnapshotFile> {
         scrub.step(&self.dir)
     }

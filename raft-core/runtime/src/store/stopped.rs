@@ -50,7 +50,7 @@ pub(crate) struct Stopped<'a> {
     access: Access,
     journal: Journal,
     pub(crate) disk: Inspection,
-    /// The group of all hosts, whose id stands for the name of the cluster.
+    /// The only group or the group of all hosts, whose id stands for the name of the cluster.
     pub(crate) main_group: GroupId,
     pub(crate) host_record: Option<Bytes>,
     /// The engine's record of the replica, if that belongs to a named group.
@@ -129,7 +129,7 @@ impl<'a> Stopped<'a> {
         self.store.state(record_key(id))
     }
 
-    /// Selects the replica of the group `name`, which must have data.
+    /// Selects the replica of the group `name`, which must have a snapshot. It may be a witness.
     pub(crate) fn select_named(&mut self, name: &str) -> Result<(), StoreError> {
         if self.select(group_id(name))? {
             return Ok(());
@@ -137,7 +137,8 @@ impl<'a> Stopped<'a> {
         Err(unusable(&self.home, &format!("it has no replica of the group {name:?} with data")))
     }
 
-    /// Selects the replica of the named group `id`, and returns whether there is one with data.
+    /// Selects the replica of the named group `id`, and returns whether there is one with a snapshot.
+    /// That may be a witness, which has no data.
     pub(crate) fn select(&mut self, id: GroupId) -> Result<bool, StoreError> {
         self.group_record = self.record_of(id)?;
         if self.group_record.is_none() || self.store.state(id)?.is_none() {
@@ -291,7 +292,8 @@ impl<'a> Stopped<'a> {
         self.dir.sync()
     }
 
-    /// Writes a snapshot file that the node ignores until [`Stopped::replace`] refers to it.
+    /// Writes the undo file, or a snapshot file that the node ignores until [`Stopped::replace`] refers
+    /// to it.
     pub(crate) fn stage(
         &self,
         file: SnapshotFile,

@@ -37,7 +37,7 @@ pub struct StorageOptions {
     pub cache_bytes: u64,
     /// The size at which the log starts a new segment file, in bytes.
     pub segment_bytes: u64,
-    /// The free space below which the disk counts as nearly full, in bytes.
+    /// The free space at or below which the disk counts as nearly full, in bytes.
     pub reserve_bytes: u64,
 }
 
@@ -196,8 +196,8 @@ impl Storage {
         self.host_record.clone()
     }
 
-    /// Makes `batches` and a new host record durable with one sync. After an error, nothing more
-    /// can be saved.
+    /// Makes `batches` and a new host record durable with one save of the store. After an error,
+    /// nothing more can be saved.
     pub fn save(
         &mut self,
         batches: &[(GroupId, Box<Batch>)],

@@ -29,7 +29,7 @@ use upkeep::ScrubPosition;
 
 const SECTOR_BYTES: u64 = 512;
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
-/// The largest amount by which a segment grows beyond what a save needs.
+/// The largest amount by which a segment grows beyond what a save and the headroom need.
 const GROWTH_BYTES: u64 = 1 << 20;
 /// The space that is kept free in the newest segment, so that a node can vote and restart while
 /// the disk is full.

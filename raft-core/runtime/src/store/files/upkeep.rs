@@ -7,7 +7,7 @@ use super::{
 };
 use crate::store::{StoreError, dir::unless_busy};
 
-/// The number of bytes that one step of the scrub verifies.
+/// The most bytes that one step of the scrub verifies, unless a single record is larger.
 const SCRUB_BYTES: u64 = 256 << 10;
 
 /// The record at which the scrub continues.
@@ -24,7 +24,7 @@ impl ScrubPosition {
 }
 
 impl Log {
-    /// Starts a new segment if the newest one is full.
+    /// Starts a new segment if the newest one is full, unless the file cannot be created.
     pub(super) fn roll_over(&mut self) -> Result<(), StoreError> {
         if self.end < self.segment_bytes {
             return Ok(());
@@ -45,8 +45,9 @@ impl Log {
         self.manifest.commit(self.extent())
     }
 
-    /// Deletes the oldest segments while they hold little that is needed, or while more than half
-    /// of the log is obsolete. Their live records are first copied to the newest segment.
+    /// Deletes the oldest segments while they hold little that is needed, or while the sealed segments
+    /// exceed `2 * (live bytes + segment_bytes)`. Their live records are first copied to the newest
+    /// segment, until the call has copied `segment_bytes`.
     pub(super) fn remove_old_segments(&mut self) -> Result<(), StoreError> {
         let mut removed = Vec::new();
         let mut copied = 0;

@@ -43,7 +43,8 @@ const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// | `ca.pem` | The certificate of the authority, which is public. |
 /// | `authority.pem` | The authority with its key. It signs the others and must be kept secret. |
 ///
-/// A new authority expires after 30 years. On Unix, only the owner can read the files.
+/// A new authority expires after 30 years. On Unix, only the owner can read a new file, and a renewed
+/// file keeps its permissions.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Certificates {
@@ -297,8 +298,8 @@ fn to_pem(certificate: &[u8]) -> String {
     format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
 }
 
-/// Writes a file that only its owner can read. The file appears in one step, because a running
-/// server may be reading it.
+/// Writes a file that only its owner can read, or with the permissions of the file that it replaces.
+/// The file appears in one step, because a running server may be reading it.
 fn write_secret(path: &Path, text: &str, replaces: bool) -> Result<()> {
     let write = || {
         let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(Path::new(".")))?;

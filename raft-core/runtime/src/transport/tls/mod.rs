@@ -64,10 +64,11 @@ impl Tls {
 
     /// Reads an identity from several files, such as a key, a certificate and an authority.
     ///
-    /// A thread reloads the files within about a second of a change, and the transport then closes
-    /// the connections whose other end is no longer trusted. If the new files cannot be used, the
-    /// thread logs the reason and the earlier identity stays. It also logs a warning every hour
-    /// during the last 30 days of the certificate.
+    /// A thread reloads the files within about a second of a change, and the transport then closes the
+    /// connections whose other end is no longer trusted. If the new files cannot be used, the thread
+    /// logs the reason and the earlier identity stays. It also logs a warning every hour during the
+    /// last 30 days of the certificate. Nothing is reloaded if a path is not a regular file, such as a
+    /// pipe.
     ///
     /// # Errors
     /// Returns an error in the same cases as [`Tls::from_file`].

@@ -113,7 +113,7 @@ struct Reloader {
     loaded: Option<String>,
     /// The text at the previous poll.
     previous: String,
-    /// The problem that was logged last.
+    /// The problem at the previous poll, which is not logged again.
     problem: Option<String>,
     warn_at: SystemTime,
 }
