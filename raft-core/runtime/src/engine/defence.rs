@@ -10,9 +10,9 @@ pub enum Defence {
     SlowConnection,
     /// A server closed a connection that lacked a valid certificate.
     UnauthenticatedConnection,
-    /// A server closed a connection with an unexpected node, disk or cluster.
+    /// A connection was rejected because of an unexpected node, disk, cluster or schema.
     ForeignConnection,
-    /// A server rejected a connection because it had too many.
+    /// A server had too many connections, or a peer rejected its dial without a greeting.
     ExcessConnection,
     /// A replica rejected a Raft message.
     MessageRejected,

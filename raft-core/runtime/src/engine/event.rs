@@ -70,7 +70,7 @@ pub enum Level {
     Warn,
     /// An ordinary change, such as an election.
     Info,
-    /// An ordinary change in one of many named groups.
+    /// A frequent event, such as an ordinary change in one of many named groups.
     Debug,
 }
 
@@ -79,10 +79,10 @@ pub enum Level {
 pub enum Queue {
     /// Writes and reads of the log.
     Log,
-    /// Operations on snapshot files.
+    /// Operations on files other than the log, and slow computations on a copy of a state.
     Files,
-    /// Calls into the state machine of a group. The engine emits the next one only after the previous
-    /// one has finished, so any free thread may run it.
+    /// Calls into the state machine of a group. Any free thread may run them, because the engine emits
+    /// one at a time. Only the work that drops a replica may overlap an earlier call.
     Machine(GroupId),
 }
 

@@ -20,7 +20,7 @@ use crate::{
     request::{call::Timeout, changes::PendingChange, port::Port},
 };
 
-/// The pause after an attempt, unless that has made the node a learner.
+/// The pause after an attempt, unless that has made the node a learner or was postponed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after an attempt that has only lacked a connection with a member.
 const POSTPONEMENT: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The sessions of one engine's handles, with their timers and the routing of their responses.
+//! The sessions of one channel, with their timers and the routing of their responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -32,7 +32,7 @@ use crate::{
     util::{earliest, nanos},
 };
 
-/// The maximum number of implicit sessions of one engine.
+/// The maximum number of implicit sessions that one channel has open or opening.
 const IMPLICIT_MAX: usize = 128;
 /// The number of writes in flight that a session is assumed to allow before it is open.
 const USUAL_WINDOW: usize = 64;

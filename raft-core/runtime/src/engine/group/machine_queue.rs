@@ -6,7 +6,7 @@ use raft_core::{Instant, LogIndex, driver::MachineTask, rsm::Format};
 
 use super::work::Task;
 
-/// The minimum interval between batches that no caller waits for.
+/// The time after the start of a batch for which a follower may collect tasks that no caller waits for.
 const COLLECT_NS: u64 = 1_000_000;
 
 pub(super) struct MachineQueue<F: Format> {

@@ -78,9 +78,10 @@ pub(super) enum GroupOutput {
     TypeWarning(String),
     /// The digests of the state, which the host stores for a comparison after the next start.
     State(Bytes),
-    /// The replicated address book has changed.
+    /// The replicated address book, at the start and after each change.
     Addresses(Arc<Book>),
-    /// The node's term, role, configuration or lifecycle has changed, or the findings of comparisons.
+    /// The node's term, role, configuration or lifecycle has changed, or the group's encoding, or the
+    /// findings of comparisons.
     Changed,
     /// The node is now a durable member of a group that it has bootstrapped.
     Bootstrapped,
@@ -150,7 +151,7 @@ pub(super) trait Group: Any + Send {
     /// Returns whether responses wait for the local handle.
     fn has_local_answers(&self) -> bool;
 
-    /// Returns whether any query waits for its result.
+    /// Returns whether any query waits for its result. Clients that predate the runtime do not count.
     fn has_reads(&self) -> bool;
 
     /// Starts to record the steps for [`Group::report_to`].

@@ -55,7 +55,7 @@ impl Admission<'_> {
         choice
     }
 
-    /// Returns a warning if the size limit of a command depends on whether this server or `node` leads.
+    /// Returns a warning if `node` has another frame limit, unless `node` is already connected.
     pub(super) fn compare_frame_limits(
         &self,
         network: &Network,

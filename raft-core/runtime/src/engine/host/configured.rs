@@ -47,7 +47,7 @@ impl Configured {
         }
     }
 
-    /// Returns `recorded` unless it still describes the configuration before the restart.
+    /// Returns `recorded` if it has the timeouts of the present configuration.
     pub(super) fn current(
         &self,
         recorded: Option<ConfiguredTimeouts>,

@@ -20,7 +20,7 @@ use crate::{
     util::lock,
 };
 
-/// The interval between checks of the free space, and between steps of the scrub.
+/// The pause between checks of the free space, and the shortest one between steps of the scrub.
 const CHECK_INTERVAL_NS: u64 = 1_000_000_000;
 /// How many times as long as a slow step of the scrub the log has to itself afterwards.
 const SCRUB_PAUSE_FACTOR: u64 = 9;
@@ -122,7 +122,7 @@ impl Disk {
         StoreError::corrupt(&self.path, cause)
     }
 
-    /// Returns the work that makes every later start fail with `damage`.
+    /// Returns the work that makes later starts find `damage`, until the files have been set aside.
     pub(super) fn mark_damaged(&self, damage: Arc<StoreError>) -> Work {
         self.on_storage(move |storage| storage.mark_damaged(&damage).map(|()| DiskDone::Other))
     }

@@ -39,7 +39,7 @@ pub(super) struct HostRecord {
     /// record before it has its role.
     pub(super) seats: BTreeMap<NodeId, Seat>,
     pub(super) types: Bytes,
-    /// The timeouts with which this server was last configured.
+    /// The latest timeouts with which this server was explicitly configured.
     pub(super) timeouts: Option<ConfiguredTimeouts>,
     /// The digests of the state with which the next start is compared, or nothing.
     pub(super) final_state: Bytes,

@@ -160,7 +160,7 @@ impl Admission {
         self.reserved_bytes
     }
 
-    /// Returns `frame` if it may be handled now. Otherwise [`Admission::pop`] returns it later.
+    /// Returns `frame` if it may be handled now. Otherwise queues the request for [`Admission::pop`].
     pub(super) fn offer(
         &mut self,
         now: Instant,

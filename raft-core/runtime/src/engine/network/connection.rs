@@ -63,9 +63,9 @@ pub(in crate::engine) enum FailureKind {
     Slow,
     /// The other side has no valid certificate.
     Unauthenticated,
-    /// The other side is not the expected node or cluster.
+    /// One side is not the expected node, disk or cluster, or has incompatible types.
     Foreign,
-    /// The server is at a limit.
+    /// The server is at a limit, or has sent a rejection in place of its greeting.
     Excess,
 }
 
@@ -118,7 +118,7 @@ impl fmt::Display for Failure {
 pub(in crate::engine) enum Incoming {
     /// The other side's first frame.
     Handshake(Box<Greeting>),
-    /// A complete core frame, including its header.
+    /// A complete frame of any kind but `CONTROL`, including its header.
     Frame(BytesMut),
     Control(Control),
     Http(page::Request),
@@ -164,11 +164,11 @@ pub(super) struct Connection {
     created_at: Instant,
     received_at: Instant,
     sent_at: Instant,
-    /// When the transport last took bytes, or was given some after it had taken all.
+    /// When the transport last took bytes, or was given some after it had taken all, or a pong arrived.
     progress_at: Instant,
     /// When the oldest frame was sent after which nothing has arrived.
     unanswered_since: Option<Instant>,
-    /// When the oldest bytes arrived after which nothing has been sent.
+    /// When the oldest bytes arrived that still need an acknowledgement.
     unacknowledged_since: Option<Instant>,
 }
 

@@ -104,7 +104,8 @@ pub(in crate::engine) struct LinkLimits {
 pub(in crate::engine) struct ConfiguredTimeouts {
     /// `None` if the configuration sets no timeouts.
     pub(in crate::engine) timeouts: Option<Timeouts>,
-    /// The version of the cluster's settings when the server first ran with these timeouts.
+    /// The version of the cluster's settings when the server first ran with these timeouts, or 0 if the
+    /// server had no record of an earlier configuration.
     pub(in crate::engine) since_version: u64,
 }
 
@@ -117,7 +118,7 @@ pub(in crate::engine) struct Timeouts {
     pub(in crate::engine) check_quorum_ns: u64,
 }
 
-/// A server's report that its data was found corrupt, until its repair is complete.
+/// A server's report that its data is corrupt or lost, until its repair is complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Damage {
     /// The file and the cause, for the operator.
@@ -161,7 +162,7 @@ pub(in crate::engine) struct Acknowledged {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Proposal {
     pub(in crate::engine) members: Vec<NodeId>,
-    /// The position and the digest of the initial data.
+    /// The position of the initial data, and a value that identifies the data, usually its digest.
     pub(in crate::engine) data: (LogPosition, u64),
     /// The encoding of the initial settings.
     pub(in crate::engine) settings: Bytes,
@@ -182,8 +183,8 @@ pub(in crate::engine) enum Control {
     Reply(u64, CommandReply),
     /// Reminds a node of what it has acknowledged, so that it notices if its disk has lost that.
     Acknowledged(Acknowledged),
-    /// Notifies the damaged server with this incarnation that the others have a quorum without it,
-    /// and of its role if it is a member.
+    /// Notifies the damaged server with this incarnation of its former role, if that is known. A server
+    /// that still waits also learns that the others have a quorum without it.
     Rebuild(Incarnation, Option<Seat>),
     /// Asks the leader for an entry after this index, at which the sender can take a snapshot.
     NeedsEntryAfter(LogIndex),

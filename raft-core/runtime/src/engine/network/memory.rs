@@ -10,7 +10,7 @@ use crate::engine::ConnectionId;
 /// The unsent bytes of one connection above which its requests wait.
 const OUTPUT_BYTES: usize = 4 << 20;
 /// The unsent bytes of one connection above which it is not read. Until then, it can still keep its
-/// sessions alive.
+/// sessions alive, unless the memory for responses is exhausted.
 const OUTPUT_BYTES_MAX: usize = 32 << 20;
 /// The bytes of waiting requests of one connection above which it is not read.
 const WAITING_BYTES_MAX: usize = 4 << 20;

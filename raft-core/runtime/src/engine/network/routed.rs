@@ -13,7 +13,8 @@ pub(in crate::engine) const ROUTE_BYTES: usize = 16 + HEADER_BYTES;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) struct Route {
     pub(in crate::engine) group: GroupId,
-    /// The client's number for the handle that sends a request. The response repeats it.
+    /// The client's number for the handle that sends a request. The response repeats it. A frame of a
+    /// snapshot transfer has 0.
     pub(in crate::engine) channel: u64,
 }
 
@@ -80,7 +81,7 @@ pub(in crate::engine) enum GroupSignal {
     Wake,
     /// The sender's replica, which has this incarnation, asks the leader to make it a voter.
     Join(Incarnation),
-    /// The encoded schema of the sender's replica, in response to each request of an empty one.
+    /// The encoded schema of the sender's replica, for a replica that wants to enter the group.
     Schema(Bytes),
     /// The sender's empty replica, which has this incarnation, asks the leader for an invitation.
     Application(Incarnation),
@@ -112,7 +113,7 @@ pub(in crate::engine) struct Invitation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) enum Report {
     Nothing,
-    /// The host has a replica that is not open, so its contents are unknown.
+    /// The group may exist, because the host has a replica that is not open, or uses a catalogue.
     Unopened,
     /// The replica is empty, and wants to create the group with these members and encoded settings.
     Creating {
@@ -125,7 +126,7 @@ pub(in crate::engine) enum Report {
         members: Vec<(NodeId, Incarnation)>,
         settings: Bytes,
     },
-    /// The group exists, and has changed since its creation.
+    /// The group exists, and has changed since its creation or has yet to send the host its data.
     Established,
 }
 

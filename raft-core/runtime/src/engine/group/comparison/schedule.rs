@@ -22,7 +22,7 @@ pub(super) struct Schedule {
     is_enabled: bool,
     /// The term as leader to which the times belong.
     term: Term,
-    /// The time of the previous comparison in `term`, or of the election.
+    /// The time of the previous automatic comparison in `term`, or of the election.
     compared_at: Instant,
     /// The applied index at the previous comparison that this schedule has started.
     compared_index: LogIndex,

@@ -330,7 +330,7 @@ impl Host {
     }
 
     /// Passes a Raft message to its replica. Returns `false` if the replica rejects it, or if it is for
-    /// a named group and this host runs none.
+    /// a named group and this host has ended or does not support named groups.
     fn deliver(&mut self, now: Instant, network: &mut Network, envelope: Envelope) -> bool {
         if is_named(envelope.group) {
             self.dispatch(now, network).is_some_and(|mut groups| groups.on_message(envelope))

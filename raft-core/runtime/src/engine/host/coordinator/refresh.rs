@@ -95,7 +95,7 @@ impl Host {
         self.configured.compare(now, main, peers, &mut self.record.timeouts, outbox);
     }
 
-    /// Decides which nodes to dial, and forgets the addresses of the others.
+    /// Decides which nodes to dial, and forgets the learned addresses that are no longer needed.
     fn choose_peers(&mut self, now: Instant, network: &mut Network, members: &[NodeId]) {
         let me = self.node().id();
         let mut needed: BTreeSet<NodeId> = members.iter().copied().collect();

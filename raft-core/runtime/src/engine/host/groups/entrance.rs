@@ -31,7 +31,7 @@ use crate::{
 };
 
 pub(super) enum Entrance {
-    /// The replica is a member, or is about to be added by an operator.
+    /// The replica asks for no role: it is a member, has been removed, or waits for an operator.
     Done,
     /// The replica is empty, and accepts at most requests for its vote.
     Outside(Box<Application>),
@@ -52,7 +52,7 @@ pub(super) struct Application {
     /// `None` while the replica waits for nothing but a change of its row or a message.
     rounds: Option<Rounds>,
     invitation: Option<Invitation>,
-    /// A request for a vote from an initial member that has seen the row first.
+    /// The latest request for a vote or pre-vote that the replica could not accept yet.
     early_request: Option<Envelope>,
     /// Whether the replica has asked to join before a restart.
     was_joining: bool,

@@ -91,7 +91,7 @@ impl Member {
         self.idling.state == State::Awake
     }
 
-    /// Returns whether the replica has had its turn in the queue of wakes since it was opened.
+    /// Returns whether the replica has been woken, or has gone idle, since it was opened.
     pub(super) fn has_woken(&self) -> bool {
         self.idling.state != State::Opened
     }

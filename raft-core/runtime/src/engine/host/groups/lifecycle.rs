@@ -59,7 +59,7 @@ pub(super) struct Entry {
     pub(super) stage: Stage,
     /// `None` unless the replica has been started, and can start again during a repair.
     pub(super) release: Option<Release>,
-    /// The number of saves and other jobs of this replica that have not finished.
+    /// The number of unfinished saves and other jobs of this replica, except those that load it.
     pub(super) in_flight: usize,
     pub(super) is_ready: bool,
     pub(super) timer: Option<Instant>,

@@ -47,7 +47,8 @@ pub(super) struct Member {
     other_groups: u32,
     /// The version to which this replica is to raise the group that it has created, or 0.
     pub(super) initial_version: u32,
-    /// The version of the group's settings when the replica first ran with the host's timeouts.
+    /// The version of the group's settings when the replica first ran with the host's timeouts, or a
+    /// later one that another replica has reported. It is 0 if neither is known.
     pub(super) configured_since: u64,
     /// The latest term whose leader has been notified of `configured_since`.
     notified_term: Term,

@@ -42,7 +42,7 @@ pub(super) struct Record {
     pub(super) is_given_up: bool,
     /// The application version with which this replica has created its group, or 0.
     pub(super) initial_version: u32,
-    /// The timeouts with which the host was configured when it last opened the replica.
+    /// The latest explicitly configured timeouts with which the host has opened the replica.
     pub(super) timeouts: Option<ConfiguredTimeouts>,
     /// The index of the replica's newest configuration, unless it is empty or that is unknown.
     pub(super) configuration_index: Option<LogIndex>,

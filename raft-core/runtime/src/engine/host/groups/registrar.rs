@@ -15,11 +15,12 @@ const BATCH_BYTES_MAX: u64 = 64 << 10;
 pub(in crate::engine::host) enum Mode {
     /// This host has not caught up with the group of all hosts since its start.
     Unknown,
-    /// An earlier release has created the cluster, and its version has not been raised.
+    /// The hosts replicate no catalogue, for example because an earlier release has created the cluster
+    /// and its version has not been raised.
     Legacy,
     /// The catalogue is in use, but this host's copy may be older than the host's start.
     Stale,
-    /// This host's copy includes all changes that the host has ever made.
+    /// This host's copy includes all changes that were committed before the host's start.
     Current,
 }
 

@@ -2,7 +2,7 @@
 
 use raft_core::{Instant, Options};
 
-/// The number of rounds after which the pause stops doubling.
+/// The number of times that the pause between rounds doubles.
 const BACKOFF_ROUNDS_MAX: u32 = 3;
 /// The round at which a replica logs why it still waits.
 const WARNING_ROUND: u32 = 4;

@@ -49,9 +49,9 @@ pub(super) struct Table {
     pub(super) stored: BTreeMap<GroupId, Stored>,
     /// The names of the groups whose replica this host has lost, until its successor has its role.
     pub(super) lost: BTreeMap<GroupId, String>,
-    /// The names of the groups whose replica has failed or diverged, until it is closed or reopened.
+    /// The names of the groups whose replica was failed or diverged after its latest turn.
     pub(super) faulty: BTreeMap<GroupId, String>,
-    /// The stored replicas that have not caught up with their leader since they were opened.
+    /// The running replicas for which their group still waits after a restart.
     pub(super) behind: BTreeSet<GroupId>,
     /// The names of the groups that a drain moves to this host, until they enter their rows.
     pub(super) invited: BTreeMap<GroupId, String>,
