@@ -32,7 +32,7 @@ pub enum Rejected {
     /// The payload is larger than `Options::entry_bytes_max`.
     TooLarge,
     /// `Options::proposals_max` accepted proposals are not yet applied, or the queue of deferred
-    /// proposals has reached `Options::deferred_max`.
+    /// proposals has reached `Options::deferred_max` or `Options::deferred_bytes_max`.
     QueueFull,
     /// The in-memory log is full of entries that are not yet durable (or, for a proposal, not yet
     /// committed), the driver reported through `Input::Capacity` that its storage is full, or
@@ -51,7 +51,8 @@ pub enum Rejected {
     WrongIncarnation,
     /// The message is addressed to a different node.
     NotForUs,
-    /// The sender is not in the configuration, or has this node's own id.
+    /// The sender, or the peer in `Input::Unreachable`, is not in the configuration or has this
+    /// node's own id.
     UnknownSender,
     /// The input is a reply from an older term, or a response to a request that is no longer
     /// pending.
@@ -65,7 +66,8 @@ pub enum Rejected {
     /// The write acknowledgement belongs to a different store, node or boot.
     ForeignAck,
     /// `Applied` or `ApplyFailed` names an index that was never emitted for applying, or that the
-    /// state machine cannot have reached because it has failed.
+    /// state machine cannot have reached because it has failed. `ApplyFailed` is also rejected for an
+    /// index that is already applied.
     AppliedTooFar,
     /// The node has an empty disk and belongs to no group yet, or it was removed from its group.
     NotInGroup,
@@ -74,7 +76,8 @@ pub enum Rejected {
     /// The node is [quarantined](crate::Lifecycle::Quarantined), or it received a vote request
     /// after joining and cannot vote yet.
     Quarantined,
-    /// A leadership transfer is in progress. Retry at the transfer target.
+    /// A leadership transfer is in progress, or is due because the leader has become a witness. Retry
+    /// at the next leader.
     Transferring,
     /// Too many committed entries are waiting for the state machine to apply them.
     ApplyQueueFull,
@@ -253,8 +256,8 @@ pub enum ProposeError {
     },
     /// This node is [quarantined](crate::Lifecycle::Quarantined). Retry at another node.
     Quarantined,
-    /// A leadership transfer is in progress. Retry at the target, or here after an election
-    /// timeout.
+    /// A leadership transfer is in progress, or is due because the leader has become a witness. Retry
+    /// at the target, or here after an election timeout.
     Transferring {
         /// The target of the leadership transfer, if known.
         to: Option<NodeId>,
@@ -277,9 +280,9 @@ pub enum ProposeError {
         /// The limit in bytes, from `Options::entry_bytes_max`.
         max: u64,
     },
-    /// Too many proposals of this priority are pending. Retry after earlier ones have been applied.
+    /// Too many proposals are pending. Retry after earlier ones have been applied.
     QueueFull {
-        /// The priority whose queue is full.
+        /// The priority of the rejected proposal.
         priority: Priority,
     },
     /// The leader is applying backpressure. Retry later.
@@ -582,7 +585,8 @@ impl fmt::Display for HaltReason {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum UnknownReason {
-    /// The node lost leadership and did not learn in time whether the entry was committed.
+    /// The node lost leadership and did not learn the outcome in time, or an operation's entry was
+    /// compacted before the node could check it.
     LeadershipLost,
     /// A snapshot from a leader covers the entry's index, so the node cannot tell which entry was
     /// committed there.
@@ -591,8 +595,8 @@ pub enum UnknownReason {
     Halted,
     /// The node was shut down.
     Shutdown,
-    /// The state machine failed at an earlier entry and applies nothing more until the node
-    /// restarts.
+    /// The state machine failed at this entry or an earlier one, and applies nothing more until the
+    /// node restarts.
     ApplyHalted,
 }
 
@@ -601,7 +605,8 @@ pub enum UnknownReason {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum ReadFailure {
-    /// This node lost leadership or, if it is a follower, lost its leader. Retry at the new leader.
+    /// This node was disabled, lost leadership or, if it is a follower, lost its leader. Retry at the
+    /// new leader.
     LeadershipLost,
     /// A leadership transfer has started. Retry at the target, or here later.
     Transferring {

@@ -100,8 +100,8 @@ pub enum Answer<R, A> {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Never {
-    /// The encoded command exceeds the size limit. This is also reported when the answer is too
-    /// large for a frame.
+    /// The encoded request exceeds the size limit. This is also reported when the answer is too large
+    /// for a frame.
     TooLarge {
         /// The size limit, in bytes.
         max: u64,

@@ -272,7 +272,8 @@ where
     /// Runs a linearizable query on the state machine and returns its answer.
     ///
     /// # Errors
-    /// Returns [`NoAnswer`] if no server answers the query within the client's timeout.
+    /// Returns [`NoAnswer`] if the query is rejected or fails, or if no server answers it within the
+    /// client's timeout.
     pub fn read(&mut self, query: M::Query) -> Result<M::Answer, NoAnswer> {
         self.session.read((), ReadRequest::default(), query, self.deadline());
         self.await_read()

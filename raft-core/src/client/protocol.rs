@@ -165,7 +165,8 @@ pub type FrameOf<M> = Frame<
 pub enum Garbage {
     /// The frame's body has this many bytes, which exceeds the local limit.
     TooLong(usize),
-    /// The frame is malformed, or was sent by a newer release and is not understood by this one.
+    /// The frame cannot be serialized, is malformed or nested too deeply, or was sent by a newer
+    /// release and is not understood by this one.
     Meaningless,
 }
 
@@ -219,8 +220,9 @@ mod codec {
     impl<C: Serialize, Q: Serialize, R: Serialize, A: Serialize> Frame<C, Q, R, A> {
         /// Encodes the frame with a body of at most `bytes_max` bytes.
         ///
-        /// A response that does not fit or cannot be serialized is replaced by a short one. For a
-        /// write that is [`Response::ReplyLost`], because the write has been applied.
+        /// A successful response to a client's request that does not fit or cannot be serialized is
+        /// replaced by a short one. For a write that is [`Response::ReplyLost`], because the write
+        /// has been applied.
         ///
         /// # Errors
         /// [`Garbage::Meaningless`] if a value of the state machine cannot be serialized, and

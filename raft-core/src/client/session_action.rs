@@ -21,7 +21,7 @@ pub enum SessionEnd {
     Expired,
     /// The client closed the session.
     Closed,
-    /// The session could not be opened before the deadline.
+    /// The session could not be opened before the deadline, or the request to open it failed.
     NotOpened,
     /// The session could not be opened, because the group has reached its session limit.
     TooMany,

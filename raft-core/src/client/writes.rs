@@ -41,14 +41,14 @@ pub(super) struct AbandonedWrite<K> {
 pub(super) struct Writes<C, K> {
     /// The writes that have no serial yet, by position.
     queued: SortedQueue<u64, PendingWrite<C, K>>,
-    /// One slot for each assigned serial above `acknowledged`. A slot is empty if its reply has
-    /// arrived out of order.
+    /// One slot for each assigned serial above `acknowledged`. A slot is empty if its write has ended
+    /// before an earlier one.
     numbered: VecDeque<Option<PendingWrite<C, K>>>,
     /// The deadlines of the callers that still wait, each with the position of its write.
     deadlines: SortedQueue<(Instant, u64), ()>,
     last_position: u64,
     window: u64,
-    /// The highest serial number up to which all replies have arrived.
+    /// The highest serial number up to which every write has been answered or given up.
     acknowledged: u64,
     /// The sequence numbers of commands that are held back because the group has lowered its limit
     /// on a session's unacknowledged writes.
@@ -158,8 +158,8 @@ impl<C, K> Writes<C, K> {
         }
     }
 
-    /// Removes a write whose outcome is final, and advances the acknowledged sequence number if
-    /// possible. Returns the write's caller, if it is still waiting.
+    /// Removes a write that was answered or given up, and advances the acknowledged sequence number
+    /// if possible. Returns the write's caller, if it is still waiting.
     pub(super) fn complete(&mut self, serial: u64) -> Option<K> {
         let write = self.slot(serial)?.take()?;
         if let Some(at) = write.deadline {

@@ -156,8 +156,8 @@ pub enum JournalError {
     /// The file is empty, which a journal never is, so the disk has lost it. Remove the node from
     /// its group and add it again with a new incarnation.
     Empty,
-    /// A record that was durable is corrupt. Restore the file's exact contents, or remove the node
-    /// from its group and add it again with a new incarnation.
+    /// A record that was durable is corrupt or missing. Restore the file's exact contents, or remove
+    /// the node from its group and add it again with a new incarnation.
     Damaged {
         /// The byte offset of the corrupt record.
         at: u64,

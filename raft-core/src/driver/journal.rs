@@ -445,7 +445,8 @@ impl Journal {
     }
 
     /// Drops the entries up to and including `upto`, as [`crate::Output::CompactTo`] allows. Once
-    /// more than half of a single-file journal is obsolete, the next batch rewrites it.
+    /// more than half of a single-file journal is obsolete, beyond a small allowance, the next batch
+    /// rewrites it.
     ///
     /// # Errors
     /// Returns [`DriverError::NotCovered`] if no recorded snapshot covers `upto`. The journal is
@@ -632,8 +633,8 @@ impl Journal {
         self.snapshots.known.iter().find(|known| known.meta == *meta)
     }
 
-    /// Records that the snapshot from an [`crate::Output::InstallSnapshot`] has been installed,
-    /// which makes older snapshots garbage. Returns the input to pass to the node.
+    /// Records that the snapshot from an [`crate::Output::InstallSnapshot`] has been installed, so
+    /// that older snapshots can become garbage. Returns the input to pass to the node.
     #[must_use]
     pub fn installed(&mut self, meta: &SnapshotMeta) -> Input {
         self.applied = self.applied.max(meta.index());

@@ -102,8 +102,8 @@ impl core::error::Error for ForkError {}
 /// otherwise restart at 0.
 ///
 /// # Errors
-/// Returns a [`ForkError`] if the copy is invalid, blank or from a witness, or if the new identity
-/// is not acceptable.
+/// Returns a [`ForkError`] if the copy is invalid, blank or from a witness, if the new identity is
+/// not acceptable, or if the copy has reached a limit on terms, indexes or recoveries.
 pub fn fork(options: &Options, mut boot: Boot, to: Fork) -> Result<Forked, ForkError> {
     check_boot(options, &boot).map_err(ForkError::Boot)?;
     let old = boot.hard_state.clone();

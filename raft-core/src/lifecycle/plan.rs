@@ -76,8 +76,8 @@ impl RecoveryPlan {
     /// operator must set it to `true` to accept the risk.
     ///
     /// # Errors
-    /// Returns a [`PlanError`] if the survivors do not belong together, one of them is unusable, or
-    /// none has data.
+    /// Returns a [`PlanError`] if the survivors do not belong together, one of them is unusable or
+    /// listed twice, or none has data.
     pub fn choose(survivors: &[Inspection], plan_id: u64) -> Result<Self, PlanError> {
         check_same_history(survivors)?;
         let is_unusable = |disk: &&Inspection| disk.disabled.is_some() || disk.lost_data;

@@ -26,8 +26,8 @@ pub(crate) struct Skip {
     pub(crate) target: LogIndex,
     /// The digest that the target must have for the skip to apply.
     pub(crate) digest: u64,
-    /// Whether the target was emitted to the state machine as skipped, in this boot or (according
-    /// to the driver) in an earlier one.
+    /// Whether the target was emitted to the state machine as skipped, in this boot or (according to
+    /// the driver) in an earlier one. Also set once the state machine is past the skip.
     pub(crate) honoured: bool,
     /// Whether the state machine is past both the target and the skip, so that the skip matters
     /// only to other nodes.

@@ -305,7 +305,7 @@ impl Tail {
         }
     }
 
-    /// Implements [`Tail::slice`] for a range that is not exactly one run.
+    /// Implements [`Tail::slice`] in the general case.
     #[inline(never)]
     fn gather(
         &self,

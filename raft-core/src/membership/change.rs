@@ -36,7 +36,7 @@ use crate::{
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ConfigChange {
     /// An optional precondition. If it does not hold, the change fails with
-    /// [`ChangeError::ConfigMismatch`].
+    /// [`ChangeError::ConfigMismatch`], unless the change is already in effect.
     pub expect: Option<ConfigExpect>,
     /// The change to make.
     pub action: ConfigAction,
@@ -111,7 +111,7 @@ pub enum ConfigAction {
     /// Current voters that are not listed leave the group.
     ///
     /// In a joint configuration, listing exactly the old voters reverts the change in progress. The
-    /// nodes that it added remain as learners.
+    /// nodes that it added remain as learners, up to the limit on learners.
     ReplaceVoters {
         /// The new voters, in ascending order.
         voters: Vec<NodeId>,
@@ -165,10 +165,10 @@ pub enum ChangeError {
     },
     /// The leader has not yet committed an entry of its own term. Retry shortly.
     NoQuorumInTerm,
-    /// An earlier change is not yet committed, or the configuration is joint. Retry when that
-    /// change has finished.
+    /// An earlier change is not yet committed, the configuration is joint, or a pending `AddVoter` is
+    /// repeated while many changes are pending. Retry when that change has finished.
     ChangeInProgress {
-        /// The log index of the earlier change's newest entry.
+        /// The log index of the newest configuration, or of an uncommitted settings entry.
         index: LogIndex,
     },
     /// The precondition in [`ConfigChange::expect`] does not hold.
@@ -199,13 +199,12 @@ pub enum ChangeError {
     LifeUnknown(NodeId),
     /// The node has not caught up. Retry later, or use `AddVoter`, which waits for it.
     NotReady(Readiness),
-    /// The leader cannot remove its own vote or data in a single-step change. Transfer leadership
-    /// first.
+    /// `Remove`, `Demote` or `ToWitness` names the leader itself. Transfer leadership first.
     CannotRemoveLeader,
-    /// Too few of the voters in the new configuration are responsive. [`ConfigChange::force`]
-    /// overrides this check.
+    /// Too few of the voters in the new configuration are responsive, able to vote and able to store
+    /// the data. [`ConfigChange::force`] overrides this check.
     WouldBreakQuorum {
-        /// The number of those voters that have responded recently, counting the leader itself.
+        /// The number of those voters that pass the check, which may include the leader itself.
         responsive: usize,
         /// The number of responsive voters required.
         needed: usize,

@@ -52,8 +52,8 @@ pub struct ConfigurationParts {
     /// Whether the joint configuration remains until a `LeaveJoint` change, instead of being left
     /// automatically.
     pub explicit_leave: bool,
-    /// The unsafe recoveries that this group has gone through, oldest first, each with its log
-    /// index.
+    /// The unsafe recoveries and forks that this group has gone through, oldest first, each with its
+    /// log index.
     pub recoveries: Vec<(RecoveryEpoch, LogIndex)>,
 }
 

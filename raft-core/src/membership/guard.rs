@@ -24,7 +24,7 @@ pub enum Readiness {
     /// The peer has an empty disk, but uses an incarnation that previously acknowledged entries.
     /// Remove it, and add it with an incarnation that was never used before.
     Emptied,
-    /// The peer's log or state machine is too far behind.
+    /// The peer's log or state machine is too far behind, or the peer cannot vote yet.
     Lagging {
         /// The peer's match index: the highest index known to be durable there and equal to the
         /// leader's log.

@@ -74,9 +74,9 @@ pub(crate) struct Changes {
     pub(crate) witness_from: Option<LogIndex>,
     /// The highest index whose payload this disk may lack, or 0 if it lacks none.
     pub(crate) stubs: LogIndex,
-    /// Whether the applied index advanced without the state machine executing the entries, because
-    /// this node was a witness or received a snapshot without data. Cleared when the next snapshot
-    /// install is reported.
+    /// Whether the state machine may lack data, because this node was a witness, received a snapshot
+    /// without data, or booted with its state machine behind the snapshot. Cleared when the next
+    /// snapshot install is reported.
     #[cfg_attr(feature = "serde", serde(default, rename = "passed_over"))]
     pub(crate) needs_install: bool,
     /// The index of an uncommitted configuration that removes a copy of the data from a group with

@@ -30,8 +30,8 @@ impl Node {
     /// `options` may be an `Arc`, so that many groups on one host can share a single copy.
     ///
     /// # Errors
-    /// Returns a [`BootError`] if the options are invalid, or if `boot` describes a disk state that
-    /// no crash could have produced.
+    /// Returns a [`BootError`] if the options are invalid or do not fit the disk, or if `boot`
+    /// describes a disk state that no crash could have produced.
     pub fn boot(
         options: impl Into<Arc<Options>>,
         mut boot: Boot,

@@ -198,8 +198,8 @@ impl Node {
         self.hard.term.next().filter(|term| term.0 <= NUMBER_MAX)
     }
 
-    /// Schedules a retry of the vote or pre-vote request to each peer that has not responded
-    /// (thesis §3.3).
+    /// Schedules a retry of the vote or pre-vote request to each voter that has not responded (thesis
+    /// §3.3). Learners are included after a long time without a leader.
     pub(crate) fn repeat_vote_requests(&mut self) {
         let include_learners = self.queries_learners();
         for peer in &mut self.peers {

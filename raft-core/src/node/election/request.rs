@@ -27,7 +27,8 @@ impl Node {
     ///
     /// # Errors
     /// Returns a [`CampaignError`] if the node is halted, is not a follower, is not eligible, is
-    /// bound by a vote promise, or if `min_term` is out of range. The node is unchanged.
+    /// bound by a vote promise on which a lease may depend, or if `min_term` is out of range. The
+    /// node is unchanged.
     pub fn campaign(&mut self, now: Instant, min_term: Term) -> Result<(), CampaignError> {
         match self.step(now, Input::Campaign { min_term }) {
             Ok(_) => Ok(()),

@@ -211,7 +211,7 @@ impl Node {
     }
 
     /// Handles an append from the current leader that starts exactly at the end of the log and
-    /// continues its last term. Returns the envelope as the error otherwise.
+    /// continues its last term. Returns the envelope as the error if the slow path is needed.
     #[inline(always)]
     fn append_entries_fast(
         &mut self,
