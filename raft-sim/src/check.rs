@@ -82,9 +82,10 @@ pub fn fuzz(recipe: &Recipe, seeds: Range<u64>) {
 /// `without` are disabled.
 ///
 /// # Panics
-/// Panics with an explanation if an invariant is violated, if the system panics or hangs, or if
-/// `schedule` cannot be parsed. A schedule without a `format` header also causes a panic if it has an
-/// unknown name, or lists a fault that is never injected.
+/// Panics with an explanation if the run is neither clean nor excused, for example if an invariant
+/// is violated or the system panics or hangs, or if `schedule` cannot be parsed. A schedule without
+/// a `format` header also causes a panic if it has an unknown name, or lists a fault that is never
+/// injected.
 #[track_caller]
 pub fn replay(system: &System, schedule: &str, without: &[OracleId]) {
     let bytes = schedule.as_bytes();
@@ -209,7 +210,7 @@ impl Keeper for Unsaved {
     }
 }
 
-/// Writes `schedule` to `path`, and returns the command that replays it.
+/// Writes `schedule` to `path`, and returns the command that replays it, or an error message.
 fn save(system: &System, schedule: &Schedule, path: &Path) -> String {
     if let Err(error) = files::write(path, write_schedule(schedule).as_bytes()) {
         return format!("the schedule could not be saved: {error}");

@@ -179,7 +179,7 @@ impl Budget {
 pub enum Exhausted {
     /// The search reached the limit on search states, [`Budget::configurations`].
     Configurations,
-    /// The search reached the memory limit, [`Budget::memory_bytes`].
+    /// The check, or the reading of a file, reached the memory limit, [`Budget::memory_bytes`].
     Memory,
     /// The caller's `stop` callback returned `true`.
     Stopped,
@@ -201,7 +201,7 @@ impl fmt::Display for Exhausted {
 pub enum How {
     /// The order claimed by the operations' log indexes was verified.
     Witness,
-    /// Every key was decided by the model's specialized algorithm, without a search.
+    /// Every key was decided by a specialized algorithm, without a search.
     Sorting,
     /// At least one key needed a search. The others may have been decided by the model's
     /// specialized algorithm.
@@ -252,7 +252,9 @@ pub struct Illegal {
     pub ops: Vec<u64>,
     /// The longest valid order of a subset of `ops` that was found, as operation ids.
     pub prefix: Vec<u64>,
-    /// The id of the operation that had to come after `prefix` but could not be placed.
+    /// The id of the operation that had to come after `prefix` but could not be placed. If the
+    /// violation was proven without building an order, `prefix` is empty and this is one of the
+    /// conflicting operations.
     pub stuck: u64,
 }
 
@@ -285,7 +287,8 @@ pub struct Report {
     pub operations: usize,
     /// The number of operations whose outcome is unknown.
     pub unknown_operations: usize,
-    /// The number of keys decided by the model's specialized algorithm, without a search.
+    /// The number of keys decided without a search. For a session guarantee, this is 1 if the
+    /// guarantee holds and otherwise 0.
     pub keys_sorted: usize,
     /// The number of keys that needed a search. This is 0 if the claimed order was verified.
     pub keys_searched: usize,

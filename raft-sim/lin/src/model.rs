@@ -180,12 +180,11 @@ pub trait Model {
         Box::new(Interned::starting(self, history, first))
     }
 
-    /// Builds a state space for `window`, the last operations of a key whose initial state was
-    /// `first`.
+    /// Builds a state space for `window`, some operations of a key whose initial state was `first`.
     ///
     /// The space only needs to distinguish states that the replies in `window` can tell apart. The
-    /// earlier operations in `before` contribute only their operation classes, at the positions
-    /// after those of `window`. The default builds the full space for both sets of operations.
+    /// other operations in `before` contribute only their operation classes, at the positions after
+    /// those of `window`. The default builds the full space for both sets of operations.
     fn space_behind<'a>(
         &'a self,
         window: &[&'a Operation<Self::Call, Self::Reply>],

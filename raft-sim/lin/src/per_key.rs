@@ -28,7 +28,7 @@ pub(super) enum KeyVerdict {
     Legal,
     /// No valid order exists.
     Illegal(Illegal),
-    /// The budget ran out before a decision was reached.
+    /// The budget ran out, or the search was stopped, before a decision was reached.
     OutOf(Exhausted),
 }
 
@@ -147,8 +147,9 @@ fn illegal<K: Debug, C, R>(key: &K, part: &[&Operation<C, R>], stuck: &Stuck) ->
 /// The maximum number of search states for checking a small set of operations.
 const SUBSET_CONFIGURATIONS: u64 = 20_000;
 
-/// Verifies the conflict `core` that a model's specialized algorithm reported, and finds its
-/// longest valid order. Returns `None` if the operations can be ordered after all.
+/// Verifies the conflict `core` that a model's specialized algorithm reported, and finds its longest
+/// valid order. The conflict is trusted if the search ends without a result. Returns `None` if the
+/// operations can be ordered after all.
 ///
 /// The writes that `core` may have observed are included too. They are first given unknown
 /// outcomes, because what they observed themselves is irrelevant to the conflict.
@@ -207,7 +208,7 @@ fn verify_conflict<M: Model>(
 }
 
 /// Checks whether the reply at `position` is impossible whatever the other operations did. If so,
-/// returns a valid order that ends just before it.
+/// returns a valid order that ends just before it, provided that one is found.
 ///
 /// The full search would reach the same verdict, but only after trying every order of the earlier
 /// operations.

@@ -14,8 +14,8 @@ pub enum Quick {
     NotApplicable,
     /// The history is linearizable.
     Ok,
-    /// The history is not linearizable. Holds the positions of a few operations that, together with
-    /// the writes that they observed, have no valid order.
+    /// The history is not linearizable. Holds the positions of operations, usually few, that,
+    /// together with the writes that they observed, have no valid order.
     Illegal(Vec<u32>),
 }
 

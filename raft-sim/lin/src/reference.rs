@@ -100,10 +100,10 @@ impl fmt::Display for Disagreement {
 /// Runs every decision procedure on `history` and compares it with brute force. Returns whether the
 /// history is linearizable.
 ///
-/// The procedures are the full pipeline, the streaming checker, and four variants of the search:
-/// with generic states, with the model's own state space, with the code paths for large histories,
-/// and without lookahead. This also verifies that every returned order is valid and that
-/// explanations are sound.
+/// The procedures are the full pipeline, the streaming checker, the checks of windows, and four
+/// variants of the search: with generic states, with the model's own state space, with the code
+/// paths for large histories, and without lookahead. This also verifies that every returned order is
+/// valid and that explanations are sound.
 ///
 /// # Errors
 /// Returns the first disagreement. An unknown verdict counts as a disagreement.

@@ -555,8 +555,8 @@ impl<'a, M: Mask> Search<'a, M> {
         });
     }
 
-    /// Starts a new list of candidates with the unplaced pending operations that have a reply.
-    /// Returns how many of those operations can jump.
+    /// Starts a new list of candidates with the completed operations that are worth placing next.
+    /// Returns how many of all the unplaced operations in `pending` can jump.
     fn collect_completed(&mut self, awaited: u32, awaited_class: ClassId) -> u32 {
         self.scratch.clear();
         self.pending_classes.clear();

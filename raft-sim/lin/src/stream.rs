@@ -311,8 +311,8 @@ impl<M: Model> Stream<M> {
         }
     }
 
-    /// Processes queued events until it reaches the invocation of an operation whose outcome is not
-    /// yet known.
+    /// Processes queued events until it finds a violation or reaches the invocation of an operation
+    /// whose outcome is not yet known.
     fn process_events(&mut self) -> Progress {
         while self.illegal.is_none() {
             let Some(&event) = self.events.front() else { break };

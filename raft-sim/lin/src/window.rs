@@ -222,7 +222,7 @@ impl<'a, C, R> Window<'a, C, R> {
     }
 
     /// Returns the ids of earlier operations that lead to the start state with index `start`. Among
-    /// equivalent operations, the latest is chosen.
+    /// equivalent operations, the latest that returned before the window is preferred.
     fn path_to(&self, start: usize) -> Vec<u64> {
         let within = self.split.within.len();
         let mut path = Vec::new();

@@ -191,7 +191,7 @@ struct CompileError {
     line: usize,
 }
 
-/// Extracts the errors from the output of `cargo check --message-format=json`.
+/// Extracts the errors that have a location from the output of `cargo check --message-format=json`.
 fn compile_errors(output: &str) -> Vec<CompileError> {
     let parse = |line: &str| {
         let record: Value = serde_json::from_str(line).ok()?;

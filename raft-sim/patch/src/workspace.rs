@@ -105,7 +105,8 @@ impl Workspace {
     }
 }
 
-/// Adds the files at or below `base/path` to `found`, as paths relative to `base`.
+/// Adds the files at or below `base/path` to `found`, as paths relative to `base`. Skips
+/// `IGNORED_DIRECTORIES`.
 fn list_files(base: &Path, path: &Path, found: &mut BTreeSet<PathBuf>) -> Result<(), Error> {
     let full = base.join(path);
     if full.is_file() {

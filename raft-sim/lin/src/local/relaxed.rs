@@ -19,7 +19,7 @@ use crate::{
     space::{ClassId, Space},
 };
 
-/// The maximum number of steps for one window. Following a transition is one step.
+/// The maximum number of steps for one search of a window. Following a transition is one step.
 const STEPS_MAX: u64 = 50_000;
 /// A state space that grows by this many bytes is charged one step, because the states of some
 /// objects, such as queues, grow without bound and take ever longer to copy.

@@ -17,7 +17,7 @@ use crate::{
 
 /// The maximum number of sources of a chosen operation, including indirect ones.
 const SOURCES_MAX: usize = 8;
-/// The maximum number of search states for one window.
+/// The maximum number of search states for one search of a window.
 const CONFIGURATIONS_MAX: u64 = 5_000;
 
 /// The sources of the operations in the latest window, by position. `None` means too many.

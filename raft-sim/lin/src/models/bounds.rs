@@ -6,7 +6,7 @@
 
 use crate::history::Operation;
 
-/// The number of earlier reads with which each read is compared.
+/// The maximum number of earlier reads with which each read is compared.
 const READS_COMPARED: usize = 8;
 
 /// The positive and the negative additions that have reached some point in time.

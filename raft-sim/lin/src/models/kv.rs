@@ -212,7 +212,7 @@ pub struct Lists {
     steps: Vec<Step>,
     tree: Tree,
     /// Whether the history has neither a failed nor an ambiguous compare-and-set. If so, only
-    /// writes are valid in the catch-all state for unobserved lists.
+    /// operations that observe nothing are valid in the catch-all state for unobserved lists.
     no_failed_cas: bool,
     /// Whether a compare-and-set with an unknown outcome may succeed in the catch-all state for
     /// unobserved lists.
@@ -234,7 +234,7 @@ impl Lists {
         Self::build(history, None, first)
     }
 
-    /// Builds the state space. If `before` is given, `history` is the end of a longer history. A
+    /// Builds the state space. If `before` is given, `history` is part of a longer history. A
     /// compare-and-set with an unknown outcome may then succeed in any state that cannot be
     /// distinguished from its expected value.
     fn build(history: &[&Operation], before: Option<&[&Operation]>, first: &[u64]) -> Self {

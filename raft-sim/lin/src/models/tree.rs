@@ -22,7 +22,8 @@ pub(super) struct Tree {
     parents: Vec<StateId>,
     /// For each node, the range of pre-order positions that its subtree occupies.
     spans: Vec<(u32, u32)>,
-    /// For each node, the child of the root whose subtree contains it.
+    /// For each node, the child of the root whose subtree contains it. The root and the catch-all
+    /// state map to themselves.
     branches: Vec<StateId>,
     tokens: FixedSet<u64>,
     /// The last token of each node, excluding the root and the catch-all state.

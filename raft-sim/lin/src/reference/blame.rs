@@ -3,8 +3,9 @@
 use super::{Part, one_key};
 use crate::{Contradiction, cut::truncate_at, history::Operation, model::Model, split::by_key};
 
-/// Returns whether `found` blames the first reply that leaves its key without a valid order, and
-/// whether that operation can have met the reported state, produced by the reported write.
+/// Returns whether `found` blames the first reply that leaves its key without a valid order, and, if
+/// `found.met` is set, whether that operation can have met the reported state, produced by the
+/// reported write.
 pub(super) fn is_true<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],

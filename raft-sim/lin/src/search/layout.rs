@@ -61,9 +61,9 @@ pub(super) struct Layout {
     /// The maximum number of completed operations that are pending at the same time.
     pub(super) slots: usize,
     pub(super) traits: Vec<Traits>,
-    /// For each class, the branch that it needs if it is a read. Used by rule 7.
+    /// For each class, the branch that it needs if it is a read. Used by rules 6 and 7.
     pub(super) needs: Vec<Option<u32>>,
-    /// For each class, the branch that it leads into. Used by rule 7.
+    /// For each class, the branch that it leads into. Used by rules 6 and 7.
     pub(super) supplies: Vec<Option<u32>>,
     /// The class of the operation at each position.
     pub(super) class_of: Vec<ClassId>,

@@ -21,7 +21,7 @@ enum Flaw {
     None,
     /// Operations with an unknown outcome are dropped.
     DropsUnknown,
-    /// An operation with an unknown outcome is treated as completed when its client times out.
+    /// A put or append with an unknown outcome is treated as completed when its client times out.
     ClosesUnknownAtTimeout,
     /// An exhausted budget is reported as linearizable.
     UnknownVerdictIsOk,

@@ -36,7 +36,8 @@ impl Log {
         usize::try_from(index.0.checked_sub(self.base.index.0 + 1)?).ok()
     }
 
-    /// Checks that `index` is within the log and that `entries` follow it consecutively.
+    /// Checks that `index` is the base or within the log, and that `entries` follow it
+    /// consecutively.
     pub(super) fn check(&self, index: LogIndex, entries: &[Entry]) -> Result<(), String> {
         let last = self.last().index;
         if index > last || index < self.base.index {

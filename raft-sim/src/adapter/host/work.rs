@@ -39,8 +39,9 @@ pub enum Work {
     /// kept only if the log contains that entry. As with a save, later work waits until the
     /// snapshot is durable.
     Install(Snapshot),
-    /// Send the newest snapshot to a peer, for a Raft library that does not transfer snapshots
-    /// itself. On the peer, the simulator offers the snapshot to [`compact`](super::Raft::compact).
+    /// Send the snapshot that replaces the start of the log, if there is one, to a peer, for a Raft
+    /// library that does not transfer snapshots itself. On the peer, the simulator offers a snapshot
+    /// beyond the commit index to [`compact`](super::Raft::compact).
     SendSnapshot(NodeId),
     /// Stop the node because of a fatal error. The simulator reports a failure with this reason.
     Halt(String),

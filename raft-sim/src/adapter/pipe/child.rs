@@ -71,7 +71,8 @@ fn spawn(work: impl FnOnce() + Send + 'static) {
     drop(thread::spawn(Box::new(work) as Box<dyn FnOnce() + Send>));
 }
 
-/// Kills the child if one response takes too long. Returns once the child is gone.
+/// Kills the child if one response takes too long. Returns after that, or once the child's state is
+/// dropped.
 fn watchdog(watched: &Weak<ChildState>) {
     let mut last_sequence = 0;
     let mut polls = 0;
@@ -94,8 +95,8 @@ fn watchdog(watched: &Weak<ChildState>) {
 
 /// Reads a child's stderr to the end, and returns the start of the line that best explains its exit.
 ///
-/// That is the last line, where Python prints its error, unless a line starts with `panic:`, which
-/// Go prints before its stack trace.
+/// That is the last non-empty line, where Python prints its error, unless a line starts with
+/// `panic:`, which Go prints before its stack trace.
 fn exit_reason(mut stderr: impl BufRead) -> String {
     let mut reason = String::new();
     let mut line = Vec::new();

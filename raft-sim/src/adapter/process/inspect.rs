@@ -35,8 +35,8 @@ pub struct Told<'a> {
     /// Whether the node is started without being given the label (the number attached by the
     /// proposer) of its last log entry.
     pub no_label: bool,
-    /// Whether the driver omits the entries that the node interprets itself (configuration,
-    /// settings and skip entries).
+    /// Whether the driver omits the entries that the node interprets itself (configuration, settings
+    /// and skip entries) after its snapshot.
     pub no_marks: bool,
     /// This node's own byte limits for its log, if any.
     pub log_bytes: Option<LogBytes>,
@@ -60,7 +60,8 @@ pub struct Told<'a> {
 pub struct Standing {
     /// The node's membership in the group, as far as it knows.
     pub membership: Membership,
-    /// Whether the node takes part in the protocol, rather than being disabled or halted.
+    /// Whether the node takes part in the protocol, rather than being, for example, disabled or
+    /// halted.
     pub running: bool,
     /// Whether the node reports itself as able to serve clients.
     pub live: bool,

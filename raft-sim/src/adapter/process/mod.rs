@@ -128,7 +128,7 @@ pub struct BootRefused(pub String);
 /// An event that the simulator passes to a process.
 #[derive(Clone, Debug)]
 pub enum Input<P: Process> {
-    /// Time has passed. A tick arrives no later than [`Process::deadline`].
+    /// Time has passed. A tick is due at [`Process::deadline`], but a fault can delay it.
     Tick,
     /// A message has arrived from a peer.
     Receive {
@@ -216,8 +216,8 @@ pub enum Input<P: Process> {
         from: NodeId,
         /// The term in which the snapshot was sent.
         term: Term,
-        /// The sender's cluster, group and number of unsafe recoveries, which the receiver checks
-        /// against its own.
+        /// The sender's cluster, group and recovery epoch, which the receiver checks against its
+        /// own.
         origin: Origin,
     },
 }
@@ -230,7 +230,8 @@ pub struct Stepped {
     pub changed: Changed,
     /// The lowest log index that was removed or written, if the log changed.
     pub log_from: Option<LogIndex>,
-    /// The immediate response, if the input was a proposal, a read or an operator request.
+    /// The immediate response to a proposal, a read or an operator request, or the rejection of any
+    /// input.
     pub answer: Option<Answer>,
 }
 
@@ -253,8 +254,7 @@ pub enum Answer {
 /// The outcome of an accepted proposal that was not applied on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// A different entry was committed at the proposal's index, so the proposal will never take
-    /// effect.
+    /// The committed log rules out the proposal's entry, so the proposal will never take effect.
     Superseded,
     /// The proposal may have taken effect, or may still do so. The string names the reason.
     Unknown(&'static str),
@@ -293,7 +293,7 @@ pub enum Effect<P: Process> {
     /// Apply committed entries to the state machine, one at a time. This effect is ordered in the
     /// apply queue.
     Apply {
-        /// The entries, which directly follow those of the previous apply.
+        /// The entries, which directly follow the previous apply or the restored snapshot.
         entries: Vec<Entry>,
         /// The request id of the proposal that created the first entry, if the entries were
         /// proposed on this node. The other entries have consecutive ids.
@@ -362,8 +362,8 @@ pub enum Effect<P: Process> {
         to: NodeId,
         /// The sender's current term.
         term: Term,
-        /// The sender's cluster, group and number of unsafe recoveries, which the receiver checks
-        /// against its own.
+        /// The sender's cluster, group and recovery epoch, which the receiver checks against its
+        /// own.
         origin: Origin,
         /// The metadata of the snapshot to send.
         meta: Box<SnapshotMeta>,
@@ -518,8 +518,8 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
 
     /// Returns opaque bytes to store with the hard state of write `ack`.
     ///
-    /// The simulator calls this once, right after the write is emitted, and passes the bytes back
-    /// in [`Told::words`] at the next start.
+    /// The simulator calls this once, right after a write with a hard state is emitted, and passes
+    /// the bytes back in [`Told::words`] at the next start.
     fn words(&mut self, ack: Self::Ack) -> Option<Bytes> {
         let _ = ack;
         None
@@ -570,8 +570,7 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
     /// Returns a summary of `message` (kind, term, indexes) for the simulator's invariant checks.
     fn label(message: &Self::Message) -> MessageLabel;
 
-    /// Returns how `message` is encoded in a mixed-version run, or `None` if all nodes have the
-    /// same version.
+    /// Returns how `message` is encoded in a mixed-version run, or `None` if it is not encoded.
     fn wording(message: &Self::Message) -> Option<Wording> {
         let _ = message;
         None
@@ -623,8 +622,8 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
         true
     }
 
-    /// Returns the index that a snapshot must exceed to be useful to this node, if that is not its
-    /// commit index.
+    /// Returns the index that a snapshot must exceed to be useful to this node. `None` stands for
+    /// its commit index.
     ///
     /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
     fn snapshot_above(&self) -> Option<LogIndex> {

@@ -20,8 +20,8 @@ pub struct Entry {
     /// The replicated timestamp that the leader assigned, in nanoseconds, or 0 if the system has
     /// none.
     pub stamp: u64,
-    /// An application-defined number that is attached to the entry when it is proposed, or 0 if the
-    /// system does not support such labels.
+    /// An application-defined number that is attached to the entry when it is proposed, or 0 for
+    /// none.
     pub label: u64,
     /// The opaque contents of the entry, such as a client command.
     pub payload: Bytes,
@@ -105,12 +105,12 @@ pub struct HardRecord {
     pub term: Term,
     /// The candidate that this node voted for in `term`.
     pub vote: Option<NodeId>,
-    /// The longest time for which the node has promised a leader not to elect another, in
-    /// nanoseconds of its local clock, or 0 for none.
+    /// The duration of the longest vote promise that may still be running, in nanoseconds of the
+    /// node's local clock, or 0 for none.
     pub promise: Ns,
     /// The id of the node's cluster, or 0 if it has none yet.
     pub cluster: ClusterId,
-    /// The number of times that the group has been forcibly recovered after losing its majority.
+    /// The recovery epoch, which identifies the group's latest forced recovery from a lost majority.
     pub epoch: RecoveryEpoch,
     /// The reason why the node is disabled, if it is.
     pub disabled: Option<DisableReason>,

@@ -147,7 +147,7 @@ pub struct NodeView {
 }
 
 impl NodeView {
-    /// Returns whether `node` is a witness: a voter that stores no data.
+    /// Returns whether `node` is in `voters` and is a witness, which stores no data.
     pub(crate) fn is_witness(&self, node: NodeId) -> bool {
         self.voters.contains(&node) && !self.members.contains(&node)
     }

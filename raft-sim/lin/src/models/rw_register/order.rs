@@ -326,7 +326,8 @@ impl Events {
     }
 }
 
-/// The number of search states allowed per transaction. Beyond this, the general search takes over.
+/// The number of search states allowed per transaction, on top of a fixed 1,000. Beyond this, the
+/// general search takes over.
 const STATES_PER_TRANSACTION: usize = 64;
 
 /// A search state on the current path, with its untried candidates.
@@ -525,8 +526,9 @@ impl<'a, M: Mask> Walk<'a, M> {
         }
     }
 
-    /// Returns the transactions of a dependency cycle at a dead end. Every unplaced transaction
-    /// there waits for another, so following the waits must lead to a cycle.
+    /// Returns the transactions of a dependency cycle at a dead end, and the writers that
+    /// `waits_for` adds. Every unplaced transaction there waits for another, so following the waits
+    /// must lead to a cycle.
     fn blocked(&self) -> BTreeSet<u32> {
         let placed: FixedSet<u32> = self.order.iter().copied().collect();
         let awaited = self.events.returns[self.next_return as usize];
@@ -544,8 +546,9 @@ impl<'a, M: Mask> Walk<'a, M> {
         path.drain(start..).chain(writers).filter(|&at| at != NONE).collect()
     }
 
-    /// Returns a transaction that must precede `at`. If that is a reader of a version that `at`
-    /// would overwrite, also adds the writer of the version to `writers`.
+    /// Returns a transaction that must precede `at`, or `at` if there is none. If the result is a
+    /// reader of a version that `at` would overwrite, also adds the writer of the version to
+    /// `writers`.
     fn waits_for(&self, at: u32, placed: &FixedSet<u32>, writers: &mut Vec<u32>) -> u32 {
         let Transaction { reads, writes, .. } = &self.transactions[at as usize];
         let current = |version: u32| self.current[self.versions[version as usize].key as usize];

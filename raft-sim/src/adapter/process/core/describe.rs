@@ -81,7 +81,7 @@ pub(super) fn label_of(message: &Envelope) -> MessageLabel {
     label
 }
 
-/// Adds the contents of `message` to the digest.
+/// Adds the main fields of `message` to the digest.
 pub(super) fn fold(message: &Envelope, digest: &mut Digest) {
     digest.word(message.from.0 << 32 ^ message.to.0);
     digest.word(message.term.0);
