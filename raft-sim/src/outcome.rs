@@ -55,7 +55,8 @@ pub struct AxisCount {
 /// How the linearizability check of a run reached its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinHow {
-    /// The check did not run, because the run failed earlier or the oracle was disabled.
+    /// The history was not checked, for example because the run failed earlier or the oracle was
+    /// disabled.
     Skipped,
     /// The order of the log was a valid linearization, so no search was needed.
     Witness,
@@ -68,7 +69,7 @@ pub enum LinHow {
 /// Statistics of one run. `docs/reference/files.md` defines the units.
 #[derive(Clone, Debug)]
 pub struct RunStats {
-    /// The number of events that were delivered to a process or a disk.
+    /// The number of events in the run, including faults.
     pub events: u64,
     /// The number of client commands committed. A command counts once, when any node first applies
     /// it.
@@ -76,7 +77,7 @@ pub struct RunStats {
     /// The number of terms in which a leader was elected.
     pub terms: u64,
     /// The number of configuration entries committed. A change that passes through a joint
-    /// configuration has two.
+    /// configuration has two. Always 0 for the system `runtime` and for recordings.
     pub config_changes: u64,
     /// The number of snapshots installed.
     pub snapshots: u64,

@@ -55,7 +55,7 @@ pub(super) struct Kit {
     pub(super) oracles: Oracles,
     pub(super) event: u64,
     nodes: Vec<Node>,
-    /// Every vote that became durable.
+    /// The votes that `Kit::vote` has persisted.
     votes: Vec<DurableVote>,
 }
 

@@ -120,8 +120,7 @@ const fn log2_q32(n: u64) -> u64 {
     result
 }
 
-/// Returns 2 to the power of `q32`, rounded to the nearest integer. `q32` is a Q32 fixed-point
-/// value below 64.
+/// Approximates 2 to the power of `q32` by interpolation. `q32` is a Q32 fixed-point value below 64.
 const fn exp2_q32(q32: u64) -> u64 {
     let whole = (q32 >> 32) as u32;
     let cell = ((q32 >> 24) & 0xff) as usize;

@@ -147,7 +147,7 @@ fn failures(text: &mut String, account: &Account<'_>) {
     text.push_str(&campaign_problems(account));
 }
 
-/// Lists the internal errors, the missing shards and the first gaps in coverage.
+/// Lists the first internal error, the missing shards and the first gaps in coverage.
 pub(crate) fn campaign_problems(account: &Account<'_>) -> String {
     let result = account.result;
     let mut text = String::new();
@@ -333,7 +333,7 @@ fn runs_by_point(text: &mut String, summary: &Summary, heading: &str, purpose: P
     }
 }
 
-/// Appends the number of coverage points reached, and the names of those that were missed.
+/// Appends the number of coverage points reached, and the names of the first few that were missed.
 fn coverage(text: &mut String, summary: &Summary) {
     let at = |list: &[u64], i: usize| list.get(i).copied().unwrap_or(0);
     let armed = |i: &usize| at(&summary.marks.armed, *i) > 0;

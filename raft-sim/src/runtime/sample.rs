@@ -18,7 +18,7 @@ const LOCK_NAMES: [Bytes; 2] = [Bytes::from_static(b"a"), Bytes::from_static(b"b
 const OVERSIZED_BYTES: u32 = 12_000;
 
 pub(super) struct Sample {
-    /// The maximum number of filler bytes in a command.
+    /// The maximum number of filler bytes in a command, except in a rare oversized one.
     pub(super) padding: u32,
     /// The number of filler bytes in the state, so that a snapshot can take several chunks.
     pub(super) ballast: usize,

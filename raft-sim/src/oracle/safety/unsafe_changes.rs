@@ -79,7 +79,8 @@ fn keeps_quorum(cluster: &impl Cluster, n: usize, operation: &Operation) -> Chec
     )
 }
 
-/// Returns whether node `n` cannot vote yet, and has a log that ends before the `configuration`.
+/// Returns whether node `n` is up and enabled, cannot vote yet, and has a non-empty log that ends
+/// before the `configuration`.
 fn is_catching_up(cluster: &impl Cluster, n: usize, configuration: LogIndex) -> bool {
     let node = cluster.node(n);
     let enabled = !node.faults.disabled && node.disk.hard.disabled.is_none();

@@ -63,13 +63,13 @@ impl Vote {
     }
 
     /// Returns whether `node` already leads `term`, so that a vote for it cannot elect a second
-    /// leader.
+    /// leader. Always `false` without the deviation `votes_for_leader`.
     fn is_leader_of(&self, term: Term, node: NodeId) -> bool {
         self.leaders.contains(&(term, node))
     }
 
     /// Returns whether the node at `slot` has recorded the leader of `term` as its vote, so that a
-    /// delayed vote request from it has no effect.
+    /// delayed vote request from it has no effect. Always `false` without the deviation `late_votes`.
     fn has_recorded_leader(&self, slot: usize, term: Term) -> bool {
         let vote = self.binding_vote(slot, term);
         self.liberties.late_votes && vote.is_some_and(|vote| self.is_leader_of(term, vote))

@@ -53,7 +53,8 @@ impl Terms {
         self.0.get(slot)?.last_append
     }
 
-    /// Returns the highest term of the appends and snapshots that the node at `slot` has received.
+    /// Returns the highest term of the appends and snapshots that the node at `slot` has had to
+    /// process.
     pub(super) fn newest_append(&self, slot: usize) -> Option<Term> {
         self.0.get(slot)?.leaders.iter().map(|(term, _)| *term).max()
     }

@@ -26,7 +26,7 @@ pub(super) struct Band {
     text: String,
 }
 
-/// Gives each fault a free row. Also returns the number of rows used.
+/// Gives each fault a free row, or else the last row. Also returns the number of rows used.
 pub(super) fn of_faults(lines: &[Line], effects: &[Effect], nodes: &[u64]) -> (Vec<Band>, usize) {
     let of_effect = |effect: &Effect| Band {
         from: effect.first,

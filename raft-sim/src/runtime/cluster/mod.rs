@@ -36,8 +36,8 @@ const POLL_NS: u64 = 100_000;
 /// something. All methods take `&self`, so an async block inside `run` can inject faults too. The
 /// servers' log lines go to the test's captured output.
 ///
-/// A method panics if it is given an unknown node, or if what it waits for does not happen within
-/// the [time limit](ClusterBuilder::time_limit). The message describes every node.
+/// A method panics if it is given an unknown node, or if what it waits for does not happen within the
+/// [time limit](ClusterBuilder::time_limit). A timeout's message describes every node.
 ///
 /// `docs/build/testing.md` has a tutorial.
 pub struct Cluster<M: Replicated> {

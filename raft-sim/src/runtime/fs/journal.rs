@@ -28,7 +28,7 @@ impl Disk {
 }
 
 impl State {
-    /// Adds an operation to the journal, if there is one. A repeated operation is listed once.
+    /// Adds an operation to the journal, if there is one. Consecutive repetitions are listed once.
     pub(super) fn record(&mut self, operation: impl FnOnce() -> String) {
         if let Some(journal) = &mut self.journal {
             journal.push(operation());

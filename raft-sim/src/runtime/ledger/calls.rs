@@ -26,7 +26,7 @@ pub(in crate::runtime) enum Purpose<'a> {
 pub(super) struct Call {
     pub(super) process: usize,
     began: Ns,
-    /// The time by which the call must complete, or `Ns::MAX` if there is none or it has.
+    /// The time by which the call must complete, or `Ns::MAX` if no deadline applies (any more).
     pub(super) due: Ns,
     /// The number of steps that the call's result must reflect.
     min_steps: usize,
@@ -150,7 +150,7 @@ impl Ledger {
         Some(text.about(&[&operation(id)]))
     }
 
-    /// Returns whether a call with a timeout has not completed.
+    /// Returns whether some call still has a deadline to meet.
     pub(in crate::runtime) fn has_pending_calls(&self) -> bool {
         self.calls.iter().any(|call| call.due != Ns::MAX)
     }
@@ -263,7 +263,8 @@ impl Ledger {
         Err((Defect::StaleRead, details))
     }
 
-    /// Checks the result of a read. If it `is_ordered`, no later call may observe an older state.
+    /// Checks the result of a read. If it `is_ordered`, only a local read may begin later and observe
+    /// an older state.
     pub(in crate::runtime) fn end_read(
         &mut self,
         id: CallId,

@@ -127,7 +127,7 @@ pub(super) const fn operation(call: CallId) -> Op {
 
 #[derive(Default)]
 struct SessionRecord {
-    /// The process that holds the session and has not been notified of its end.
+    /// The process that relies on the session, and must be notified before the cluster ends it.
     trusted_by: Option<usize>,
     has_ended: bool,
 }
@@ -151,14 +151,15 @@ pub(super) struct Ledger {
     generation: usize,
     /// The first call since that generation was created.
     first_call: CallId,
-    /// The highest number of steps that the result of a completed call reflects.
+    /// The number of steps that the result of a new call must reflect, unless it is a local read.
     observed_steps: usize,
     sessions: BTreeMap<SessionId, SessionRecord>,
     leaders: BTreeMap<Term, NodeId>,
     unreported: BTreeMap<NodeId, Unreported>,
     members: Members,
     time: ReplicatedTime,
-    /// Whether the run has had no fault, so that nothing may time out or expire.
+    /// Whether the schedule has no faults and healing has not begun, so that nothing may time out or
+    /// expire.
     pub(super) is_calm: bool,
     /// Whether the next new command becomes one on which every state machine fails.
     pub(super) poisons_next: bool,

@@ -26,7 +26,7 @@ use crate::{
     workload::kv::Call,
 };
 
-/// The number of commands for the writes that the simulator adds after the faults have ended.
+/// The number of commands for the writes that the simulator adds to those of the schedule.
 const SPARE_COMMANDS: usize = 24;
 const QUERIES: usize = 8;
 /// The number of attempts to raise the version, each of which fails if a member is down.

@@ -21,7 +21,7 @@ const REPETITIONS: usize = 16;
 /// The number of restores that must reproduce a snapshot before its order counts as fixed.
 const RESTORES: usize = 40;
 
-/// The number of steps between two restarts of a database, which are slow.
+/// The approximate number of steps between two restarts of a database, which are slow.
 const DISK_STRIDE: usize = 8;
 
 /// The number of ticks that cost as much as one attempt in the budget for shrinking.

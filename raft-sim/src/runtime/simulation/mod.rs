@@ -118,8 +118,9 @@ impl<M: DiskMachine> Simulation<M, OnDisk<M>> {
     /// Prepares a simulation of a state machine on disk.
     ///
     /// `open` must create a database in the directory if that is empty, and otherwise open the one
-    /// that is there. Each simulated server gets a temporary directory of its own. A crash drops the
-    /// state machine, and calls `open` with the same directory.
+    /// that is there. Every start of a simulated server gets a new temporary directory. Crashes of the
+    /// database are tested in a replay of the cluster's log, which drops the state machine and calls
+    /// `open` with the same directory.
     pub fn on_disk(open: impl Fn(&Path) -> DiskResult<M> + Send + Sync + 'static) -> Self {
         let open: on_disk::OpenDatabase<M> = Arc::new(open);
         Self::of(move |inspection| on_disk::code(Arc::clone(&open), inspection))

@@ -11,7 +11,7 @@ use super::{
     value::{Encoded, Role, shortened},
 };
 
-/// The number of times that a replica repeats a tick at one entry.
+/// The maximum number of ticks that a replica runs at one entry.
 const REPEATED_TICKS_MAX: usize = 1_024;
 /// The number of ticks after which the invariant is checked only at the end of a step, because a
 /// state that grows with each tick would take quadratic time.
@@ -39,7 +39,8 @@ pub(super) struct Observation {
     pub(super) debug: Option<String>,
 }
 
-/// The observations of a run: one at the start and one after each step, until any failure.
+/// The observations of a run: one at the start and one after each step, until a failure or the limit
+/// on ticks.
 #[derive(Debug, Default)]
 pub(super) struct Transcript {
     pub(super) observations: Vec<Observation>,
@@ -259,7 +260,8 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Replaces the state machine by a new one that restores its snapshot.
+    /// Replaces the state machine by a new one that restores its snapshot. Keeps the state machine if
+    /// the snapshot's format is too new for the target code.
     fn restore(&mut self, into_old: bool) -> Checked {
         let group_version = self.position.at.version;
         let snapshot = self.machine()?.capture(group_version)?;

@@ -244,7 +244,7 @@ impl Runner {
         isolated.or_else(|| self.shrink_run(&suspect)).unwrap_or_else(|| describe(&suspect, ""))
     }
 
-    /// Shrinks the schedule of a violation. Returns `None` if the violation does not repeat.
+    /// Shrinks the schedule of a violation. Returns `None` if there is none, or it does not repeat.
     fn shrink_run(&self, suspect: &ClusterRun) -> Option<Report> {
         let run = |schedule: &Schedule, options| {
             self.run(schedule.clone(), Arc::clone(&suspect.workload), options)

@@ -23,7 +23,7 @@ pub(super) struct Script {
 pub(super) enum Step {
     Command(Context, Encoded),
     SessionEnded(Context, SessionId),
-    /// An entry without a command, at which the state machine's deadline may have passed.
+    /// An entry at which the state machine's deadline may have passed.
     Time(Context),
     /// An entry at each of the state machine's deadlines, up to this one.
     Wait(Context),

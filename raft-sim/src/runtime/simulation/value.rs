@@ -158,7 +158,7 @@ pub(super) struct ValueType {
     pub(super) shape: fn() -> Shape,
     /// Returns whether the JSON is a value of this type, with exactly these names.
     pub(super) has_value: fn(&Value) -> bool,
-    /// Returns whether this type has the variants that the JSON names.
+    /// Returns whether the JSON deserializes as this type, which may ignore unknown fields.
     pub(super) accepts: fn(&Value) -> bool,
 }
 

@@ -370,7 +370,8 @@ impl Net {
         }
     }
 
-    /// Delivers the first packet that `side` has sent, unless a fault holds it back.
+    /// Delivers the first packet that `side` has sent, unless a fault holds it back or the receiver
+    /// has stopped reading.
     fn arrive(&mut self, side: Side) -> Option<()> {
         let (from, to) = self.route(side)?;
         let is_held = self.blocked.contains(&(from, to))

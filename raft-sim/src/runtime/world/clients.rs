@@ -343,8 +343,8 @@ impl<'a, A: Application> Caller<'a, A> {
         });
     }
 
-    /// Starts a watch, and makes a write that is not in the schedule. A spare session is closed while
-    /// that write is in flight.
+    /// Starts a watch if there is room for one, and makes a write that is not in the schedule. A spare
+    /// session is closed while that write is in flight.
     pub(super) async fn watch_and_write(self: Rc<Self>, word: u64, timeout_ns: Ns) -> Result<()> {
         let call = kv::Call::Append { key: 0, value: word };
         let op = extra_operation(self.process, u32::from(word as u16), call);

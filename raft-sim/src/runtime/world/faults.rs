@@ -112,7 +112,8 @@ impl<A: Application> World<'_, A> {
         }
     }
 
-    /// Injects `fault`, whose details derive from `word`. Returns its kind, and whether it applied.
+    /// Injects `fault`, whose details derive from `word`. Returns its kind and whether it applied, or
+    /// `None` if the fault waits for a moment or is not injected here.
     fn inject(&mut self, fault: &Fault, word: u64) -> Option<(AxisId, bool)> {
         Some(match *fault {
             Fault::Cut { ref links, for_ns, drop_inflight, .. } => {
@@ -405,8 +406,8 @@ impl<A: Application> World<'_, A> {
         Some(self.triggers.remove(first))
     }
 
-    /// Arranges for the disk on `host` to crash after its next file creation, if a trigger waits for
-    /// that.
+    /// Arranges for the disk on `host` to crash after its next file creation, if the first unarmed
+    /// trigger for that moment applies to `host`.
     pub(super) fn arm_disk_trigger(&mut self, host: usize) {
         if self.triggers.iter().any(|trigger| trigger.armed_on == Some(host)) {
             return;
