@@ -12,7 +12,8 @@ pub struct ReadError {
     pub artefact: &'static str,
     /// The line number, starting at 1.
     pub line: u64,
-    /// The byte offset in the file, starting at 0.
+    /// The byte offset, starting at 0. If the reader has converted the encoding or the line endings,
+    /// the offset refers to the converted text.
     pub byte: u64,
     /// The problem at that location.
     pub problem: Problem,

@@ -5,7 +5,8 @@ use serde_json::{Map, Value};
 /// The depth from which a value is written on a single line.
 const INLINE_DEPTH: usize = 2;
 
-/// Formats JSON with one field per line for the top two levels, and one line per object in a list.
+/// Formats JSON with one field per line for the top two levels, and one line per item of a list of
+/// objects at those levels.
 pub(super) fn format(value: &Value) -> String {
     let mut text = String::new();
     write_value(&mut text, value, 0);

@@ -53,7 +53,7 @@ pub struct ReadHow {
     pub age_max_ns: Ns,
 }
 
-/// The number of rejections after which a client falls back to an ordinary read.
+/// The number of failed attempts after which a client falls back to an ordinary read.
 const TRIES_MAX: u32 = 3;
 
 impl ReadHow {

@@ -16,8 +16,8 @@ pub struct Terms {
     /// The time within which a write must be appended or a read confirmed, in nanoseconds from its
     /// arrival by the node's clock. `Some(0)` means that the deadline has already passed.
     pub within_ns: Option<Ns>,
-    /// Whether a write's log entry gets a label: a sequence number that is one higher than that of
-    /// the previous entry.
+    /// Whether a write asks for a label on its log entry: a sequence number that is one higher than
+    /// that of the previous entry.
     pub labelled: bool,
 }
 
@@ -28,12 +28,12 @@ pub struct Offered {
     pub low: bool,
     /// The local time at which the write is rejected if it has not been appended.
     pub deadline: Option<Ns>,
-    /// Whether the write's log entry gets a label: a sequence number that is one higher than that
-    /// of the last entry in the log.
+    /// Whether the write asks for a label on its log entry: a sequence number that is one higher than
+    /// that of the last entry in the log.
     pub labelled: bool,
 }
 
-/// The number of rejections after which a client drops its admission options.
+/// The number of failed attempts after which a client drops its admission options.
 const TRIES_MAX: u32 = 3;
 
 impl Terms {
@@ -43,7 +43,7 @@ impl Terms {
         *self == Self::default()
     }
 
-    /// Returns the options to use after `tries` rejections. After three, no option is set.
+    /// Returns the options to use after `tries` failed attempts. After three, no option is set.
     #[must_use]
     pub fn after(self, tries: u32) -> Self {
         if tries >= TRIES_MAX { Self::default() } else { self }

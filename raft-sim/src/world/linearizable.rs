@@ -30,7 +30,8 @@ impl World<'_> {
     }
 
     /// Checks that `history` is linearizable and returns the method that decided it. Updates
-    /// `verdict` if the history is not linearizable or the check is inconclusive.
+    /// `verdict` if the history is malformed or not linearizable. An inconclusive check replaces only
+    /// a clean verdict.
     fn check_history(&mut self, history: &[Operation], verdict: &mut Verdict) -> LinHow {
         match check_history(history) {
             Linearizability::ByLogOrder => LinHow::Witness,

@@ -391,7 +391,7 @@ impl<'s> World<'s> {
         (until > self.watch.now).then_some(until)
     }
 
-    /// Returns a schedule that lists every random outcome of this run explicitly.
+    /// Returns a schedule that lists every exceptional outcome of this run explicitly.
     fn materialise(&mut self) -> Schedule {
         let mut schedule = self.schedule.clone();
         schedule.drawn = false;

@@ -124,8 +124,8 @@ impl World<'_> {
         }
     }
 
-    /// Returns whether all members of the healed cluster have applied all committed entries and
-    /// have no others.
+    /// Returns whether all members of the healed cluster have applied all committed entries and have
+    /// no others, and no disk replacement or obligation of the state machine layer is pending.
     fn has_converged(&self) -> bool {
         let Some(commit) = self.healed_nodes().map(|host| host.view.commit).max() else {
             return true;
@@ -250,7 +250,7 @@ impl World<'_> {
         self.set_deadline(self.election().saturating_mul(PHASE_TIMEOUTS));
     }
 
-    /// Returns the simulated time at which all faults end.
+    /// Returns the simulated time at which the fault phase ends at the latest.
     pub(super) fn heals_at(&self) -> Ns {
         if self.script.is_whole_run {
             return self.script.ended_at;

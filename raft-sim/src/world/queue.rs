@@ -14,7 +14,7 @@ use crate::units::Ns;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Class {
-    /// Boots, faults and phase deadlines.
+    /// The simulator's own events, such as boots, faults and phase deadlines.
     World = 0,
     /// Completions of disk and state machine work.
     Storage = 1,

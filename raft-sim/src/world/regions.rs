@@ -7,7 +7,7 @@ use crate::{
     world::net::wide::{ENTRY_BYTES, HEADER_BYTES},
 };
 
-/// The number of round trips that a phase may need in addition to one for each entry and key.
+/// The number of round trips that a phase may need in addition to one per entry and three per key.
 const ROUND_TRIPS_PER_PHASE: u64 = 60;
 
 impl World<'_> {

@@ -122,7 +122,7 @@ fn a_run_is_excused_if_a_setting_leaves_no_quorum() {
 }
 
 /// Users may construct `Plan` with a struct literal, so adding a field would break them. Add new
-/// settings as a fault at time 0 instead.
+/// settings to `PlanExtension` instead.
 #[test]
 fn a_plan_gains_no_fields() {
     let plan = swarm::plan("smoke", 1).unwrap();

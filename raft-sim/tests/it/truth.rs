@@ -205,7 +205,7 @@ fn check_page(trace: &Trace, name: &str, checked: &mut BTreeMap<&'static str, u6
     }
 }
 
-/// Runs `system` with one fault of each lasting kind. All are planned to outlast the healing.
+/// Runs `system` with several kinds of lasting fault, which are planned to outlast the healing.
 fn with_overlong_faults(system: &System) -> Trace {
     let mut plans = (0..).map(|seed| swarm::plan("calm", seed).unwrap());
     let mut schedule =

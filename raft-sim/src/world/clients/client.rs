@@ -46,7 +46,7 @@ pub(crate) struct Client {
     pub(crate) process: u64,
     /// The number of attempts so far, which also identifies the attempt in flight.
     pub(crate) attempt: u64,
-    /// The host index of the node that the client believes to be leader.
+    /// The host index of the node that the client tries next, usually the presumed leader.
     pub(crate) hint: Option<u8>,
     /// The round-robin counter that selects a node when there is no leader hint.
     pub(crate) turn: u64,

@@ -44,7 +44,8 @@ const CHOOSE_LOST: u64 = 0x11;
 const CHOOSE_REPEAT: u64 = 0x12;
 /// At most one in this many operations should have an unknown outcome.
 const UNKNOWN_SHARE: u64 = 5;
-/// One in this many reads is sent to a random node instead of the presumed leader.
+/// One in this many reads is sent to a random node instead of the presumed leader, unless the plan
+/// sets `reads_at_leader`.
 const ANY_NODE_ONE_IN: u64 = 4;
 /// The key domain of the random choice whether a read is sent to a random node.
 const CHOOSE_ANY_NODE: u64 = 0x14;
@@ -55,7 +56,7 @@ const CHOOSE_TARGET: u64 = 0x15;
 const TIMEOUTS_MAX: u32 = 16;
 /// A multiplier that spreads operation numbers over padding sizes (Knuth's multiplicative hash).
 const PADDING_SPREAD: u64 = 2_654_435_761;
-/// A client repeats this many of ten writes whose outcome is unknown.
+/// While faults last, a client repeats this many of ten writes whose outcome is unknown.
 const REPEATS_IN_TEN: u64 = 3;
 
 impl World<'_> {

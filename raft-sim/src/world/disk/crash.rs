@@ -17,7 +17,8 @@ pub(crate) struct LostWrites {
 
 impl<A: Copy> Disk<A> {
     /// Removes and returns the next write that survives the crash, and decrements `keep`. Returns
-    /// `None` once `keep` is zero. The caller must report the write and publish it.
+    /// `None` once `keep` is zero or no write is left. The caller must report the write and publish
+    /// it.
     pub(crate) fn next_survivor(&mut self, keep: &mut u64) -> Option<Write<A>> {
         *keep = keep.checked_sub(1)?;
         self.pending.pop_front()

@@ -136,8 +136,8 @@ impl Fates {
     /// Creates the source of outcomes for `schedule`. If `record` is set, exceptional outcomes are
     /// recorded so that the schedule can be materialised.
     ///
-    /// Exceptions listed in the schedule always apply. If the schedule's `drawn` flag is set,
-    /// further exceptions are sampled at random.
+    /// Listed exceptions do not depend on the schedule's `drawn` flag. If that flag is set, further
+    /// exceptions are sampled at random.
     #[must_use]
     pub fn new(schedule: &Schedule, record: bool) -> Self {
         let net = schedule.plan.net.clone();
@@ -235,8 +235,7 @@ impl Fates {
         self.healed = Some(HealedLatencies { link_ns, disk_ns });
     }
 
-    /// Returns the injected outcome of message `id`, which depends only on that identity. The send
-    /// time is currently ignored.
+    /// Returns the injected outcome of message `id`. The send time is currently ignored.
     #[inline]
     pub fn message(&mut self, id: &MessageId, _now: Ns) -> MessageFate {
         if let Some(healed) = self.healed {

@@ -16,8 +16,8 @@ const FOREVER: Ns = Ns::MAX;
 pub(crate) struct Condition {
     /// Whether the disk was wiped without a change of incarnation.
     pub(crate) emptied: bool,
-    /// Whether the operator has made the node a voter before it had data, by an immediate promotion or by
-    /// a bootstrap that came too late for it.
+    /// Whether the operator has made the node a voter before it had data, by an immediate promotion
+    /// or by a bootstrap that the node has not accepted.
     pub(crate) is_early_voter: bool,
     /// Whether the state machine was restored from a snapshot without data.
     pub(crate) machine_lacks_data: bool,

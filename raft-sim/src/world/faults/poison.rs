@@ -164,7 +164,7 @@ impl World<'_> {
     }
 
     /// Returns whether some state machine is stuck on a failed entry, or will be when it reaches a
-    /// poison entry.
+    /// poison entry. Excluded, abandoned and unrepaired nodes do not count.
     pub(crate) fn has_stuck_machine(&self) -> bool {
         let is_stuck = |n: usize| {
             let host = &self.hosts[n];

@@ -316,8 +316,8 @@ impl World<'_> {
         self.boot_later(n, self.schedule.plan.knobs.election_ns / 10, 0);
     }
 
-    /// Schedules a boot of node `n` after `down`. Unless `again_after` is 0, the node is killed
-    /// again that long after the boot.
+    /// Schedules a boot of node `n` after `down`. Unless `again_after` is 0 or the faults have ended,
+    /// the node is killed again that long after the boot.
     pub(crate) fn boot_later(&mut self, n: usize, down: Ns, again_after: Ns) {
         let at = self.watch.now.saturating_add(down);
         let event = Event::Boot { node: n as u8, again_after, down };

@@ -20,8 +20,8 @@ pub(crate) struct Net {
     pub(crate) links: Links,
     /// The active partitions.
     pub(crate) cuts: Cuts,
-    /// Per sender, counts of similar messages since its last role change or restart. They give each
-    /// message a unique identity.
+    /// Per sender, counts of similar messages since its last role change or restart. They distinguish
+    /// the identities of those messages.
     pub(crate) nth: Vec<Nth>,
     /// The number of messages sent so far.
     pub(crate) sent: u64,

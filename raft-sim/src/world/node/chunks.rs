@@ -66,7 +66,8 @@ struct OutgoingTransfer {
 pub(crate) struct Transfers {
     receiver: Option<ChunkReceiver>,
     sending: Vec<OutgoingTransfer>,
-    /// The origin, term and commit index that were last passed to the receiver and the senders.
+    /// The values that were last passed to the receiver: the origin, the term, and the index that a
+    /// snapshot must exceed, which is normally the commit index.
     known: Option<(Origin, Term, LogIndex)>,
     /// The time of the next tick of the receiver and the senders, if one is scheduled.
     wakes_at: Option<Ns>,
@@ -191,8 +192,8 @@ impl World<'_> {
         }
     }
 
-    /// Passes the current term and commit index of node `n` to its chunk receiver and senders, if
-    /// they have changed.
+    /// Updates the chunk receiver and senders of node `n`, if its origin, its term or the index that
+    /// a snapshot must exceed has changed.
     pub(crate) fn update_transfers(&mut self, n: usize) {
         let host = &mut self.hosts[n];
         let Some(receiver) = &mut host.transfers.receiver else { return };

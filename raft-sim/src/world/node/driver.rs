@@ -95,8 +95,8 @@ impl World<'_> {
         })
     }
 
-    /// Returns whether `member` is receiving data and only lacks a vote. Such a node may be
-    /// promoted immediately in runs that check the leader's reasons for rejections.
+    /// Returns whether `member` is receiving data and only lacks a vote. Such a node may be promoted
+    /// immediately. Always `false` unless the run checks the leader's reasons for rejections.
     fn is_catching_up(&self, member: u64) -> bool {
         let takes_data = |host: &Host| {
             let image = &host.disk.image;
@@ -180,8 +180,8 @@ impl World<'_> {
         self.watch.see(Observation::Met { mark });
     }
 
-    /// After a boot, reports the store's capacity to node `n`. Once faults have healed, also
-    /// re-enables the node if an operator had disabled it.
+    /// After a boot, reports the store's capacity to node `n` if it is limited. Once faults have
+    /// healed, also re-enables the node if an operator had disabled it.
     pub(crate) fn restore_driver_state(&mut self, n: usize) {
         if matches!(self.hosts[n].disk.image.hard.disabled, Some(DisableReason::Operator(_))) {
             self.watch.see(Observation::Met { mark: Mark::OutOfServiceAfterRestart });

@@ -105,7 +105,8 @@ pub(crate) struct Host {
     pub(crate) reads: FixedMap<u64, ClientRequest>,
     /// The ids of the operator requests that were accepted and have not ended.
     pub(crate) operations: Vec<u64>,
-    /// The request id of the pending leadership transfer, if any.
+    /// The request id of the latest leadership transfer, if any. The id stays after the transfer has
+    /// ended, until the next operator request or crash.
     pub(crate) transfer: Option<u64>,
     /// The confirmed reads that are waiting for the state machine, each with its read index.
     pub(crate) ready: Vec<(LogIndex, ClientRequest)>,

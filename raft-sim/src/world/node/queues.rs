@@ -125,8 +125,8 @@ impl World<'_> {
         if op.kind == DiskOpId::WRITE { latency.max(self.strict.write_ns) } else { latency }
     }
 
-    /// Handles the completion of write `sequence` on the disk of node `n`, and acknowledges the
-    /// write unless the node is paused.
+    /// Handles the completion of write `sequence` on the disk of node `n`, by acknowledging the write
+    /// or injecting its failure. A paused node gets the acknowledgement later.
     pub(crate) fn on_write_done(&mut self, n: usize, sequence: u64) {
         let host = &mut self.hosts[n];
         if host.write_fails && host.paused_until <= self.watch.now {

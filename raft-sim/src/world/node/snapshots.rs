@@ -22,7 +22,8 @@ use crate::{
 const CHOOSE_TAKE: u64 = 0x21;
 /// The key domain of the random choice whether the receiver of a snapshot is overloaded.
 const CHOOSE_REFUSE: u64 = 0x22;
-/// Writing or sending a snapshot takes this many times as long as an ordinary write or message.
+/// Writing or sending a snapshot in one piece takes this many times as long as an ordinary write or
+/// message.
 const SLOWDOWN: u64 = 4;
 
 /// A snapshot in flight to a peer.
@@ -318,7 +319,7 @@ impl World<'_> {
         known.map(|known| Snapshot { meta: meta.clone(), ..known })
     }
 
-    /// Compacts the stored log of node `n` up to `index`.
+    /// Compacts the stored log of node `n` up to `index`, unless its store ignores such requests.
     pub(crate) fn compact(&mut self, n: usize, index: LogIndex) {
         self.watch.note(|| format!("compact to {index}"));
         self.note_compaction(n, index);

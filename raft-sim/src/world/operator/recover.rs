@@ -19,7 +19,7 @@ use crate::{
     world::{Event, World, event::tie, phases::Stage, queue::Class},
 };
 
-/// The state of the majority loss and its recovery. A run has at most one.
+/// The state of the majority loss and its recovery. A run has at most one recovery plan.
 #[derive(Debug, Default)]
 pub(crate) struct RecoveryState {
     /// The host indexes of the lost nodes.
@@ -35,7 +35,7 @@ pub(crate) struct RecoveryState {
 }
 
 impl RecoveryState {
-    /// Returns whether a majority has been lost in this run.
+    /// Returns whether a majority has been lost in this run, and the recovery has not been cancelled.
     pub(crate) const fn has_begun(&self) -> bool {
         !self.lost.is_empty()
     }
@@ -240,8 +240,8 @@ impl World<'_> {
         }
     }
 
-    /// Brings the lost nodes back, by ending their partition or restarting them. Returns `false`,
-    /// because this does not count as an event of the run.
+    /// Brings the lost nodes back, by ending their partition or restarting them, unless the fault
+    /// phase is over. Returns `false`, because this does not count as an event of the run.
     pub(crate) fn on_lost_nodes_return(&mut self) -> bool {
         if self.stage != Stage::Chaos {
             return false;

@@ -178,7 +178,7 @@ impl World<'_> {
     }
 
     /// Runs one visit of the operator, who continues any pending skip or disk replacement. Returns
-    /// whether a leader was available.
+    /// whether there was such work and a leader was available.
     pub(crate) fn on_operator(&mut self) -> bool {
         self.operator_scheduled = false;
         if self.stage == Stage::Over

@@ -141,7 +141,7 @@ impl World<'_> {
     }
 
     /// Returns whether the voters after `request` would still form a quorum without the nodes that
-    /// are faulty or lost.
+    /// are faulty or lost. Returns `true` if no leader is running.
     pub(crate) fn leaves_a_quorum(&self, request: &Operation) -> bool {
         let Some(leader) = self.operator_target(Fault::TO_LEADER) else { return true };
         let request = request.unconditional();

@@ -63,9 +63,10 @@ pub(super) struct Scripted {
     playing: bool,
     /// Whether a node is not polled after its input, because more requests of a batch follow.
     pub(super) batching: bool,
-    /// The time at which the script ended, from which the times of the schedule count.
+    /// The time at which the script ended, or `TIME_MAX_NS` while it plays. Unless `is_whole_run` is
+    /// set, the times of the schedule count from here.
     pub(super) ended_at: Ns,
-    /// The first command that could not be performed, and the reason.
+    /// The first reason why the run did not follow the script, such as a command that failed.
     pub(super) failure: Option<String>,
 }
 
@@ -73,7 +74,8 @@ pub(super) struct Scripted {
 enum Halt {
     /// The run is over, because a rule was violated.
     Over,
-    /// The command selects no message or write. The following commands can still run.
+    /// The command does not apply now, for example because it selects no message or write. The
+    /// following commands can still run.
     NoMatch(String),
     /// The command cannot be performed.
     Failed(String),

@@ -10,7 +10,8 @@ use crate::{
     world::{Event, World, clock::origin, event::Flight},
 };
 
-/// The largest number of ticks for which `expire` waits for its timeout.
+/// The largest number of ticks for which `expire` waits for a timeout of `raft-core`. Other systems
+/// get 32 times as many.
 const TICKS_MAX: usize = 200;
 /// The number of elections that `elect` attempts.
 const ELECTIONS_MAX: usize = 4;
