@@ -165,7 +165,7 @@ struct Session<'a> {
     possible: Vec<(GroupId, Group)>,
     /// The argument for [`Disk::crash`] at the next crash.
     survival: u64,
-    /// A counter that makes each term, state record and payload unique.
+    /// A counter that makes the entries and the state record of each step unique.
     serial: u64,
 }
 

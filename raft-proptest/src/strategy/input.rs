@@ -158,7 +158,8 @@ fn fatal() -> impl Strategy<Value = Move> {
     ]
 }
 
-/// Generates `count` moves in which the driver, the peers and the clients all behave correctly.
+/// Generates `count` moves in which the driver and the clients behave correctly, and the peers
+/// usually do.
 pub fn orderly_moves(count: usize) -> impl Strategy<Value = Vec<Move>> {
     proptest::collection::vec(orderly(), count)
 }

@@ -496,7 +496,8 @@ fn rare(
     .boxed()
 }
 
-/// Generates a message that a correct peer could have sent, either now or earlier.
+/// Generates a correctly addressed message of the receiver's term or the next one. Its fields are
+/// usually ones that a correct peer could have sent.
 pub fn valid() -> impl Strategy<Value = Sketch> {
     let term = prop_oneof![8 => Just(Near::At), 1 => Just(Near::Above(1))];
     (any::<u64>(), term, saying(false)).prop_map(|(from, term, saying)| Sketch {

@@ -14,7 +14,7 @@ use raft_runtime::store::{Files, Fs, FsFile, FsLock, OpenStore, Opening, Redb, S
 
 use crate::{GROUP, SEGMENT_BYTES, append, contents, entries, open, start};
 
-/// A disk that counts syncs, and on which no file can grow while it is full.
+/// A disk that counts syncs, and on which new data fits only into freed space while it is full.
 #[derive(Clone, Debug, Default)]
 struct Metered<T = Disk> {
     inner: T,
@@ -24,7 +24,7 @@ struct Metered<T = Disk> {
 #[derive(Debug, Default)]
 struct Meter {
     is_full: AtomicBool,
-    /// The bytes that truncations have freed.
+    /// The bytes that truncations have freed, minus those reused while the disk was full.
     freed: AtomicU64,
     syncs: AtomicU64,
 }

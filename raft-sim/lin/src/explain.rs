@@ -50,18 +50,17 @@ pub struct Explanation {
     /// The ids of a small set of operations (the *core*) that is not linearizable by itself, in
     /// order of invocation.
     pub core: Vec<u64>,
-    /// Whether the reported set of conflicting operations is minimal. If this is `false`, the
-    /// search budget ran out and a smaller set may exist.
+    /// Whether the reported set of conflicting operations is minimal. If this is `false`,
+    /// minimization did not finish and a smaller set may exist.
     pub minimal: bool,
-    /// The longest valid order that was found for some of the conflicting operations in `core`, as
-    /// operation ids.
+    /// The ids of the operations of `core` that precede the blamed operation in one valid order.
     pub prefix: Vec<u64>,
     /// Each operation of `core` that is not in `prefix`, with the reason why it cannot come next.
     pub candidates: Vec<(u64, String)>,
     /// A text diagram of the conflicting operations, one per line.
     pub timeline: String,
     /// The conflicting operations and their neighbours on the same key, in order of invocation, for
-    /// display in a diagram.
+    /// display in a diagram. The function `explain` of this module leaves this list empty.
     pub drawn: Vec<Drawn>,
 }
 
@@ -83,8 +82,8 @@ pub struct Drawn {
     /// Whether the operation is one of those that demonstrate the violation, rather than a
     /// neighbour shown for context.
     pub core: bool,
-    /// The operation's position in the longest valid order of the conflicting operations, counting
-    /// from 1, or `None` if it is not in that order.
+    /// The operation's position in the `prefix` of the explanation, counting from 1, or `None` if it
+    /// is not in that order.
     pub place: Option<usize>,
 }
 
@@ -93,7 +92,7 @@ pub struct Drawn {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Contradiction<S> {
-    /// The conflicting operations and their longest valid order.
+    /// The conflicting operations and a valid order of some of them.
     pub explanation: Explanation,
     /// The core operations that conflict regardless of whether and when the others took effect. If
     /// the explanation is minimal, a valid order exists as soon as the outcome of any one of them
@@ -105,7 +104,7 @@ pub struct Contradiction<S> {
     /// The `sources` that are included only because they led to `state`. The conflict exists, and
     /// was minimized, without them.
     pub context: Vec<u64>,
-    /// The operation that cannot be placed after the longest valid order. The history had a valid
+    /// The operation that cannot be placed after the explanation's `prefix`. The history had a valid
     /// order until this operation returned, unless the budget was too small to find an earlier
     /// violation.
     pub stuck: u64,
@@ -340,7 +339,8 @@ fn minimize<M: Model>(
 }
 
 /// Removes each source that is not needed for an order to exist when any one fact is loosened. The
-/// orders that identified the sources may have used more operations than necessary.
+/// orders that identified the sources may have used more operations than necessary. Does nothing
+/// unless the conflict is minimal and has at most `TRIMMED_MAX` sources.
 fn with_needed_sources<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],

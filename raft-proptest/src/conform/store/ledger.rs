@@ -63,7 +63,7 @@ pub(super) struct Ledger {
     pub(super) states: Vec<State>,
     /// The index in `states` of the last synced state, which must survive a crash.
     pub(super) synced: usize,
-    /// The snapshots taken of the local state machine, oldest first.
+    /// The recovered snapshot, if any, followed by the local snapshots taken since.
     pub(super) local_snapshots: Vec<SnapshotMeta>,
     local_snapshots_synced: usize,
     boot: u64,
@@ -114,7 +114,7 @@ impl Ledger {
     }
 
     /// Records and returns a local snapshot at the last durable entry that has not been truncated.
-    /// Returns `None` if an existing snapshot already covers that entry.
+    /// Returns `None` if there is no such entry, or if a snapshot already covers it.
     pub(super) fn snapshot(&mut self) -> Option<SnapshotMeta> {
         let durable = &self.states[self.synced].log;
         let (at, _) = durable.iter().rfind(|(at, _)| self.state().has(*at))?;

@@ -104,8 +104,8 @@ pub enum Step {
     Append(u8),
     /// Issues a write with a new term and a vote, and no entries.
     Vote,
-    /// `Replace(old, new)` issues one write that starts a new term, truncates the last `old`
-    /// entries and appends `new` entries.
+    /// `Replace(old, new)` issues one write that starts a new term, truncates up to `old` entries and
+    /// appends `new` entries. Does nothing if no entry can be truncated.
     Replace(u8, u8),
     /// Issues a write that publishes a leader's snapshot and discards the log. The snapshot ends
     /// the given number of entries after the end of the log.

@@ -122,9 +122,9 @@ fn label(message: &pb::Message, own: Term) -> MessageLabel {
 }
 
 impl Tikv {
-    /// Runs after each call into the library. On a role change the library picks an election
-    /// timeout with its thread-local RNG, so this function replaces the timeout with one derived
-    /// from the seed. In the asynchronous mode it also advances every pending `Ready`.
+    /// Runs after each input to the library. On a role change the library picks an election timeout
+    /// with its thread-local RNG, so this function replaces the timeout with one derived from the
+    /// seed. In the asynchronous mode it also advances every pending `Ready`.
     fn called(&mut self) {
         let raft = &mut self.node.raft;
         let draw = (self.seed ^ raft.term).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;

@@ -27,7 +27,7 @@ struct Yggr {
     engine: y::Engine<Bytes>,
     tick: Work,
     work: Vec<Work>,
-    /// The positions of pending proposals, by log index.
+    /// The positions of proposals, by log index. Only `yggr-runtime` reads and removes them.
     waiting: BTreeMap<y::LogIndex, LogPosition>,
 }
 

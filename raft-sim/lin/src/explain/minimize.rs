@@ -25,7 +25,7 @@ use crate::{
 pub(super) struct ConflictSet {
     /// The operations that conflict with each other.
     pub(super) facts: BTreeSet<u64>,
-    /// The operations whose effects the conflicting operations observed.
+    /// The other operations to report, such as those whose effects the facts observed.
     pub(super) sources: BTreeSet<u64>,
     /// Whether the conflict is known to disappear if the outcome of any one conflicting operation
     /// is treated as unknown.

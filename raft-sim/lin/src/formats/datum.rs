@@ -88,8 +88,8 @@ impl Datum {
         }
     }
 
-    /// Converts a float to an opaque value. The value is invalid from 2^53 upwards, where the float
-    /// may be an integer that has lost precision.
+    /// Converts a float to an opaque value. The value is invalid from a magnitude of 2^53, where the
+    /// float may be an integer that has lost precision.
     pub(super) fn float(number: f64) -> Self {
         let text = format!("{number:?}");
         if number.abs() >= EXACT_MAX {

@@ -84,8 +84,8 @@ pub(super) trait DecodedHistory {
     fn model(&self) -> Erased<'_>;
     fn operations(&self) -> Vec<Op>;
 
-    /// Calls [`Codec::key_of`] for the operation at index `at`. The methods below likewise forward
-    /// to the codec methods of the same name.
+    /// Calls [`Codec::key_of`] for the operation at index `at`. The methods up to `takes` likewise
+    /// forward to the codec methods of the same name.
     fn key_of(&self, at: usize) -> Datum;
     fn words(&self, at: usize) -> String;
     fn finds(&self, state: &State, at: usize) -> String;

@@ -22,14 +22,15 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Violation {
-    /// The affected key as written in the file, or `None` if the file has no keys.
+    /// The affected key as written in the file, or `None` if the operations are transactions or have
+    /// no key.
     pub key: Option<String>,
     /// A one-sentence summary that omits the key, such as `read "pear" after "plum" was written`.
     pub sentence: String,
     /// The id of the operation that cannot be placed in the order, if a single one was identified.
     pub stuck: Option<u64>,
-    /// The conflicting operations, in order of invocation. If the conflict was not narrowed down to
-    /// a small set, this holds only the operations that `sentence` refers to.
+    /// The conflicting operations, in order of invocation. If the conflict was not narrowed down to a
+    /// small set, this holds only the blamed operation and a few related ones.
     pub operations: Vec<ToldOperation>,
     /// The operations in [`Explanation::drawn`]. Empty if there is no explanation.
     pub drawn: Vec<ToldOperation>,
@@ -222,7 +223,7 @@ impl<'a, 'm> Explainer<'a, 'm> {
     }
 
     /// Describes why the operation at index `culprit` conflicts with the others in `core`, of which
-    /// `prefix` is the longest valid order.
+    /// those in `prefix` have a valid order.
     fn diagnose(
         &self,
         core: &[usize],

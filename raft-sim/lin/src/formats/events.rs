@@ -36,7 +36,8 @@ pub enum Kind {
 pub struct Event {
     /// The line number of the event, starting at 1.
     pub line: usize,
-    /// The timestamp on the recorder's clock, if the file has one.
+    /// The timestamp on the recorder's clock, or its rank among the file's timestamps. `None` if no
+    /// timestamp was read.
     pub time: Option<u64>,
     /// The id of the client.
     pub client: u64,
@@ -44,7 +45,7 @@ pub struct Event {
     pub kind: Kind,
     /// The name of the operation, such as `read`.
     pub f: String,
-    /// The key, or nil if the model has no keys.
+    /// The key, or nil if the event names none.
     pub key: Datum,
     /// The argument of the operation.
     pub arg: Datum,
@@ -94,8 +95,8 @@ pub(super) struct Failure {
 }
 
 /// Pairs `events` into operations, in order of invocation. An operation with no completion, or with
-/// an `info` completion, has an unknown outcome. Operations that definitely had no effect are
-/// dropped.
+/// an `info` completion, has an unknown outcome. A failed operation is dropped, unless the codec
+/// reads its failure as a reply.
 ///
 /// # Errors
 /// Returns the first line that is invalid, cannot be paired or goes back in time, or

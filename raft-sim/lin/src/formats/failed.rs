@@ -29,7 +29,7 @@ const NAMED_MAX: usize = 5;
 pub(super) enum Finding {
     /// The violation remains even if the failed operations took effect.
     Unrelated,
-    /// The search reached its budget.
+    /// The search reached its budget or was stopped.
     Undecided,
     /// Failed operations account for the violation, as this hint describes.
     Observed(String),

@@ -47,7 +47,7 @@ pub(super) struct Fields {
     kind: Option<Kind>,
     /// The unrecognized fields.
     pub(super) other: Vec<(String, Datum)>,
-    /// Whether a field that may be a timestamp holds a decimal number.
+    /// Whether a JSON field that may be a timestamp holds a decimal number.
     pub(super) has_decimals: bool,
     /// The digits of such fields as written, by their names in lowercase.
     decimals: BTreeMap<String, String>,

@@ -161,7 +161,7 @@ fn decode_and_parse(
     }
 }
 
-/// Names every transaction `txn`, because some tools name one `read` or `write` after its steps.
+/// Renames to `txn` the transactions that a tool has named `read` or `write` after their steps.
 fn rename_transactions(events: &mut [Event]) {
     for event in events {
         if matches!(&event.f[..], "read" | "write")

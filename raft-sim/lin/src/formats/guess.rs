@@ -21,8 +21,8 @@ type OperationOf<M> = Operation<<M as Model>::Call, <M as Model>::Reply>;
 
 /// A model that can guess its initial state.
 pub(super) trait Guess: Model {
-    /// Returns possible initial states, the most likely first. `history` has the operations of one
-    /// key in order of completion, followed by those with unknown outcomes.
+    /// Returns possible initial states, in the order in which to try them. `history` has the
+    /// operations of one key in order of completion, followed by those with unknown outcomes.
     fn guesses(history: &[&OperationOf<Self>]) -> Vec<Self::State>;
 }
 

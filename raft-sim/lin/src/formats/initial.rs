@@ -14,12 +14,13 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Initial {
-    /// Every object starts in the model's default state: empty, or 0 for a counter.
+    /// Every object starts in the model's default state, such as empty, or 0 for a counter. A bank
+    /// infers its balances from the history.
     #[default]
     Empty,
     /// Every key starts with this value.
     Everywhere(Datum),
-    /// The listed keys start with these values, and all others start empty.
+    /// The listed keys start with these values, and all others in the model's default state.
     Keys(Vec<(Datum, Datum)>),
 }
 

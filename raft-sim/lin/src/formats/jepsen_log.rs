@@ -25,7 +25,8 @@ pub const MARKER: &str = "jepsen.util - ";
 /// The names of the logger that writes events, before and since Jepsen 0.3.12.
 const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 
-/// Parses the client events in the text of a `jepsen.log`, ignoring all other lines.
+/// Parses the client events in the text of a `jepsen.log`. Other lines are ignored, unless they look
+/// like a client's event, which is an error.
 pub fn events(text: &str) -> impl Iterator<Item = Result<Event, HistoryError>> {
     let mut clients = Clients::default();
     (1..).zip(text.lines()).filter_map(move |(line, content)| {
@@ -173,14 +174,14 @@ pub(super) fn is_event(line: &str) -> bool {
         && words.next().is_some_and(is_kind)
 }
 
-/// Returns whether `line` starts like an event of a numbered process whose type is misspelt.
+/// Returns whether `line` starts like an event of a numbered process, even with a misspelt type.
 fn is_malformed_event(line: &str) -> bool {
     let mut words = words(line);
     words.next().is_some_and(is_number)
         && words.next().is_some_and(|kind| kind.starts_with(':') || kind_named(kind).is_ok())
 }
 
-/// Returns whether `line` has a number, an event type and a keyword in a row, outside any map.
+/// Returns whether `line` has a number, an event type and a keyword in a row, before any map.
 pub(super) fn has_stray_event(line: &str) -> bool {
     let mut before = ["", ""];
     words(line).take_while(|word| !word.starts_with("{:")).any(|word| {

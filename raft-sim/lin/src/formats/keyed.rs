@@ -90,7 +90,8 @@ pub(super) fn detect(events: &[Event]) -> Result<Keyed, HistoryError> {
     }
 }
 
-/// Splits every `[key value]` pair in `events` into the event's key and value.
+/// Splits every `[key value]` pair in `events` into the event's key and value. In a transaction, the
+/// key becomes a part of each step's key instead.
 ///
 /// # Errors
 /// Returns an error for the first value that is not such a pair.

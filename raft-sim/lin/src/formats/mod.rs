@@ -109,7 +109,7 @@ pub struct FileOptions {
     pub model: Option<ModelName>,
     /// The consistency level to check.
     pub level: Level,
-    /// The search budget for each key.
+    /// The search budget for each key. Its memory limit also bounds the reading of the file.
     pub budget: Budget,
     /// Whether to compute an explanation of a violation. Only violations of linearizability are
     /// explained.
@@ -125,8 +125,9 @@ pub struct FileReport {
     pub model: ModelName,
     /// The verdict and statistics of the check.
     pub report: Report,
-    /// The explanation of the violation. This is `None` if there is no violation, no explanation
-    /// was requested, or none was found within the separate budget for explanations.
+    /// The explanation of the violation. This is `None` if there is no violation, the level is not
+    /// linearizability, no explanation was requested, or none was found within the separate budget
+    /// for explanations.
     pub explanation: Option<Explanation>,
 }
 
@@ -234,8 +235,9 @@ impl PairedFile {
 
 /// Parses `content` as a history file and checks it.
 ///
-/// `stop` is polled during a search, and returning `true` ends the search with an unknown verdict.
-/// Use it to impose a time limit.
+/// `stop` is polled during a search, and returning `true` ends the search with an unknown verdict. It
+/// is also polled while a large file is read, where `true` causes an error. Use it to impose a time
+/// limit.
 ///
 /// # Errors
 /// Returns an error if `content` cannot be read as a history. Malformed or ambiguous input is

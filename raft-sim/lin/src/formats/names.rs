@@ -67,8 +67,8 @@ impl Format {
 names! {
     /// A built-in model that a history file can be checked against.
     ModelName {
-        /// The simulator's key-value store, whose values are lists of numbers: get, put, delete,
-        /// compare-and-set and append.
+        /// The simulator's key-value store, whose values are lists: get, put, delete, compare-and-set
+        /// and append.
         Kv => "kv",
         /// A register with read and write.
         Register => "register",

@@ -23,7 +23,7 @@ const TRANSFER_FIELDS: [&str; 3] = ["from", "to", "amount"];
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Unused {
-    /// The parts that cannot affect the verdict, such as "3 nemesis events".
+    /// The parts that are assumed or declared not to matter, such as "3 nemesis events".
     pub ignored: Vec<String>,
     /// Sentences about the parts that the user should look at, such as a misspelt field.
     pub warnings: Vec<String>,

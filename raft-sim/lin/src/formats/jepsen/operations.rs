@@ -162,7 +162,7 @@ pub(super) struct Operations {
 }
 
 impl Operations {
-    /// Reads one operation and returns its events, or `None` if it does not involve any key.
+    /// Reads one operation and returns its events, or `None` for a maintenance request of etcd.
     pub(super) fn add(
         &mut self,
         line: usize,
@@ -243,7 +243,7 @@ impl Operations {
     }
 
     /// Removes the input and the output from `top`, and adds their unused entries to `leftovers`.
-    /// Returns `None` if the request involves no key.
+    /// Returns `None` for a maintenance request of etcd.
     fn take_request(
         &mut self,
         line: usize,
