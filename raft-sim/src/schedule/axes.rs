@@ -99,7 +99,8 @@ impl Axis {
     }
 }
 
-/// The error returned when a string does not name a kind of fault. It contains the rejected name.
+/// The error returned when a string does not name a kind of fault that the parsed enum has. It contains
+/// the rejected name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownAxis(pub String);
 

@@ -153,7 +153,7 @@ pub struct MessageId {
     /// The last log index that the message refers to.
     pub last: u64,
     /// The number of earlier messages with the same other fields since the sender last restarted or
-    /// changed role.
+    /// changed role. For a message from or to a client, this is the number of the attempt.
     pub nth: u64,
 }
 
@@ -171,7 +171,8 @@ pub struct DiskOpId {
     pub first: u64,
     /// The last log index that the operation covers.
     pub last: u64,
-    /// The number of earlier operations with the same other fields.
+    /// The number of earlier operations with the same other fields. The system `runtime` counts all
+    /// earlier jobs of the process.
     pub nth: u64,
 }
 

@@ -35,7 +35,8 @@ pub struct PlanExtension {
     /// a random node, to expose stale reads.
     #[serde(skip_serializing_if = "is_default")]
     pub reads_at_leader: bool,
-    /// Whether the hosts of named groups run without a catalogue. Otherwise the run key decides.
+    /// Whether the hosts of named groups run without a catalogue. Otherwise a run with corruption has a
+    /// catalogue, and the run key decides for other runs.
     #[serde(skip_serializing_if = "is_default")]
     pub without_catalogue: bool,
     /// A setting without any effect, so that tests can follow a new setting.

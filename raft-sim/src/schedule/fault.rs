@@ -137,7 +137,8 @@ pub enum Fault {
         /// The node on which the event must occur, or 0 for any node.
         #[serde(default, skip_serializing_if = "is_default", with = "target")]
         node: u64,
-        /// The number of outputs of the triggering step that are executed before the fault fires.
+        /// The number of outputs of the triggering step that are executed before a kill or power loss.
+        /// For `Recovering` and `FileCreated`, this counts disk operations.
         #[serde(default, skip_serializing_if = "is_default")]
         after_outputs: u64,
         /// The fault to inject on that node.
@@ -152,8 +153,8 @@ pub enum Fault {
         node: u64,
         /// The component that hangs.
         what: Hanging,
-        /// The duration of the hang in nanoseconds. 0 means forever, provided that the other nodes
-        /// form a quorum.
+        /// The duration of the hang in nanoseconds. 0 means forever, provided that the other nodes form
+        /// a quorum. In the system `runtime`, 0 means until healing.
         for_ns: Ns,
     },
     /// One node's state machine fails on its next command, as if it were out of memory. The other
@@ -166,8 +167,8 @@ pub enum Fault {
         #[serde(default, skip_serializing_if = "is_default")]
         skipped: bool,
     },
-    /// The disk of a permanently removed node is wiped, and the node restarts with its old id and
-    /// incarnation.
+    /// The disk of a permanently removed node is wiped, and the node restarts with its old id and,
+    /// except in the system `runtime`, its old incarnation.
     WipeRemoved {
         /// The node whose disk is wiped.
         #[serde(with = "target")]
@@ -181,8 +182,8 @@ pub enum Fault {
         /// How the node differs.
         how: Oddity,
     },
-    /// An operator request that is issued after all faults are healed. These requests run one at a
-    /// time, under a stable leader.
+    /// An operator request that is issued after all faults are healed. These requests run one at a time,
+    /// under a stable leader. The system `runtime` issues them at fixed intervals instead.
     Upkeep {
         /// The node that receives the request, or 0 for the current leader.
         #[serde(default, skip_serializing_if = "is_default", with = "target")]

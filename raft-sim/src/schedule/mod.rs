@@ -97,9 +97,10 @@ pub struct Schedule {
     /// plan's rates. This is `true` for a schedule generated from a seed. If it is `false`, only
     /// those in `exceptions` occur.
     pub drawn: bool,
-    /// The simulated time at which faults end and healing begins, in nanoseconds.
+    /// The latest simulated time at which faults end and healing begins, in nanoseconds.
     pub heal_at_ns: Ns,
-    /// The nodes that are healed, in ascending order. All others stay down or partitioned.
+    /// The nodes that are healed, in ascending order. All others stay down or partitioned, except that
+    /// the system `runtime` heals them too in the end.
     pub core: Vec<u64>,
     /// The clock drift of each node in parts per billion, starting with node 1.
     pub drift_ppb: Vec<i64>,
@@ -111,8 +112,8 @@ pub struct Schedule {
     /// They apply whether or not `drawn` is set.
     #[serde(default)]
     pub exceptions: Vec<Exception>,
-    /// Top-level fields that this version does not know. They are preserved when the schedule is
-    /// written.
+    /// The other top-level fields: the plan extension, the script, and those that this version does not
+    /// know. They are preserved when the schedule is written.
     #[serde(flatten)]
     pub unknown: serde_json::Map<String, serde_json::Value>,
     /// Nested fields that this version does not know. They are preserved when the schedule is

@@ -136,7 +136,7 @@ pub enum Operation {
         #[serde(with = "target")]
         peer: u64,
     },
-    /// Make the node's next disk write fail.
+    /// Make the node's next disk write fail. In the system `runtime`, a sync or read may fail instead.
     FailWrite,
     /// Disable the node, or enable it again.
     Disable {
@@ -177,7 +177,7 @@ impl Operation {
     pub(crate) const ANY_TARGET: u64 = 0;
 
     /// Returns the nodes that this request adds, promotes, lists as voters or chooses as the next
-    /// leader.
+    /// leader. For a transfer whose target the leader chooses, that is the id 0.
     #[must_use]
     pub fn newcomers(&self) -> &[u64] {
         match self {

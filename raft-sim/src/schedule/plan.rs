@@ -82,7 +82,8 @@ pub struct NetPlan {
     pub duplicate: Chance,
     /// The maximum number of duplicates of one message, at most 3.
     pub duplicate_max: u32,
-    /// The maximum delay of a late duplicate, in nanoseconds. Half of all duplicates are late.
+    /// The limit on the delay that a late duplicate has in addition to `delay_min_ns`, in nanoseconds.
+    /// Half of all duplicates are late.
     pub duplicate_late_ns: Ns,
     /// The probability that a message is held back for a long time.
     pub hold: Chance,
@@ -118,8 +119,8 @@ pub struct DiskPlan {
 /// interval of 0 disables that fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimedPlan {
-    /// The mean interval between the clogs of each link, in nanoseconds. A clog makes the link hold
-    /// its messages back.
+    /// The mean interval between the clogs of each link, in nanoseconds. A clog makes the link hold its
+    /// messages back. All links together get at most one clog per election timeout on average.
     pub clog_gap_ns: Ns,
     /// The mean duration of a clog, in nanoseconds.
     pub clog_mean_ns: Ns,

@@ -20,7 +20,7 @@ use crate::{
     units::Ns,
 };
 
-/// The time from the start of the last fault until healing, unless the schedule sets that time.
+/// The minimum time from the start of the last fault until healing, unless the schedule sets that time.
 const AFTER_LAST_FAULT_NS: Ns = 5_000_000_000;
 /// The first value that is given to a write without one. Hand-written values are smaller.
 const FIRST_VALUE: u64 = 1 << 40;

@@ -24,7 +24,7 @@ pub enum Moment {
     VoteWritten,
     /// The node truncates its log.
     TailCut,
-    /// The node writes a snapshot that replaces its log.
+    /// The node writes a snapshot, which may replace its log.
     SnapshotWritten,
     /// The node passes a snapshot to its state machine for installation.
     InstallBegun,
@@ -47,12 +47,13 @@ pub enum Strike {
     PowerLoss,
     /// All nodes lose power.
     PowerLossOfAll,
-    /// The node is partitioned, and all of its in-flight messages are lost.
+    /// The node is partitioned. Its in-flight messages are lost, except in the system `runtime`.
     CutOff,
-    /// The node receives old messages again, possibly from much earlier terms.
+    /// The node receives old messages again, possibly from much earlier terms. The system `runtime`
+    /// resets the node's connections instead.
     OldMessages,
-    /// All idle clients immediately send requests to the node, and skip their think time for a
-    /// while.
+    /// All idle clients immediately send requests to the node, and skip their think time for a while.
+    /// The system `runtime` resets the node's connections instead.
     Rush,
 }
 
@@ -123,8 +124,8 @@ pub struct LogBytes {
     /// The payload bytes retained for lagging members, and after a snapshot that is being sent to
     /// one.
     pub retained: u64,
-    /// A snapshot is taken when the log has grown to this multiple of the size of the last
-    /// snapshot. 0 disables this trigger.
+    /// A snapshot is taken when the log has grown to this multiple of the size of the last snapshot. The
+    /// plan's multiple applies instead if it is larger, and the trigger is off if both are 0.
     pub growth: u32,
 }
 

@@ -111,7 +111,7 @@ pub(crate) fn compare_portable(
     (differences, compared)
 }
 
-/// Describes the expected lines that look portable, but that no command has printed.
+/// Describes the first expected line in each block that looks portable, but was not printed there.
 pub(crate) fn unprinted(scenario: &Scenario, performed: &[Performed<'_>]) -> Vec<String> {
     let looks_portable = |line: &str| {
         let mut words = line.split(' ').skip(1).peekable();

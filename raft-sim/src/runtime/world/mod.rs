@@ -146,7 +146,7 @@ struct World<'a, A: Application> {
     groups: Groups,
     triggers: Vec<Trigger>,
     backup: Rc<RefCell<Option<BackupFile>>>,
-    /// Whether the hosts have declined the removal of a lost disk unless it is forced.
+    /// Whether the latest membership change has been declined unless it is forced.
     needs_force: Rc<Cell<bool>>,
     /// Whether an operator has asked to raise the version, which forbids downgrades.
     is_version_raised: bool,

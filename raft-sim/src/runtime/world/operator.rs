@@ -39,7 +39,7 @@ impl<'a, A: Application> World<'a, A> {
         self.servers.len()
     }
 
-    /// Returns whether a request of the operator is pending, which may change the members.
+    /// Returns whether the operator has a task with `Duty::Calls`, which may change the members.
     pub(super) fn is_operator_busy(&self) -> bool {
         self.caller(self.operator()).is_some_and(|caller| caller.tasks.has(Duty::Calls))
     }

@@ -111,7 +111,7 @@ impl<A: Application> World<'_, A> {
         self.ledger.lock().unreported_by(self.servers[self.leader()?].id)
     }
 
-    /// Returns the hosts of the members that store data.
+    /// Returns the hosts of the members that store data, or none if no configuration is settled.
     pub(super) fn members(&self) -> Vec<usize> {
         let Some(configuration) = self.settled_configuration() else { return Vec::new() };
         let members = configuration.members().into_iter();

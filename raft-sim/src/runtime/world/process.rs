@@ -195,7 +195,7 @@ impl<'a, A: Application> World<'a, A> {
         self.sizes.is_authenticated && self.groups.is_empty() && host > self.operator()
     }
 
-    /// Starts a process on `host`, unless one is running.
+    /// Tries to start a process on `host`, unless one is running or the operator keeps it down.
     pub(super) fn start(&mut self, host: usize) {
         if self.hosts[host].process.is_some() {
             return;

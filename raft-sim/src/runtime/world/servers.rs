@@ -45,7 +45,8 @@ pub(super) struct Server {
     pub(super) is_upgraded: bool,
     pub(super) has_larger_frames: bool,
     pub(super) misconfiguration: Option<Misconfiguration>,
-    /// Set once a file of this incarnation was corrupted, so that the server may report corruption.
+    /// Set once files of this incarnation were corrupted, deleted or rolled back, so that the server may
+    /// report corruption.
     pub(super) damage: Option<Damage>,
     /// Whether the server has noticed damage, and has not been able to vote since.
     pub(super) is_being_repaired: bool,
@@ -549,7 +550,7 @@ impl<A: Application> World<'_, A> {
         self.push_after(down_ns, Event::Start { host });
     }
 
-    /// Checks that the data directory on `host` is not much larger than its contents.
+    /// Checks that the data directory on `host` has no excessive number of files or snapshots.
     pub(super) fn check_files(&mut self, host: usize) {
         let server = &self.servers[host];
         let Some(node) = server.node() else { return };

@@ -35,7 +35,7 @@ pub(super) struct Sizes {
     pub(super) link: Link,
     /// Whether the transport proves the identity of servers.
     pub(super) is_authenticated: bool,
-    /// Whether the schedule has no faults and no delays.
+    /// Whether the schedule has the profile `calm`, no faults and no delays between regions.
     pub(super) is_calm: bool,
 }
 

@@ -77,8 +77,8 @@ pub(crate) fn plan(election_ns: Ns) -> Plan {
     }
 }
 
-/// Returns a number of operations that keeps the clients of `plan` busy until it heals, with a
-/// margin for short pauses.
+/// Returns a number of operations that keeps the clients of `plan` busy until it heals, with a margin
+/// for short pauses, but at most `LASTING_OPS_MAX`.
 pub(crate) fn lasting_ops(plan: &Plan) -> u32 {
     let round_trip = plan.net.delay_min_ns.saturating_mul(2);
     let each = plan.work.think_mean_ns.saturating_add(round_trip).max(100 * US);

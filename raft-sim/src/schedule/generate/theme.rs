@@ -215,7 +215,7 @@ impl Theme {
     }
 }
 
-/// Packs about as many faults as a broad plan has into a quarter of its time.
+/// Sets the fault phase to 30 to 70 election timeouts, and makes most faults more frequent.
 fn shorten(plan: &mut Plan, random: &mut Stream) {
     let election_ns = plan.knobs.election_ns;
     plan.chaos_ns = election_ns * random.between(30, 70);

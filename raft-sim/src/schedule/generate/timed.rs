@@ -96,8 +96,7 @@ fn first_fault_ns(plan: &Plan) -> Ns {
     if plan.chaos_from_start { 0 } else { 3 * plan.knobs.election_ns }
 }
 
-/// Returns the latest fault time. A fault that started later would be healed before it had any
-/// effect.
+/// Returns the exclusive limit on sampled start times: one election timeout before the fault phase ends.
 pub(super) fn last_fault_ns(plan: &Plan) -> Ns {
     plan.chaos_ns.saturating_sub(plan.knobs.election_ns)
 }

@@ -19,7 +19,7 @@ pub(super) enum ExtraBug {
     OldTermAppend = 253,
     /// A voter grants a request of an earlier term.
     OldTermVote = 252,
-    /// A leader discards a reply with a later term, and keeps leading.
+    /// A leader discards an append reply with a later term, and keeps leading.
     NewerTermIgnored = 251,
     /// A candidate accepts the appends of its term's leader, and stays a candidate.
     CandidateStays = 250,

@@ -63,14 +63,14 @@ pub enum Body {
     },
     /// The response to [`Body::Append`].
     AppendReply {
-        /// Whether the follower's log contained `prev`.
+        /// Whether the append's term was current and the follower's log contained `prev`.
         accepted: bool,
         /// If accepted, the index up to which the follower's log is durable and matches the
         /// leader's. If rejected, a hint for the `prev` index of the leader's next attempt.
         upto: LogIndex,
-        /// The `round` of the append.
+        /// The `round` of the append, or 0 if its term was outdated.
         round: u64,
-        /// The `sent_at` time of the append.
+        /// The `sent_at` time of the append, or 0 if its term was outdated.
         heard: Ns,
         /// The time after receiving the append for which the sender votes for no other candidate,
         /// in nanoseconds, or 0 for no promise.

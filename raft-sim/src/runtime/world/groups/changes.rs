@@ -7,7 +7,7 @@ use raft_core::NodeId;
 use super::{super::World, CHOOSE_LAYOUT, GROUPS, layout::Layout, operator_call::OperatorCall};
 use crate::runtime::Application;
 
-/// The longest time for which a replica stays closed, in rounds of an election.
+/// The exclusive limit on the time for which a replica is kept closed, in rounds of an election.
 const CLOSED_ROUNDS_MAX: u64 = 40;
 
 /// The step that the operator takes for a group. The numbers are hosts.

@@ -144,7 +144,7 @@ impl<'a, A: Application> World<'a, A> {
         }
     }
 
-    /// Gives the new process on `host` a handle for each group.
+    /// Gives the new process on `host` a handle for each group that is not to stay closed.
     pub(in crate::runtime::world) fn open_groups(&mut self, host: usize, runtime: Runtime) {
         let groups = 0..self.groups.all.len();
         let handles = groups.map(|group| self.open_group(group, host, &runtime)).collect();

@@ -5,8 +5,8 @@ use raft_runtime::GroupConfig;
 /// The hosts that the operator may give a replica.
 #[derive(Default)]
 pub(super) struct Pool {
-    /// The initial hosts whose removal the operator has never asked for. A request may take effect
-    /// long after its call has ended, so a host does not return to the pool.
+    /// The initial hosts whose removal the schedule has never asked for. A request may take effect long
+    /// after its call has ended, so a host does not return to the pool.
     pub(super) hosts: Vec<usize>,
     is_complete: bool,
 }

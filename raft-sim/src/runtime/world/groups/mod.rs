@@ -104,7 +104,7 @@ struct Group {
     clusters: Vec<Option<ClusterId>>,
     /// The newest committed configuration of the last generation, and its index.
     committed: Option<(LogIndex, Configuration)>,
-    /// Whether a replica of the last generation has been lost or deleted.
+    /// Whether a replica of the last generation has been lost with its disk, or found replaced.
     has_lost_replica: bool,
     /// The time after healing since which the group has had too few intact replicas.
     lost_since: Option<Ns>,
@@ -125,7 +125,8 @@ struct Place {
     closed_until: Ns,
     /// Whether the replica does not open, so that the operator must delete it.
     is_broken: bool,
-    /// Whether the operator has deleted a replica here, whose successor may then have to be added.
+    /// Whether `operate_group` has asked to delete a replica here, whose successor may then have to be
+    /// added.
     has_given_up_role: bool,
     /// The generation that the operator deletes or has deleted, while the host may have a replica of it.
     leftover: Option<usize>,

@@ -29,8 +29,9 @@ impl<A: Application> World<'_, A> {
         }
     }
 
-    /// Returns whether the process on `host` needs the cluster, and has never had the address of a
-    /// running member. A member is never stranded, because the one that has moved last can reach all.
+    /// Returns whether the process on `host` needs the cluster, is not isolated, and has never had the
+    /// address of a running member. A member is never stranded, because the one that has moved last can
+    /// reach all.
     pub(in crate::runtime::world) fn is_stranded(&self, host: usize) -> bool {
         let Some(process) = &self.hosts[host].process else { return false };
         let duties = [Duty::Calls, Duty::Progress, Duty::Watch, Duty::Repair];
