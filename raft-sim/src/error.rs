@@ -19,7 +19,7 @@ pub enum CliError {
         what: &'static str,
         /// The name that was given.
         given: String,
-        /// The valid names.
+        /// The valid names to suggest.
         known: Vec<String>,
     },
     /// A flag or field has an invalid value.
@@ -45,11 +45,11 @@ pub enum CliError {
         /// The operating system's error message.
         why: String,
     },
-    /// A file was read, but its contents are invalid.
+    /// An input, such as a file, a directory or a `--command`, cannot be used.
     Malformed {
-        /// The path of the invalid file.
+        /// The path or name of the input.
         path: PathBuf,
-        /// A description of the problem and its location in the file.
+        /// A description of the problem.
         why: String,
     },
     /// An output path is unusable regardless of permissions, for example because one of its parents

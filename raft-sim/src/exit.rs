@@ -17,17 +17,18 @@ pub enum Exit {
     Violation,
     /// An argument was invalid, or an input could not be read or parsed (exit code 2).
     Usage,
-    /// A checker exhausted its budget, and nothing more urgent happened (exit code 3).
+    /// A budget ran out or a script could not be followed, and nothing more urgent happened (exit
+    /// code 3).
     Inconclusive,
     /// Nothing ran, or the runs covered too little to count as a pass (exit code 4).
     Vacuous,
     /// One input produced two different results, so reproducers cannot be trusted (exit code 5).
     Nondeterminism,
-    /// The simulator itself failed, or the operating system rejected a read or write (exit code 6).
+    /// The simulator itself failed, or the operating system rejected a write (exit code 6).
     Internal,
-    /// SIGINT stopped the command after it wrote a valid partial report (exit code 130).
+    /// SIGINT stopped the command (exit code 130).
     Interrupted,
-    /// SIGTERM stopped the command after it wrote a valid partial report (exit code 143).
+    /// SIGTERM stopped the command (exit code 143).
     Terminated,
 }
 

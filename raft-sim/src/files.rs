@@ -32,7 +32,7 @@ pub fn prepare(directory: &Path) -> Result<(), CliError> {
     fs::remove_file(&probe).map_err(|error| unwritable(directory, &error))
 }
 
-/// Checks that `directory` exists or could be created, without creating anything.
+/// Checks that no file is in the way of `directory`, without creating anything.
 ///
 /// # Errors
 /// Returns [`CliError::BadOutput`] if the path or one of its ancestors is a file.

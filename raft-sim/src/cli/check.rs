@@ -34,7 +34,8 @@ use crate::{
 /// Runs the `check` command.
 ///
 /// # Errors
-/// Fails if an argument is invalid or the output cannot be written.
+/// Fails if an argument is invalid, a directory or the file to convert cannot be read, or the
+/// output cannot be written.
 pub(super) fn run(args: &CheckArgs) -> Result<Exit, CliError> {
     let options = FileOptions {
         format: parse_name("format", args.format.as_deref(), Format::ALL, Format::name)?,

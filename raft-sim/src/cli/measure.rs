@@ -24,7 +24,7 @@ use crate::{
 
 /// The schedule that has only default values.
 const DEFAULT_SCHEDULE: &str = r#"{"plan": {}}"#;
-/// The default start of the measured window, by which a first leader has usually been elected.
+/// The latest default start of the measured window, by which a first leader has usually been elected.
 const WARMUP_NS: Ns = 2_000_000_000;
 
 /// Arguments of `raft-sim measure`.

@@ -165,7 +165,8 @@ fn to_json(replayed: &ReplayResult) -> Value {
     })
 }
 
-/// Adds `path` to `files`, or all schedules and traces below it in name order if it is a directory.
+/// Adds `path` to `files`, or all schedules and traces below it if it is a directory. They are in
+/// name order, except that the unshrunk schedule is last in its directory.
 fn collect(path: &Path, named: bool, files: &mut Vec<PathBuf>) -> Result<(), CliError> {
     let unreadable = |error: std::io::Error| CliError::Unreadable {
         path: path.to_path_buf(),

@@ -32,7 +32,7 @@ use crate::{
 
 /// The number of runs in a fuzz campaign when none of `--runs`, `--seeds` and `--time` is given.
 pub const RUNS_DEFAULT: u64 = 1_000;
-/// The profile used when neither the user nor the system specifies one.
+/// The profile of a run that begins with a script, unless the user names a profile.
 pub const PROFILE_DEFAULT: &str = "default";
 
 /// A resolved `--seed` argument.
@@ -91,7 +91,7 @@ pub fn seed(text: Option<&str>) -> Result<Seed, CliError> {
 /// Resolves the `--seed`, `--seeds`, `--runs` and `--time` flags of a fuzz campaign.
 ///
 /// # Errors
-/// Fails if a flag is malformed or the last seed does not fit in 64 bits.
+/// Fails if a flag is malformed or `first + count` does not fit in 64 bits.
 pub fn seeds(args: &SeedArgs) -> Result<Seeds, CliError> {
     let time_ms = args.time.as_deref().map(duration_ms).transpose()?;
     if let Some(text) = &args.seeds {
@@ -224,8 +224,8 @@ pub fn system(systems: &[System], name: Option<&str>) -> Result<System, CliError
 /// profile from a seed token, if one was given.
 ///
 /// # Errors
-/// Fails on an unknown name, a malformed setting, or a profile that contradicts the token. The plan
-/// of `first_seed` is generated as a trial, so invalid `--set` values also fail here.
+/// Fails if a flag or the script is invalid, or if the profile contradicts the token. The plan of
+/// `first_seed` is generated as a trial, so invalid `--set` values also fail here.
 pub fn recipe(
     systems: &[System],
     args: &PlanArgs,

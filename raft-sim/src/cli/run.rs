@@ -113,8 +113,8 @@ fn report_crash(crash: &Crash, name: &str) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Prints the JSON report, which starts with the fields of `identity`, and writes the files of the
-/// run. Returns `exit` unless writing fails.
+/// With `--json`, prints a report that starts with the fields of `identity`. With `--out`, writes
+/// the files of the run. Returns `exit` unless writing fails.
 pub(super) fn publish(
     system: &System,
     run: &FinishedRun,

@@ -28,8 +28,8 @@ use crate::{
     system::System,
 };
 
-/// The number of seeds searched for another oracle that catches a bug when its own oracle is
-/// disabled.
+/// The maximum number of seeds searched for another oracle that catches a bug when its own oracle
+/// is disabled.
 const OTHER_RULE_SEEDS: u64 = 64;
 
 /// The self-test result for one planted bug.
@@ -201,8 +201,8 @@ impl BugSearch {
         detection
     }
 
-    /// Runs the bug-free system on the seeds below `end` that it has not run yet, and describes the
-    /// first failure.
+    /// Runs the bug-free system on the seeds below `end` that it is not known to pass, and
+    /// describes the first failure.
     fn failure_without_bug(&mut self, end: u64) -> Option<String> {
         let mut clean_run_failure = None;
         let system = self.recipe.system;

@@ -178,7 +178,7 @@ pub(super) fn find(
 /// file.
 ///
 /// # Errors
-/// Fails in the same cases as [`find`].
+/// Fails if `path` does not lead to exactly one readable, valid schedule, or the system is unknown.
 pub(super) fn stored(
     systems: &[System],
     path: &Path,

@@ -130,7 +130,7 @@ impl Visited {
         self.records.len()
     }
 
-    /// Returns the most memory that the set needs while it takes `more` new states, in bytes.
+    /// Estimates the peak memory that the set needs while it takes `more` new states, in bytes.
     pub(super) fn bytes_with(&self, more: usize) -> usize {
         // A growing table exists together with its successor, which is twice as large.
         let tables = if self.len() + more > self.offsets.capacity() { 3 } else { 1 };

@@ -195,8 +195,9 @@ impl World {
         }
     }
 
-    /// Adds the step for `event`, and a second one in which the disk stalls if the bounds allow it.
-    /// Adds nothing for a timeout that has no effect.
+    /// Adds the step for `event`, and a second one in which the disk stalls if the event writes and
+    /// the bounds allow it. Adds nothing for a timeout that neither starts an election nor breaks a
+    /// rule.
     fn add_event(
         &mut self,
         state: &State,

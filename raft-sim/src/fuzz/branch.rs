@@ -110,7 +110,8 @@ impl<'a> Branches<'a> {
         }
     }
 
-    /// Runs the continuations that branch after trace index `place`, and counts those that fail.
+    /// Runs the continuations that branch after trace index `place`, and counts those that
+    /// reproduce the failure.
     #[must_use]
     pub fn tally(&self, place: usize) -> Tally {
         let broken = (0..RUNS).filter(|number| self.fails_again(place, *number)).count() as u64;
@@ -122,7 +123,7 @@ impl<'a> Branches<'a> {
     }
 
     /// Finds the first event after which every sampled continuation reproduces the failure. Returns
-    /// `None` if some continuation passes even after the last event.
+    /// `None` if some continuation does not reproduce it even after the last event.
     #[must_use]
     pub fn doomed(&self) -> Option<Doomed> {
         // Invariant: branching before `low` lets some continuation pass, and branching at `high`

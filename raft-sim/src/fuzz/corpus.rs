@@ -34,8 +34,8 @@ use crate::{
     },
 };
 
-/// The maximum number of schedules in a corpus. At this size, a new schedule is added only by
-/// evicting a redundant one.
+/// The number of schedules to which fuzzing grows a corpus. From this size on, a new schedule is
+/// added only by evicting a redundant one.
 pub const SCHEDULES_MAX: usize = 200;
 /// The file name suffix of a schedule, which `replay` also looks for in a directory.
 const SUFFIX: &str = "schedule.json";

@@ -43,13 +43,13 @@ pub struct Finding {
     pub fingerprint: Fingerprint,
     /// The violated invariant, or the panic or hang.
     pub cause: Cause,
-    /// A one-sentence description of the failure in the lowest seed.
+    /// A one-sentence description of the first failure: that of a corpus schedule or the lowest seed.
     pub reason: String,
-    /// The number of the event at which the lowest seed failed.
+    /// The event number of the first failure.
     pub event: u64,
-    /// The simulated time at which the lowest seed failed, in nanoseconds.
+    /// The simulated time of the first failure, in nanoseconds.
     pub at_ns: u64,
-    /// The node on which the lowest seed failed, if the failure is specific to one.
+    /// The node of the first failure, if the failure is specific to one.
     pub node: Option<u64>,
     /// The lowest failing seeds in ascending order, at most ten. Empty if only a corpus schedule
     /// failed.
@@ -80,7 +80,8 @@ pub(crate) fn set_command_flag(system: &System) {
     }
 }
 
-/// Makes all later suggested commands run the system under test with the command line `child`.
+/// Makes all later suggested commands run the system under test with the command line `child`. Only
+/// the first call has an effect.
 pub(crate) fn set_child_command(child: &str) {
     COMMAND_FLAG.get_or_init(|| format!(" --command {}", quoted(child)));
 }
@@ -312,8 +313,8 @@ impl Findings {
         found.map(|(_, rerun_args)| rerun_args.as_str())
     }
 
-    /// Returns the shell command that reproduces `finding`, from its files if they exist and
-    /// otherwise from its seed.
+    /// Returns the shell command that reproduces `finding`, from its files if they were written and
+    /// otherwise from its seed or corpus schedule.
     #[must_use]
     pub fn command(&self, finding: &Finding, program: &str) -> String {
         match self.unwritten(finding) {
@@ -494,7 +495,7 @@ pub(super) fn confirm(
 }
 
 /// Writes the schedule, trace, history and explanation of one run to `directory`. Without an
-/// `outcome`, as after a hang, writes only the schedule.
+/// `outcome`, writes only the schedule.
 ///
 /// # Errors
 /// Fails if a file cannot be written.

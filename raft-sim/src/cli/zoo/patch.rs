@@ -38,7 +38,7 @@ fn default_system() -> String {
     "core".to_owned()
 }
 
-/// Reads the patch files of `directory` whose id contains one of `wanted`, sorted by id. If
+/// Reads the patch files of `directory` whose id contains one of `wanted`, sorted by file name. If
 /// `wanted` is empty, all files are returned.
 pub(super) fn load(directory: &Path, wanted: &[String]) -> Result<Vec<PatchFile>, CliError> {
     let entries = std::fs::read_dir(directory).map_err(|error| CliError::Unreadable {

@@ -195,7 +195,8 @@ pub(crate) struct Message {
     /// The number that identifies the message in the run, if the network numbers its messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<u64>,
-    /// The first and last index of the entries that the message carries or acknowledges.
+    /// The first and last index of the entries that the message carries. For an acknowledgement,
+    /// both are the match index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) entries: Option<(u64, u64)>,
     /// The term and index at which the log of a candidate ends.

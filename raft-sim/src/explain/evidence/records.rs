@@ -14,7 +14,8 @@ const TAG_KEEP_ALIVE: u8 = 4;
 const TAG_CLOSE: u8 = 5;
 const TAG_CLOCK: u8 = 8;
 
-/// Describes the header of a record of the state machine layer; see "Machines" in reference/state-machines.md.
+/// Describes the header of a record of the state machine layer; see "Records" in
+/// reference/state-machines.md.
 pub(super) fn record(payload: &Bytes) -> Option<String> {
     let mut reader = Reader::new(payload);
     Some(match reader.tag().ok()? {

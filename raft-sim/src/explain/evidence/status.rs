@@ -160,7 +160,7 @@ pub(crate) fn of_options(options: &Options) -> Fields {
     fields
 }
 
-/// Returns the parts of `hard` other than the node's identity, term and vote.
+/// Returns the parts of `hard` that an explanation shows in addition to the term and vote.
 pub(crate) fn of_hard_state(hard: &HardState) -> Fields {
     let mut fields = Fields::default();
     let mut position = |name: &str, at: LogPosition| {

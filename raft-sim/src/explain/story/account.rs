@@ -10,7 +10,7 @@ pub struct Account {
     pub setup: String,
     /// The events that matter, in the order in which they happened.
     pub sentences: Vec<Sentence>,
-    /// The broken rule with the state of the nodes involved, or the verdict. It has several lines.
+    /// The broken rule with the state of the nodes involved, or the verdict. It may have several lines.
     pub conclusion: String,
 }
 

@@ -42,7 +42,7 @@ pub(super) enum Kind {
     Fault,
     /// A script describes its next steps.
     Caption,
-    /// All faults are healed.
+    /// Fault injection stops, and faults are healed.
     Heal,
     /// A node starts an election or a Pre-Vote round.
     Campaign,
@@ -56,11 +56,11 @@ pub(super) enum Kind {
     Follow,
     /// A leader appends an entry.
     Write,
-    /// A follower appends an entry.
+    /// A follower appends entries, or replaces its log with a snapshot.
     Store,
     /// A node truncates its log.
     Truncate,
-    /// Entries become durable.
+    /// Entries become durable, or are rewritten on disk.
     Disk,
     /// Entries are committed.
     Commit,
@@ -185,7 +185,7 @@ struct Before {
 }
 
 impl<'a> Narrator<'a> {
-    /// Creates a reader. Without the `schedule`, client operations are only numbered.
+    /// Creates a reader. Without the `schedule`, only the evidence can identify client operations.
     pub(super) fn new(schedule: impl Into<Option<&'a Schedule>>) -> Self {
         let schedule = schedule.into();
         Self {

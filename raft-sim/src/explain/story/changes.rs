@@ -132,8 +132,8 @@ fn log(step: &Step<'_>, is_snapshot: bool) -> Vec<Action> {
     actions
 }
 
-/// Returns the topic of entries `first` to `last` and a clause that describes those of them that
-/// are more than plain commands.
+/// Returns the topic of entries `first` to `last` and a clause that describes the first few of them
+/// that are more than plain commands.
 fn contents(step: &Step<'_>, first: u64, last: u64) -> (Topic, String) {
     let known = step.known.entries.range((first, 0)..=(last, u64::MAX));
     let own = known.filter(|((index, term), _)| logs::term_at(&step.now.log, *index) == *term);

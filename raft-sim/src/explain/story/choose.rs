@@ -22,7 +22,7 @@ use crate::explain::evidence::{Topic, steps::is_housekeeping};
 const FEW_FAULTS: usize = 16;
 /// The weight from which an action is described together with its trigger.
 const WITH_TRIGGER: u32 = 91;
-/// The weight from which an action can appear in a short explanation.
+/// The weight below which a short explanation does not choose an action by its weight.
 const RELEVANT: u32 = 40;
 /// The weight of a repetition, which only a long explanation shows.
 const REPETITION: u32 = 30;
@@ -36,7 +36,8 @@ const SIMILAR_MAX: u32 = 2;
 const RECENCY: usize = 8;
 /// The maximum number of actions that show a failing round of an election.
 const ROUND_MAX: usize = 14;
-/// The maximum number of actions of the failing event that are described.
+/// The maximum number of actions of the failing event that are described whatever their weight, not
+/// counting its triggers.
 const LAST_EVENT_MAX: usize = 12;
 /// The maximum number of actions that show how unfinished work began.
 const BEGINNING_MAX: usize = 3;

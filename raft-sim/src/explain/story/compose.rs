@@ -17,9 +17,10 @@ use super::{
 };
 use crate::{outcome::Line, schedule::Schedule};
 
-/// The number of election timeouts from which an outage is mentioned next to an unrelated failure.
+/// The number of election timeouts from which a short explanation mentions an outage next to an
+/// unrelated failure.
 const NOTABLE_TIMEOUTS: u64 = 4;
-/// The number of outages that a short explanation goes into.
+/// The maximum number of outages that a short explanation goes into, except for a script that passed.
 const OUTAGES_IF_SHORT: usize = 1;
 /// The number of outages that a long explanation of a failure goes into.
 const OUTAGES_OF_FAILURE: usize = 3;

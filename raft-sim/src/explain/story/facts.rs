@@ -182,7 +182,8 @@ pub(super) fn other(
     Some(Action { node: *n, ..action })
 }
 
-/// If `text` describes the release of a read by a leader, returns a clause on what the leader knew.
+/// If `text` describes the release of a read by a leader, returns a clause on what the leader knew,
+/// if that is notable.
 fn basis_of_read(
     n: u64,
     text: &str,

@@ -12,7 +12,8 @@ use crate::{explain::evidence::Topic, units::Ns};
 /// The number of repetitions from which the lack of an effect is no coincidence.
 const REPETITIONS_MIN: usize = 3;
 
-/// Describes each kind of message or timer that has had no effect on node `n` from `since` on.
+/// Describes each kind of message or timer that node `n` has repeatedly handled from `since` on,
+/// always without an effect.
 pub(super) fn inputs(history: &History<'_>, n: u64, since: Ns) -> Vec<String> {
     let mut kinds: BTreeMap<(u64, String), Vec<&Action>> = BTreeMap::new();
     for action in history.actions.iter().filter(|action| action.at >= since && action.node == n) {

@@ -11,7 +11,7 @@ use super::{
     words,
 };
 
-/// The maximum number of fields per node that are shown.
+/// The maximum number of fields that are shown of a node, or of its record of a peer.
 const FIELDS_MAX: usize = 12;
 const NODES_MAX: usize = 2;
 
@@ -81,7 +81,8 @@ enum Difference {
     Kind,
     /// No other node has the field, for example because it belongs to a pending request.
     Presence,
-    /// A number differs from the one on which all other nodes agree.
+    /// A number differs from the one on which all other nodes agree, or is routine and has no
+    /// counterpart.
     Number,
 }
 

@@ -142,7 +142,7 @@ impl Knowledge {
         self.status.get(&n)?.get(name)
     }
 
-    /// Returns the voters that node `n` knows: one list, or two in a joint configuration.
+    /// Returns the voters that node `n` knows: one list, two in a joint configuration, or none.
     pub(super) fn voters(&self, n: u64) -> Vec<Vec<u64>> {
         let list = |field| super::mentions::nodes_in(self.field(n, field));
         [Field::Voters, Field::OutgoingVoters]

@@ -36,7 +36,8 @@ pub(super) struct Span {
 pub(super) struct Timeline {
     /// The spans in the order of their starts.
     pub(super) spans: Vec<Span>,
-    /// The time at which the run ended, which may be long after its last event.
+    /// The time at which the run ended, which may be long after its last event. In a partial
+    /// `History`, it is the end of the part that was read.
     pub(super) end: Ns,
     /// Whether no obstacle can be missing.
     pub(super) is_complete: bool,

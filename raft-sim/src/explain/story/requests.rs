@@ -12,7 +12,7 @@ use crate::explain::evidence::{Field, FieldValue, Topic};
 /// The maximum number of operator requests per node that are described.
 const REQUESTS_MAX: usize = 2;
 
-/// Returns the requests of operators that node `n` has accepted and never completed.
+/// Returns the first few requests of operators that node `n` accepted long ago and never completed.
 pub(super) fn unanswered(history: &History<'_>, n: u64) -> Vec<Unfinished> {
     let end = history.timeline.end;
     let describe = |position: &usize| {

@@ -26,8 +26,9 @@ pub(super) fn add_part(text: &mut String, label: &str, content: &str) {
     }
 }
 
-/// Returns the sentences for the `chosen` actions, merging consecutive identical ones. If `end` is
-/// given, also summarizes the gap up to that time.
+/// Returns the sentences for the `chosen` actions, merging consecutive ones in which several
+/// non-leaders do the same at the same time. If `end` is given, also summarizes the gap up to that
+/// time.
 pub(super) fn compose(actions: &[Action], chosen: &[usize], end: Option<Ns>) -> Vec<Sentence> {
     let alike = |a: &usize, b: &usize| {
         let a = &actions[*a];

@@ -61,7 +61,7 @@ impl Excused {
 pub(super) struct Stall {
     /// The node that had to act, followed by those that it had to deal with.
     pub(super) nodes: Vec<u64>,
-    /// A sentence that names the step that was due.
+    /// The steps that were due, one per line. It is empty if none is known.
     pub(super) expected: String,
     /// The circumstances that identify the stall. Finding IDs are derived from them.
     pub(super) traits: Vec<String>,
@@ -215,8 +215,8 @@ fn unusual(narrator: &Narrator<'_>, n: u64) -> Vec<String> {
         .collect()
 }
 
-/// Finds the node that does not keep up with leader `n`. A node that advances in the `recent`
-/// actions is not stuck, even if it is behind at the moment.
+/// Finds the node that is stuck under leader `n`, which may be the leader itself. A node that
+/// advances in the `recent` actions is not stuck, even if it is behind at the moment.
 fn behind(
     narrator: &Narrator<'_>,
     n: u64,

@@ -159,7 +159,7 @@ pub fn call(call: &Call) -> String {
 }
 
 /// Converts a reply, in the `Debug` form that traces use, to a clause that follows the description
-/// of the operation.
+/// of the operation. The clause is empty except for a read or a compare-and-set.
 #[must_use]
 pub fn reply(printed: &str) -> String {
     match printed {

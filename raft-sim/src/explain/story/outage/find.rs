@@ -1,7 +1,7 @@
 //! Finds the periods in which no write could commit.
 //!
-//! A write could commit if a leader is connected to a quorum of working voters and has committed all
-//! entries of its term. An idle cluster therefore has no outage, and an outage needs no request.
+//! A write could commit if a leader is connected to a quorum of working voters and has committed
+//! all entries of its term. Idleness alone is therefore no outage, and an outage needs no request.
 
 use std::collections::BTreeSet;
 

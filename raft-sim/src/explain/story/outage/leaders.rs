@@ -199,8 +199,8 @@ fn window(history: &History<'_>, leader: u64, peer: u64, at: Ns) -> String {
     )
 }
 
-/// Returns a clause on where the entry `next` for `peer` must come from, unless `leader` can send it
-/// from memory.
+/// Returns a clause on where the entry `next` for `peer` must come from, if `leader` is known to be
+/// unable to send it from memory.
 fn source(history: &History<'_>, leader: u64, peer: u64, next: u64, at: Ns) -> Option<String> {
     let base = history.meaning(leader, Field::LogBase, at).number().unwrap_or(0);
     let mode = history.meaning(leader, Field::Replication(peer), at);
@@ -222,7 +222,8 @@ fn source(history: &History<'_>, leader: u64, peer: u64, next: u64, at: Ns) -> O
         .then(|| format!("; n{leader} has the entries up to {evicted} only on its disk"))
 }
 
-/// Describes the last entries or snapshot data that `leader` has sent to `peer` before `at`.
+/// Describes the last entries or snapshot data that `leader` has sent to `peer` in its term, up to
+/// the time `at`.
 fn supply(history: &History<'_>, leader: u64, peer: u64, at: Ns) -> String {
     let term = history.state(leader, at).term;
     let link = history.traffic.link(leader, peer);

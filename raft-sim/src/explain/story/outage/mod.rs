@@ -37,7 +37,7 @@ const UNSTABLE_WINS: usize = 4;
 pub(crate) struct Period {
     pub(crate) from: Ns,
     pub(crate) until: Ns,
-    /// `false` if the period lasts until the end of the run.
+    /// `false` if the period lasts until the end of the run, or of the part that was read.
     pub(crate) is_over: bool,
 }
 
@@ -71,9 +71,9 @@ pub(super) fn all(history: &History<'_>) -> Vec<Period> {
     find::outages(history)
 }
 
-/// Explains up to `limit` of the `outages`, and lists the others. An outage that never ended is
-/// preferred, and then the longest. `group` is the name of the group, unless it is the main group.
-/// With a `limit` of 0, the preferred outage still gets its heading.
+/// Explains up to `limit` of the `outages`, and summarizes the others. An outage that never ended
+/// is preferred, and then the longest. `group` is the name of the group, unless it is the main
+/// group. With a `limit` of 0, the preferred outage still gets its heading.
 pub(super) fn describe(
     history: &History<'_>,
     mut outages: Vec<Period>,
