@@ -102,7 +102,7 @@ fn install_hook() {
     });
 }
 
-/// A panic that the system under test has caught by itself.
+/// A panic that was caught, either by the system under test or by `first_panic`.
 #[derive(Debug)]
 pub struct CaughtPanic {
     location: (PathBuf, u32),

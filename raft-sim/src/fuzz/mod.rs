@@ -260,7 +260,7 @@ pub fn run_and_shrink(
 /// Runs a fuzz campaign like [`run`], with the optional settings in `besides`.
 ///
 /// # Errors
-/// Fails in the same cases as [`run`].
+/// Fails in the same cases as [`run`], and if the simulator itself fails on a schedule of the corpus.
 pub fn run_with(
     besides: Besides<'_>,
     campaign: &Campaign,

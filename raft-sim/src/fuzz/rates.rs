@@ -173,8 +173,8 @@ impl Rates {
         self.found.get(&fingerprint).map(|found| &found.with)
     }
 
-    /// Describes up to three significant correlations of a finding, strongest first. Examples are
-    /// "only with duplicated messages" and "4 times as often with 2 voters".
+    /// Describes up to three significant correlations of a finding. Those such as "only with duplicated
+    /// messages" come before those such as "4 times as often with 2 voters".
     #[must_use]
     pub fn told(&self, fingerprint: Fingerprint) -> Vec<String> {
         let Some(found) = self.found.get(&fingerprint) else { return Vec::new() };

@@ -77,7 +77,7 @@ pub enum RecipeError {
         /// The valid fields under the longest prefix of the path that exists.
         known: Vec<String>,
     },
-    /// The value cannot be parsed as the field's type.
+    /// The value is invalid for the field, or conflicts with another setting or with the script.
     Value {
         /// The path as the user typed it.
         path: String,
@@ -302,8 +302,9 @@ fn fit_to_script(
     Ok(())
 }
 
-/// Returns `filter` extended to enable the kinds of fault that `settings` refer to, such as message
-/// loss for `axis.loss=5%`. Returns `None` if `plan` already enables them all.
+/// Returns a filter that enables the kinds of fault that `settings` refer to, such as message loss for
+/// `axis.loss=5%`. It keeps those of `plan` that are compatible with them or forced on by `filter`.
+/// Returns `None` if `plan` already enables all that are needed.
 fn filter_for_settings(
     plan: &Plan,
     filter: &AxisFilter,

@@ -12,7 +12,7 @@ pub struct SeedSet {
 }
 
 impl SeedSet {
-    /// Adds one seed. Adding seeds in ascending order is fastest.
+    /// Adds one seed, unless it is `u64::MAX`. Adding seeds in ascending order is fastest.
     pub fn add(&mut self, seed: u64) {
         // A half-open interval cannot contain `u64::MAX`, so saturate and leave that seed out.
         let after = seed.saturating_add(1);

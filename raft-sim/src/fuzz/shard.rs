@@ -43,7 +43,8 @@ impl Shard {
     }
 
     /// Returns this shard's first seed and number of seeds, given those of the whole fuzz campaign.
-    /// Returns `None` if the seeds would not fit in 64 bits.
+    /// Returns `None` if its first seed or, without a `count`, the end of its reserved range would not
+    /// fit in 64 bits.
     #[must_use]
     pub fn seeds(self, first: u64, count: Option<u64>) -> Option<(u64, Option<u64>)> {
         let before = u64::from(self.number - 1);

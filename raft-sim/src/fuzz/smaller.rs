@@ -23,7 +23,7 @@ pub(super) struct ShrunkFinding {
     pub(super) shrunk: Shrunk,
     /// The explanation of the shrunk run.
     pub(super) story: Option<String>,
-    /// The fingerprints that small variations of the shrunk schedule produce.
+    /// The fingerprints of related failures, such as those of small variations of the shrunk schedule.
     pub(super) related: Vec<Fingerprint>,
 }
 

@@ -113,11 +113,11 @@ pub struct Summary {
     pub runs: u64,
     /// The number of runs that violated an invariant, panicked or hung.
     pub failed: u64,
-    /// The number of runs whose plan made a liveness goal unreachable.
+    /// The number of runs that were excused from a liveness goal.
     pub excused: u64,
     /// The reasons why runs were excused, with their counts.
     pub excuses: BTreeMap<String, u64>,
-    /// The number of runs that exhausted a budget before reaching a verdict.
+    /// The number of runs that reached no verdict, for example because they exhausted a budget.
     pub inconclusive: u64,
     /// The number of runs in which the simulator itself failed.
     pub internal: u64,

@@ -79,9 +79,9 @@ pub struct Failure {
 pub enum Ended {
     /// All checks passed.
     Clean,
-    /// All safety checks passed, but the plan made a liveness goal unreachable.
+    /// No check failed, but the run was excused from a liveness goal for the given reason.
     Excused(String),
-    /// A checker exhausted its budget.
+    /// The run reached no verdict, for example because it or a checker exhausted a budget.
     Inconclusive(String),
     /// An invariant was violated, or the system panicked or hung.
     Failed(Box<Failure>),
@@ -96,7 +96,7 @@ pub struct Trial {
     pub seed: u64,
     /// The result of the run.
     pub ended: Ended,
-    /// The statistics of the run, or `None` if it panicked or hung.
+    /// The statistics of the run, or `None` if it panicked, hung or could not be generated.
     pub stats: Option<RunStats>,
     /// The strategy by which the run's faults were chosen, such as `calm` (none) or `swarm` (a
     /// random subset).

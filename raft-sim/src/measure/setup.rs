@@ -62,7 +62,7 @@ pub(crate) struct Setup {
     base: Arc<Base>,
     plan: ExtendedPlan,
     kill_leader_at: Option<Ns>,
-    /// The time at which all nodes except node 1 start.
+    /// The time at which all voters except node 1 start.
     head_start: Option<Ns>,
     /// The script with the settings, if there is one.
     script: Option<String>,

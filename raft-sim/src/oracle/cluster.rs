@@ -61,8 +61,7 @@ impl NodeState<'_> {
     }
 }
 
-/// What faults and operators have done to a node. Oracles excuse a node on these grounds only,
-/// never because of what the node reports about itself.
+/// What faults and operators have done to a node, independently of what the node reports about itself.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NodeFaults {
     /// The process is paused until this time.

@@ -58,8 +58,8 @@ pub(super) struct Contacts {
     /// the peer.
     sent: FixedMap<(usize, usize), VecDeque<RoundSent>>,
     replied: FixedMap<(usize, usize), RoundReplied>,
-    /// For each node, the last time since its latest start at which it received a message from a
-    /// leader.
+    /// For each node, the last time since its latest start at which it received a message from a leader
+    /// of its own or a later term.
     leader_contact: Vec<Option<Ns>>,
     /// For each node, the time at which it became leader or, if later, its last quorum contact
     /// under an earlier configuration.

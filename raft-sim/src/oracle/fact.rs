@@ -19,7 +19,7 @@ pub(crate) enum Fact<'a> {
     Starting,
     /// The process has started and its first outputs have been executed.
     Started,
-    /// The node lost its disk and will come back as a new incarnation.
+    /// The node lost its disk, or a script wiped it.
     DiskLost,
     /// A sample of the node's steps. Only reported in strict runs.
     Sampled,

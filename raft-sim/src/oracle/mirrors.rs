@@ -48,7 +48,7 @@ pub(super) struct NodeMirror {
     pub(super) disk: Chain,
     /// The node's durable hard state, which survives any crash.
     pub(super) hard: HardRecord,
-    /// The term of the last hard state that the node emitted for writing in this boot.
+    /// The term of the last hard state that the node emitted in this boot, or else of the one on disk.
     pub(super) emitted_term: Term,
     /// The quorum of the node's effective configuration.
     pub(super) quorum: Quorum,
@@ -122,7 +122,7 @@ pub(super) struct Mirrors {
     initial: Quorum,
     /// The quorum that made the latest commit.
     pub(super) commit_quorum: Quorum,
-    /// The log of all entries that were ever committed.
+    /// The log of all committed entries, except those that an unsafe recovery gave up.
     pub(super) committed: Chain,
     /// The last index of the bootstrap prefix, which is committed without any quorum.
     pub(super) bootstrap_index: LogIndex,
@@ -134,7 +134,7 @@ pub(super) struct Mirrors {
     leaderships: FixedMap<Term, Leadership>,
     /// The number of terms that had a leader.
     pub(super) terms: u64,
-    /// The highest term that had a leader.
+    /// The highest term that had a leader in the current epoch.
     pub(super) newest_leader_term: Term,
     /// The log from which the cluster continued after it was forcibly recovered from the loss of a
     /// majority, if it was.

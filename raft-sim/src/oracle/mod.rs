@@ -123,7 +123,7 @@ oracle_ids! {
     /// A leader's lease does not outlast the voters' promises not to elect another leader, and no
     /// node breaks or shortens such a promise.
     LeaseBound => "lease-bound",
-    /// A read sees every operation that was acknowledged before the read began.
+    /// A linearizable read sees every write that was acknowledged before the read began.
     ReadFreshness => "read-freshness",
     /// Queues and windows stay within their declared limits.
     Bounded => "bounded",

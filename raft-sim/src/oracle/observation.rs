@@ -69,7 +69,8 @@ pub enum Observation<'a> {
         log: &'a [EntryId],
         /// The number of emitted writes that did not survive.
         writes_lost: u64,
-        /// Whether the crash was a power loss, which can lose writes, rather than a killed process.
+        /// Whether the crash counts as a power loss, as a failed write does too, rather than as a
+        /// killed process.
         power_loss: bool,
     },
     /// A power loss discarded writes that had been acknowledged while an earlier write was
@@ -184,7 +185,7 @@ pub enum Observation<'a> {
         node: NodeId,
         /// The id of the entry.
         entry: EntryId,
-        /// The digest of the state machine after applying the entry.
+        /// The digest of the state machine after applying the entry, or 0 for a recorded node.
         machine: u64,
     },
     /// The start of a node's in-memory log moved, because of a compaction or a snapshot.
@@ -193,7 +194,8 @@ pub enum Observation<'a> {
         node: NodeId,
         /// The position after which the log now starts.
         base: LogPosition,
-        /// The ids of the entries up to `base`, if the host knows a snapshot at that position.
+        /// The ids of the entries up to `base`, from the node's snapshot or else from the committed
+        /// log.
         ids: &'a [EntryId],
     },
     /// The group is bootstrapped during this run. Its log starts after `ids`, which count as
@@ -226,7 +228,8 @@ pub enum Observation<'a> {
         node: NodeId,
         /// The index of the snapshot.
         index: LogIndex,
-        /// The digest of the restored state machine, or `None` if the snapshot has no data.
+        /// The digest of the restored state machine, or `None` if that is unknown or the snapshot has
+        /// no data.
         machine: Option<u64>,
     },
     /// A node emitted a write with a configuration entry. Reported before the `View` of the same
@@ -377,11 +380,11 @@ pub enum Observation<'a> {
         /// The field or output that differed.
         what: &'a str,
     },
-    /// A node halted or failed to boot although its disk is intact.
+    /// A node halted, failed to boot or rejected its recovery plan although its disk is intact.
     Stopped {
         /// The node that this observation concerns.
         node: NodeId,
-        /// The reason that the node gave.
+        /// A description of the failure.
         why: &'a str,
     },
     /// The disk of a removed node was wiped, and the node will restart with the same incarnation.
@@ -421,7 +424,7 @@ pub enum Observation<'a> {
         phase: Phase,
         /// Whether the phase reached its goal.
         reached: bool,
-        /// Whether the healed cluster was able to reach the goal, because it has a quorum with
+        /// Whether the healed cluster was able to reach the goal. For example, it needs a quorum with
         /// intact logs.
         recoverable: bool,
         /// A human-readable description of what was missing.

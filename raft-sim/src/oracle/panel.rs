@@ -269,9 +269,9 @@ impl Oracles {
         violations.into_iter().find(|broken| is_enabled(broken.rule)).map_or(Ok(()), Err)
     }
 
-    /// Returns the number of checks that each oracle has made, in the order of [`OracleId::ALL`].
-    /// An observation with nothing to compare does not count. The count for `linearizable` is 0,
-    /// because that check runs elsewhere.
+    /// Returns the number of checks that each oracle has made, in the order of [`OracleId::ALL`]. An
+    /// observation with nothing to compare does not count. Neither does the final check of the history
+    /// for `linearizable`, because it runs elsewhere.
     #[must_use]
     pub fn checks(&self) -> [u64; ORACLES] {
         let mut checks = self.external_checks;
@@ -336,7 +336,8 @@ impl Oracles {
         self.mirrors.terms
     }
 
-    /// Returns the highest index that any node has committed.
+    /// Returns the highest index that any node has committed. An unsafe recovery lowers it to the last
+    /// committed index that was kept.
     #[must_use]
     pub const fn committed(&self) -> LogIndex {
         self.commit_max

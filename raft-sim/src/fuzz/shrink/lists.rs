@@ -66,7 +66,7 @@ pub(super) fn ranks(schedule: &Schedule) -> Vec<(u64, u64)> {
     schedule.ops.iter().map(|op| rank(&numbers[&op.client], op.number)).collect()
 }
 
-/// Keeps only the first 0, 1, 2, 4 and so on operations of each client.
+/// Keeps only the first 0, 1, 2, 4 and so on operations of each client, and one late operation.
 pub(super) fn later_operations(search: &mut Search<'_>) -> Result<(), CliError> {
     let ranks = ranks(&search.best);
     let counts = 1 + ranks.iter().map(|(_, total)| total.ilog2() as usize + 1).max().unwrap_or(0);

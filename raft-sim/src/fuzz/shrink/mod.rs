@@ -200,7 +200,7 @@ pub trait Keeper {
 pub struct Limits {
     /// The number of worker threads.
     pub jobs: usize,
-    /// The total number of events that may be simulated.
+    /// The total number of simulated events after which shrinking ends. The last run may exceed it.
     pub events: u64,
 }
 

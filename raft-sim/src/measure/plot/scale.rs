@@ -21,8 +21,8 @@ impl Scale {
         Self::with_ticks(ticks.collect(), false)
     }
 
-    /// Returns a scale for the values from `min` to `max`. It is logarithmic if values as small as
-    /// `typical` would be hard to read otherwise.
+    /// Returns a scale for the values from `min` to `max`. It is logarithmic if `min` is positive and
+    /// values as small as `typical` would be hard to read otherwise.
     pub(super) fn fitting(min: f64, typical: f64, max: f64) -> Self {
         if min <= 0.0 || max < 12.0 * typical {
             return Self::linear(max);

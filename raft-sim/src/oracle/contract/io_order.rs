@@ -46,8 +46,8 @@ impl LaneOrder {
         }
     }
 
-    /// Checks that an emitted write has the next sequence number, truncates no committed entries,
-    /// and leaves no gap in the log.
+    /// Checks that an emitted write has the next sequence number, leaves no gap in the log, and
+    /// truncates at or below `commit` only if it appends up to that index again.
     pub(crate) fn on_persist(
         &mut self,
         slot: usize,

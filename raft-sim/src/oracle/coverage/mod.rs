@@ -55,7 +55,7 @@ macro_rules! marks {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Mark { $($(#[$doc])* $variant),+ }
         impl Mark {
-            /// All coverage points, in the order in which their counts are reported.
+            /// All variants, in the order in which their counts are reported.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
             const fn point(self) -> Point { match self { $(Self::$variant => Point::$variant),+ } }
             /// Returns the name of this coverage point in reports.
@@ -110,7 +110,7 @@ marks! {
     AckAboveHoleLost => "acknowledged-write-above-hole-lost",
     /// A node restarted with uncommitted entries in its log.
     RestartWithTail => "restart-with-uncommitted-tail",
-    /// All voters were down at the same time.
+    /// All initial voters were down at the same time.
     AllNodesDown => "all-nodes-down",
     /// Fewer than a quorum of voters were running, and later a quorum was running again.
     QuorumLostAndRegained => "quorum-lost-and-regained",
@@ -319,7 +319,7 @@ marks! {
     CallOutOfSpace => "call-out-of-space",
     /// A command needed a higher application version.
     CallNeedsVersion => "call-needs-version",
-    /// A query panicked, and its caller got an error.
+    /// The application's code failed, for example in a query, and the caller got an error.
     CallQueryFailed => "call-query-failed",
     /// A leader rejected a membership change.
     CallChangeRejected => "call-change-rejected",

@@ -25,7 +25,7 @@ const SLOWS_DISKS: &[Axis] = &[DiskLatency, SlowNode];
 /// unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asks {
-    /// Any implementation can reach the point.
+    /// The point needs none of these capabilities and features.
     Nothing,
     /// The implementation must have Pre-Vote and check-quorum.
     PartialPartitionProgress,
@@ -78,8 +78,8 @@ impl Point {
         )
     }
 
-    /// Returns the fault axes that make this point reachable. The point is expected in runs with
-    /// *any* of them enabled, or in all runs if the list is empty.
+    /// Returns the fault axes of which a run must enable *at least one* for this point to be expected.
+    /// An empty list imposes no such condition.
     #[must_use]
     pub const fn needs(self) -> &'static [Axis] {
         match self {
@@ -189,7 +189,8 @@ impl Point {
         }
     }
 
-    /// Returns the minimum number of voters with which this point is reachable.
+    /// Returns the minimum number of voters with which a run is expected to reach this point. It is
+    /// ignored for the points that only the runtime has.
     #[must_use]
     pub const fn voters_min(self) -> u32 {
         match self {

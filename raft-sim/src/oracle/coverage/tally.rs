@@ -197,8 +197,8 @@ impl Tally {
             .collect()
     }
 
-    /// Returns the points that make the campaign vacuous. This is [`Tally::missing`] once
-    /// [`GATE_RUNS`] runs have been counted, and empty before that.
+    /// Returns [`Tally::missing`] once [`GATE_RUNS`] runs have been counted, and an empty list before
+    /// that.
     #[must_use]
     pub fn gate(&self) -> Vec<Missing> {
         if self.runs < GATE_RUNS { Vec::new() } else { self.missing() }

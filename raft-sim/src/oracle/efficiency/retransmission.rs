@@ -238,8 +238,8 @@ fn is_tracked(cluster: &impl Cluster, label: &MessageLabel) -> bool {
     cluster.demands(Demand::Portions) && rounds.contains(&label.kind)
 }
 
-/// Returns whether the run has no faults that lose messages, such as partitions or crashes, and
-/// has had leaders in at most two terms.
+/// Returns whether the plan enables only fault axes that affect the timing of disks, nodes or clocks,
+/// and at most two terms have had a leader.
 fn is_lossless(cluster: &impl Cluster) -> bool {
     let harmless = [Axis::DiskLatency, Axis::DiskReorder, Axis::SlowNode, Axis::Drift];
     let mut axes = cluster.schedule().plan.axes.iter();

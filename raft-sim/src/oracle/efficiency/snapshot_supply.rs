@@ -34,8 +34,8 @@ enum State {
     /// The snapshot is in flight, but the leader has compacted the entries that follow it.
     Outdated,
     Failed,
-    /// The transfer failed while the peer was unresponsive. Holds the number of inspections at
-    /// which the peer has since been waiting for a retry.
+    /// The transfer failed, and the peer has since been seen unresponsive. Holds the number of
+    /// inspections at which the peer, responsive again, has been waiting for a retry.
     AwaitingRetry(u8),
 }
 
@@ -69,7 +69,7 @@ struct ChunkProgress {
 
 #[derive(Clone, Debug, Default)]
 struct NodeRecord {
-    /// The snapshot transfers that the node has requested in this boot.
+    /// The latest transfer that the node has requested for each peer in this boot, unless it succeeded.
     transfers: Vec<Transfer>,
     chunked: Vec<ChunkProgress>,
     /// The number of consecutive inspections at which the node served only learners while a voter
@@ -288,7 +288,7 @@ impl SnapshotSupply {
     }
 }
 
-/// A responsive voter that needs a snapshot and was never offered one, while node `n` sends
+/// A responsive voter that needs a snapshot and has no entry in `transfers`, while node `n` sends
 /// snapshots to learners only.
 fn neglected_voter(cluster: &impl Cluster, n: usize, transfers: &[Transfer]) -> Option<NodeId> {
     let view = cluster.node(n).view;

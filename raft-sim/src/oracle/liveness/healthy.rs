@@ -220,8 +220,8 @@ fn lists_member(node: &NodeState<'_>, id: NodeId) -> bool {
     view.members.contains(&id) || view.voters.contains(&id) || view.outgoing.contains(&id)
 }
 
-/// Returns whether any peer that the removed `node` knows has a configuration without it. Otherwise the
-/// node has no peer to ask, and the group cannot call every former member forever.
+/// Returns whether the removed `node`, or any peer that it knows, has a configuration without it.
+/// Otherwise the node has no peer to ask, and the group cannot call every former member forever.
 fn can_learn_of_removal(cluster: &impl Cluster, node: &NodeState<'_>) -> bool {
     let mut peers =
         (0..cluster.size()).map(|n| cluster.node(n)).filter(|peer| lists_member(node, peer.id));

@@ -16,8 +16,8 @@ pub(crate) struct Liveness {
 }
 
 impl Liveness {
-    /// Checks that a phase reached its goal. A phase in which the cluster was unable to recover is
-    /// not checked.
+    /// Checks that the phase `Settle`, `Drain` or `FinalReads` reached its goal, unless the cluster was
+    /// unable to recover.
     pub(crate) fn on_phase(
         &mut self,
         phase: Phase,
