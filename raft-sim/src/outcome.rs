@@ -77,7 +77,7 @@ pub struct RunStats {
     /// The number of terms in which a leader was elected.
     pub terms: u64,
     /// The number of configuration entries committed. A change that passes through a joint
-    /// configuration has two. Always 0 for the system `runtime` and for recordings.
+    /// configuration has two. Named groups are not counted. Always 0 for recordings.
     pub config_changes: u64,
     /// The number of snapshots installed.
     pub snapshots: u64,

@@ -48,6 +48,8 @@ struct RoleChange {
 pub(super) struct Members {
     /// The newest committed configuration, and its index.
     committed: Option<(LogIndex, Configuration)>,
+    /// The number of configurations committed after the first.
+    config_changes: u64,
     requests: BTreeMap<CallId, Request>,
     changes: Vec<RoleChange>,
 }
@@ -123,6 +125,11 @@ impl Ledger {
         self.check(Defect::ChangeMisreported, None, problem);
     }
 
+    /// Returns the number of configurations committed since the cluster was bootstrapped or restored.
+    pub(in crate::runtime) const fn config_changes(&self) -> u64 {
+        self.members.config_changes
+    }
+
     /// Returns whether a configuration at `index` would be the newest committed one.
     pub(in crate::runtime) fn is_newer_configuration(&self, index: LogIndex) -> bool {
         self.members.committed.as_ref().is_none_or(|(newest, _)| *newest < index)
@@ -137,6 +144,8 @@ impl Ledger {
         joins_by_itself: impl Fn(NodeId) -> bool,
     ) {
         if let Some((_, old)) = self.members.committed.replace((index, new.clone())) {
+            self.members.config_changes += 1;
+
             let next_call = self.calls.len();
             for node in old.members().into_iter().chain(new.members()) {
                 let has_changed = MemberRole::of(node, &old) != MemberRole::of(node, new);

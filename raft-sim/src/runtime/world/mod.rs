@@ -444,6 +444,7 @@ impl<'a, A: Application> World<'a, A> {
     fn collect_counts(&mut self) {
         let stats = &mut self.stats;
         stats.terms += self.watch.oracles.terms();
+        stats.config_changes += self.ledger.lock().config_changes();
 
         for oracles in self.groups.oracles().chain([&self.watch.oracles]) {
             stats.checks.iter_mut().zip(oracles.checks()).for_each(|(sum, count)| *sum += count);

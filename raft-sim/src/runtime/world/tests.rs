@@ -139,3 +139,12 @@ fn a_healed_majority_that_makes_no_progress_is_reported() {
     });
     assert!(Defect::NoProgress.describes(&reason), "{reason}");
 }
+
+#[test]
+fn committed_configurations_are_counted() {
+    let has_changes = |seed| {
+        let schedule = swarm::schedule(swarm::plan("runtime", seed).unwrap(), seed, "runtime");
+        system().run(&schedule, &RunOptions::default()).stats.config_changes > 0
+    };
+    assert!((0..20).any(has_changes));
+}
