@@ -10,6 +10,8 @@
 //! The order of the lines defines the order of the events. `t` is the recorder's clock, which only
 //! has to be consistent with that order. See docs/reference/files.md.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -179,17 +181,9 @@ fn parse_event(line: usize, mut map: Fields, next: u64) -> Result<Event, String>
 pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
     validate(history)?;
 
-    let mut endpoints: Vec<(u64, usize, bool)> = Vec::with_capacity(history.len() * 2);
-    for (position, operation) in history.iter().enumerate() {
-        endpoints.push((operation.invoked, position, true));
-        if let Some(returned) = operation.returned {
-            endpoints.push((returned, position, false));
-        }
-    }
-    endpoints.sort();
-
     let mut text = String::new();
-    for (i, (t, position, is_invocation)) in endpoints.into_iter().enumerate() {
+    for (i, (t, position, kind)) in timeline(history).into_iter().enumerate() {
+        let is_invocation = kind == Kind::Invoke;
         let Operation { op, client, call, reply, index, .. } = &history[position];
         let (f, key, arg) = match *call {
             Call::Get { key } => ("get", key, Value::Null),
@@ -198,7 +192,7 @@ pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
             Call::Cas { key, old, new } => ("cas", key, json!({"old": old, "new": new})),
             Call::Append { key, value } => ("append", key, json!(value)),
         };
-        let ret = (!is_invocation).then(|| match reply {
+        let ret = (kind == Kind::Ok).then(|| match reply {
             Some(Reply::Value { value }) => json!(value),
             Some(Reply::Swapped { ok }) => json!(ok),
             Some(Reply::Done) | None => Value::Null,
@@ -209,7 +203,7 @@ pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
             t,
             client: *client,
             op: *op,
-            r#type: if is_invocation { "invoke" } else { "ok" },
+            r#type: kind,
             f,
             key,
             arg: if is_invocation { arg } else { Value::Null },
@@ -224,6 +218,32 @@ pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
     Ok(text)
 }
 
+/// Returns the events of `history` in order, each as its time, its operation's position and its kind.
+fn timeline(history: &[Operation]) -> Vec<(u64, usize, Kind)> {
+    let mut invocations: Vec<_> = history.iter().enumerate().collect();
+    invocations.sort_by_key(|(_, operation)| operation.invoked);
+
+    let mut events = Vec::with_capacity(history.len() * 2);
+    let mut unknown_by_client = BTreeMap::new();
+    for (position, operation) in invocations {
+        // The reader rejects an invocation while the client's previous operation is pending.
+        if let Some(previous) = unknown_by_client.remove(&operation.client) {
+            events.push((operation.invoked, previous, Kind::Info));
+        }
+
+        events.push((operation.invoked, position, Kind::Invoke));
+        if let Some(returned) = operation.returned {
+            events.push((returned, position, Kind::Ok));
+        } else {
+            unknown_by_client.insert(operation.client, position);
+        }
+    }
+
+    // The sort must be stable, because an `info` has the time of the invocation after it.
+    events.sort_by_key(|(time, ..)| *time);
+    events
+}
+
 /// One line that [`write()`] produces.
 #[derive(Serialize)]
 struct OutputLine {
@@ -231,7 +251,7 @@ struct OutputLine {
     t: u64,
     client: u64,
     op: u64,
-    r#type: &'static str,
+    r#type: Kind,
     f: &'static str,
     key: u32,
     #[serde(skip_serializing_if = "Value::is_null")]

@@ -276,3 +276,14 @@ fn an_explanation_is_small_and_cites_lines_and_values() {
     "#]]
     .assert_eq(&printed);
 }
+
+#[test]
+fn an_invocation_after_an_unknown_outcome_round_trips() {
+    let lines = [
+        INVOKE,
+        r#"{"i":1,"t":6,"client":1,"op":1,"type":"info","f":"put","key":0}"#,
+        r#"{"i":2,"t":7,"client":1,"op":2,"type":"invoke","f":"put","key":0,"arg":4}"#,
+    ];
+    let history = read_jsonl(&lines.join("\n")).unwrap();
+    assert_eq!(read_jsonl(&jsonl::write(&history).unwrap()).unwrap(), history);
+}
