@@ -470,6 +470,7 @@ fn rare(
     let transfer = 0..4_u64;
     let number = 0..4_u64;
     let above = (0..3_u64).prop_map(Near::Above);
+    let spoilt = prop::bool::weighted(0.1).prop_map(move |spoilt| spoilt && hostile);
 
     prop_oneof![
         4 => field().prop_map(|round| Saying::NeedSnapshot { round }),
@@ -482,7 +483,7 @@ fn rare(
         4 => (field(), prop::bool::weighted(0.1), prop::option::weighted(0.8, field())).prop_map(
             |(number, foreign, index)| Saying::ReadIndexReply { number, foreign, index }
         ),
-        4 => (field(), above, term, field(), prop::bool::weighted(0.1), round)
+        4 => (field(), above, term, field(), spoilt, round)
             .prop_flat_map(|(below, above, term, configuration, spoilt, round)| {
                 let index = prop_oneof![Just(below), Just(above)];
                 index.prop_map(move |index| {
@@ -496,8 +497,7 @@ fn rare(
     .boxed()
 }
 
-/// Generates a correctly addressed message of the receiver's term or the next one. Its fields are
-/// usually ones that a correct peer could have sent.
+/// Generates a message that a correct peer could have sent, either now or earlier.
 pub fn valid() -> impl Strategy<Value = Sketch> {
     let term = prop_oneof![8 => Just(Near::At), 1 => Just(Near::Above(1))];
     (any::<u64>(), term, saying(false)).prop_map(|(from, term, saying)| Sketch {
@@ -555,4 +555,25 @@ pub fn any_envelope() -> impl Strategy<Value = Envelope> {
         Around { term: 4, last: LogPosition::new(Term(3), LogIndex(9)), round: 5, boot: 1 };
     proptest::collection::vec(any::<u8>(), 0..120)
         .prop_map(move |choices| envelope(&mut Source::new(&choices), &around))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{
+        strategy::{Strategy, ValueTree},
+        test_runner::TestRunner,
+    };
+
+    use super::{Saying, valid};
+
+    #[test]
+    fn valid_messages_have_valid_snapshot_metadata() {
+        let mut runner = TestRunner::deterministic();
+        let strategy = valid();
+
+        for _ in 0..3_000 {
+            let saying = strategy.new_tree(&mut runner).unwrap().current().saying;
+            assert!(!matches!(saying, Saying::InstallMeta { spoilt: true, .. }), "{saying:?}");
+        }
+    }
 }
