@@ -96,7 +96,7 @@ pub(super) fn run(systems: &[System], args: &MeasureArgs) -> Result<Exit, CliErr
         return Err(bad_value(
             "--seed",
             seed.number.to_string(),
-            "a last seed that fits in 64 bits".into(),
+            "a seed whose sum with --runs fits in 64 bits".into(),
         ));
     };
     let seeds = seed.number..end_seed;

@@ -109,7 +109,7 @@ pub fn seeds(args: &SeedArgs) -> Result<Seeds, CliError> {
         return Err(CliError::BadValue {
             what: "--seed and --runs".to_owned(),
             given: format!("{} and {}", seed.number, count.unwrap_or(0)),
-            expected: "a last seed that fits in 64 bits".to_owned(),
+            expected: "a sum that fits in 64 bits".to_owned(),
         });
     }
     Ok(Seeds { first: seed.number, count, time_ms, profile: seed.profile, random: seed.random })
@@ -454,8 +454,8 @@ mod tests {
         assert!(message(duration_ms("10").unwrap_err()).contains("90s"));
         assert!(message(jobs(Some(0)).unwrap_err()).contains("1 or more"));
         assert!(message(oracles(&["nope".into()]).unwrap_err()).contains("election-safety"));
-        let too_far = SeedArgs { seed: Some(u64::MAX.to_string()), runs: Some(2), ..args() };
-        assert!(message(seeds(&too_far).unwrap_err()).contains("64 bits"));
+        let too_far = SeedArgs { seed: Some(u64::MAX.to_string()), runs: Some(1), ..args() };
+        assert!(message(seeds(&too_far).unwrap_err()).contains("a sum that fits in 64 bits"));
         assert_eq!(oracles(&["live".into()]).unwrap(), [OracleId::Live]);
     }
 }

@@ -14,8 +14,8 @@ pub struct SeedSet {
 impl SeedSet {
     /// Adds one seed, unless it is `u64::MAX`. Adding seeds in ascending order is fastest.
     pub fn add(&mut self, seed: u64) {
-        // A half-open interval cannot contain `u64::MAX`, so saturate and leave that seed out.
-        let after = seed.saturating_add(1);
+        // A half-open interval cannot contain `u64::MAX`.
+        let Some(after) = seed.checked_add(1) else { return };
         let at = self.intervals.partition_point(|interval| interval.end < seed);
         match self.intervals.get_mut(at) {
             Some(interval) if interval.contains(&seed) => {}
@@ -138,5 +138,12 @@ mod tests {
                 assert_eq!(a.first_common(&b), common, "{a} and {b}");
             }
         }
+    }
+
+    #[test]
+    fn the_largest_seed_leaves_no_empty_interval() {
+        let mut set = SeedSet::default();
+        set.add(u64::MAX);
+        assert_eq!(set, SeedSet::default());
     }
 }

@@ -43,8 +43,7 @@ impl Shard {
     }
 
     /// Returns this shard's first seed and number of seeds, given those of the whole fuzz campaign.
-    /// Returns `None` if its first seed or, without a `count`, the end of its reserved range would not
-    /// fit in 64 bits.
+    /// Returns `None` if the exclusive end of the shard's range would not fit in 64 bits.
     #[must_use]
     pub fn seeds(self, first: u64, count: Option<u64>) -> Option<(u64, Option<u64>)> {
         let before = u64::from(self.number - 1);
@@ -58,7 +57,9 @@ impl Shard {
             u64::try_from(seeds).unwrap_or(count)
         };
         let start = end(before);
-        Some((first.checked_add(start)?, Some(end(before + 1) - start)))
+        let after = end(before + 1);
+        first.checked_add(after)?;
+        Some((first + start, Some(after - start)))
     }
 }
 
@@ -100,5 +101,12 @@ mod tests {
         assert_eq!(Shard::new(5, 4), None);
         assert_eq!(Shard::new(1, 0), None);
         assert_eq!(Shard::new(4, 4).unwrap().to_string(), "4/4");
+    }
+
+    #[test]
+    fn the_end_of_a_shard_must_fit_in_64_bits() {
+        let shard = Shard::new(1, 1).unwrap();
+        assert_eq!(shard.seeds(u64::MAX - 2, Some(2)), Some((u64::MAX - 2, Some(2))));
+        assert_eq!(shard.seeds(u64::MAX - 2, Some(3)), None);
     }
 }
