@@ -45,6 +45,8 @@ struct Detection {
     /// The rule or kind of error that catches the bug when the intended oracle is disabled, and the
     /// seed in which it does.
     fallback_rule: Option<(&'static str, u64)>,
+    /// The number of seeds available to the search for `fallback_rule`.
+    fallback_seeds: u64,
     /// A failure of the bug-free system on the same seeds. This should be `None`.
     clean_run_failure: Option<String>,
 }
@@ -176,6 +178,7 @@ impl BugSearch {
             seed: None,
             before: BTreeMap::new(),
             fallback_rule: None,
+            fallback_seeds: 0,
             clean_run_failure: None,
         };
 
@@ -191,7 +194,8 @@ impl BugSearch {
 
         if let Some(seed) = detection.seed {
             // Start with the seed that exposed the bug, and continue with the following seeds.
-            let range = seed..seeds.min(seed + OTHER_RULE_SEEDS);
+            detection.fallback_seeds = OTHER_RULE_SEEDS.min(seeds - seed);
+            let range = seed..seed + detection.fallback_seeds;
             self.for_each_failure(system, &[oracle], range, |seed, name| {
                 detection.fallback_rule = Some((name, seed));
                 ControlFlow::Break(())
@@ -272,7 +276,11 @@ fn describe(detection: &Detection) -> String {
         (_, Some((name, seed))) => {
             format!("; with this rule disabled, found by {name} (seed {seed})")
         }
-        (_, None) => format!("; with this rule disabled, not found in {OTHER_RULE_SEEDS} seeds"),
+        (_, None) => {
+            let seeds = detection.fallback_seeds;
+            let noun = if seeds == 1 { "seed" } else { "seeds" };
+            format!("; with this rule disabled, not found in {seeds} {noun}")
+        }
     };
     let clean_run_failure = match &detection.clean_run_failure {
         Some(failure) => format!("; ALSO FAILS WITHOUT THE BUG: {failure}"),
@@ -300,4 +308,23 @@ fn to_json(detection: &Detection) -> Value {
         "unclean_without_bug": detection.clean_run_failure,
         "passed": detection.passed(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_search_reports_the_number_of_seeds_that_it_ran() {
+        let recipe = recipe(&systems(), "smoke").unwrap();
+        let mut search = BugSearch { recipe, jobs: 1, clean_below: 0 };
+        let detection = Bug::ALL
+            .iter()
+            .filter_map(|bug| Some(search.detect(*bug, &bug.as_system(), bug.breaks()?, 1)))
+            .find(Detection::passed)
+            .unwrap();
+
+        let text = describe(&Detection { fallback_rule: None, ..detection });
+        assert!(text.ends_with("not found in 1 seed"), "{text}");
+    }
 }
