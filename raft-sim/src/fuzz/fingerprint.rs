@@ -61,7 +61,7 @@ impl Fingerprint {
     /// Parses a fingerprint. Returns `None` unless `name` is eight hex digits.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        if name.len() != 8 {
+        if name.len() != 8 || !name.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return None;
         }
         u32::from_str_radix(name, 16).ok().map(Self::of)
@@ -242,7 +242,7 @@ fn of_words(words: &[&str]) -> u32 {
 mod tests {
     use serde_json::json;
 
-    use super::{Crash, of_panic, of_violation};
+    use super::{Crash, Fingerprint, of_panic, of_violation};
     use crate::{
         oracle::{OracleId, Violation},
         outcome::Line,
@@ -362,5 +362,11 @@ mod tests {
         let fingerprint = of_panic(&crash("a.rs", "index 7 of 3"));
         assert_eq!(fingerprint, of_panic(&crash("a.rs", "index 12 of 11")));
         assert_ne!(fingerprint, of_panic(&crash("b.rs", "index 7 of 3")));
+    }
+
+    #[test]
+    fn a_name_has_no_sign() {
+        assert!(Fingerprint::named("01234567").is_some());
+        assert!(Fingerprint::named("+1234567").is_none());
     }
 }
