@@ -135,19 +135,17 @@ impl Group {
         result
     }
 
-    /// Changes a key. The exit code is 1 unless a `Set` or `Cas` has written or deleted the key.
+    /// Applies `command`. The exit code is 1 if a condition fails, or a single deletion finds no key.
     pub fn write(&self, command: KvCommand) -> Result<ExitCode, Trouble> {
         let Base(reply) = self.with_api(|api| Ok(api.handle.write(Base(command)).wait()?))? else {
             return Err(unexpected().into());
         };
 
-        let has_changed = match &reply {
-            KvReply::Refused(_) => return Err(reply.to_string().into()),
-            KvReply::Done(changed) => !matches!(changed, Changed::Deleted { previous: None }),
-            _ => false,
-        };
+        if matches!(reply, KvReply::Refused(_)) {
+            return Err(reply.to_string().into());
+        }
         print_change(reply.to_string())?;
-        Ok(exit_code(has_changed))
+        Ok(exit_code(has_succeeded(&reply)))
     }
 
     /// Prints the value of a key and a newline. On a terminal, control characters are escaped. With
@@ -160,6 +158,15 @@ impl Group {
     /// may skip changes.
     pub fn watch(&self, key: &str, count: Option<u64>) -> Result<ExitCode, Trouble> {
         Run { group: self, json: false }.watch(&Keys::One(key.to_owned().into()), None, count)
+    }
+}
+
+const fn has_succeeded(reply: &KvReply) -> bool {
+    match reply {
+        KvReply::Done(changed) => !matches!(changed, Changed::Deleted { previous: None }),
+        KvReply::Transacted { held, .. } => *held,
+        KvReply::LimitsSet => true,
+        _ => false,
     }
 }
 
@@ -177,5 +184,13 @@ mod tests {
             |error: Error| as_no_answer(error.into()).downcast_ref().map(NoAnswer::is_unknown);
         assert_eq!(is_unknown(Error::Unknown(String::new())), Some(true));
         assert_eq!(is_unknown(Error::TimedOut(String::new())), Some(false));
+    }
+
+    #[test]
+    fn transactions_and_new_limits_can_succeed() {
+        assert!(has_succeeded(&KvReply::LimitsSet));
+        for held in [false, true] {
+            assert_eq!(has_succeeded(&KvReply::Transacted { held, changed: Vec::new() }), held);
+        }
     }
 }
