@@ -120,6 +120,18 @@ fn a_client_certificate_cannot_administer() {
 }
 
 #[test]
+fn a_forbidden_operator_command_is_counted() {
+    let cluster = Cluster::new(1);
+    let client = cluster.client(1, cluster.tls("client"));
+    let error = client.admin().skip(LogIndex(1), 1).wait().unwrap_err();
+    assert_eq!(error.to_string(), Never::Forbidden.to_string());
+
+    let metrics = cluster.servers[&1].metrics().wait().unwrap();
+    let counts_one = |line: &str| line.contains("forbidden_requests_total") && line.ends_with(" 1");
+    assert!(metrics.lines().any(counts_one), "{metrics}");
+}
+
+#[test]
 fn a_client_certificate_cannot_administer_a_named_group() {
     let cluster = Cluster::new(0);
     let host =
