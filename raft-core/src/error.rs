@@ -399,7 +399,7 @@ pub enum ReadError {
     /// This node has no state machine data, for example because it is a witness. Retry at another
     /// node.
     NoData,
-    /// This node was removed from its group. Retry at another node.
+    /// This node was removed from its group, or has not been added yet. Retry at another node.
     NotInGroup,
     /// This node is disabled. Retry at another node.
     Disabled {

@@ -31,9 +31,9 @@ struct CompactionInputs {
     transfers: Option<LogIndex>,
     /// The index after which the log up to the snapshot fits within `snapshot_keep_bytes`.
     window: LogIndex,
-    /// The index after which the whole log fits within `retained_bytes_max`.
+    /// The approximate index after which the entries emitted for applying fit `retained_bytes_max`.
     bound: LogIndex,
-    /// The index after which the whole log fits within this group's share of `retained_bytes_max`.
+    /// Like `bound`, for this group's share of `retained_bytes_max`.
     share: LogIndex,
     /// Whether the storage or the term index is nearly full, in which case no optional entries are
     /// kept.

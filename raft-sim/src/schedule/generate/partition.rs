@@ -15,7 +15,7 @@ pub(crate) type Links = Vec<(u64, u64)>;
 pub(crate) enum Shape {
     /// A single partition, with the name of its shape and the links that it cuts.
     Cut(&'static str, Links),
-    /// Nodes that are isolated one after another and reconnected in a different order.
+    /// Nodes that are isolated one after another and reconnected in a random order.
     Swizzle(Vec<u64>),
 }
 

@@ -187,8 +187,8 @@ bugs! {
     CommandGarbled => "naive+command-garbled", Some(OracleId::Linearizable);
     /// On any operator request, the leader makes itself the only voter.
     VotersDropped => "naive+voters-dropped", Some(OracleId::ConfigurationSafety);
-    /// On any operator request, the leader removes another voter but still counts it towards
-    /// quorums.
+    /// On any operator request, the leader of an odd number of voters removes another voter, but
+    /// still counts it towards quorums.
     RemovedVoterCounts => "naive+removed-voter-counts", Some(OracleId::OnlyVotersCount);
     /// A leader starts its lease when a response arrives, instead of when the request was sent.
     LeaseFromArrival => "naive+lease-from-arrival", Some(OracleId::LeaseBound);
