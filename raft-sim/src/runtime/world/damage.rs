@@ -189,6 +189,8 @@ impl<A: Application> World<'_, A> {
             }
             self.count(Point::FilesSetAside);
         }
+
+        self.collect_stopped_handles(host);
         self.forget_disk(host);
     }
 

@@ -239,14 +239,25 @@ impl<'a, A: Application> World<'a, A> {
             self.close_group(group, host);
         }
 
-        if let Some(opened) = self.opened(group, host) {
-            let stopped = pin!(opened.caller.handle.stopped());
-            let Poll::Ready(result) = stopped.poll(&mut Context::from_waker(Waker::noop())) else {
-                return;
-            };
+        self.collect_if_stopped(group, host);
+        if self.opened(group, host).is_none() {
+            self.reopen(group, host);
+        }
+    }
+
+    /// Checks why handles on `host` have stopped, while the damage that may explain it is still known.
+    pub(in crate::runtime::world) fn collect_stopped_handles(&mut self, host: usize) {
+        for group in 0..self.groups.all.len() {
+            self.collect_if_stopped(group, host);
+        }
+    }
+
+    fn collect_if_stopped(&mut self, group: usize, host: usize) {
+        let Some(opened) = self.opened(group, host) else { return };
+        let stopped = pin!(opened.caller.handle.stopped());
+        if let Poll::Ready(result) = stopped.poll(&mut Context::from_waker(Waker::noop())) {
             self.on_handle_stopped(group, host, result);
         }
-        self.reopen(group, host);
     }
 
     fn must_close(&self, group: usize, host: usize) -> bool {
