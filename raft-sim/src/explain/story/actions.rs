@@ -1,16 +1,21 @@
 //! Translates each event of a trace into protocol-level actions, described in words.
 
-use std::collections::{BTreeMap, VecDeque};
+mod event;
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, VecDeque},
+};
 
 use serde_json::Value;
 
+use self::event::Event;
 use super::{
     changes,
     clients::Clients,
     cluster::{self, Cluster, NodeNow},
     facts,
     flaws::{Flaw, Step},
-    groups::REMARK,
     knowledge::{Knowledge, Moment},
     notes,
     tag::Tag,
@@ -156,6 +161,11 @@ impl Action {
         matches!(self.kind, Kind::Cause | Kind::DelayedMessage | Kind::Input | Kind::Request)
     }
 
+    /// Returns whether the action describes a request from the operator's side.
+    fn is_operator_request(&self) -> bool {
+        self.kind == Kind::Fault && self.text.starts_with(words::OPERATOR_ASKS)
+    }
+
     /// Returns the text without its numbers, which repetitions of the action share.
     pub(super) fn shape(&self) -> String {
         words::without_numbers(&self.text).join(" ")
@@ -182,6 +192,12 @@ pub(super) struct Narrator<'a> {
 struct Before {
     state: NodeNow,
     voters: Vec<Vec<u64>>,
+}
+
+impl Before {
+    fn was_leader(&self) -> bool {
+        self.state.role == "Leader"
+    }
 }
 
 impl<'a> Narrator<'a> {
@@ -214,33 +230,45 @@ impl<'a> Narrator<'a> {
     /// Processes `line` like [`Self::next`], given its evidence.
     pub(super) fn next_with(&mut self, line: &Line, facts: &[(Ns, Evidence)]) -> Vec<Action> {
         let before = self.states_before(line, facts);
-        self.sent = self.cluster.take_with(self.position, line, facts).map(|origin| origin.line);
+        let matched_send =
+            self.cluster.take_with(self.position, line, facts).map(|origin| origin.line);
         let status_changes = self.record_facts(line, facts);
 
         let received = facts.iter().find_map(|(_, fact)| match fact {
             Evidence::Received { peer, message, .. } => Some((*peer, message)),
             _ => None,
         });
+        self.sent = self.recorded_send(line, received).map(|sent| sent.position).or(matched_send);
+
         let (inputs, outputs): (Vec<Action>, Vec<Action>) = self
             .fact_actions(facts)
             .partition(|action| matches!(action.kind, Kind::Input | Kind::Request));
-        let has_input = inputs.iter().any(|action| action.node == line.n) && line.ev != "request";
+        let has_input =
+            inputs.iter().any(|action| action.node == line.n) && Event::of(line) != Event::Request;
 
         let mut actions = self.trigger(line, received);
         if has_input {
             actions.retain(|action| action.kind != Kind::Cause);
         }
         actions.extend(inputs);
-        self.add_changes(line, &before, received, &outputs, &mut actions);
+        for (&n, earlier) in &before {
+            let Some(now) = state_after(&self.cluster, line, n, &earlier.state) else { continue };
+            let message = received.filter(|_| n == line.n);
+            let is_snapshot = involves_snapshot(line, received, &actions);
+            actions.extend(self.state_changes(n, earlier, &now, message, is_snapshot));
+
+            let passed = self.last_passed(n, &earlier.state, &now, &outputs);
+            self.passed.insert(n, passed);
+            self.known.note_step(&self.cluster, n);
+        }
+
         actions.extend(status_changes.into_iter().chain(outputs));
         self.add_notes(line, facts, &mut actions);
         fold_rejections(&mut actions);
 
         // A request that reaches a node is described as an input of that node.
         if actions.iter().any(|action| action.kind == Kind::Request) {
-            actions.retain(|action| {
-                action.kind != Kind::Fault || !action.text.starts_with(words::OPERATOR_ASKS)
-            });
+            actions.retain(|action| !action.is_operator_request());
         }
 
         self.assign_event(line, &before, &mut actions);
@@ -266,9 +294,10 @@ impl<'a> Narrator<'a> {
         let mut actions = Vec::new();
         for (at, fact) in facts {
             if let Evidence::Status { n, fields } = fact
-                && (line.ev != "boot" || !self.known.field(*n, Field::Voters).is_empty())
+                && (Event::of(line) != Event::Boot
+                    || !self.known.field(*n, Field::Voters).is_empty())
             {
-                let is_restart = line.ev == "boot" && line.n == *n;
+                let is_restart = Event::of(line) == Event::Boot && line.n == *n;
                 for change in facts::status_changes(&self.known, *n, fields, is_restart) {
                     actions.push(Action { node: *n, at: *at, ..change });
                 }
@@ -285,7 +314,7 @@ impl<'a> Narrator<'a> {
     /// Gives `actions` the position and time of the event, and marks those of a leader.
     fn assign_event(&self, line: &Line, before: &BTreeMap<u64, Before>, actions: &mut [Action]) {
         let leaders =
-            before.iter().filter(|(_, node)| node.state.role == "Leader" && line.ev != "boot");
+            before.iter().filter(|(_, node)| node.was_leader() && Event::of(line) != Event::Boot);
         let mut leaders: Vec<u64> = leaders.map(|(n, _)| *n).collect();
 
         for action in actions {
@@ -313,42 +342,40 @@ impl<'a> Narrator<'a> {
         })
     }
 
-    fn add_changes(
-        &mut self,
-        line: &Line,
-        before: &BTreeMap<u64, Before>,
+    /// Describes how the event has changed the state of node `n`.
+    fn state_changes(
+        &self,
+        n: u64,
+        before: &Before,
+        now: &NodeNow,
         received: Option<(u64, &Message)>,
-        outputs: &[Action],
-        actions: &mut Vec<Action>,
-    ) {
-        for (&n, Before { state: before, voters: voters_before }) in before {
-            let Some(current) = self.cluster.nodes.get(&n) else { continue };
-            let now = if current.up { current } else { &state_at_crash(line, n, before, current) };
+        is_snapshot: bool,
+    ) -> Vec<Action> {
+        let step = Step {
+            n,
+            before: &before.state,
+            now,
+            voters_before: &before.voters,
+            cluster: &self.cluster,
+            known: &self.known,
+        };
+        let changes = changes::of(&step, received, is_snapshot);
+        changes.into_iter().map(|action| Action { node: n, ..action }).collect()
+    }
 
-            let step =
-                Step { n, before, now, voters_before, cluster: &self.cluster, known: &self.known };
-            let is_snapshot = line.ev == "snapshot-arrives"
-                || received.is_some_and(|(_, message)| facts::topic_of(message) == Topic::Snapshot)
-                || actions
-                    .iter()
-                    .any(|action| action.kind == Kind::Input && action.topic == Topic::Snapshot)
-                || matches!(text_field(line, "kind"), "snapshot" | "install-meta");
-            let message = if n == line.n { received } else { None };
-            let changes = changes::of(&step, message, is_snapshot);
-            actions.extend(changes.into_iter().map(|action| Action { node: n, ..action }));
+    /// Returns the last index passed to the state machine of node `n`. A restart or a snapshot
+    /// changes that index without an apply note in the trace.
+    fn last_passed(&self, n: u64, before: &NodeNow, now: &NodeNow, outputs: &[Action]) -> u64 {
+        let own_outputs = outputs.iter().filter(|action| action.node == n);
+        let installed = own_outputs.filter_map(|action| action.tag.installed_index()).max();
 
-            // A restart or a snapshot changes the applied index without an apply note in the trace.
-            let own_outputs = outputs.iter().filter(|action| action.node == n);
-            let installed = own_outputs.filter_map(|action| action.tag.installed_index()).max();
-            let passed = self.passed.entry(n).or_default();
-            let earlier = if before.boots < now.boots { 0 } else { *passed };
-            *passed = earlier.max(now.applied).max(installed.unwrap_or(0));
-            self.known.note_step(&self.cluster, n);
-        }
+        let has_restarted = before.boots < now.boots;
+        let earlier = if has_restarted { 0 } else { self.passed.get(&n).copied().unwrap_or(0) };
+        earlier.max(now.applied).max(installed.unwrap_or(0))
     }
 
     fn add_notes(&mut self, line: &Line, facts: &[(Ns, Evidence)], actions: &mut Vec<Action>) {
-        if line.ev == "boot" {
+        if Event::of(line) == Event::Boot {
             self.writes.remove(&line.n);
         }
 
@@ -388,46 +415,47 @@ impl<'a> Narrator<'a> {
             ..Action::new(kind, topic, text.into())
         };
 
-        let action = match line.ev.as_str() {
-            "deliver" | "chunk" if line.ev == "deliver" || received.is_some() => {
+        let action = match Event::of(line) {
+            Event::Deliver => Action { node: line.n, ..self.delivery(line, received) },
+            Event::Chunk if received.is_some() => {
                 Action { node: line.n, ..self.delivery(line, received) }
             }
-            "timer" => by_node(Kind::Cause, Topic::Election, "handles an expired timer"),
-            "write-done" | "write-told" => match self.complete_write(line) {
+            Event::Timer => by_node(Kind::Cause, Topic::Election, "handles an expired timer"),
+            Event::WriteDone | Event::WriteTold => match self.complete_write(line) {
                 Some(took) => {
                     let text = format!("completes a disk write that took {}", words::time(took));
                     by_node(Kind::DelayedMessage, Topic::Disk, &text)
                 }
                 None => by_node(Kind::Cause, Topic::Disk, "completes a disk write"),
             },
-            "apply-done" => {
+            Event::ApplyDone => {
                 by_node(Kind::Cause, Topic::Machine, "finishes a batch on its state machine")
             }
-            "read-done" => {
+            Event::ReadDone => {
                 by_node(Kind::Cause, Topic::Disk, "finishes reading entries from its disk")
             }
-            "request" => {
+            Event::Request => {
                 let op = number_field(line, "op");
                 let text =
                     format!("receives a client request: {}", self.clients.describe_operation(op));
                 Action { operation: Some(op), ..by_node(Kind::Cause, Topic::Client, &text) }
             }
-            "boot" => Action { node: line.n, ..self.boot(line.n) },
-            "fault" => {
+            Event::Boot => Action { node: line.n, ..self.boot(line.n) },
+            Event::Fault => {
                 let text = words::fault(line.rest.get("fault").unwrap_or(&Value::Null));
                 Action::new(Kind::Fault, Topic::Lifecycle, text)
             }
-            "kill-again" => by_node(Kind::Fault, Topic::Lifecycle, "is killed again"),
-            "script" => return script(line),
-            "snapshot-arrives" => by_node(Kind::Cause, Topic::Snapshot, "receives a snapshot"),
-            "piece" => by_node(
+            Event::KillAgain => by_node(Kind::Fault, Topic::Lifecycle, "is killed again"),
+            Event::Script => return script(line),
+            Event::SnapshotArrives => by_node(Kind::Cause, Topic::Snapshot, "receives a snapshot"),
+            Event::Piece => by_node(
                 Kind::Cause,
                 Topic::Snapshot,
                 "handles a write or timer of a snapshot transfer",
             ),
-            "look" | "operator" | "given-up" | "stopped" | REMARK => return Vec::new(),
-            other => {
-                let text = format!("handles the event: {}", other.replace('-', " "));
+            Event::Silent => return Vec::new(),
+            Event::Chunk | Event::Other => {
+                let text = format!("handles the event: {}", line.ev.replace('-', " "));
                 by_node(Kind::Cause, Topic::Lifecycle, &text)
             }
         };
@@ -455,7 +483,7 @@ impl<'a> Narrator<'a> {
 
     /// Removes the pending write that `line` completes. Returns its duration, if that is known and long.
     fn complete_write(&mut self, line: &Line) -> Option<Ns> {
-        if line.ev != "write-done" {
+        if Event::of(line) != Event::WriteDone {
             return None;
         }
         let issued = self.writes.get_mut(&line.n)?.pop_front()?;
@@ -467,7 +495,17 @@ impl<'a> Narrator<'a> {
         (is_slow && !plan.disk.reorder).then_some(took)
     }
 
-    fn delivery(&mut self, line: &Line, received: Option<(u64, &Message)>) -> Action {
+    /// Returns when the message that `line` delivers was sent, if the evidence records that.
+    fn recorded_send(&self, line: &Line, received: Option<(u64, &Message)>) -> Option<&Moment> {
+        if !matches!(Event::of(line), Event::Deliver | Event::Chunk) {
+            return None;
+        }
+        let (_, message) = received?;
+        self.known.sent.get(&message.id?)
+    }
+
+    /// Describes the arrival of a message.
+    fn delivery(&self, line: &Line, received: Option<(u64, &Message)>) -> Action {
         let is_copy = line.rest.get("copy").and_then(Value::as_bool).unwrap_or(false);
         let Some((peer, message)) = received else {
             let first = number_field(line, "first");
@@ -480,13 +518,33 @@ impl<'a> Narrator<'a> {
             return facts::received(number_field(line, "from"), &message, is_copy, None);
         };
 
-        let origin = message.id.and_then(|id| self.known.sent.get(&id));
-        self.sent = origin.map(|origin| origin.position).or(self.sent);
+        let origin = self.recorded_send(line, received);
         let long_delay =
             self.schedule.map_or(Ns::MAX, |schedule| schedule.plan.knobs.election_ns / 2);
         let delay = origin.map(|origin| line.t.saturating_sub(origin.at));
         facts::received(peer, message, is_copy, delay.filter(|ns| is_copy || *ns > long_delay))
     }
+}
+
+/// Returns whether the event of `line`, with its `actions` so far, delivers a snapshot.
+fn involves_snapshot(line: &Line, received: Option<(u64, &Message)>, actions: &[Action]) -> bool {
+    Event::of(line) == Event::SnapshotArrives
+        || received.is_some_and(|(_, message)| facts::topic_of(message) == Topic::Snapshot)
+        || actions
+            .iter()
+            .any(|action| action.kind == Kind::Input && action.topic == Topic::Snapshot)
+        || matches!(text_field(line, "kind"), "snapshot" | "install-meta")
+}
+
+/// Returns the state that node `n` has reached in the event of `line`, even if it then crashed.
+fn state_after<'a>(
+    cluster: &'a Cluster,
+    line: &Line,
+    n: u64,
+    before: &NodeNow,
+) -> Option<Cow<'a, NodeNow>> {
+    let now = cluster.nodes.get(&n)?;
+    Some(if now.up { Cow::Borrowed(now) } else { Cow::Owned(state_at_crash(line, n, before, now)) })
 }
 
 /// Returns the state in which node `n`, which is down after `line`, took its last step.

@@ -6,7 +6,7 @@ use super::{Period, ballots::Ballot, leaders::terms_led, reach::list_by_node};
 use crate::{
     explain::evidence::{Field, Meaning, Obstacle, Topic},
     story::{
-        actions::Kind,
+        actions::{Kind, NO_NODE},
         flaws::{describe_end, describe_voters, is_majority},
         history::{History, Role},
         traffic::Transit,
@@ -17,8 +17,49 @@ use crate::{
 
 /// The number of the latest requests to one voter that are followed to their outcome.
 const SAMPLES: usize = 48;
-/// The kinds of the messages with which a node campaigns.
-const REQUESTS: &[&str] = &["request-vote", "pre-vote"];
+
+/// The kind of a message with which a node campaigns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Request {
+    Vote,
+    PreVote,
+}
+
+impl Request {
+    fn of(transit: &Transit) -> Option<Self> {
+        match transit.message.kind.as_str() {
+            "request-vote" => Some(Self::Vote),
+            "pre-vote" => Some(Self::PreVote),
+            _ => None,
+        }
+    }
+
+    /// Returns what the node asks for.
+    const fn noun(self) -> &'static str {
+        match self {
+            Self::Vote => "votes",
+            Self::PreVote => "pre-votes",
+        }
+    }
+
+    /// Returns what the node should do once a quorum consents.
+    const fn next_step(self) -> &'static str {
+        match self {
+            Self::Vote => "become leader",
+            Self::PreVote => "start an election",
+        }
+    }
+}
+
+/// The failed requests of one kind that a node has sent, and their outcomes.
+struct Tally<'a> {
+    /// One request of each round, in the order of the trace.
+    rounds: Vec<&'a Transit>,
+    /// The usual outcome at each voter.
+    findings: Vec<(u64, String)>,
+    /// The consenting nodes, including the candidate, by the trace position of the round.
+    grants: BTreeMap<usize, Vec<u64>>,
+}
 
 /// Explains the failed campaigns of node `n` in `phase`, or its failure to campaign.
 pub(super) fn explain(history: &History<'_>, n: u64, phase: Period) -> Vec<String> {
@@ -26,9 +67,9 @@ pub(super) fn explain(history: &History<'_>, n: u64, phase: Period) -> Vec<Strin
     let latter_half = Period { from: phase.from + phase.length() / 2, ..phase };
     let gets_far = history
         .nodes()
-        .any(|voter| !failed_requests(history, n, voter, latter_half, "request-vote").is_empty());
-    let mut lines = campaign(history, n, phase, "request-vote", "votes").unwrap_or_default();
-    if !gets_far && let Some(pre_votes) = campaign(history, n, phase, "pre-vote", "pre-votes") {
+        .any(|voter| !failed_requests(history, n, voter, latter_half, Request::Vote).is_empty());
+    let mut lines = campaign(history, n, phase, Request::Vote).unwrap_or_default();
+    if !gets_far && let Some(pre_votes) = campaign(history, n, phase, Request::PreVote) {
         lines.extend(pre_votes);
     }
 
@@ -43,14 +84,28 @@ pub(super) fn explain(history: &History<'_>, n: u64, phase: Period) -> Vec<Strin
     lines
 }
 
-/// Describes the failed requests of `kind`, which ask for `noun`, if node `n` has sent any.
-fn campaign(
-    history: &History<'_>,
-    n: u64,
-    phase: Period,
-    kind: &str,
-    noun: &str,
-) -> Option<Vec<String>> {
+/// Describes the failed requests of `kind`, if node `n` has sent any.
+fn campaign(history: &History<'_>, n: u64, phase: Period, kind: Request) -> Option<Vec<String>> {
+    let Tally { rounds, mut findings, grants } = tally(history, n, phase, kind);
+    let last = rounds.last()?;
+    let voters = history.voters(n, last.at);
+
+    let peers = history.nodes().filter(|peer| *peer != n && voters.concat().contains(peer));
+    let unasked = peers.filter(|voter| !was_asked(history, n, *voter, phase, kind));
+    findings.extend(unasked.map(|voter| (voter, "is never asked".to_owned())));
+
+    let mut lines = vec![headline(history, n, kind, &rounds)?];
+    list_by_node(&mut lines, &findings);
+
+    let quorums = grants.values().filter(|all| !voters.is_empty() && is_majority(&voters, all));
+    if quorums.count() > 1 {
+        lines.push(unused_quorum(history, n, kind, last));
+    }
+    Some(lines)
+}
+
+/// Follows the failed requests of `kind` from node `n` to their outcomes.
+fn tally<'a>(history: &'a History<'_>, n: u64, phase: Period, kind: Request) -> Tally<'a> {
     let mut findings = Vec::new();
     let mut grants: BTreeMap<usize, Vec<u64>> = BTreeMap::new();
     let mut rounds: Vec<&Transit> = Vec::new();
@@ -70,16 +125,17 @@ fn campaign(
 
     rounds.sort_by_key(|request| request.position);
     rounds.dedup_by_key(|request| request.position);
+    Tally { rounds, findings, grants }
+}
 
+fn was_asked(history: &History<'_>, n: u64, voter: u64, phase: Period, kind: Request) -> bool {
+    let sent = &history.traffic.link(n, voter).sent;
+    sent.iter().any(|sent| Request::of(sent) == Some(kind) && phase.contains(sent.at))
+}
+
+/// Summarizes the failed `rounds` of node `n`, if there are any, and its state in the last one.
+fn headline(history: &History<'_>, n: u64, kind: Request, rounds: &[&Transit]) -> Option<String> {
     let last = rounds.last()?;
-    let voters = history.voters(n, last.at);
-    for voter in history.nodes().filter(|peer| *peer != n && voters.concat().contains(peer)) {
-        let sent = &history.traffic.link(n, voter).sent;
-        if !sent.iter().any(|sent| sent.is(&[kind]) && phase.contains(sent.at)) {
-            findings.push((voter, "is never asked".to_owned()));
-        }
-    }
-
     let state = history.state_before(n, last.position + 1);
     let first_term = history.state_before(n, rounds[0].position + 1).term;
     let terms = if first_term == state.term {
@@ -87,26 +143,21 @@ fn campaign(
     } else {
         format!("terms {first_term} to {}", state.term)
     };
+    let noun = kind.noun();
     let times = words::times(rounds.len());
     let log = describe_end(state.log_end());
 
     let mut head = format!("asks for {noun} {times} in {terms} without success; its log {log}");
+    let voters = history.voters(n, last.at);
     if !voters.is_empty() {
         head = format!("{head}; {}", describe_voters(&voters));
     }
-    let mut lines = vec![head + &circumstances(history, n, last.at)];
-    list_by_node(&mut lines, &findings);
-
-    let quorums = grants.values().filter(|all| !voters.is_empty() && is_majority(&voters, all));
-    if quorums.count() > 1 {
-        lines.push(unused_quorum(history, n, last));
-    }
-    Some(lines)
+    Some(head + &circumstances(history, n, last.at))
 }
 
 /// Describes a node that has repeatedly got a quorum for requests like `last` and has not used it.
-fn unused_quorum(history: &History<'_>, n: u64, last: &Transit) -> String {
-    let step = if last.is(&["pre-vote"]) { "start an election" } else { "become leader" };
+fn unused_quorum(history: &History<'_>, n: u64, kind: Request, last: &Transit) -> String {
+    let step = kind.next_step();
     let role = history.state_before(n, last.position + 1).describe();
     let is_voter = history.voters(n, last.at).concat().contains(&n);
     let remark = if is_voter { "" } else { ", and is no voter in its own configuration" };
@@ -120,7 +171,7 @@ fn failed_requests<'a>(
     n: u64,
     voter: u64,
     phase: Period,
-    kind: &str,
+    kind: Request,
 ) -> Vec<&'a Transit> {
     let states = history.states(n);
     let terms_won: Vec<_> = terms_led(history, n)
@@ -130,7 +181,7 @@ fn failed_requests<'a>(
         .collect();
 
     let has_failed = |request: &&Transit| {
-        if kind != "pre-vote" {
+        if kind == Request::Vote {
             return !terms_won.contains(&request.message.term);
         }
 
@@ -143,7 +194,9 @@ fn failed_requests<'a>(
     };
 
     let sent = history.traffic.link(n, voter).sent.iter();
-    sent.filter(|sent| sent.is(&[kind]) && phase.contains(sent.at)).filter(has_failed).collect()
+    sent.filter(|sent| Request::of(sent) == Some(kind) && phase.contains(sent.at))
+        .filter(has_failed)
+        .collect()
 }
 
 /// Describes the usual outcome of `ballots`, and that of the promising ones if it differs.
@@ -181,14 +234,11 @@ fn inaction(history: &History<'_>, n: u64, phase: Period) -> Option<String> {
     }
 
     let sent = history.nodes().flat_map(|peer| &history.traffic.link(n, peer).sent);
-    let asked = sent.filter(|sent| sent.is(REQUESTS)).map(|sent| sent.at);
+    let asked = sent.filter(|sent| Request::of(sent).is_some()).map(|sent| sent.at);
     let led = terms_led(history, n).into_iter().map(|led| led.period.until);
     let since = asked.chain(led).filter(|at| *at <= end).fold(phase.from, Ns::max);
     let quiet = phase.until.saturating_sub(since);
-    let timeouts = if since == phase.from { 1 } else { 2 };
-    if quiet < history.timeouts(timeouts).max(phase.length() / 3)
-        || !history.narrator.known.is_present
-    {
+    if quiet < min_quiet_time(history, phase, since) || !history.narrator.known.is_present {
         return None;
     }
 
@@ -197,13 +247,25 @@ fn inaction(history: &History<'_>, n: u64, phase: Period) -> Option<String> {
         words::time(quiet),
         state.describe()
     );
-    if state.leader > 0 {
+    if state.leader != NO_NODE {
         text.push_str(&last_contact(history, state.leader, n, end));
     }
     if history.state(state.leader, end).role != Role::Leader {
         text.push_str(&prospects(history, n, end));
     }
     Some(text + &circumstances(history, n, end))
+}
+
+/// Returns how long a node must request no votes after `since` for that to be worth reporting.
+fn min_quiet_time(history: &History<'_>, phase: Period, since: Ns) -> Ns {
+    // Every node waits for an election timeout. A node that has campaigned or led in this phase
+    // gets a second one, because it may just be waiting for its randomized timer to retry.
+    let was_active = since != phase.from;
+    let normal_wait = history.timeouts(if was_active { 2 } else { 1 });
+
+    // A pause that covers only a small part of the phase does not explain the outage.
+    let significant_part = phase.length() / 3;
+    normal_wait.max(significant_part)
 }
 
 /// Returns clauses on whether node `n` could have won an election at the time `at`.
@@ -224,7 +286,7 @@ fn prospects(history: &History<'_>, n: u64, at: Ns) -> String {
         text.push_str(&format!("; {}, without itself", describe_voters(&voters)));
     }
 
-    if state.vote > 0 && state.leader == 0 {
+    if state.vote != NO_NODE && state.leader == NO_NODE {
         text.push_str(&format!("; it has voted for n{} in this term", state.vote));
     }
 

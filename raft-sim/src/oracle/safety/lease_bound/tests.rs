@@ -1,5 +1,9 @@
 //! Tests the `lease-bound` check with valid behaviour, and with each way in which a voter can break
 //! its promise not to elect another leader or a leader can rely on that promise for too long.
+//!
+//! Observations take effect in the order of the calls, and their times need not increase: the check
+//! only compares each time with the expiry of a promise. Steps taken through [`Kit`] use its own
+//! clock, which advances by 1 µs per event.
 
 use raft_core::{LogIndex, LogPosition, NodeId, Role, Term};
 
@@ -18,8 +22,28 @@ use crate::{
 const PROMISE: u64 = 1_000_000;
 /// The true time for which a promise certainly holds, given the clock drift.
 const GUARANTEED: u64 = PROMISE * 1_000 / 1_001;
+/// The time at which n1 sends its first heartbeats.
+const LEASE_START: u64 = 1_000;
+/// The time until which the promises in reply to those heartbeats certainly hold.
+const LEASE_END: u64 = LEASE_START + GUARANTEED;
 
-struct Scenario(Kit);
+#[derive(Clone, Copy)]
+struct Vote {
+    voter: u64,
+    candidate: u64,
+    term: u64,
+}
+
+/// A heartbeat round between n1 and `peer`.
+#[derive(Clone, Copy)]
+struct Heartbeat {
+    peer: u64,
+    round: u64,
+}
+
+struct Scenario {
+    kit: Kit,
+}
 
 impl Scenario {
     /// Creates a five-node cluster in which n1 leads term 1 and every node has persisted its
@@ -33,43 +57,41 @@ impl Scenario {
             kit.view(node, |view| view.term = Term(1)).unwrap();
             kit.write(node, Some(record), None, &[]).unwrap();
         }
-        Self(kit)
+        Self { kit }
     }
 
     fn at(&mut self, at: u64, observation: Observation<'_>) -> Result<(), Violation> {
-        self.0.event += 1;
-        self.0.oracles.observe(self.0.event, at, observation)
+        self.kit.event += 1;
+        self.kit.oracles.observe(self.kit.event, at, observation)
     }
 
-    /// Makes n1 send a heartbeat of `round` to node `to` at time `at`.
-    fn send_heartbeat(&mut self, at: u64, to: u64, round: u64) {
+    /// Makes n1 send a heartbeat of `round` to `peer` at time `at`.
+    fn send_heartbeat(&mut self, at: u64, Heartbeat { peer, round }: Heartbeat) {
         let label = MessageLabel { round, ..MessageLabel::plain(MessageKind::HEARTBEAT, Term(1)) };
-        let sent = Observation::Sent { node: NodeId(1), to: NodeId(to), label: &label };
+        let sent = Observation::Sent { node: NodeId(1), to: NodeId(peer), label: &label };
         self.at(at, sent).unwrap();
     }
 
-    /// Makes node `from` reply to heartbeat `round` at time `at`, promising not to elect another
+    /// Makes `peer` reply to heartbeat `round` at time `at`, promising not to elect another
     /// leader.
-    fn reply_with_promise(&mut self, at: u64, from: u64, round: u64) -> Result<(), Violation> {
+    fn reply_with_promise(
+        &mut self,
+        at: u64,
+        Heartbeat { peer, round }: Heartbeat,
+    ) -> Result<(), Violation> {
         let plain = MessageLabel::plain(MessageKind::APPEND_REPLY, Term(1));
         let label = MessageLabel { round, promise: PROMISE, ..plain };
-        self.at(at, Observation::Sent { node: NodeId(from), to: NodeId(1), label: &label })
+        self.at(at, Observation::Sent { node: NodeId(peer), to: NodeId(1), label: &label })
     }
 
     fn lease_read(&mut self, at: u64) -> Result<(), Violation> {
         self.at(at, Observation::LeaseRead { op: 1, node: NodeId(1) })
     }
 
-    /// Makes `voter` vote for `candidate` in `term` at time `at`.
-    fn cast_vote(
-        &mut self,
-        at: u64,
-        voter: u64,
-        candidate: u64,
-        term: u64,
-    ) -> Result<(), Violation> {
-        let before = self.0.node(voter).view.clone();
-        let view = &mut self.0.node(voter).view;
+    fn cast_vote(&mut self, at: u64, vote: Vote) -> Result<(), Violation> {
+        let Vote { voter, candidate, term } = vote;
+        let before = self.kit.node(voter).view.clone();
+        let view = &mut self.kit.node(voter).view;
         view.term = Term(term);
         view.vote = Some(NodeId(candidate));
         view.role = Role::Follower;
@@ -86,6 +108,83 @@ impl Scenario {
         self.at(at, observation)
     }
 
+    fn persist_vote(&mut self, vote: Vote) {
+        let record = HardRecord { promise: PROMISE, ..hard(vote.term, vote.candidate) };
+        self.kit.write(vote.voter, Some(record), None, &[]).unwrap();
+    }
+
+    /// Makes each of `voters` cast and persist a vote for n4 in term 2.
+    fn vote_for_n4(&mut self, at: u64, voters: &[u64]) {
+        for &voter in voters {
+            let vote = Vote { voter, candidate: 4, term: 2 };
+            self.cast_vote(at, vote).unwrap();
+            self.persist_vote(vote);
+        }
+    }
+
+    /// Delivers the votes of n3 and n5 to n4, which becomes leader.
+    fn make_n4_leader(&mut self) {
+        for voter in [3, 5] {
+            self.kit.deliver_reply(voter, 4, Claim::Vote(NodeId(4))).unwrap();
+        }
+        self.kit.lead_without_votes(4).unwrap();
+    }
+
+    fn send_timeout_now(&mut self, at: u64, leader: NodeId, term: Term, target: NodeId) {
+        let label = MessageLabel::plain(MessageKind::TIMEOUT_NOW, term);
+        self.at(at, Observation::Sent { node: leader, to: target, label: &label }).unwrap();
+    }
+
+    /// Makes `candidate` request the vote of n2, citing a transfer in the term `authority`, if any.
+    fn ask_n2(
+        &mut self,
+        at: u64,
+        candidate: NodeId,
+        term: Term,
+        authority: Option<Term>,
+    ) -> Result<(), Violation> {
+        let claim = Claim::Candidacy(LogPosition::ZERO);
+        let plain = MessageLabel::plain(MessageKind::REQUEST_VOTE, term);
+        let label = MessageLabel { claim, authority, ..plain };
+        self.at(at, Observation::Sent { node: candidate, to: NodeId(2), label: &label })
+    }
+
+    /// Makes n4 a candidate in term 2, which requests the vote of n2.
+    fn campaign_as_n4(&mut self, authority: Option<Term>) -> Result<(), Violation> {
+        let candidate = |view: &mut NodeView| {
+            view.term = Term(2);
+            view.vote = Some(NodeId(4));
+            view.role = Role::Candidate;
+            view.leader = None;
+        };
+        self.kit.view(4, candidate).unwrap();
+        self.persist_vote(Vote { voter: 4, candidate: 4, term: 2 });
+
+        self.ask_n2(3_000, NodeId(4), Term(2), authority)
+    }
+
+    /// Makes n4 transfer the leadership of term 2 to n5, which requests the vote of n2.
+    fn transfer_from_n4_to_n5(&mut self) {
+        self.send_timeout_now(3_000, NodeId(4), Term(2), NodeId(5));
+
+        let vote_for_itself = |view: &mut NodeView| {
+            view.term = Term(3);
+            view.vote = Some(NodeId(5));
+            view.leader = None;
+        };
+        self.kit.view(5, vote_for_itself).unwrap();
+        self.persist_vote(Vote { voter: 5, candidate: 5, term: 3 });
+
+        self.ask_n2(4_000, NodeId(5), Term(3), Some(Term(2))).unwrap();
+    }
+
+    /// Creates a cluster in which n1 holds a lease and has started a transfer to n4.
+    fn transferring() -> Self {
+        let mut scenario = Self::leased();
+        scenario.send_timeout_now(2_000, NodeId(1), Term(1), NodeId(4));
+        scenario
+    }
+
     #[track_caller]
     fn assert_violation(outcome: Result<(), Violation>, reason: &str) {
         let violation = outcome.expect_err("the oracle objects");
@@ -98,8 +197,8 @@ impl Scenario {
     fn leased() -> Self {
         let mut scenario = Self::new();
         for peer in [2, 3] {
-            scenario.send_heartbeat(1_000, peer, 7);
-            scenario.reply_with_promise(5_000, peer, 7).unwrap();
+            scenario.send_heartbeat(LEASE_START, Heartbeat { peer, round: 7 });
+            scenario.reply_with_promise(5_000, Heartbeat { peer, round: 7 }).unwrap();
         }
         scenario
     }
@@ -108,33 +207,33 @@ impl Scenario {
 #[test]
 fn a_lease_lasts_as_long_as_the_fastest_clock_keeps_the_promise() {
     let mut scenario = Scenario::leased();
-    scenario.lease_read(1_000 + GUARANTEED).unwrap();
-    let outcome = Scenario::leased().lease_read(1_000 + GUARANTEED + 20);
+    scenario.lease_read(LEASE_END).unwrap();
+    let outcome = Scenario::leased().lease_read(LEASE_END + 20);
     Scenario::assert_violation(outcome, "of 5 voters only n1 gave a promise");
 }
 
 #[test]
 fn a_promise_is_measured_from_the_round_that_was_answered() {
     let mut scenario = Scenario::leased();
-    scenario.send_heartbeat(400_000, 2, 8);
-    scenario.send_heartbeat(400_000, 3, 8);
-    scenario.reply_with_promise(900_000, 2, 8).unwrap();
+    scenario.send_heartbeat(400_000, Heartbeat { peer: 2, round: 8 });
+    scenario.send_heartbeat(400_000, Heartbeat { peer: 3, round: 8 });
+    scenario.reply_with_promise(900_000, Heartbeat { peer: 2, round: 8 }).unwrap();
     // n3 sends another, late reply to the old round.
-    scenario.reply_with_promise(900_000, 3, 7).unwrap();
+    scenario.reply_with_promise(900_000, Heartbeat { peer: 3, round: 7 }).unwrap();
 
-    let outcome = scenario.lease_read(1_000 + GUARANTEED + 20);
+    let outcome = scenario.lease_read(LEASE_END + 20);
     Scenario::assert_violation(outcome, "only n1, n2 gave a promise");
 }
 
 #[test]
 fn too_few_promises_are_no_lease() {
     let mut scenario = Scenario::new();
-    scenario.send_heartbeat(1_000, 2, 7);
-    scenario.reply_with_promise(2_000, 2, 7).unwrap();
+    scenario.send_heartbeat(LEASE_START, Heartbeat { peer: 2, round: 7 });
+    scenario.reply_with_promise(2_000, Heartbeat { peer: 2, round: 7 }).unwrap();
     Scenario::assert_violation(scenario.lease_read(3_000), "only n1, n2 gave a promise");
 
     let mut scenario = Scenario::leased();
-    scenario.0.view(1, |view| view.role = Role::Follower).unwrap();
+    scenario.kit.view(1, |view| view.role = Role::Follower).unwrap();
     Scenario::assert_violation(
         scenario.lease_read(3_000),
         "serves a lease read, but is a Follower",
@@ -144,24 +243,24 @@ fn too_few_promises_are_no_lease() {
 #[test]
 fn a_vote_for_another_before_the_promise_is_over_is_detected() {
     let mut scenario = Scenario::leased();
-    let outcome = scenario.cast_vote(1_000 + GUARANTEED - 100, 2, 4, 2);
+    let outcome = scenario.cast_vote(LEASE_END - 100, Vote { voter: 2, candidate: 4, term: 2 });
     Scenario::assert_violation(
         outcome,
         "n2 votes for n4 in term 2, 100 ns before its vote promise to n1",
     );
 
-    Scenario::leased().cast_vote(1_000 + GUARANTEED, 2, 4, 2).unwrap();
+    Scenario::leased().cast_vote(LEASE_END, Vote { voter: 2, candidate: 4, term: 2 }).unwrap();
     // A node that made no promise may vote freely, and any node may vote for the leader itself.
-    Scenario::leased().cast_vote(2_000, 5, 4, 2).unwrap();
-    Scenario::leased().cast_vote(2_000, 2, 1, 2).unwrap();
+    Scenario::leased().cast_vote(2_000, Vote { voter: 5, candidate: 4, term: 2 }).unwrap();
+    Scenario::leased().cast_vote(2_000, Vote { voter: 2, candidate: 1, term: 2 }).unwrap();
 }
 
 #[test]
 fn a_promise_survives_a_restart() {
     let mut scenario = Scenario::leased();
-    scenario.0.crash(2).unwrap();
-    scenario.0.boot(2).unwrap();
-    let outcome = scenario.cast_vote(100_000, 2, 4, 2);
+    scenario.kit.crash(2).unwrap();
+    scenario.kit.boot(2).unwrap();
+    let outcome = scenario.cast_vote(100_000, Vote { voter: 2, candidate: 4, term: 2 });
     Scenario::assert_violation(outcome, "before its vote promise to n1, leader of term 1, expires");
 }
 
@@ -173,168 +272,117 @@ fn following_a_newer_leader_ends_a_promise() {
         view.vote = None;
         view.leader = Some(NodeId(4));
     };
-    scenario.0.view(2, follow_n4).unwrap();
+    scenario.kit.view(2, follow_n4).unwrap();
 
-    scenario.cast_vote(2_000, 2, 5, 3).unwrap();
+    scenario.cast_vote(2_000, Vote { voter: 2, candidate: 5, term: 3 }).unwrap();
 }
 
 #[test]
-fn a_transfer_frees_voters_for_its_target_in_the_next_term_alone() {
-    let transfer = |scenario: &mut Scenario, last: u64| {
-        let plain = MessageLabel::plain(MessageKind::TIMEOUT_NOW, Term(1));
-        let label = MessageLabel { last: LogIndex(last), ..plain };
-        scenario
-            .at(2_000, Observation::Sent { node: NodeId(1), to: NodeId(4), label: &label })
-            .unwrap();
-    };
-    let campaigns = |scenario: &mut Scenario, authority: Option<Term>| {
-        let own = HardRecord { promise: PROMISE, ..hard(2, 4) };
-        let candidate = |view: &mut NodeView| {
-            view.term = Term(2);
-            view.vote = Some(NodeId(4));
-            view.role = Role::Candidate;
-            view.leader = None;
-        };
-        scenario.0.view(4, candidate).unwrap();
-        scenario.0.write(4, Some(own), None, &[]).unwrap();
+fn a_pending_transfer_suspends_the_lease() {
+    let mut scenario = Scenario::transferring();
+    let outcome = scenario.lease_read(2_500);
+    Scenario::assert_violation(outcome, "n4 can still win an election");
+}
 
-        let claim = Claim::Candidacy(LogPosition::ZERO);
-        let plain = MessageLabel::plain(MessageKind::REQUEST_VOTE, Term(2));
-        let label = MessageLabel { claim, authority, ..plain };
-        scenario.at(3_000, Observation::Sent { node: NodeId(4), to: NodeId(2), label: &label })
-    };
-
-    let mut scenario = Scenario::leased();
-    transfer(&mut scenario, 0);
-    Scenario::assert_violation(scenario.lease_read(2_500), "n4 can still win an election");
-
-    let mut scenario = Scenario::leased();
-    transfer(&mut scenario, 0);
-    campaigns(&mut scenario, Some(Term(1))).unwrap();
-    scenario.cast_vote(4_000, 2, 4, 2).unwrap();
+#[test]
+fn a_transfer_frees_voters_for_its_target() {
+    let mut scenario = Scenario::transferring();
+    scenario.campaign_as_n4(Some(Term(1))).unwrap();
+    scenario.cast_vote(4_000, Vote { voter: 2, candidate: 4, term: 2 }).unwrap();
     assert!(scenario.lease_read(4_500).is_err(), "a promise was given up");
+}
 
-    // An ordinary campaign by the transfer target does not release voters from their promises.
-    let mut scenario = Scenario::leased();
-    transfer(&mut scenario, 0);
-    campaigns(&mut scenario, None).unwrap();
-    Scenario::assert_violation(scenario.cast_vote(4_000, 2, 4, 2), "n2 votes for n4");
+#[test]
+fn an_ordinary_campaign_by_the_transfer_target_frees_no_voter() {
+    let mut scenario = Scenario::transferring();
+    scenario.campaign_as_n4(None).unwrap();
+    let outcome = scenario.cast_vote(4_000, Vote { voter: 2, candidate: 4, term: 2 });
+    Scenario::assert_violation(outcome, "n2 votes for n4");
+}
 
-    // A campaign that falsely claims to be authorised by a transfer is a violation.
+#[test]
+fn a_false_claim_of_a_transfer_is_detected() {
     let mut scenario = Scenario::leased();
-    Scenario::assert_violation(
-        campaigns(&mut scenario, Some(Term(1))),
-        "never started a transfer to it",
-    );
+    let outcome = scenario.campaign_as_n4(Some(Term(1)));
+    Scenario::assert_violation(outcome, "never started a transfer to it");
 }
 
 #[test]
 fn a_transfer_by_a_later_leader_releases_a_promise() {
-    // n4 transfers the leadership of term 2 to n5. n5 then asks for the vote of n2, which made a
-    // promise to n1 in term 1.
-    let vote_after_second_transfer = |led: bool| {
-        let mut scenario = Scenario::leased();
-        for voter in [4, 5] {
-            let record = HardRecord { promise: PROMISE, ..hard(2, 4) };
-            scenario.cast_vote(2_000, voter, 4, 2).unwrap();
-            scenario.0.write(voter, Some(record), None, &[]).unwrap();
-        }
-        if led {
-            scenario.cast_vote(1_000 + GUARANTEED, 3, 4, 2).unwrap();
-            let record = HardRecord { promise: PROMISE, ..hard(2, 4) };
-            scenario.0.write(3, Some(record), None, &[]).unwrap();
-            for voter in [3, 5] {
-                scenario.0.deliver_reply(voter, 4, Claim::Vote(NodeId(4))).unwrap();
-            }
-            scenario.0.lead_without_votes(4).unwrap();
-        }
+    let mut scenario = Scenario::leased();
+    scenario.vote_for_n4(2_000, &[4, 5]);
+    scenario.vote_for_n4(LEASE_END, &[3]);
+    scenario.make_n4_leader();
 
-        let timeout_now = MessageLabel::plain(MessageKind::TIMEOUT_NOW, Term(2));
-        let transfer = Observation::Sent { node: NodeId(4), to: NodeId(5), label: &timeout_now };
-        scenario.at(3_000, transfer).unwrap();
+    // n3 had to wait for its promise to expire. Go back to a time at which the promise of n2 still
+    // holds, so that only the transfer can justify its vote.
+    scenario.transfer_from_n4_to_n5();
+    scenario.cast_vote(5_000, Vote { voter: 2, candidate: 5, term: 3 }).unwrap();
+}
 
-        let own = HardRecord { promise: PROMISE, ..hard(3, 5) };
-        let vote_for_itself = |view: &mut NodeView| {
-            view.term = Term(3);
-            view.vote = Some(NodeId(5));
-            view.leader = None;
-        };
-        scenario.0.view(5, vote_for_itself).unwrap();
-        scenario.0.write(5, Some(own), None, &[]).unwrap();
+#[test]
+fn a_transfer_in_a_term_without_a_leader_releases_no_promise() {
+    let mut scenario = Scenario::leased();
+    scenario.vote_for_n4(2_000, &[4, 5]);
+    scenario.transfer_from_n4_to_n5();
 
-        let claim = Claim::Candidacy(LogPosition::ZERO);
-        let plain = MessageLabel::plain(MessageKind::REQUEST_VOTE, Term(3));
-        let label = MessageLabel { claim, authority: Some(Term(2)), ..plain };
-        let request = Observation::Sent { node: NodeId(5), to: NodeId(2), label: &label };
-        scenario.at(4_000, request).unwrap();
-        scenario.cast_vote(5_000, 2, 5, 3)
-    };
-
-    vote_after_second_transfer(true).unwrap();
-    // If term 2 never had a leader, a transfer that claims to come from its leader releases no
-    // voter.
-    Scenario::assert_violation(vote_after_second_transfer(false), "n2 votes for n5 in term 3");
+    let outcome = scenario.cast_vote(5_000, Vote { voter: 2, candidate: 5, term: 3 });
+    Scenario::assert_violation(outcome, "n2 votes for n5 in term 3");
 }
 
 #[test]
 fn a_sole_voter_is_released_once_its_configuration_is_committed() {
-    for committed in [false, true] {
-        let mut scenario = Scenario::leased();
-        let view = &mut scenario.0.node(2).view;
-        view.voters = vec![NodeId(2)];
-        view.configuration = if committed { LogIndex::ZERO } else { LogIndex(1) };
+    let mut scenario = Scenario::leased();
+    let view = &mut scenario.kit.node(2).view;
+    view.voters = vec![NodeId(2)];
+    view.configuration = LogIndex::ZERO;
 
-        let outcome = scenario.cast_vote(4_000, 2, 2, 2);
-        if committed {
-            outcome.unwrap();
-        } else {
-            Scenario::assert_violation(outcome, "n2 votes for n2");
-        }
-    }
+    scenario.cast_vote(4_000, Vote { voter: 2, candidate: 2, term: 2 }).unwrap();
+}
+
+#[test]
+fn a_sole_voter_is_bound_while_its_configuration_is_uncommitted() {
+    let mut scenario = Scenario::leased();
+    let view = &mut scenario.kit.node(2).view;
+    view.voters = vec![NodeId(2)];
+    view.configuration = LogIndex(1);
+
+    let outcome = scenario.cast_vote(4_000, Vote { voter: 2, candidate: 2, term: 2 });
+    Scenario::assert_violation(outcome, "n2 votes for n2");
 }
 
 #[test]
 fn a_lease_is_over_once_a_later_term_has_a_leader() {
     let mut scenario = Scenario::leased();
-    scenario.0.event = 100;
-    for voter in [3, 4, 5] {
-        // Vote after the promises have expired, so that only the read is a violation.
-        scenario.cast_vote(1_000 + GUARANTEED, voter, 4, 2).unwrap();
-        scenario
-            .0
-            .write(voter, Some(HardRecord { promise: PROMISE, ..hard(2, 4) }), None, &[])
-            .unwrap();
-    }
+    scenario.kit.event = 100;
+    // Vote after the promises have expired, so that only the read is a violation.
+    scenario.vote_for_n4(LEASE_END, &[3, 4, 5]);
+    scenario.make_n4_leader();
 
-    for voter in [3, 5] {
-        scenario.0.deliver_reply(voter, 4, Claim::Vote(NodeId(4))).unwrap();
-    }
-    scenario.0.lead_without_votes(4).unwrap();
-    Scenario::assert_violation(
-        scenario.lease_read(1_000 + GUARANTEED - 50),
-        "but term 2 already has a leader",
-    );
+    // Date the read back into the lease, so that expiry cannot be the reason for the violation.
+    let outcome = scenario.lease_read(LEASE_END - 50);
+    Scenario::assert_violation(outcome, "but term 2 already has a leader");
 }
 
 #[test]
 fn a_promise_is_on_disk_before_it_is_stated_and_never_shortened() {
     let mut kit = Kit::new(3);
     kit.elect(1, 1, &[2]).unwrap();
-    let mut scenario = Scenario(kit);
-    scenario.send_heartbeat(1_000, 2, 7);
+    let mut scenario = Scenario { kit };
+    scenario.send_heartbeat(LEASE_START, Heartbeat { peer: 2, round: 7 });
     Scenario::assert_violation(
-        scenario.reply_with_promise(2_000, 2, 7),
+        scenario.reply_with_promise(2_000, Heartbeat { peer: 2, round: 7 }),
         "sends a vote promise of 1.0 ms to n1",
     );
 
     let mut scenario = Scenario::new();
-    scenario.send_heartbeat(1_000, 2, 7);
-    scenario.reply_with_promise(2_000, 2, 7).unwrap();
+    scenario.send_heartbeat(LEASE_START, Heartbeat { peer: 2, round: 7 });
+    scenario.reply_with_promise(2_000, Heartbeat { peer: 2, round: 7 }).unwrap();
     let shorter = HardRecord { promise: PROMISE / 2, ..hard(1, 1) };
-    let outcome = scenario.0.write(2, Some(shorter), None, &[]);
+    let outcome = scenario.kit.write(2, Some(shorter), None, &[]);
     Scenario::assert_violation(
         outcome,
         "shortens the vote promise on its disk from 1.0 ms by 0.5 ms",
     );
-    assert!(scenario.0.checks(LeaseBound) > 0);
+    assert!(scenario.kit.checks(LeaseBound) > 0);
 }

@@ -39,33 +39,40 @@ impl Checker {
             recorder.has_sessions = true;
         }
 
-        let id = node.id();
         let incarnation = log.hard_state().incarnation;
-        let known = self.reporter.incarnations.entry(id).or_default();
-
-        let (possible, boots) = match &self.replicas[host] {
-            Some((last, replica)) if *last == incarnation => {
-                (replica.possible_disks(), replica.boots)
-            }
-            _ if known.contains(&incarnation) || node.last().index > LogIndex::ZERO => {
-                return Err(format!(
-                    "{id} has started a replica that had been replaced or deleted"
-                ));
-            }
-            earlier => {
-                if earlier.is_some() {
-                    self.watch.see(Observation::DiskLost { node: id });
-                }
-                known.push(incarnation);
-                (Vec::new(), 0)
-            }
-        };
+        let previous = self.replicas[host].as_ref().filter(|(last, _)| *last == incarnation);
+        let possible = previous.map_or_else(Vec::new, |(_, replica)| replica.possible_disks());
+        let boots = previous.map_or(0, |(_, replica)| replica.boots);
+        if previous.is_none() {
+            self.register_incarnation(host, node, incarnation)?;
+        }
 
         let disk = self.reporter.identify_disk(&self.watch, node, log, &possible)?;
         let mut replica = Replica::new(node.clone(), disk);
         replica.boots = boots;
         self.reporter.boot(&mut self.watch, &mut replica);
         self.replicas[host] = Some((incarnation, replica));
+        Ok(())
+    }
+
+    /// Records that `node` starts on a new disk, which replaces any earlier one on `host`. Fails if
+    /// the disk has been used before.
+    fn register_incarnation(
+        &mut self,
+        host: usize,
+        node: &Node,
+        incarnation: Incarnation,
+    ) -> Result<(), String> {
+        let id = node.id();
+        let known = self.reporter.incarnations.entry(id).or_default();
+        if known.contains(&incarnation) || node.last().index > LogIndex::ZERO {
+            return Err(format!("{id} has started a replica that had been replaced or deleted"));
+        }
+
+        known.push(incarnation);
+        if self.replicas[host].is_some() {
+            self.watch.see(Observation::DiskLost { node: id });
+        }
         Ok(())
     }
 }
@@ -75,24 +82,30 @@ impl<A: Application> World<'_, A> {
     pub(in crate::runtime::world) fn check_group_steps(&mut self, host: usize) {
         let Some(server) = self.servers.get(host) else { return };
         let started = server.group_tapes.take();
-        (0..self.groups.all.len()).for_each(|group| self.follow_replica(group, host));
+        (0..self.groups.all.len()).for_each(|group_index| self.follow_replica(group_index, host));
 
         for (name, tape) in started {
-            if let Some(group) = self.groups.all.iter().position(|group| group.name == name) {
-                self.start_following(group, host, tape);
-                self.follow_replica(group, host);
+            if let Some(group_index) = self.groups.all.iter().position(|group| group.name == name) {
+                self.start_following(group_index, host, tape);
+                self.follow_replica(group_index, host);
             }
         }
     }
 
-    fn start_following(&mut self, group: usize, host: usize, tape: Tape) {
-        let generation = self.opening(group, host).and_then(|opening| opening.generation());
+    /// Returns the slot for the running replica of a group on `host`.
+    fn followed_mut(&mut self, group_index: usize, host: usize) -> &mut Option<Followed> {
+        &mut self.groups.all[group_index].places[host].followed
+    }
+
+    fn start_following(&mut self, group_index: usize, host: usize, tape: Tape) {
+        let generation = self.opening(group_index, host).and_then(|opening| opening.generation());
         let Some((generation, (node, log))) = generation.zip(tape.take_boot()) else { return };
-        self.stop_following(group, host);
+        self.stop_following(group_index, host);
         self.count(Point::GroupOpened);
 
-        let loss = self.checker(group, generation).boot(host, &node, &log).err();
-        let loss = loss.map(|loss| format!("in group {}, {loss}", self.groups.all[group].name));
+        let loss = self.checker(group_index, generation).boot(host, &node, &log).err();
+        let loss =
+            loss.map(|loss| format!("in group {}, {loss}", self.groups.all[group_index].name));
         let suspect = match loss {
             Some(loss) if self.may_be_rolled_back(host) => Some(Suspect::new(node, loss)),
             loss => {
@@ -100,13 +113,13 @@ impl<A: Application> World<'_, A> {
                 None
             }
         };
-        self.groups.all[group].places[host].followed = Some(Followed { tape, generation, suspect });
+        *self.followed_mut(group_index, host) = Some(Followed { tape, generation, suspect });
     }
 
     /// Returns the checker of a generation, set to the current time.
-    fn checker(&mut self, group: usize, generation: usize) -> &mut Checker {
-        let group = &mut self.groups.all[group];
-        let checker = group.checkers.entry(generation).or_insert_with(|| Checker {
+    fn checker(&mut self, group_index: usize, generation: usize) -> &mut Checker {
+        let checkers = &mut self.groups.all[group_index].checkers;
+        let checker = checkers.entry(generation).or_insert_with(|| Checker {
             watch: Watch::detached(
                 oracles(self.schedule, self.options, self.ignored),
                 self.options.trace,
@@ -118,72 +131,86 @@ impl<A: Application> World<'_, A> {
         checker
     }
 
-    fn follow_replica(&mut self, group: usize, host: usize) {
-        let Some(followed) = &mut self.groups.all[group].places[host].followed else { return };
+    fn follow_replica(&mut self, group_index: usize, host: usize) {
+        let Some(followed) = self.followed_mut(group_index, host) else { return };
         let generation = followed.generation;
         let has_ended = followed.tape.has_ended();
         let steps = followed.tape.take_steps();
 
         if let Some(suspect) = &mut followed.suspect {
             if let Some(supported) = suspect.follow(steps) {
-                self.on_unnoticed_group_rollback(group, host, supported);
+                self.on_unnoticed_group_rollback(group_index, host, supported);
             }
         } else {
-            let Checker { watch, reporter, replicas } = self.checker(group, generation);
+            let Checker { watch, reporter, replicas } = self.checker(group_index, generation);
             if let Some((_, replica)) = &mut replicas[host] {
                 for step in steps {
                     let step = step.repeat_on(replica);
                     reporter.step(watch, replica, watch.now, &step);
                 }
             }
-            self.record_group_steps(group, generation, None);
-            self.adopt_violation(group, generation);
+            self.record_group_steps(group_index, generation, None);
+            self.adopt_violation(group_index, generation);
         }
 
         if has_ended {
-            self.stop_following(group, host);
+            self.stop_following(group_index, host);
         }
     }
 
-    fn on_unnoticed_group_rollback(&mut self, group: usize, host: usize, supported: NodeId) {
-        let followed = self.groups.all[group].places[host].followed.take();
+    fn on_unnoticed_group_rollback(&mut self, group_index: usize, host: usize, supported: NodeId) {
+        let followed = self.followed_mut(group_index, host).take();
         let Some(suspect) = followed.and_then(|followed| followed.suspect) else { return };
-        let supported = self.replica(group, supported.0 as usize - 1).map(|(node, _)| node.clone());
+        let supported = self.replica(group_index, host_of(supported)).map(|(node, _)| node.clone());
         self.on_unnoticed_rollback(&suspect, supported.as_ref());
     }
 
-    fn stop_following(&mut self, group: usize, host: usize) {
-        let followed = self.groups.all[group].places[host].followed.take();
+    fn stop_following(&mut self, group_index: usize, host: usize) {
+        let followed = self.followed_mut(group_index, host).take();
         let Some(Followed { generation, suspect: None, .. }) = followed else { return };
 
-        let Checker { watch, replicas, .. } = self.checker(group, generation);
+        let Checker { watch, replicas, .. } = self.checker(group_index, generation);
         if let Some((_, replica)) = &replicas[host] {
-            watch.see(replica.crashed(false, 0));
+            // The fate of the writes in flight is only known at the next boot, which checks it.
+            let power_loss = false;
+            let writes_lost = 0;
+            watch.see(replica.crashed(power_loss, writes_lost));
         }
-        self.record_group_steps(group, generation, Some(self.servers[host].id));
+        self.record_group_steps(group_index, generation, Some(self.servers[host].id));
     }
 
     /// Moves the latest steps of a group into the trace of the run.
-    fn record_group_steps(&mut self, group: usize, generation: usize, stopped: Option<NodeId>) {
+    fn record_group_steps(
+        &mut self,
+        group_index: usize,
+        generation: usize,
+        stopped: Option<NodeId>,
+    ) {
         if !self.groups.is_tracing {
             return;
         }
 
-        for line in self.checker(group, generation).watch.take_lines(stopped) {
-            let group = self.groups.all[group].name.clone();
-            self.watch
-                .record_evidence(|| [Evidence::GroupStep { group, generation, line: json!(line) }]);
+        for line in self.checker(group_index, generation).watch.take_lines(stopped) {
+            let name = self.groups.all[group_index].name.clone();
+            self.watch.record_evidence(|| {
+                [Evidence::GroupStep { group: name, generation, line: json!(line) }]
+            });
         }
     }
 
     /// Makes the violation of a group that of the run.
-    fn adopt_violation(&mut self, group: usize, generation: usize) {
-        let watch = &mut self.checker(group, generation).watch;
+    fn adopt_violation(&mut self, group_index: usize, generation: usize) {
+        let watch = &mut self.checker(group_index, generation).watch;
         let Some(mut broken) = watch.broken.take() else { return };
         watch.violation = None;
 
-        let name = &self.groups.all[group].name;
+        let name = &self.groups.all[group_index].name;
         broken.reason.push_str(&format!(", in group {name}"));
         self.watch.report(&broken.in_group(name));
     }
+}
+
+/// Returns the index of the server that runs `node`. Node IDs start at 1.
+const fn host_of(node: NodeId) -> usize {
+    node.0 as usize - 1
 }
