@@ -76,7 +76,7 @@ pub(super) enum Kind {
     /// A client operation starts or ends.
     Client,
     /// A message arrives after a long delay or is a duplicate, or a slow disk write completes.
-    DelayedMessage,
+    Delayed,
     /// The message, timer or completion that triggered the event.
     Cause,
     /// A node sends a message.
@@ -158,7 +158,7 @@ impl Action {
 
     /// Returns whether the action describes something that happens to its node.
     pub(super) const fn is_input(&self) -> bool {
-        matches!(self.kind, Kind::Cause | Kind::DelayedMessage | Kind::Input | Kind::Request)
+        matches!(self.kind, Kind::Cause | Kind::Delayed | Kind::Input | Kind::Request)
     }
 
     /// Returns whether the action describes a request from the operator's side.
@@ -424,7 +424,7 @@ impl<'a> Narrator<'a> {
             Event::WriteDone | Event::WriteTold => match self.complete_write(line) {
                 Some(took) => {
                     let text = format!("completes a disk write that took {}", words::time(took));
-                    by_node(Kind::DelayedMessage, Topic::Disk, &text)
+                    by_node(Kind::Delayed, Topic::Disk, &text)
                 }
                 None => by_node(Kind::Cause, Topic::Disk, "completes a disk write"),
             },

@@ -130,7 +130,7 @@ impl Criteria<'_> {
         match action.kind {
             _ if is_retry || stall.is_leaderless && action.kind == Kind::Client => Some(0),
             // One round of the failing elections is shown in full, and the outage summarizes the others.
-            Kind::Vote | Kind::Campaign | Kind::Bookkeeping | Kind::DelayedMessage
+            Kind::Vote | Kind::Campaign | Kind::Bookkeeping | Kind::Delayed
                 if stall.is_leaderless =>
             {
                 Some(REPETITION)
@@ -163,7 +163,7 @@ impl Criteria<'_> {
         {
             let is_part = |action: &Action| {
                 action.topic == Topic::Election && action.kind != Kind::Bookkeeping
-                    || action.kind == Kind::DelayedMessage
+                    || action.kind == Kind::Delayed
             };
             let mut shapes = BTreeSet::new();
             for at in latest(*n).filter(|at| is_part(&actions[*at])).take(ROUND_MAX) {
@@ -268,7 +268,7 @@ impl Criteria<'_> {
             }
             Kind::Vote => either(node && (term || topic), 67, 10),
             Kind::Campaign => either(node && topic, 58, 11),
-            Kind::DelayedMessage => either(node, either(entry || topic, 66, 46), 12),
+            Kind::Delayed => either(node, either(entry || topic, 66, 46), 12),
             Kind::ApplyRequest | Kind::Apply => {
                 either(node && (entry || topic), either(entry, 59, 47), 6)
             }

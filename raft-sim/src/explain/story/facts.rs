@@ -71,7 +71,7 @@ pub(super) fn received(peer: u64, message: &Message, is_copy: bool, delay: Optio
     let age =
         delay.map(|ns| format!(", {} after it was sent", words::time(ns))).unwrap_or_default();
     let term = if message.term > 0 { format!(" (term {})", message.term) } else { String::new() };
-    let kind = if is_copy || delay.is_some() { Kind::DelayedMessage } else { Kind::Cause };
+    let kind = if is_copy || delay.is_some() { Kind::Delayed } else { Kind::Cause };
     let text = format!("receives from n{peer}{term}: {}{copy}{age}", message.text);
     let action = Action::new(kind, topic_of(message), text);
     Action { peer, term: message.term, entries: message.entries.unwrap_or_default(), ..action }

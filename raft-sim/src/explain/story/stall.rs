@@ -167,7 +167,7 @@ impl Stall {
             | Kind::State
             | Kind::Win
             | Kind::Truncate
-            | Kind::DelayedMessage => is_own,
+            | Kind::Delayed => is_own,
             _ => false,
         }
     }
