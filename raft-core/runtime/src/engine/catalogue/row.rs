@@ -1,6 +1,6 @@
 //! One group in the catalogue, and the changes that hosts make to it.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, mem};
 
 use bytes::Bytes;
 use raft_core::{ClusterId, Incarnation, LogIndex, NodeId};
@@ -11,6 +11,8 @@ use crate::engine::network::frame::Seat;
 
 /// The most lost replicas that a row remembers for one host.
 const PREDECESSORS_MAX: usize = 8;
+/// The most retired replicas that a row remembers for one host.
+const RETIRED_MAX: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Row {
@@ -33,8 +35,9 @@ pub(in crate::engine) struct Row {
     /// The index of the newest configuration that a departed voter may have stored. A group changes its
     /// members without the catalogue, so `members` is in doubt until it has reached this index.
     pub(super) departed_index: LogIndex,
-    /// The last replica that a drain has deleted on each host. Its database may still be there.
-    pub(in crate::engine) evicted: BTreeMap<NodeId, Incarnation>,
+    /// The latest replicas on each host that have been drained or replaced. The database of one may still
+    /// be there, or may return with an old copy of the volume.
+    retired: BTreeMap<NodeId, Vec<Incarnation>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -220,7 +223,7 @@ impl Row {
             is_split: false,
             backup_id: None,
             departed_index: LogIndex::ZERO,
-            evicted: BTreeMap::new(),
+            retired: BTreeMap::new(),
         }
     }
 
@@ -313,7 +316,7 @@ impl Row {
             self.note_departure(host, None);
             self.leave(host);
         }
-        self.evicted.retain(|host, _| hosts.contains(host));
+        self.retired.retain(|host, _| hosts.contains(host));
         self.is_reserved() || !self.holders.is_empty()
     }
 
@@ -346,10 +349,32 @@ impl Row {
             if let Some(holder) = self.holders.get(&host)
                 && !holder.is_invited()
             {
-                self.evicted.insert(host, holder.incarnation);
+                self.retire(host, holder.incarnation);
             }
             self.doom(host);
         }
+    }
+
+    fn retire(&mut self, host: NodeId, incarnation: Incarnation) {
+        let retired = self.retired.entry(host).or_default();
+        if retired.contains(&incarnation) {
+            return;
+        }
+
+        if retired.len() == RETIRED_MAX {
+            retired.remove(0);
+        }
+        retired.push(incarnation);
+    }
+
+    /// Returns the replicas on `host` whose database a new replica may overwrite.
+    pub(in crate::engine) fn earlier_replicas(&self, host: NodeId) -> Vec<Incarnation> {
+        let mut replicas = self.retired.get(&host).cloned().unwrap_or_default();
+        if let Some(holder) = self.holders.get(&host).filter(|holder| !holder.is_doomed) {
+            replicas.extend(&holder.predecessors);
+            replicas.push(holder.incarnation);
+        }
+        replicas
     }
 
     fn lose(&mut self, host: NodeId, incarnation: Incarnation) {
@@ -411,13 +436,17 @@ impl Row {
     fn settle(&mut self, host: NodeId, incarnation: Incarnation) {
         let holder = self.holders.get_mut(&host).filter(|holder| holder.incarnation == incarnation);
         let Some(holder) = holder else { return };
-        holder.predecessors.clear();
+        let predecessors = mem::take(&mut holder.predecessors);
 
         // The leader's report may arrive later, and the group counts on the replica from now on.
         if let Some(seat) = holder.claim.take()
             && !self.members.is_empty()
         {
             self.members.entry(host).or_insert(seat);
+        }
+
+        for predecessor in predecessors {
+            self.retire(host, predecessor);
         }
     }
 

@@ -181,6 +181,20 @@ fn a_claim_survives_a_second_loss() {
 }
 
 #[test]
+fn the_databases_of_the_latest_replaced_replicas_stay_known() {
+    let mut log = Log::with_group();
+    let generation = log.row().generation;
+    for incarnation in (21..=29).map(Incarnation) {
+        log.change(2, Change::Enter { generation, incarnation, claim: Some(Seat::VOTER) });
+        log.change(2, Change::Settle(incarnation));
+    }
+
+    let expected: Vec<_> = (21..=29).map(Incarnation).collect();
+    assert_eq!(log.row().earlier_replicas(NodeId(2)), expected);
+    assert_eq!(log.row().earlier_replicas(NodeId(1)), [Incarnation(10)]);
+}
+
+#[test]
 fn an_upgraded_cluster_creates_nothing_until_all_hosts_have_registered() {
     let mut log = Log::upgraded();
     log.change(1, create(10, &[1]));

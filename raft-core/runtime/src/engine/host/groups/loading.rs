@@ -42,15 +42,8 @@ impl Io<'_> {
 
     /// Returns the replicas of the group `id` that the catalogue knows this host to have had.
     fn lost_replicas(&self, id: GroupId) -> Vec<Incarnation> {
-        let me = self.hosts.id();
         let Some(row) = self.shared.registrar.row(id) else { return Vec::new() };
-        let mut replicas: Vec<_> = row.evicted.get(&me).copied().into_iter().collect();
-
-        if let Some(holder) = row.holders.get(&me).filter(|holder| !holder.is_doomed) {
-            replicas.extend(&holder.predecessors);
-            replicas.push(holder.incarnation);
-        }
-        replicas
+        row.earlier_replicas(self.hosts.id())
     }
 }
 
