@@ -103,6 +103,8 @@ use crate::{
 
 /// The default payload of the entries that a named group keeps below its snapshot, in bytes.
 const KEPT_BYTES_MAX: u64 = 512 << 10;
+/// The number of entries that a replica may keep in memory by default, however small its messages are.
+const TAIL_ENTRIES_MIN: u64 = 4_096;
 
 pub(in crate::engine) struct Groups {
     table: Table,
@@ -229,7 +231,7 @@ fn options_for_many_groups(mut options: Options, frame_bytes_max: u32) -> Option
     options.unique_incarnations = true;
 
     if options.tail_entries_max == default.tail_entries_max {
-        options.tail_entries_max = options.append_entries_max;
+        options.tail_entries_max = options.append_entries_max.max(TAIL_ENTRIES_MIN);
     }
     if has_default_tail {
         let frame_bytes = u64::from(frame_bytes_max).min(options.entry_bytes_max.saturating_mul(2));
@@ -414,5 +416,18 @@ impl Groups {
             gauge("groups", "Open replicas of named groups.", self.table.len() as u64),
             gauge("idle_groups", "Replicas whose timer is stopped.", self.shared.idle_count),
         ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_messages_do_not_shrink_the_log_in_memory() {
+        let mut options = Options::default();
+        options.append_entries_max = 3;
+
+        assert_eq!(options_for_many_groups(options, 1 << 20).tail_entries_max, 4_096);
     }
 }
