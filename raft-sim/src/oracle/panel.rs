@@ -269,6 +269,12 @@ impl Oracles {
         violations.into_iter().find(|broken| is_enabled(broken.rule)).map_or(Ok(()), Err)
     }
 
+    /// Records that `node` has accepted an operator's request to disable itself.
+    pub(crate) fn on_disabled(&mut self, node: NodeId) {
+        let slot = self.mirrors.slot(node);
+        self.steps.on_disabled(slot);
+    }
+
     /// Returns the number of checks that each oracle has made, in the order of [`OracleId::ALL`]. An
     /// observation with nothing to compare does not count. Neither does the final check of the history
     /// for `linearizable`, because it runs elsewhere.

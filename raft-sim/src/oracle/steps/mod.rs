@@ -92,6 +92,10 @@ impl Steps {
         }
     }
 
+    pub(super) fn on_disabled(&mut self, slot: usize) {
+        self.terms.on_disabled(slot);
+    }
+
     /// Checks that a follower whose log becomes `entries` from the index `from` on keeps every entry
     /// that its leader has too.
     fn check_truncation(
@@ -156,6 +160,25 @@ mod tests {
         let label = &MessageLabel::plain(MessageKind::SNAPSHOT, Term(1));
         kit.observe(Observation::Delivered { node: NodeId(2), from: NodeId(1), label }).unwrap();
         assert_eq!(kit.log(2, 4, &[]).unwrap_err().rule(), Rule::TruncateOnConflict);
+    }
+
+    #[test]
+    fn only_a_disabled_node_may_discard_a_newer_term() {
+        let mut kit = Kit::settled(1);
+        kit.oracles = kit.oracles.with_step_rules();
+        let ignore_newer_term = |kit: &mut Kit| {
+            let newer = &MessageLabel::plain(MessageKind::HEARTBEAT, Term(2));
+            kit.observe(Observation::Delivered { node: NodeId(1), from: NodeId(2), label: newer })?;
+
+            let own = &MessageLabel::plain(MessageKind::HEARTBEAT, Term(1));
+            kit.observe(Observation::Sent { node: NodeId(1), to: NodeId(3), label: own })
+        };
+
+        kit.oracles.on_disabled(NodeId(1));
+        ignore_newer_term(&mut kit).unwrap();
+
+        // The node's message has shown that it is enabled again.
+        assert_eq!(ignore_newer_term(&mut kit).unwrap_err().rule(), Rule::TermRespected);
     }
 
     #[test]

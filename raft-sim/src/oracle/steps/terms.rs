@@ -21,6 +21,9 @@ struct Received {
     leaders: Vec<(Term, NodeId)>,
     /// The term of the latest of those messages.
     last_append: Option<Term>,
+    /// Whether an operator has disabled the node since its last message, apart from those of snapshots.
+    /// The node discards messages from the request on, which its disk may show only much later.
+    may_be_disabled: bool,
 }
 
 const fn is_append(kind: MessageKind) -> bool {
@@ -46,6 +49,10 @@ impl Terms {
         let received = slot_of(&mut self.0, slot);
         received.newest = None;
         received.last_append = None;
+    }
+
+    pub(super) fn on_disabled(&mut self, slot: usize) {
+        slot_of(&mut self.0, slot).may_be_disabled = true;
     }
 
     /// Returns the term of the append or snapshot that the node at `slot` has last had to process.
@@ -75,7 +82,10 @@ impl Terms {
             }
         }
 
-        if label.term > node.term && concerns(node.role, label.kind) && mirrors.are_peers(to, from)
+        if label.term > node.term
+            && !received.may_be_disabled
+            && concerns(node.role, label.kind)
+            && mirrors.are_peers(to, from)
         {
             received.newest = received.newest.max(Some(origin));
         }
@@ -88,6 +98,11 @@ impl Terms {
         liberties: Liberties,
     ) -> Check {
         let received = slot_of(&mut self.0, message.from);
+        // The driver continues a snapshot transfer without its node.
+        if !is_snapshot(message.label.kind) {
+            received.may_be_disabled = false;
+        }
+
         let acknowledged = match message.label.claim {
             Claim::Match(index) => index,
             _ => LogIndex::ZERO,

@@ -173,7 +173,12 @@ impl World<'_> {
             Operation::Disable { off } => {
                 self.hosts[n].disabled = off;
                 self.hosts[n].condition.reenabled = !off;
-                if off { Mark::TakenOutOfService } else { Mark::PutBackIntoService }
+                if off {
+                    self.watch.oracles.on_disabled(self.hosts[n].id);
+                    Mark::TakenOutOfService
+                } else {
+                    Mark::PutBackIntoService
+                }
             }
             _ => return,
         };
