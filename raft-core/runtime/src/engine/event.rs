@@ -95,7 +95,8 @@ pub struct Work {
 
 /// The result of a [`Work`], to be passed back in [`Event::Finished`].
 pub struct Completion {
-    /// The group that requested the work, or `None` for the host's own work on its data directory.
+    /// The receiver of the result: the group that requested the work, or `None` for the host's disk.
+    /// Work on behalf of all named groups has the id of the empty name, which no group has.
     pub(super) group: Option<GroupId>,
     pub(super) result: Box<dyn Any + Send>,
 }

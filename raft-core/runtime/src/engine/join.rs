@@ -17,12 +17,16 @@ use super::{
 };
 use crate::{
     Error, Result,
-    request::{call::Timeout, changes::PendingChange, port::Port},
+    request::{
+        call::Timeout,
+        changes::{CommittedConfiguration, PendingChange},
+        port::Port,
+    },
 };
 
 /// The pause after an attempt, unless that has made the node a learner or was postponed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after an attempt that has only lacked a connection with a member.
+/// The pause after an attempt that has only waited for the disk, or for a connection with a member.
 const POSTPONEMENT: Duration = Duration::from_millis(100);
 
 const ID_IN_USE: &str =
@@ -38,22 +42,25 @@ pub(super) struct Join {
     last_problem: String,
 }
 
+/// A request for the next step, with what the host knew when the leader's configuration arrived.
 struct Applicant {
     port: Port,
     claim: Claim,
+    base: CommittedConfiguration,
     /// Whether the node is known to have become a learner.
     was_added: bool,
-    /// Whether the node may have been added and removed without knowing it.
-    awaits_removals: bool,
+    must_postpone: bool,
 }
 
 /// The result of one attempt.
 enum Outcome {
+    /// The leader has sent the configuration on which the next attempt is based.
+    Fetched(CommittedConfiguration),
     /// This disk has become a learner.
     Added(Incarnation),
     Promoted,
     IdInUse,
-    /// The node must first receive the removals from a member.
+    /// The node must first record that it is joining, or receive the removals from a member.
     Postponed,
 }
 
@@ -79,7 +86,7 @@ impl Join {
         }
 
         let waker = &waker();
-        let start = || -> Attempt { Box::pin(Applicant::new(self.port.clone(), host).attempt()) };
+        let start = || with_pause(self.port.clone(), fetch_configuration(self.port.clone()));
         let attempt = self.attempt.get_or_insert_with(start);
         let Poll::Ready(result) = attempt.as_mut().poll(&mut Context::from_waker(waker)) else {
             return None;
@@ -87,7 +94,7 @@ impl Join {
         self.attempt = None;
         waker.wake_by_ref();
 
-        let error = result.and_then(|outcome| outcome.report_to(host)).err()?;
+        let error = result.and_then(|outcome| self.follow_up(outcome, host)).err()?;
         let problem = match error {
             Error::Rejected(reason) => format!("the cluster does not add this node: {reason}"),
             Error::Declined(reason) => format!("the cluster does not add this node: {reason}"),
@@ -105,15 +112,17 @@ impl Join {
         self.last_problem.clone_from(&problem);
         Some(problem)
     }
-}
 
-impl Outcome {
-    fn report_to(self, host: &mut Host) -> Result<()> {
-        match self {
-            Self::Added(disk) => host.on_added(disk),
-            Self::Promoted => host.on_joined(),
-            Self::Postponed => {}
-            Self::IdInUse => {
+    fn follow_up(&mut self, outcome: Outcome, host: &mut Host) -> Result<()> {
+        match outcome {
+            Outcome::Fetched(base) => {
+                let applicant = Applicant::new(self.port.clone(), base, host);
+                self.attempt = Some(with_pause(self.port.clone(), applicant.request()));
+            }
+            Outcome::Added(disk) => host.on_added(disk),
+            Outcome::Promoted => host.on_joined(),
+            Outcome::Postponed => {}
+            Outcome::IdInUse => {
                 host.on_id_in_use();
                 return Err(Error::Declined(ID_IN_USE.into()));
             }
@@ -122,29 +131,40 @@ impl Outcome {
     }
 }
 
-impl Applicant {
-    fn new(port: Port, host: &Host) -> Self {
-        let claim =
-            Claim { node: host.node().id(), incarnation: host.incarnation(), seat: Seat::VOTER };
-        Self { port, claim, was_added: host.was_added(), awaits_removals: host.awaits_removals() }
-    }
-
-    async fn attempt(self) -> Result<Outcome> {
-        let result = self.request().await;
+/// Returns an attempt that makes `request`, and then pauses for as long as the result calls for.
+fn with_pause(
+    port: Port,
+    request: impl Future<Output = Result<Outcome>> + Send + 'static,
+) -> Attempt {
+    Box::pin(async move {
+        let result = request.await;
         let pause = match result {
-            Ok(Outcome::Added(_)) => return result,
+            Ok(Outcome::Fetched(_) | Outcome::Added(_)) => return result,
             Ok(Outcome::Postponed) => POSTPONEMENT,
             _ => RETRY_INTERVAL,
         };
 
-        self.port.sleep(pause).await?;
+        port.sleep(pause).await?;
         result
+    })
+}
+
+async fn fetch_configuration(port: Port) -> Result<Outcome> {
+    let deadline = port.deadline(Timeout::Default).await?;
+    port.configuration(deadline).await.map(Outcome::Fetched)
+}
+
+impl Applicant {
+    fn new(port: Port, base: CommittedConfiguration, host: &Host) -> Self {
+        let claim =
+            Claim { node: host.node().id(), incarnation: host.incarnation(), seat: Seat::VOTER };
+        let must_postpone = host.must_postpone_joining(base.index);
+        Self { port, claim, base, was_added: host.was_added(), must_postpone }
     }
 
-    async fn request(&self) -> Result<Outcome> {
+    async fn request(self) -> Result<Outcome> {
         let Claim { node, incarnation, .. } = self.claim;
-        let deadline = self.port.deadline(Timeout::Default).await?;
-        let base = self.port.configuration(deadline).await?;
+        let base = self.base;
 
         let action = match self.claim.next_step(&base.configuration) {
             None => return Ok(Outcome::Promoted),
@@ -159,7 +179,7 @@ impl Applicant {
             Some(ConfigAction::AddLearner { .. }) if self.was_added => {
                 return Err(Error::Declined(REMOVED.into()));
             }
-            Some(ConfigAction::AddLearner { .. }) if self.awaits_removals => {
+            Some(ConfigAction::AddLearner { .. }) if self.must_postpone => {
                 return Ok(Outcome::Postponed);
             }
             Some(action) => action,
@@ -169,6 +189,7 @@ impl Applicant {
             ConfigAction::AddLearner { .. } => Outcome::Added(incarnation),
             _ => Outcome::Promoted,
         };
+        let deadline = self.port.deadline(Timeout::Default).await?;
         PendingChange::new(&self.port, action, base, deadline).complete().await?;
         Ok(outcome)
     }

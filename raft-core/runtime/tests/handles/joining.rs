@@ -125,31 +125,55 @@ fn a_joining_server_that_has_lost_its_record_becomes_a_voter() {
     cluster.until(|| configuration(&admin).is_voter(NodeId(10)));
 }
 
-#[test]
-fn a_removed_server_that_has_not_recorded_its_addition_stays_out() {
-    let (mut cluster, admin) = led_by_first(3);
+/// Adds and removes server `id`, whose directory shows only that it has begun to join.
+fn add_and_remove_unnoticed(cluster: &mut Cluster<Ledger>, admin: &Admin, id: u64) {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    cluster.run_with(4, |config| config.join([silent.local_addr().unwrap().to_string()]));
-    observe(&cluster.server(4));
-    cluster.stop(4).unwrap();
+    cluster.run_with(id, |config| config.join([silent.local_addr().unwrap().to_string()]));
+    observe(&cluster.server(id));
+    cluster.stop(id).unwrap();
 
     // Only a copy of the directory learns of the addition.
     let copy = tempfile::tempdir().unwrap();
-    for file in cluster.data(4).read_dir().unwrap() {
+    for file in cluster.data(id).read_dir().unwrap() {
         let file = file.unwrap();
         std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
     }
     let seed = cluster.address(1);
-    cluster.run_with(4, |config| config.data(copy.path()).join([seed]));
-    cluster.until(|| configuration(&admin).is_voter(NodeId(4)));
-    cluster.stop(4).unwrap();
-    cluster.until(|| admin.remove(4).wait().is_ok());
+    cluster.run_with(id, |config| config.data(copy.path()).join([seed]));
+    cluster.until(|| configuration(admin).is_voter(NodeId(id)));
+    cluster.stop(id).unwrap();
+    cluster.until(|| admin.remove(id).wait().is_ok());
     // The old leader would keep sending its log to the removed server for a while.
     cluster.until(|| admin.transfer_to(2).wait().is_ok());
+}
+
+#[test]
+fn a_removed_server_that_has_not_recorded_its_addition_stays_out() {
+    let (mut cluster, admin) = led_by_first(3);
+    add_and_remove_unnoticed(&mut cluster, &admin, 4);
 
     cluster.run(4);
     observe(&cluster.server(1));
     assert!(!configuration(&admin).is_member(NodeId(4)));
+}
+
+#[test]
+fn a_removed_server_does_not_rely_on_a_member_that_has_missed_the_removal() {
+    let (mut cluster, admin) = led_by_first(5);
+    cluster.stop(5).unwrap();
+    add_and_remove_unnoticed(&mut cluster, &admin, 6);
+    (1..=4).for_each(|id| cluster.stop(id).unwrap());
+
+    // The first attempt of server 6 times out while only the outdated server 5 is running.
+    let seed = cluster.address(5);
+    cluster.run(5);
+    cluster.run_with(6, |config| config.join([seed]).call_timeout(OBSERVATION));
+    cluster.server(5).sleep(OBSERVATION + Duration::from_secs(1)).wait().unwrap();
+    (1..=4).for_each(|id| cluster.run(id));
+
+    cluster.await_health(1, Health::Ready);
+    observe(&cluster.server(1));
+    assert!(!configuration(&cluster.server(1).admin()).is_member(NodeId(6)));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, net::TcpListener, time::Duration};
 
 use raft_core::{
-    StageId,
+    ConfigExpect, StageId,
     client::{
         Answer, CallId, Request, Tag,
         protocol::{Frame, Hello, Operate, Operated},
@@ -11,8 +11,8 @@ use raft_core::{
     rsm::Write,
 };
 use raft_runtime::{
-    Admin, ClientConfig, Config, GroupConfig, Handle, Health, Limits, LogIndex, Never, NodeId,
-    Runtime, connect_with, start,
+    Admin, ClientConfig, Config, ConfigAction, ConfigChange, GroupConfig, Handle, Health, Limits,
+    LogIndex, Never, NodeId, Runtime, connect_with, start,
     transport::{Certificates, Tls, Transport},
 };
 use tempfile::TempDir;
@@ -235,6 +235,34 @@ fn the_certificate_of_a_removed_node_is_revoked_everywhere() {
 fn a_repair_does_not_revoke_the_certificate() {
     let mut cluster = Cluster::new(3);
     cluster.servers[&3].write(enqueue("a")).wait().unwrap();
+    assert_third_server_is_repaired(&mut cluster);
+}
+
+#[test]
+fn a_repair_does_not_complete_a_removal_that_was_truncated() {
+    let mut cluster = Cluster::new(3);
+    let admin = cluster.servers[&1].admin();
+    wait_until("n1 leads", || admin.transfer_to(1).wait().is_ok());
+    let expect = Some(ConfigExpect::Index(admin.configuration().wait().unwrap().index));
+    let action = ConfigAction::Remove { node: NodeId(3) };
+
+    // Only n1 gets the entry, so the next leader overwrites it.
+    cluster.stop(2);
+    cluster.stop(3);
+    let removal = admin.change(ConfigChange { expect, action, force: true });
+    removal.timeout(Duration::from_secs(1)).wait().unwrap_err();
+    cluster.stop(1);
+    cluster.join(2);
+    cluster.join(3);
+    cluster.servers[&3].write(enqueue("a")).wait().unwrap();
+    cluster.join(1);
+    cluster.await_ready(1);
+
+    assert_third_server_is_repaired(&mut cluster);
+}
+
+/// Corrupts the log of server 3, which must then get back its vote and the only item of the queue.
+fn assert_third_server_is_repaired(cluster: &mut Cluster) {
     cluster.stop(3);
 
     let data = cluster.directory.path().join("3");

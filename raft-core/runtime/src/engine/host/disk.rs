@@ -61,6 +61,8 @@ pub(super) struct Disk {
     pub(super) cache_bytes: u64,
     pub(super) next_save: Save,
     saving_since: Option<Instant>,
+    /// Whether the latest save that has started includes the host record.
+    saves_record: bool,
     /// When to scrub and to check the free space next. `None` while that work is in flight.
     scrub_at: Option<Instant>,
     check_at: Option<Instant>,
@@ -87,6 +89,7 @@ impl Disk {
             storage: Arc::new(Mutex::new(storage)),
             next_save: Save::default(),
             saving_since: None,
+            saves_record: false,
             scrub_at: Some(Instant(CHECK_INTERVAL_NS)),
             check_at: Some(Instant(0)),
             scrub_began_at: Instant(0),
@@ -176,6 +179,11 @@ impl Disk {
         self.is_low
     }
 
+    /// Returns whether a host record waits for a save or is being saved.
+    pub(super) const fn has_unsaved_record(&self) -> bool {
+        self.next_save.has_host_record() || (self.saving_since.is_some() && self.saves_record)
+    }
+
     /// Returns how long the save in flight has taken so far.
     pub(super) fn saving_ns(&self, now: Instant) -> u64 {
         self.saving_since.map_or(0, |since| now.since(since))
@@ -189,6 +197,7 @@ impl Disk {
     pub(super) fn poll(&mut self, now: Instant) -> Option<Work> {
         if self.saving_since.is_none() && !self.next_save.is_empty() {
             self.saving_since = Some(now);
+            self.saves_record = self.next_save.has_host_record();
             let save = mem::take(&mut self.next_save);
             Some(self.on_log(|storage| save.run(storage).map(DiskDone::Saved)))
         } else if self.scrub_at.is_some_and(|at| at <= now) {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Replaced;
 use crate::{
-    engine::network::frame::{ConfiguredTimeouts, Removal, Seat},
+    engine::network::frame::{ConfiguredTimeouts, PendingRemovals, Removal, Seat},
     store::{MachineType, RecordedTypes},
 };
 
@@ -58,6 +58,7 @@ pub(super) struct HostRecord {
     /// The disk of this node whose addition a leader has confirmed. Its log shows that only when it has
     /// caught up, and an operator may remove it earlier.
     pub(super) added_disk: Option<Incarnation>,
+    pub(super) pending_removals: Option<PendingRemovals>,
 }
 
 /// The durable state of a repair that is not complete.

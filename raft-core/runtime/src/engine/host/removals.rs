@@ -4,11 +4,15 @@
 //! removes a node for a moment. The leader therefore records each removal that an operator requests.
 //! The members pass these records to each other and keep them in their host records. A joining node
 //! receives them too, because it may have missed both its addition and its removal.
+//!
+//! A removal is only *pending* until its entry commits, because a later repair would otherwise look like
+//! the completion of a removal that was truncated. Pending removals are shared and stored as well,
+//! because the entry may commit under another leader.
 
 use std::collections::BTreeMap;
 
 use raft_core::{
-    ConfigAction, ConfigLevel, Instant, LogIndex, Node, NodeId, Role,
+    ConfigAction, ConfigLevel, Incarnation, Instant, LogIndex, LogPosition, Node, NodeId, Role,
     client::{Request, protocol::Frame},
 };
 
@@ -16,12 +20,13 @@ use super::{
     access::is_change,
     clients::Clients,
     peers::{Lane, Peers},
+    record::HostRecord,
 };
 use crate::engine::{
     Access, ConnectionId, Identity,
     network::{
         Failure, FailureKind, Network,
-        frame::{self, Control, Removal},
+        frame::{self, Control, PendingRemovals, Removal},
     },
 };
 
@@ -36,6 +41,8 @@ const UNDATED: u64 = 0;
 pub(super) struct Removals {
     /// The latest removal of each node, oldest first.
     known: Vec<Removal>,
+    /// The removals of the newest entry whose fate this node does not know.
+    pending: Option<PendingRemovals>,
     /// The wall clock at the start of the engine, if this server has a certificate.
     unix_ms: Option<u64>,
     /// The records from each connected node. They count only once that node is known to be a member.
@@ -72,12 +79,23 @@ fn merge(known: &mut Vec<Removal>, new: &[Removal]) -> bool {
 }
 
 impl Removals {
-    pub(super) fn new(known: Vec<Removal>, unix_ms: Option<u64>) -> Self {
-        Self { known, unix_ms, ..Self::default() }
+    pub(super) fn new(record: &HostRecord, unix_ms: Option<u64>) -> Self {
+        let known = record.removals.clone();
+        let pending = record.pending_removals.clone();
+        Self { known, pending, unix_ms, ..Self::default() }
     }
 
     pub(super) fn known(&self) -> &[Removal] {
         &self.known
+    }
+
+    pub(super) const fn pending(&self) -> Option<&PendingRemovals> {
+        self.pending.as_ref()
+    }
+
+    /// Returns whether `own` has learned the fate of the pending removals.
+    pub(super) fn is_decided(&self, own: &Node) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.entry.index <= own.commit())
     }
 
     pub(super) const fn deadline(&self) -> Option<Instant> {
@@ -121,24 +139,88 @@ impl Removals {
                 Some(started_ms) => issued.fold(started_ms + now.0 / 1_000_000, u64::max),
                 None => UNDATED,
             };
-
-            // A retry finds the node only in the committed configuration.
-            let (committed, ..) = own.configuration(ConfigLevel::Committed);
-            let listing = if configuration.is_member(node) { configuration } else { committed };
-            Removal { node, incarnation: listing.incarnation(node), unix_ms }
+            Removal { node, incarnation: self.latest_disk(own, node), unix_ms }
         };
         let removals = nodes.into_iter().map(removal).collect();
         Some(Requested { removals, configuration_index: own.configuration_index() })
     }
 
+    /// Returns the disk that `node` has, or had until its removal, so that a repeated request names the
+    /// same disk as the first one.
+    fn latest_disk(&self, own: &Node, node: NodeId) -> Incarnation {
+        for level in [ConfigLevel::InForce, ConfigLevel::Committed] {
+            let (configuration, ..) = own.configuration(level);
+            if configuration.is_member(node) {
+                return configuration.incarnation(node);
+            }
+        }
+
+        let earlier = self.known.iter().find(|removal| removal.node == node);
+        earlier.map_or(Incarnation(0), |removal| removal.incarnation)
+    }
+
     /// Records those of the `requested` removals that the leader `own` has not rejected.
     pub(super) fn on_request_handled(&mut self, requested: Requested, own: &Node) {
+        // A newer entry must not displace removals that have just been committed.
+        self.decide_pending(own);
+
         let Requested { mut removals, configuration_index } = requested;
         let is_accepted = own.configuration_index() != configuration_index;
         removals.retain(|removal| {
             is_accepted || !own.configuration_in_force_ref().is_member(removal.node)
         });
-        self.has_news |= merge(&mut self.known, &removals);
+        if removals.is_empty() {
+            return;
+        }
+
+        let (_, index, is_committed) = own.configuration(ConfigLevel::InForce);
+        if is_committed {
+            self.has_news |= merge(&mut self.known, &removals);
+        } else if let Some(term) = own.term_at(index) {
+            self.add_pending(
+                own,
+                &PendingRemovals { entry: LogPosition { term, index }, removals },
+            );
+        }
+    }
+
+    /// Confirms or drops `new` if `own` knows its fate, and otherwise keeps it unless it is outdated.
+    fn add_pending(&mut self, own: &Node, new: &PendingRemovals) {
+        if new.entry.index <= own.commit() {
+            // A node that has compacted the entry receives the confirmed removals from its peers.
+            if own.term_at(new.entry.index) == Some(new.entry.term) {
+                self.has_news |= merge(&mut self.known, &new.removals);
+            }
+            return;
+        }
+
+        // The leader that has appended the newer entry had decided all earlier ones.
+        match &mut self.pending {
+            Some(pending) if pending.entry > new.entry => {}
+            Some(pending) if pending.entry == new.entry => {
+                merge(&mut pending.removals, &new.removals);
+            }
+            _ => self.pending = Some(new.clone()),
+        }
+    }
+
+    fn decide_pending(&mut self, own: &Node) {
+        if let Some(pending) = self.pending.take() {
+            self.add_pending(own, &pending);
+        }
+    }
+
+    /// Decides the pending removals if possible, and adopts those of the connected members.
+    pub(super) fn update_pending(&mut self, own: &Node, peers: &Peers) {
+        self.decide_pending(own);
+
+        for (node, greeting) in peers.connected() {
+            if let Some(theirs) = greeting.pending_removals()
+                && own.configuration_in_force_ref().is_member(node)
+            {
+                self.add_pending(own, theirs);
+            }
+        }
     }
 
     pub(super) fn on_received(&mut self, from: NodeId, removals: &[Removal]) {
@@ -201,7 +283,7 @@ impl Removals {
             return Ok(());
         };
 
-        // A removal that is not committed may still be truncated, and may need the node's vote.
+        // The node's vote may be needed until a joint configuration has been left.
         let is_committed = |removal: &Removal| {
             [ConfigLevel::InForce, ConfigLevel::Committed].into_iter().all(|level| {
                 let (configuration, ..) = own.configuration(level);
@@ -276,8 +358,6 @@ impl Removals {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::Incarnation;
-
     use super::*;
 
     #[test]

@@ -39,6 +39,10 @@ impl Save {
         self.host_record = Some(record);
     }
 
+    pub(super) const fn has_host_record(&self) -> bool {
+        self.host_record.is_some()
+    }
+
     pub(super) const fn is_empty(&self) -> bool {
         self.batches.is_empty() && self.owners.is_empty() && self.host_record.is_none()
     }

@@ -90,6 +90,7 @@ pub(in crate::engine) struct Extension {
     pub(in crate::engine) timeouts: Option<ConfiguredTimeouts>,
     /// The role for which the sender has asked in order to join, until it has that role.
     pub(in crate::engine) claim: Option<Seat>,
+    pub(in crate::engine) pending_removals: Option<PendingRemovals>,
 }
 
 /// The settings of one side of a connection to which the other side adapts.
@@ -209,6 +210,13 @@ pub(in crate::engine) struct Removal {
     pub(in crate::engine) unix_ms: u64,
 }
 
+/// Removals whose configuration entry is not known to be committed or truncated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct PendingRemovals {
+    pub(in crate::engine) entry: LogPosition,
+    pub(in crate::engine) removals: Vec<Removal>,
+}
+
 /// Appends a frame of the given kind to `out`, unless `write_body` returns `false`.
 pub(in crate::engine) fn write_frame(
     out: &mut Vec<u8>,
@@ -306,6 +314,10 @@ impl Greeting {
     /// Returns whether the sender states a configuration that is newer than the one at `index`.
     pub(in crate::engine) fn has_configuration_after(&self, index: LogIndex) -> bool {
         self.extension.as_ref().is_some_and(|extension| extension.configuration_index > index)
+    }
+
+    pub(in crate::engine) fn pending_removals(&self) -> Option<&PendingRemovals> {
+        self.extension.as_ref()?.pending_removals.as_ref()
     }
 
     pub(in crate::engine) fn limits(&self) -> Option<LinkLimits> {

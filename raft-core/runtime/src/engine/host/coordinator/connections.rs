@@ -200,6 +200,9 @@ impl Host {
     fn learn_from(&mut self, node: NodeId, theirs: &Greeting) {
         self.damaged.on_greeting(node, theirs, &mut self.resources.outbox);
         remember_claim(self.main.node(), node, theirs, &mut self.record.seats);
+        if let Some(pending) = theirs.pending_removals() {
+            self.note_own_removal(&pending.removals);
+        }
 
         self.add_reported_addresses(&theirs.hello.book);
         if let Some(address) = theirs.hello.book.get(&node) {

@@ -38,12 +38,22 @@ impl Host {
         }
     }
 
-    /// Returns whether this joining node has yet to learn if it was removed while it was down.
-    pub(in crate::engine) fn awaits_removals(&self) -> bool {
+    /// Returns whether this joining node must wait before it asks to be added to the configuration at
+    /// `index`, because the request could undo a removal, now or after a restart.
+    pub(in crate::engine) fn must_postpone_joining(&self, index: LogIndex) -> bool {
+        // Only a node that has recorded its first attempt awaits the removals after a restart.
+        let is_recorded = self.saved_record.is_joining && !self.resources.disk.has_unsaved_record();
+        (self.record.is_joining && !is_recorded) || self.awaits_removals(index)
+    }
+
+    /// Returns whether this joining node has yet to learn if it was removed while it was down, by the
+    /// configuration at `index` or an earlier one.
+    fn awaits_removals(&self, index: LogIndex) -> bool {
         let me = self.node().id();
+        let outdated = LogIndex(index.0.saturating_sub(1));
         // A peer sends its removals before the greeting that lists a new visitor's address.
         let has_sent_removals = |greeting: &Greeting| {
-            greeting.has_configuration_after(LogIndex::ZERO)
+            greeting.has_configuration_after(outdated)
                 && greeting.hello.book.contains_key(&me)
                 && greeting.hello.disks.get(&me) != Some(&self.incarnation())
         };

@@ -278,6 +278,7 @@ impl Host {
             }
 
             self.needs_refresh |= self.configured.is_outdated(self.main.node());
+            self.needs_refresh |= self.removals.is_decided(self.main.node());
             self.needs_refresh |= self.addresses.on_applied(self.main.node().applied());
             if !self.needs_refresh {
                 return Ok(());

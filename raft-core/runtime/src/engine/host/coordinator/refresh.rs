@@ -89,6 +89,8 @@ impl Host {
         let main = self.main.group.as_mut();
 
         replaced::learn_from_peers(&mut self.record.replaced, main.node().origin().cluster, peers);
+        self.removals.update_pending(main.node(), peers);
+        self.record.pending_removals = self.removals.pending().cloned();
         if self.removals.exchange(now, network, main.node(), peers) {
             self.record.removals = self.removals.known().to_vec();
         }
@@ -166,6 +168,7 @@ impl Host {
             handle_of: None,
             timeouts: self.configured.current(self.record.timeouts),
             claim: self.record.is_joining.then_some(Seat::VOTER),
+            pending_removals: self.removals.pending().cloned(),
         };
         Greeting { hello, extension: Some(extension) }
     }

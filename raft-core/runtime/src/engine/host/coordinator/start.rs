@@ -134,8 +134,7 @@ impl Host {
         let log_end = group.node().last().index;
 
         let configured = Configured::new(&own);
-        let removals =
-            Removals::new(record.removals.clone(), own.has_certificate.then_some(unix_ms));
+        let removals = Removals::new(&record, own.has_certificate.then_some(unix_ms));
         let stored_addresses = saved_record.addresses.clone();
         let resumes_join = saved_record.is_joining && record.is_joining && !own.joins_automatically;
         let mut host = Self {
