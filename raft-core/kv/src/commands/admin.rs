@@ -12,7 +12,8 @@ impl Group {
     pub fn administer(&self, command: &AdminCommand, json: bool) -> Result<ExitCode, Trouble> {
         self.with_api(|api| {
             let console = Console::new(api.handle.admin()).certificates(self.certs.is_some());
-            Ok(exit_code(console.json(json).run(command)?))
+            let console = console.call_timeout(self.patience()).json(json);
+            Ok(exit_code(console.run(command)?))
         })
     }
 

@@ -52,8 +52,8 @@ pub(crate) struct ClientTask {
     pub(crate) command: ClientCommand,
     pub(crate) group: Option<String>,
     pub(crate) prints_json: bool,
+    pub(crate) timeout: Option<Duration>,
     servers: Vec<String>,
-    timeout: Option<Duration>,
 }
 
 impl ClientFlags {

@@ -237,6 +237,15 @@ fn command_with_subcommands() -> Command {
 /// Returns whether the command line names a command for a running cluster. clap cannot report that for
 /// an invalid line, because it stops at the first bad flag.
 fn has_client_command() -> bool {
+    let names = argument_names();
+    let has = |name: &str| names.iter().any(|given| given == name);
+
+    let is_online_backup = has("backup") && has("--servers") && !has("--data");
+    is_online_backup || names.iter().any(|name| ClientCommand::has_subcommand(name))
+}
+
+/// Returns the arguments of this process without the values of a server's flags.
+fn argument_names() -> Vec<String> {
     let server = command();
     let takes_value = |name: &str| {
         server
@@ -244,15 +253,16 @@ fn has_client_command() -> bool {
             .any(|flag| flag.get_long() == Some(name) && flag.get_action().takes_values())
     };
 
+    let mut names = Vec::new();
     let mut is_value = false;
     for argument in env::args_os().skip(1) {
         let argument = argument.to_string_lossy();
-        if !is_value && ClientCommand::has_subcommand(&argument) {
-            return true;
+        if !is_value {
+            names.extend(argument.split('=').next().map(str::to_owned));
         }
         is_value = argument.strip_prefix("--").is_some_and(takes_value);
     }
-    false
+    names
 }
 
 fn parse<T: FromArgMatches>(matches: &ArgMatches) -> Result<T> {

@@ -9,11 +9,13 @@ use std::{
     io::{self, Write},
     num::ParseIntError,
     path::Path,
+    time::Duration,
 };
 
 pub use members::MemberChange;
 use raft_core::{LogIndex, NodeId};
 
+use self::status::STATUS_TIMEOUT;
 use crate::{Admin, Backup, Error, Result};
 
 /// A command for a running cluster, which a [`Console`] carries out.
@@ -68,6 +70,7 @@ pub struct Console {
     program: String,
     prints_json: bool,
     has_certificates: bool,
+    status_timeout: Duration,
     pub(crate) is_named_group: bool,
 }
 
@@ -76,7 +79,14 @@ impl Console {
     pub fn new(admin: Admin) -> Self {
         let path = env::args_os().next().unwrap_or_default();
         let program = Path::new(&path).file_stem().unwrap_or_default().to_string_lossy().into();
-        Self { admin, program, prints_json: false, has_certificates: false, is_named_group: false }
+        Self {
+            admin,
+            program,
+            prints_json: false,
+            has_certificates: false,
+            status_timeout: STATUS_TIMEOUT,
+            is_named_group: false,
+        }
     }
 
     /// Prints the status and the members as JSON. Other commands are then rejected.
@@ -88,6 +98,13 @@ impl Console {
     /// States that the cluster uses certificates, which even the removal of a non-member revokes.
     pub const fn certificates(mut self, has_certificates: bool) -> Self {
         self.has_certificates = has_certificates;
+        self
+    }
+
+    /// States the timeout of the handle's calls. A status waits for a silent server for a fifth of
+    /// `timeout`, but at least for 2 seconds or the whole `timeout`, whichever is shorter.
+    pub fn call_timeout(mut self, timeout: Duration) -> Self {
+        self.status_timeout = (timeout / 5).max(STATUS_TIMEOUT).min(timeout);
         self
     }
 

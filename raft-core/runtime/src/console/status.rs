@@ -11,8 +11,8 @@ use raft_core::{NodeId, Role};
 use super::{Console, print, print_json};
 use crate::{Error, NodeStatus, Result, ServerStatus};
 
-/// How long the command waits for a server.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the command waits for a server, unless the timeout of requests is shorter or much longer.
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 const LEGEND: &str = "
 Each line has a server's address, id, membership and role, and then:
@@ -151,13 +151,13 @@ impl Console {
 
     fn survey(&self) -> Result<Survey> {
         let admin = &self.admin;
-        let mut servers = admin.status().timeout(STATUS_TIMEOUT).wait()?;
+        let mut servers = admin.status().timeout(self.status_timeout).wait()?;
         let leads = |server: &ServerStatus| {
             server.status.as_ref().is_ok_and(|status| status.role == Role::Leader)
         };
         // A leader that has lost its majority keeps its role for a moment.
         let members = if servers.iter().any(leads) {
-            admin.members().timeout(STATUS_TIMEOUT).wait().ok()
+            admin.members().timeout(self.status_timeout).wait().ok()
         } else {
             None
         };

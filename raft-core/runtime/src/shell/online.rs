@@ -65,6 +65,10 @@ impl Config {
 
     fn console(&self, admin: Admin, task: &ClientTask) -> Console {
         let has_certificate = self.common.transport.identity() != Identity::Unverified;
-        Console::new(admin).json(task.prints_json).certificates(has_certificate)
+        let timeout = task.timeout.unwrap_or(self.common.settings.call_timeout);
+        Console::new(admin)
+            .json(task.prints_json)
+            .certificates(has_certificate)
+            .call_timeout(timeout)
     }
 }

@@ -36,6 +36,7 @@ fn a_program_with_one_group_has_the_commands() {
         ("transfer 1", 0, "n1 leads already"),
         ("backup file", 0, "bytes in file"),
         ("raise-version", 0, "raised to 1"),
+        ("backup file --nonsense", 2, "--nonsense"),
         ("skip 1 00ff", 2, "Error"),
         ("groups", 2, "no named groups"),
         ("backup file --data n1", 1, "--servers is for"),
