@@ -71,12 +71,31 @@ fn random_loss_is_an_outage_only_if_no_message_arrives() {
     for options in ["pre-vote=on net.loss=100%", "pre-vote=off net.loss=100%"] {
         assert_mentions(
             &output_with(options),
-            &["no write could commit for 1.9 s", "no message that n1 sent it after"],
+            &[
+                "no write could commit for 1.9 s",
+                "every message on n1->n2",
+                "no message of n1 reaches it from",
+            ],
         );
     }
 
     let lossy = output_with("pre-vote=on net.loss=10%");
     assert!(!lossy.contains("OUTAGE"), "{lossy}");
+}
+
+#[test]
+fn a_link_that_loses_every_message_does_not_count_as_working() {
+    let cluster = "cluster nodes=(1,2,3) disk=auto net.loss=100%; mute all; elect n1";
+    let (_, output) = play(&format!("{cluster}; isolate n3; run 2s"));
+
+    assert_mentions(&output, &["every message on n1->n2"]);
+    assert!(!output.contains("reach only each other"), "{output}");
+}
+
+#[test]
+fn a_wiped_majority_is_an_outage_without_any_request() {
+    let (_, output) = play(&format!("{THREE_VOTERS}; boot n2 wiped; boot n3 wiped; run 5s"));
+    assert_mentions(&output, &["no write could commit for 5.0 s"]);
 }
 
 #[test]

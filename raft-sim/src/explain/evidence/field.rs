@@ -76,6 +76,8 @@ pub(crate) enum Meaning {
     /// The value that a trace leaves out, such as the length of an empty queue.
     Usual,
     Number(u64),
+    /// A node has no configuration, for example because its disk was wiped.
+    Blank,
     Voter,
     Witness,
     Removed,
@@ -97,6 +99,7 @@ impl Meaning {
 
         match text {
             "" => Self::Usual,
+            "Blank" => Self::Blank,
             "Voter" => Self::Voter,
             "Witness" => Self::Witness,
             "Removed" => Self::Removed,

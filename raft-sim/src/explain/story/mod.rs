@@ -103,20 +103,8 @@ pub enum Detail {
 #[must_use]
 pub fn tell(schedule: &Schedule, outcome: &RunOutcome) -> String {
     let name = schedule.token.as_deref().unwrap_or("a schedule without a seed token");
-    let stats = &outcome.stats;
     let mut text = format!("{} on {name}\n{}\n", schedule.system, describe_setup(schedule));
-    add(
-        &mut text,
-        &format!(
-            "{} in {}: {} in {}, {} of {} client operations ended with unknown outcome\n",
-            words::count(stats.events, "event"),
-            words::time(stats.virtual_ns),
-            words::count(stats.commits, "commit"),
-            words::count(stats.terms, "term"),
-            stats.unknown_ops,
-            stats.ops
-        ),
-    );
+    add(&mut text, &describe_statistics(outcome));
 
     match of_failure(schedule, outcome) {
         Some(story) => text.push_str(&story),
@@ -127,6 +115,24 @@ pub fn tell(schedule: &Schedule, outcome: &RunOutcome) -> String {
     }
     add(&mut text, &format!("digest {:016x}", outcome.digest));
     text
+}
+
+fn describe_statistics(outcome: &RunOutcome) -> String {
+    let stats = &outcome.stats;
+    let events = words::count(stats.events, "event");
+    let duration = words::time(stats.virtual_ns);
+    // The other counts are lost with the world that panicked or hung.
+    if matches!(outcome.verdict, Verdict::Panic { .. }) {
+        return format!("{events} in {duration}\n");
+    }
+
+    format!(
+        "{events} in {duration}: {} in {}, {} of {} client operations ended with unknown outcome\n",
+        words::count(stats.commits, "commit"),
+        words::count(stats.terms, "term"),
+        stats.unknown_ops,
+        stats.ops
+    )
 }
 
 /// Returns a short explanation of a run that violated an invariant, panicked or hung. Returns

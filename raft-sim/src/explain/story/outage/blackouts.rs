@@ -29,15 +29,27 @@ impl Blackouts {
         self.0.values().flatten().flat_map(|period| [period.from, period.until])
     }
 
-    /// Returns the start of the blackout that a link has at the time `at`, if it has one.
-    pub(super) fn start(&self, sender: u64, receiver: u64, at: Ns) -> Option<Ns> {
+    /// Returns the blackout that a link has at the time `at`, if it has one.
+    pub(super) fn at(&self, sender: u64, receiver: u64, at: Ns) -> Option<Period> {
         let periods = self.0.get(&(sender, receiver))?;
-        periods.iter().find(|period| period.contains(at)).map(|period| period.from)
+        periods.iter().copied().find(|period| period.contains(at))
+    }
+
+    /// Returns the sender and receiver of each link whose blackouts cover more than half of `phase`.
+    pub(super) fn dominating(&self, phase: Period) -> Vec<(u64, u64)> {
+        let mut links = Vec::new();
+        for (link, periods) in &self.0 {
+            let covered: Ns = periods.iter().map(|period| period.overlap(phase)).sum();
+            if covered > phase.length() / 2 {
+                links.push(*link);
+            }
+        }
+        links
     }
 
     /// Returns whether either link between two nodes has a blackout at the time `at`.
     pub(super) fn separate(&self, a: u64, b: u64, at: Ns) -> bool {
-        self.start(a, b, at).is_some() || self.start(b, a, at).is_some()
+        self.at(a, b, at).is_some() || self.at(b, a, at).is_some()
     }
 }
 

@@ -73,7 +73,7 @@ fn times_of_changes(history: &History<'_>, blackouts: &Blackouts) -> BTreeSet<Ns
     times.extend(history.timeline.spans.iter().flat_map(|span| [span.from, span.until]));
     times.extend(blackouts.times());
     times.extend(&history.commits);
-    for field in [Field::Lifecycle, Field::Stall] {
+    for field in [Field::Lifecycle, Field::Membership, Field::Stall] {
         times
             .extend(history.nodes().flat_map(|n| history.values(n, field)).map(|change| change.at));
     }
@@ -114,6 +114,7 @@ pub(super) fn has_quorum(
             && !blackouts.separate(leader, *n, at)
             && !conditions.has(Obstacle::DiskHangs(*n))
             && history.field(*n, Field::Lifecycle, at).is_empty()
+            && history.meaning(*n, Field::Membership, at) != Meaning::Blank
             && history.state(*n, at).term <= term
     };
 

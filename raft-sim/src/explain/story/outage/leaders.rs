@@ -53,9 +53,7 @@ pub(super) fn terms_led(history: &History<'_>, n: u64) -> Vec<Leadership> {
 
 /// Explains why node `n` has committed nothing as a leader in `phase`.
 pub(super) fn explain(history: &History<'_>, n: u64, phase: Period) -> Vec<String> {
-    let overlap = |led: &Leadership| {
-        led.period.until.min(phase.until).saturating_sub(led.period.from.max(phase.from))
-    };
+    let overlap = |led: &Leadership| led.period.overlap(phase);
     let terms = terms_led(history, n);
     let total: Ns = terms.iter().map(overlap).sum();
     let longest = terms.into_iter().max_by_key(overlap);
@@ -97,7 +95,7 @@ fn blockage(history: &History<'_>, n: u64, at: Ns) -> Vec<String> {
 
     let peers = history.nodes().filter(|peer| *peer != n && voters.concat().contains(peer));
     let describe =
-        |peer: u64| replication(history, n, peer, at) + &blackout(&blackouts, n, peer, at);
+        |peer: u64| replication(history, n, peer, at) + &blackout(history, &blackouts, n, peer, at);
     let findings: Vec<_> = peers.map(|peer| (peer, describe(peer))).collect();
     let mut lines = vec![clauses.join("; ")];
     list_by_node(&mut lines, &findings);
@@ -105,11 +103,17 @@ fn blockage(history: &History<'_>, n: u64, at: Ns) -> Vec<String> {
 }
 
 /// Returns a clause on the blackout between `leader` and `peer` at the time `at`, if there is one.
-fn blackout(blackouts: &Blackouts, leader: u64, peer: u64, at: Ns) -> String {
-    if let Some(start) = blackouts.start(leader, peer, at) {
-        format!("; no message that n{leader} sent it after {} has arrived", words::time(start))
-    } else if let Some(start) = blackouts.start(peer, leader, at) {
-        format!("; no message that it sent n{leader} after {} has arrived", words::time(start))
+fn blackout(
+    history: &History<'_>,
+    blackouts: &Blackouts,
+    leader: u64,
+    peer: u64,
+    at: Ns,
+) -> String {
+    if let Some(period) = blackouts.at(leader, peer, at) {
+        format!("; no message of n{leader} reaches it {}", period.describe(history))
+    } else if let Some(period) = blackouts.at(peer, leader, at) {
+        format!("; none of its messages reaches n{leader} {}", period.describe(history))
     } else {
         String::new()
     }

@@ -46,6 +46,11 @@ impl Period {
         self.until.saturating_sub(self.from)
     }
 
+    /// Returns the length of the time that belongs to both periods.
+    fn overlap(self, other: Self) -> Ns {
+        self.until.min(other.until).saturating_sub(self.from.max(other.from))
+    }
+
     const fn contains(self, at: Ns) -> bool {
         self.from <= at && at <= self.last()
     }
@@ -132,7 +137,7 @@ fn explain(text: &mut String, history: &History<'_>, outage: Period) {
         if phase.describe(history) != outage.describe(history) {
             add_part(text, "Phase:", &phase.describe(history));
         }
-        add_part(text, "Reach:", &reach::describe(history, phase.from));
+        add_part(text, "Reach:", &reach::describe(history, phase));
 
         for n in history.nodes() {
             let mut lines = leaders::explain(history, n, phase);
@@ -161,7 +166,7 @@ pub(super) fn instability(history: &History<'_>) -> Option<String> {
 
     let mut text =
         format!("\nUNSTABLE: {} elections are won {}.\n", wins(phase), phase.describe(history));
-    add_part(&mut text, "Reach:", &reach::describe(history, phase.from));
+    add_part(&mut text, "Reach:", &reach::describe(history, phase));
     for n in history.nodes() {
         let lines = leaders::losses(history, n, phase);
         add_part(&mut text, &format!("n{n}:"), &lines.join("\n"));

@@ -1,24 +1,33 @@
 //! Describes which node could reach which, and which nodes did not work.
 
+use super::{Period, blackouts::Blackouts};
 use crate::{
     explain::evidence::Obstacle,
     story::{history::History, obstacles::Conditions, words},
     units::Ns,
 };
 
-/// Describes the links and the nodes at the time `at`.
-pub(super) fn describe(history: &History<'_>, at: Ns) -> String {
-    let conditions = history.timeline.conditions(at);
+/// Describes the links and the nodes in `phase`, during which no obstacle begins or ends.
+pub(super) fn describe(history: &History<'_>, phase: Period) -> String {
+    let mut conditions = history.timeline.conditions(phase.from);
     let nodes: Vec<u64> = history.nodes().filter(|n| conditions.runs(*n)).collect();
+    let lossy = Blackouts::of(history).dominating(phase);
 
     let mut lines = Vec::new();
     if nodes.iter().any(|from| nodes.iter().any(|to| !conditions.carries(*from, *to))) {
+        conditions.0.extend(lossy.iter().map(|(from, to)| Obstacle::Cut(*from, *to)));
         lines = links(&conditions, &nodes);
     } else if nodes.len() > 1 && history.timeline.is_complete {
         lines.push(format!("no link between {} is cut", words::nodes(&nodes)));
     }
 
-    for span in history.timeline.at(at).filter(|span| span.obstacle.nodes().len() == 1) {
+    if !lossy.is_empty() {
+        let names: Vec<String> = lossy.iter().map(|(from, to)| format!("n{from}->n{to}")).collect();
+        let names = words::listed(&names);
+        lines.push(format!("for most of this time, every message on {names} is lost"));
+    }
+
+    for span in history.timeline.at(phase.from).filter(|span| span.obstacle.nodes().len() == 1) {
         lines.push(format!(
             "{} (since {})",
             words::obstacle(span.obstacle),
