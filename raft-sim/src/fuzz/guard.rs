@@ -123,17 +123,18 @@ pub fn first_panic(work: impl FnOnce()) -> Option<CaughtPanic> {
     FIRST_PANIC.set(None);
     let escaped = panic::catch_unwind(panic::AssertUnwindSafe(work)).err();
 
-    // The hook has seen nothing if the system has replaced it.
-    let location = || (PathBuf::from("an unknown file"), 1);
     FIRST_PANIC.take().or_else(|| {
-        escaped.map(|payload| CaughtPanic { location: location(), message: panic_text(&*payload) })
+        escaped.map(|payload| CaughtPanic {
+            location: take_location(),
+            message: panic_text(&*payload),
+        })
     })
 }
 
 /// Calls `work` and catches its panic silently. The error reads `panics at FILE:LINE: MESSAGE`.
 pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     guarded(|| panic::catch_unwind(panic::AssertUnwindSafe(work))).map_err(|payload| {
-        let (file, line) = LOCATION.take();
+        let (file, line) = take_location();
         let message = panic_text(payload.as_ref());
         format!("panics at {}:{line}: {message}", file.display())
     })
@@ -152,8 +153,17 @@ pub fn judge(outcome: Box<RunOutcome>) -> Result<Box<RunOutcome>, Crash> {
 /// [`guarded`].
 pub(super) fn crash_of(outcome: &RunOutcome) -> Option<Crash> {
     let Verdict::Panic { message, node, event, at } = &outcome.verdict else { return None };
-    let (file, line) = LOCATION.take();
+    let (file, line) = take_location();
     Some(Crash { file, line, message: message.clone(), node: *node, event: *event, at_ns: *at })
+}
+
+/// Returns the file and line of the latest panic. The line is never 0, which would mean a hang.
+fn take_location() -> (PathBuf, u32) {
+    match LOCATION.take() {
+        // The hook has seen nothing if the system has replaced it.
+        (_, 0) => (PathBuf::from("an unknown file"), 1),
+        location => location,
+    }
 }
 
 fn location_of(info: &PanicHookInfo<'_>) -> (PathBuf, u32) {

@@ -179,7 +179,8 @@ fn wait_for<T: Send + 'static>(
             }
             Err(RecvTimeoutError::Disconnected) => {
                 let message = "the thread of a run ended without a result".to_owned();
-                let crash = Crash { file: file!().into(), message, ..Crash::default() };
+                let crash =
+                    Crash { file: file!().into(), line: line!(), message, ..Crash::default() };
                 return Err(Box::new(Hang { crash, place }));
             }
         }
