@@ -103,7 +103,8 @@ pub fn replay(system: &System, schedule: &str, without: &[OracleId]) {
     if !passes(&outcome) {
         panic!("{}", explanation(&schedule, &outcome));
     }
-    if let Some(missed) = hand_written.and_then(|marker| marker.missed_faults(&schedule, &outcome))
+    if let Some(missed) =
+        hand_written.and_then(|marker| marker.missed_faults(system, &schedule, &outcome))
     {
         panic!("{missed}");
     }

@@ -193,8 +193,11 @@ pub(super) fn print_reports(
     for warning in account.result.findings.known_warnings() {
         print::note(&format!("warning: {warning}"));
     }
-    if account.result.summary.has_only_rejected_faults() {
-        print::note("warning: the runs had no faults, because the system rejected all of them");
+    if account.result.summary.lacks_intended_faults() {
+        print::note(
+            "warning: the runs had no faults, although some kinds were enabled; check that the \
+             system supports them, and that no --set prevents them",
+        );
     }
 
     let text = if details { text::of(account) } else { brief::of(account) };

@@ -272,8 +272,8 @@ impl<'a> Replay<'a> {
         }
 
         if let Ok(outcome) = &first {
-            if let Some(missed) =
-                hand_written.and_then(|marker| marker.missed_faults(&self.schedule, outcome))
+            if let Some(missed) = hand_written
+                .and_then(|marker| marker.missed_faults(&self.system, &self.schedule, outcome))
             {
                 replayed.message = format!("{missed}; no rule was broken");
                 replayed.exit = replayed.exit.worse(Exit::Vacuous);

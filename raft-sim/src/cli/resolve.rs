@@ -19,10 +19,7 @@ use crate::{
         error::CliError,
         print, script,
     },
-    fuzz::{
-        recipe::{Recipe, RecipeError, SCRIPT, Setting, nanoseconds},
-        setting::disabled_axes,
-    },
+    fuzz::recipe::{Recipe, RecipeError, SCRIPT, Setting, nanoseconds},
     oracle::{OracleId, Rule},
     random::token::{self, SeedArgument},
     schedule::{
@@ -261,9 +258,6 @@ pub fn recipe(
 
     let only = names("fault kind", &args.only, AxisId::ALL, AxisId::name)?;
     let without = names("fault kind", &args.without, AxisId::ALL, AxisId::name)?;
-    let mut disabled = disabled_axes(&settings);
-    disabled.extend_from_slice(&without);
-    check_only(&system, &only, &disabled)?;
 
     let mut recipe = Recipe {
         system,
@@ -277,6 +271,8 @@ pub fn recipe(
         recipe.set_script(script::starting_point(path, &system)?);
     }
 
+    let (filter, _) = recipe.filter_and_settings().map_err(|error| refused(&error))?;
+    check_only(&system, &filter.only, &filter.without)?;
     recipe.plan(first_seed).map_err(|error| refused(&error))?;
     Ok(recipe)
 }

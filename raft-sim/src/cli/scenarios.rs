@@ -92,10 +92,7 @@ pub(super) fn run(systems: &[System], args: &ScenariosArgs) -> Result<Exit, CliE
     let without = resolve::whole_oracles(&args.without_oracle)?;
     let options = RunOptions { without, trace: true, materialise: true, ..RunOptions::default() };
 
-    // A mistake in the arguments must not pass as a list of unsupported scenarios.
-    let (first_name, first_text) = SHIPPED[0];
-    LoadedScript::new(first_text, &overrides, &system)
-        .map_err(|why| CliError::Malformed { path: first_name.into(), why })?;
+    check_arguments(&overrides, &system)?;
 
     let width = SHIPPED.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     print::result(&format!("{:width$}  result on {}", "scenario", printable(system.name)))?;
@@ -117,6 +114,19 @@ pub(super) fn run(systems: &[System], args: &ScenariosArgs) -> Result<Exit, CliE
         print::note("Pass --out DIR, and read DIR/SCENARIO/story.txt to see what happened.");
     }
     Ok(exits.into_iter().fold(Exit::Clean, Exit::worse))
+}
+
+/// Fails if a mistake in the arguments would pass as a list of unsupported scenarios.
+fn check_arguments(overrides: &[Setting], system: &System) -> Result<(), CliError> {
+    for (position, (name, text)) in SHIPPED.iter().enumerate() {
+        let Err(why) = LoadedScript::new(text, overrides, system) else { continue };
+
+        // Every system that runs scripts at all supports the first scenario.
+        if position == 0 || LoadedScript::new(text, &[], system).is_ok() {
+            return Err(CliError::Malformed { path: name.into(), why });
+        }
+    }
+    Ok(())
 }
 
 fn play(
@@ -144,11 +154,11 @@ fn play(
     }
 
     let remark = || performed.iter().find_map(|done| Some(done.command.blame(done.remark?)));
-    let details = match &outcome.verdict {
-        Verdict::Clean => {
-            comparison.differences.first().cloned().or_else(remark).unwrap_or_default()
-        }
-        verdict => story::verdict(verdict).lines().next().unwrap_or_default().to_owned(),
+    let exit = comparison.exit(exit_of(&outcome.verdict));
+    let details = match (&outcome.verdict, comparison.differences.first()) {
+        (verdict, Some(difference)) if exit != exit_of(verdict) => difference.clone(),
+        (Verdict::Clean, _) => remark().unwrap_or_default(),
+        (verdict, _) => story::verdict(verdict).lines().next().unwrap_or_default().to_owned(),
     };
-    Ok(Row { exit: Some(comparison.exit(exit_of(&outcome.verdict))), details })
+    Ok(Row { exit: Some(exit), details })
 }

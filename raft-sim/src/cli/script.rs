@@ -202,11 +202,11 @@ impl Job<'_> {
         let extent = format!("ran {} of {} commands", performed.len(), scenario.commands.len());
         let identity = self.report(&comparison, failed, &extent)?;
 
+        let exit = comparison.exit(run::exit_of(verdict));
         let sentence = match comparison.failure() {
-            Some(failure) if run::exit_of(verdict) == Exit::Clean => failure,
+            Some(failure) if exit != run::exit_of(verdict) => failure,
             _ => story::verdict(verdict),
         };
-        let exit = comparison.exit(run::exit_of(verdict));
         let exit = run::publish(&self.system, &finished, self.args, identity, &sentence, exit)?;
 
         let mut output_errors = OutputErrors::default();

@@ -158,7 +158,7 @@ impl Corpus {
         for (at, marker) in core::mem::take(&mut self.hand_written) {
             let Some((path, schedule)) = self.stored.get(at) else { continue };
             let outcome = watched::execute(&campaign.recipe.system, schedule, &options).outcome;
-            if let Some(why) = marker.missed_faults(schedule, &outcome) {
+            if let Some(why) = marker.missed_faults(&campaign.recipe.system, schedule, &outcome) {
                 return Err(CliError::Malformed { path: path.clone(), why });
             }
         }

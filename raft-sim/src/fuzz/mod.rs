@@ -280,7 +280,7 @@ pub fn run_with(
 
     let mut result = runner.result;
     let done = campaign.count.map(|count| result.summary.runs >= count);
-    result.complete = done.unwrap_or(result.stopped == Some(Stop::Time));
+    result.complete = done.unwrap_or(matches!(result.stopped, None | Some(Stop::Time)));
     if done == Some(true) && matches!(result.stopped, Some(Stop::Time | Stop::Findings)) {
         // All runs finished, so the fuzz campaign did not stop early.
         result.stopped = None;
@@ -361,7 +361,9 @@ impl Runner<'_> {
             }
             self.next_step(error.is_some())
         };
-        pool::in_order_watched(campaign.jobs, campaign.count, Arc::new(work), &mut take);
+        // A range without an end stops where the seeds do.
+        let count = campaign.count.unwrap_or(u64::MAX - first);
+        pool::in_order_watched(campaign.jobs, Some(count), Arc::new(work), &mut take);
 
         self.stop_if_hung(hung);
         error.map_or(Ok(()), Err)

@@ -241,7 +241,7 @@ impl Recipe {
 
     /// Splits the user's choices into the kinds of fault that are forced on or off, and the
     /// overrides of individual run parameters.
-    fn filter_and_settings(&self) -> Result<(AxisFilter, Vec<Setting>), RecipeError> {
+    pub(crate) fn filter_and_settings(&self) -> Result<(AxisFilter, Vec<Setting>), RecipeError> {
         let mut filter = AxisFilter::from(&self.axes);
         let mut fields = Vec::new();
         for setting in &self.settings {

@@ -153,10 +153,10 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Returns whether faults were attempted, but none of them took effect.
-    pub(crate) fn has_only_rejected_faults(&self) -> bool {
-        let has_rejected = self.axes.iter().any(|sum| sum.refused > 0);
-        has_rejected && self.axes.iter().all(|sum| sum.injected == 0)
+    /// Returns whether faults were enabled or attempted, but none was injected.
+    pub(crate) fn lacks_intended_faults(&self) -> bool {
+        let has_intended = self.axes.iter().any(|sum| sum.on > 0 || sum.refused > 0);
+        has_intended && self.axes.iter().all(|sum| sum.injected == 0)
     }
 
     /// Returns the kinds of fault that a report lists, with their counts.

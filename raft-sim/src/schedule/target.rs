@@ -80,6 +80,11 @@ impl Operation {
         Some(aimed)
     }
 
+    /// Returns every node id that this request names.
+    pub(crate) fn nodes(&self) -> Vec<u64> {
+        self.clone().nodes_mut().into_iter().map(|node| *node).collect()
+    }
+
     fn nodes_mut(&mut self) -> Vec<&mut u64> {
         match self {
             Self::AddLearner { member, .. }

@@ -19,6 +19,7 @@ use crate::{
     files,
     outcome::{Line, RunOutcome, Verdict},
     schedule::{Fault, Schedule, TimedFault, plan::AxisId},
+    system::System,
     units,
 };
 
@@ -63,8 +64,13 @@ impl HandWritten {
     }
 
     /// Describes the listed faults and exceptions that had no effect in a run that passed, if there
-    /// are any. `outcome` must have a trace.
-    pub(crate) fn missed_faults(self, schedule: &Schedule, outcome: &RunOutcome) -> Option<String> {
+    /// are any. `outcome` must be that of `schedule` on `system`, and have a trace.
+    pub(crate) fn missed_faults(
+        self,
+        system: &System,
+        schedule: &Schedule,
+        outcome: &RunOutcome,
+    ) -> Option<String> {
         if outcome.verdict != Verdict::Clean {
             return None;
         }
@@ -74,6 +80,7 @@ impl HandWritten {
             missed.extend(late_faults(schedule, &outcome.trace));
             missed.extend(leaderless_faults(&outcome.trace));
             missed.extend(idle_triggers(schedule, &outcome.trace));
+            missed.extend(unsubmitted_requests(system, schedule));
             if missed.is_empty() {
                 missed.extend(impossible_faults(schedule, outcome));
             }
@@ -196,6 +203,22 @@ fn idle_triggers(schedule: &Schedule, trace: &[Line]) -> Vec<String> {
         }
     }
     idle
+}
+
+/// Describes the `upkeep` requests of a run that lacks the phase in which they are submitted.
+fn unsubmitted_requests(system: &System, schedule: &Schedule) -> Vec<String> {
+    let is_strict = schedule.faults.iter().any(|timed| matches!(timed.fault, Fault::Strict { .. }));
+    if is_strict || system.is_runtime() {
+        return Vec::new();
+    }
+
+    let mut unsubmitted = Vec::new();
+    for (at, timed) in schedule.faults.iter().enumerate() {
+        if matches!(timed.fault, Fault::Upkeep { .. }) {
+            unsubmitted.push(format!("the `upkeep` of `faults[{at}]` needs a fault `strict`"));
+        }
+    }
+    unsubmitted
 }
 
 /// Describes the faults that the state of the cluster did not allow, such as a kill of a node that

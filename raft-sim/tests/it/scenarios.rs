@@ -148,6 +148,8 @@ fn mistakes_are_rejected_with_their_line_before_anything_runs() {
         ("ignore inv:lve", "", "there is no rule `lve`"),
         ("restart n1 pre-vot=on", "", "unknown option"),
         ("change n1 add-voter n4", "", "there is no n4"),
+        ("change n1 remove n22", "", "there is no n22"),
+        ("change n1 demote n22", "", "there is no n22"),
         ("change n1 remove n3", "--system naive", "does not support requests of an operator"),
         ("show n1 queues.reads", "--system naive", "only raft-core has the field `queues.reads`"),
     ] {

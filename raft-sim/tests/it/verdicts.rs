@@ -68,6 +68,12 @@ fn a_mistake_in_a_hand_written_schedule_is_an_error() {
         (r#"{"plan": {}, "fualts": []}"#.to_owned(), "`faults`"),
         (r#"{"fualts": []}"#.to_owned(), "s.json"),
         (r#"{"faults": [],}"#.to_owned(), "s.json"),
+        ("{'plan': {'voters': 5}}".to_owned(), "s.json"),
+        ("{plan: {voters: 5}}".to_owned(), "s.json"),
+        (r#"{"paln": {"voters": 5}, "heal_at_ns": 5}"#.to_owned(), "s.json"),
+        (r#"{"Plan": {"voters": 5}}"#.to_owned(), "s.json"),
+        (r#"{"format": "schedule", "plan": {"voters": 5}}"#.to_owned(), "s.json"),
+        (r#"{"name": "five nodes", "plan": {"nodes": 5}}"#.to_owned(), "nodes"),
         (r#"{"plan": {}, "faults": [], "faults": []}"#.to_owned(), "twice"),
         (r#"{"plan": {"axes": ["los"]}}"#.to_owned(), "`loss`"),
         (r#"{"ops": [], "exceptions": [{"kind": "manul"}]}"#.to_owned(), "`manual`"),
@@ -81,11 +87,19 @@ fn a_mistake_in_a_hand_written_schedule_is_an_error() {
 
 #[test]
 fn the_plan_of_another_tool_is_not_a_schedule() {
-    let root = directory(&[
-        ("s.json", r#"{"ops": [], "heal_at_ns": 1000}"#),
-        ("billing.json", r#"{"plan": {"name": "pro"}, "ops": ["ann"], "owner": "x"}"#),
-    ]);
-    expect(root.path(), "replay .", 0, "billing.json`: not a schedule");
+    for foreign in [
+        r#"{"plan": {"name": "pro"}, "ops": ["ann"], "owner": "x"}"#,
+        r#"{"plan": {"name": "pro", "disk": "20GB"}, "owner": "x"}"#,
+        r#"{"version": 2, "plan": {"name": "pro"}}"#,
+        r#"{"vaults": ["a"], "owner": "x"}"#,
+        "// The plan of the owner\n{}",
+    ] {
+        let root = directory(&[
+            ("s.json", r#"{"ops": [], "heal_at_ns": 1000}"#),
+            ("billing.json", foreign),
+        ]);
+        expect(root.path(), "replay .", 0, "billing.json`: not a schedule");
+    }
 }
 
 #[test]
@@ -122,6 +136,57 @@ fn a_run_does_not_pass_if_its_fault_is_never_injected() {
 }
 
 #[test]
+fn a_link_from_the_leader_to_its_own_id_is_not_injected() {
+    let cut = json!({ "kind": "cut", "links": [["leader", 1]] });
+    let clog = json!({ "kind": "clog", "from": "leader", "to": 1 });
+    for fault in [cut, clog] {
+        let faults = json!([{ "at_ns": SECOND, "fault": fault }]);
+        let text = json!({ "plan": { "voters": 1 }, "ops": [], "faults": faults }).to_string();
+        let root = directory(&[("s.json", &text)]);
+
+        expect(root.path(), "replay s.json", 4, "could not be applied");
+        if cfg!(feature = "runtime") {
+            expect(root.path(), "replay s.json --system runtime", 4, "could not be applied");
+        }
+    }
+}
+
+#[test]
+fn a_request_after_healing_needs_a_strict_run() {
+    let upkeep = json!({ "fault": { "kind": "upkeep", "node": 0, "what": { "op": "step-down" } } });
+    let strict = json!({ "fault": { "kind": "strict" } });
+    let with = |faults: Value| json!({ "heal_at_ns": SECOND, "ops": [], "faults": faults });
+    let root = directory(&[
+        ("lax.json", &with(json!([upkeep])).to_string()),
+        ("strict.json", &with(json!([upkeep, strict])).to_string()),
+    ]);
+
+    expect(root.path(), "replay lax.json", 4, "needs a fault `strict`");
+    expect(root.path(), "replay strict.json", 0, "passed");
+}
+
+#[test]
+fn a_fuzz_campaign_without_an_end_stops_at_the_last_seed() {
+    let root = directory(&[]);
+    let fuzz = format!("fuzz --system naive --profile smoke --seed {} --time 1h", u64::MAX - 2);
+    expect(root.path(), &fuzz, 0, "Simulated 2 runs");
+}
+
+#[test]
+fn a_setting_that_fits_only_some_scenarios_is_an_error() {
+    let root = directory(&[]);
+    expect(root.path(), "scenarios --set drift_ppb=0+0+0+0+0+0+0", 2, "figure8");
+}
+
+#[test]
+fn the_summary_of_a_panic_has_no_counts_that_were_lost() {
+    let root =
+        directory(&[("s.txt", include_str!("../../scenarios/openraft-898-wiped-follower.txt"))]);
+    let ran = expect(root.path(), "run s.txt --system naive+lost-log-panics", 1, " events in ");
+    assert!(!ran.out.contains("0 commits"), "{ran:?}");
+}
+
+#[test]
 fn a_name_that_matches_nothing_is_reported() {
     let root = directory(&[("known.toml", "0123abcd = 'fixed'"), ("out/report-ci.json", "{}")]);
     let fuzz = "fuzz --system naive --profile smoke --runs 1 --quiet";
@@ -130,6 +195,9 @@ fn a_name_that_matches_nothing_is_reported() {
     expect(root.path(), &format!("{fuzz} --only loss,corruption"), 0, "has no effect");
     let unsupported = "fuzz --system naive --runs 5 --only membership";
     expect(root.path(), unsupported, 0, "the runs had no faults");
+    let prevented = format!("{fuzz} --only crash --set timed.crash_gap_ns=0");
+    expect(root.path(), &prevented, 0, "the runs had no faults");
+    expect(root.path(), &format!("{fuzz} --set only=loss --without loss"), 2, "has no effect");
     for idle in ["corruption", "poison", "loss --without loss", "loss --set axis.loss=0"] {
         expect(root.path(), &format!("{fuzz} --only {idle}"), 2, "has no effect");
     }
@@ -266,8 +334,11 @@ fn a_merged_finding_of_a_child_process_is_reproducible() {
 fn the_json_verdict_of_a_script_reports_different_output() {
     let script =
         "cluster nodes=(1,2,3) disk=auto; mute all\nelect n1; probe 1s\n----\ncommitted=no\n";
-    let root = directory(&[("s.txt", script)]);
-    expect(root.path(), "run s.txt --json", 1, r#""verdict": "OUTPUT DIFFERS: line 4"#);
+    let with_failed_command = format!("{script}\ndeliver n2->n3\n----\n");
+    for script in [script, &with_failed_command] {
+        let root = directory(&[("s.txt", script)]);
+        expect(root.path(), "run s.txt --json", 1, r#""verdict": "OUTPUT DIFFERS: line 4"#);
+    }
 }
 
 #[test]

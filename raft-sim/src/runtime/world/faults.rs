@@ -343,7 +343,7 @@ impl<A: Application> World<'_, A> {
             self.net.block(from as u64, to as u64);
         }
 
-        let has_links = !links.is_empty();
+        let has_links = links.iter().any(|(from, to)| from != to);
         self.push_after(for_ns, Event::Reconnect(links));
         has_links
     }

@@ -1,5 +1,6 @@
 //! Decides which files in a directory are schedules, allowing for typing mistakes.
 
+use core::mem::discriminant;
 use std::path::Path;
 
 use serde_json::Value;
@@ -13,9 +14,13 @@ use crate::{
     trace::error::format_name,
 };
 
-/// The top-level fields of a schedule, including those for comments.
-const FIELDS: &str = "version system token key plan plan_extension drawn heal_at_ns core \
-                      drift_ppb ops faults exceptions script note comment description title";
+/// The top-level fields that no other tool is likely to use.
+const DISTINCTIVE_FIELDS: [&str; 3] = ["heal_at_ns", "drift_ppb", "plan_extension"];
+/// The top-level fields that describe what happens in a run.
+const PARTS: [&str; 3] = ["plan", "ops", "faults"];
+/// The remaining fields of a hand-written schedule, including those for comments, and the parts.
+const FIELDS: &str =
+    "system token key plan drawn core ops faults exceptions script note comment description title";
 
 /// The role of a file in a directory of schedules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,58 +52,85 @@ impl FileRole {
         let text = files::read(path).unwrap_or_default();
         let Ok(fields) = serde_json::from_str::<Value>(&text) else {
             // A schedule with a syntax error must be read, so that the error is reported.
-            let is_schedule = text.split('"').any(is_part_of_schedule);
-            return if is_schedule { Self::Schedule } else { Self::Doubtful };
+            return if mentions_part(&text) { Self::Schedule } else { Self::Doubtful };
         };
 
         match fields["format"].as_str() {
             Some(format) if resembles(format, &format_name("schedule")) => Self::Schedule,
             Some(format) if format.starts_with("raft-sim-") => Self::Unrelated,
-            None if has_part_of_schedule(&fields) => Self::Schedule,
+            _ if looks_like_schedule(&fields) => Self::Schedule,
             _ => Self::Doubtful,
         }
     }
 }
 
-fn has_part_of_schedule(fields: &Value) -> bool {
-    // Other tools also use the names `plan` and `ops`. Next to a field that no schedule has, they
-    // count only if their content fits, or if the file has a field that only schedules have.
+/// Returns whether `text`, which is invalid JSON, uses the name of a schedule's part as a key.
+fn mentions_part(text: &str) -> bool {
+    let quoted = text.split('"');
+    let before_colons = text.split(':').rev().skip(1).filter_map(last_word);
+
+    // Too many ordinary words resemble the short names.
+    let is_part = |name: &str| {
+        matches!(name, "plan" | "ops") || resembles(name, "faults") || is_distinctive(name)
+    };
+    quoted.chain(before_colons).any(is_part)
+}
+
+fn last_word(text: &str) -> Option<&str> {
+    let is_separator = |c: char| !c.is_alphanumeric() && c != '_';
+    text.rsplit(is_separator).find(|word| !word.is_empty())
+}
+
+fn looks_like_schedule(fields: &Value) -> bool {
+    if names_in(fields).any(is_distinctive) {
+        return true;
+    }
+
+    // Other tools also use the names of the parts, so next to a foreign field the content decides.
     let is_known = |name: &str| FIELDS.split(' ').any(|known| resembles(name, known));
     let has_only_known = names_in(fields).all(is_known);
-    let has_distinctive = names_in(fields).any(|name| matches!(name, "heal_at_ns" | "drift_ppb"));
-
-    let mut parts = fields.as_object().into_iter().flatten();
-    parts.any(|(name, value)| {
-        is_part_of_schedule(name)
-            && (value.is_array() || value.is_object())
-            && (has_only_known || has_distinctive || content_fits(name, value))
+    fields.as_object().into_iter().flatten().any(|(name, value)| {
+        let Some(part) = PARTS.into_iter().find(|part| resembles(name, part)) else { return false };
+        let has_content = value.is_array() || value.is_object();
+        has_content && (has_only_known || content_fits(part, value))
     })
 }
 
 /// Returns whether `value` is plausible as the content of the schedule's field `part`.
 fn content_fits(part: &str, value: &Value) -> bool {
-    let has_field =
-        |object: &Value, known: &str| names_in(object).any(|name| resembles(name, known));
-    match (part, value) {
-        ("plan", Value::Object(fields)) => {
-            let base = quiet::plan(quiet::ELECTION_NS);
-            let plan = ExtendedPlan { base, extension: PlanExtension::default() }.with_all_fields();
-            fields.is_empty() || names_in(&plan).any(|known| has_field(value, known))
-        }
-        ("ops", Value::Array(ops)) => ops.is_empty() || ops.iter().any(|op| has_field(op, "call")),
-        ("plan" | "ops", _) => false,
-        _ => true,
+    let has_item_with = |fields: &[&str]| {
+        let mut names = value.as_array().into_iter().flatten().flat_map(names_in);
+        names.any(|name| fields.iter().any(|known| resembles(name, known)))
+    };
+    match part {
+        "plan" => has_field_of_plan(value),
+        "ops" => has_item_with(&["call"]),
+        _ => has_item_with(&["fault", "at_ns", "kind"]),
     }
+}
+
+/// Returns whether `value` has a field whose name and JSON type are those of a plan's field.
+fn has_field_of_plan(value: &Value) -> bool {
+    let base = quiet::plan(quiet::ELECTION_NS);
+    let mut plan = ExtendedPlan { base, extension: PlanExtension::default() }.with_all_fields();
+    // Scripts call the voters `nodes`, so this is a common mistake.
+    plan["nodes"] = plan["voters"].clone();
+
+    let is_in_plan = |name: &str, given: &Value| {
+        let mut fields = plan.as_object().into_iter().flatten();
+        fields.any(|(known, usual)| {
+            resembles(name, known) && discriminant(given) == discriminant(usual)
+        })
+    };
+    value.as_object().into_iter().flatten().any(|(name, given)| is_in_plan(name, given))
 }
 
 fn names_in(object: &Value) -> impl Iterator<Item = &str> {
     object.as_object().into_iter().flatten().map(|(name, _)| name.as_str())
 }
 
-fn is_part_of_schedule(name: &str) -> bool {
-    // Too many ordinary words resemble the short names.
-    matches!(name, "plan" | "ops")
-        || ["faults", "plan_extension"].iter().any(|part| resembles(name, part))
+fn is_distinctive(name: &str) -> bool {
+    DISTINCTIVE_FIELDS.iter().any(|known| resembles(name, known))
 }
 
 /// Returns whether `given` is `known` with at most one typing mistake.

@@ -78,7 +78,8 @@ impl World<'_> {
         match fault {
             Fault::Cut { shape, links, for_ns, drop_inflight } => {
                 let pairs = self.partitioned_links(shape, links);
-                self.count_fault(Axis::Partition, !pairs.is_empty());
+                // `Fault::LEADER` may have made both ends of a link the same node.
+                self.count_fault(Axis::Partition, pairs.iter().any(|(from, to)| from != to));
                 let drop_below = if *drop_inflight { self.net.sent } else { 0 };
                 let number = self.net.cuts.begin(&mut self.net.links, pairs, drop_below);
                 let event = Event::CutEnds { number };
@@ -89,7 +90,7 @@ impl World<'_> {
                 if let Some((from, to)) = link {
                     self.net.links.clog(from, to, now.saturating_add(*for_ns), *capacity);
                 }
-                self.count_fault(Axis::Clog, link.is_some());
+                self.count_fault(Axis::Clog, link.is_some() && from != to);
             }
             Fault::Kill { node, down_ns, again_after_ns } => {
                 self.inject_kill(*node, *down_ns, *again_after_ns)

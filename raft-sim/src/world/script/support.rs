@@ -75,7 +75,7 @@ fn check_names(
 ) -> Result<(), String> {
     if let Step::Operate(_, request) = &command.step
         && let requested = operation(request, &NodeView::default(), kind)?
-        && let Some(id) = requested.newcomers().iter().find(|id| **id > scenario.setup.nodes)
+        && let Some(id) = requested.nodes().into_iter().find(|id| *id > scenario.setup.nodes)
     {
         return Err(format!("there is no n{id}; add it to `blank=` in `cluster`"));
     }
