@@ -139,14 +139,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::schedule::{generate::timed::draw_faults, swarm};
+    use crate::schedule::{generate::timed::sample_faults, swarm};
 
     #[test]
     fn every_kind_is_read_as_it_was_written() {
         let mut text = String::new();
         for seed in 0..1_500 {
             let plan = swarm::plan(if seed < 20 { "runtime" } else { "harsh" }, seed).unwrap();
-            for fault in draw_faults(&plan, seed) {
+            for fault in sample_faults(&plan, seed) {
                 let value = serde_json::to_value(&fault.fault).unwrap();
                 text.push_str(&value.to_string());
                 assert_eq!(read::<Fault>(value), fault.fault);

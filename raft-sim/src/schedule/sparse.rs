@@ -63,7 +63,7 @@ pub(crate) fn complete(raw: &mut Value) {
         raw["ops"] = json!(quiet::workload(&plan, 0));
     }
     if raw.get("faults").is_none() {
-        raw["faults"] = json!(timed::draw_faults(&plan, 0));
+        raw["faults"] = json!(timed::sample_faults(&plan, 0));
     }
 
     let defaults = json!({
@@ -72,8 +72,8 @@ pub(crate) fn complete(raw: &mut Value) {
         "key": Stream::new(0, Purpose::KEY).run_key(),
         "drawn": true,
         "heal_at_ns": heal_at,
-        "core": timed::draw_core(&plan, &mut Stream::new(0, Purpose::HEAL)),
-        "drift_ppb": timed::draw_drift(&plan, &mut Stream::new(0, Purpose::DRIFT)),
+        "core": timed::sample_healed_nodes(&plan, &mut Stream::new(0, Purpose::HEAL)),
+        "drift_ppb": timed::sample_drift(&plan, &mut Stream::new(0, Purpose::DRIFT)),
     });
     fill(raw, &defaults);
 }

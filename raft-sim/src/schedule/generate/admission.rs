@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Samples the admission limits. `election_ns` is the election timeout.
-pub(super) fn draw_admission(random: &mut Stream, election_ns: Ns) -> AdmissionPlan {
+pub(super) fn sample_admission(random: &mut Stream, election_ns: Ns) -> AdmissionPlan {
     let is_unbatched = random.one_in(1, 3);
     let batch_ns = random.log_uniform(election_ns / 100, election_ns);
 
@@ -36,7 +36,7 @@ pub(super) fn draw_admission(random: &mut Stream, election_ns: Ns) -> AdmissionP
 
 /// Samples each operation's priority and deadline, and whether it carries a sequence number (a
 /// label). This uses its own random stream, so that it does not affect the commands.
-pub(super) fn draw_terms(plan: &Plan, ops: &mut [ClientOp], random: &mut Stream) {
+pub(super) fn sample_terms(plan: &Plan, ops: &mut [ClientOp], random: &mut Stream) {
     if plan.admission == AdmissionPlan::default() {
         return;
     }

@@ -7,11 +7,12 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Operation,
-        generate::{focus::Focus, theme::Theme, timed::times},
+        generate::{
+            focus::Focus, harsh::override_node, injection::Injection, theme::Theme, timed::times,
+        },
         plan::{Axis, Plan},
         strike::{Moment, Oddity, Strike, Tuning},
     },
-    units::Ns,
 };
 
 /// The biases of one run.
@@ -34,9 +35,12 @@ pub(super) struct Biases {
 }
 
 impl Biases {
-    /// Samples the biases of `seed`. Also returns the stream for related samples.
-    pub(super) fn of(stratum: &str, seed: u64) -> (Self, Stream) {
-        let mut random = Stream::new(seed, Purpose::LEANINGS);
+    /// Returns the biases of the run of `seed`.
+    pub(super) fn of(stratum: &str, seed: u64) -> Self {
+        Self::sample(stratum, &mut Stream::new(seed, Purpose::LEANINGS))
+    }
+
+    fn sample(stratum: &str, random: &mut Stream) -> Self {
         let mut biases = Self {
             lagging: random.one_in(1, 3),
             witnesses: random.one_in(1, 5),
@@ -60,7 +64,7 @@ impl Biases {
             }
             _ => {}
         }
-        (biases, random)
+        biases
     }
 
     /// Returns the kinds of fault that must be enabled for these biases to have an effect.
@@ -81,7 +85,9 @@ impl Biases {
 
 /// Adjusts the rates in `plan` according to the biases of `seed`.
 pub(super) fn apply_biases(plan: &mut Plan, seed: u64) {
-    let (biases, mut random) = Biases::of(&plan.stratum, seed);
+    // Repeat the samples of `Biases::of`, because the rates follow them in the same stream.
+    let mut random = Stream::new(seed, Purpose::LEANINGS);
+    let biases = Biases::sample(&plan.stratum, &mut random);
     let election_ns = plan.knobs.election_ns;
 
     // Heal all nodes more often, because operator requests after healing require that.
@@ -101,13 +107,13 @@ pub(super) fn apply_biases(plan: &mut Plan, seed: u64) {
 
 /// Generates the per-node option overrides, and the operator requests that the run's biases call
 /// for.
-pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
-    let (biases, _) = Biases::of(&plan.stratum, seed);
+pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
+    let biases = Biases::of(&plan.stratum, seed);
     let mut random = Stream::new(seed, Purpose::TUNING);
 
-    let how = Oddity::Tuned(draw_tuning(plan, biases, seed, &mut random));
+    let how = Oddity::Tuned(sample_tuning(plan, biases, seed, &mut random));
     let nodes = 1..=u64::from(plan.nodes());
-    let mut faults: Vec<_> = nodes.map(|node| (0, Fault::Unlike { node, how })).collect();
+    let mut faults: Vec<_> = nodes.map(|node| override_node(node, how)).collect();
 
     if biases.witnesses && plan.has(Axis::ConditionalChanges) {
         faults.extend(witness_changes(plan, &mut random));
@@ -118,7 +124,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     faults
 }
 
-fn draw_tuning(plan: &Plan, biases: Biases, seed: u64, random: &mut Stream) -> Tuning {
+fn sample_tuning(plan: &Plan, biases: Biases, seed: u64, random: &mut Stream) -> Tuning {
     let retained = random.log_uniform(1, 16);
     let terms = random.between(1, 8) as u32;
     let few_terms = random.one_in(plan.emphasis(&[Theme::Elections, Theme::Limits]), 6);
@@ -135,7 +141,7 @@ fn draw_tuning(plan: &Plan, biases: Biases, seed: u64, random: &mut Stream) -> T
 }
 
 /// Generates requests that turn voters into witnesses and back. Some are interrupted by a crash.
-fn witness_changes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn witness_changes(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let gap_ns = random.log_uniform(3 * election_ns, 20 * election_ns);
 
@@ -156,22 +162,24 @@ fn witness_changes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
                 strike: Strike::Kill,
                 for_ns: random.log_uniform(election_ns, 20 * election_ns),
             };
-            faults.push((at, crash));
+            faults.push(Injection::new(at, crash));
         }
-        faults.push((at.saturating_add(1), Fault::Operate { node: Fault::TO_LEADER, what }));
+        let request = Fault::Operate { node: Fault::TO_LEADER, what };
+        faults.push(Injection::new(at.saturating_add(1), request));
     }
     faults
 }
 
 /// Generates requests that give a node the lowest election priority.
-fn priority_changes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn priority_changes(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let gap_ns = random.log_uniform(5 * election_ns, 40 * election_ns);
 
     let mut faults = Vec::new();
     for at in times(plan, gap_ns, random) {
         let what = Operation::Eligibility { priority: 0, can_lead: true };
-        faults.push((at, Fault::Operate { node: random.between(1, plan.nodes().into()), what }));
+        let node = random.between(1, plan.nodes().into());
+        faults.push(Injection::new(at, Fault::Operate { node, what }));
     }
     faults
 }

@@ -10,7 +10,7 @@ use crate::{
     schedule::{
         Fault, Operation,
         check::TIME_MAX_NS,
-        generate::timed::times,
+        generate::{injection::Injection, timed::times},
         plan::{DisablePlan, Plan, PolicyPlan, PressurePlan, UnreachablePlan},
     },
     units::Ns,
@@ -20,7 +20,7 @@ use crate::{
 pub(crate) const ROOMY: u8 = 2;
 
 /// Samples how often stores are full and for how long. `election_ns` is the election timeout.
-pub(super) fn draw_pressure(random: &mut Stream, election_ns: Ns) -> PressurePlan {
+pub(super) fn sample_pressure(random: &mut Stream, election_ns: Ns) -> PressurePlan {
     PressurePlan {
         gap_ns: random.log_uniform(4 * election_ns, 40 * election_ns),
         full_mean_ns: random.log_uniform(election_ns / 2, 10 * election_ns),
@@ -28,12 +28,12 @@ pub(super) fn draw_pressure(random: &mut Stream, election_ns: Ns) -> PressurePla
 }
 
 /// Samples how often the transport reports an unreachable peer.
-pub(super) fn draw_unreachable(random: &mut Stream, election_ns: Ns) -> UnreachablePlan {
+pub(super) fn sample_unreachable(random: &mut Stream, election_ns: Ns) -> UnreachablePlan {
     UnreachablePlan { gap_ns: random.log_uniform(election_ns, 20 * election_ns) }
 }
 
 /// Samples how often nodes are disabled and for how long.
-pub(super) fn draw_disable(random: &mut Stream, election_ns: Ns) -> DisablePlan {
+pub(super) fn sample_disable(random: &mut Stream, election_ns: Ns) -> DisablePlan {
     DisablePlan {
         gap_ns: random.log_uniform(8 * election_ns, 60 * election_ns),
         off_max_ns: random.log_uniform(2 * election_ns, 30 * election_ns),
@@ -42,7 +42,7 @@ pub(super) fn draw_disable(random: &mut Stream, election_ns: Ns) -> DisablePlan 
 
 /// Samples the snapshot policy: the growth trigger, the limit on concurrent transfers and the rate
 /// of operator requests.
-pub(super) fn draw_policy(random: &mut Stream, election_ns: Ns) -> PolicyPlan {
+pub(super) fn sample_policy(random: &mut Stream, election_ns: Ns) -> PolicyPlan {
     PolicyPlan {
         growth: random.below(3) as u32,
         sends: random.between(1, 2) as u32,
@@ -50,9 +50,14 @@ pub(super) fn draw_policy(random: &mut Stream, election_ns: Ns) -> PolicyPlan {
     }
 }
 
+/// Returns the operation `what` on `node` at time `at`.
+fn request(at: Ns, node: u64, what: Operation) -> Injection {
+    Injection::new(at, Fault::Operate { node, what })
+}
+
 /// Generates failed writes, and periods in which one store is full or all are, as when they share a
 /// device.
-pub(super) fn full_stores(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+pub(super) fn full_stores(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let nodes = u64::from(plan.nodes());
     let mut faults = Vec::new();
     for at in times(plan, plan.pressure.gap_ns, random) {
@@ -60,16 +65,15 @@ pub(super) fn full_stores(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> 
         let hits_all = random.one_in(1, 3);
         let level = random.below(u64::from(ROOMY)) as u8;
         if random.one_in(1, 4) {
-            faults.push((at, Fault::Operate { node: target, what: Operation::FailWrite }));
+            faults.push(request(at, target, Operation::FailWrite));
             continue;
         }
 
         for node in if hits_all { 1..=nodes } else { target..=target } {
             let full_ns = random.exponential(plan.pressure.full_mean_ns).max(1);
             let until = at.saturating_add(full_ns).min(TIME_MAX_NS);
-            faults.push((at, Fault::Operate { node, what: Operation::Capacity { level } }));
-            faults
-                .push((until, Fault::Operate { node, what: Operation::Capacity { level: ROOMY } }));
+            faults.push(request(at, node, Operation::Capacity { level }));
+            faults.push(request(until, node, Operation::Capacity { level: ROOMY }));
         }
     }
     faults
@@ -77,7 +81,7 @@ pub(super) fn full_stores(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> 
 
 /// Generates reports of unreachable peers. Most go to the leader, and half of them name a peer that
 /// really is unreachable.
-pub(super) fn unreachable_reports(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+pub(super) fn unreachable_reports(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let nodes = u64::from(plan.nodes());
     let mut faults = Vec::new();
     for at in times(plan, plan.unreachable.gap_ns, random) {
@@ -87,13 +91,13 @@ pub(super) fn unreachable_reports(plan: &Plan, random: &mut Stream) -> Vec<(Ns, 
 
         let node = if random.one_in(1, 8) { random_node } else { Fault::TO_LEADER };
         let what = Operation::Unreachable { peer: if is_true { 0 } else { random_peer } };
-        faults.push((at, Fault::Operate { node, what }));
+        faults.push(request(at, node, what));
     }
     faults
 }
 
 /// Generates requests that shut a node down, or disable it and later enable it again.
-pub(super) fn disabled_nodes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+pub(super) fn disabled_nodes(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let mut faults = Vec::new();
     for at in times(plan, plan.disable.gap_ns, random) {
@@ -104,24 +108,24 @@ pub(super) fn disabled_nodes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault
         let brief_ns = random.log_uniform(1_000, election_ns / 10);
         let long_ns = random.log_uniform(election_ns / 2, plan.disable.off_max_ns);
         if random.one_in(1, 4) {
-            faults.push((at, Fault::Operate { node, what: Operation::Shutdown }));
+            faults.push(request(at, node, Operation::Shutdown));
             continue;
         }
 
         let enabled_at =
             at.saturating_add(if is_brief { brief_ns } else { long_ns }).min(TIME_MAX_NS);
-        faults.push((at, Fault::Operate { node, what: Operation::Disable { off: true } }));
-        faults.push((enabled_at, Fault::Operate { node, what: Operation::Disable { off: false } }));
+        faults.push(request(at, node, Operation::Disable { off: true }));
+        faults.push(request(enabled_at, node, Operation::Disable { off: false }));
     }
     faults
 }
 
 /// Generates snapshot requests to random nodes.
-pub(super) fn snapshot_requests(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+pub(super) fn snapshot_requests(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let mut faults = Vec::new();
     for at in times(plan, plan.policy.ask_gap_ns, random) {
         let node = random.between(1, u64::from(plan.nodes()));
-        faults.push((at, Fault::Operate { node, what: Operation::TakeSnapshot }));
+        faults.push(request(at, node, Operation::TakeSnapshot));
     }
     faults
 }

@@ -1,6 +1,6 @@
 //! The faults of a focused plan. Each episode is a few faults that are dangerous together.
 
-use super::{partition::isolate, theme::Theme, timed::times};
+use super::{injection::Injection, partition::isolate, theme::Theme, timed::times};
 use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
@@ -18,11 +18,11 @@ struct Script<'a> {
     plan: &'a Plan,
     random: Stream,
     now: Ns,
-    faults: Vec<(Ns, Fault)>,
+    faults: Vec<Injection>,
 }
 
 /// Generates the episodes of `plan`, if it has a theme.
-pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
+pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
     let episodes: &[Episode] = match Theme::of(&plan.stratum) {
         Some(Theme::Elections) => &[short_terms, forgetful_voter, old_messages],
         Some(Theme::Leases) => &[deposed_reader, lost_successor, new_timeouts, old_messages],
@@ -61,7 +61,7 @@ impl Script<'_> {
     /// Adds `fault`, unless the plan has switched its kind off.
     fn add(&mut self, axis: Axis, fault: Fault) {
         if self.plan.has(axis) {
-            self.faults.push((self.now, fault));
+            self.faults.push(Injection::new(self.now, fault));
         }
     }
 
@@ -71,6 +71,7 @@ impl Script<'_> {
         self.random.log_uniform(low * tenth, high * tenth)
     }
 
+    /// Advances the episode by between `low` and `high` tenths of an election timeout.
     fn wait(&mut self, low: u64, high: u64) {
         self.now += self.tenths(low, high);
     }
@@ -93,14 +94,14 @@ impl Script<'_> {
 
     fn isolate_leader(&mut self) {
         let for_ns = self.tenths(15, 50);
-        self.cut("isolate-leader", Vec::new(), for_ns);
+        self.partition("isolate-leader", Vec::new(), for_ns);
     }
 
     fn isolate(&mut self, node: u64, for_ns: Ns) {
-        self.cut("isolate-one", isolate(node, self.plan.nodes().into()), for_ns);
+        self.partition("isolate-one", isolate(node, self.plan.nodes().into()), for_ns);
     }
 
-    fn cut(&mut self, shape: &str, links: Vec<(u64, u64)>, for_ns: Ns) {
+    fn partition(&mut self, shape: &str, links: Vec<(u64, u64)>, for_ns: Ns) {
         let drop_inflight = self.random.one_in(1, 2);
         let shape = shape.to_owned();
         self.add(Axis::Partition, Fault::Cut { shape, links, for_ns, drop_inflight });

@@ -5,10 +5,13 @@
 //! quiet.
 
 use crate::{
-    random::stream::{Purpose, Stream},
+    random::stream::Stream,
     schedule::{
         ClientOp, Fault, Operation,
-        generate::{partition::isolate, swarm::BROAD_STRATUM, theme::Theme, timed::times},
+        generate::{
+            injection::Injection, partition::isolate, swarm::BROAD_STRATUM, theme::Theme,
+            timed::times,
+        },
         plan::{Axis, Plan},
         strike::{Hanging, Moment, Strike},
     },
@@ -31,10 +34,9 @@ pub(super) enum Focus {
 }
 
 impl Focus {
-    /// Samples the focus of a `harsh` run. Returns it with the stream to use for related samples,
-    /// or `None` if the run has no focus. Of the broad plans, only `swarm` can have one.
-    pub(super) fn of(stratum: &str, seed: u64) -> Option<(Self, Stream)> {
-        let mut random = Stream::new(seed, Purpose::FOCUS);
+    /// Samples the focus of a `harsh` run, if it has one. Of the broad plans, only `swarm` can have
+    /// a focus. `random` must be a new stream for `Purpose::FOCUS`, so that all callers agree.
+    pub(super) fn sample(stratum: &str, random: &mut Stream) -> Option<Self> {
         if let Some(theme) = Theme::of(stratum) {
             let focus = match theme {
                 Theme::Snapshots if random.one_in(1, 2) => Self::UnhealthyMember,
@@ -44,13 +46,14 @@ impl Focus {
                 Theme::Outages if random.one_in(1, 2) => Self::UnhealthyMember,
                 _ => return None,
             };
-            return Some((focus, random));
+            return Some(focus);
         }
 
         let all =
             [Self::UnhealthyMember, Self::BulkWrites, Self::HastyReplacement, Self::Succession];
+        // The last weight is that of a run without a focus.
         let focus = *all.get(random.weighted(&[4, 1, 3, 2, 54]))?;
-        (stratum == BROAD_STRATUM).then_some((focus, random))
+        (stratum == BROAD_STRATUM).then_some(focus)
     }
 
     /// Drops most of the fault kinds in `axes` at random, and adds those that this scenario needs.
@@ -118,21 +121,22 @@ impl Focus {
     }
 
     /// Generates the faults of this scenario, omitting those of a kind that `plan` disables.
-    pub(super) fn faults(self, plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
-        let (axis, episode): (_, Episode) = match self {
-            Self::UnhealthyMember => (Axis::Snapshots, unhealthy_member),
-            Self::HastyReplacement => (Axis::Membership, replacement),
-            Self::Succession => (Axis::ConditionalChanges, leader_handover),
-            Self::BulkWrites => return Vec::new(),
+    pub(super) fn faults(self, plan: &Plan, random: &mut Stream) -> Vec<Injection> {
+        let episode: Episode = match self {
+            Self::UnhealthyMember if plan.has(Axis::Snapshots) => unhealthy_member,
+            Self::HastyReplacement if plan.has(Axis::Membership) => replacement,
+            Self::Succession if plan.has(Axis::ConditionalChanges) => leader_handover,
+            _ => return Vec::new(),
         };
 
         let election_ns = plan.knobs.election_ns;
-        let gap =
-            if plan.has(axis) { random.log_uniform(8 * election_ns, 40 * election_ns) } else { 0 };
-        let mut faults: Vec<_> =
-            times(plan, gap, random).into_iter().flat_map(|at| episode(plan, at, random)).collect();
+        let gap_ns = random.log_uniform(8 * election_ns, 40 * election_ns);
+        let mut faults = Vec::new();
+        for at in times(plan, gap_ns, random) {
+            faults.extend(episode(plan, at, random));
+        }
 
-        faults.retain(|(_, fault)| match fault {
+        faults.retain(|injection: &Injection| match &injection.fault {
             Fault::Cut { .. } => plan.has(Axis::Partition),
             Fault::Operate { what, .. } if what.axis() == Axis::Membership => plan.members_change(),
             Fault::Operate { what, .. } => plan.has(what.axis()),
@@ -150,39 +154,39 @@ impl Focus {
 }
 
 /// A function that generates one episode of a scenario, starting at a given time.
-type Episode = fn(&Plan, Ns, &mut Stream) -> Vec<(Ns, Fault)>;
+type Episode = fn(&Plan, Ns, &mut Stream) -> Vec<Injection>;
 
-fn operator_request(at: Ns, what: Operation) -> (Ns, Fault) {
-    (at, Fault::Operate { node: Fault::TO_LEADER, what })
+fn operator_request(at: Ns, what: Operation) -> Injection {
+    Injection::new(at, Fault::Operate { node: Fault::TO_LEADER, what })
 }
 
 /// Generates an episode in which one member is partitioned and misses entries. Its disk or state
 /// machine may also hang until after the partition heals. If the member is a spare, it is first
 /// added as a learner.
-fn unhealthy_member(plan: &Plan, at: Ns, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn unhealthy_member(plan: &Plan, at: Ns, random: &mut Stream) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let nodes = u64::from(plan.nodes());
     let node = random.between(1, nodes);
-    let cut_at = at + random.between(0, 2 * election_ns);
+    let partition_at = at + random.between(0, 2 * election_ns);
     let away_ns = random.log_uniform(2 * election_ns, 16 * election_ns);
 
     let shape = "isolate-one".to_owned();
     let links = isolate(node, nodes);
-    let mut faults =
-        vec![(cut_at, Fault::Cut { shape, links, for_ns: away_ns, drop_inflight: false })];
+    let partition = Fault::Cut { shape, links, for_ns: away_ns, drop_inflight: false };
+    let mut faults = vec![Injection::new(partition_at, partition)];
     if node > u64::from(plan.voters) {
         faults.push(operator_request(at, Operation::AddLearner { member: node, witness: false }));
     }
 
     let for_ns = away_ns + random.log_uniform(4 * election_ns, 80 * election_ns);
     match random.weighted(&[2, 1, 2]) {
-        0 => faults.push((
-            cut_at + random.below(away_ns),
-            Fault::Hang { node, what: Hanging::Disk, for_ns },
-        )),
+        0 => {
+            let hang_at = partition_at + random.below(away_ns);
+            faults.push(Injection::new(hang_at, Fault::Hang { node, what: Hanging::Disk, for_ns }));
+        }
         1 => {
-            faults.push((at, Fault::Hang { node, what: Hanging::Machine, for_ns }));
-            faults.push((at, Fault::BreakMachine { node, skipped: false }));
+            faults.push(Injection::new(at, Fault::Hang { node, what: Hanging::Machine, for_ns }));
+            faults.push(Injection::new(at, Fault::BreakMachine { node, skipped: false }));
         }
         _ => {}
     }
@@ -191,7 +195,7 @@ fn unhealthy_member(plan: &Plan, at: Ns, random: &mut Stream) -> Vec<(Ns, Fault)
 
 /// Generates an episode that adds a spare, promotes it, transfers leadership and removes a voter.
 /// Each step follows soon after the previous one, regardless of its result.
-fn replacement(plan: &Plan, mut at: Ns, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn replacement(plan: &Plan, mut at: Ns, random: &mut Stream) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let nodes = u64::from(plan.nodes());
     let member = random.between(u64::from(plan.voters).min(nodes - 1) + 1, nodes);
@@ -213,7 +217,7 @@ fn replacement(plan: &Plan, mut at: Ns, random: &mut Stream) -> Vec<(Ns, Fault)>
 /// Generates an episode that turns a voter into a witness, a learner or a full voter. The leader is
 /// partitioned before it can announce the commit, the affected member is asked to campaign, and
 /// clients rush to the next leader.
-fn leader_handover(plan: &Plan, at: Ns, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn leader_handover(plan: &Plan, at: Ns, random: &mut Stream) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let member = random.between(1, u64::from(plan.voters));
     let what = match random.weighted(&[3, 1, 1]) {
@@ -223,8 +227,8 @@ fn leader_handover(plan: &Plan, at: Ns, random: &mut Stream) -> Vec<(Ns, Fault)>
     };
 
     let one_way_ns = plan.net.delay_min_ns + plan.net.delay_mean_ns + plan.disk.latency_mean_ns;
-    let cut_at = at + random.between(one_way_ns, 3 * one_way_ns);
-    let cut = Fault::Cut {
+    let partition_at = at + random.between(one_way_ns, 3 * one_way_ns);
+    let partition = Fault::Cut {
         shape: "isolate-leader".to_owned(),
         links: Vec::new(),
         for_ns: random.log_uniform(election_ns, 3 * election_ns),
@@ -237,10 +241,15 @@ fn leader_handover(plan: &Plan, at: Ns, random: &mut Stream) -> Vec<(Ns, Fault)>
         strike: Strike::Rush,
         for_ns: random.log_uniform(election_ns / 4, 2 * election_ns),
     };
-    let campaign_at = cut_at + random.between(election_ns, election_ns + election_ns / 4);
+    let campaign_at = partition_at + random.between(election_ns, election_ns + election_ns / 4);
     let campaign = Fault::Operate { node: member, what: Operation::Campaign { ahead: 0 } };
 
-    vec![operator_request(at, what), (cut_at, cut), (cut_at, rush), (campaign_at, campaign)]
+    vec![
+        operator_request(at, what),
+        Injection::new(partition_at, partition),
+        Injection::new(partition_at, rush),
+        Injection::new(campaign_at, campaign),
+    ]
 }
 
 #[cfg(test)]
@@ -248,30 +257,52 @@ mod tests {
     use super::*;
     use crate::schedule::{axes::AxisChoice, swarm};
 
-    #[test]
-    fn each_focus_occurs_with_few_axes_and_respects_disabled_axes() {
-        let mut axes = [const { Vec::new() }; 4];
-        for seed in 0..2_000 {
-            let plan = swarm::plan("harsh", seed).unwrap();
-            let Some(focus) = plan.focus(seed) else { continue };
-            axes[focus as usize].push(plan.axes.len());
+    /// Returns the seeds whose `harsh` plan has a focus.
+    fn focused_seeds() -> impl Iterator<Item = u64> {
+        (0..2_000).filter(|&seed| swarm::plan("harsh", seed).unwrap().focus(seed).is_some())
+    }
 
+    #[test]
+    fn each_focus_occurs_with_few_axes() {
+        let mut axis_counts = [const { Vec::new() }; 4];
+        for seed in focused_seeds() {
+            let plan = swarm::plan("harsh", seed).unwrap();
+            let focus = plan.focus(seed).unwrap();
+            axis_counts[focus as usize].push(plan.axes.len());
+        }
+
+        for counts in axis_counts {
+            assert!(counts.len() > 10);
+            assert!(counts.iter().sum::<usize>() < 8 * counts.len());
+        }
+    }
+
+    #[test]
+    fn a_focused_schedule_stays_valid_without_an_axis() {
+        for seed in focused_seeds() {
             for axis in [Axis::Membership, Axis::Snapshots, Axis::Admission, Axis::Delay] {
                 let choice = AxisChoice { only: Vec::new(), without: vec![axis] };
                 let plan = swarm::plan_with("harsh", seed, &choice).unwrap();
                 assert_eq!(swarm::schedule(plan, seed, "core").check(), Ok(()), "seed {seed}");
             }
+        }
+    }
 
+    #[test]
+    fn a_focus_omits_the_faults_of_disabled_axes() {
+        for seed in focused_seeds() {
             let choice = AxisChoice { only: vec![Axis::Snapshots], without: Vec::new() };
             let plan = swarm::plan_with("harsh", seed, &choice).unwrap();
             for timed in swarm::schedule(plan, seed, "core").faults {
                 assert!(!matches!(timed.fault, Fault::Cut { .. } | Fault::Operate { .. }));
             }
-            assert_eq!(swarm::plan("default", seed).unwrap().focus(seed), None);
         }
+    }
 
-        for counts in axes {
-            assert!(counts.len() > 10 && counts.iter().sum::<usize>() < 8 * counts.len());
+    #[test]
+    fn the_default_profile_has_no_focus() {
+        for seed in focused_seeds() {
+            assert_eq!(swarm::plan("default", seed).unwrap().focus(seed), None);
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::{
         generate::{
             biases::{self, Biases},
             focus::Focus,
+            injection::Injection,
             theme::Theme,
             timed::times,
         },
@@ -53,7 +54,7 @@ impl Plan {
         if !self.is_harsh() {
             return None;
         }
-        Focus::of(&self.stratum, seed).map(|(focus, _)| focus)
+        Focus::sample(&self.stratum, &mut Stream::new(seed, Purpose::FOCUS))
     }
 
     /// Returns the factor for the probability of a rare setting that matters to the `themes`.
@@ -69,15 +70,15 @@ impl Plan {
 }
 
 /// Generates the faults that are specific to `harsh` and the profiles that extend it.
-pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
+pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
     if !plan.is_harsh() {
         return Vec::new();
     }
 
     let mut random = Stream::new(seed, Purpose::HARSH);
-    let mut faults = vec![(0, Fault::Strict { also: DEMANDS.to_vec() })];
+    let mut faults = vec![Injection::at_start(Fault::Strict { also: DEMANDS.to_vec() })];
     if !plan.axes.is_empty() {
-        faults.extend(node_overrides(plan, Biases::of(&plan.stratum, seed).0, &mut random));
+        faults.extend(node_overrides(plan, Biases::of(&plan.stratum, seed), &mut random));
         faults.extend(hangs(plan, &mut random));
         faults.extend(slow_disks(plan, &mut random));
         faults.extend(lost_disks(plan, &mut random));
@@ -126,7 +127,7 @@ pub(super) fn adjust_plan(plan: &mut Plan, seed: u64) {
 
 /// Enables chunked snapshot transfers in a quarter of the runs with snapshots, and in those that
 /// focus on one unhealthy member.
-fn chunks(plan: &Plan, seed: u64) -> Option<(Ns, Fault)> {
+fn chunks(plan: &Plan, seed: u64) -> Option<Injection> {
     let mut random = Stream::new(seed, Purpose::CHUNKS);
     let is_chunked = random.one_in(1, 4) || plan.focus(seed) == Some(Focus::UnhealthyMember);
     if !is_chunked || !plan.has(Axis::Snapshots) {
@@ -136,24 +137,24 @@ fn chunks(plan: &Plan, seed: u64) -> Option<(Ns, Fault)> {
     // Scale the chunk size with the entry size, so that the number of chunks stays about the same.
     let bytes = random.log_uniform(8, 64) as u32 * (plan.work.padding / 256).max(1);
     let window = random.between(1, 4) as u32;
-    Some((0, Fault::Chunks { bytes, window }))
+    Some(Injection::at_start(Fault::Chunks { bytes, window }))
 }
 
 /// In a tenth of the runs with snapshots, or more with some themes, makes the first attempt at each
 /// snapshot installation fail on every node.
-fn failed_installs(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
+fn failed_installs(plan: &Plan, seed: u64) -> Vec<Injection> {
     let tenths = plan.emphasis(&[Theme::Snapshots, Theme::Witnesses]);
     if !plan.has(Axis::Snapshots) || !Stream::new(seed, Purpose::INSTALLS).one_in(tenths, 10) {
         return Vec::new();
     }
 
     let nodes = 1..=u64::from(plan.nodes());
-    nodes.map(|node| (0, Fault::Unlike { node, how: Oddity::FailsInstalls })).collect()
+    nodes.map(|node| override_node(node, Oddity::FailsInstalls)).collect()
 }
 
 /// In some runs, gives each member its own log limits in bytes, equivalent to a small number of
 /// entries.
-fn log_bytes(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
+fn log_bytes(plan: &Plan, seed: u64) -> Vec<Injection> {
     let LogSizing { is_limited, has_large_entries, mut random } = LogSizing::sample(plan, seed);
     if !is_limited || !plan.has(Axis::Snapshots) {
         return Vec::new();
@@ -166,17 +167,22 @@ fn log_bytes(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     for node in 1..=u64::from(plan.nodes()) {
         let keep = entry_bytes * random.log_uniform(1, 64);
         let retained = entry_bytes * random.log_uniform(4, 256);
-        let how = Oddity::LogBytes(LogBytes { keep, retained, growth });
-        faults.push((0, Fault::Unlike { node, how }));
+        faults.push(override_node(node, Oddity::LogBytes(LogBytes { keep, retained, growth })));
     }
     faults
 }
 
+/// Makes `node` differ from the other nodes for the whole run.
+pub(super) fn override_node(node: u64, how: Oddity) -> Injection {
+    Injection::at_start(Fault::Unlike { node, how })
+}
+
 /// Generates per-node overrides in half of the runs. In some runs, all nodes also share one unusual
 /// driver behaviour.
-fn node_overrides(plan: &Plan, biases: Biases, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn node_overrides(plan: &Plan, biases: Biases, random: &mut Stream) -> Vec<Injection> {
     let is_enabled = random.one_in(1, 2);
     let drivers = [Oddity::KeepsAll, Oddity::TellsNoLabel, Oddity::ForgetsMarks];
+    // Each of the three behaviours is shared in one run out of 20.
     let shared = drivers.get(random.below(20) as usize).copied();
     let weights = match Theme::of(&plan.stratum) {
         Some(_) => [25, 15, 15, 12, 25, 4, 4],
@@ -200,61 +206,63 @@ fn node_overrides(plan: &Plan, biases: Biases, random: &mut Stream) -> Vec<(Ns, 
         };
 
         if biases.restarts && how != Oddity::DurableMachine {
-            faults.push((0, Fault::Unlike { node, how: Oddity::DurableMachine }));
+            faults.push(override_node(node, Oddity::DurableMachine));
         }
         if let Some(shared) = shared {
-            faults.push((0, Fault::Unlike { node, how: shared }));
+            faults.push(override_node(node, shared));
         }
         // A small store that never compacts would stay full forever.
         let fits = shared != Some(Oddity::KeepsAll) || !matches!(how, Oddity::SmallStore { .. });
         if is_enabled && is_overridden && fits {
-            faults.push((0, Fault::Unlike { node, how }));
+            faults.push(override_node(node, how));
         }
     }
     faults
 }
 
 /// In one run out of 32, makes all disks about as slow as the election timeout for the whole run.
-fn slow_disks(plan: &Plan, random: &mut Stream) -> Option<(Ns, Fault)> {
+fn slow_disks(plan: &Plan, random: &mut Stream) -> Option<Injection> {
     let election_ns = plan.knobs.election_ns;
     let is_enabled = random.one_in(1, 32);
     let write_ns = random.log_uniform(election_ns / 4, 3 * election_ns);
-    is_enabled.then_some((0, Fault::SlowDisks { write_ns }))
+    is_enabled.then_some(Injection::at_start(Fault::SlowDisks { write_ns }))
+}
+
+/// Samples the start times of a fault that occurs every 20 to 80 election timeouts on average.
+fn infrequent_times(plan: &Plan, random: &mut Stream) -> Vec<Ns> {
+    let election_ns = plan.knobs.election_ns;
+    let gap_ns = random.log_uniform(20 * election_ns, 80 * election_ns);
+    times(plan, gap_ns, random)
 }
 
 /// Generates hanging disks and state machines in a sixth of the runs, or in half of those with the
 /// theme `limits`. Also generates failures of a single node's state machine, at a random time or when
 /// a hang ends.
-fn hangs(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn hangs(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let has_hangs = random.one_in(plan.emphasis(&[Theme::Limits]), 6);
     let has_failures = random.one_in(plan.emphasis(&[Theme::Limits]), 12);
 
     let mut faults = Vec::new();
-    for at in times(plan, random.log_uniform(20 * election_ns, 80 * election_ns), random)
-        .into_iter()
-        .take(2)
-    {
+    for at in infrequent_times(plan, random).into_iter().take(2) {
         let node = random.between(1, u64::from(plan.nodes()));
         let what = if random.one_in(1, 2) { Hanging::Disk } else { Hanging::Machine };
+        let is_permanent = random.one_in(1, 4);
         let for_ns =
-            if random.one_in(1, 4) { 0 } else { random.log_uniform(election_ns, 30 * election_ns) };
+            if is_permanent { 0 } else { random.log_uniform(election_ns, 30 * election_ns) };
         if random.one_in(1, 3) && has_hangs && what == Hanging::Machine {
-            faults.push((at, Fault::BreakMachine { node, skipped: false }));
+            faults.push(Injection::new(at, Fault::BreakMachine { node, skipped: false }));
         }
         if has_hangs {
-            faults.push((at, Fault::Hang { node, what, for_ns }));
+            faults.push(Injection::new(at, Fault::Hang { node, what, for_ns }));
         }
     }
 
-    for at in times(plan, random.log_uniform(20 * election_ns, 80 * election_ns), random)
-        .into_iter()
-        .take(1)
-    {
+    for at in infrequent_times(plan, random).into_iter().take(1) {
         let node = random.between(1, u64::from(plan.nodes()));
         let skipped = random.one_in(1, 4);
         if has_failures {
-            faults.push((at, Fault::BreakMachine { node, skipped }));
+            faults.push(Injection::new(at, Fault::BreakMachine { node, skipped }));
         }
     }
     faults
@@ -263,8 +271,7 @@ fn hangs(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
 /// Generates permanent disk losses in a quarter of the runs, and disk wipes of removed members in
 /// an eighth. Generates neither if only a quorum is healed, because the lost nodes could not be
 /// replaced.
-fn lost_disks(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
-    let election_ns = plan.knobs.election_ns;
+fn lost_disks(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let has_losses = random.one_in(1, 4);
     let has_wipes = random.one_in(1, 8);
     if plan.heal_quorum_only {
@@ -274,24 +281,24 @@ fn lost_disks(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
     let mut faults = Vec::new();
     for node in 1..=u64::from(plan.nodes()) {
         if random.one_in(1, 4) && has_losses {
-            faults.push((0, Fault::Unlike { node, how: Oddity::ComesUnannounced }));
+            faults.push(override_node(node, Oddity::ComesUnannounced));
         }
     }
 
-    for at in times(plan, random.log_uniform(20 * election_ns, 80 * election_ns), random) {
+    for at in infrequent_times(plan, random) {
         let node = random.between(1, u64::from(plan.nodes()));
         let is_wipe = random.one_in(1, 2);
         if is_wipe && has_wipes {
-            faults.push((at, Fault::WipeRemoved { node }));
+            faults.push(Injection::new(at, Fault::WipeRemoved { node }));
         } else if !is_wipe && has_losses {
-            faults.push((at, Fault::LoseDisk { node }));
+            faults.push(Injection::new(at, Fault::LoseDisk { node }));
         }
     }
     faults
 }
 
 /// Generates faults that are triggered by protocol events, in three out of four runs.
-fn triggered_faults(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn triggered_faults(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let is_enabled = random.one_in(3, 4);
     let gap = random.log_uniform(8 * election_ns, 60 * election_ns);
@@ -323,7 +330,8 @@ fn triggered_faults(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
         let duration_ns = random.log_uniform(election_ns / 10, 30 * election_ns);
         let for_ns = if is_instant { 0 } else { duration_ns };
         if is_enabled {
-            faults.push((at, Fault::AtMoment { moment, node, after_outputs, strike, for_ns }));
+            let fault = Fault::AtMoment { moment, node, after_outputs, strike, for_ns };
+            faults.push(Injection::new(at, fault));
         }
     }
     faults
@@ -331,7 +339,7 @@ fn triggered_faults(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
 
 /// Generates the operator requests that follow healing, in two out of three runs. Generates none if
 /// only a quorum is healed, because a membership change could then lose the quorum.
-fn maintenance(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn maintenance(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let nodes = u64::from(plan.nodes());
     let is_enabled = random.one_in(2, 3) && !plan.heal_quorum_only;
     let count = if is_enabled { random.between(1, 8) } else { 0 };
@@ -383,7 +391,7 @@ fn maintenance(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
         let is_local =
             matches!(what, Operation::TakeSnapshot | Operation::Shutdown) && targets_member;
         let node = if is_local { member } else { Fault::TO_LEADER };
-        faults.push((plan.chaos_ns, Fault::Upkeep { node, what }));
+        faults.push(Injection::new(plan.chaos_ns, Fault::Upkeep { node, what }));
     }
     faults
 }

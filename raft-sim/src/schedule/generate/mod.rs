@@ -13,7 +13,7 @@
 //!    the variant names nodes, list them in `target.rs`, so that it can name the leader.
 //! 2. Add an [`AxisId`](super::plan::AxisId) to the list `added` in `axis.rs`.
 //! 3. Add its settings to [`PlanExtension`](super::plan::PlanExtension), and sample them in
-//!    `swarm::draw_extension` from a new [`Purpose`](crate::random::stream::Purpose). The axis and
+//!    `swarm::sample_extension` from a new [`Purpose`](crate::random::stream::Purpose). The axis and
 //!    the setting named `example` show each place. The world reads the settings with
 //!    [`Schedule::plan_extension`](super::Schedule::plan_extension).
 //! 4. Generate the faults in [`swarm::extended_schedule`] from another new `Purpose`, and only if
@@ -29,6 +29,7 @@ pub(crate) mod driver;
 mod episodes;
 mod focus;
 mod harsh;
+mod injection;
 mod operate;
 mod ops;
 mod partition;

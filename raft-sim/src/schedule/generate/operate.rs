@@ -8,21 +8,24 @@ use crate::{
     random::stream::Stream,
     schedule::{
         Expectation, Fault, Operation,
-        generate::timed::times,
+        generate::{injection::Injection, timed::times},
         plan::{ConditionPlan, FoundingPlan, Plan},
     },
     units::Ns,
 };
 
 /// Generates changes of membership and settings.
-pub(super) fn changes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+pub(super) fn changes(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let requests = changes_of(plan, plan.operate.change_gap_ns, plan.operate.witnesses, random);
     let node = Fault::TO_LEADER;
-    requests.into_iter().map(|(at, what)| (at, Fault::Operate { node, what })).collect()
+    requests
+        .into_iter()
+        .map(|Change { at, what }| Injection::new(at, Fault::Operate { node, what }))
+        .collect()
 }
 
 /// Samples the rate and options of conditional changes. `election_ns` is the election timeout.
-pub(super) fn draw_conditions(random: &mut Stream, election_ns: Ns) -> ConditionPlan {
+pub(super) fn sample_conditions(random: &mut Stream, election_ns: Ns) -> ConditionPlan {
     ConditionPlan {
         gap_ns: random.log_uniform(4 * election_ns, 40 * election_ns),
         witnesses: random.one_in(2, 3),
@@ -33,7 +36,7 @@ pub(super) fn draw_conditions(random: &mut Stream, election_ns: Ns) -> Condition
 
 /// Samples the position at which a bootstrapped group's log starts, and the maximum delay before a
 /// node is bootstrapped.
-pub(super) fn draw_founding(random: &mut Stream, election_ns: Ns) -> FoundingPlan {
+pub(super) fn sample_founding(random: &mut Stream, election_ns: Ns) -> FoundingPlan {
     FoundingPlan {
         index: random.between(1, 5),
         term: random.between(1, 5),
@@ -42,11 +45,11 @@ pub(super) fn draw_founding(random: &mut Stream, election_ns: Ns) -> FoundingPla
 }
 
 /// Generates membership changes that have a precondition or are forced.
-pub(super) fn conditional(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+pub(super) fn conditional(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let ConditionPlan { gap_ns, witnesses, .. } = plan.conditions;
 
     let mut faults = Vec::new();
-    for (at, change) in changes_of(plan, gap_ns, witnesses, random) {
+    for Change { at, what: change } in changes_of(plan, gap_ns, witnesses, random) {
         let expect = match random.weighted(&[20, 30, 30, 10, 10]) {
             0 => Expectation::Nothing,
             1 => Expectation::Index,
@@ -56,17 +59,18 @@ pub(super) fn conditional(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> 
         };
         let what =
             Operation::Conditional { expect, force: random.one_in(1, 3), what: Box::new(change) };
-        faults.push((at, Fault::Operate { node: Fault::TO_LEADER, what }));
+        faults.push(Injection::new(at, Fault::Operate { node: Fault::TO_LEADER, what }));
     }
     faults
 }
 
-fn changes_of(
-    plan: &Plan,
-    gap_ns: Ns,
-    witnesses: bool,
-    random: &mut Stream,
-) -> Vec<(Ns, Operation)> {
+/// A change of membership or settings, and the time at which an operator requests it.
+struct Change {
+    at: Ns,
+    what: Operation,
+}
+
+fn changes_of(plan: &Plan, gap_ns: Ns, witnesses: bool, random: &mut Stream) -> Vec<Change> {
     let nodes = u64::from(plan.nodes());
     let mut requests = Vec::new();
     for at in times(plan, gap_ns, random) {
@@ -97,13 +101,13 @@ fn changes_of(
             8 => Operation::Refresh,
             _ => Operation::Settings { election_percent: percent, lease },
         };
-        requests.push((at, what));
+        requests.push(Change { at, what });
     }
     requests
 }
 
 /// Generates leadership requests, such as transfers, campaigns and step-downs.
-pub(super) fn leadership(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+pub(super) fn leadership(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let nodes = u64::from(plan.nodes());
     let mut requests = Vec::new();
     for at in times(plan, plan.operate.lead_gap_ns, random) {
@@ -128,12 +132,12 @@ pub(super) fn leadership(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
 
         let cancel_at = at.saturating_add(random.between(1, plan.knobs.election_ns / 2));
         let is_cancelled = random.one_in(1, 4) && matches!(what, Operation::Transfer { .. });
-        requests.push((at, Fault::Operate { node, what }));
+        requests.push(Injection::new(at, Fault::Operate { node, what }));
         if is_cancelled {
             // A transfer finishes quickly, so a cancellation must follow closely to find it in
             // progress.
             let cancel = Fault::Operate { node: Fault::TO_LEADER, what: Operation::CancelTransfer };
-            requests.push((cancel_at, cancel));
+            requests.push(Injection::new(cancel_at, cancel));
         }
     }
     requests

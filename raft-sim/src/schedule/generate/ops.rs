@@ -20,7 +20,7 @@ use crate::{
 type Recent = [u64; 4];
 
 /// Generates all operations, sorted by client and sequence number.
-pub(crate) fn draw_ops(plan: &Plan, random: &mut Stream) -> Vec<ClientOp> {
+pub(crate) fn sample_ops(plan: &Plan, random: &mut Stream) -> Vec<ClientOp> {
     let clients = plan.work.clients.max(1);
     let keys = plan.work.keys.max(1);
     let read_weight = match Theme::of(&plan.stratum) {
@@ -34,11 +34,11 @@ pub(crate) fn draw_ops(plan: &Plan, random: &mut Stream) -> Vec<ClientOp> {
     for serial in 0..plan.work.ops {
         let client = serial % clients;
         let number = serial / clients;
-        let think_ns = draw_think(plan, number, random);
+        let think_ns = sample_think_time(plan, number, random);
         let key = random.below(u64::from(keys)) as u32;
         // Values are numbered from 1 across the whole run, so 0 is never a written value.
         let value = u64::from(serial) + 1;
-        let call = draw_call(read_weight, key, value, &mut recent[key as usize], random);
+        let call = sample_call(read_weight, key, value, &mut recent[key as usize], random);
         ops.push(ClientOp {
             client,
             number,
@@ -55,7 +55,7 @@ pub(crate) fn draw_ops(plan: &Plan, random: &mut Stream) -> Vec<ClientOp> {
 
 /// Samples the consistency level and options of each read. This uses its own stream, so that it
 /// does not affect the operations themselves.
-pub(crate) fn draw_reads(plan: &Plan, ops: &mut [ClientOp], random: &mut Stream) {
+pub(crate) fn sample_reads(plan: &Plan, ops: &mut [ClientOp], random: &mut Stream) {
     // Skip the first word, which the plan uses to decide whether leases are enabled.
     random.word();
 
@@ -83,7 +83,7 @@ pub(crate) fn draw_reads(plan: &Plan, ops: &mut [ClientOp], random: &mut Stream)
 
 /// Samples an exponentially distributed think time. With bursts, there is one long pause before
 /// each burst and none within it.
-fn draw_think(plan: &Plan, number: u32, random: &mut Stream) -> Ns {
+fn sample_think_time(plan: &Plan, number: u32, random: &mut Stream) -> Ns {
     let pause = random.exponential(plan.work.think_mean_ns);
     let pause = match plan.work.burst {
         0 | 1 => pause,
@@ -93,7 +93,7 @@ fn draw_think(plan: &Plan, number: u32, random: &mut Stream) -> Ns {
     pause.min(TIME_MAX_NS)
 }
 
-fn draw_call(
+fn sample_call(
     read_weight: u32,
     key: u32,
     value: u64,

@@ -20,7 +20,7 @@ pub(crate) enum Shape {
 }
 
 /// Samples a shape for nodes 1 to `n`. Returns `None` for a single node.
-pub(crate) fn draw_shape(n: u64, random: &mut Stream) -> Option<Shape> {
+pub(crate) fn sample_shape(n: u64, random: &mut Stream) -> Option<Shape> {
     let kind = random.weighted(&[22, 20, 18, 12, 8, 7, 6, 4, 3]);
     if n < 2 {
         return None;
@@ -127,7 +127,7 @@ mod tests {
         let mut random = Stream::new(11, Purpose::PARTITION);
         for n in 1..=7 {
             for _ in 0..600 {
-                let Some(shape) = draw_shape(n, &mut random) else {
+                let Some(shape) = sample_shape(n, &mut random) else {
                     assert_eq!(n, 1);
                     continue;
                 };

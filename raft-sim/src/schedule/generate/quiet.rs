@@ -89,7 +89,7 @@ pub(crate) fn lasting_ops(plan: &Plan) -> u32 {
 /// Generates the operations of `plan`. Reads use the lease if the plan enables leases, and are
 /// linearizable otherwise.
 pub(crate) fn workload(plan: &Plan, seed: u64) -> Vec<ClientOp> {
-    let mut ops = ops::draw_ops(plan, &mut Stream::new(seed, Purpose::WORKLOAD));
+    let mut ops = ops::sample_ops(plan, &mut Stream::new(seed, Purpose::WORKLOAD));
     for op in ops.iter_mut().filter(|op| plan.knobs.lease && op.call.is_read()) {
         op.how.level = Level::Lease;
     }

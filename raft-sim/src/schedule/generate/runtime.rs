@@ -4,12 +4,11 @@ use crate::{
     random::stream::{Purpose, Stream},
     schedule::{
         Fault, Incident,
-        generate::{theme::Theme, timed::times},
+        generate::{injection::Injection, theme::Theme, timed::times},
         plan::{Axis, AxisId, Plan},
         strike::{Moment, Strike},
         swarm::ProfileId,
     },
-    units::Ns,
 };
 
 /// The kinds of fault that a byte stream or a server hides, or for which the runtime has no
@@ -79,7 +78,7 @@ pub(super) fn adjust_axes(axes: &mut Vec<Axis>, has_named_groups: bool, seed: u6
 }
 
 /// Generates the incidents whose axes are on and, for a profile of the runtime, its triggered faults.
-pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
+pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let nodes = u64::from(plan.nodes());
     let mut faults = Vec::new();
@@ -117,7 +116,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
                 Incident::Restart | Incident::Move | Incident::CorruptStopped => (node, for_ns / 4),
                 _ => (node, 0),
             };
-            faults.push((at, Fault::Incident { node, what, for_ns }));
+            faults.push(Injection::new(at, Fault::Incident { node, what, for_ns }));
         }
     }
 
@@ -127,7 +126,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<(Ns, Fault)> {
     faults
 }
 
-fn triggered_crashes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn triggered_crashes(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let gap_ns = random.log_uniform(4 * election_ns, 40 * election_ns);
     let moments = [Moment::Recovering, Moment::FileCreated, Moment::DiskRead];
@@ -139,7 +138,8 @@ fn triggered_crashes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
         let after_outputs = random.below(10);
         let for_ns = random.log_uniform(election_ns / 100, 4 * election_ns);
         let node = Fault::ANY_NODE;
-        faults.push((at, Fault::AtMoment { moment, node, after_outputs, strike, for_ns }));
+        let crash = Fault::AtMoment { moment, node, after_outputs, strike, for_ns };
+        faults.push(Injection::new(at, crash));
     }
     faults
 }

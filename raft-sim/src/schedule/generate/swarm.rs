@@ -59,11 +59,11 @@ pub fn plan_with(name: &str, seed: u64, choice: &AxisChoice) -> Result<Plan, Unk
 /// `filter` forced on or off.
 #[must_use]
 pub fn extended_plan(id: ProfileId, seed: u64, filter: &AxisFilter) -> ExtendedPlan {
-    let (base, axes) = draw_base(id, seed);
-    let of_theme = Theme::of(&base.stratum).map_or(&[][..], |theme| theme.added_axes(seed));
-    let selected = [&ids_of(&axes), id.added_axes(), of_theme].concat();
+    let SampledPlan { plan: base, axes } = sample_base_plan(id, seed);
+    let theme_axes = Theme::of(&base.stratum).map_or(&[][..], |theme| theme.added_axes(seed));
+    let selected = [&ids_of(&axes), id.added_axes(), theme_axes].concat();
 
-    let mut plan = ExtendedPlan { base, extension: draw_extension(seed) };
+    let mut plan = ExtendedPlan { base, extension: sample_extension(seed) };
     plan.extension.until_heal = Theme::of(&plan.base.stratum) == Some(Theme::Idle);
     plan.keep_only(&filter.apply(&selected));
     plan
@@ -72,7 +72,7 @@ pub fn extended_plan(id: ProfileId, seed: u64, filter: &AxisFilter) -> ExtendedP
 /// Generates the settings that [`Plan`] has no field for, as if every kind of fault were enabled.
 /// Each setting uses its own random stream.
 #[cfg_attr(not(test), expect(unused_variables, reason = "only the tests have such a setting yet"))]
-fn draw_extension(seed: u64) -> PlanExtension {
+fn sample_extension(seed: u64) -> PlanExtension {
     PlanExtension {
         #[cfg(test)]
         example: Stream::new(seed, Purpose(u64::MAX)).between(1, 9),
@@ -80,20 +80,26 @@ fn draw_extension(seed: u64) -> PlanExtension {
     }
 }
 
-/// Generates a run's settings as if every kind of fault were enabled, and returns them with the
-/// kinds that `seed` selects.
-fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
+/// A plan to which its selection of axes has not been applied yet.
+struct SampledPlan {
+    /// The settings, sampled as if every kind of fault were enabled.
+    plan: Plan,
+    /// The kinds of fault that the seed selects.
+    axes: Vec<Axis>,
+}
+
+/// Samples a broad plan, and adjusts it for the theme, biases and focus of the run.
+fn sample_base_plan(id: ProfileId, seed: u64) -> SampledPlan {
     let mut random = Stream::new(seed, Purpose::PLAN);
-    let (stratum, mut axes) = draw_stratum(&mut random, id.profile().calm);
-    let (mut plan, rare) = draw_broad_plan(id, stratum, seed, &mut random);
+    let Stratum { name: stratum, mut axes } = Stratum::sample(&mut random, id.profile().calm);
+    let SampledPlan { mut plan, axes: rare } = sample_broad_plan(id, stratum, seed, &mut random);
     match stratum {
         "calm" => {}
         "single-axis" => axes = rare.first().map_or(axes, |axis| vec![*axis]),
         _ => axes.extend(rare),
     }
     if id.is_harsh() && matches!(stratum, BROAD_STRATUM | "everything") {
-        let (biases, _) = Biases::of(stratum, seed);
-        axes.extend(biases.axes());
+        axes.extend(Biases::of(stratum, seed).axes());
     }
 
     if let Some(theme) = Theme::sample(id, stratum, seed) {
@@ -105,7 +111,8 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
     if id.is_harsh() {
         harsh::adjust_plan(&mut plan, seed);
         biases::apply_biases(&mut plan, seed);
-        if let Some((focus, mut random)) = Focus::of(&plan.stratum, seed) {
+        let mut random = Stream::new(seed, Purpose::FOCUS);
+        if let Some(focus) = Focus::sample(&plan.stratum, &mut random) {
             focus.narrow(&mut axes, &mut random);
             focus.shape(&mut plan, &mut random);
         }
@@ -115,33 +122,29 @@ fn draw_base(id: ProfileId, seed: u64) -> (Plan, Vec<Axis>) {
     }
 
     drop_incompatible_axes(&mut axes, id.is_harsh());
-    (plan, axes)
+    SampledPlan { plan, axes }
 }
 
 /// Samples every size and rate, and returns them with the rare axes that `seed` selects.
-fn draw_broad_plan(
-    id: ProfileId,
-    stratum: &str,
-    seed: u64,
-    random: &mut Stream,
-) -> (Plan, Vec<Axis>) {
+fn sample_broad_plan(id: ProfileId, stratum: &str, seed: u64, random: &mut Stream) -> SampledPlan {
     let profile = id.profile();
-    let voters = draw_voters(random, id.is_harsh());
+    let voters = sample_voters(random, id.is_harsh());
     let election_ns = random.log_uniform(100 * MS, 300 * MS);
-    let mut knobs = draw_knobs(random, election_ns);
+    let mut knobs = sample_knobs(random, election_ns);
     // Leases rely on voters promising not to elect another leader, which they do only with
     // check-quorum.
     knobs.lease = Stream::new(seed, Purpose::READS).one_in(2, 3) && knobs.check_quorum;
 
-    let net = draw_net(random, election_ns);
-    let disk = draw_disk(random, election_ns, voters);
-    let timed = draw_timed(random, election_ns);
+    let net = sample_net(random, election_ns);
+    let disk = sample_disk(random, election_ns, voters);
+    let timed = sample_timed(random, election_ns);
     let chaos_ns =
         election_ns * random.between(profile.chaos_elections / 2, profile.chaos_elections);
 
-    let rare = &mut Stream::new(seed, Purpose::RARE);
-    let later = &mut Stream::new(seed, Purpose::AMOUNTS);
-    let axes = rare_axes(rare, later);
+    // The rare axes use two streams: one for those before `Axis::Admission`, and one for the rest.
+    let first_rare = &mut Stream::new(seed, Purpose::RARE);
+    let second_rare = &mut Stream::new(seed, Purpose::AMOUNTS);
+    let axes = sample_rare_axes(first_rare, second_rare);
 
     // The order of the fields is that of the samples, on which every seed token depends.
     let plan = Plan {
@@ -157,22 +160,26 @@ fn draw_broad_plan(
         net,
         disk,
         timed,
-        work: draw_work(random, profile.ops, election_ns, chaos_ns),
-        snapshots: draw_snapshots(random),
-        operate: draw_operate(random, election_ns, voters),
-        versions: draw_versions(rare, election_ns, voters),
-        poison: PoisonPlan { gap_ns: rare.log_uniform(20 * election_ns, 100 * election_ns) },
-        replace: ReplacePlan { gap_ns: rare.log_uniform(20 * election_ns, 100 * election_ns) },
-        recovery: RecoveryPlan { gap_ns: rare.log_uniform(10 * election_ns, 60 * election_ns) },
-        admission: admission::draw_admission(later, election_ns),
-        pressure: driver::draw_pressure(later, election_ns),
-        unreachable: driver::draw_unreachable(later, election_ns),
-        disable: driver::draw_disable(later, election_ns),
-        policy: driver::draw_policy(later, election_ns),
-        conditions: operate::draw_conditions(later, election_ns),
-        founding: operate::draw_founding(later, election_ns),
+        work: sample_work(random, profile.ops, election_ns, chaos_ns),
+        snapshots: sample_snapshots(random),
+        operate: sample_operate(random, election_ns, voters),
+        versions: sample_versions(first_rare, election_ns, voters),
+        poison: PoisonPlan { gap_ns: first_rare.log_uniform(20 * election_ns, 100 * election_ns) },
+        replace: ReplacePlan {
+            gap_ns: first_rare.log_uniform(20 * election_ns, 100 * election_ns),
+        },
+        recovery: RecoveryPlan {
+            gap_ns: first_rare.log_uniform(10 * election_ns, 60 * election_ns),
+        },
+        admission: admission::sample_admission(second_rare, election_ns),
+        pressure: driver::sample_pressure(second_rare, election_ns),
+        unreachable: driver::sample_unreachable(second_rare, election_ns),
+        disable: driver::sample_disable(second_rare, election_ns),
+        policy: driver::sample_policy(second_rare, election_ns),
+        conditions: operate::sample_conditions(second_rare, election_ns),
+        founding: operate::sample_founding(second_rare, election_ns),
     };
-    (plan, axes)
+    SampledPlan { plan, axes }
 }
 
 /// Drops each axis that another one excludes. Harsh profiles allow disk replacement together with
@@ -203,13 +210,13 @@ pub fn schedule(plan: Plan, seed: u64, system: &str) -> Schedule {
 pub fn extended_schedule(plan: ExtendedPlan, seed: u64, system: &str) -> Schedule {
     let ExtendedPlan { base: plan, extension } = plan;
     let key = Stream::new(seed, Purpose::KEY).run_key();
-    let core = timed::draw_core(&plan, &mut Stream::new(seed, Purpose::HEAL));
-    let drift_ppb = timed::draw_drift(&plan, &mut Stream::new(seed, Purpose::DRIFT));
-    let faults = timed::draw_faults(&plan, seed);
+    let core = timed::sample_healed_nodes(&plan, &mut Stream::new(seed, Purpose::HEAL));
+    let drift_ppb = timed::sample_drift(&plan, &mut Stream::new(seed, Purpose::DRIFT));
+    let faults = timed::sample_faults(&plan, seed);
 
-    let mut ops = ops::draw_ops(&plan, &mut Stream::new(seed, Purpose::WORKLOAD));
-    ops::draw_reads(&plan, &mut ops, &mut Stream::new(seed, Purpose::READS));
-    admission::draw_terms(&plan, &mut ops, &mut Stream::new(seed, Purpose::TERMS));
+    let mut ops = ops::sample_ops(&plan, &mut Stream::new(seed, Purpose::WORKLOAD));
+    ops::sample_reads(&plan, &mut ops, &mut Stream::new(seed, Purpose::READS));
+    admission::sample_terms(&plan, &mut ops, &mut Stream::new(seed, Purpose::TERMS));
     if let Some(focus) = plan.focus(seed) {
         focus.set_terms(&plan, &mut ops);
     }
@@ -234,56 +241,66 @@ pub fn extended_schedule(plan: ExtendedPlan, seed: u64, system: &str) -> Schedul
     schedule
 }
 
-/// Chooses whether a run has none, one, all or a random subset of the common kinds of fault.
-/// Returns the name of that strategy and the chosen kinds. Always consumes the same number of
-/// random words.
-fn draw_stratum(random: &mut Stream, calm: bool) -> (&'static str, Vec<Axis>) {
-    let kind = random.weighted(&[1, 2, 1, 12]);
-    let common = Axis::common();
-    let single = random.below(common.len() as u64) as usize;
-    let coins = random.word();
-    let swarm =
-        || common.iter().enumerate().filter(|(i, _)| coins >> i & 1 == 1).map(|(_, axis)| *axis);
+/// Whether a run has none, one, all or a random subset of the common kinds of fault.
+struct Stratum {
+    /// The name that is stored in the plan.
+    name: &'static str,
+    axes: Vec<Axis>,
+}
 
-    match kind {
-        _ if calm => ("calm", Vec::new()),
-        0 => ("calm", Vec::new()),
-        1 => ("single-axis", vec![common[single]]),
-        2 => ("everything", common.to_vec()),
-        _ => (BROAD_STRATUM, swarm().collect()),
+impl Stratum {
+    /// Samples a stratum. Always consumes the same number of random words.
+    fn sample(random: &mut Stream, is_calm_profile: bool) -> Self {
+        let kind = random.weighted(&[1, 2, 1, 12]);
+        let common = Axis::common();
+        let single = random.below(common.len() as u64) as usize;
+        let subset_mask = random.word();
+
+        match kind {
+            _ if is_calm_profile => Self { name: "calm", axes: Vec::new() },
+            0 => Self { name: "calm", axes: Vec::new() },
+            1 => Self { name: "single-axis", axes: vec![common[single]] },
+            2 => Self { name: "everything", axes: common.to_vec() },
+            _ => {
+                let bits = (0..common.len()).filter(|&bit| (subset_mask >> bit) & 1 == 1);
+                Self { name: BROAD_STRATUM, axes: bits.map(|bit| common[bit]).collect() }
+            }
+        }
     }
 }
 
 /// Samples the rare axes of a plan. Consumes 16 words from each stream, so that adding an axis does
-/// not shift other values. The axes from `admission` onwards use `later`.
-fn rare_axes(random: &mut Stream, later: &mut Stream) -> Vec<Axis> {
-    let coins: [u64; 16] = core::array::from_fn(|_| random.word());
-    let later_coins: [u64; 16] = core::array::from_fn(|_| later.word());
+/// not shift other values. The axes from `admission` onwards use the `second` stream.
+fn sample_rare_axes(first: &mut Stream, second: &mut Stream) -> Vec<Axis> {
+    let first_words: [u64; 16] = core::array::from_fn(|_| first.word());
+    let second_words: [u64; 16] = core::array::from_fn(|_| second.word());
     let rare = Axis::ALL.iter().filter_map(|axis| Some((*axis, axis.rare()?)));
-    let (first, last): (Vec<_>, Vec<_>) = rare.partition(|(axis, _)| *axis < Axis::Admission);
-    let tosses = first.into_iter().zip(coins).chain(last.into_iter().zip(later_coins));
+    let (first_axes, second_axes): (Vec<_>, Vec<_>) =
+        rare.partition(|(axis, _)| *axis < Axis::Admission);
+    let first_trials = first_axes.into_iter().zip(first_words);
+    let second_trials = second_axes.into_iter().zip(second_words);
 
-    let mut drawn = Vec::new();
-    for ((axis, one_in), coin) in tosses {
-        if sample::below(coin, one_in) == 0 {
-            drawn.push(axis);
+    let mut selected = Vec::new();
+    for ((axis, one_in), word) in first_trials.chain(second_trials) {
+        if sample::below(word, one_in) == 0 {
+            selected.push(axis);
         }
     }
 
     // The main feature that the older protocol version lacks is skipping an entry, so often add
     // commands that no state machine can apply, which require a skip.
-    if drawn.contains(&Axis::MixedVersions) && !drawn.contains(&Axis::Poison) && coins[15] & 1 == 0
-    {
-        drawn.push(Axis::Poison);
+    let adds_poison = selected.contains(&Axis::MixedVersions) && (first_words[15] & 1) == 0;
+    if adds_poison && !selected.contains(&Axis::Poison) {
+        selected.push(Axis::Poison);
     }
-    drawn
+    selected
 }
 
-fn draw_versions(random: &mut Stream, election_ns: Ns, voters: u32) -> VersionPlan {
+fn sample_versions(random: &mut Stream, election_ns: Ns, voters: u32) -> VersionPlan {
     // Either all nodes or about half of them start with the older protocol version. This includes
     // spare nodes; unused ids are dropped later.
-    let all = random.one_in(1, 3);
-    let old = (1..=u64::from(voters) + 3).filter(|_| random.one_in(1, 2) || all).collect();
+    let are_all_old = random.one_in(1, 3);
+    let old = (1..=u64::from(voters) + 3).filter(|_| random.one_in(1, 2) || are_all_old).collect();
     VersionPlan {
         old,
         gap_ns: random.log_uniform(5 * election_ns, 40 * election_ns),
@@ -292,12 +309,12 @@ fn draw_versions(random: &mut Stream, election_ns: Ns, voters: u32) -> VersionPl
     }
 }
 
-fn draw_voters(random: &mut Stream, is_harsh: bool) -> u32 {
+fn sample_voters(random: &mut Stream, is_harsh: bool) -> u32 {
     let weights = if is_harsh { harsh::VOTERS } else { [4, 4, 42, 8, 30, 3, 9] };
     1 + random.weighted(&weights) as u32
 }
 
-fn draw_knobs(random: &mut Stream, election_ns: Ns) -> Knobs {
+fn sample_knobs(random: &mut Stream, election_ns: Ns) -> Knobs {
     Knobs {
         election_ns,
         election_jitter_ns: random.between(election_ns / 4, election_ns),
@@ -316,7 +333,7 @@ fn draw_knobs(random: &mut Stream, election_ns: Ns) -> Knobs {
     }
 }
 
-fn draw_snapshots(random: &mut Stream) -> SnapshotPlan {
+fn sample_snapshots(random: &mut Stream) -> SnapshotPlan {
     SnapshotPlan {
         every_entries: random.log_uniform(8, 128) as u32,
         keep_entries: random.log_uniform(1, 64) as u32,
@@ -325,9 +342,10 @@ fn draw_snapshots(random: &mut Stream) -> SnapshotPlan {
     }
 }
 
-fn draw_operate(random: &mut Stream, election_ns: Ns, voters: u32) -> OperatePlan {
+fn sample_operate(random: &mut Stream, election_ns: Ns, voters: u32) -> OperatePlan {
     // A voter set may have at most nine members.
-    let spares = random.between(1, 3).min(u64::from(9_u32.saturating_sub(voters)).max(1)) as u32;
+    let spares_max = 9_u32.saturating_sub(voters).max(1);
+    let spares = (random.between(1, 3) as u32).min(spares_max);
     OperatePlan {
         change_gap_ns: random.log_uniform(4 * election_ns, 40 * election_ns),
         spares,
@@ -336,7 +354,7 @@ fn draw_operate(random: &mut Stream, election_ns: Ns, voters: u32) -> OperatePla
     }
 }
 
-fn draw_net(random: &mut Stream, election_ns: Ns) -> NetPlan {
+fn sample_net(random: &mut Stream, election_ns: Ns) -> NetPlan {
     let burst = random.log_uniform(2, 20) as u32;
     NetPlan {
         delay_min_ns: random.between(0, election_ns / 20),
@@ -355,7 +373,7 @@ fn draw_net(random: &mut Stream, election_ns: Ns) -> NetPlan {
     }
 }
 
-fn draw_disk(random: &mut Stream, election_ns: Ns, voters: u32) -> DiskPlan {
+fn sample_disk(random: &mut Stream, election_ns: Ns, voters: u32) -> DiskPlan {
     let latency_mean_ns = random.log_uniform(election_ns / 1000, election_ns * 3 / 10);
     DiskPlan {
         latency_min_ns: random.between(10 * US, election_ns / 500),
@@ -370,7 +388,7 @@ fn draw_disk(random: &mut Stream, election_ns: Ns, voters: u32) -> DiskPlan {
     }
 }
 
-fn draw_timed(random: &mut Stream, election_ns: Ns) -> TimedPlan {
+fn sample_timed(random: &mut Stream, election_ns: Ns) -> TimedPlan {
     TimedPlan {
         clog_gap_ns: random.log_uniform(5 * election_ns, 50 * election_ns),
         clog_mean_ns: random.log_uniform(election_ns / 10, 5 * election_ns),
@@ -387,25 +405,25 @@ fn draw_timed(random: &mut Stream, election_ns: Ns) -> TimedPlan {
         quorum_loss: random.one_in(1, 2),
         pause_gap_ns: random.log_uniform(20 * election_ns, 200 * election_ns),
         pause_max_ns: random.log_uniform(election_ns, 20 * election_ns),
-        drift_ppb: draw_drift_bound(random),
+        drift_ppb: sample_drift_bound(random),
     }
 }
 
 /// Samples the maximum clock drift: up to 0.1% in three out of four runs, and up to 5% in the rest.
-fn draw_drift_bound(random: &mut Stream) -> u32 {
-    let wide = random.one_in(1, 4);
-    random.log_uniform(10_000, if wide { 50_000_000 } else { 1_000_000 }) as u32
+fn sample_drift_bound(random: &mut Stream) -> u32 {
+    let max_ppb = if random.one_in(1, 4) { 50_000_000 } else { 1_000_000 };
+    random.log_uniform(10_000, max_ppb) as u32
 }
 
-fn draw_work(random: &mut Stream, ops: u32, election_ns: Ns, chaos_ns: Ns) -> WorkPlan {
+fn sample_work(random: &mut Stream, ops: u32, election_ns: Ns, chaos_ns: Ns) -> WorkPlan {
     let clients = random.between(1, 8) as u32;
     let keys = if random.one_in(1, 4) { 1 } else { random.between(2, 8) as u32 };
 
     // Spread the operations over a random fraction of the fault phase. Clients that are too fast
     // finish before any fault occurs, and clients that are too slow still have work left at the
     // end.
-    let busy = chaos_ns / 100 * random.between(20, 60);
-    let think = busy / u64::from(ops.max(1)) * u64::from(clients);
+    let busy_ns = chaos_ns / 100 * random.between(20, 60);
+    let think_ns = busy_ns / u64::from(ops.max(1)) * u64::from(clients);
     let burst = if random.one_in(1, 10) { random.between(16, 64) as u32 } else { 0 };
     let padding = if random.one_in(1, 4) { random.log_uniform(64, 4096) as u32 } else { 16 };
 
@@ -413,7 +431,7 @@ fn draw_work(random: &mut Stream, ops: u32, election_ns: Ns, chaos_ns: Ns) -> Wo
         clients,
         keys,
         ops,
-        think_mean_ns: think.max(election_ns / 50),
+        think_mean_ns: think_ns.max(election_ns / 50),
         burst,
         timeout_ns: random.between(6 * election_ns, 16 * election_ns),
         padding,

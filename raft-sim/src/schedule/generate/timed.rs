@@ -10,8 +10,10 @@ use crate::{
         Fault, TimedFault,
         check::TIME_MAX_NS,
         generate::{
-            driver, episodes, harsh, operate,
-            partition::{Shape, draw_shape, isolate},
+            driver, episodes, harsh,
+            injection::Injection,
+            operate,
+            partition::{Shape, isolate, sample_shape},
             runtime, upgrade,
         },
         plan::Plan,
@@ -24,8 +26,8 @@ use crate::{
 const FAULTS_MAX: usize = 1 << 17;
 
 /// Generates all timed faults, sorted by time and numbered from 1.
-pub(crate) fn draw_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
-    let mut faults: Vec<(Ns, Fault)> = Vec::new();
+pub(crate) fn sample_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
+    let mut faults: Vec<Injection> = Vec::new();
     faults.extend(partitions(plan, &mut Stream::new(seed, Purpose::PARTITION)));
     faults.extend(crashes(plan, &mut Stream::new(seed, Purpose::CRASH)));
     faults.extend(cluster_power(plan, &mut Stream::new(seed, Purpose::CLUSTER_POWER)));
@@ -35,7 +37,7 @@ pub(crate) fn draw_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
     faults.extend(operate::leadership(plan, &mut Stream::new(seed, Purpose::LEADERSHIP)));
     faults.extend(upgrade::levels(plan, &mut Stream::new(seed, Purpose::VERSIONS)));
     let poison = times(plan, plan.poison.gap_ns, &mut Stream::new(seed, Purpose::POISON));
-    faults.extend(poison.into_iter().map(|at| (at, Fault::Poison {})));
+    faults.extend(poison.into_iter().map(|at| Injection::new(at, Fault::Poison {})));
     faults.extend(lost_disks(plan, &mut Stream::new(seed, Purpose::REPLACE)));
     faults.extend(lost_majority(plan, &mut Stream::new(seed, Purpose::RECOVERY)));
     faults.extend(driver::full_stores(plan, &mut Stream::new(seed, Purpose::PRESSURE)));
@@ -47,12 +49,15 @@ pub(crate) fn draw_faults(plan: &Plan, seed: u64) -> Vec<TimedFault> {
     faults.extend(runtime::faults(plan, seed));
     faults.extend(episodes::faults(plan, seed));
 
-    faults.sort_by_key(|(at_ns, _)| *at_ns);
-    (1..).zip(faults).map(|(id, (at_ns, fault))| TimedFault { id, at_ns, fault }).collect()
+    faults.sort_by_key(|injection| injection.at_ns);
+    (1..)
+        .zip(faults)
+        .map(|(id, Injection { at_ns, fault })| TimedFault { id, at_ns, fault })
+        .collect()
 }
 
 /// Chooses the nodes to heal, in ascending order: either all nodes or a random minimal quorum.
-pub(crate) fn draw_core(plan: &Plan, random: &mut Stream) -> Vec<u64> {
+pub(crate) fn sample_healed_nodes(plan: &Plan, random: &mut Stream) -> Vec<u64> {
     let mut nodes: Vec<u64> = (1..=u64::from(plan.voters)).collect();
     random.shuffle(&mut nodes);
     if plan.heal_quorum_only {
@@ -65,7 +70,7 @@ pub(crate) fn draw_core(plan: &Plan, random: &mut Stream) -> Vec<u64> {
 }
 
 /// Samples the clock drift of each node that faults may target, in parts per billion.
-pub(crate) fn draw_drift(plan: &Plan, random: &mut Stream) -> Vec<i64> {
+pub(crate) fn sample_drift(plan: &Plan, random: &mut Stream) -> Vec<i64> {
     let bound = u64::from(plan.timed.drift_ppb);
     (0..plan.fault_targets())
         .map(|_| random.between(0, 2 * bound).cast_signed() - bound.cast_signed())
@@ -101,7 +106,7 @@ pub(super) fn last_fault_ns(plan: &Plan) -> Ns {
     plan.chaos_ns.saturating_sub(plan.knobs.election_ns)
 }
 
-fn partitions(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn partitions(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let mut faults = Vec::new();
     let rates = &plan.timed;
     let node_count = u64::from(plan.fault_targets());
@@ -115,7 +120,7 @@ fn partitions(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
             rates.partition_min_ns.saturating_add(random.exponential(rates.partition_mean_ns));
         let for_ns = for_ns.clamp(1, TIME_MAX_NS);
         let drop_inflight = rates.partition_drops && random.one_in(1, 2);
-        let Some(shape) = draw_shape(node_count, random) else { continue };
+        let Some(shape) = sample_shape(node_count, random) else { continue };
         if at_ns >= last_fault_ns(plan) {
             break;
         }
@@ -124,7 +129,8 @@ fn partitions(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
         match shape {
             Shape::Cut(shape, links) => {
                 let shape = shape.to_owned();
-                faults.push((at_ns, Fault::Cut { shape, links, for_ns, drop_inflight }));
+                let partition = Fault::Cut { shape, links, for_ns, drop_inflight };
+                faults.push(Injection::new(at_ns, partition));
             }
             Shape::Swizzle(nodes) => {
                 faults.extend(swizzle(&nodes, node_count, at_ns, for_ns, drop_inflight, random));
@@ -142,20 +148,18 @@ fn swizzle(
     for_ns: Ns,
     drop_inflight: bool,
     random: &mut Stream,
-) -> Vec<(Ns, Fault)> {
+) -> Vec<Injection> {
     let step = for_ns / (2 * nodes.len() as u64);
-    let mut cuts = Vec::new();
+    let mut faults = Vec::new();
     for (i, node) in (0..).zip(nodes) {
         let starts_at = at_ns.saturating_add(i * step);
-        // Each cut has a non-zero duration and ends within the overall period.
+        // Each partition has a non-zero duration and ends within the overall period.
         let for_ns = random.between(step.max(1), (for_ns - i * step).max(step).max(1));
         let links = isolate(*node, node_count);
-        cuts.push((
-            starts_at,
-            Fault::Cut { shape: "swizzle".to_owned(), links, for_ns, drop_inflight },
-        ));
+        let partition = Fault::Cut { shape: "swizzle".to_owned(), links, for_ns, drop_inflight };
+        faults.push(Injection::new(starts_at, partition));
     }
-    cuts
+    faults
 }
 
 /// The time until which each node is down, used to limit concurrent crashes.
@@ -217,7 +221,7 @@ impl CrashKind {
     }
 }
 
-fn crashes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn crashes(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let mut budget = CrashBudget::new(plan);
     let rates = &plan.timed;
     let node_count = u64::from(plan.fault_targets());
@@ -228,11 +232,14 @@ fn crashes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
         // If the plan allows both kills and power losses, the compound kinds use either with equal
         // probability.
         let is_power_loss = rates.power_loss && (!rates.kill || random.one_in(1, 2));
-        let down_ns = draw_down(plan, random);
+        let crash: fn(u64, Ns) -> Fault = if is_power_loss { power_loss } else { kill };
+
+        // Every kind takes all of these samples, whether or not it uses them.
+        let down_ns = sample_downtime(plan, random);
         let again_ns = random.log_uniform(plan.knobs.election_ns / 100, plan.knobs.election_ns);
         let node = budget.pick(at, random);
-        let again_down_ns = draw_down(plan, random);
-        let downs: Vec<Ns> = (0..node_count).map(|_| draw_down(plan, random)).collect();
+        let again_down_ns = sample_downtime(plan, random);
+        let downs: Vec<Ns> = (0..node_count).map(|_| sample_downtime(plan, random)).collect();
 
         match (kind, node) {
             (CrashKind::WholeCluster, _) if budget.may_crash(node_count as usize, at) => {
@@ -240,11 +247,11 @@ fn crashes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
                 for (node, down_ns) in nodes.iter().zip(&downs) {
                     budget.mark_down(*node, at.saturating_add(*down_ns));
                     if !is_power_loss {
-                        faults.push((at, kill(*node, *down_ns, 0)));
+                        faults.push(Injection::new(at, kill(*node, *down_ns)));
                     }
                 }
                 if is_power_loss {
-                    faults.push((at, Fault::PowerLoss { nodes, down_ns: downs }));
+                    faults.push(Injection::new(at, Fault::PowerLoss { nodes, down_ns: downs }));
                 }
             }
             (CrashKind::Rolling, _) if budget.may_crash(1, at) && budget.down(at) == 0 => {
@@ -256,21 +263,29 @@ fn crashes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
                     if at >= last_fault_ns(plan) {
                         break;
                     }
-                    faults.push((at, crash(is_power_loss, node, down_ns, 0)));
+                    faults.push(Injection::new(at, crash(node, down_ns)));
                     budget.mark_down(node, at.saturating_add(down_ns));
                     at = at.saturating_add(down_ns).saturating_add(plan.knobs.election_ns);
                 }
             }
             (CrashKind::DuringRecovery, Some(node)) if budget.may_crash(1, at) => {
                 let again_at = at.saturating_add(down_ns).saturating_add(again_ns);
-                faults.push((at, crash(is_power_loss, node, down_ns, again_ns)));
                 if is_power_loss {
-                    faults.push((again_at, crash(true, node, again_down_ns, 0)));
+                    faults.push(Injection::new(at, power_loss(node, down_ns)));
+                    faults.push(Injection::new(again_at, power_loss(node, again_down_ns)));
+                } else {
+                    let double_kill = Fault::Kill { node, down_ns, again_after_ns: again_ns };
+                    faults.push(Injection::new(at, double_kill));
                 }
                 budget.mark_down(node, again_at.saturating_add(again_down_ns.max(down_ns)));
             }
             (CrashKind::Kill | CrashKind::PowerLoss, Some(node)) if budget.may_crash(1, at) => {
-                faults.push((at, crash(kind == CrashKind::PowerLoss, node, down_ns, 0)));
+                let fault = if kind == CrashKind::PowerLoss {
+                    power_loss(node, down_ns)
+                } else {
+                    kill(node, down_ns)
+                };
+                faults.push(Injection::new(at, fault));
                 budget.mark_down(node, at.saturating_add(down_ns));
             }
             _ => {}
@@ -279,28 +294,23 @@ fn crashes(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
     faults
 }
 
-/// Returns the crash of one node. Only a kill can be repeated after `again_after_ns`.
-fn crash(is_power_loss: bool, node: u64, down_ns: Ns, again_after_ns: Ns) -> Fault {
-    if is_power_loss {
-        Fault::PowerLoss { nodes: vec![node], down_ns: vec![down_ns] }
-    } else {
-        kill(node, down_ns, again_after_ns)
-    }
+fn power_loss(node: u64, down_ns: Ns) -> Fault {
+    Fault::PowerLoss { nodes: vec![node], down_ns: vec![down_ns] }
 }
 
-fn kill(node: u64, down_ns: Ns, again_after_ns: Ns) -> Fault {
-    Fault::Kill { node, down_ns, again_after_ns }
+fn kill(node: u64, down_ns: Ns) -> Fault {
+    Fault::Kill { node, down_ns, again_after_ns: 0 }
 }
 
 /// Samples a downtime: 0 in 30% of cases, and otherwise log-uniform from a tenth of an election
 /// timeout up to the plan's maximum.
-fn draw_down(plan: &Plan, random: &mut Stream) -> Ns {
+fn sample_downtime(plan: &Plan, random: &mut Stream) -> Ns {
     let is_instant = random.one_in(30, 100);
     let down = random.log_uniform(plan.knobs.election_ns / 10, plan.timed.down_max_ns);
     if is_instant { 0 } else { down }
 }
 
-fn cluster_power(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn cluster_power(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let node_count = u64::from(plan.fault_targets());
     let nodes: Vec<u64> = (1..=node_count).collect();
@@ -311,12 +321,12 @@ fn cluster_power(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
         // timeouts.
         let outage_ns = random.log_uniform(election_ns / 10, 5 * election_ns);
         let down_ns = nodes.iter().map(|_| outage_ns + random.below(2 * election_ns)).collect();
-        faults.push((at, Fault::PowerLoss { nodes: nodes.clone(), down_ns }));
+        faults.push(Injection::new(at, Fault::PowerLoss { nodes: nodes.clone(), down_ns }));
     }
     faults
 }
 
-fn clogs(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn clogs(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let node_count = u64::from(plan.fault_targets());
     let links = node_count * (node_count - 1);
     if links == 0 || plan.timed.clog_gap_ns == 0 {
@@ -332,21 +342,22 @@ fn clogs(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
         let from = random.between(1, node_count);
         let to = 1 + (from + random.below(node_count - 1)) % node_count;
         let for_ns = random.exponential(plan.timed.clog_mean_ns).clamp(1, TIME_MAX_NS);
-        faults.push((at, Fault::Clog { from, to, for_ns, capacity: plan.timed.clog_capacity }));
+        let capacity = plan.timed.clog_capacity;
+        faults.push(Injection::new(at, Fault::Clog { from, to, for_ns, capacity }));
     }
     faults
 }
 
-fn lost_disks(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn lost_disks(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let mut faults = Vec::new();
     for at in times(plan, plan.replace.gap_ns, random) {
         let node = random.between(1, u64::from(plan.fault_targets()));
-        faults.push((at, Fault::LoseDisk { node }));
+        faults.push(Injection::new(at, Fault::LoseDisk { node }));
     }
     faults
 }
 
-fn lost_majority(plan: &Plan, random: &mut Stream) -> Option<(Ns, Fault)> {
+fn lost_majority(plan: &Plan, random: &mut Stream) -> Option<Injection> {
     let at = *times(plan, plan.recovery.gap_ns, random).first()?;
     let election_ns = plan.knobs.election_ns;
     let voters = u64::from(plan.voters);
@@ -363,17 +374,18 @@ fn lost_majority(plan: &Plan, random: &mut Stream) -> Option<(Ns, Fault)> {
     let plan_after_ns = random.log_uniform(election_ns / 2, 12 * election_ns);
     let back_after_ns = random.log_uniform(election_ns / 10, 12 * election_ns);
     let back_after_ns = if random.one_in(1, 4) { 0 } else { back_after_ns };
-    (voters > 1).then_some((at, Fault::LoseMajority { nodes, alive, plan_after_ns, back_after_ns }))
+    let fault = Fault::LoseMajority { nodes, alive, plan_after_ns, back_after_ns };
+    (voters > 1).then_some(Injection::new(at, fault))
 }
 
-fn pauses(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+fn pauses(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let node_count = u64::from(plan.fault_targets());
 
     let mut faults = Vec::new();
     for at in times(plan, plan.timed.pause_gap_ns, random) {
         let node = random.between(1, node_count);
         let for_ns = random.log_uniform(plan.knobs.election_ns / 2, plan.timed.pause_max_ns);
-        faults.push((at, Fault::Pause { node, for_ns }));
+        faults.push(Injection::new(at, Fault::Pause { node, for_ns }));
     }
     faults
 }
@@ -499,7 +511,7 @@ mod tests {
             let mut reduced = full.clone();
             reduced.without(&[Axis::Partition]);
             let others = |plan: Plan| -> Vec<(Ns, Fault)> {
-                draw_faults(&plan, seed)
+                sample_faults(&plan, seed)
                     .into_iter()
                     .filter(|fault| !matches!(fault.fault, Fault::Cut { .. }))
                     .map(|fault| (fault.at_ns, fault.fault))

@@ -10,10 +10,12 @@ use crate::{
     random::stream::Stream,
     schedule::{
         Fault,
-        generate::timed::{last_fault_ns, times},
+        generate::{
+            injection::Injection,
+            timed::{last_fault_ns, times},
+        },
         plan::Plan,
     },
-    units::Ns,
 };
 
 /// The kinds of rollout, as indexes into their weights. The fourth kind downgrades one node.
@@ -22,7 +24,7 @@ const ALL_DOWN: usize = 1;
 const ONE_UP: usize = 2;
 
 /// Generates the upgrades and downgrades of nodes' protocol versions, with their times.
-pub(super) fn levels(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
+pub(super) fn levels(plan: &Plan, random: &mut Stream) -> Vec<Injection> {
     let election_ns = plan.knobs.election_ns;
     let mut faults = Vec::new();
     for at in times(plan, plan.versions.gap_ns, random) {
@@ -45,7 +47,7 @@ pub(super) fn levels(plan: &Plan, random: &mut Stream) -> Vec<(Ns, Fault)> {
             if at >= last_fault_ns(plan) {
                 break;
             }
-            faults.push((at, Fault::Relevel { node, level, down_ns, hostile }));
+            faults.push(Injection::new(at, Fault::Relevel { node, level, down_ns, hostile }));
             at = at.saturating_add(down_ns).saturating_add(pause);
         }
     }
@@ -68,12 +70,13 @@ mod tests {
         let mut hostile = 0;
         for seed in 0..200 {
             let plan = swarm::plan_with("default", seed, &choice).unwrap();
-            let drawn = levels(&plan, &mut Stream::new(seed, Purpose::VERSIONS));
-            for (at, fault) in drawn {
+            let faults = levels(&plan, &mut Stream::new(seed, Purpose::VERSIONS));
+            for Injection { at_ns, fault } in faults {
                 let Fault::Relevel { node, level, hostile: is_hostile, .. } = fault else {
                     panic!("{fault:?}")
                 };
-                assert!(at < plan.chaos_ns && (1..=u64::from(plan.nodes())).contains(&node));
+                assert!(at_ns < plan.chaos_ns);
+                assert!((1..=u64::from(plan.nodes())).contains(&node));
                 assert!(plan.versions.hostile || !is_hostile);
 
                 up += u32::from(level == Options::LEVEL_MAX);
@@ -89,8 +92,8 @@ mod tests {
     fn a_plan_without_the_axis_has_none() {
         for seed in 0..200 {
             let plan = swarm::plan("default", seed).unwrap();
-            let drawn = levels(&plan, &mut Stream::new(seed, Purpose::VERSIONS));
-            assert!(drawn.is_empty() || plan.has(Axis::MixedVersions), "seed {seed}");
+            let faults = levels(&plan, &mut Stream::new(seed, Purpose::VERSIONS));
+            assert!(faults.is_empty() || plan.has(Axis::MixedVersions), "seed {seed}");
         }
     }
 }
