@@ -14,7 +14,7 @@ pub(crate) enum Note<'a> {
     /// A node sends a message about the log indexes `first` to `last`.
     Send { kind: &'a str, first: u64, last: u64, to: u64 },
     /// A node issues a disk write. `hard` is the term and vote in the write, if it has them.
-    Persist { hard: Option<(u64, u64)> },
+    Persist { hard: Option<TermAndVote> },
     /// A node passes entries to its state machine.
     Apply { first: u64, last: u64 },
     /// A node has stopped.
@@ -55,6 +55,14 @@ pub(crate) enum Note<'a> {
     Ignored,
     /// Any other sentence.
     Other,
+}
+
+/// The hard state in a disk write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TermAndVote {
+    pub(crate) term: u64,
+    /// The candidate that the node has voted for in `term`, if any.
+    pub(crate) vote: Option<u64>,
 }
 
 /// A step of a client operation.
@@ -113,7 +121,7 @@ impl<'a> Note<'a> {
                 last: last.parse().ok()?,
                 to: node_id(to)?,
             },
-            ["persist", ..] => Self::Persist { hard: term_and_vote(text) },
+            ["persist", ..] => Self::Persist { hard: TermAndVote::parse(text) },
             ["apply", first, "to", last] => {
                 Self::Apply { first: first.parse().ok()?, last: last.parse().ok()? }
             }
@@ -125,9 +133,10 @@ impl<'a> Note<'a> {
                 Self::Ignored
             }
 
-            [first, ..] if first.ends_with(')') || first.contains('(') || text.ends_with('}') => {
-                Self::LayerEvent
-            }
+            // A layer event has no fixed first word. It is tested after the notes above, because
+            // some of them contain `Debug` output too. It is tested before the faults, because
+            // several of their patterns accept any first word, and so could match inside an event.
+            [first, ..] if is_debug_output(first, text) => Self::LayerEvent,
             _ => Self::parse_fault(text, &words).unwrap_or(Self::Other),
         })
     }
@@ -154,6 +163,21 @@ impl<'a> Note<'a> {
             ["the", "machine", "fails", "at", index] => Self::ApplyFailed { index },
             ["the", "install", "of", index, "fails"] => Self::InstallFailed { index },
             _ => return None,
+        })
+    }
+}
+
+impl TermAndVote {
+    /// Extracts the hard state from a note about a disk write, which has it in `Debug` form:
+    /// `persist #1 0 to 0 Some(HardRecord { term: Term(1), vote: Some(NodeId(2)), .. })`.
+    fn parse(text: &str) -> Option<Self> {
+        if !text.contains("Some(HardRecord") {
+            return None;
+        }
+
+        Some(Self {
+            term: number_after(text, "term: Term(").unwrap_or(0),
+            vote: number_after(text, "vote: Some(NodeId("),
         })
     }
 }
@@ -190,9 +214,11 @@ pub(crate) fn for_main_group(inner: &str) -> String {
     }
 }
 
-// Several kinds of note can report each of the following facts.
+// Several kinds of note can report each of the following facts, so these functions take the text
+// instead of a `Note`.
 
-/// Returns the node that has lost all its data, if `text` reports that.
+/// Returns the node that has lost all its data, if `text` reports that, as in
+/// `runtime: n2 has lost its data` or `the disk of n2 is emptied`.
 pub(crate) fn wiped_node(text: &str) -> Option<u64> {
     let words: Vec<&str> = text.split(' ').collect();
     match words[..] {
@@ -203,29 +229,40 @@ pub(crate) fn wiped_node(text: &str) -> Option<u64> {
     }
 }
 
-/// Returns whether `text` reports a restore or a forced recovery.
+/// Returns whether `text` reports a restore (`a new cluster starts from the backup up to index 9`)
+/// or a forced recovery (`n2 goes on with what it has up to 3/9`).
 pub(crate) fn rewrites_history(text: &str) -> bool {
     text.contains("a new cluster starts") || text.contains("goes on with")
 }
 
+/// Returns whether `text` reports that a fault could not be injected, as in
+/// `there is no leader, so nothing happens`.
 pub(crate) fn reports_skipped_fault(text: &str) -> bool {
     text.ends_with("so nothing happens")
 }
 
+/// Returns whether `text` names a client session, such as `session 3`.
 pub(crate) fn mentions_session(text: &str) -> bool {
     text.contains("session ")
 }
 
-/// Returns whether `text` lists the members of any group.
+/// Returns whether `text` lists the members of any group, as in `log: n1: the members are ...`.
 pub(crate) fn lists_members(text: &str) -> bool {
     text.contains(": the members are")
 }
 
-/// Returns whether a `line` in the log of `server` reports its role or the members of the main
-/// group.
+/// Returns whether a `line` in the log of `server` reports its role (`n1 is leader in term 2`) or
+/// the members of the main group (`the members are ...`).
 pub(crate) fn logs_role_or_members(server: &str, line: &str) -> bool {
     let is_role = line.starts_with(&format!("{server} is ")) && line.contains(" in term ");
     is_role || line.starts_with("the members are")
+}
+
+/// Returns whether `text` looks like the `Debug` output of an enum: a tuple variant such as
+/// `LimitsSet(LogIndex(4))`, or a struct variant such as `Missing { .. }`.
+fn is_debug_output(first_word: &str, text: &str) -> bool {
+    let is_tuple_variant = first_word.contains('(') || first_word.ends_with(')');
+    is_tuple_variant || text.ends_with('}')
 }
 
 fn skip_words(text: &str, count: usize) -> &str {
@@ -236,17 +273,6 @@ fn node_id(name: &str) -> Option<u64> {
     name.strip_prefix('n')?.parse().ok()
 }
 
-/// Returns the term and the vote, which is 0 for none, in a note about a disk write.
-fn term_and_vote(text: &str) -> Option<(u64, u64)> {
-    if !text.contains("Some(HardRecord") {
-        return None;
-    }
-
-    let term = number_after(text, "term: Term(").unwrap_or(0);
-    let vote = number_after(text, "vote: Some(NodeId(").unwrap_or(0);
-    Some((term, vote))
-}
-
 fn number_after(text: &str, prefix: &str) -> Option<u64> {
     let (_, rest) = text.split_once(prefix)?;
     rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
@@ -254,7 +280,7 @@ fn number_after(text: &str, prefix: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Note, OperationStep};
+    use super::{Note, OperationStep, TermAndVote};
 
     #[test]
     fn stored_notes_are_classified() {
@@ -270,5 +296,58 @@ mod tests {
         ] {
             assert_eq!(Note::of(text), note);
         }
+    }
+
+    #[test]
+    fn notes_about_faults_and_operators_are_classified() {
+        for (text, note) in [
+            (
+                "an operator asks for Remove { member: 2 }: true",
+                Note::OperatorRequest { request: "Remove { member: 2 }", is_accepted: true },
+            ),
+            (
+                "Kill strikes n1 at the moment Elected",
+                Note::Strike { strike: "Kill", node: "n1", moment: "Elected" },
+            ),
+            (
+                "n2 has lost its disk; its next life is 3",
+                Note::DiskLost { node: "n2", incarnation: "3" },
+            ),
+            ("n2 goes from level 1 to 2", Note::LevelChanged { node: "n2", old: "1", new: "2" }),
+            (
+                "n2 goes on with what it has up to 3/9",
+                Note::ForcedRecovery { node: "n2", last: "3/9" },
+            ),
+            ("no plan: no survivor", Note::NoRecoveryPlan { why: "no survivor" }),
+            ("nobody is left to go on; the lost are repaired", Note::NoSurvivor),
+            ("the machine fails at 7", Note::ApplyFailed { index: "7" }),
+            ("the install of 7 fails", Note::InstallFailed { index: "7" }),
+        ] {
+            assert_eq!(Note::of(text), note);
+        }
+    }
+
+    #[test]
+    fn a_write_reveals_its_term_and_vote() {
+        for (record, hard) in [
+            ("None", None),
+            (
+                "Some(HardRecord { term: Term(3), vote: None })",
+                Some(TermAndVote { term: 3, vote: None }),
+            ),
+            (
+                "Some(HardRecord { term: Term(3), vote: Some(NodeId(2)) })",
+                Some(TermAndVote { term: 3, vote: Some(2) }),
+            ),
+        ] {
+            let text = format!("persist #1 0 to 0 {record}");
+            assert_eq!(Note::of(&text), Note::Persist { hard });
+        }
+    }
+
+    #[test]
+    fn other_debug_output_is_a_layer_event() {
+        assert_eq!(Note::of("LimitsSet(LogIndex(4))"), Note::LayerEvent);
+        assert_eq!(Note::of("Missing { session: SessionId(1) }"), Note::LayerEvent);
     }
 }

@@ -92,16 +92,30 @@ fn json_words(value: &Value) -> String {
     }
 }
 
-/// Returns the name and both values of each field in which two `Debug` outputs differ.
-pub(crate) fn differences(left: &str, right: &str) -> Vec<(String, String, String)> {
+/// A field in which two `Debug` outputs differ, in words.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Difference {
+    pub(crate) field: String,
+    pub(crate) left: String,
+    pub(crate) right: String,
+}
+
+/// Returns the named fields in which two `Debug` outputs differ.
+pub(crate) fn differences(left: &str, right: &str) -> Vec<Difference> {
     let Some(left) = Tree::parse(left) else { return Vec::new() };
     let Some(right) = Tree::parse(right) else { return Vec::new() };
 
-    let pairs = left.parts.iter().zip(&right.parts);
-    pairs
-        .filter(|(a, b)| a != b && a.0 == b.0 && !a.0.is_empty())
-        .map(|((name, a), (_, b))| (field_name(name), a.value_of(name), b.value_of(name)))
-        .collect()
+    let mut found = Vec::new();
+    for ((name, left), (right_name, right)) in left.parts.iter().zip(&right.parts) {
+        if !name.is_empty() && name == right_name && left != right {
+            found.push(Difference {
+                field: field_name(name),
+                left: left.value_of(name),
+                right: right.value_of(name),
+            });
+        }
+    }
+    found
 }
 
 /// Converts camel case to lowercase words, for example `PowerLoss` to `power loss`.
@@ -230,7 +244,7 @@ impl<'a> Tree<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::{differences, text};
+    use super::{Difference, differences, text};
 
     #[test]
     fn debug_output_becomes_words_and_prose_stays() {
@@ -250,6 +264,8 @@ mod tests {
             "Parts { voters: [NodeId(1)], lease: true, old: [] } of 3",
             "Parts { voters: [NodeId(1)], lease: true, old: [NodeId(2)] } of 3",
         );
-        assert_eq!(found, [("old".to_owned(), "none".to_owned(), "n2".to_owned())]);
+        let expected =
+            Difference { field: "old".to_owned(), left: "none".to_owned(), right: "n2".to_owned() };
+        assert_eq!(found, [expected]);
     }
 }

@@ -42,6 +42,21 @@ const LAST_EVENT_MAX: usize = 12;
 /// The maximum number of actions that show how unfinished work began.
 const BEGINNING_MAX: usize = 3;
 
+/// How much one action matters to the focus, before it is compared with similar actions.
+struct Relevance {
+    /// The weight on a scale from 0 to 100.
+    weight: u32,
+    /// Whether the action involves an entry, operation or object that the focus names.
+    is_named: bool,
+}
+
+/// The final weight of the action at index `at`. Of two equal weights, the later action ranks higher.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    weight: u32,
+    at: usize,
+}
+
 /// The criteria by which actions are chosen.
 pub(super) struct Criteria<'a> {
     pub(super) focus: &'a Focus,
@@ -66,17 +81,17 @@ impl Criteria<'_> {
             Detail::Short => (RELEVANT, 24),
         };
 
-        let mut weighed = self.weigh(actions, first_flaw.is_some());
-        weighed.retain(|(weight, _)| *weight >= min_weight);
-        weighed.sort_by(|a, b| b.cmp(a));
-        weighed.truncate(max_actions);
+        let mut ranks = self.rank(actions, first_flaw.is_some());
+        ranks.retain(|rank| rank.weight >= min_weight);
+        ranks.sort_by(|a, b| b.cmp(a));
+        ranks.truncate(max_actions);
         if let Some(at) = first_flaw {
-            weighed.push((u32::MAX, at));
+            ranks.push(Rank { weight: u32::MAX, at });
         }
 
-        let mut chosen: BTreeSet<usize> = weighed.iter().map(|(_, at)| *at).collect();
-        let important = weighed.iter().filter(|(weight, _)| *weight >= WITH_TRIGGER);
-        chosen.extend(important.flat_map(|(_, at)| triggers(actions, *at)));
+        let mut chosen: BTreeSet<usize> = ranks.iter().map(|rank| rank.at).collect();
+        let important = ranks.iter().filter(|rank| rank.weight >= WITH_TRIGGER);
+        chosen.extend(important.flat_map(|rank| triggers(actions, rank.at)));
         chosen.extend((0..actions.len()).filter(|at| actions[*at].kind == Kind::Caption));
         if first_flaw.is_none() {
             chosen.extend(self.last_steps(actions));
@@ -128,7 +143,7 @@ impl Criteria<'_> {
         let is_retry = action.operation.is_some() && action.has_node();
 
         match action.kind {
-            _ if is_retry || stall.is_leaderless && action.kind == Kind::Client => Some(0),
+            _ if is_retry || (stall.is_leaderless && action.kind == Kind::Client) => Some(0),
             // One round of the failing elections is shown in full, and the outage summarizes the others.
             Kind::Vote | Kind::Campaign | Kind::Bookkeeping | Kind::Delayed
                 if stall.is_leaderless =>
@@ -162,7 +177,7 @@ impl Criteria<'_> {
             && let Some(n) = self.focus.nodes.first()
         {
             let is_part = |action: &Action| {
-                action.topic == Topic::Election && action.kind != Kind::Bookkeeping
+                (action.topic == Topic::Election && action.kind != Kind::Bookkeeping)
                     || action.kind == Kind::Delayed
             };
             let mut shapes = BTreeSet::new();
@@ -175,15 +190,15 @@ impl Criteria<'_> {
         steps
     }
 
-    /// Returns the weight and index of each action. `has_flaw` is whether a step is known to be
+    /// Returns the rank of each action. `has_flaw` is whether a step is known to be
     /// wrong, so that the circumstances of the failure matter less.
-    fn weigh(&self, actions: &[Action], has_flaw: bool) -> Vec<(u32, usize)> {
+    fn rank(&self, actions: &[Action], has_flaw: bool) -> Vec<Rank> {
         let few_faults =
             actions.iter().filter(|action| action.kind == Kind::Fault).count() <= FEW_FAULTS;
         let mut similar: BTreeMap<(u64, u64, String), u32> = BTreeMap::new();
-        let mut weighed = Vec::new();
+        let mut ranks = Vec::new();
         for (at, action) in actions.iter().enumerate().rev() {
-            let (mut weight, is_named) = self.weight(action, few_faults);
+            let Relevance { mut weight, is_named } = self.relevance(action, few_faults);
             if weight > 0 && !has_flaw {
                 weight = self.weight_in_stall(action, few_faults).unwrap_or(weight);
             }
@@ -212,14 +227,12 @@ impl Criteria<'_> {
                     weight += (at * RECENCY / actions.len()) as u32;
                 }
             }
-            weighed.push((weight, at));
+            ranks.push(Rank { weight, at });
         }
-        weighed
+        ranks
     }
 
-    /// Returns the relevance of an action on a scale from 0 to 100, and whether it involves a named
-    /// entry, operation or object.
-    fn weight(&self, action: &Action, few_faults: bool) -> (u32, bool) {
+    fn relevance(&self, action: &Action, few_faults: bool) -> Relevance {
         let focus = self.focus;
         let either = |matters: bool, yes: u32, no: u32| if matters { yes } else { no };
         let is_own = |n: &u64| focus.nodes.contains(n);
@@ -245,7 +258,7 @@ impl Criteria<'_> {
             && !focus.has_group_of(action);
 
         let weight = match action.kind {
-            _ if action.flaw.is_some() => either(entry || term && node, 95, 60),
+            _ if action.flaw.is_some() => either(entry || (term && node), 95, 60),
             Kind::Fault | Kind::Heal | Kind::Restart if is_elsewhere && few_faults => 70,
             _ if is_elsewhere => 0,
             _ if operation => 83,
@@ -300,7 +313,7 @@ impl Criteria<'_> {
             Kind::Start => 7,
             Kind::Input | Kind::Output | Kind::Send | Kind::Cause | Kind::Caption => 0,
         };
-        (weight, entry || operation || object)
+        Relevance { weight, is_named: entry || operation || object }
     }
 }
 

@@ -12,17 +12,30 @@ const PROBE: &str = "the simulator's probe client";
 /// The value that the probe client writes.
 const PROBE_VALUE: u64 = 1 << 62;
 
+/// An operation that a client has started.
+struct Started {
+    client: u64,
+    /// The index among the client's scheduled operations, if known.
+    position: Option<usize>,
+}
+
+/// The call of an operation, as the evidence of a trace states it.
+struct StatedCall {
+    call: Call,
+    /// Whether the probe client made the call.
+    is_probe: bool,
+}
+
 /// The progress of each client through its scheduled operations.
 pub(super) struct Clients<'a> {
     planned: BTreeMap<u64, Vec<&'a ClientOp>>,
-    /// For each started operation, its client and, if known, its index among that client's
-    /// scheduled operations.
-    started: BTreeMap<u64, (u64, Option<usize>)>,
+    /// The started operations, by their numbers.
+    started: BTreeMap<u64, Started>,
     /// The index of each client's next scheduled operation, or `None` once that is unknown.
     next: BTreeMap<u64, Option<usize>>,
-    /// The call of each operation, and whether the probe client made it. Only a trace with evidence
-    /// has these. Counting operations goes wrong if a script or explicit steps start them.
-    calls: BTreeMap<u64, (Call, bool)>,
+    /// The call of each operation. Only a trace with evidence has these. Counting operations goes
+    /// wrong if a script or explicit steps start them.
+    calls: BTreeMap<u64, StatedCall>,
     /// The node that accepted each operation, or `None` if several did and any of them may respond.
     accepted: BTreeMap<u64, Option<u64>>,
     /// The operations that the simulator issues after healing: one write, and then a read of every
@@ -89,12 +102,12 @@ impl<'a> Clients<'a> {
 
     /// Records the call that `op` makes.
     pub(super) fn identify(&mut self, op: u64, call: &Call, is_probe: bool) {
-        self.calls.insert(op, (call.clone(), is_probe));
+        self.calls.insert(op, StatedCall { call: call.clone(), is_probe });
     }
 
     pub(super) fn begin(&mut self, client: u64, op: u64) {
         let next = self.next.entry(client).or_insert(Some(0));
-        self.started.insert(op, (client, *next));
+        self.started.insert(op, Started { client, position: *next });
         self.completed_at_start.insert(op, self.highest_completed);
         *next = next.map(|next| next + 1);
     }
@@ -102,7 +115,7 @@ impl<'a> Clients<'a> {
     /// Records that `op` was rejected, so that its client retries the same scheduled operation
     /// under a new number.
     pub(super) fn reject(&mut self, op: u64) {
-        if let Some((client, position)) = self.started.get(&op) {
+        if let Some(Started { client, position }) = self.started.get(&op) {
             self.next.insert(*client, *position);
         }
     }
@@ -110,24 +123,24 @@ impl<'a> Clients<'a> {
     /// Records that the outcome of `op` is unknown. The client may or may not retry, so its later
     /// operations cannot be identified.
     pub(super) fn time_out(&mut self, op: u64) {
-        if let Some((client, _)) = self.started.get(&op) {
+        if let Some(Started { client, .. }) = self.started.get(&op) {
             self.next.insert(*client, None);
         }
     }
 
     pub(super) fn planned(&self, op: u64) -> Option<&'a ClientOp> {
-        let (client, position) = self.started.get(&op)?;
+        let Started { client, position } = self.started.get(&op)?;
         let mut later = self.planned.get(client)?.iter().skip((*position)?).copied();
         // Explicit steps may skip operations.
-        later.find(|planned| self.calls.get(&op).is_none_or(|(call, _)| planned.call == *call))
+        later.find(|planned| self.calls.get(&op).is_none_or(|stated| planned.call == stated.call))
     }
 
     /// Describes an operation, for example `client 0 writes 5 to key 1 (operation 7)`.
     pub(super) fn describe_operation(&self, op: u64) -> String {
-        let Some((client, position)) = self.started.get(&op) else {
+        let Some(Started { client, position }) = self.started.get(&op) else {
             return format!("operation {op}");
         };
-        if let Some((call, is_probe)) = self.calls.get(&op) {
+        if let Some(StatedCall { call, is_probe }) = self.calls.get(&op) {
             let caller = if *is_probe { PROBE.to_owned() } else { format!("client {client}") };
             return format!("{caller} {} (operation {op})", words::call(call));
         }

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     explain::evidence::{Evidence, Inherited},
     outcome::Line,
-    trace::note::{self, Note},
+    trace::note::{self, Note, TermAndVote},
     units::Ns,
 };
 
@@ -45,14 +45,22 @@ pub struct NodeNow {
     /// The durable term and vote.
     pub disk: (u64, u64),
     /// The writes in flight, oldest first, each with the term and vote that it persists, if any.
-    writes: VecDeque<Option<(u64, u64)>>,
+    writes: VecDeque<Option<TermAndVote>>,
 }
 
 impl NodeNow {
-    /// Returns whether a write in flight persists this term and vote.
-    pub(super) fn is_writing(&self, hard: (u64, u64)) -> bool {
-        self.writes.contains(&Some(hard))
+    /// Returns whether a write in flight persists a vote for `candidate` in `term`.
+    pub(super) fn is_writing_vote(&self, term: u64, candidate: u64) -> bool {
+        self.writes.contains(&Some(TermAndVote { term, vote: Some(candidate) }))
     }
+}
+
+/// The vote of `voter` for `candidate` in `term`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Vote {
+    pub(super) voter: u64,
+    pub(super) term: u64,
+    pub(super) candidate: u64,
 }
 
 /// A message that has been sent.
@@ -84,8 +92,7 @@ pub struct Cluster {
     sent: BTreeMap<MessageKey, VecDeque<SentMessage>>,
     /// The entries recently delivered to each node.
     arrived: BTreeMap<u64, ReceivedEntries>,
-    /// The votes that have been sent, as `(voter, term, candidate)`.
-    votes: BTreeSet<(u64, u64, u64)>,
+    votes_sent: BTreeSet<Vote>,
     /// The voters whose votes have been delivered, by candidate and term.
     votes_received: BTreeMap<(u64, u64), BTreeSet<u64>>,
     /// Whether the trace has evidence, which makes guesses about the disks unnecessary.
@@ -126,8 +133,8 @@ impl Cluster {
     /// durable later term also counts.
     #[must_use]
     pub fn is_vote_on_disk(&self, voter: u64, candidate: u64, term: u64) -> bool {
-        let disk = self.node(voter).disk;
-        disk.0 > term || disk == (term, candidate)
+        let (disk_term, disk_vote) = self.node(voter).disk;
+        disk_term > term || (disk_term == term && disk_vote == candidate)
     }
 
     /// Applies `line`, which is at index `position` in the trace. If the event delivers a message,
@@ -184,7 +191,8 @@ impl Cluster {
         let from = number("from");
         let term = number("term");
 
-        if kind == "vote-reply" && self.votes.contains(&(from, term, line.n)) {
+        let vote = Vote { voter: from, term, candidate: line.n };
+        if kind == "vote-reply" && self.votes_sent.contains(&vote) {
             self.votes_received.entry((line.n, term)).or_default().insert(from);
         }
 
@@ -213,7 +221,7 @@ impl Cluster {
         if let Some(hard) = written
             && !self.has_evidence
         {
-            node.disk = hard;
+            node.disk = (hard.term, hard.vote.unwrap_or(0));
         }
     }
 
@@ -262,7 +270,7 @@ impl Cluster {
             Note::Send { kind, first, last, to } => {
                 let Some(own) = self.nodes.get(&n) else { return };
                 if kind == "vote-reply" && own.vote == to {
-                    self.votes.insert((n, own.term, to));
+                    self.votes_sent.insert(Vote { voter: n, term: own.term, candidate: to });
                 }
 
                 let key =

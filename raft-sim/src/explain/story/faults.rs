@@ -31,6 +31,13 @@ pub(crate) struct Effect {
     pub(crate) is_event: bool,
 }
 
+/// A description of a fault, or of one part of it.
+struct Description<'a> {
+    /// The obstacles that `text` covers.
+    spans: Vec<&'a Span>,
+    text: String,
+}
+
 /// Returns the effects of all faults in `lines`, in order. The partitions that the commands of a
 /// script make are left out.
 pub(crate) fn effects(lines: &[Line]) -> Vec<Effect> {
@@ -51,7 +58,7 @@ fn effects_in(lines: &[Line], timeline: &Timeline) -> Vec<Effect> {
     for (position, line) in
         lines.iter().enumerate().filter(|(_, line)| line.rest.contains_key("fault"))
     {
-        for (spans, text) in describe_event(position, line, timeline) {
+        for Description { spans, text } in describe_event(position, line, timeline) {
             described.extend(spans.iter().map(|span| (position, span.obstacle)));
             add(position, line.t, &spans, text, true);
         }
@@ -80,24 +87,27 @@ fn describe_event<'a>(
     position: usize,
     line: &Line,
     timeline: &'a Timeline,
-) -> Vec<(Vec<&'a Span>, String)> {
+) -> Vec<Description<'a>> {
     let plan = words::fault(&line.rest["fault"]);
-    let Some(fault) = obstacles::fault_in(line) else { return vec![(Vec::new(), plan)] };
+    let Some(fault) = obstacles::fault_in(line) else {
+        return vec![Description { spans: Vec::new(), text: plan }];
+    };
     let is_caused = |span: &&Span| is_caused_by(&fault, span.obstacle, span.first == position);
     let spans: Vec<&Span> = timeline.after_event(position, line).filter(is_caused).collect();
 
     match fault {
         _ if spans.is_empty() && is_skipped(&fault, line) => {
-            vec![(spans, format!("a scheduled fault has no effect (planned: {plan})"))]
+            let text = format!("a scheduled fault has no effect (planned: {plan})");
+            vec![Description { spans, text }]
         }
-        _ if spans.is_empty() => vec![(spans, plan)],
+        _ if spans.is_empty() => vec![Description { spans, text: plan }],
         Fault::Kill { .. } => describe_crash(spans, "is killed", "are killed"),
         Fault::PowerLoss { .. } => describe_crash(spans, "loses power", "lose power"),
         _ => {
-            let is_cut = matches!(fault, Fault::Cut { .. });
-            let effect = if is_cut { describe(&spans).concat() } else { plan };
+            let is_partition = matches!(fault, Fault::Cut { .. });
+            let effect = if is_partition { describe(&spans).concat() } else { plan };
             let text = format!("{effect} {}", how_long(line.t, &spans));
-            vec![(spans, text)]
+            vec![Description { spans, text }]
         }
     }
 }
@@ -125,11 +135,7 @@ fn is_skipped(fault: &Fault, line: &Line) -> bool {
     }
 }
 
-fn describe_crash<'a>(
-    spans: Vec<&'a Span>,
-    singular: &str,
-    plural: &str,
-) -> Vec<(Vec<&'a Span>, String)> {
+fn describe_crash<'a>(spans: Vec<&'a Span>, singular: &str, plural: &str) -> Vec<Description<'a>> {
     let mut by_restart: BTreeMap<Ns, Vec<&Span>> = BTreeMap::new();
     for span in spans {
         by_restart.entry(span.until).or_default().push(span);
@@ -146,7 +152,7 @@ fn describe_crash<'a>(
         } else {
             "and restart immediately".to_owned()
         };
-        (spans, format!("{} {verb} {duration}", words::nodes(&nodes)))
+        Description { spans, text: format!("{} {verb} {duration}", words::nodes(&nodes)) }
     };
     by_restart.into_values().map(describe).collect()
 }

@@ -5,7 +5,7 @@
 //! of them stays silent if the trace does not reveal enough.
 
 use super::{
-    cluster::{Cluster, NodeNow},
+    cluster::{Cluster, NodeNow, Vote},
     knowledge::Knowledge,
     logs, words,
 };
@@ -66,7 +66,7 @@ impl Step<'_> {
     fn is_enough(&self, nodes: &[u64]) -> bool {
         let before = self.voters_before;
         is_majority(&self.known.voters(self.n), nodes)
-            || !before.is_empty() && is_majority(before, nodes)
+            || (!before.is_empty() && is_majority(before, nodes))
     }
 
     /// Returns the other node that still leads the node's term, if the step can be checked.
@@ -84,7 +84,8 @@ impl Step<'_> {
 
     /// Checks a vote for another node.
     pub(super) fn vote(&self) -> Option<Flaw> {
-        let theirs = *self.known.candidacies.get(&(self.n, self.now.vote, self.now.term))?;
+        let vote = Vote { voter: self.n, term: self.now.term, candidate: self.now.vote };
+        let theirs = *self.known.candidacies.get(&vote)?;
         let own = logs::end(&self.before.log);
         if theirs >= own || !self.is_checkable() {
             return None;
@@ -132,7 +133,7 @@ impl Step<'_> {
             None
         } else if self.is_enough(&votes) {
             let clause = format!(", although the vote of {} is not yet durable", names(&pending));
-            let is_unwritten = pending.contains(&n) && !self.now.is_writing((term, n));
+            let is_unwritten = pending.contains(&n) && !self.now.is_writing_vote(term, n);
             flaw(
                 if is_unwritten { "request-without-write" } else { "win-with-unpersisted-vote" },
                 clause,
@@ -267,7 +268,7 @@ pub(super) fn claim(
             return None;
         }
 
-        let (name, why) = if node.is_writing((message.term, candidate)) {
+        let (name, why) = if node.is_writing_vote(message.term, candidate) {
             (if_writing, "the write is still in flight")
         } else {
             (if_unwritten, "no write contains it")
@@ -276,7 +277,7 @@ pub(super) fn claim(
     };
 
     let is_over = node.term > message.term || known.leaders.range(message.term..).next().is_some();
-    let may_ask = known.deviations.early_requests || known.deviations.late_requests && is_over;
+    let may_ask = known.deviations.early_requests || (known.deviations.late_requests && is_over);
     match (message.kind.as_str(), message.entries) {
         _ if known.is_rewritten => None,
         ("vote-reply", _) if message.accepts == Some(true) => {

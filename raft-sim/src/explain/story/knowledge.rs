@@ -5,7 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{cluster::Cluster, logs};
+use super::{
+    cluster::{Cluster, Vote},
+    logs,
+};
 use crate::{
     explain::evidence::{Deviations, Evidence, Field, FieldValue, Meaning, Message, Topic},
     units::Ns,
@@ -35,12 +38,12 @@ pub(super) struct Knowledge {
     disks: BTreeMap<u64, Vec<u64>>,
     /// The highest index that was ever durable, by node and term of the entry.
     held: BTreeMap<(u64, u64), u64>,
-    /// The votes that were ever durable, as `(voter, term, candidate)`.
-    durable_votes: BTreeSet<(u64, u64, u64)>,
-    /// The votes that were delivered, as `(candidate, term, voter)`.
-    votes: BTreeSet<(u64, u64, u64)>,
-    /// The end of a candidate's log in its last vote request, by voter, candidate and term.
-    pub(super) candidacies: BTreeMap<(u64, u64, u64), (u64, u64)>,
+    /// The votes that were ever durable. The candidate is 0 for a term that had no vote.
+    durable_votes: BTreeSet<Vote>,
+    /// The voters whose votes were delivered, by candidate and term.
+    votes_received: BTreeMap<(u64, u64), BTreeSet<u64>>,
+    /// The term and index of the candidate's last entry in the latest request for each vote.
+    pub(super) candidacies: BTreeMap<Vote, (u64, u64)>,
     /// The descriptions of entries, by index and term.
     pub(super) entries: BTreeMap<(u64, u64), (Topic, String)>,
     /// When each numbered message was sent.
@@ -69,8 +72,8 @@ impl Knowledge {
                 self.entries.insert((*index, *term), (*topic, text.clone()));
             }
             Evidence::Durable { n, hard, from, terms } => {
-                if let Some((term, vote)) = *hard {
-                    self.durable_votes.insert((*n, term, vote));
+                if let Some((term, candidate)) = *hard {
+                    self.durable_votes.insert(Vote { voter: *n, term, candidate });
                 }
 
                 let Some(from) = from else { return };
@@ -94,14 +97,15 @@ impl Knowledge {
     fn receive(&mut self, n: u64, peer: u64, message: &Message, at: Ns) {
         match message.kind.as_str() {
             "vote-reply" if message.accepts == Some(true) => {
-                self.votes.insert((n, message.term, peer));
+                self.votes_received.entry((n, message.term)).or_default().insert(peer);
             }
             "append-reply" => {
                 self.last_response.insert(n, at);
             }
             _ => {
                 if let Some(end) = message.log_end {
-                    self.candidacies.insert((n, peer, message.term), end);
+                    let requested = Vote { voter: n, term: message.term, candidate: peer };
+                    self.candidacies.insert(requested, end);
                 }
             }
         }
@@ -168,14 +172,17 @@ impl Knowledge {
 
     /// Returns the other nodes whose votes `candidate` has received in `term`.
     pub(super) fn votes(&self, candidate: u64, term: u64) -> Vec<u64> {
-        let votes = self.votes.range((candidate, term, 0)..=(candidate, term, u64::MAX));
-        votes.map(|(.., voter)| *voter).filter(|voter| *voter != candidate).collect()
+        let voters = self.votes_received.get(&(candidate, term)).into_iter().flatten();
+        voters.copied().filter(|voter| *voter != candidate).collect()
     }
 
     /// Returns whether the vote of `voter` for `candidate` in `term` has ever been durable, or a
     /// later term has, which also rules out a second vote.
     pub(super) fn is_vote_durable(&self, voter: u64, term: u64, candidate: u64) -> bool {
-        let mut later = self.durable_votes.range((voter, term, 0)..=(voter, u64::MAX, u64::MAX));
-        later.any(|(_, vote_term, vote)| *vote_term > term || *vote == candidate)
+        let first = Vote { voter, term, candidate: 0 };
+        let last = Vote { voter, term: u64::MAX, candidate: u64::MAX };
+        self.durable_votes
+            .range(first..=last)
+            .any(|vote| vote.term > term || vote.candidate == candidate)
     }
 }

@@ -1,13 +1,17 @@
 //! The text that explanations and reports print for each rule.
 
-use crate::oracle::{self, OracleId};
+use crate::oracle::{OracleId, Rule as RuleId};
 
-/// The description of one rule.
+/// The description of one rule. The rule itself is identified by an
+/// [`oracle::Rule`](crate::oracle::Rule).
 #[derive(Clone, Copy, Debug)]
 pub struct Rule {
-    /// The violation in a few words, worded to complete "In N runs, …".
+    /// A summary of a violation, worded to complete "In N runs, …". For example, "a node voted twice
+    /// in one term".
+    #[doc(alias = "summary")]
     pub broken: &'static str,
-    /// The rule as one sentence.
+    /// The statement of the rule, which is one sentence about what must hold.
+    #[doc(alias = "statement")]
     pub words: &'static str,
     /// Where the rule is defined. Sections and figures refer to Ongaro's thesis (2014).
     pub source: &'static str,
@@ -16,18 +20,19 @@ pub struct Rule {
 /// Returns the description of the rule that has the same id as `oracle`.
 #[must_use]
 pub const fn rule_of(oracle: OracleId) -> Rule {
-    describe(oracle::Rule::of(oracle))
+    describe(RuleId::of(oracle))
 }
 
 /// Returns the description of `rule`.
 #[must_use]
-pub const fn describe(rule: oracle::Rule) -> Rule {
-    let (broken, source) = summary_and_source(rule);
-    Rule { broken, words: rule.statement(), source }
+pub const fn describe(rule: RuleId) -> Rule {
+    let (summary, source) = summary_and_source(rule);
+    Rule { broken: summary, words: rule.statement(), source }
 }
 
-const fn summary_and_source(rule: oracle::Rule) -> (&'static str, &'static str) {
-    use oracle::Rule as R;
+/// Returns the texts for [`Rule::broken`] and [`Rule::source`], in that order.
+const fn summary_and_source(rule: RuleId) -> (&'static str, &'static str) {
+    use RuleId as R;
     match rule {
         R::ElectionSafety => ("two leaders were elected in one term", "thesis §3.4, Fig. 3.2"),
         R::OneVotePerTerm => ("a node voted twice in one term", "thesis §3.4 and §3.8"),

@@ -65,7 +65,8 @@ fn differing_fields(reason: &str) -> Option<String> {
     let (start, after) = reason.strip_suffix(" after")?.split_once(" before, ")?;
     let (head, before) = start.split_at(start[..start.find(" { ")?].rfind(": ")? + 2);
     let differences = plain::differences(before, after).into_iter();
-    let changes = differences.map(|(name, old, new)| format!("{name} from {old} to {new}"));
+    let changes = differences
+        .map(|plain::Difference { field, left, right }| format!("{field} from {left} to {right}"));
     let fields = changes.collect::<Vec<_>>().join(", ");
 
     // The values may be followed by the index of the entry that holds them.
