@@ -30,24 +30,18 @@ pub(super) fn edn(outcome: &RunOutcome) -> Result<String, Refused> {
         return Err(Refused(format!("there is no client history because {why}")));
     }
 
-    let mut events: Vec<(u64, &Operation, &str)> = Vec::with_capacity(history.len() * 2);
+    let mut events = Vec::with_capacity(history.len() * 2);
     for operation in history {
-        events.push((operation.invoked, operation, "invoke"));
-        let (at, kind) = match (operation.returned, &operation.reply) {
-            // The outcome is unknown, so the operation stays pending until the end.
-            (None, _) => (u64::MAX, "info"),
-            (Some(at), Some(Reply::Swapped { ok: false })) => (at, "fail"),
-            (Some(at), _) => (at, "ok"),
-        };
-        events.push((at, operation, kind));
+        events.push(Event::invocation(operation));
+        events.push(Event::completion(operation));
     }
-    events.sort_by_key(|(at, operation, _)| (*at, operation.op));
+    events.sort_by_key(|event| (event.at, event.operation.op));
 
     let times = Times::of(&outcome.trace);
     let last = outcome.trace.last().map_or(0, |line| line.t);
     let mut processes = Processes::of(history);
     let mut text = String::new();
-    for (index, (_, operation, kind)) in events.into_iter().enumerate() {
+    for (index, Event { operation, kind, .. }) in events.into_iter().enumerate() {
         let begins = kind == "invoke";
         let process = if begins { processes.begin(operation) } else { processes.end(operation) };
         let known_times = if begins { &times.begun } else { &times.returned };
@@ -60,6 +54,31 @@ pub(super) fn edn(outcome: &RunOutcome) -> Result<String, Refused> {
         ));
     }
     Ok(text)
+}
+
+/// The invocation or the completion of an operation.
+struct Event<'a> {
+    /// The position in the order of all events.
+    at: u64,
+    operation: &'a Operation,
+    /// Jepsen's `:type`.
+    kind: &'static str,
+}
+
+impl<'a> Event<'a> {
+    fn invocation(operation: &'a Operation) -> Self {
+        Self { at: operation.invoked, operation, kind: "invoke" }
+    }
+
+    fn completion(operation: &'a Operation) -> Self {
+        let Some(at) = operation.returned else {
+            // The outcome is unknown, so the operation stays pending until the end.
+            return Self { at: u64::MAX, operation, kind: "info" };
+        };
+
+        let has_failed = matches!(operation.reply, Some(Reply::Swapped { ok: false }));
+        Self { at, operation, kind: if has_failed { "fail" } else { "ok" } }
+    }
 }
 
 /// Returns the `:f` name and the value of an operation. A read includes its result only if

@@ -26,8 +26,8 @@ pub(super) struct Band {
     text: String,
 }
 
-/// Gives each fault a free row, or else the last row. Also returns the number of rows used.
-pub(super) fn of_faults(lines: &[Line], effects: &[Effect], nodes: &[u64]) -> (Vec<Band>, usize) {
+/// Gives each fault a free row, or else the last row.
+pub(super) fn of_faults(lines: &[Line], effects: &[Effect], nodes: &[u64]) -> Vec<Band> {
     let of_effect = |effect: &Effect| Band {
         from: effect.first,
         to: effect.after,
@@ -37,31 +37,34 @@ pub(super) fn of_faults(lines: &[Line], effects: &[Effect], nodes: &[u64]) -> (V
         text: effect.text.clone(),
     };
     let mut bands: Vec<Band> = effects.iter().map(of_effect).collect();
-    bands.extend((0..lines.len()).filter_map(|place| script_cut_at(lines, place)));
+    bands.extend((0..lines.len()).filter_map(|position| script_partition_at(lines, position)));
     bands.sort_by_key(|band| band.from);
 
-    let mut free = [0; ROWS];
-    let mut used = 0;
+    let mut free_from = [0; ROWS];
     for band in &mut bands {
-        band.row = free.iter().position(|free| *free <= band.from).unwrap_or(ROWS - 1);
-        free[band.row] = band.to;
-        used = used.max(band.row + 1);
+        band.row = free_from.iter().position(|from| *from <= band.from).unwrap_or(ROWS - 1);
+        free_from[band.row] = band.to;
     }
-    (bands, used)
+    bands
 }
 
-/// Returns the partition that a script starts at `place`. It lasts until one of its links heals.
-fn script_cut_at(lines: &[Line], place: usize) -> Option<Band> {
-    let cut_at = |at: usize| lines[at].rest.get("cut")?.as_array();
-    let text = field(&lines[place], "step")?.to_owned();
-    let links = cut_at(place).filter(|links| !links.is_empty())?;
+/// Returns the number of rows that `bands` occupy.
+pub(super) fn row_count(bands: &[Band]) -> usize {
+    bands.iter().map(|band| band.row + 1).max().unwrap_or(0)
+}
 
-    let heals = |at: &usize| match cut_at(*at) {
+/// Returns the partition that a script starts at `position`. It lasts until one of its links heals.
+fn script_partition_at(lines: &[Line], position: usize) -> Option<Band> {
+    let blocked_links = |at: usize| lines[at].rest.get("cut")?.as_array();
+    let text = field(&lines[position], "step")?.to_owned();
+    let links = blocked_links(position).filter(|links| !links.is_empty())?;
+
+    let heals = |at: &usize| match blocked_links(*at) {
         Some(later) => links.iter().any(|link| !later.contains(link)),
         None => Note::all_in(&lines[*at]).any(|note| note == Note::Healing),
     };
-    let to = (place + 1..lines.len()).find(heals).unwrap_or(lines.len());
-    Some(Band { from: place, to, text, ..Band::default() })
+    let to = (position + 1..lines.len()).find(heals).unwrap_or(lines.len());
+    Some(Band { from: position, to, text, ..Band::default() })
 }
 
 pub(super) fn of_outages(explanation: &Explanation<'_>, row: usize) -> Vec<Band> {

@@ -117,7 +117,8 @@ fn data(schedule: &Schedule, trace: &Trace, explanation: &Explanation<'_>) -> Va
     let effects = faults::effects(lines);
     let Timeline { events, changes, nodes } = timeline(schedule, lines, &effects);
 
-    let (faults, mut rows) = bands::of_faults(lines, &effects, &nodes);
+    let faults = bands::of_faults(lines, &effects, &nodes);
+    let mut rows = bands::row_count(&faults);
     let outages = bands::of_outages(explanation, rows);
     if !outages.is_empty() {
         rows += 1;
