@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_cuts_inside_a_run_and_below_the_tail() {
+    fn truncation_can_split_a_run() {
         let mut tail = tail();
         tail.truncate_from(LogIndex(6));
         assert_eq!((tail.entries(), tail.bytes()), (5, 50));
@@ -515,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn truncating_below_the_held_part_moves_the_start() {
+    fn truncating_below_the_cache_moves_its_start() {
         let mut tail = Tail::starting_after(LogIndex(10));
         tail.push_open(Term(3), LogIndex(11), entry(1));
         tail.truncate_from(LogIndex(5));

@@ -112,22 +112,21 @@ mod tests {
     /// Compares the outbox with a `VecDeque` over every sequence of ten pushes and pops.
     #[test]
     fn behaves_like_a_fifo_queue() {
-        for code in 0..1_u32 << 10 {
+        for code in 0..(1_u32 << 10) {
             let mut outbox = Outbox::default();
             let mut reference = VecDeque::new();
             for step in 1..=10 {
                 let output = || Output::CompactTo(LogIndex(step));
-                if code >> (step - 1) & 1 == 0 {
+                let is_push = (code >> (step - 1)) & 1 == 0;
+                if is_push {
                     outbox.emit(output);
                     reference.push_back(output());
                 } else {
                     assert_eq!(outbox.pop_front(), reference.pop_front());
                 }
 
-                assert_eq!(
-                    (outbox.len(), outbox.is_empty()),
-                    (reference.len(), reference.is_empty())
-                );
+                assert_eq!(outbox.len(), reference.len());
+                assert_eq!(outbox.is_empty(), reference.is_empty());
                 assert!(outbox.iter().eq(&reference));
                 let mut rebuilt = Outbox::default();
                 reference.iter().for_each(|output| rebuilt.push_back(output.clone()));

@@ -386,19 +386,25 @@ mod tests {
     }
 
     #[test]
-    fn a_timeout_or_a_halt_ends_the_remaining_proposals() {
+    fn a_timeout_ends_the_remaining_proposals() {
         let mut tickets = three_in_term_two();
         tickets.lose_leadership(Instant(100));
 
         let mut ended = Vec::new();
         tickets.expire(Instant(99), LogIndex(5), Instant(199), |range| ended.push(range));
         tickets.expire(Instant(100), LogIndex(6), Instant(200), |range| ended.push(range));
-        assert_eq!((ended.len(), tickets.deadline()), (0, Some(Instant(200))));
+        assert_eq!(ended.len(), 0);
+        assert_eq!(tickets.deadline(), Some(Instant(200)), "entry 6 will still be applied");
+
         tickets.expire(Instant(200), LogIndex(5), Instant(300), |range| ended.push(range));
         assert_eq!(ended, [EndedRange { first: Ticket(2), count: 3 }]);
+    }
 
+    #[test]
+    fn a_halt_ends_the_remaining_proposals() {
         let mut tickets = three_in_term_two();
-        ended.clear();
+
+        let mut ended = Vec::new();
         tickets.end_all(|range| ended.push(range));
         assert_eq!(ended, [EndedRange { first: Ticket(2), count: 3 }]);
         assert_eq!(tickets.pending_count(), 0);
@@ -421,8 +427,10 @@ mod tests {
         let alone = |ticket| EndedRange { first: Ticket(ticket), count: 1 };
         assert_eq!(ended, [alone(4), alone(6)]);
         assert_eq!(tickets.pending_count(), 2);
+    }
 
-        // A term with only internal entries produces no ranges.
+    #[test]
+    fn a_term_with_only_internal_entries_reports_no_range() {
         let mut tickets = Tickets::default();
         tickets.begin_leadership(Term(2), LogIndex(5), |_| ());
         tickets.mint_internal(LogIndex(6));

@@ -141,10 +141,9 @@ mod tests {
         settle(&mut node);
         receive(&mut node, 2, Message::VoteReply(VoteReply { granted: true }));
 
-        assert_eq!(
-            (node.role(), node.commit(), node.durable()),
-            (Role::Leader, LogIndex(0), LogIndex(1))
-        );
+        assert_eq!(node.role(), Role::Leader);
+        assert_eq!(node.commit(), LogIndex(0));
+        assert_eq!(node.durable(), LogIndex(1));
         node
     }
 
@@ -184,9 +183,7 @@ mod tests {
         node.step(node.now, Input::Propose("a".into())).expect("a leader");
         settle(&mut node);
         receive(&mut node, 2, reply(LogIndex(2)));
-        assert_eq!(
-            (node.peer(NodeId(2)).expect("a member").applied, node.fast),
-            (LogIndex(2), true)
-        );
+        assert_eq!(node.peer(NodeId(2)).expect("a member").applied, LogIndex(2));
+        assert!(node.fast);
     }
 }
