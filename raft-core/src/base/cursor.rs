@@ -169,7 +169,7 @@ impl<B: Borrow<Bytes>> Cursor<B> {
         let mut shift = 0_u32;
         for (at, byte) in self.rest().iter().enumerate() {
             let low = u64::from(byte & 0x7f);
-            if shift == 63 && low > 1 || shift > 63 {
+            if (shift == 63 && low > 1) || shift > 63 {
                 return Err(CursorError::Number);
             }
 

@@ -8,6 +8,7 @@ pub(crate) mod cursor;
 pub(crate) mod digest;
 pub(crate) mod identity;
 pub(crate) mod lazy;
+pub(crate) mod optional_instant;
 pub(crate) mod rng;
 pub(crate) mod small_queue;
 pub(crate) mod sorted_queue;

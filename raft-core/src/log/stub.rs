@@ -28,7 +28,7 @@ pub fn payload_digest(payload: &[u8]) -> u64 {
     if rest.is_empty() {
         return digest;
     }
-    mix(digest, rest.iter().rev().fold(0_u64, |word, byte| word << 8 | u64::from(*byte)))
+    mix(digest, rest.iter().rev().fold(0_u64, |word, byte| (word << 8) | u64::from(*byte)))
 }
 
 /// Returns the form of `entry` that a witness stores.

@@ -64,7 +64,7 @@ impl Places {
     }
 
     /// Records that the log was truncated from index `from`.
-    pub(crate) fn cut(&mut self, from: LogIndex) {
+    pub(crate) fn truncate_from(&mut self, from: LogIndex) {
         self.above = self.above.min(from.prev());
         self.at.retain(|at| *at < from);
     }
@@ -113,14 +113,14 @@ pub(crate) struct Markers {
     pub(crate) decided: LogIndex,
     /// The indexes of the configuration, settings and skip entries after the newest snapshot, which
     /// the driver must pass to the node at boot.
-    #[cfg_attr(feature = "serde", serde(default = "unknown"))]
+    #[cfg_attr(feature = "serde", serde(default = "unknown_places"))]
     pub(crate) places: Lazy<Places>,
 }
 
 /// Returns the serde default for a node that was serialized without the indexes of its
 /// configuration, settings and skip entries: any index may hold one.
 #[cfg(feature = "serde")]
-fn unknown() -> Lazy<Places> {
+fn unknown_places() -> Lazy<Places> {
     Lazy::of(Places { above: LogIndex(u64::MAX), at: VecDeque::new() })
 }
 
@@ -145,7 +145,7 @@ impl Markers {
     /// Returns whether no configuration or settings entry is tracked beyond the base, which is
     /// committed at `commit` and has been reported to the driver as such.
     pub(crate) fn is_settled(&self, commit: LogIndex) -> bool {
-        let (index, _) = self.history.newest();
+        let index = self.history.newest().index;
         let settled = self.history.len() == 0 && self.settings.is_empty();
         settled && index <= commit && self.announced == (index, true)
     }

@@ -163,7 +163,7 @@ impl Changes {
             self.needs_data,
         ];
         flags.into_iter().for_each(|flag| word(u64::from(flag)));
-        word(u64::from(self.unannounced) | u64::from(self.needs_install) << 1);
+        word(u64::from(self.unannounced) | (u64::from(self.needs_install) << 1));
         word(self.stubs.0);
         word(self.witness_from.map_or(0, |at| at.0));
         word(self.data_gate.map_or(0, |at| at.0));

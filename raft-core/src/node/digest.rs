@@ -149,13 +149,13 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         content,
         request_due,
         granted,
-        unstated,
+        incarnation_unlisted,
         declined_transfer,
         caught_up,
         progress,
         silence,
         applied,
-        heard_at,
+        replied_at,
         counts_from,
         replies,
         promise,
@@ -164,18 +164,27 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         spare: _,
     } = peer;
 
-    digest.whole(&(id, incarnation, seat, content, request_due, granted, unstated, replies));
+    digest.whole(&(
+        id,
+        incarnation,
+        seat,
+        content,
+        request_due,
+        granted,
+        incarnation_unlisted,
+        replies,
+    ));
     digest.add(departing);
     if is_leader {
         digest.whole(&(declined_transfer, caught_up, applied, counts_from));
         digest.add(progress);
         digest.add(silence);
-        digest.add(&heard_at.get());
+        digest.add(&replied_at.get());
         digest.add(promise);
     } else {
         // `become_leader` resets the remaining fields, and only these parts matter until then.
         digest.add(&peer.highest_applied());
-        digest.add(&(!seat.is_member() && heard_at.get().is_some()));
+        digest.add(&(!seat.is_member() && replied_at.get().is_some()));
         digest.add(&progress.sending);
     }
 }

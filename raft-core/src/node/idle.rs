@@ -6,8 +6,9 @@
 //! because the node's clock keeps running: leases and vote promises expire as usual.
 
 use crate::{
+    base::optional_instant::OptionalInstant,
     node::Node,
-    peer::{Moment, Peer, progress::ProgressState},
+    peer::{Peer, progress::ProgressState},
     role::state::RoleState,
     types::{Instant, Lifecycle, Role},
 };
@@ -78,8 +79,8 @@ impl Node {
                 leader.clock.advance(self.now, alive_at, 0);
                 leader.quorum_period_from = leader.quorum_period_from.max(alive_at);
                 for peer in self.peers.iter_mut().filter(|peer| !peer.silence.is_silent()) {
-                    if peer.heard_at.get().is_some_and(|at| at < alive_at) {
-                        peer.heard_at = Moment::at(alive_at);
+                    if peer.replied_at.get().is_some_and(|at| at < alive_at) {
+                        peer.replied_at = OptionalInstant::some(alive_at);
                     }
                 }
             }

@@ -37,7 +37,7 @@ impl Node {
 
     fn check_cached_membership(&self) -> Result<(), &'static str> {
         ensure(
-            self.configuration == *self.markers.history.newest().1,
+            self.configuration == self.markers.history.newest().configuration,
             "the cached configuration is the newest one in the log",
         )?;
         ensure(
@@ -110,14 +110,13 @@ impl Node {
         let last = self.log.last_index();
         for peer in self.peers.iter().filter(|peer| peer.is_replicated_to()) {
             let progress = &peer.progress;
-            let (inflight, _) = progress.inflight();
             ensure(
                 progress.next > progress.matched,
                 "a peer's next index is above its match index",
             )?;
             ensure(progress.matched <= last, "a peer's match index is within the leader's log")?;
             ensure(
-                inflight <= u64::from(self.options.inflight_messages_max),
+                progress.inflight_messages() <= u64::from(self.options.inflight_messages_max),
                 "appends in flight to a peer do not exceed inflight_messages_max",
             )?;
         }

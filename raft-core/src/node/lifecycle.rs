@@ -110,10 +110,7 @@ impl Node {
             ensure(is_follower, "a node without a configuration is a follower")?;
         }
         if is_follower {
-            ensure(
-                self.requests.deferred.waiting() == (0, 0),
-                "a follower has no deferred proposals",
-            )?;
+            ensure(self.requests.deferred.is_empty(), "a follower has no deferred proposals")?;
         }
 
         if let Some(failure) = *self.machine.failed {

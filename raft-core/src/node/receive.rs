@@ -85,7 +85,7 @@ impl Node {
         // A leader that names no incarnation has a newer configuration than the one that this
         // joining node has reached so far.
         let addressed = envelope.to_incarnation == self.hard.incarnation
-            || envelope.to_incarnation == Incarnation::NONE && self.hard.newcomer;
+            || (envelope.to_incarnation == Incarnation::NONE && self.hard.newcomer);
         let Envelope { cluster, epoch, from, from_incarnation, term, message, .. } = *envelope;
         let kind = message.kind();
         let is_request = message.may_come_from_unknown();
@@ -127,11 +127,8 @@ impl Node {
             peer.incarnation = from_incarnation;
         }
         if is_request && self.is_in_service() {
-            self.set_reply_incarnation(
-                from,
-                from_incarnation,
-                from_leader && term == self.hard.term,
-            );
+            let from_current_leader = from_leader && term == self.hard.term;
+            self.set_reply_incarnation(from, from_incarnation, from_current_leader);
         }
         Ok(())
     }
@@ -244,7 +241,7 @@ impl Node {
             peer.reset_for_incarnation(incarnation, Progress::start(last));
             peer.content = content;
             peer.counts_from = counts_from;
-            peer.unstated = true;
+            peer.incarnation_unlisted = true;
         }
     }
 
@@ -265,7 +262,8 @@ impl Node {
                 // If the leader is known only from a snapshot, it has not shown an incarnation yet.
                 let had_contact = self.contact.is_some_and(|(leader, _)| leader == envelope.from);
                 let reply_to = self.peer(envelope.from).map(|peer| peer.replies.incarnation);
-                reply_to == Some(incarnation) || !had_contact && reply_to == Some(Incarnation::NONE)
+                reply_to == Some(incarnation)
+                    || (!had_contact && reply_to == Some(Incarnation::NONE))
             }
             _ => true,
         }
@@ -411,9 +409,9 @@ impl Node {
             None => return Err(Rejected::UnknownSender),
         };
         let is_wrong_sender = envelope.from_incarnation == Incarnation::NONE
-            || known != Incarnation::NONE
+            || (known != Incarnation::NONE
                 && known != envelope.from_incarnation
-                && !self.accepts_other_incarnation(envelope);
+                && !self.accepts_other_incarnation(envelope));
         let is_wrong_recipient = envelope.to_incarnation != Incarnation::NONE
             && envelope.to_incarnation != hard.incarnation;
         if is_wrong_sender || is_wrong_recipient {
@@ -422,7 +420,7 @@ impl Node {
 
         let is_pre_vote =
             matches!(envelope.message, Message::PreVote(_) | Message::PreVoteReply(_));
-        if envelope.term.0 > NUMBER_MAX || envelope.term.0 == 0 && !is_pre_vote {
+        if envelope.term.0 > NUMBER_MAX || (envelope.term.0 == 0 && !is_pre_vote) {
             return Err(Rejected::Malformed);
         }
 

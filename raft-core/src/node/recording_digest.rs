@@ -154,7 +154,8 @@ impl Node {
             hash.word(failure.digest.map_or(0, |digest| digest | 1));
         }
         hash.word(self.capacity as u64);
-        hash.word(self.apply_backlog().1);
+        let (_, unapplied_bytes) = self.apply_backlog();
+        hash.word(unapplied_bytes);
     }
 
     fn fold_lifecycle(&self, hash: &mut Fold) {
@@ -199,7 +200,9 @@ impl Node {
         hash.flag(self.options.can_lead);
         hash.flag(self.election.needed);
         hash.flag(self.election.waited);
-        hash.word(u64::from(self.election.slow_losses) | u64::from(self.election.unopposed) << 8);
+        let slow_losses = u64::from(self.election.slow_losses);
+        let unopposed = u64::from(self.election.unopposed);
+        hash.word((unopposed << 8) | slow_losses);
         self.fold_watchdog(now, |word| hash.word(word));
         hash.deadline(now, self.deadline());
 
@@ -262,7 +265,7 @@ impl Node {
             }
 
             hash.flag(peer.replies.stale_append);
-            hash.flag(peer.unstated);
+            hash.flag(peer.incarnation_unlisted);
             hash.flag(peer.declined_transfer);
             hash.flag(peer.replies.not_member);
             hash.word(peer.replies.incarnation.0);
@@ -297,15 +300,15 @@ impl Node {
             progress.sent_commit.0,
             round.saturating_sub(progress.acked_round),
             round.saturating_sub(progress.sent_round),
-            progress.inflight().0,
-            progress.inflight().1,
+            progress.inflight_messages(),
+            progress.inflight_bytes(),
         ] {
             hash.word(word);
         }
 
         hash.word(peer.promise.ns);
         hash.word(peer.promise.at.map_or(u64::MAX, |at| now.since(at)));
-        hash.word(peer.heard_at.get().map_or(u64::MAX, |at| now.since(at)));
+        hash.word(peer.replied_at.get().map_or(u64::MAX, |at| now.since(at)));
         hash.word(peer.applied.0);
         peer.silence.fold(now, |word| hash.word(word));
         hash.flag(progress.probing);

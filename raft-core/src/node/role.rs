@@ -228,7 +228,7 @@ impl Node {
         let last = self.log.last_index();
         // This leader does not know which configuration made each peer a data member, so it
         // conservatively assumes the newest.
-        let (configuration_index, _) = self.markers.history.newest();
+        let configuration_index = self.markers.history.newest().index;
         for peer in &mut self.peers {
             peer.begin_leadership(last, self.now);
             peer.counts_from =

@@ -161,7 +161,7 @@ impl Node {
     /// digest.
     pub(crate) fn fetch_failed(&mut self) {
         let Some(ApplyFailure { index, digest: None }) = *self.machine.failed else { return };
-        self.fetch_for_machine(index, index, u64::MAX);
+        self.fetch_entry(index);
     }
 
     /// Records the digest of the failed entry after it has been read from disk.

@@ -409,7 +409,8 @@ impl Node {
         let exceeds_limit = |timer: Option<StallTimer>| {
             timer.is_some_and(|timer| self.now.since(timer.since) >= limit)
         };
-        disk && exceeds_limit(self.watchdog.disk) || machine && exceeds_limit(self.watchdog.machine)
+        (disk && exceeds_limit(self.watchdog.disk))
+            || (machine && exceeds_limit(self.watchdog.machine))
     }
 
     /// Rejects proposals while the disk or state machine is stalled, or while writes are throttled

@@ -22,7 +22,7 @@ impl Node {
     #[must_use]
     pub fn status(&self) -> Status {
         let rejections = Rejected::ALL.iter().copied().zip(self.rejections.iter().copied());
-        let (configuration_index, _) = self.markers.history.newest();
+        let configuration_index = self.markers.history.newest().index;
         let [writing_since, machine_since] = self.open_since();
         let is_installing = self.snapshots.installing.is_some();
 
@@ -113,9 +113,7 @@ impl Node {
     #[must_use]
     #[inline]
     pub fn queues(&self) -> Queues {
-        let (buffered, deferred) = self.requests.deferred.waiting();
         let (unapplied, unapplied_bytes) = self.apply_backlog();
-
         let applying_from = self.machine.applied.max(self.snapshots.installing_index());
 
         Queues {
@@ -124,8 +122,8 @@ impl Node {
             persists: self.writes.open(),
             reads: self.requests.reads.len(),
             proposals: self.requests.tickets.pending_count(),
-            buffered,
-            deferred,
+            buffered: self.requests.deferred.high.len(),
+            deferred: self.requests.deferred.low.len(),
             deferred_bytes: self.requests.deferred.waiting_bytes(),
             operations: self.requests.operations.open_count(),
             applying: self.machine.emitted.since(applying_from),
@@ -254,7 +252,7 @@ impl Node {
     /// configuration.
     #[must_use]
     pub fn configuration_index(&self) -> LogIndex {
-        self.markers.history.newest().0
+        self.markers.history.newest().index
     }
 
     /// Returns the active configuration, which is the newest one in the log, committed or not.
@@ -275,7 +273,6 @@ impl Node {
     pub fn peers(&self) -> impl Iterator<Item = PeerStatus> + '_ {
         let is_leader = self.role() == Role::Leader && self.halted.is_none();
         self.peers.iter().filter(move |peer| is_leader && peer.is_replicated_to()).map(|peer| {
-            let (inflight, inflight_bytes) = peer.progress.inflight();
             PeerStatus {
                 peer: peer.id,
                 incarnation: peer.incarnation,
@@ -284,9 +281,9 @@ impl Node {
                 matched: peer.progress.matched,
                 next: peer.progress.next,
                 applied: peer.applied,
-                answered_at: peer.heard_at.get(),
-                inflight,
-                inflight_bytes,
+                answered_at: peer.replied_at.get(),
+                inflight: peer.progress.inflight_messages(),
+                inflight_bytes: peer.progress.inflight_bytes(),
                 replaced_by: peer.replaced_by(),
             }
         })
@@ -303,11 +300,11 @@ impl Node {
     #[must_use]
     pub fn configuration(&self, level: ConfigLevel) -> (&Configuration, LogIndex, bool) {
         let history = &self.markers.history;
-        let (index, configuration) = match level {
+        let entry = match level {
             ConfigLevel::InForce => history.newest(),
             ConfigLevel::Committed => history.at(self.commit),
         };
-        (configuration, index, index <= self.commit)
+        (&entry.configuration, entry.index, entry.index <= self.commit)
     }
 
     /// Returns the group's settings as of this node's commit index.

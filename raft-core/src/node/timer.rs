@@ -121,8 +121,9 @@ impl Node {
         }
     }
 
-    /// Restarts a follower's election timer after the settings changed. The running timer was drawn
-    /// from the old timeouts, and may end before the leader's next heartbeat under the new ones.
+    /// Restarts a follower's election timer after the settings changed. The running timer was
+    /// sampled from the old timeouts, and may end before the leader's next heartbeat under the new
+    /// ones.
     pub(crate) fn retime_election(&mut self) {
         if self.role() == Role::Follower && self.leader.is_some() {
             self.restart_election_timer();

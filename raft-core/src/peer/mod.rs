@@ -13,6 +13,7 @@ use crate::{
     base::{
         cached::Cached,
         lazy::{Empty, Lazy},
+        optional_instant::OptionalInstant,
     },
     membership::seat::Seat,
     message::{Envelope, Message, PreVoteReply},
@@ -80,39 +81,6 @@ impl Empty for Promise {
     const EMPTY: &'static Self = &Self { ns: 0, at: None };
 }
 
-/// An optional instant packed into one word.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(from = "Option<Instant>", into = "Option<Instant>"))]
-pub(crate) struct Moment(Instant);
-
-impl Moment {
-    /// The value that represents `None`. No clock reaches it.
-    pub(crate) const NEVER: Self = Self(Instant(u64::MAX));
-
-    pub(crate) const fn at(now: Instant) -> Self {
-        Self(now)
-    }
-
-    pub(crate) fn get(self) -> Option<Instant> {
-        (self != Self::NEVER).then_some(self.0)
-    }
-}
-
-#[cfg(feature = "serde")]
-impl From<Option<Instant>> for Moment {
-    fn from(at: Option<Instant>) -> Self {
-        at.map_or(Self::NEVER, Self::at)
-    }
-}
-
-#[cfg(feature = "serde")]
-impl From<Moment> for Option<Instant> {
-    fn from(moment: Moment) -> Self {
-        moment.get()
-    }
-}
-
 /// Another node: a member, or a non-member that has sent a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -132,10 +100,10 @@ pub(crate) struct Peer {
     pub(crate) request_due: bool,
     /// The peer's response to the current vote or pre-vote request.
     pub(crate) granted: Option<bool>,
-    /// Whether the peer is a learner with no recorded incarnation, so that the highest incarnation
-    /// that responds is accepted.
-    #[cfg_attr(feature = "serde", serde(default))]
-    pub(crate) unstated: bool,
+    /// Whether the peer is a learner for which the configuration lists no incarnation, so that the
+    /// highest incarnation that responds is accepted.
+    #[cfg_attr(feature = "serde", serde(default, rename = "unstated"))]
+    pub(crate) incarnation_unlisted: bool,
     /// Whether the peer has declined a leadership transfer, or ignored its `TimeoutNow`, since the
     /// leader last ran out of targets.
     #[cfg_attr(feature = "serde", serde(default, rename = "unwilling"))]
@@ -153,7 +121,8 @@ pub(crate) struct Peer {
     pub(crate) applied: LogIndex,
     /// When the peer's last reply in this leader's term arrived. A request for a snapshot clears
     /// the time, and `Input::Resume` may advance it.
-    pub(crate) heard_at: Moment,
+    #[cfg_attr(feature = "serde", serde(rename = "heard_at"))]
+    pub(crate) replied_at: OptionalInstant,
     /// The allocation of the peer's latest reply, which is reused for the next append.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) spare: Cached<Option<Box<Envelope>>>,
@@ -182,8 +151,8 @@ impl Peer {
     /// `floor`.
     #[cold]
     pub(crate) fn needs_no_append(&self, floor: LogIndex) -> bool {
-        let silent = self.silence.is_silent() && !self.silence.due;
-        self.progress.state == ProgressState::Snapshot || silent && self.progress.next > floor
+        let is_paused = self.silence.is_silent() && !self.silence.due;
+        self.progress.state == ProgressState::Snapshot || (is_paused && self.progress.next > floor)
     }
 
     pub(crate) fn new(id: NodeId, seat: Seat) -> Self {
@@ -198,10 +167,10 @@ impl Peer {
             promise: Lazy::default(),
             applied: LogIndex::ZERO,
             caught_up: Cached(false),
-            heard_at: Moment::NEVER,
+            replied_at: OptionalInstant::NONE,
             content: Content::Full,
             counts_from: LogIndex::ZERO,
-            unstated: false,
+            incarnation_unlisted: false,
             declined_transfer: false,
             departing: Lazy::default(),
             silence: Silence::default(),
@@ -209,11 +178,11 @@ impl Peer {
         }
     }
 
-    /// Records a reply from the peer. Returns whether it had been unresponsive, in which case its
-    /// snapshot backoff is cut short.
-    pub(crate) fn answered(&mut self, now: Instant, retry_ns: u64) -> bool {
+    /// Marks the peer as responsive after a reply. Returns whether it had been unresponsive, in
+    /// which case its snapshot backoff is shortened.
+    pub(crate) fn mark_responsive(&mut self, now: Instant, retry_ns: u64) -> bool {
         let was_silent = self.silence.is_silent();
-        self.silence.answered(now);
+        self.silence.mark_responsive(now);
         if was_silent && let Some(supply) = self.progress.supply.allocated() {
             supply.on_return(now, retry_ns);
         }
@@ -242,17 +211,21 @@ impl Peer {
     /// Resets what is known about the peer when this node becomes leader at `now`, with a log that
     /// ends at `last`.
     pub(crate) fn begin_leadership(&mut self, last: LogIndex, now: Instant) {
-        self.applied = self.highest_applied();
+        let highest_applied = self.highest_applied();
         self.progress = Progress::start(last);
-        if self.applied > LogIndex::ZERO {
-            self.lower_applied(LogIndex::ZERO);
+
+        // The peer may have restarted since its last report, so its current applied index is
+        // unknown. The highest one stays valid. Storing it allocates `supply`, so 0 is not stored.
+        self.applied = LogIndex::ZERO;
+        if highest_applied > LogIndex::ZERO {
+            self.progress.supply.applied_earlier = Cached(highest_applied);
         }
 
         self.caught_up = Cached(false);
         self.declined_transfer = false;
         self.request_due = false;
         self.promise.forget();
-        self.heard_at = Moment::NEVER;
+        self.replied_at = OptionalInstant::NONE;
         self.silence = Silence::start(now);
     }
 
@@ -309,34 +282,53 @@ impl Peer {
         acknowledged && self.highest_applied() == LogIndex::ZERO && self.content != Content::Full
     }
 
-    /// Resets the peer for a new incarnation or a new membership under the same id. The only fact
-    /// kept is which incarnation has acknowledged entries, so that a wiped disk can be detected.
-    pub(crate) fn reset_for_incarnation(&mut self, pinned: Incarnation, progress: Progress) {
-        let (former, removal_round) = if self.is_level_0_witness() {
-            (Incarnation::NONE, 0)
-        } else if self.counted_match() > LogIndex::ZERO {
-            (self.incarnation, self.progress.acked_round)
-        } else {
-            (self.progress.supply.former_incarnation, self.progress.supply.removal_round)
-        };
+    /// Resets the peer for a new incarnation or a new membership under the same id. `incarnation` is
+    /// [`Incarnation::NONE`] if the peer's disk is not known yet.
+    ///
+    /// The only fact kept is which disk has acknowledged entries. If the peer later requests a
+    /// snapshot for an empty disk under that incarnation, the disk was wiped.
+    pub(crate) fn reset_for_incarnation(&mut self, incarnation: Incarnation, progress: Progress) {
+        let former = self.former_disk();
+        *self = Self { incarnation, progress, ..Self::new(self.id, self.seat) };
 
-        *self = Self { incarnation: pinned, progress, ..Self::new(self.id, self.seat) };
-        if former != Incarnation::NONE && (pinned == Incarnation::NONE || pinned == former) {
+        let Some(former) = former else { return };
+        // A disk with another incarnation is expected to be empty.
+        let may_be_former = incarnation == Incarnation::NONE || incarnation == former.incarnation;
+        if may_be_former {
             let supply = &mut *self.progress.supply;
-            supply.former_incarnation = former;
-            supply.removal_round = removal_round;
+            supply.former_incarnation = former.incarnation;
+            supply.removal_round = former.acked_round;
         }
+    }
+
+    /// Returns the latest disk of this peer that has acknowledged entries, and whose request for a
+    /// snapshot would therefore show that it was wiped.
+    fn former_disk(&self) -> Option<FormerDisk> {
+        if self.is_level_0_witness() {
+            return None;
+        }
+
+        let disk = if self.counted_match() > LogIndex::ZERO {
+            FormerDisk { incarnation: self.incarnation, acked_round: self.progress.acked_round }
+        } else {
+            // Nothing was acknowledged since the previous reset, so keep what that reset recorded.
+            let supply = &self.progress.supply;
+            FormerDisk { incarnation: supply.former_incarnation, acked_round: supply.removal_round }
+        };
+        (disk.incarnation != Incarnation::NONE).then_some(disk)
     }
 
     /// Returns whether `incarnation` supersedes the one seen so far, for a learner with no recorded
     /// incarnation.
     pub(crate) fn is_newer_disk(&self, incarnation: Incarnation) -> bool {
-        self.unstated && self.incarnation != Incarnation::NONE && self.incarnation < incarnation
+        self.incarnation_unlisted
+            && self.incarnation != Incarnation::NONE
+            && self.incarnation < incarnation
     }
 
     /// Returns the incarnation to address requests to, or 0 for any.
     pub(crate) const fn addressed_incarnation(&self) -> Incarnation {
-        if self.unstated { Incarnation::NONE } else { self.incarnation }
+        if self.incarnation_unlisted { Incarnation::NONE } else { self.incarnation }
     }
 
     /// Returns the node id and incarnation to address `message` to. A reply goes to the incarnation
@@ -366,6 +358,13 @@ impl Peer {
             || *not_member
             || need_snapshot.is_some()
     }
+}
+
+/// A disk that acknowledged entries before its [`Peer`] was reset.
+struct FormerDisk {
+    incarnation: Incarnation,
+    /// The latest heartbeat round that the disk acknowledged.
+    acked_round: u64,
 }
 
 /// The state of a removed peer that the leader keeps replicating to until it knows of its removal.

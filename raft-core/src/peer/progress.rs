@@ -95,9 +95,14 @@ impl Progress {
         if self.window == u16::MAX { u64::MAX } else { self.window as u64 }
     }
 
-    /// Returns the number of unacknowledged appends and their payload in bytes.
-    pub(crate) fn inflight(&self) -> (u64, u64) {
-        (self.inflight.len() as u64, self.inflight_bytes)
+    /// Returns the number of unacknowledged appends.
+    pub(crate) fn inflight_messages(&self) -> u64 {
+        self.inflight.len() as u64
+    }
+
+    /// Returns the payload of the unacknowledged appends, in bytes.
+    pub(crate) const fn inflight_bytes(&self) -> u64 {
+        self.inflight_bytes
     }
 
     /// Returns the maximum number of entries and payload bytes for the next append, or `None` if
@@ -330,7 +335,8 @@ mod tests {
         progress.on_sent(LogIndex(8), 10);
         assert!(progress.allowance(&options).is_none(), "two messages are in flight");
         assert!(progress.on_matched(LogIndex(7)));
-        assert_eq!(progress.inflight(), (1, 10));
+        assert_eq!(progress.inflight_messages(), 1);
+        assert_eq!(progress.inflight_bytes(), 10);
         progress.on_sent(LogIndex(9), 90);
         assert!(progress.allowance(&options).is_none(), "100 bytes are in flight");
     }
@@ -373,14 +379,16 @@ mod tests {
             progress.become_probe(LogIndex(11));
         }
         progress.become_replicate();
-        assert_eq!((entries_max, entries(&progress)), (vec![4_096, 4_096, 45, 17], 3));
+        assert_eq!(entries_max, vec![4_096, 4_096, 45, 17]);
+        assert_eq!(entries(&progress), 3);
 
         // After a whole append has been accepted, the next rejection counts as message loss again.
         progress.on_sent(LogIndex(13), 3);
         progress.on_matched(LogIndex(13));
         let grown = entries(&progress);
+        assert!(grown > 13, "{grown}");
         progress.on_refused();
-        assert!(grown > 13 && entries(&progress) == grown, "{grown}");
+        assert_eq!(entries(&progress), grown);
     }
 
     #[test]

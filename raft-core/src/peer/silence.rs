@@ -25,8 +25,8 @@ impl Silence {
         Self { since: now, distance: 0, left: 0, due: false }
     }
 
-    /// Records a reply, which marks the peer as responsive.
-    pub(crate) const fn answered(&mut self, now: Instant) {
+    /// Marks the peer as responsive after a reply at `now`.
+    pub(crate) const fn mark_responsive(&mut self, now: Instant) {
         *self = Self::start(now);
     }
 
@@ -88,7 +88,7 @@ mod tests {
         }
         assert_eq!(probes, [0, 1, 3, 7, 11, 15, 19, 23, 27]);
 
-        silence.answered(Instant(9));
+        silence.mark_responsive(Instant(9));
         assert!(!silence.is_silent());
     }
 }

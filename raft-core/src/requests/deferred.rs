@@ -113,11 +113,6 @@ impl Empty for Deferred {
 }
 
 impl Deferred {
-    /// Returns the numbers of waiting high-priority and low-priority proposals.
-    pub(crate) fn waiting(&self) -> (u64, u64) {
-        (self.high.len(), self.low.len())
-    }
-
     /// Returns the payload bytes of all waiting proposals.
     pub(crate) const fn waiting_bytes(&self) -> u64 {
         self.high.bytes.saturating_add(self.low.bytes)

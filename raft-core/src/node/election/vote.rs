@@ -63,7 +63,7 @@ impl Node {
     /// Returns whether this node must not vote for `candidate` now, because of recent contact with
     /// a leader or a promise to a leader from before the restart.
     pub(crate) fn is_bound_against(&self, candidate: NodeId) -> bool {
-        self.boot_promise_holds() || self.options.check_quorum && self.leader_alive(candidate)
+        self.boot_promise_holds() || (self.options.check_quorum && self.leader_alive(candidate))
     }
 
     /// Returns when this node's vote promise expires, including a promise from before the restart.
@@ -74,7 +74,7 @@ impl Node {
     pub(crate) fn bound_until(&self) -> Option<Instant> {
         let boot = self.booted_at.plus(self.promise.boot_ns);
         let until = boot.max(self.promise.until);
-        let is_committed = self.markers.history.newest().0 <= self.commit;
+        let is_committed = self.markers.history.newest().index <= self.commit;
         let is_sole_voter = is_committed && !self.has_other_voters();
         (self.now < until && !is_sole_voter).then_some(until)
     }
@@ -190,8 +190,8 @@ impl Node {
 
         let alive = self.leader_alive(from);
         let may_vote_in_term = request.campaign_term > self.hard.term
-            || request.campaign_term == self.hard.term
-                && self.hard.vote.is_none_or(|vote| vote == from);
+            || (request.campaign_term == self.hard.term
+                && self.hard.vote.is_none_or(|vote| vote == from));
         let granted = may_vote_in_term && request.last >= self.log.last() && !alive;
         self.election.needed |= !alive && request.last < self.log.last();
         if alive {
@@ -239,7 +239,7 @@ mod tests {
                     let got = decide_vote(&hard, ours, NodeId(2), theirs);
                     // Reference implementation, following thesis §3.6.1.
                     let up_to_date = theirs.term > ours.term
-                        || theirs.term == ours.term && theirs.index >= ours.index;
+                        || (theirs.term == ours.term && theirs.index >= ours.index);
                     let want = match vote {
                         Some(NodeId(3)) => Verdict::AlreadyVoted { holder: NodeId(3) },
                         _ if up_to_date => Verdict::Granted,

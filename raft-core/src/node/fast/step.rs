@@ -9,13 +9,13 @@ use alloc::boxed::Box;
 use bytes::Bytes;
 
 use crate::{
-    base::cached::Cached,
+    base::{cached::Cached, optional_instant::OptionalInstant},
     error::Rejected,
     input::{Accepted, Changed, Input, Issued},
     log::{Extent, Run},
     message::{AppendReply, AppendResult, Envelope, Message},
     node::Node,
-    peer::{Moment, progress::ProgressState},
+    peer::progress::ProgressState,
     requests::deferred::DeferredUsage,
     role::state::RoleState,
     storage::write_queue::PersistAck,
@@ -299,8 +299,8 @@ impl Node {
         let new_round = reply.round > peer.progress.acked_round;
         let advanced = peer.progress.on_matched(matched);
         peer.report_applied(reply.applied, reply.round);
-        peer.heard_at = Moment::at(now);
-        peer.silence.answered(now);
+        peer.replied_at = OptionalInstant::some(now);
+        peer.silence.mark_responsive(now);
         let from = peer.id;
         let contact_until = leader.quorum_deadline(self.options.quorum_period());
 

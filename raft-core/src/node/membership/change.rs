@@ -77,7 +77,7 @@ impl Node {
                 if self.is_expected(&change) {
                     self.overrule_promotions(&before, &change.action);
                 }
-                self.accepted.issued = Issued::Unchanged(self.markers.history.newest().0);
+                self.accepted.issued = Issued::Unchanged(self.markers.history.newest().index);
                 return Ok(());
             }
             NextStep::Once(configuration) => {
@@ -90,7 +90,7 @@ impl Node {
                 Stage::Learner(node, self.append_configuration(&configuration)?)
             }
             NextStep::Waiting(node) => {
-                let index = self.markers.history.newest().0;
+                let index = self.markers.history.newest().index;
                 let term = self.log.term_at(index).unwrap_or(Term::ZERO);
                 Stage::Learner(node, LogPosition::new(term, index))
             }
@@ -114,7 +114,9 @@ impl Node {
     pub(crate) fn check_change(&self, change: &ConfigChange) -> Result<NextStep, ChangeError> {
         self.check_role()?;
 
-        let (index, current) = self.markers.history.newest();
+        let newest = self.markers.history.newest();
+        let index = newest.index;
+        let current = &newest.configuration;
         let leaves_joint = match &change.action {
             ConfigAction::LeaveJoint => true,
             // Reverting to the old voters is as safe as advancing to the new ones, because both
@@ -122,7 +124,7 @@ impl Node {
             ConfigAction::ReplaceVoters { voters, .. } => current.outgoing() == &voters[..],
             _ => false,
         };
-        if index > self.commit || current.is_joint() && !leaves_joint {
+        if index > self.commit || (current.is_joint() && !leaves_joint) {
             return Err(ChangeError::ChangeInProgress { index });
         }
         if let Some((index, _)) = self.markers.settings.first() {
@@ -184,11 +186,11 @@ impl Node {
 
     /// Returns whether the active configuration satisfies the `expect` condition of `change`.
     fn is_expected(&self, change: &ConfigChange) -> bool {
-        let (index, current) = self.markers.history.newest();
+        let newest = self.markers.history.newest();
         match &change.expect {
             None => true,
-            Some(ConfigExpect::Index(expected)) => *expected == index,
-            Some(ConfigExpect::Voters(expected)) => expected == current.voters(),
+            Some(ConfigExpect::Index(expected)) => *expected == newest.index,
+            Some(ConfigExpect::Voters(expected)) => expected == newest.configuration.voters(),
         }
     }
 
@@ -219,7 +221,9 @@ impl Node {
             return Err(ChangeError::NoQuorumInTerm);
         }
         if self.leads_as_witness() {
-            return Err(ChangeError::ChangeInProgress { index: self.markers.history.newest().0 });
+            return Err(ChangeError::ChangeInProgress {
+                index: self.markers.history.newest().index,
+            });
         }
         Ok(())
     }

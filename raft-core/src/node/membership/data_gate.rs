@@ -42,22 +42,25 @@ impl Node {
     /// Returns the index of the uncommitted configuration that removes a copy of the data, if there
     /// is one. This includes a change that has been reverted by an entry that is also uncommitted.
     pub(crate) fn data_gate(&self) -> Option<LogIndex> {
-        let (index, newest) = self.markers.history.newest();
-        if index <= self.commit {
+        let newest = self.markers.history.newest();
+        if newest.index <= self.commit {
             return None;
         }
 
-        let (before_index, before) = self.markers.history.at(index.prev());
-        if drops_data(before, newest) {
-            return Some(index);
+        let before = self.markers.history.at(newest.index.prev());
+        if drops_data(&before.configuration, &newest.configuration) {
+            return Some(newest.index);
         }
-        (before_index > self.commit && reverts_to_witness(before, newest)).then_some(before_index)
+
+        let is_uncommitted_revert = before.index > self.commit
+            && reverts_to_witness(&before.configuration, &newest.configuration);
+        is_uncommitted_revert.then_some(before.index)
     }
 
     /// Returns whether the leader may commit up to `reached`, which a quorum has stored, although
     /// that commits the configuration at `gate`, which removes a copy of the data.
     pub(crate) fn is_gate_open(&self, gate: LogIndex, reached: LogIndex) -> bool {
-        let (index, _) = self.markers.history.newest();
+        let index = self.markers.history.newest().index;
         if index > gate {
             // The change was reverted. Commit both entries together, so that no node sees the
             // change as committed without the revert.
@@ -139,9 +142,9 @@ impl Node {
     /// Returns the previous configuration if the newest one only turned voters into witnesses.
     /// Reverting to it is safe because both have the same voters, so their quorums overlap.
     fn config_before_data_drop(&self) -> Option<Configuration> {
-        let (index, newest) = self.markers.history.newest();
-        let (_, before) = self.markers.history.at(index.prev());
-        reverts_to_witness(newest, before).then(|| before.clone())
+        let newest = self.markers.history.newest();
+        let before = &self.markers.history.at(newest.index.prev()).configuration;
+        reverts_to_witness(&newest.configuration, before).then(|| before.clone())
     }
 
     /// Iterates over the peers that are witnesses now but were not in `before`.

@@ -21,7 +21,7 @@ use crate::{
 impl Node {
     /// Returns whether `peer` has responded to this leader within the check-quorum period.
     pub(crate) fn replied_recently(&self, peer: &Peer) -> bool {
-        peer.heard_at.get().is_some_and(|at| self.now.since(at) < self.options.quorum_period())
+        peer.replied_at.get().is_some_and(|at| self.now.since(at) < self.options.quorum_period())
     }
 
     /// Returns whether `peer` would be able to vote immediately if it were promoted.
@@ -36,14 +36,14 @@ impl Node {
 
         self.configuration.is_voter(peer.id)
             || peer.highest_applied() > LogIndex::ZERO
-            || matched > supply.sent && matched >= self.commit.max(leader.opening)
+            || (matched > supply.sent && matched >= self.commit.max(leader.opening))
     }
 
     /// Whether a voter may have been promoted before it caught up, and so cannot vote yet. Such a
     /// voter reports no applied index. A voter at protocol level 0 never reports one either, so a
     /// voter is also trusted once it has acknowledged everything that is committed.
     fn may_lack_vote(&self, peer: &Peer) -> bool {
-        let (configuration_index, _) = self.markers.history.newest();
+        let configuration_index = self.markers.history.newest().index;
         let needed = if peer.caught_up.0 {
             configuration_index
         } else {
@@ -106,7 +106,7 @@ impl Node {
 
         // The peer must have the newest configuration, because only that tells it whether it needs
         // real data in place of stubs from its time as a witness.
-        let (configuration_index, _) = self.markers.history.newest();
+        let configuration_index = self.markers.history.newest().index;
         if matched >= needed.max(configuration_index)
             && applied >= needs_applied
             && self.can_peer_vote(peer)
@@ -166,7 +166,7 @@ impl Node {
         // A node that becomes a data voter counts as responsive only if it is already a member and
         // has acknowledged the newest configuration. A disk with stubs never acknowledges it: it
         // first needs a snapshot, possibly of entries that cannot be committed without it.
-        let (configuration_index, _) = self.markers.history.newest();
+        let configuration_index = self.markers.history.newest().index;
         let was_data_member = before.is_member(node) && !before.is_witness(node);
         let is_prepared = was_data_member && peer.progress.matched >= configuration_index;
 
@@ -233,7 +233,7 @@ impl Node {
     ) -> Result<(), ChangeError> {
         // A voter that has not acknowledged the newest configuration may lack data, and the
         // snapshot that it needs could cover entries that cannot be committed without it.
-        let (configuration_index, _) = self.markers.history.newest();
+        let configuration_index = self.markers.history.newest().index;
         let can_store = |node: &&NodeId| {
             let peer = self.peer(**node);
             self.is_available(**node, before, after)

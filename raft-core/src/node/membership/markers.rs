@@ -23,7 +23,7 @@ impl Node {
         self.markers.history.settle_upto(self.machine.applied);
         self.update_contents();
 
-        let (index, _) = self.markers.history.newest();
+        let index = self.markers.history.newest().index;
         self.markers.announced = (index, index <= self.commit);
         let recorded = self.hard.marker;
         if recorded.index <= self.snapshots.newest_index() {
@@ -125,7 +125,7 @@ impl Node {
             settings.retain(|(index, _)| *index < from);
         }
         if let Some(places) = self.markers.places.allocated() {
-            places.cut(from);
+            places.truncate_from(from);
         }
         self.skips_truncated(from);
         self.changes.stubs = self.changes.stubs.min(from.prev());
@@ -152,7 +152,7 @@ impl Node {
         let placed = self.markers.places.newest();
 
         let newest = [recorded, skip, settings, placed].into_iter().flatten().max();
-        let index = self.markers.history.newest().0.max(newest.unwrap_or(LogIndex::ZERO));
+        let index = self.markers.history.newest().index.max(newest.unwrap_or(LogIndex::ZERO));
         match self.log.term_at(index) {
             Some(term) if index > LogIndex::ZERO => LogPosition::new(term, index),
             _ => LogPosition::ZERO,
@@ -164,7 +164,7 @@ impl Node {
     pub(crate) fn markers_committed(&mut self, before: LogIndex) {
         self.settle_settings();
 
-        let (index, _) = self.markers.history.at(self.commit);
+        let index = self.markers.history.at(self.commit).index;
         if index > before {
             self.markers.decided = self.markers.decided.max(index);
             self.changed(Changed::CONFIGURATION);

@@ -19,10 +19,10 @@ use crate::{
     types::{Incarnation, LogIndex, NodeId, Role},
 };
 
-/// Returns whether any incarnation is accepted for a member, which is the case for a learner whose
-/// recorded incarnation `pinned` is 0.
-fn is_unstated(seat: Seat, pinned: Incarnation) -> bool {
-    seat.is_member() && !seat.is_voter() && pinned == Incarnation::NONE
+/// Returns whether a peer is a learner for which the configuration lists no incarnation. Any
+/// incarnation is accepted for such a peer.
+fn is_learner_without_incarnation(seat: Seat, listed: Incarnation) -> bool {
+    seat.is_member() && !seat.is_voter() && listed == Incarnation::NONE
 }
 
 /// The maximum number of non-members kept in the peer list.
@@ -33,7 +33,7 @@ impl Node {
     /// quorums. `appended` is the index of the new entry, or `None` after a truncation or a
     /// snapshot.
     pub(crate) fn activate_configuration(&mut self, appended: Option<LogIndex>) {
-        let newest = self.markers.history.newest().1.clone();
+        let newest = self.markers.history.newest().configuration.clone();
         let before = core::mem::replace(&mut self.configuration, newest);
         if let RoleState::Leader(leader) = &mut self.role {
             leader.configuration_since = self.now;
@@ -57,7 +57,7 @@ impl Node {
     /// Gives each peer its role and incarnation in the active configuration.
     fn update_existing_peers(&mut self) {
         let configuration = &self.configuration;
-        let (index, _) = self.markers.history.newest();
+        let index = self.markers.history.newest().index;
         let is_leader = self.role() == Role::Leader;
         let departure = is_leader.then(|| self.departure(index));
         let start = || {
@@ -68,28 +68,28 @@ impl Node {
         for peer in &mut self.peers {
             let old_seat = core::mem::replace(&mut peer.seat, configuration.seat(peer.id));
             let seat = peer.seat;
-            let pinned = configuration.incarnation(peer.id);
+            let listed = configuration.incarnation(peer.id);
             let observed = peer.incarnation;
             let other_incarnation =
-                pinned != Incarnation::NONE && observed != Incarnation::NONE && pinned != observed;
+                listed != Incarnation::NONE && observed != Incarnation::NONE && listed != observed;
 
             if seat.is_member() && (!old_seat.is_member() || other_incarnation) {
                 let reply_to = peer.replies.incarnation;
                 let sender_incarnation =
                     if reply_to == Incarnation::NONE { observed } else { reply_to };
-                peer.reset_for_incarnation(pinned, start());
+                peer.reset_for_incarnation(listed, start());
                 if self.leader == Some(peer.id)
-                    && ![Incarnation::NONE, sender_incarnation].contains(&pinned)
+                    && ![Incarnation::NONE, sender_incarnation].contains(&listed)
                 {
                     // The leader's incarnation differs from the recorded one because it has a newer
                     // configuration. Keep responding to it.
                     peer.replies.incarnation = sender_incarnation;
                 }
-            } else if seat.is_member() && pinned != Incarnation::NONE {
-                peer.incarnation = pinned;
+            } else if seat.is_member() && listed != Incarnation::NONE {
+                peer.incarnation = listed;
             }
 
-            peer.unstated = is_unstated(seat, pinned);
+            peer.incarnation_unlisted = is_learner_without_incarnation(seat, listed);
             if old_seat.is_member() && !seat.is_member() {
                 peer.departing.set(departure);
             }
@@ -109,7 +109,7 @@ impl Node {
     /// Adds the members of the active configuration that are not yet in the peer list.
     fn add_new_peers(&mut self) {
         let configuration = &self.configuration;
-        let (index, _) = self.markers.history.newest();
+        let index = self.markers.history.newest().index;
         let is_leader = self.role() == Role::Leader;
         let is_new = |node: &NodeId| *node != self.hard.node && self.peer(*node).is_none();
         let new_members: Vec<NodeId> = configuration.members().into_iter().filter(is_new).collect();
@@ -119,7 +119,7 @@ impl Node {
         for node in new_members {
             let mut peer = Peer::new(node, configuration.seat(node));
             peer.incarnation = configuration.incarnation(node);
-            peer.unstated = is_unstated(peer.seat, peer.incarnation);
+            peer.incarnation_unlisted = is_learner_without_incarnation(peer.seat, peer.incarnation);
             if is_leader {
                 peer.progress = Progress::start(self.log.last_index());
                 peer.counts_from = if peer.seat.holds_data() { index } else { LogIndex::ZERO };
@@ -139,8 +139,8 @@ impl Node {
             let progress = &peer.progress;
             let gets_snapshot = progress.state == ProgressState::Snapshot
                 || progress.supply.delivered > LogIndex::ZERO;
-            peer.heard_at.get().is_some()
-                || peer.seat.is_member() && (!peer.unstated || gets_snapshot)
+            peer.replied_at.get().is_some()
+                || (peer.seat.is_member() && (!peer.incarnation_unlisted || gets_snapshot))
         };
         self.peer(node).filter(known).map_or(Incarnation::NONE, |peer| peer.incarnation)
     }
@@ -150,12 +150,14 @@ impl Node {
     /// may still lead while being removed.
     fn evict_non_member(&mut self, max: usize) -> bool {
         let leader = self.leader;
-        let unknown = |peer: &&Peer| !peer.is_replicated_to() && Some(peer.id) != leader;
-        if self.peers.iter().filter(unknown).count() <= max {
+        let is_evictable = |peer: &&Peer| !peer.is_replicated_to() && Some(peer.id) != leader;
+        if self.peers.iter().filter(is_evictable).count() <= max {
             return false;
         }
 
-        let Some(lowest) = self.peers.iter().position(|peer| unknown(&peer)) else { return false };
+        let Some(lowest) = self.peers.iter().position(|peer| is_evictable(&peer)) else {
+            return false;
+        };
         self.peers.remove(lowest);
         true
     }
@@ -175,13 +177,15 @@ impl Node {
     /// Emits `ConfigChanged` if the active configuration, or whether it is committed, has changed
     /// since the last report.
     pub(crate) fn announce_configuration(&mut self) {
-        let (index, configuration) = self.markers.history.newest();
+        let newest = self.markers.history.newest();
+        let index = newest.index;
         let committed = index <= self.commit;
         if (index, committed) == self.markers.announced {
             return;
         }
 
-        let changed = ConfigChanged { configuration: configuration.clone(), index, committed };
+        let configuration = newest.configuration.clone();
+        let changed = ConfigChanged { configuration, index, committed };
         self.markers.announced = (index, committed);
         self.outbox.push_back(Output::ConfigChanged(alloc::boxed::Box::new(changed)));
     }

@@ -34,7 +34,7 @@ impl Node {
         if leader.transfer.is_some() || self.commit < leader.opening || self.leads_as_witness() {
             return;
         }
-        if self.markers.history.newest().0 > self.commit || !self.markers.settings.is_empty() {
+        if self.markers.history.newest().index > self.commit || !self.markers.settings.is_empty() {
             return;
         }
 
@@ -80,7 +80,7 @@ impl Node {
                 Ok(NextStep::Once(after)) => after,
                 // Another change has already promoted this node.
                 Ok(_) => {
-                    self.end_change(at, Ok(self.markers.history.newest().0));
+                    self.end_change(at, Ok(self.markers.history.newest().index));
                     continue;
                 }
                 // The learner has not responded yet, so its incarnation is unknown.
@@ -163,19 +163,23 @@ impl Node {
     /// opposed to reverting it.
     fn joint_change_completed(&self, joint: LogIndex, next: LogIndex) -> bool {
         let history = &self.markers.history;
-        let (found, wanted) = history.at(joint);
+        let entry = history.at(joint);
         // If the joint configuration has already been dropped from the history, treat it as
         // completed.
-        found != joint || history.at(next).1.voters() == wanted.voters()
+        entry.index != joint
+            || history.at(next).configuration.voters() == entry.configuration.voters()
     }
 
     /// Returns whether the configuration at `index` was reverted by the next one, which is also
     /// committed.
     fn was_reverted(&self, index: LogIndex) -> bool {
         let history = &self.markers.history;
-        let (found, changed) = history.at(index);
+        let entry = history.at(index);
         let next = history.first_above(index).filter(|next| *next <= self.commit);
-        found == index && next.is_some_and(|next| reverts_to_witness(changed, history.at(next).1))
+        let is_revert = |next: LogIndex| {
+            reverts_to_witness(&entry.configuration, &history.at(next).configuration)
+        };
+        entry.index == index && next.is_some_and(is_revert)
     }
 
     /// Ends the pending promotions that the accepted `action` contradicts, because the later request

@@ -43,8 +43,8 @@ impl Node {
             return active;
         }
 
-        let (index, _) = self.markers.history.newest();
-        match self.markers.history.at(self.commit).1.membership(own_id) {
+        let index = self.markers.history.newest().index;
+        match self.markers.history.at(self.commit).configuration.membership(own_id) {
             Membership::Removed
                 if self.was_member && index <= self.commit && !self.hard.newcomer =>
             {
@@ -59,7 +59,7 @@ impl Node {
     /// Returns whether this node is a member of the active or the committed configuration, and has
     /// not been told that it was removed.
     pub(crate) fn belongs_to_group(&self) -> bool {
-        let committed = self.markers.history.at(self.commit).1;
+        let committed = &self.markers.history.at(self.commit).configuration;
         !self.changes.knows_removal
             && (self.own_seat.is_member() || committed.is_member(self.hard.node))
     }
@@ -74,8 +74,8 @@ impl Node {
         let is_data_voter = may_lead_now || {
             // Only the newest configuration in a log can be uncommitted, so the previous one is
             // committed even if this node's commit index does not show that.
-            let (index, _) = self.markers.history.newest();
-            let before = self.markers.history.at(index.prev()).1;
+            let index = self.markers.history.newest().index;
+            let before = &self.markers.history.at(index.prev()).configuration;
             index > self.commit && before.seat(self.hard.node).may_lead()
         };
 
@@ -87,7 +87,7 @@ impl Node {
     pub(crate) fn must_leave(&self) -> bool {
         self.role() == Role::Leader
             && !self.own_seat.may_lead()
-            && self.markers.history.newest().0 <= self.commit
+            && self.markers.history.newest().index <= self.commit
     }
 
     /// Returns whether this leader is a witness in the active configuration. Such a leader accepts
@@ -122,7 +122,7 @@ impl Node {
     ) {
         let own_id = self.hard.node;
         self.was_member |= before.is_member(own_id) || self.own_seat.is_member();
-        if self.own_seat.is_member() && self.markers.history.newest().0 > self.hard.removed {
+        if self.own_seat.is_member() && self.markers.history.newest().index > self.hard.removed {
             self.hard.change(&mut self.writes).removed = LogIndex::ZERO;
         }
         self.changes.knows_removal = self.hard.removed > LogIndex::ZERO;
@@ -149,7 +149,7 @@ impl Node {
     /// Persists that this node is removed, if its own log shows that. After a restart, the log may
     /// no longer show that the node was ever a member.
     pub(crate) fn record_removal(&mut self) {
-        let (index, _) = self.markers.history.newest();
+        let index = self.markers.history.newest().index;
         let is_removed =
             self.was_member && !self.own_seat.is_member() && !self.configuration.is_blank();
         // The initial configuration has index 0, which in the hard state means "not removed".
@@ -172,7 +172,7 @@ impl Node {
         _from: NodeId,
         notice: NotMember,
     ) -> Result<(), Rejected> {
-        let (index, _) = self.markers.history.newest();
+        let index = self.markers.history.newest().index;
         // Ignore a report that is older than this node's newest configuration or commit index.
         if self.configuration.is_blank()
             || self.role() == Role::Leader
@@ -198,7 +198,7 @@ impl Node {
     /// is the same everywhere, so even a removed node may report this, which matters because it may
     /// be the only node asked.
     pub(crate) fn is_non_member(&self, node: NodeId) -> bool {
-        let (_, committed) = self.markers.history.at(self.commit);
+        let committed = &self.markers.history.at(self.commit).configuration;
         !committed.is_blank() && !committed.is_member(node)
     }
 
@@ -256,7 +256,7 @@ impl Node {
             return;
         }
 
-        let (configuration_index, _) = self.markers.history.at(self.commit);
+        let configuration_index = self.markers.history.at(self.commit).index;
         let notice = NotMember { commit: self.commit, configuration_index };
         self.with_peers(|node, peer| {
             let Some(pending) = peer.replies.allocated() else { return };
@@ -281,12 +281,12 @@ mod tests {
         types::{BootId, ClusterId, GroupId, Instant, Lifecycle},
     };
 
-    /// Returns a node with incarnation 2 whose configuration records the incarnation `pinned` for
+    /// Returns a node with incarnation 2 whose configuration records the incarnation `listed` for
     /// it.
-    fn node_listed_as(pinned: u64) -> Node {
+    fn node_listed_as(listed: u64) -> Node {
         let configuration = Configuration::from_parts(ConfigurationParts {
             voters: [1, 2, 3].map(NodeId).to_vec(),
-            incarnations: alloc::vec![(NodeId(1), Incarnation(pinned))],
+            incarnations: alloc::vec![(NodeId(1), Incarnation(listed))],
             ..ConfigurationParts::default()
         });
         let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(2));
@@ -296,11 +296,8 @@ mod tests {
 
     #[test]
     fn a_disk_with_another_incarnation_than_the_listed_one_is_quarantined() {
-        for pinned in 1..=3 {
-            let is_listed = pinned == 2;
-            let node = node_listed_as(pinned);
-            let expected = if is_listed { Lifecycle::Running } else { Lifecycle::Quarantined };
-            assert_eq!(node.lifecycle(), expected, "{pinned}");
-        }
+        assert_eq!(node_listed_as(1).lifecycle(), Lifecycle::Quarantined);
+        assert_eq!(node_listed_as(2).lifecycle(), Lifecycle::Running);
+        assert_eq!(node_listed_as(3).lifecycle(), Lifecycle::Quarantined);
     }
 }

@@ -106,12 +106,12 @@ impl Node {
     }
 
     fn update_peer_contents(&mut self) {
-        let (index, _) = self.markers.history.newest();
+        let index = self.markers.history.newest().index;
         let is_committed = index <= self.commit;
         // Only the newest configuration can be uncommitted, because a leader appends a second one
         // only to revert a `ToWitness` change. A peer that was a witness in the previous
         // configuration is therefore a committed witness.
-        let previous = self.markers.history.at(index.prev()).1.clone();
+        let previous = self.markers.history.at(index.prev()).configuration.clone();
 
         for peer in self.peers.iter_mut().filter(|peer| peer.seat.is_member()) {
             peer.content = if !peer.seat.is_witness() {
@@ -129,15 +129,16 @@ impl Node {
     }
 
     fn update_own_witness_state(&mut self) {
-        let (since, committed) = self.markers.history.at(self.commit);
+        let committed = self.markers.history.at(self.commit);
+        let since = committed.index;
         // A leader that is becoming a witness keeps its data while it catches up the other voters.
         let is_not_leader = self.role() != Role::Leader;
         let is_committed_witness =
-            self.own_seat.is_witness() && committed.is_witness(self.hard.node);
+            self.own_seat.is_witness() && committed.configuration.is_witness(self.hard.node);
         // A removed witness is never sent data, so it must take a requested snapshot as a witness.
         let is_removed = self.changes.witness_from.is_some() && !self.own_seat.is_member();
         let is_witness =
-            is_not_leader && (is_committed_witness || is_removed && self.snapshots.wanted);
+            is_not_leader && (is_committed_witness || (is_removed && self.snapshots.wanted));
 
         self.changes.witness_from =
             is_witness.then(|| self.changes.witness_from.map_or(since, |from| from.min(since)));
@@ -198,7 +199,7 @@ impl Node {
         // the entry that promotes it stays a learner if this leader loses that entry in a crash.
         let electable_copy = |peer: &Peer| {
             let copy = peer.counted_match();
-            let (_, known) = self.markers.history.at(copy);
+            let known = &self.markers.history.at(copy).configuration;
             if known.seat(peer.id).may_lead() { copy } else { LogIndex::ZERO }
         };
         let data = self.peers.iter().filter(|peer| peer.seat.may_lead()).map(electable_copy);

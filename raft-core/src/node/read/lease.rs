@@ -102,7 +102,7 @@ impl Node {
     pub(crate) fn has_promised(&self) -> bool {
         !self.options.check_quorum
             || self.hard.promise_ns == self.options.election_min_ns
-            || self.hard.promise_ns > self.options.election_min_ns && !self.is_promise_over()
+            || (self.hard.promise_ns > self.options.election_min_ns && !self.is_promise_over())
     }
 
     /// Returns whether this node's earlier promises not to elect another leader all expire no later

@@ -33,7 +33,7 @@ impl Node {
             ),
         };
         if count >= u64::from(self.options.deferred_max)
-            || count > 0 && bytes.saturating_add(size) > self.options.deferred_bytes_max
+            || (count > 0 && bytes.saturating_add(size) > self.options.deferred_bytes_max)
         {
             return Err(Rejected::QueueFull);
         }

@@ -5,7 +5,7 @@ use alloc::boxed::Box;
 use crate::{
     error::{HaltReason, Rejected},
     log::{Entries, Run},
-    node::{Node, validate::is_supported},
+    node::{Node, replicate::log_end::LogEnd, validate::is_supported},
     output::{Output, ReadEntries},
     peer::progress::ProgressState,
     storage::{
@@ -14,6 +14,9 @@ use crate::{
     },
     types::{Instant, LogIndex, NodeId, Role},
 };
+
+/// The `bytes_max` of a read whose size is limited only by its range of indexes.
+const NO_BYTE_LIMIT: u64 = u64::MAX;
 
 /// A `ReadEntries` request that the driver has not responded to.
 struct PendingFetch {
@@ -26,8 +29,16 @@ struct PendingFetch {
 }
 
 impl Node {
-    /// Requests the entries `first..=last` from disk, either to apply them or to look up an entry's
-    /// digest, timestamp or label.
+    /// Requests the entry at `index` from disk, to look up its digest, timestamp or label.
+    ///
+    /// A node tracks one read for each peer and one for itself. A look-up therefore shares the
+    /// latter with the entries that are read for the state machine.
+    pub(crate) fn fetch_entry(&mut self, index: LogIndex) {
+        self.fetch_for_machine(index, index, NO_BYTE_LIMIT);
+    }
+
+    /// Requests the entries `first..=last` from disk for this node's own use, unless such a read is
+    /// already pending.
     pub(crate) fn fetch_for_machine(&mut self, first: LogIndex, last: LogIndex, bytes_max: u64) {
         let mut fetch = core::mem::take(&mut self.machine.fetch);
         self.request_entries(&mut fetch, first, last, bytes_max, FetchPurpose::Apply);
@@ -110,7 +121,7 @@ impl Node {
             && let Some(run) = entries.runs().last()
             && run.last() == self.log.last_index()
         {
-            self.set_log_end(run.newest().map(|entry| (entry.stamp, entry.label)));
+            self.set_log_end(run.newest().map(LogEnd::of));
         }
 
         match peer {

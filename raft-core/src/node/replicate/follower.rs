@@ -15,7 +15,7 @@ use crate::{
     input::Changed,
     log::{Entries, Extent, Run},
     message::{AppendEntries, AppendReply, AppendResult, Message},
-    node::{Node, validate::is_supported},
+    node::{Node, replicate::log_end::LogEnd, validate::is_supported},
     note::Note,
     storage::DisableReason,
     types::{LogIndex, LogPosition, NodeId, Role},
@@ -382,7 +382,7 @@ impl Node {
             fetch.on_truncate(from);
         }
 
-        let last = self.log.tail().last_entry().map(|entry| (entry.stamp, entry.label));
+        let last = self.log.tail().last_entry().map(LogEnd::of);
         self.set_log_end(last.or_else(|| self.log_end_in_snapshot()));
         self.log_changed(from);
         self.markers_truncated(from);
@@ -413,12 +413,12 @@ impl Node {
     /// Returns whether append replies to the current leader must be withheld for now.
     fn reply_is_held(&self) -> bool {
         self.quarantined
-            || self.config_names_other_incarnation() && !self.changes.addressed
+            || (self.config_names_other_incarnation() && !self.changes.addressed)
             || self.snapshots.is_persisting_first_configuration()
             // The first reply to a new leader waits until the vote promise is durable. Later
             // replies do not, so that a change of timeouts does not delay them behind a slow disk.
-            || self.answer.told_round == 0
-                && self.writes.promise_ns(&self.hard) < self.hard.promise_ns
+            || (self.answer.told_round == 0
+                && self.writes.promise_ns(&self.hard) < self.hard.promise_ns)
     }
 
     /// Sends this follower's append reply if there is anything new to report. The reply reports
@@ -437,7 +437,7 @@ impl Node {
         let has_update = self.answer.refused.is_some()
             || self.answer.found
             || self.answer.round > self.answer.told_round
-            || matched > self.answer.told_matched && !needs_snapshot;
+            || (matched > self.answer.told_matched && !needs_snapshot);
         if !has_update {
             return;
         }

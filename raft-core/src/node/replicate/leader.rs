@@ -86,7 +86,7 @@ impl Node {
     fn append_due(&self, peer: &Peer, last: LogIndex, round: u64, notify_commit: bool) -> bool {
         let progress = &peer.progress;
         peer.receives_entries()
-            && (progress.next <= last && progress.allowance(&self.options).is_some()
+            && ((progress.next <= last && progress.allowance(&self.options).is_some())
                 || self.empty_append_due(progress, round, notify_commit)
                 || progress.next <= self.log_floor()
                 || peer.silence.is_silent())

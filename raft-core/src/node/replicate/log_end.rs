@@ -3,24 +3,52 @@
 //! The label is a number set by the application. After a boot or a truncation, the last entry may
 //! be only on disk, and the node must read it before it can lead.
 
-use crate::node::Node;
+use crate::{log::Entry, node::Node, types::LogIndex};
+
+/// The values of the log's last entry from which the next entry continues.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogEnd {
+    /// The replicated timestamp.
+    stamp: u64,
+    /// The application-defined label.
+    label: u64,
+}
+
+impl LogEnd {
+    /// The end of a log that has never had an entry.
+    const INITIAL: Self = Self { stamp: 0, label: 0 };
+
+    /// Returns the end of a log whose last entry is `entry`.
+    pub(crate) const fn of(entry: &Entry) -> Self {
+        Self { stamp: entry.stamp, label: entry.label }
+    }
+}
 
 impl Node {
-    /// Returns the replicated timestamp and application-defined label of the last entry, if the log
-    /// is empty or ends at the newest snapshot.
-    pub(crate) fn log_end_in_snapshot(&self) -> Option<(u64, u64)> {
+    /// Returns the timestamp and label of the last entry, if the log is empty or ends at the newest
+    /// snapshot.
+    pub(crate) fn log_end_in_snapshot(&self) -> Option<LogEnd> {
         let last = self.log.last_index();
         match &self.snapshots.newest {
-            Some(meta) if meta.index() == last => Some((meta.stamp, meta.label)),
-            _ => (last.0 == 0).then_some((0, 0)),
+            Some(meta) if meta.index() == last => {
+                Some(LogEnd { stamp: meta.stamp, label: meta.label })
+            }
+            _ => (last == LogIndex::ZERO).then_some(LogEnd::INITIAL),
         }
     }
 
-    /// Records the timestamp and label of the last entry. With `None` the entry is read back before
-    /// this node leads, because continuing from a truncated entry would make replicated time jump.
-    pub(crate) fn set_log_end(&mut self, end: Option<(u64, u64)>) {
-        self.last_stamp = end.map_or(self.last_stamp, |(stamp, _)| stamp);
-        self.last_label = end.map(|(_, label)| label);
+    /// Records the timestamp and label of the last entry, or with `None` that they are unknown.
+    pub(crate) fn set_log_end(&mut self, end: Option<LogEnd>) {
+        match end {
+            Some(LogEnd { stamp, label }) => {
+                self.last_stamp = stamp;
+                self.last_label = Some(label);
+            }
+            // The timestamp is kept, although it may be that of a truncated entry, from which
+            // replicated time would jump. The missing label prevents that, because it makes the node
+            // read both values from disk before it leads.
+            None => self.last_label = None,
+        }
     }
 
     /// Takes an unknown last label from the snapshot, or else requests the last entry from disk.
@@ -31,8 +59,8 @@ impl Node {
         }
 
         if self.awaits_last_label() {
-            let last = self.log.last_index();
-            self.fetch_for_machine(last, last, u64::MAX);
+            // `on_entries_read` takes the label from any read that ends with the last entry.
+            self.fetch_entry(self.log.last_index());
         }
     }
 

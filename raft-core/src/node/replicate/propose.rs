@@ -159,8 +159,8 @@ impl Node {
             RoleState::Leader(_) => {
                 self.check_not_stalled()?;
                 // Keep proposals in order by deferring this one behind earlier deferred ones.
-                let (high_priority, _) = self.requests.deferred.waiting();
-                if high_priority > 0 { Admission::Defer } else { Admission::Append }
+                let is_first = self.requests.deferred.high.waiting.is_empty();
+                if is_first { Admission::Append } else { Admission::Defer }
             }
             RoleState::PreCandidate { .. } | RoleState::Candidate
                 if self.options.buffer_while_candidate =>

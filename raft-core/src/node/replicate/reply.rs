@@ -5,11 +5,12 @@
 //! is ignored.
 
 use crate::{
+    base::optional_instant::OptionalInstant,
     error::Rejected,
     input::Changed,
     message::{AppendReply, AppendResult},
     node::Node,
-    peer::{Moment, progress::ProgressState},
+    peer::progress::ProgressState,
     role::state::RoleState,
     types::{LogIndex, LogPosition, NodeId},
 };
@@ -59,8 +60,8 @@ impl Node {
             // member, because it may date from its time as a witness.
             peer.report_applied(reply.applied, reply.round);
         }
-        peer.heard_at = Moment::at(now);
-        if peer.answered(now, retry_ns) {
+        peer.replied_at = OptionalInstant::some(now);
+        if peer.mark_responsive(now, retry_ns) {
             // The peer is responsive again, so send it any snapshot that it needs without waiting
             // for a heartbeat.
             self.snapshots.supply_due = true;

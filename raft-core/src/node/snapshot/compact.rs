@@ -40,17 +40,25 @@ struct CompactionInputs {
     is_nearly_full: bool,
 }
 
-/// Returns the highest index that can be compacted, and the highest that could be if no peer were
-/// lagging.
-fn compaction_limits(options: &Options, inputs: CompactionInputs) -> (LogIndex, LogIndex) {
+/// How far the log can be compacted.
+struct CompactionLimits {
+    /// The highest index that can be compacted.
+    target: LogIndex,
+    /// The highest index that could be compacted if no peer were lagging.
+    unconstrained: LogIndex,
+}
+
+fn compaction_limits(options: &Options, inputs: CompactionInputs) -> CompactionLimits {
     let covered = inputs.snapshot.min(inputs.applied);
     if inputs.is_nearly_full {
-        return (covered, covered);
+        return CompactionLimits { target: covered, unconstrained: covered };
     }
 
     let window = LogIndex(inputs.snapshot.0.saturating_sub(options.snapshot_keep_entries));
     let unconstrained = covered.min(window.max(inputs.window));
-    let Some(lowest_match) = inputs.lowest_match else { return (unconstrained, unconstrained) };
+    let Some(lowest_match) = inputs.lowest_match else {
+        return CompactionLimits { target: unconstrained, unconstrained };
+    };
 
     let by_count = LogIndex(inputs.last.0.saturating_sub(options.retained_entries_max));
     let mut bound = by_count.max(inputs.share);
@@ -58,7 +66,7 @@ fn compaction_limits(options: &Options, inputs: CompactionInputs) -> (LogIndex, 
         bound = bound.min(from);
     }
     bound = bound.max(inputs.bound);
-    (unconstrained.min(lowest_match.max(bound)), unconstrained)
+    CompactionLimits { target: unconstrained.min(lowest_match.max(bound)), unconstrained }
 }
 
 impl Node {
@@ -106,7 +114,7 @@ impl Node {
             is_nearly_full: self.term_index_needs_snapshot() || self.capacity != Capacity::All,
         };
 
-        let (target, unconstrained) = compaction_limits(&self.options, inputs);
+        let CompactionLimits { target, unconstrained } = compaction_limits(&self.options, inputs);
         // Always compact skipped entries, because a node that restarts from the snapshot does not
         // know the skips below it.
         let skipped = self.skips.decided(inputs.snapshot.min(inputs.applied));
@@ -115,7 +123,7 @@ impl Node {
         let gain = target.since(base);
         let small = target != unconstrained
             && gain.saturating_mul(MIN_STEP_DIVISOR) < unconstrained.since(base);
-        if gain == 0 || small && target != skipped {
+        if gain == 0 || (small && target != skipped) {
             return;
         }
 
@@ -149,9 +157,9 @@ mod tests {
                 let many =
                     at + options.retained_entries_max <= inputs.last.0 || at <= inputs.share.0;
                 let behind_transfer = inputs.transfers.is_some_and(|from| at > from.0);
-                at <= lowest_match.0 || many && !behind_transfer || at <= inputs.bound.0
+                at <= lowest_match.0 || (many && !behind_transfer) || at <= inputs.bound.0
             });
-            covered && (inputs.is_nearly_full || (!in_window || small) && peers)
+            covered && (inputs.is_nearly_full || ((!in_window || small) && peers))
         };
         LogIndex((0..=20).rev().find(|at| fits(*at)).unwrap_or(0))
     }
@@ -194,16 +202,15 @@ mod tests {
             for case in &cases {
                 for (last, is_nearly_full) in [(9, false), (12, false), (12, true)] {
                     let inputs = CompactionInputs { last: LogIndex(last), is_nearly_full, ..*case };
-                    let (target, unconstrained) = compaction_limits(&options, inputs);
+                    let CompactionLimits { target, unconstrained } =
+                        compaction_limits(&options, inputs);
                     assert_eq!(
                         target,
                         reference_limit(&options, inputs),
                         "{keep} {retained} {inputs:?}"
                     );
-                    assert!(
-                        target <= unconstrained
-                            && unconstrained <= inputs.snapshot.min(inputs.applied)
-                    );
+                    assert!(target <= unconstrained);
+                    assert!(unconstrained <= inputs.snapshot.min(inputs.applied));
                 }
             }
         }

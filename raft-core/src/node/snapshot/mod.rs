@@ -96,7 +96,7 @@ impl Node {
         if let Some(index) = *snapshots.installing {
             // A former witness may install a snapshot at its applied index, because it never
             // executed those entries.
-            let is_unapplied = index > applied || index == applied && self.changes.needs_install;
+            let is_unapplied = index > applied || (index == applied && self.changes.needs_install);
             ensure(
                 index <= self.machine.emitted && is_unapplied,
                 "a snapshot being installed was emitted and is not yet applied",

@@ -8,13 +8,14 @@
 use alloc::boxed::Box;
 
 use crate::{
+    base::optional_instant::OptionalInstant,
     error::Rejected,
     input::Changed,
     log::{Entry, EntryKind},
     message::{AppendEntries, InstallMeta, Message},
     node::Node,
     output::{Output, SendSnapshot},
-    peer::{Content, Moment, Peer, progress::ProgressState, supply::OutgoingSnapshot},
+    peer::{Content, Peer, progress::ProgressState, supply::OutgoingSnapshot},
     role::state::RoleState,
     snapshot::{SendFailure, SnapshotId, meta::SnapshotMeta},
     types::{Incarnation, LogIndex, LogPosition, NUMBER_MAX, NodeId},
@@ -41,7 +42,7 @@ impl Node {
         let commit = self.commit;
         let has_listed_incarnation = self.configuration.incarnation(peer) != Incarnation::NONE;
         let newest = self.snapshots.newest_index();
-        let (configuration_index, _) = self.markers.history.newest();
+        let configuration_index = self.markers.history.newest().index;
         let has_witnesses = !self.configuration.parts().witnesses.is_empty();
         let Some(peer) = self.peer_mut(peer) else { return };
 
@@ -56,7 +57,7 @@ impl Node {
 
         // Mark the peer as responsive. Otherwise each reply would trigger an immediate probe, which
         // would trigger another reply, without end.
-        peer.answered(now, retry_ns);
+        peer.mark_responsive(now, retry_ns);
 
         // Ignore an outdated reply: a disk that has acknowledged entries in this incarnation is not
         // empty. The exception is a former witness that has become a data member, which may have
@@ -65,13 +66,13 @@ impl Node {
         let omits_index =
             above == LogIndex::ZERO && (has_listed_incarnation || !peer.seat.is_voter());
         let is_old_reply =
-            peer.seat.is_voter() && above == LogIndex::ZERO || round <= peer.progress.acked_round;
+            (peer.seat.is_voter() && above == LogIndex::ZERO) || round <= peer.progress.acked_round;
         if peer.counted_match() > LogIndex::ZERO && above < peer.progress.matched && is_old_reply {
             return;
         }
 
         // Earlier replies no longer show that the peer can acknowledge entries.
-        peer.heard_at = Moment::NEVER;
+        peer.replied_at = OptionalInstant::NONE;
         if above > LogIndex::ZERO {
             // Entries that the peer acknowledged as a witness, under any leader, may lack their
             // payloads, so its state machine may never have executed them.
@@ -143,15 +144,15 @@ impl Node {
 
         let round = leader.round;
         let max = u64::from(self.options.snapshot_sends_max);
-        let count_in_flight = |voters_only: bool| {
-            let sent = |peer: &&Peer| peer.seat.is_member() && peer.progress.sending.is_some();
-            let counts = |peer: &&Peer| peer.seat.is_voter() || !voters_only;
-            self.peers.iter().filter(sent).filter(counts).count() as u64
-        };
+        let is_receiving = |peer: &&Peer| peer.seat.is_member() && peer.progress.sending.is_some();
+        let receivers = self.peers.iter().filter(is_receiving);
+        let to_voters = receivers.clone().filter(|peer| peer.seat.is_voter()).count() as u64;
+        let to_members = receivers.count() as u64;
+
         // Snapshot transfers to learners do not count against the limit on concurrent transfers to
         // voters.
-        let mut for_voters = max.saturating_sub(count_in_flight(true));
-        let mut for_others = max.saturating_sub(count_in_flight(false));
+        let mut for_voters = max.saturating_sub(to_voters);
+        let mut for_others = max.saturating_sub(to_members);
 
         // Peers that reply get snapshots first. Otherwise a few dead ones could take turns at
         // exhausting the limit on concurrent transfers until theirs time out.
@@ -312,22 +313,22 @@ impl Node {
     /// an example, and such a member keeps its vote under the old configuration.
     fn must_use_old_snapshot(&self, peer: &Peer) -> bool {
         let undecided = self.skips.known.iter().any(|skip| skip.at > self.commit);
-        (self.machine.failed.is_some() || undecided) && peer.heard_at.get().is_some()
+        (self.machine.failed.is_some() || undecided) && peer.replied_at.get().is_some()
     }
 
     /// Returns an empty snapshot at index 0 with the disk's initial configuration, if the whole log
     /// is based on only that.
     fn initial_snapshot(&self) -> Option<SnapshotMeta> {
-        let (index, configuration) = self.markers.history.at(LogIndex::ZERO);
+        let oldest = self.markers.history.at(LogIndex::ZERO);
         let is_initial = self.log.base() == LogPosition::ZERO
-            && index == LogIndex::ZERO
+            && oldest.index == LogIndex::ZERO
             && self.settings.version == 0
-            && !configuration.is_blank();
+            && !oldest.configuration.is_blank();
         let machine_id = self.options.machine_id;
         is_initial.then(|| {
             SnapshotMeta::empty(
                 LogPosition::ZERO,
-                configuration.clone(),
+                oldest.configuration.clone(),
                 self.settings_of_emitted(),
                 machine_id,
             )

@@ -246,14 +246,14 @@ impl Node {
     /// set to 0.
     pub(super) fn metadata_of_emitted(&self) -> Option<SnapshotMeta> {
         let term = self.log.term_at(self.machine.emitted)?;
-        let (configuration_index, configuration) = self.markers.history.at(self.machine.emitted);
-        assert!(configuration_index <= self.machine.emitted, "inv:configuration-safety");
+        let active = self.markers.history.at(self.machine.emitted);
+        assert!(active.index <= self.machine.emitted, "inv:configuration-safety");
 
         let emitted = &self.snapshots.handed_out;
         Some(SnapshotMeta {
             position: LogPosition::new(term, self.machine.emitted),
-            configuration: configuration.clone(),
-            configuration_index,
+            configuration: active.configuration.clone(),
+            configuration_index: active.index,
             settings: self.settings_of_emitted(),
             stamp: emitted.stamp,
             label: emitted.label,
@@ -269,7 +269,7 @@ impl Node {
     fn fetch_last_emitted(&mut self) {
         let last = self.machine.emitted;
         if last == self.applicable() && !self.apply_is_held() {
-            self.fetch_for_machine(last, last, u64::MAX);
+            self.fetch_entry(last);
         }
     }
 

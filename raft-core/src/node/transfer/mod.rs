@@ -93,13 +93,13 @@ impl Node {
             };
         }
 
-        let (index, configuration) = self.markers.history.newest();
+        let newest = self.markers.history.newest();
         // In the first revision, a healthy leader also waits until it has left a joint configuration.
         let waits_for_joint = self.options.revision == Revision::First
-            && configuration.is_joint()
+            && newest.configuration.is_joint()
             && self.can_serve()
             && self.options.can_lead;
-        if index > self.commit || waits_for_joint {
+        if newest.index > self.commit || waits_for_joint {
             return Err(TransferError::ChangeInProgress);
         }
 

@@ -69,7 +69,7 @@ impl Node {
 
         if self.better_leader().is_some() {
             self.end_offer_pause();
-        } else if broken && recoverable || all_declined {
+        } else if (broken && recoverable) || all_declined {
             self.step_down();
             self.election.at = self.now.plus(self.default_stall_timeout().saturating_mul(2));
             self.election.waited = true;
@@ -103,7 +103,7 @@ impl Node {
             Some(failure) => peer.applied >= failure.index || is_worth_trying(peer),
             None if disk => disk_overtaken && peer.progress.matched > self.writes.durable(),
             None if machine => {
-                machine_overtaken && peer.applied > self.machine.applied || is_worth_trying(peer)
+                (machine_overtaken && peer.applied > self.machine.applied) || is_worth_trying(peer)
             }
             None => store || self.options.priority == 0,
         };

@@ -113,7 +113,7 @@ impl Node {
         let untried = |peer: &Peer| !peer.declined_transfer && self.check_target(peer).is_ok();
         let all_declined = !self.peers.iter().any(untried);
         for peer in &mut self.peers {
-            peer.declined_transfer = peer.id == from || peer.declined_transfer && !all_declined;
+            peer.declined_transfer = peer.id == from || (peer.declined_transfer && !all_declined);
         }
     }
 
