@@ -3,11 +3,16 @@
 //! The digest covers every event and every changed field of a node's state. The trace is recorded
 //! only on request, and costs nothing otherwise.
 
-use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+mod position;
+mod views;
 
-use raft_core::{NodeId, Role};
-use serde_json::{Map, Value, json};
+use std::sync::Arc;
+
+pub(crate) use position::{Place, place};
+use raft_core::NodeId;
+use serde_json::{Map, Value};
+pub(crate) use views::{differ, first_difference};
+use views::{digest_changes, view_value};
 
 use super::evidence::Recorder;
 use crate::{
@@ -15,79 +20,12 @@ use crate::{
     explain::evidence::{self, Evidence, Obstacles},
     oracle::{Broken, Check, Observation, OracleId, Oracles, Violation, coverage::Mark},
     outcome::Line,
-    process::{Changed, NodeView, view::same},
+    process::{Changed, NodeView},
     units::Ns,
 };
 
 /// The number of events between two checkpoints of the digest.
 pub(crate) const CHECKPOINT_EVERY: u64 = 256;
-
-/// The current position of a run, shared so that a panic can be attributed to an event and another
-/// thread can detect a hang.
-#[derive(Debug, Default)]
-pub(crate) struct Place {
-    event: AtomicU64,
-    now: AtomicU64,
-    node: AtomicU64,
-    /// Whether the run is still handling events. The final checks that follow are allowed to take
-    /// longer.
-    is_running: AtomicBool,
-    /// The trace so far. Runs without a trace do not take this lock for each event.
-    trace: Mutex<Lines>,
-}
-
-/// The lines of a trace. They are stored outside the run, so that they survive a panic and can be
-/// read while a step hangs.
-#[derive(Debug, Default)]
-struct Lines {
-    complete: Vec<Line>,
-    /// The line of the current event, which is not complete yet.
-    current: Option<Line>,
-}
-
-impl Place {
-    fn set(&self, event: u64, now: Ns, node: u64) {
-        self.event.store(event, Ordering::Relaxed);
-        self.now.store(now, Ordering::Relaxed);
-        self.node.store(node, Ordering::Relaxed);
-    }
-
-    /// Returns the current event number, simulated time and node id. The id is 0 if the event has
-    /// no node.
-    pub(crate) fn get(&self) -> (u64, Ns, u64) {
-        let get = |field: &AtomicU64| field.load(Ordering::Relaxed);
-        (get(&self.event), get(&self.now), get(&self.node))
-    }
-
-    /// Returns the current event number, simulated time and node id, or `None` if no run is
-    /// handling events.
-    pub(crate) fn busy(&self) -> Option<(u64, Ns, u64)> {
-        self.is_running.load(Ordering::Relaxed).then(|| self.get())
-    }
-
-    fn lines(&self) -> MutexGuard<'_, Lines> {
-        self.trace.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Removes and returns the trace so far. The last line may belong to an event that did not
-    /// finish.
-    pub(crate) fn take_trace(&self) -> Vec<Line> {
-        let Lines { mut complete, current } = core::mem::take(&mut *self.lines());
-        if let Some(line) = current {
-            complete.push(line);
-        }
-        complete
-    }
-}
-
-thread_local! {
-    static PLACE: Arc<Place> = Arc::default();
-}
-
-/// Returns a shared handle to the position of the current and later runs on this thread.
-pub(crate) fn place() -> Arc<Place> {
-    PLACE.with(Arc::clone)
-}
 
 /// The nodes that were excluded when the cluster was forcibly recovered from the loss of a
 /// majority, and a separate copy of the invariant checks for them.
@@ -118,9 +56,11 @@ pub(crate) struct Watch {
     /// Whether the current event belongs to a node that an unsafe recovery has excluded from the
     /// cluster.
     in_old_epoch: bool,
-    /// The first invariant violation, if any.
+    /// The first invariant violation, with the number and time of its event, in the form that the
+    /// verdict contains. The run stops as soon as this is set.
     pub(crate) violation: Option<Violation>,
-    /// That violation as its oracle has reported it.
+    /// The oracle's own report of the first violation, from which `violation` was made. It has the
+    /// subject that the trace needs, and remains after the verdict has taken `violation`.
     pub(crate) broken: Option<Box<Broken>>,
     trace: bool,
     notes: Vec<Value>,
@@ -133,9 +73,7 @@ pub(crate) struct Watch {
 impl Watch {
     pub(crate) fn new(oracles: Oracles, trace: bool) -> Self {
         let place = place();
-        place.set(0, 0, 0);
-        drop(place.take_trace());
-        place.is_running.store(true, Ordering::Relaxed);
+        place.begin_run();
         Self { place, ..Self::detached(oracles, trace) }
     }
 
@@ -170,7 +108,7 @@ impl Watch {
         self.flush();
         self.in_old_epoch = self.is_in_old_epoch(NodeId(node));
         self.place.set(self.events, self.now, node);
-        self.digest.word(code | node << 8);
+        self.digest.word((node << 8) | code);
         self.digest.word(self.now);
 
         if let Some(recorder) = &mut self.recorder {
@@ -263,7 +201,8 @@ impl Watch {
         let Some(node) = stopped else { return lines };
 
         let mut rest = Map::new();
-        rest.insert("out".to_owned(), json!([format!("{node} is down; 0 writes lost")]));
+        let note = Value::String(format!("{node} is down; 0 writes lost"));
+        rest.insert("out".to_owned(), Value::Array(vec![note]));
         if let Some(facts) = self.recorder.as_mut().and_then(|recorder| recorder.take()) {
             rest.insert(evidence::FIELD.to_owned(), facts);
         }
@@ -341,7 +280,7 @@ impl Watch {
         }
     }
 
-    /// Tells the oracles of all epochs that a driver has omitted a settings entry at boot.
+    /// Notifies the oracles of all epochs that a driver has omitted a settings entry at boot.
     pub(crate) fn note_omitted_settings(&mut self) {
         self.oracles.note_omitted_settings();
         if let Some(old_epoch) = &mut self.old_epoch {
@@ -358,12 +297,11 @@ impl Watch {
     /// Ends the run, and counts a coverage point if the nodes that an unsafe recovery excluded have
     /// elected a leader of their own.
     pub(crate) fn close(&mut self) {
-        self.place.is_running.store(false, Ordering::Relaxed);
+        self.place.end_run();
         self.flush();
-        if self
-            .old_epoch
-            .as_ref()
-            .is_some_and(|old_epoch| old_epoch.oracles.terms() > old_epoch.terms)
+
+        if let Some(old_epoch) = &self.old_epoch
+            && old_epoch.oracles.terms() > old_epoch.terms
         {
             self.see(Observation::Met { mark: Mark::OldEpochLed });
         }
@@ -371,67 +309,7 @@ impl Watch {
 
     /// Adds the `changed` fields of the state of `node` to the digest, and the state to the trace.
     pub(crate) fn digest_view(&mut self, node: NodeId, changed: Changed, view: &NodeView) {
-        let digest = &mut self.digest;
-        digest.word(u64::from(changed.0));
-
-        if changed.any(Changed::TERM.and(Changed::VOTE)) {
-            digest.word(view.term.0);
-            digest.word(view.vote.map_or(0, |node| node.0));
-        }
-        if changed.any(Changed::ROLE) {
-            digest.word(role_number(view.role) | view.leader.map_or(0, |node| node.0) << 8);
-        }
-        if changed.any(Changed::LOG) {
-            digest.word(view.last.term.0);
-            digest.word(view.last.index.0);
-        }
-        if changed.any(Changed::DURABLE) {
-            digest.word(view.durable.0);
-        }
-        if changed.any(Changed::COMMIT) {
-            digest.word(view.commit.0);
-        }
-        if changed.any(Changed::APPLIED) {
-            digest.word(view.applied.0);
-        }
-
-        if changed.any(Changed::PEERS) {
-            for peer in &view.peers {
-                digest.word(peer.peer.0 << 48 ^ peer.matched.0);
-                digest.word(peer.inflight << 48 ^ peer.next.0);
-                digest.word(peer.inflight_bytes);
-            }
-        }
-        if changed.any(Changed::LIFECYCLE) {
-            digest.word(u64::from(view.halted));
-        }
-        if changed.any(Changed::LOADS) {
-            let loads = &view.loads;
-            for (load, _) in [
-                loads.tail_entries,
-                loads.tail_bytes,
-                loads.persists,
-                loads.reads,
-                loads.applying,
-                loads.inflight,
-                loads.outbox,
-            ] {
-                digest.word(load);
-            }
-        }
-
-        if changed.any(Changed::BASE) && view.base.index.0 > 0 {
-            digest.word(view.base.term.0 << 48 ^ view.base.index.0);
-        }
-        if changed.any(Changed::CONFIGURATION) {
-            digest.word(view.configuration.0);
-            for (half, nodes) in (1_u64..).zip([&view.voters, &view.outgoing, &view.members]) {
-                for node in nodes {
-                    digest.word(half << 56 ^ node.0);
-                }
-            }
-        }
-
+        digest_changes(&mut self.digest, changed, view);
         self.trace_view(node, view);
     }
 
@@ -465,78 +343,4 @@ impl Watch {
         }
         trace
     }
-}
-
-const fn role_number(role: Role) -> u64 {
-    match role {
-        Role::Follower => 0,
-        Role::PreCandidate => 1,
-        Role::Candidate => 2,
-        Role::Leader => 3,
-    }
-}
-
-fn view_value(view: &NodeView) -> Value {
-    let id = |node: Option<NodeId>| node.map(|node| node.0);
-    json!({
-        "role": view.role.to_string(),
-        "term": view.term.0,
-        "vote": id(view.vote),
-        "leader": id(view.leader),
-        "last": view.last.to_string(),
-        "durable": view.durable.0,
-        "commit": view.commit.0,
-        "applied": view.applied.0,
-    })
-}
-
-/// Returns the set of fields that differ between two views of a node.
-pub(crate) fn differ(before: &NodeView, after: &NodeView) -> Changed {
-    let mut bits = 0;
-    let mut bit = |differs: bool, changed: Changed| {
-        if differs {
-            bits |= changed.0;
-        }
-    };
-
-    bit(before.term != after.term, Changed::TERM);
-    bit(before.vote != after.vote, Changed::VOTE);
-    bit(before.role != after.role || before.leader != after.leader, Changed::ROLE);
-    bit(before.last != after.last, Changed::LOG);
-    bit(before.durable != after.durable, Changed::DURABLE);
-    bit(before.commit != after.commit, Changed::COMMIT);
-    bit(before.applied != after.applied, Changed::APPLIED);
-    bit(before.peers != after.peers, Changed::PEERS);
-    bit(before.halted != after.halted, Changed::LIFECYCLE);
-    bit(before.loads != after.loads, Changed::LOADS);
-    bit(before.base != after.base, Changed::BASE);
-    bit(
-        before.configuration != after.configuration
-            || !same(&before.voters, &after.voters)
-            || !same(&before.outgoing, &after.outgoing)
-            || !same(&before.members, &after.members),
-        Changed::CONFIGURATION,
-    );
-    Changed(bits)
-}
-
-/// Returns the human-readable name of the first field that differs between two views of a node.
-pub(crate) fn first_difference(a: &NodeView, b: &NodeView) -> Option<&'static str> {
-    let changed = differ(a, b);
-    [
-        (Changed::TERM, "term"),
-        (Changed::VOTE, "vote"),
-        (Changed::ROLE, "role or leader"),
-        (Changed::LOG, "last log position"),
-        (Changed::DURABLE, "durable index"),
-        (Changed::COMMIT, "commit index"),
-        (Changed::APPLIED, "applied index"),
-        (Changed::PEERS, "progress of peers"),
-        (Changed::LIFECYCLE, "halted"),
-        (Changed::LOADS, "queue sizes"),
-        (Changed::BASE, "base of the log"),
-        (Changed::CONFIGURATION, "configuration"),
-    ]
-    .into_iter()
-    .find_map(|(bits, name)| changed.any(bits).then_some(name))
 }
