@@ -33,7 +33,7 @@ pub(super) struct Chain {
 /// Extends the prefix hash `chain` by an entry with this `hash`.
 fn fold(chain: u64, hash: u64) -> u64 {
     let product =
-        u128::from(chain ^ PREFIX_KEY).wrapping_mul(u128::from(hash ^ ENTRY_KEY) | 1 << 64);
+        u128::from(chain ^ PREFIX_KEY).wrapping_mul(u128::from(hash ^ ENTRY_KEY) | (1 << 64));
     (product as u64) ^ ((product >> 64) as u64).rotate_left(29) ^ chain.rotate_left(11)
 }
 

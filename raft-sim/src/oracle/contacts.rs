@@ -231,18 +231,19 @@ impl Contacts {
     /// sent at or after that time.
     fn quorum_at(&self, mirrors: &Mirrors, slot: usize, state: RoleInTerm, at: Ns) -> Ns {
         let quorum = mirrors.nodes[slot].quorum;
-        let mut contacts: Vec<(Ns, u64)> = (0..mirrors.nodes.len())
-            .map(|peer| match self.replied.get(&(slot, peer)) {
-                _ if peer == slot => (at, 1 << peer),
-                Some(reply) if reply.term == state.term => (reply.at, 1 << peer),
-                _ => (0, 1 << peer),
-            })
-            .collect();
+        let last_contact = |peer: usize| match self.replied.get(&(slot, peer)) {
+            _ if peer == slot => at,
+            Some(reply) if reply.term == state.term => reply.at,
+            _ => 0,
+        };
+        let mut contacts: Vec<(Ns, usize)> =
+            (0..mirrors.nodes.len()).map(|peer| (last_contact(peer), peer)).collect();
         contacts.sort_unstable_by(|a, b| b.cmp(a));
 
-        let mut set = 0;
-        for (time, bit) in contacts {
-            set |= bit;
+        // Add the nodes, most recent contact first, until they form a quorum.
+        let mut set = 0_u64;
+        for (time, peer) in contacts {
+            set |= 1 << peer;
             if quorum.is_in(set) {
                 return time;
             }

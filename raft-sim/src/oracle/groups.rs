@@ -8,6 +8,10 @@ use crate::units::{Ns, time};
 /// The time for a write in addition to its elections, in rounds of an election. It covers opening a
 /// session, the client's pauses between attempts, and the read that follows.
 const WRITE_ROUNDS: u64 = 4;
+/// The number of consecutive disk writes for which one round of an election allows: the candidate
+/// and then the voters persist their votes, and the winner and then the followers persist the first
+/// entry of the term.
+const DISK_WRITES_PER_ROUND: u64 = 4;
 
 /// Checks the replica on `host`, which is the first of its `generation` with the id `cluster`.
 /// `clusters` has the earlier id of each generation.
@@ -89,6 +93,7 @@ pub(crate) fn check_idling<'a>(
 /// An idle group that has got a write, has lost its leader, or both.
 pub(crate) struct Awakening<'a> {
     pub(crate) leader: NodeId,
+    /// The term in which the group went idle. No voter in `other_voters` may have a lower term.
     pub(crate) term: Term,
     pub(crate) other_voters: Vec<&'a Node>,
     /// The time since the leader has failed, if it has.
@@ -127,7 +132,7 @@ impl Awakening<'_> {
             );
         }
 
-        let round = options.election_max_ns + 4 * self.disk_write_ns;
+        let round = options.election_max_ns + DISK_WRITES_PER_ROUND * self.disk_write_ns;
         let detection_rounds = if has_failed { 1 } else { 0 };
         let allowed = (elections + detection_rounds + WRITE_ROUNDS) * round + self.search_ns;
         if let Some(waited) = self.waited_ns.filter(|waited| *waited > allowed) {

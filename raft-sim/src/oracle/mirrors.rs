@@ -111,6 +111,14 @@ pub(super) enum CommitStep {
     BeyondLog,
 }
 
+/// A term in which the committed log grew.
+#[derive(Clone, Copy, Debug)]
+struct CommitTerm {
+    term: Term,
+    /// The last index that was committed in the term.
+    last: LogIndex,
+}
+
 /// The state that all oracles share: a copy of each node's state, the committed log, and the
 /// history of votes and leaders.
 #[derive(Clone, Debug)]
@@ -126,9 +134,8 @@ pub(super) struct Mirrors {
     pub(super) committed: Chain,
     /// The last index of the bootstrap prefix, which is committed without any quorum.
     pub(super) bootstrap_index: LogIndex,
-    /// Each term in which the committed log grew, with the last index committed in it, in ascending
-    /// order of index.
-    commit_terms: Vec<(Term, LogIndex)>,
+    /// The terms in which the committed log grew, in ascending order of index.
+    commit_terms: Vec<CommitTerm>,
     /// For each term and candidate, the bit set of nodes that ever persisted that vote.
     votes: FixedMap<(Term, NodeId), u64>,
     leaderships: FixedMap<Term, Leadership>,
@@ -298,7 +305,7 @@ impl Mirrors {
             .nodes
             .iter()
             .enumerate()
-            .filter(|(slot, _)| (set & quorum.all()) >> slot & 1 == 1)
+            .filter(|(slot, _)| ((set & quorum.all()) >> slot) & 1 == 1)
             .map(|(_, node)| node.id.to_string())
             .collect();
         if names.is_empty() { "none".to_owned() } else { names.join(", ") }
@@ -361,6 +368,11 @@ impl Mirrors {
         self.votes.get(&(term, candidate)).copied().unwrap_or(0)
     }
 
+    /// Returns whether the node at `slot` ever persisted a vote for `candidate` in `term`.
+    pub(super) fn has_durable_vote(&self, slot: usize, term: Term, candidate: NodeId) -> bool {
+        (self.durable_votes(term, candidate) >> slot) & 1 == 1
+    }
+
     /// Records that the node at `slot` became leader of `term`. Returns the new leadership period,
     /// and the earlier one if the term already had a leader.
     pub(super) fn begin_leadership(
@@ -404,7 +416,7 @@ impl Mirrors {
     /// enabled, takes both for voters, and has had no earlier disk for which a message could be meant.
     pub(super) fn are_peers(&self, slot: usize, sender: usize) -> bool {
         let node = &self.nodes[slot];
-        let both = 1 << slot | 1 << sender;
+        let both = (1 << slot) | (1 << sender);
         let ids = [node.id, self.nodes[sender].id];
 
         node.quorum.all() & both == both
@@ -448,11 +460,15 @@ impl Mirrors {
             return CommitStep::BeyondLog;
         }
 
-        while self.committed.last() < commit && self.committed.push_from(memory) {}
+        while self.committed.last() < commit {
+            if !self.committed.push_from(memory) {
+                break;
+            }
+        }
         self.commit_quorum = self.committing_quorum(slot, commit);
         match self.commit_terms.last_mut() {
-            Some((newest, upto)) if *newest == term => *upto = commit,
-            _ => self.commit_terms.push((term, commit)),
+            Some(newest) if newest.term == term => newest.last = commit,
+            _ => self.commit_terms.push(CommitTerm { term, last: commit }),
         }
         CommitStep::Advanced { before }
     }
@@ -473,8 +489,8 @@ impl Mirrors {
 
     /// Returns the term in which `index` was committed.
     pub(super) fn committed_in(&self, index: LogIndex) -> Option<Term> {
-        let at = self.commit_terms.partition_point(|(_, upto)| *upto < index);
-        self.commit_terms.get(at).map(|(term, _)| *term)
+        let at = self.commit_terms.partition_point(|commits| commits.last < index);
+        self.commit_terms.get(at).map(|commits| commits.term)
     }
 
     /// Records the bootstrap prefix `ids` as committed before any term.
@@ -483,7 +499,7 @@ impl Mirrors {
             self.committed.push(*id);
         }
         self.bootstrap_index = self.committed.last();
-        self.commit_terms.push((Term::ZERO, self.bootstrap_index));
+        self.commit_terms.push(CommitTerm { term: Term::ZERO, last: self.bootstrap_index });
     }
 
     /// Forgets all terms, votes and leaders after an unsafe recovery from the loss of a majority.
@@ -491,7 +507,7 @@ impl Mirrors {
     pub(super) fn forget_terms(&mut self, kept: LogIndex) {
         self.committed.truncate_from(kept.next());
         self.commit_terms.clear();
-        self.commit_terms.push((Term::ZERO, kept));
+        self.commit_terms.push(CommitTerm { term: Term::ZERO, last: kept });
         self.votes.clear();
         self.leaderships.clear();
         self.newest_leader_term = Term::ZERO;
@@ -502,8 +518,8 @@ impl Mirrors {
         self.commit_terms
             .iter()
             .rev()
-            .find(|(committed_in, _)| *committed_in < term)
-            .map_or(LogIndex::ZERO, |(_, upto)| *upto)
+            .find(|commits| commits.term < term)
+            .map_or(LogIndex::ZERO, |commits| commits.last)
     }
 }
 
@@ -573,7 +589,7 @@ mod tests {
             let mut mirrors = Mirrors::new(&ids);
             mirrors.slot(NodeId(77));
             for set in 0..1u64 << (voters + 1) {
-                let among = (0..voters).filter(|slot| set >> slot & 1 == 1).count() as u64;
+                let among = (0..voters).filter(|slot| (set >> slot) & 1 == 1).count() as u64;
                 let quorum = mirrors.nodes[0].quorum;
                 assert_eq!(quorum.is_in(set), 2 * among > voters, "{set:b} of {voters}");
             }
@@ -668,7 +684,7 @@ mod tests {
                 for (slot, log) in plain.iter().enumerate() {
                     let same = log.get(..upto) == Some(&plain[reference][..upto]);
                     assert_eq!(
-                        set >> slot & 1 == 1,
+                        (set >> slot) & 1 == 1,
                         same,
                         "{slot} against {reference} up to {upto}"
                     );

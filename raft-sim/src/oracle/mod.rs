@@ -48,7 +48,7 @@ pub(crate) use self::{
     cluster::{Cluster, NodeFaults, NodeState, PendingRequest, RequestKind},
     defect::Defect,
     fact::Fact,
-    liveness::{progress_under_faults::Progress, stall::Stall},
+    liveness::{healthy::LeaderInTerm, progress_under_faults::Progress, stall::Stall},
     monitors::Monitors,
     rule::RuleSet,
     safety::{

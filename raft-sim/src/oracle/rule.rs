@@ -280,7 +280,7 @@ const _: () = assert!(Rule::ALL.len() <= u128::BITS as usize);
 
 impl RuleSet {
     pub(crate) fn with(self, rules: &[Rule]) -> Self {
-        Self(rules.iter().fold(self.0, |bits, rule| bits | 1 << *rule as u32))
+        Self(rules.iter().fold(self.0, |bits, rule| bits | (1 << (*rule as u32))))
     }
 
     pub(crate) const fn union(self, other: Self) -> Self {
@@ -288,7 +288,7 @@ impl RuleSet {
     }
 
     pub(crate) const fn contains(self, rule: Rule) -> bool {
-        self.0 >> rule as u32 & 1 == 1
+        (self.0 >> (rule as u32)) & 1 == 1
     }
 
     /// Returns the flags that disable these rules, each with a leading space.

@@ -26,7 +26,7 @@ pub(super) fn entry(term: u64, index: u64) -> EntryId {
 pub(super) fn other_entry(term: u64, index: u64, content: u64) -> EntryId {
     EntryId {
         position: LogPosition::new(Term(term), LogIndex(index)),
-        hash: term << 40 | index << 8 | content,
+        hash: (term << 40) | (index << 8) | content,
     }
 }
 

@@ -48,7 +48,8 @@ impl StatusAccuracy {
         let obsolete_transfer = self.0[n]
             .last_transfer
             .filter(|(term, last)| node.is_leader() && *term == view.term && view.commit > *last);
-        if !cluster.demands(Demand::Truth) || !behind && obsolete_transfer.is_none() {
+        let needs_status = behind || obsolete_transfer.is_some();
+        if !cluster.demands(Demand::Truth) || !needs_status {
             return Ok(());
         }
 

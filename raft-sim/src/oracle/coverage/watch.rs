@@ -152,10 +152,9 @@ impl Coverage {
         }
 
         let (pending, limit) = after.loads.persists;
-        self.hit_if(
-            limit > 0 && pending >= limit && before.loads.persists.0 < limit,
-            Mark::PersistWindowFull,
-        );
+        let (pending_before, _) = before.loads.persists;
+        let has_filled = limit > 0 && pending >= limit && pending_before < limit;
+        self.hit_if(has_filled, Mark::PersistWindowFull);
     }
 
     fn on_role(&mut self, mirrors: &Mirrors, slot: usize, before: &NodeView, after: &NodeView) {
@@ -212,7 +211,7 @@ impl Coverage {
         before: &NodeView,
         after: &NodeView,
     ) {
-        if !changed.any(Changed::PEERS.and(Changed::DURABLE)) {
+        if !changed.any(Changed::PEERS) && !changed.any(Changed::DURABLE) {
             return;
         }
 

@@ -21,9 +21,11 @@ struct Transfer {
     id: u64,
     to: NodeId,
     index: LogIndex,
-    /// The leader's term and configuration index at the time of the request. The transfer is no
-    /// longer checked once either changes.
-    scope: (Term, LogIndex),
+    /// The leader's term at the time of the request.
+    term: Term,
+    /// The index of the leader's configuration at the time of the request. The transfer is no longer
+    /// checked once the term or the configuration changes.
+    configuration: LogIndex,
     state: State,
 }
 
@@ -48,7 +50,9 @@ impl Transfer {
     /// configuration.
     fn receiver(&self, cluster: &impl Cluster, n: usize) -> Option<PeerStatus> {
         let node = cluster.node(n);
-        let same = node.is_leader() && (node.view.term, node.view.configuration) == self.scope;
+        let same = node.is_leader()
+            && node.view.term == self.term
+            && node.view.configuration == self.configuration;
         if !same || !node.view.members.contains(&self.to) {
             return None;
         }
@@ -104,9 +108,15 @@ impl SnapshotSupply {
         let transfers = &mut self.0[n].transfers;
         let view = cluster.node(n).view;
         if cluster.demands(Demand::Supply) && !transfers.iter().any(|known| known.id == id) {
-            let scope = (view.term, view.configuration);
             transfers.retain(|known| known.to != to);
-            transfers.push(Transfer { id, to, index, scope, state: State::InFlight });
+            transfers.push(Transfer {
+                id,
+                to,
+                index,
+                term: view.term,
+                configuration: view.configuration,
+                state: State::InFlight,
+            });
         }
     }
 

@@ -21,6 +21,22 @@ const DEADLINE_ROUNDS: u64 = 60;
 /// transfer gets at least one attempt for each other voter.
 const ATTEMPTS_MAX: u32 = 4;
 
+/// A leader and the term that it leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LeaderInTerm {
+    /// The position of the node in the cluster.
+    pub(crate) n: usize,
+    pub(crate) term: Term,
+}
+
+/// An accepted request that must have taken effect once the group is healthy.
+#[derive(Debug)]
+struct ExpectedRequest {
+    operation: Operation,
+    /// The position of the leader at the time of the request.
+    leader: usize,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Healthy {
     /// The time by which the group must be healthy again.
@@ -31,9 +47,9 @@ pub(crate) struct Healthy {
     backlog_stored: u64,
     /// The leader and its term at the time of the last request, if that request must not cause a
     /// leader change.
-    stable_leader: Option<(usize, Term)>,
-    /// The last request, if it must have taken effect once the group is healthy, and its leader.
-    expected: Option<(Operation, usize)>,
+    stable_leader: Option<LeaderInTerm>,
+    /// The last request, if it must have taken effect once the group is healthy.
+    expected: Option<ExpectedRequest>,
     /// How often in a row an expected request had no effect.
     ineffective: u32,
 }
@@ -70,17 +86,17 @@ impl Healthy {
         cluster.now() >= self.deadline || problem.is(Defect::LeaderDeposed)
     }
 
-    /// Records that the operator requested `operation`. `leader` holds the position and the term of
-    /// the leader at that time.
+    /// Records that the operator requested `operation`. `leader` is the leader at that time.
     pub(crate) fn on_request(
         &mut self,
         cluster: &impl Cluster,
         operation: &Operation,
         accepted: bool,
-        leader: Option<(usize, Term)>,
+        leader: Option<LeaderInTerm>,
     ) {
         if accepted && must_take_effect(cluster, operation) {
-            self.expected = leader.map(|(leader, _)| (operation.clone(), leader));
+            self.expected = leader
+                .map(|leader| ExpectedRequest { operation: operation.clone(), leader: leader.n });
         }
         self.stable_leader =
             if accepted && keeps_the_leader(cluster, operation) { leader } else { None };
@@ -93,7 +109,7 @@ impl Healthy {
         &mut self,
         cluster: &impl Cluster,
     ) -> Option<(Operation, Check)> {
-        let (operation, before) = self.expected.take()?;
+        let ExpectedRequest { operation, leader: before } = self.expected.take()?;
         let leader = cluster.leader()?;
         let NodeState { id, view, .. } = cluster.node(leader);
 
@@ -157,8 +173,8 @@ impl Healthy {
         let id = node.id;
         let term = node.view.term;
 
-        if let Some((before, old_term)) = self.stable_leader
-            && (before, old_term) != (leader, term)
+        if let Some(LeaderInTerm { n: before, term: old_term }) = self.stable_leader
+            && (before != leader || old_term != term)
             // A leader with priority 0 may legitimately transfer leadership to another node.
             && !cluster.node(before).faults.passive
         {

@@ -20,12 +20,18 @@ const COUNTED_EVERY: u32 = 4;
 /// loss.
 const DEADLINE_ROUNDS: u64 = 16;
 
+/// A period, within one boot, in which a node has been free of faults.
+#[derive(Clone, Copy, Debug)]
+struct Uptime {
+    boot: u64,
+    since: Ns,
+}
+
 /// The state of the progress check: which nodes have been working and connected, and since when.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// For each host that is free of faults, its boot number and the time since which it has been
-    /// working.
-    working: Vec<Option<(u64, Ns)>>,
+    /// For each host, the period for which it has been free of faults, if it is now.
+    working: Vec<Option<Uptime>>,
     /// For each pair of hosts, the time since which messages have passed in both directions.
     connected: Vec<Vec<Option<Ns>>>,
     /// For each host, the time since which it has been able to vote or to catch up with a leader.
@@ -92,8 +98,9 @@ impl Progress {
 
         let now = cluster.now();
         for (n, node) in cluster.nodes().enumerate() {
-            let before = self.working[n].filter(|(boot, _)| *boot == node.boot);
-            self.working[n] = is_working(&node, now).then(|| before.unwrap_or((node.boot, now)));
+            let before = self.working[n].filter(|uptime| uptime.boot == node.boot);
+            let uptime = before.unwrap_or(Uptime { boot: node.boot, since: now });
+            self.working[n] = is_working(&node, now).then_some(uptime);
             for (other, since) in self.connected[n].iter_mut().enumerate() {
                 *since = cluster.connected(n, other).then(|| since.unwrap_or(now));
             }
@@ -112,9 +119,8 @@ impl Progress {
     pub(crate) fn survey(&mut self, cluster: &impl Cluster) -> Option<Check> {
         let now = cluster.now();
         let rejected = core::mem::take(&mut self.rejected);
-        if !cluster.write_pending()
-            || !rejected && (0..cluster.size()).any(|n| self.is_ready(cluster, n))
-        {
+        let has_ready_leader = || (0..cluster.size()).any(|n| self.is_ready(cluster, n));
+        if !cluster.write_pending() || (!rejected && has_ready_leader()) {
             self.idle_at = now;
         }
 
@@ -180,7 +186,8 @@ impl Progress {
         // Do not rely on the deliberately slow node, although it may be the leader.
         let slow = cluster.schedule().plan.disk.slow_node;
         let works = |n: &usize| {
-            cluster.node(*n).id.0 != slow && long_enough(self.working[*n].map(|(_, at)| at))
+            cluster.node(*n).id.0 != slow
+                && long_enough(self.working[*n].map(|uptime| uptime.since))
         };
         let working: Vec<_> =
             (0..cluster.size()).filter(works).map(|n| (n, reachable(n))).collect();
@@ -192,7 +199,7 @@ impl Progress {
         while group != 0 {
             let quorum = |half: &u32| (half & group & voting).count_ones() * 2 > half.count_ones();
             let linked =
-                |(n, reachable): &(usize, u32)| group >> n & 1 == 0 || group & !reachable == 0;
+                |(n, reachable): &(usize, u32)| !contains(group, *n) || (group & !reachable) == 0;
             if halves.iter().all(quorum)
                 && working.iter().all(linked)
                 && can_supply_log(cluster, group & voters)
@@ -225,11 +232,15 @@ fn voter_sets_in_use(cluster: &impl Cluster) -> Vec<u32> {
 }
 
 fn bits(positions: impl Iterator<Item = usize>) -> u32 {
-    positions.fold(0, |bits, n| bits | 1 << n)
+    positions.fold(0, |bits, n| bits | (1 << n))
+}
+
+const fn contains(group: u32, n: usize) -> bool {
+    (group >> n) & 1 == 1
 }
 
 fn members(cluster: &impl Cluster, group: u32) -> impl Iterator<Item = NodeState<'_>> + Clone {
-    (0..cluster.size()).filter(move |n| group >> n & 1 == 1).map(|n| cluster.node(n))
+    (0..cluster.size()).filter(move |n| contains(group, *n)).map(|n| cluster.node(n))
 }
 
 /// Returns whether a node is free of faults: it is running, its disk and state machine work, and no

@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn the_overlap_of_majorities_agrees_with_an_exhaustive_search() {
         let members =
-            |set: u32| (0..6).filter(|bit| set >> bit & 1 == 1).map(NodeId).collect::<Vec<_>>();
+            |set: u32| (0..6).filter(|bit| (set >> bit) & 1 == 1).map(NodeId).collect::<Vec<_>>();
         let is_majority = |side: u32, set: u32| 2 * (side & set).count_ones() > set.count_ones();
 
         for a in 1..64 {
@@ -210,6 +210,7 @@ mod tests {
 
     #[test]
     fn a_voter_may_keep_its_data_at_any_time() {
-        changed_to(&[1, 2, 3], &[1, 2, 3]).1.unwrap();
+        let (_, outcome) = changed_to(&[1, 2, 3], &[1, 2, 3]);
+        outcome.unwrap();
     }
 }

@@ -16,13 +16,21 @@ use crate::{
     process::EntryId,
 };
 
+/// The first entry that any log had at some index.
+#[derive(Clone, Copy, Debug)]
+struct FirstSeen {
+    term: Term,
+    /// The hash of the log up to and including the entry.
+    chain: u64,
+}
+
 /// The `log-matching` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogMatching {
     pub(crate) checks: u64,
     /// For each index, the first term seen there and its prefix hash. Most indexes only ever have
     /// one term.
-    first: Vec<Option<(Term, u64)>>,
+    first: Vec<Option<FirstSeen>>,
     /// The prefix hashes for any further terms at an index.
     others: FixedMap<(LogIndex, Term), u64>,
 }
@@ -42,17 +50,18 @@ impl LogMatching {
         for index in (node.disk.last().0 + 1..=node.memory.last().0).map(LogIndex) {
             let Some(link) = node.memory.link(index) else { continue };
             let has = |log: &Chain| log.link(index) == Some(link);
-            if mirrors.nodes_where(|other| has(&other.disk) || other.up && has(&other.memory)) != 0
-            {
+            let holders =
+                mirrors.nodes_where(|other| has(&other.disk) || (other.up && has(&other.memory)));
+            if holders != 0 {
                 continue;
             }
 
             self.others.remove(&(index, link.term));
             // An empty place would hide the other terms at this index, and no entry has term 0.
-            if let Some(Some((term, _))) = self.first.get_mut(index.0 as usize - 1)
-                && *term == link.term
+            if let Some(Some(first)) = self.first.get_mut(index.0 as usize - 1)
+                && first.term == link.term
             {
-                *term = Term::ZERO;
+                first.term = Term::ZERO;
             }
         }
     }
@@ -130,7 +139,7 @@ impl LogMatching {
         }
 
         let known = match &mut self.first[at] {
-            Some((term, chain)) if *term == link.term => *chain,
+            Some(first) if first.term == link.term => first.chain,
             Some(_) => match self.others.get(&(index, link.term)) {
                 Some(chain) => *chain,
                 None => {
@@ -139,7 +148,7 @@ impl LogMatching {
                 }
             },
             empty => {
-                *empty = Some((link.term, link.chain));
+                *empty = Some(FirstSeen { term: link.term, chain: link.chain });
                 return Ok(());
             }
         };
@@ -196,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn falling_terms_and_holes_are_detected() {
+    fn a_decreasing_term_is_detected() {
         let mut kit = Kit::new(3);
         let outcome = kit.log(1, 1, &[entry(2, 1), entry(1, 2)]);
         kit.assert_violation(
@@ -206,14 +215,17 @@ mod tests {
             "terms decrease along the log of n1 (in memory): term 2 at index 1, then term 1 at \
              index 2",
         );
+    }
 
+    #[test]
+    fn a_gap_in_the_log_is_detected() {
         let mut kit = Kit::new(3);
         let outcome = kit.log(1, 1, &[entry(1, 2)]);
         kit.assert_violation(outcome, ID, 1, "holds an entry with index 2 at index 1");
     }
 
     #[test]
-    fn different_terms_at_an_index_may_differ_and_a_cut_log_may_grow_again() {
+    fn different_terms_at_an_index_may_differ_and_a_truncated_log_may_grow_again() {
         let mut kit = Kit::new(3);
         kit.log(1, 1, &[entry(1, 1), entry(1, 2)]).unwrap();
         kit.log(2, 1, &[entry(1, 1), entry(2, 2), entry(2, 3)]).unwrap();

@@ -138,7 +138,8 @@ impl Monotone {
         let id = &peer.peer;
         let is_voter = leader.voters.contains(id) || leader.outgoing.contains(id);
         let recorded = leader.lives.iter().any(|(node, _)| node == id);
-        self.replaced.contains(id) && (peer.matched == LogIndex::ZERO || !is_voter && !recorded)
+        let is_unrecorded_learner = !is_voter && !recorded;
+        self.replaced.contains(id) && (peer.matched == LogIndex::ZERO || is_unrecorded_learner)
     }
 
     /// Checks that an emitted hard state does not have a lower term than `before`, the term of the

@@ -55,6 +55,13 @@ impl Replies {
     }
 }
 
+/// A configuration entry that some node has written.
+#[derive(Clone, Copy, Debug)]
+struct WrittenConfiguration {
+    entry: EntryId,
+    quorum: Quorum,
+}
+
 /// The `only-voters-count` oracle.
 #[derive(Clone, Debug)]
 pub(crate) struct OnlyVoters {
@@ -71,7 +78,7 @@ pub(crate) struct OnlyVoters {
     /// The highest index that any leader has committed on the basis of replies.
     backed: LogIndex,
     /// All configuration entries of all logs, in ascending order of index.
-    configurations: Vec<(EntryId, Quorum)>,
+    configurations: Vec<WrittenConfiguration>,
 }
 
 impl Default for OnlyVoters {
@@ -102,10 +109,10 @@ impl OnlyVoters {
     /// Records that some node has written the configuration `entry` with the given quorum.
     pub(crate) fn on_configuration(&mut self, entry: EntryId, quorum: Quorum) {
         let index = entry.position.index;
-        let at = self.configurations.partition_point(|(known, _)| known.position.index < index);
+        let at = self.configurations.partition_point(|known| known.entry.position.index < index);
         let mut same = self.configurations[at..].iter();
-        if !same.any(|(known, _)| *known == entry) {
-            self.configurations.insert(at, (entry, quorum));
+        if !same.any(|known| known.entry == entry) {
+            self.configurations.insert(at, WrittenConfiguration { entry, quorum });
         }
     }
 
@@ -113,11 +120,13 @@ impl OnlyVoters {
     /// is committed. A configuration that has not been emitted for writing yet cannot be checked.
     fn check_configuration(&self, mirrors: &Mirrors, slot: usize) -> Check {
         let node = &mirrors.nodes[slot];
-        let in_log = |(entry, _): &&(EntryId, Quorum)| {
+        let in_log = |written: &&WrittenConfiguration| {
+            let entry = written.entry;
             let link = node.memory.link(entry.position.index);
             link.is_some_and(|link| link.hash == entry.hash && link.term == entry.position.term)
         };
-        let Some((entry, quorum)) = self.configurations.iter().rev().find(in_log) else {
+        let newest = self.configurations.iter().rev().find(in_log);
+        let Some(WrittenConfiguration { entry, quorum }) = newest else {
             return Ok(());
         };
         if *quorum == node.quorum || node.configuration > entry.position.index {
@@ -186,7 +195,7 @@ impl OnlyVoters {
         self.check_configuration(mirrors, slot)?;
 
         let node = &mirrors.nodes[slot];
-        let own = mirrors.durable_votes(term, node.id) & 1 << slot;
+        let own = mirrors.durable_votes(term, node.id) & (1 << slot);
         let granted = self.replies[slot].in_term(term).granted | own;
         if node.quorum.is_in(granted) {
             return Ok(());

@@ -62,9 +62,7 @@ impl PersistBeforeSend {
             Claim::Vote(to) => {
                 // Once a later term is durable, the node can never vote in this term again, so the
                 // vote itself need not be durable.
-                if node.hard.term > label.term
-                    || mirrors.durable_votes(label.term, to) >> slot & 1 == 1
-                {
+                if node.hard.term > label.term || mirrors.has_durable_vote(slot, label.term, to) {
                     return Ok(());
                 }
                 self.sent_too_early(
@@ -97,7 +95,7 @@ impl PersistBeforeSend {
             return Ok(());
         }
 
-        if mirrors.durable_votes(label.term, node.id) >> slot & 1 == 0 {
+        if !mirrors.has_durable_vote(slot, label.term, node.id) {
             return self.sent_too_early(
                 node.id,
                 label,

@@ -173,7 +173,7 @@ impl ReadFreshness {
 
 #[cfg(test)]
 mod tests {
-    use crate::oracle::testkit::{ALL, Kit};
+    use crate::oracle::testkit::{ALL, Kit, Outcome};
     use crate::{
         oracle::{Observation, OracleId::ReadFreshness, Rule, RuleSet},
         process::{MessageKind, MessageLabel, NodeView, Promises},
@@ -185,20 +185,24 @@ mod tests {
         kit.observe(Observation::OpInvoked { op, read: true }).unwrap();
     }
 
-    fn returned(kit: &mut Kit, op: u64, read: bool, index: u64) -> crate::oracle::testkit::Outcome {
-        if !read {
-            kit.observe(Observation::OpInvoked { op, read }).unwrap();
-            kit.observe(Observation::OpApplied { op, index: LogIndex(index) }).unwrap();
-        }
-        kit.observe(Observation::OpReturned { op, read, index: LogIndex(index) })
+    /// Runs the write `op` from its invocation to its acknowledgement at `index`.
+    fn acknowledge_write(kit: &mut Kit, op: u64, index: u64) {
+        let index = LogIndex(index);
+        kit.observe(Observation::OpInvoked { op, read: false }).unwrap();
+        kit.observe(Observation::OpApplied { op, index }).unwrap();
+        kit.observe(Observation::OpReturned { op, read: false, index }).unwrap();
+    }
+
+    fn return_read(kit: &mut Kit, op: u64, index: u64) -> Outcome {
+        kit.observe(Observation::OpReturned { op, read: true, index: LogIndex(index) })
     }
 
     #[test]
     fn a_read_older_than_an_acknowledged_write_is_detected() {
         let mut kit = Kit::settled(5);
-        returned(&mut kit, 1, false, 4).unwrap();
+        acknowledge_write(&mut kit, 1, 4);
         invoke(&mut kit, 2);
-        let outcome = returned(&mut kit, 2, true, 3);
+        let outcome = return_read(&mut kit, 2, 3);
         kit.assert_violation(
             outcome,
             ReadFreshness,
@@ -211,19 +215,19 @@ mod tests {
     fn a_read_older_than_an_earlier_read_is_detected() {
         let mut kit = Kit::settled(5);
         invoke(&mut kit, 1);
-        returned(&mut kit, 1, true, 5).unwrap();
+        return_read(&mut kit, 1, 5).unwrap();
         invoke(&mut kit, 2);
-        let outcome = returned(&mut kit, 2, true, 4);
+        let outcome = return_read(&mut kit, 2, 4);
         kit.assert_violation(outcome, ReadFreshness, None, "but 5 was acknowledged");
     }
 
     #[test]
     fn a_read_need_not_see_a_write_acknowledged_after_it_began() {
         let mut kit = Kit::settled(5);
-        returned(&mut kit, 1, false, 2).unwrap();
+        acknowledge_write(&mut kit, 1, 2);
         invoke(&mut kit, 2);
-        returned(&mut kit, 3, false, 4).unwrap();
-        returned(&mut kit, 2, true, 2).unwrap();
+        acknowledge_write(&mut kit, 3, 4);
+        return_read(&mut kit, 2, 2).unwrap();
         assert_eq!(kit.checks(ReadFreshness), 1);
 
         invoke(&mut kit, 4);
@@ -243,7 +247,7 @@ mod tests {
         kit
     }
 
-    fn local_read(kit: &mut Kit, op: u64, staleness: u64) -> crate::oracle::testkit::Outcome {
+    fn local_read(kit: &mut Kit, op: u64, staleness: u64) -> Outcome {
         invoke(kit, op);
         kit.observe(ready(op, Level::Local, 0, staleness))
     }
@@ -277,27 +281,24 @@ mod tests {
         );
     }
 
-    /// Makes the leader n1 send a heartbeat of `round` to n2 or, if `is_reply` is set, receive the
-    /// reply to it.
-    fn round(kit: &mut Kit, round: u64, is_reply: bool) {
-        let node = NodeId(1);
-        let peer = NodeId(2);
-        let kind = if is_reply { MessageKind::APPEND_REPLY } else { MessageKind::HEARTBEAT };
-        let label = &MessageLabel { round, ..MessageLabel::plain(kind, Term(1)) };
+    /// Makes the leader n1 send a heartbeat of `round` to n2.
+    fn send_heartbeat(kit: &mut Kit, round: u64) {
+        let label = &MessageLabel { round, ..MessageLabel::plain(MessageKind::HEARTBEAT, Term(1)) };
+        kit.observe(Observation::Sent { node: NodeId(1), to: NodeId(2), label }).unwrap();
+    }
 
-        let outcome = if is_reply {
-            kit.observe(Observation::Delivered { node, from: peer, label })
-        } else {
-            kit.observe(Observation::Sent { node, to: peer, label })
-        };
-        outcome.unwrap();
+    /// Makes the leader n1 receive the reply of n2 to the heartbeat of `round`.
+    fn receive_reply(kit: &mut Kit, round: u64) {
+        let label =
+            &MessageLabel { round, ..MessageLabel::plain(MessageKind::APPEND_REPLY, Term(1)) };
+        kit.observe(Observation::Delivered { node: NodeId(1), from: NodeId(2), label }).unwrap();
     }
 
     #[test]
     fn a_reply_counts_as_contact_after_its_round_is_forgotten() {
         let mut kit = joined_by_a_voter();
-        (1..=600).for_each(|number| round(&mut kit, number, false));
-        round(&mut kit, 300, true);
+        (1..=600).for_each(|round| send_heartbeat(&mut kit, round));
+        receive_reply(&mut kit, 300);
 
         // Round 300 was sent 303 µs before the first read.
         local_read(&mut kit, 1, 303_000).unwrap();
@@ -305,31 +306,32 @@ mod tests {
         kit.assert_violation(outcome, ReadFreshness, 1, "at most 0.2 ms for read 2");
     }
 
+    /// Returns a cluster whose leader n1 has accepted read 1 after it sent the heartbeat of round 7.
+    fn read_accepted_after_round_7() -> Kit {
+        let mut kit = Kit::settled(3);
+        kit.oracles.demand_confirmed_reads();
+        send_heartbeat(&mut kit, 7);
+        invoke(&mut kit, 1);
+        kit.observe(Observation::OpAccepted { op: 1, node: NodeId(1) }).unwrap();
+        kit
+    }
+
     #[test]
     fn a_reply_to_an_earlier_round_does_not_confirm_a_read() {
-        for starts_new_round in [false, true] {
-            let mut kit = Kit::settled(3);
-            kit.oracles.demand_confirmed_reads();
-            round(&mut kit, 7, false);
-            invoke(&mut kit, 1);
-            kit.observe(Observation::OpAccepted { op: 1, node: NodeId(1) }).unwrap();
-            if starts_new_round {
-                round(&mut kit, 8, false);
-            }
-            round(&mut kit, if starts_new_round { 8 } else { 7 }, true);
+        let mut kit = read_accepted_after_round_7();
+        receive_reply(&mut kit, 7);
 
-            let outcome = kit.observe(ready(1, Level::Linearizable, 3, 0));
-            if starts_new_round {
-                outcome.unwrap();
-            } else {
-                kit.assert_violation(
-                    outcome,
-                    ReadFreshness,
-                    1,
-                    "sent 2 µs before the read arrived",
-                );
-            }
-        }
+        let outcome = kit.observe(ready(1, Level::Linearizable, 3, 0));
+        kit.assert_violation(outcome, ReadFreshness, 1, "sent 2 µs before the read arrived");
+    }
+
+    #[test]
+    fn a_reply_to_a_later_round_confirms_a_read() {
+        let mut kit = read_accepted_after_round_7();
+        send_heartbeat(&mut kit, 8);
+        receive_reply(&mut kit, 8);
+
+        kit.observe(ready(1, Level::Linearizable, 3, 0)).unwrap();
     }
 
     #[test]
@@ -339,7 +341,7 @@ mod tests {
             kit.oracles = kit.oracles.with_step_rules().ignoring(RuleSet::default().with(ignored));
             kit.oracles.demand_confirmed_reads();
 
-            round(&mut kit, 7, false);
+            send_heartbeat(&mut kit, 7);
             invoke(&mut kit, 1);
             kit.observe(Observation::OpAccepted { op: 1, node: NodeId(1) }).unwrap();
             kit.observe(ready(1, Level::Linearizable, 3, 0)).map_err(|violation| violation.rule())
@@ -366,9 +368,9 @@ mod tests {
     #[test]
     fn a_system_may_declare_that_its_reads_are_stale() {
         let mut kit = Kit::with(3, Promises { linearizable_reads: false, ..ALL }, &[]);
-        returned(&mut kit, 1, false, 2).unwrap();
+        acknowledge_write(&mut kit, 1, 2);
         invoke(&mut kit, 2);
-        returned(&mut kit, 2, true, 0).unwrap();
+        return_read(&mut kit, 2, 0).unwrap();
         assert_eq!(kit.checks(ReadFreshness), 0);
     }
 }

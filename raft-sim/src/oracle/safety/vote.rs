@@ -299,12 +299,15 @@ mod tests {
 
     /// The scenario comes from PySyncObj #84 and #202, and NodeDB #161.
     #[test]
-    fn a_vote_erased_or_changed_on_disk_is_detected() {
+    fn a_vote_erased_on_disk_is_detected() {
         let mut kit = Kit::new(3);
         kit.vote(1, 4, 2).unwrap();
         let outcome = kit.write(1, Some(hard(4, 0)), None, &[]);
         kit.assert_violation(outcome, OneVotePerTerm, 1, "erased its vote for n2 in term 4");
+    }
 
+    #[test]
+    fn a_vote_changed_on_disk_is_detected() {
         let mut kit = Kit::new(3);
         kit.vote(1, 4, 2).unwrap();
         let outcome = kit.write(1, Some(hard(4, 3)), None, &[]);

@@ -97,7 +97,7 @@ impl Reads {
         }
 
         let may_use_lease =
-            liberties.reads_by_lease || level == Level::Lease && !liberties.no_leases;
+            liberties.reads_by_lease || (level == Level::Lease && !liberties.no_leases);
         // A quorum of the previous configuration may have confirmed the read.
         let has_new_voters = node.configuration > start.committed;
         if node.role != Role::Leader || may_use_lease || has_new_voters {

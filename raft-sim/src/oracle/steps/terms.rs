@@ -169,12 +169,14 @@ impl Received {
 fn check_leadership(mirrors: &Mirrors, message: Message<'_>, liberties: Liberties) -> Check {
     let node = &mirrors.nodes[message.from];
     let term = message.label.term;
-    if node.role == Role::Leader && node.term == term || mirrors.has_led(message.from, term) {
+    let leads_term = node.role == Role::Leader && node.term == term;
+    if leads_term || mirrors.has_led(message.from, term) {
         return Ok(());
     }
 
     // Such a system shows its victory only when its writes or tasks are done, which may be too late.
-    let has_won = node.quorum.is_in(mirrors.durable_votes(term, node.id) | 1 << message.from);
+    let votes = mirrors.durable_votes(term, node.id) | (1 << message.from);
+    let has_won = node.quorum.is_in(votes);
     if (liberties.waits_for_disk || liberties.runs_tasks) && has_won {
         return Ok(());
     }

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use crate::{
-    oracle::{Defect, OracleId, compare_restart},
+    oracle::{Defect, LeaderInTerm, OracleId, compare_restart},
     schedule::{Fault, Operation, Schedule},
     world::{Event, World, event::tie, phases::Stage, queue::Class},
 };
@@ -14,28 +14,35 @@ use crate::{
 /// The maximum number of attempts for a maintenance request that is rejected.
 const ATTEMPTS_MAX: u32 = 4;
 
+/// A maintenance request.
+#[derive(Clone, Debug)]
+struct Request {
+    /// The id of the node to ask, or [`Fault::TO_LEADER`].
+    node: u64,
+    operation: Operation,
+}
+
 /// The requests that the operator has yet to make.
 #[derive(Debug)]
 pub(crate) struct Upkeep {
-    /// The remaining requests, each with the id of the node to ask, or [`Fault::TO_LEADER`].
-    requests: VecDeque<(u64, Operation)>,
+    requests: VecDeque<Request>,
     /// How often the first request has been rejected.
     attempts: u32,
 }
 
 impl Upkeep {
     pub(crate) fn of(schedule: &Schedule) -> Self {
-        let requests = schedule.faults.iter().filter_map(|timed| match &timed.fault {
-            Fault::Upkeep { node: Fault::LEADER, what } => Some((Fault::TO_LEADER, what.clone())),
-            Fault::Upkeep { node, what } => Some((*node, what.clone())),
-            _ => None,
+        let requests = schedule.faults.iter().filter_map(|timed| {
+            let Fault::Upkeep { node, what } = &timed.fault else { return None };
+            let node = if *node == Fault::LEADER { Fault::TO_LEADER } else { *node };
+            Some(Request { node, operation: what.clone() })
         });
         Self { requests: requests.collect(), attempts: 0 }
     }
 
     /// Returns whether a remaining request adds a member or gives one a new role.
     pub(crate) fn adds_members(&self) -> bool {
-        self.requests.iter().any(|(_, request)| !request.newcomers().is_empty())
+        self.requests.iter().any(|request| !request.operation.newcomers().is_empty())
     }
 }
 
@@ -77,12 +84,12 @@ impl World<'_> {
         self.watch.record(OracleId::Healthy, Ok(()));
 
         let ineffective = self.monitors.borrow_mut().healthy.take_ineffective_request(self);
-        if let Some((request, check)) = ineffective {
+        if let Some((operation, check)) = ineffective {
             if let Err(problem) = check {
                 self.watch.report(&problem);
                 return true;
             }
-            self.upkeep.requests.push_front((Fault::TO_LEADER, request));
+            self.upkeep.requests.push_front(Request { node: Fault::TO_LEADER, operation });
         }
 
         if self.make_next_request() {
@@ -102,19 +109,19 @@ impl World<'_> {
             !matches!(request, Operation::TakeSnapshot | Operation::Settings { .. })
         };
         if self.recovery.has_begun() {
-            self.upkeep.requests.retain(|(_, request)| !changes_members(request));
+            self.upkeep.requests.retain(|request| !changes_members(&request.operation));
         }
 
         // Skip requests that would give a role to a member that is permanently faulty.
         let hosts = &self.hosts;
         let faulty =
             |id: &u64| hosts.iter().any(|host| host.condition.unrepaired && host.id.0 == *id);
-        self.upkeep.requests.retain(|(_, request)| !request.newcomers().iter().any(faulty));
+        self.upkeep.requests.retain(|request| !request.operation.newcomers().iter().any(faulty));
 
         // Skip requests that would remove a voter that is needed for a quorum because another voter
         // is faulty.
-        while let Some((_, request)) = self.upkeep.requests.front()
-            && !request.aimed_at(leader).is_some_and(|request| self.leaves_a_quorum(&request))
+        while let Some(Request { operation, .. }) = self.upkeep.requests.front()
+            && !operation.aimed_at(leader).is_some_and(|aimed| self.leaves_a_quorum(&aimed))
         {
             self.upkeep.requests.pop_front();
         }
@@ -124,11 +131,15 @@ impl World<'_> {
     fn make_next_request(&mut self) -> bool {
         let leader_id = self.watch.oracles.leader_now().map(|node| node.0);
         self.drop_unsafe_requests(leader_id);
-        let Some((node, request)) = self.upkeep.requests.front().cloned() else { return false };
-        let request = request.aimed_at(leader_id).unwrap_or(request);
+        let Some(Request { node, operation }) = self.upkeep.requests.front().cloned() else {
+            return false;
+        };
+        let request = operation.aimed_at(leader_id).unwrap_or(operation);
 
         self.upkeep.attempts += 1;
-        let leader = self.operator_target(Fault::TO_LEADER).map(|n| (n, self.hosts[n].view.term));
+        let leader = self
+            .operator_target(Fault::TO_LEADER)
+            .map(|n| LeaderInTerm { n, term: self.hosts[n].view.term });
         let accepted = self.operate(node, &request);
         self.watch.note(|| format!("an operator asks for {request:?}: {accepted}"));
 
