@@ -25,6 +25,15 @@ pub(super) mod tie {
     pub(crate) const SURVEY: u64 = 8 << 32;
 }
 
+/// A sequence number above that of every message of the run. A message with this number counts as
+/// sent after every partition and recovery so far.
+pub(super) const LATEST_MESSAGE: u64 = u64::MAX;
+
+/// Returns a number that identifies the directed link between two host indexes.
+pub(super) fn link_number(from: u8, to: u8) -> u64 {
+    (u64::from(from) << 8) | u64::from(to)
+}
+
 /// A message in flight between two nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Flight<M> {
@@ -50,7 +59,12 @@ pub(crate) struct Flight<M> {
 impl<M> Flight<M> {
     /// Returns a number that identifies the directed link from the sender to the receiver.
     pub(crate) fn link(&self) -> u64 {
-        u64::from(self.from) << 8 | u64::from(self.to)
+        link_number(self.from, self.to)
+    }
+
+    /// Returns the word that represents the arrival of this message in the run digest.
+    pub(crate) fn digest_word(&self) -> u64 {
+        (self.link() << 8) | u64::from(self.copy)
     }
 }
 

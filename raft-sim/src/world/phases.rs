@@ -29,6 +29,8 @@ const SLOW_WRITES_PER_PHASE: u64 = 60;
 const HEALED_PRIORITY: u8 = 10;
 /// The value of the probe write, which differs from every value of the workload.
 const PROBE_VALUE: u64 = 1 << 62;
+/// Marks the end of a phase in the run digest. The low byte is the number of the phase.
+const PHASE_END_TAG: u64 = 16 << 8;
 
 /// The current phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,8 +101,9 @@ impl World<'_> {
         let reached = match self.stage {
             Stage::Chaos => {
                 let waits = self.extension.until_heal || self.manual.was_used;
-                !waits && self.clients.iter().all(|client| client.finished())
-                    || self.watch.events >= self.schedule.plan.events_max / 4 * 3
+                let is_done = !waits && self.clients.iter().all(|client| client.finished());
+                // Leave a quarter of the run's events for the phases after healing.
+                is_done || self.watch.events >= self.schedule.plan.events_max / 4 * 3
             }
             Stage::Settle if self.withholds_probe => {
                 if self.has_converged() {
@@ -175,7 +178,10 @@ impl World<'_> {
 
     /// Handles the deadline of `phase`, if that phase is still running.
     pub(crate) fn on_phase_limit(&mut self, phase: u8) {
-        if phase != self.stage as u8 || (self.stage == Stage::Drain && self.extend_draining()) {
+        if phase != self.stage as u8 {
+            return;
+        }
+        if self.stage == Stage::Drain && self.extend_draining() {
             return;
         }
 
@@ -197,7 +203,9 @@ impl World<'_> {
         if self.stage == Stage::Quiesce {
             self.check_layer_obligations();
         }
-        self.end_phase(self.stage == Stage::Chaos);
+        // Only the fault phase is meant to end by its deadline.
+        let reached = self.stage == Stage::Chaos;
+        self.end_phase(reached);
     }
 
     fn end_phase(&mut self, reached: bool) {
@@ -206,7 +214,7 @@ impl World<'_> {
         let missing = if reached { String::new() } else { self.describe_stall() };
         let phase = self.stage.phase();
 
-        self.watch.digest.word(self.stage as u64 | 16 << 8);
+        self.watch.digest.word(PHASE_END_TAG | self.stage as u64);
         self.watch.note(|| format!("{phase:?} ends; goal reached: {reached}"));
         self.watch.see(Observation::PhaseEnded { phase, reached, recoverable, missing: &missing });
 
@@ -262,7 +270,9 @@ impl World<'_> {
     fn heal(&mut self) {
         self.stage = Stage::Settle;
         let election = self.election();
-        self.fates.heal((election / 100).max(1), (election / 1000).max(1));
+        let link_ns = (election / 100).max(1);
+        let disk_ns = (election / 1000).max(1);
+        self.fates.heal(link_ns, disk_ns);
         if let Some(wide) = &mut self.wide {
             wide.heal(election);
         }

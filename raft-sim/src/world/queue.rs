@@ -49,7 +49,7 @@ impl Key {
     /// Returns the time and rank as one integer, which can be compared without a branch.
     #[inline]
     const fn when(&self) -> u128 {
-        (self.time as u128) << 64 | self.rank as u128
+        ((self.time as u128) << 64) | self.rank as u128
     }
 }
 
@@ -103,7 +103,7 @@ impl<T> Queue<T> {
             }
         };
 
-        let rank = (class as u64) << 56 | tie >> 8;
+        let rank = ((class as u64) << 56) | (tie >> 8);
         self.insert_key(Key { time, rank, sequence: self.sequence, slot });
         // The counter wraps after 2^32 events. That affects only the order of exact ties, and is
         // still deterministic.

@@ -84,6 +84,9 @@ impl Client {
 
     /// Returns the node for the next attempt. A leader hint is used once, and otherwise `targets`
     /// are tried in round-robin order.
+    ///
+    /// # Panics
+    /// Panics if `targets` is empty.
     pub(crate) fn choose(&mut self, targets: &[u8]) -> u8 {
         if let Some(hint) = self.hint.take()
             && targets.contains(&hint)
@@ -92,7 +95,7 @@ impl Client {
         }
 
         self.turn = self.turn.wrapping_add(1);
-        targets[(self.turn % targets.len().max(1) as u64) as usize]
+        targets[(self.turn % targets.len() as u64) as usize]
     }
 
     /// Doubles the backoff, up to half of `timeout`, and returns it.

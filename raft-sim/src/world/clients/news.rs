@@ -32,7 +32,9 @@ impl World<'_> {
 
     fn on_layer_response(&mut self, n: usize, answered: &Answered) {
         let Answered { caller, read, how } = answered;
-        let Some(request) = self.take_request(n, *caller, *read) else { return };
+        let request =
+            if *read { self.take_read(n, *caller) } else { self.take_proposal(n, *caller) };
+        let Some(request) = request else { return };
 
         let client_result = match how {
             Outcome::Done(reply, index) => ClientResult::Done(reply.clone(), *index),

@@ -6,12 +6,11 @@
 
 use raft_core::LogIndex;
 
-use crate::world::{World, node::host::ClientRequest};
 use crate::{
     oracle::{Fact, Observation},
     units::Ns,
     workload::reads::Level,
-    world::clients::history::ClientResult,
+    world::{World, clients::history::ClientResult, node::host::ClientRequest},
 };
 
 impl World<'_> {
@@ -24,7 +23,7 @@ impl World<'_> {
         index: LogIndex,
         staleness: Option<Ns>,
     ) {
-        let Some(request) = self.take_request(n, ticket, true) else { return };
+        let Some(request) = self.take_read(n, ticket) else { return };
         let node = self.hosts[n].id;
         let too_old = request.how.is_too_old(staleness);
 

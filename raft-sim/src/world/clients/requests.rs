@@ -58,6 +58,10 @@ const TIMEOUTS_MAX: u32 = 16;
 const PADDING_SPREAD: u64 = 2_654_435_761;
 /// While faults last, a client repeats this many of ten writes whose outcome is unknown.
 const REPEATS_IN_TEN: u64 = 3;
+/// The bit that distinguishes the value of a repeated write from the values of the workload.
+const REPEATED_VALUE: u64 = 1 << 63;
+/// The [`Event::code`] of a response, which marks the response in the run digest.
+const RESPONSE_CODE: u64 = 14;
 
 impl World<'_> {
     /// Returns the index of the simulator's own client, which issues probe writes and the final
@@ -166,7 +170,7 @@ impl World<'_> {
         if pending.call.is_read() {
             // Send some reads to a random node, because only a client that has not followed the new
             // leader can expose stale reads at a deposed leader.
-            let id = (client as u64) << 32 | state.attempt;
+            let id = attempt_key(client, state.attempt);
             let picks_any_node = !self.extension.reads_at_leader
                 && self.fates.choose(CHOOSE_ANY_NODE, id, ANY_NODE_ONE_IN) == 0;
             if how.anywhere || picks_any_node {
@@ -235,15 +239,19 @@ impl World<'_> {
         }
 
         self.count_axes(fate.axes);
-        if self.fates.choose(CHOOSE_LOST, id.from << 32 ^ id.to << 20 ^ id.nth, LOST_ONE_IN) == 0 {
+        let key = (id.from << 32) ^ (id.to << 20) ^ id.nth;
+        if self.fates.choose(CHOOSE_LOST, key, LOST_ONE_IN) == 0 {
             return None;
         }
-        Some(fate.delay_ns.saturating_add(timeout / 8))
+
+        let retransmission_ns = timeout / 8;
+        Some(fate.delay_ns.saturating_add(retransmission_ns))
     }
 
     /// Delivers a client request to its node. Returns whether a running process received it.
     pub(crate) fn on_request(&mut self, request: Request) -> bool {
         let n = usize::from(request.node);
+        // The state machine layer runs a read as a command, so the read options do not apply to it.
         let (key, how, wanted) = match &request.body {
             RequestBody::Read(key, how, wanted) if self.layer.is_none() => (*key, *how, *wanted),
             RequestBody::Read(key, ..) => (*key, ReadHow::default(), Wanted::default()),
@@ -331,7 +339,7 @@ impl World<'_> {
             return;
         }
 
-        self.watch.digest.word(response.op << 8 | 14);
+        self.watch.digest.word((response.op << 8) | RESPONSE_CODE);
         let op = pending.op;
         let local = matches!(response.result, ClientResult::Local(..));
         match response.result {
@@ -436,7 +444,7 @@ impl World<'_> {
         self.record_return(client, false);
 
         let is_probe = client == self.probe_client();
-        let id = (client as u64) << 32 | self.clients[client].attempt;
+        let id = attempt_key(client, self.clients[client].attempt);
         let repeats = is_probe
             || (self.stage == Stage::Chaos
                 && self.fates.choose(CHOOSE_REPEAT, id, 10) < REPEATS_IN_TEN);
@@ -450,7 +458,7 @@ impl World<'_> {
     /// Returns a copy of `call` with a fresh value, because each write in the history must write a
     /// unique value.
     fn repeated(&self, call: Call) -> Call {
-        let token = 1 << 63 | self.history.len();
+        let token = REPEATED_VALUE | self.history.len();
         match call {
             Call::Put { key, .. } => Call::Put { key, value: token },
             Call::Append { key, .. } => Call::Append { key, value: token },
@@ -495,6 +503,11 @@ impl World<'_> {
 /// clients keep working after the faults have healed.
 pub(crate) fn has_too_many_unknown(unknown_ops: u64, history: &History) -> bool {
     unknown_ops * UNKNOWN_SHARE > history.len()
+}
+
+/// Returns the key for the random choices that belong to one attempt of `client`.
+const fn attempt_key(client: usize, attempt: u64) -> u64 {
+    ((client as u64) << 32) | attempt
 }
 
 fn client_message(from: u64, to: u64, kind: MessageKind, attempt: u64) -> MessageId {

@@ -41,10 +41,27 @@ pub(crate) struct Write<A> {
     pub(crate) entries: Vec<Entry>,
     /// The ids of `entries`.
     pub(crate) ids: Vec<EntryId>,
-    /// The snapshot that the write installs, and whether the log entries after it are kept.
-    pub(crate) snapshot: Option<(Snapshot, bool)>,
+    /// The snapshot that the write publishes, if any.
+    pub(crate) snapshot: Option<SnapshotWrite>,
     /// Whether the write has completed. Earlier writes may still be in flight.
     pub(crate) complete: bool,
+}
+
+/// The part of a write that publishes a snapshot.
+#[derive(Debug)]
+pub(crate) struct SnapshotWrite {
+    pub(crate) snapshot: Snapshot,
+    /// Whether the log is kept. Otherwise the snapshot replaces the whole log.
+    pub(crate) keep_log: bool,
+}
+
+/// A write that has just completed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CompletedWrite<A> {
+    /// The process's own identifier for the write.
+    pub(crate) ack: A,
+    /// Whether an earlier write is still incomplete, so that this write is not durable yet.
+    pub(crate) out_of_order: bool,
 }
 
 /// The prefix received so far of a snapshot that is transferred in chunks.
@@ -163,7 +180,7 @@ impl<A: Copy> Disk<A> {
         hard: Option<HardRecord>,
         truncate_from: Option<LogIndex>,
         entries: Vec<Entry>,
-        snapshot: Option<(Snapshot, bool)>,
+        snapshot: Option<SnapshotWrite>,
     ) -> Result<(), String> {
         self.submitted_last = self.last_index_after(snapshot.as_ref(), truncate_from, &entries)?;
         self.sequence += 1;
@@ -187,12 +204,12 @@ impl<A: Copy> Disk<A> {
     /// Returns the last log index after a write with these parts, or why the write is invalid.
     fn last_index_after(
         &self,
-        snapshot: Option<&(Snapshot, bool)>,
+        snapshot: Option<&SnapshotWrite>,
         truncate_from: Option<LogIndex>,
         entries: &[Entry],
     ) -> Result<LogIndex, String> {
         let mut last = self.submitted_last;
-        if let Some((snapshot, keep_log)) = snapshot {
+        if let Some(SnapshotWrite { snapshot, keep_log }) = snapshot {
             if *keep_log && snapshot.index() > last {
                 let index = snapshot.index();
                 return Err(format!(
@@ -240,15 +257,16 @@ impl<A: Copy> Disk<A> {
         self.pending.iter().filter(|write| !write.complete).map(|write| write.sequence)
     }
 
-    /// Marks write `sequence` as complete. Returns its acknowledgement id and whether an earlier
-    /// write is still incomplete, or `None` if the write is not queued.
-    pub(crate) fn complete(&mut self, sequence: u64) -> Option<(A, bool)> {
+    /// Marks write `sequence` as complete. Returns `None` if the write is not queued.
+    pub(crate) fn complete(&mut self, sequence: u64) -> Option<CompletedWrite<A>> {
         let first = self.pending.front()?.sequence;
         let at = usize::try_from(sequence.checked_sub(first)?).ok()?;
         let write = self.pending.get_mut(at)?;
         write.complete = true;
         let ack = write.ack;
-        Some((ack, self.pending.iter().take(at).any(|earlier| !earlier.complete)))
+
+        let out_of_order = self.pending.iter().take(at).any(|earlier| !earlier.complete);
+        Some(CompletedWrite { ack, out_of_order })
     }
 
     /// Removes and returns the oldest queued write if it has completed. The caller must report it
@@ -263,7 +281,7 @@ impl<A: Copy> Disk<A> {
             self.image.hard = hard;
             self.encoded_hard = write.encoded_hard.take();
         }
-        if let Some((snapshot, keep_log)) = write.snapshot.take() {
+        if let Some(SnapshotWrite { snapshot, keep_log }) = write.snapshot.take() {
             self.publish_snapshot(snapshot, keep_log);
         }
 
@@ -352,11 +370,11 @@ pub(crate) mod tests {
         disk.submit(1, None, None, vec![entry(1, 1)], None).unwrap();
         disk.submit(2, None, None, vec![entry(1, 2)], None).unwrap();
 
-        assert_eq!(disk.complete(2), Some((2, true)));
+        assert_eq!(disk.complete(2), Some(CompletedWrite { ack: 2, out_of_order: true }));
         settle(&mut disk);
-        assert_eq!(disk.image.entries.len(), 0, "a hole below");
+        assert_eq!(disk.image.entries.len(), 0, "write 2 is not durable before write 1");
 
-        assert_eq!(disk.complete(1), Some((1, false)));
+        assert_eq!(disk.complete(1), Some(CompletedWrite { ack: 1, out_of_order: false }));
         settle(&mut disk);
         assert_eq!(disk.image.entries.len(), 2);
         assert_eq!(disk.complete(3), None);

@@ -141,6 +141,7 @@ impl Fates {
     #[must_use]
     pub fn new(schedule: &Schedule, record: bool) -> Self {
         let net = schedule.plan.net.clone();
+        // A bad block loses 3/4 of its messages, so `4/3 * loss` of all blocks must be bad.
         let bad = (u64::from(net.loss.0) * 4).div_ceil(3);
         let mut fates = Self {
             prf: Prf::new(schedule.key),
@@ -270,7 +271,8 @@ impl Fates {
     }
 
     fn draw_message(&self, id: &MessageId, identity: u64, fate: &mut MessageFate) {
-        if self.net.loss.0 | self.net.hold.0 != 0 {
+        // Each random word decides two faults, one with each of its halves.
+        if self.net.loss.0 != 0 || self.net.hold.0 != 0 {
             let word = self.prf.draw(identity, draw::LOSS_HOLD);
             if self.is_lost(id, word as u32) {
                 fate.lost = true;
@@ -286,7 +288,7 @@ impl Fates {
             }
         }
 
-        if self.net.duplicate.0 | self.net.tail.0 != 0 {
+        if self.net.duplicate.0 != 0 || self.net.tail.0 != 0 {
             let word = self.prf.draw(identity, draw::COPY_TAIL);
             if sample::comes_true((word >> 32) as u32, self.net.tail) {
                 let word = self.prf.draw(identity, draw::TAIL_LENGTH);
@@ -360,12 +362,12 @@ impl Fates {
     fn record_message(&mut self, id: &MessageId, fate: &MessageFate, listed: bool) {
         let Some(record) = &mut self.record else { return };
         let is_delayed = fate.axes & (bit(Axis::Delay) | bit(Axis::Hold)) != 0;
+        // A listed exception may specify the ordinary delay. Record it as it was listed.
+        let lists_only_delay = listed && !fate.lost && fate.copies == 0;
         record.messages.entry(*id).or_insert_with(|| Exception::Message {
             id: *id,
             lost: fate.lost,
-            // A listed exception may specify the ordinary delay. Record it as it was listed.
-            delay_ns: (is_delayed || listed && !fate.lost && fate.copies == 0)
-                .then_some(fate.delay_ns),
+            delay_ns: (is_delayed || lists_only_delay).then_some(fate.delay_ns),
             copies_ns: fate.copies_ns[..usize::from(fate.copies)].to_vec(),
         });
     }
@@ -543,7 +545,7 @@ impl Fates {
 /// outcome.
 #[inline]
 const fn packed(domain: Domain, kind: u64, a: u64, b: u64) -> u64 {
-    domain.0 ^ kind << 8 ^ a << 16 ^ b << 40
+    domain.0 ^ (kind << 8) ^ (a << 16) ^ (b << 40)
 }
 
 const fn bit(axis: Axis) -> u32 {

@@ -188,7 +188,8 @@ impl World<'_> {
     fn advance_to_deadline(&mut self, n: usize) -> bool {
         let Some(wait) = self.time_to_deadline(n) else { return false };
         // Leases are safe only if no clock jumps.
-        if self.paused_until(n).is_some() || wait > 0 && uses_leases(self.schedule) {
+        let would_break_leases = wait > 0 && uses_leases(self.schedule);
+        if self.paused_until(n).is_some() || would_break_leases {
             return false;
         }
 

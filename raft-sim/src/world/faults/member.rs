@@ -152,11 +152,11 @@ impl World<'_> {
         up
     }
 
-    /// Breaks the state machine of node `n` if a local fault is armed and the current entry is a
-    /// `command`. Returns whether it did.
-    pub(crate) fn trigger_local_failure(&mut self, n: usize, command: bool) -> bool {
+    /// Breaks the state machine of node `n` on the command that it is about to execute, if a local
+    /// fault is armed. Returns whether it did.
+    pub(crate) fn trigger_local_failure(&mut self, n: usize) -> bool {
         let condition = &mut self.hosts[n].condition;
-        if !command || !condition.fails_next_command {
+        if !condition.fails_next_command {
             return false;
         }
 
@@ -254,15 +254,25 @@ impl World<'_> {
 mod tests {
     use super::*;
 
+    fn replace_broken_machine(mut condition: Condition) -> Condition {
+        condition.broken = true;
+        condition.machine_replaced();
+        assert!(!condition.broken);
+        condition
+    }
+
     #[test]
     fn a_node_with_a_new_state_machine_stays_unrepaired_only_if_its_disk_hangs() {
-        for (unrepaired, disk_hangs_until, expected) in
-            [(false, FOREVER, false), (true, FOREVER, true), (true, 0, false)]
-        {
-            let mut condition =
-                Condition { broken: true, unrepaired, disk_hangs_until, ..Condition::default() };
-            condition.machine_replaced();
-            assert_eq!((condition.broken, condition.unrepaired), (false, expected));
-        }
+        let unrepaired = || Condition { unrepaired: true, ..Condition::default() };
+        let with_hanging_disk = Condition { disk_hangs_until: FOREVER, ..unrepaired() };
+
+        assert!(replace_broken_machine(with_hanging_disk).unrepaired);
+        assert!(!replace_broken_machine(unrepaired()).unrepaired);
+    }
+
+    #[test]
+    fn a_new_state_machine_does_not_make_a_node_unrepaired() {
+        let with_hanging_disk = Condition { disk_hangs_until: FOREVER, ..Condition::default() };
+        assert!(!replace_broken_machine(with_hanging_disk).unrepaired);
     }
 }

@@ -91,7 +91,7 @@ impl World<'_> {
         if label.kind != MessageKind::CALL {
             self.triggers.record_delivered(&flight);
         }
-        self.watch.digest.word(flight.link() << 8 | u64::from(flight.copy));
+        self.watch.digest.word(flight.digest_word());
         flight.message.digest(&mut self.watch.digest);
         let crosses_epochs = self.note_epoch_crossing(source, n, flight.number);
 
@@ -145,7 +145,7 @@ impl World<'_> {
         let from = self.hosts[n].id.0;
         let boot = self.hosts[n].boot;
         let to = self.hosts[usize::from(target)].id.0;
-        let identity = [to << 8 | u64::from(kind.0), term.0 << 32 ^ first, last];
+        let identity = [(to << 8) | u64::from(kind.0), (term.0 << 32) ^ first, last];
         let nth = self.net.nth[n].next(identity);
         let number = self.net.sent;
         self.net.sent += 1;

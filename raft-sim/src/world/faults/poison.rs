@@ -150,7 +150,7 @@ impl World<'_> {
         for ticket in unknown_tickets {
             // The entry is committed, but this node cannot know whether it will be applied or
             // skipped.
-            if let Some(request) = self.take_request(n, ticket, false) {
+            if let Some(request) = self.take_proposal(n, ticket) {
                 self.respond(n, request, ClientResult::Unknown);
             }
         }

@@ -255,7 +255,8 @@ impl World<'_> {
             | Call::Cas { new: value, .. } = &mut op.call
                 && !written.insert(*value)
             {
-                *value = 3 << 62 | u64::from(op.number);
+                // No other value has both of the top two bits set.
+                *value = (0b11 << 62) | u64::from(op.number);
             }
         }
 

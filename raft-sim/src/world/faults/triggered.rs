@@ -15,7 +15,7 @@ use crate::{
     units::Ns,
     world::{
         Event, World,
-        event::{Flight, tie},
+        event::{Flight, LATEST_MESSAGE, tie},
         net::partition::all_links_of,
         node::host::ClientRequest,
         queue::Class,
@@ -99,6 +99,8 @@ impl<M: Clone> Triggers<M> {
         if delivered.len() < KEPT_MAX {
             delivered.push(flight.clone());
         } else {
+            // Replace a pseudorandom message, chosen by a multiplicative hash, so that some old
+            // messages remain.
             let slot = (flight.number / KEPT_ONE_IN).wrapping_mul(0x9e37_79b9) >> 7;
             delivered[slot as usize % KEPT_MAX] = flight.clone();
         }
@@ -206,7 +208,7 @@ impl World<'_> {
             self.drop_sent_messages(n);
             self.crash(n, true);
 
-            let key = self.watch.events << 8 | n as u64;
+            let key = (self.watch.events << 8) | n as u64;
             let delay = self.fates.choose(CHOOSE_RESTART_DELAY, key, election);
             self.boot_later(n, down.saturating_add(delay), 0);
         }
@@ -226,7 +228,7 @@ impl World<'_> {
             let number = flight.number;
             // Give the replayed message the highest sequence number, so that an earlier
             // partition of its link does not drop it.
-            let event = Event::Deliver(Flight { number: u64::MAX, ..flight });
+            let event = Event::Deliver(Flight { number: LATEST_MESSAGE, ..flight });
             self.push(at, Class::Network, link, number, event);
         }
     }

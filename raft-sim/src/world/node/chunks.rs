@@ -29,7 +29,7 @@ use crate::{
     world::{
         Event, World,
         disk::{PartialSnapshot, latency},
-        event::Flight,
+        event::{Flight, LATEST_MESSAGE},
         faults::network::MessageKey,
         queue::Class,
     },
@@ -61,14 +61,22 @@ struct OutgoingTransfer {
     bytes: Bytes,
 }
 
+/// The state of a node by which its chunk receiver decides whether to accept a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct KnownState {
+    origin: Origin,
+    term: Term,
+    /// The index that a snapshot must exceed, which is normally the commit index.
+    commit: LogIndex,
+}
+
 /// The chunked transfers of one node during one boot.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     receiver: Option<ChunkReceiver>,
     sending: Vec<OutgoingTransfer>,
-    /// The values that were last passed to the receiver: the origin, the term, and the index that a
-    /// snapshot must exceed, which is normally the commit index.
-    known: Option<(Origin, Term, LogIndex)>,
+    /// The state of the node that was last passed to the receiver.
+    known: Option<KnownState>,
     /// The time of the next tick of the receiver and the senders, if one is scheduled.
     wakes_at: Option<Ns>,
     /// The time at which the last submitted chunk write completes.
@@ -185,7 +193,7 @@ impl World<'_> {
         let host = &mut self.hosts[n];
         host.transfers = Transfers::default();
         if power_loss && let Some(part) = &mut host.disk.part {
-            let key = host.id.0 << 32 ^ host.boot;
+            let key = (host.id.0 << 32) ^ host.boot;
             let surviving =
                 self.fates.choose(CHOOSE_SURVIVING_BYTES, key, part.bytes.len() as u64 + 1);
             part.bytes.truncate(surviving as usize);
@@ -202,7 +210,7 @@ impl World<'_> {
 
         let term = host.view.term;
         let commit = process.snapshot_above().unwrap_or(host.view.commit);
-        let known = Some((origin, term, commit));
+        let known = Some(KnownState { origin, term, commit });
         if host.transfers.known == known {
             return;
         }
@@ -485,7 +493,7 @@ impl World<'_> {
         let Some(flight) = self.arrives(flight, Event::chunk) else { return false };
         let n = usize::from(flight.to);
         self.begin("chunk", n);
-        self.watch.digest.word(flight.link() << 8 | u64::from(flight.copy));
+        self.watch.digest.word(flight.digest_word());
 
         let busy =
             matches!(flight.message, ChunkMessage::Offer { .. }) && self.is_busy(n, flight.number);
@@ -536,7 +544,7 @@ impl World<'_> {
 
         self.watch.see(Observation::Met { mark: Mark::SnapshotInChunks });
         let sender = self.host_index(from).map_or(n, usize::from);
-        if !self.note_epoch_crossing(sender, n, u64::MAX) {
+        if !self.note_epoch_crossing(sender, n, LATEST_MESSAGE) {
             let label = MessageLabel::plain(MessageKind::SNAPSHOT, term);
             self.watch.see(Observation::Delivered { node, from, label: &label });
         }

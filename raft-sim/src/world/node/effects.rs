@@ -100,21 +100,21 @@ impl World<'_> {
 
     /// Moves a proposal that has waited under the ticket `deferred` to its new `ticket`.
     fn on_proposal_admitted(&mut self, n: usize, deferred: u64, ticket: u64) {
-        let Some(request) = self.take_request(n, deferred, false) else { return };
+        let Some(request) = self.take_proposal(n, deferred) else { return };
         self.report(n, Fact::WriteAccepted);
         self.watch.see(Observation::Met { mark: Mark::ProposalWaited });
         self.hosts[n].tickets.insert(ticket, ClientRequest { at: self.watch.now, ..request });
     }
 
     fn on_read_failed(&mut self, n: usize, ticket: u64) {
-        let Some(request) = self.take_request(n, ticket, true) else { return };
+        let Some(request) = self.take_read(n, ticket) else { return };
         self.watch.see(Observation::ReadFailed { op: request.op, node: self.hosts[n].id });
         self.respond(n, request, ClientResult::Refused(None));
     }
 
     fn on_proposals_ended(&mut self, n: usize, first_ticket: u64, count: u64, ending: Ending) {
         for ticket in first_ticket..first_ticket.saturating_add(count) {
-            let Some(request) = self.take_request(n, ticket, false) else { return };
+            let Some(request) = self.take_proposal(n, ticket) else { return };
             let client_result = match ending {
                 Ending::Superseded => ClientResult::Superseded,
                 Ending::Unknown(_) => ClientResult::Unknown,
@@ -154,25 +154,27 @@ impl World<'_> {
 
         // Treat a failed write like a power loss, because it is unknown which of the
         // pending writes are on disk.
-        self.crash(n, reason == Some(HaltReason::WriteFailed));
-
+        let power_loss = reason == Some(HaltReason::WriteFailed);
+        self.crash(n, power_loss);
         self.boot_later(n, self.schedule.plan.knobs.election_ns, 0);
     }
 
-    /// Removes and returns the pending proposal or read with id `ticket`. Reports a violation if no
-    /// such request is pending.
-    pub(crate) fn take_request(
-        &mut self,
-        n: usize,
-        ticket: u64,
-        is_read: bool,
-    ) -> Option<ClientRequest> {
-        let host = &mut self.hosts[n];
-        let pending = if is_read { &mut host.reads } else { &mut host.tickets };
-        let request = pending.remove(&ticket);
+    /// Removes and returns the pending proposal `ticket` of node `n`. Reports a violation if there is
+    /// no such proposal.
+    pub(crate) fn take_proposal(&mut self, n: usize, ticket: u64) -> Option<ClientRequest> {
+        let request = self.hosts[n].tickets.remove(&ticket);
         if request.is_none() {
-            let kind = if is_read { RequestKind::Read } else { RequestKind::Proposal };
-            self.report(n, Fact::UnknownTicketCompleted(kind, ticket));
+            self.report(n, Fact::UnknownTicketCompleted(RequestKind::Proposal, ticket));
+        }
+        request
+    }
+
+    /// Removes and returns the pending read `ticket` of node `n`. Reports a violation if there is no
+    /// such read.
+    pub(crate) fn take_read(&mut self, n: usize, ticket: u64) -> Option<ClientRequest> {
+        let request = self.hosts[n].reads.remove(&ticket);
+        if request.is_none() {
+            self.report(n, Fact::UnknownTicketCompleted(RequestKind::Read, ticket));
         }
         request
     }

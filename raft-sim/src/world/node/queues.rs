@@ -8,14 +8,14 @@ use raft_core::{Configuration, EntryKind, LogIndex};
 
 use crate::{
     oracle::{Fact, Observation, Published},
-    process::{Effect, Entry, EntryId, HardRecord, Input, Snapshot, erased::Erased},
+    process::{Effect, Entry, EntryId, HardRecord, Input, erased::Erased},
     schedule::DiskOpId,
     units::Ns,
     workload::kv::Reply,
     world::{
         Event, World,
         clients::history::ClientResult,
-        disk::{Write, latency},
+        disk::{CompletedWrite, SnapshotWrite, Write, latency},
         node::host::ApplyWork,
         queue::Class,
     },
@@ -28,7 +28,7 @@ fn index_or_zero(entry: Option<&Entry>) -> u64 {
 
 /// Describes the snapshot that `write` publishes, if any, for the oracles.
 fn snapshot_of(write: &Write<u64>) -> Option<Published<'_>> {
-    let (snapshot, keep_log) = write.snapshot.as_ref()?;
+    let SnapshotWrite { snapshot, keep_log } = write.snapshot.as_ref()?;
     Some(Published { index: snapshot.index(), ids: &snapshot.ids, keep_log: *keep_log })
 }
 
@@ -41,11 +41,11 @@ impl World<'_> {
         hard: Option<HardRecord>,
         truncate_from: Option<LogIndex>,
         entries: Vec<Entry>,
-        snapshot: Option<(Snapshot, bool)>,
+        snapshot: Option<SnapshotWrite>,
     ) {
         let first = index_or_zero(entries.first());
         let last = index_or_zero(entries.last());
-        if let Some((snapshot, _)) = &snapshot {
+        if let Some(SnapshotWrite { snapshot, .. }) = &snapshot {
             let fact =
                 Fact::WriteWithSnapshot { first: LogIndex(first), snapshot: snapshot.index() };
             self.report(n, fact);
@@ -134,7 +134,9 @@ impl World<'_> {
             return;
         }
 
-        let Some((ack, out_of_order)) = host.disk.complete(sequence) else { return };
+        let Some(CompletedWrite { ack, out_of_order }) = host.disk.complete(sequence) else {
+            return;
+        };
         if out_of_order {
             self.reordered += 1;
         }
@@ -273,8 +275,7 @@ impl World<'_> {
         let mut upto = LogIndex::ZERO;
         for (at, entry) in entries.iter().enumerate() {
             let ticket = first_ticket.map(|first| first.saturating_add(at as u64));
-            let command = entry.kind == Entry::COMMAND && !skipped && self.may_fail_at(entry);
-            if !skipped && (self.trigger_poison(entry) || self.trigger_local_failure(n, command)) {
+            if !skipped && self.trigger_apply_failure(n, entry) {
                 self.serve_ready_reads(n);
                 self.fail_machine(n, &entries[at..], ticket);
                 return;
@@ -294,6 +295,17 @@ impl World<'_> {
         self.step(n, Input::Applied(upto), None);
     }
 
+    /// Triggers any armed fault that applies to `entry` on node `n`. Returns whether the node's state
+    /// machine fails on the entry.
+    fn trigger_apply_failure(&mut self, n: usize, entry: &Entry) -> bool {
+        if self.trigger_poison(entry) {
+            return true;
+        }
+
+        let is_executed = entry.kind == Entry::COMMAND && self.may_fail_at(entry);
+        is_executed && self.trigger_local_failure(n)
+    }
+
     /// Responds to the confirmed reads whose read index node `n` has now applied.
     fn serve_ready_reads(&mut self, n: usize) {
         if self.hosts[n].ready.is_empty() {
@@ -303,11 +315,11 @@ impl World<'_> {
         let applied = self.hosts[n].machine.applied();
         let mut ready = core::mem::take(&mut self.hosts[n].ready);
         ready.retain(|(index, request)| {
-            let answered = *index <= applied;
-            if answered {
+            let is_applied = *index <= applied;
+            if is_applied {
                 self.serve_read(n, *request);
             }
-            !answered
+            !is_applied
         });
         self.hosts[n].ready = ready;
     }
@@ -347,7 +359,7 @@ impl World<'_> {
             if skipped { ClientResult::Superseded } else { ClientResult::Done(reply, index) };
         if self.kind.liberties.runs_tasks {
             self.hosts[n].held_replies.insert(ticket, client_result);
-        } else if let Some(request) = self.take_request(n, ticket, false) {
+        } else if let Some(request) = self.take_proposal(n, ticket) {
             self.respond(n, request, client_result);
         }
     }

@@ -15,7 +15,13 @@ use crate::{
     schedule::{MessageId, plan::Axis},
     units::Ns,
     workload::kv::Machine,
-    world::{Event, World, disk::latency, phases::Stage, queue::Class},
+    world::{
+        Event, World,
+        disk::{SnapshotWrite, latency},
+        event::{LATEST_MESSAGE, link_number},
+        phases::Stage,
+        queue::Class,
+    },
 };
 
 /// The key domain of the random choice whether taking a snapshot fails.
@@ -78,7 +84,7 @@ impl World<'_> {
     /// Completes the background write of a snapshot on node `n`, or injects a failure, and reports
     /// the result to the node.
     pub(crate) fn on_snapshot_done(&mut self, n: usize, id: u64, snapshot: Snapshot) {
-        let key = self.hosts[n].id.0 << 32 ^ self.hosts[n].boot << 16 ^ id;
+        let key = (self.hosts[n].id.0 << 32) ^ (self.hosts[n].boot << 16) ^ id;
         // The storage calls of tasks have no error to return.
         let may_fail = !self.kind.liberties.runs_tasks;
         if may_fail
@@ -108,7 +114,7 @@ impl World<'_> {
     /// an injected fault.
     pub(crate) fn is_busy(&self, n: usize, key: u64) -> bool {
         let one_in = self.schedule.plan.snapshots.refuse_one_in;
-        self.injects_failure(CHOOSE_REFUSE, self.hosts[n].id.0 << 48 ^ key, one_in)
+        self.injects_failure(CHOOSE_REFUSE, (self.hosts[n].id.0 << 48) ^ key, one_in)
     }
 
     /// Returns `true` with a probability of one in `one_in`. Never does so after healing, because a
@@ -173,7 +179,7 @@ impl World<'_> {
 
         let kind = MessageKind::SNAPSHOT.0;
         let last = transfer.snapshot.index().0;
-        let nth = self.net.nth[n].next([to << 8 | u64::from(kind), term.0, last]);
+        let nth = self.net.nth[n].next([(to << 8) | u64::from(kind), term.0, last]);
         let message_id = MessageId { from, to, kind, term: term.0, first: 0, last, nth };
         let fate = self.fates.message(&message_id, self.watch.now);
         self.count_axes(fate.axes);
@@ -187,7 +193,7 @@ impl World<'_> {
         let transfer_time = |delay: Ns| {
             delay.saturating_mul(SLOWDOWN).saturating_add(wide.unwrap_or(0)).saturating_add(1)
         };
-        let link = (n as u64) << 8 | u64::from(target);
+        let link = link_number(transfer.from, target);
         for copy in fate.copies_ns.iter().take(usize::from(fate.copies)) {
             let at = self.watch.now.saturating_add(transfer_time(*copy));
             let copy = Box::new(SnapshotTransfer { copy: true, ..transfer.clone() });
@@ -203,7 +209,7 @@ impl World<'_> {
         self.step(n, Input::SnapshotSent { id }, None);
     }
 
-    /// Tells node `n` that its transfer `id` has failed.
+    /// Reports to node `n` that its transfer `id` has failed.
     pub(crate) fn report_send_failure(&mut self, n: usize, id: u64, overloaded: bool) {
         self.report(n, Fact::TransferEnded { id, delivered: false });
         self.step(n, Input::SnapshotSendFailed { id, overloaded }, None);
@@ -235,7 +241,7 @@ impl World<'_> {
     pub(crate) fn on_snapshot_arrives(&mut self, transfer: Box<SnapshotTransfer>) -> bool {
         let n = usize::from(transfer.to);
         if let Some(at) = self.paused_until(n) {
-            let link = u64::from(transfer.from) << 8 | u64::from(transfer.to);
+            let link = link_number(transfer.from, transfer.to);
             let id = transfer.id;
             self.push(at, Class::Network, link, id, Event::SnapshotArrives(transfer));
             return false;
@@ -245,20 +251,27 @@ impl World<'_> {
         let source = usize::from(from);
         let sender = self.hosts[source].id;
         if self.hosts[n].process.is_none() || self.net.links.is_cut(source, n) {
-            return !copy && self.on_transfer_failed(from, boot, id, false);
+            // The sender does not know of a duplicate, so its loss is not reported.
+            if copy {
+                return false;
+            }
+            let overloaded = false;
+            return self.on_transfer_failed(from, boot, id, overloaded);
         }
-        let key = self.hosts[n].id.0 << 32 ^ snapshot.index().0 << 8 ^ id;
+
+        let key = (self.hosts[n].id.0 << 32) ^ (snapshot.index().0 << 8) ^ id;
         let one_in = self.schedule.plan.snapshots.refuse_one_in;
         if !copy && self.injects_failure(CHOOSE_REFUSE, key, one_in) {
             self.axes[Axis::Snapshots as usize].injected += 1;
-            return self.on_transfer_failed(from, boot, id, true);
+            let overloaded = true;
+            return self.on_transfer_failed(from, boot, id, overloaded);
         }
 
         self.begin("snapshot-arrives", n);
         self.watch.digest.word(snapshot.index().0);
         let label = MessageLabel::plain(MessageKind::SNAPSHOT, term);
         let node = self.hosts[n].id;
-        if !self.note_epoch_crossing(source, n, u64::MAX) {
+        if !self.note_epoch_crossing(source, n, LATEST_MESSAGE) {
             self.watch.see(Observation::Delivered { node, from: sender, label: &label });
         }
 
@@ -281,7 +294,7 @@ impl World<'_> {
         &mut self,
         n: usize,
         publish: Publish,
-    ) -> Option<(Snapshot, bool)> {
+    ) -> Option<SnapshotWrite> {
         let Publish { stage, meta, keep_log } = publish;
 
         let snapshot = match stage {
@@ -303,7 +316,7 @@ impl World<'_> {
                 Snapshot { meta, machine: Arc::new(machine), ids: Arc::new(ids) }
             }
         };
-        Some((snapshot, keep_log))
+        Some(SnapshotWrite { snapshot, keep_log })
     }
 
     /// Looks up the contents of the snapshot `meta`, which node `n` received in its own messages.
@@ -375,7 +388,8 @@ impl World<'_> {
         let pending = disk
             .pending
             .iter()
-            .filter_map(|write| write.snapshot.as_ref().map(|(snapshot, _)| snapshot));
+            .filter_map(|write| write.snapshot.as_ref())
+            .map(|published| &published.snapshot);
         let stored = disk.image.snapshot.iter();
         staged
             .chain(pending)

@@ -20,6 +20,8 @@ const OUTPUTS_MAX: usize = 100_000;
 const SAMPLE_EVERY: u64 = 16;
 /// The delay before a node is ticked again if its tick did not advance its deadline.
 const RETICK_NS: Ns = 1000;
+/// The union of the fields of a view on which the goal of a phase can depend.
+const PROGRESS_FIELDS: Changed = Changed::COMMIT.and(Changed::APPLIED).and(Changed::LOG);
 
 impl World<'_> {
     /// Passes `input` to node `n` and executes the resulting outputs. `request` is the client
@@ -53,9 +55,9 @@ impl World<'_> {
             process.step(now, input)
         };
 
-        let refused = matches!(stepped.answer, Some(Answer::Refused { .. }));
+        let rejected = matches!(stepped.answer, Some(Answer::Refused { .. }));
         self.drain(n, stepped, request);
-        refused
+        rejected
     }
 
     /// Polls node `n` for its outputs, reports its state changes to the oracles, and then executes
@@ -138,8 +140,8 @@ impl World<'_> {
         if self.kind.liberties.runs_tasks {
             self.handle_notices(n);
         }
-        if self.strict.on && self.watch.events.is_multiple_of(SAMPLE_EVERY) && !self.manual.was_used
-        {
+        let is_sampled = self.strict.on && self.watch.events.is_multiple_of(SAMPLE_EVERY);
+        if is_sampled && !self.manual.was_used {
             self.report(n, Fact::Sampled);
         }
         if let Some(fault) = triggered {
@@ -204,7 +206,7 @@ impl World<'_> {
         if before.role != after.role {
             self.net.nth[n].clear();
         }
-        self.goal_check_due |= changed.any(Changed::COMMIT.and(Changed::APPLIED).and(Changed::LOG));
+        self.goal_check_due |= changed.any(PROGRESS_FIELDS);
         self.watch.digest_view(node, changed, after);
         self.watch.see(Observation::View { node, boot: host.boot, changed, before, after });
         if self.strict.on {

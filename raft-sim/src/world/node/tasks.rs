@@ -33,7 +33,7 @@ impl World<'_> {
     }
 
     fn release_reply(&mut self, n: usize, ticket: u64) {
-        let Some(request) = self.take_request(n, ticket, false) else { return };
+        let Some(request) = self.take_proposal(n, ticket) else { return };
         match self.hosts[n].held_replies.remove(&ticket) {
             Some(reply) => self.respond(n, request, reply),
             None => self.report(n, Fact::SucceededUnapplied { op: request.op }),

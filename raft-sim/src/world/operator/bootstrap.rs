@@ -68,7 +68,8 @@ impl World<'_> {
         let host = &self.hosts[n];
         let boot = host.boot;
         let delay_max = if self.in_chaos() { self.schedule.plan.founding.late_max_ns } else { 0 };
-        let delay = self.fates.choose(CHOOSE_DELAY, host.id.0 << 32 ^ boot, delay_max + 1);
+        let key = (host.id.0 << 32) ^ boot;
+        let delay = self.fates.choose(CHOOSE_DELAY, key, delay_max + 1);
         self.queue_bootstrap(n, boot, self.watch.now.saturating_add(delay + 1));
     }
 

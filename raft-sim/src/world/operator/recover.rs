@@ -19,6 +19,11 @@ use crate::{
     world::{Event, World, event::tie, phases::Stage, queue::Class},
 };
 
+/// The id of the recovery plan that the survivors get.
+const PLAN_ID: u64 = 1;
+/// The id of the plans that only check that planning can be repeated.
+const REPEATED_PLAN_ID: u64 = 2;
+
 /// The state of the majority loss and its recovery. A run has at most one recovery plan.
 #[derive(Debug, Default)]
 pub(crate) struct RecoveryState {
@@ -26,7 +31,8 @@ pub(crate) struct RecoveryState {
     lost: Vec<usize>,
     /// The number of the partition between the lost nodes and the survivors, if the lost nodes are
     /// still running.
-    cut: Option<u32>,
+    partition: Option<u32>,
+    /// The time after the recovery at which the lost nodes return, or 0 if they never do.
     back_after: Ns,
     /// The recovery plan, once the operator has made it.
     plan: Option<Box<RecoveryPlan>>,
@@ -81,7 +87,7 @@ impl World<'_> {
             let pairs = (0..voters).flat_map(|a| (0..voters).map(move |b| (a, b)));
             let pairs = pairs.filter(|(a, b)| apart(a, b)).map(|(a, b)| (a as u8, b as u8));
             let pairs = pairs.collect();
-            self.recovery.cut = Some(self.net.cuts.begin(&mut self.net.links, pairs, 0));
+            self.recovery.partition = Some(self.net.cuts.begin(&mut self.net.links, pairs, 0));
         } else {
             for n in &lost {
                 self.crash(*n, true);
@@ -91,13 +97,18 @@ impl World<'_> {
 
         self.recovery.lost = lost;
         self.recovery.back_after = back_after;
-        self.schedule_recovery(plan_after, false);
+        self.schedule_recovery(plan_after);
         true
     }
 
-    fn schedule_recovery(&mut self, after: Ns, back: bool) {
+    fn schedule_recovery(&mut self, after: Ns) {
         let at = self.watch.now.saturating_add(after);
-        self.push(at, Class::World, tie::RECOVERY, u64::from(back), Event::Recovery { back });
+        self.push(at, Class::World, tie::RECOVERY, 0, Event::Recovery { back: false });
+    }
+
+    fn schedule_return_of_lost_nodes(&mut self) {
+        let at = self.watch.now.saturating_add(self.recovery.back_after);
+        self.push(at, Class::World, tie::RECOVERY, 1, Event::Recovery { back: true });
     }
 
     /// Stops the survivors, makes a recovery plan without the lost nodes, and restarts the
@@ -123,7 +134,7 @@ impl World<'_> {
             return true;
         }
 
-        match self.plan_recovery(1) {
+        match self.plan_recovery(PLAN_ID) {
             Ok(plan) => self.begin_epoch(plan),
             Err(why) => self.watch.note(|| format!("no plan: {why}")),
         }
@@ -139,8 +150,8 @@ impl World<'_> {
     fn cancel_recovery(&mut self) {
         self.watch.note(|| String::from("nobody is left to go on; the lost are repaired"));
         self.recovery.lost.clear();
-        if let Some(cut) = self.recovery.cut.take() {
-            self.net.cuts.end(&mut self.net.links, cut);
+        if let Some(partition) = self.recovery.partition.take() {
+            self.net.cuts.end(&mut self.net.links, partition);
         }
 
         for host in &mut self.hosts {
@@ -170,7 +181,7 @@ impl World<'_> {
             && disks.clone().any(|hard| hard.epoch != plan.epoch)
             && disks.all(|hard| hard.disabled.is_none())
             && let Some(survivor) = self.host_index(plan.keep)
-            && let Err(why) = self.plan_recovery(2)
+            && let Err(why) = self.plan_recovery(REPEATED_PLAN_ID)
         {
             self.report(survivor.into(), Fact::ReplanFailed(&why));
         }
@@ -183,7 +194,7 @@ impl World<'_> {
         let lost = &self.recovery.lost;
         let excluded: Vec<_> = lost.iter().map(|n| self.hosts[*n].id).collect();
         self.watch.note(|| format!("{} goes on with what it has up to {}", plan.keep, plan.last));
-        self.watch.digest.word(plan.keep.0 << 48 ^ last.0);
+        self.watch.digest.word((plan.keep.0 << 48) ^ last.0);
         self.watch.split_off_old_epoch(excluded);
         self.watch.see(Observation::Recovered { plan: &plan });
 
@@ -199,7 +210,7 @@ impl World<'_> {
             self.redirect_client(client, last);
         }
         if self.recovery.back_after > 0 {
-            self.schedule_recovery(self.recovery.back_after, true);
+            self.schedule_return_of_lost_nodes();
         }
     }
 
@@ -246,8 +257,8 @@ impl World<'_> {
         if self.stage != Stage::Chaos {
             return false;
         }
-        if let Some(cut) = self.recovery.cut {
-            self.net.cuts.end(&mut self.net.links, cut);
+        if let Some(partition) = self.recovery.partition {
+            self.net.cuts.end(&mut self.net.links, partition);
             return false;
         }
 
@@ -260,7 +271,7 @@ impl World<'_> {
 
     /// Lets lost nodes that were only partitioned rejoin, if no recovery plan has been made yet.
     pub(crate) fn readmit_partitioned_nodes(&mut self) {
-        if self.recovery.plan.is_none() && self.recovery.cut.is_some() {
+        if self.recovery.plan.is_none() && self.recovery.partition.is_some() {
             for n in core::mem::take(&mut self.recovery.lost) {
                 self.hosts[n].gone = false;
             }

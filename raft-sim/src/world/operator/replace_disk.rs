@@ -36,18 +36,36 @@ enum Step {
     },
 }
 
-/// The node whose disk is being replaced, and the next step. Only one disk is replaced at a time,
-/// because two dead voters could break the quorum.
+/// A replacement that is in progress.
+#[derive(Clone, Copy, Debug)]
+struct Progress {
+    /// The host index of the node whose disk is being replaced.
+    n: usize,
+    step: Step,
+}
+
+/// The state of the operator's disk replacements. Only one disk is replaced at a time, because two
+/// dead voters could break the quorum.
 #[derive(Debug, Default)]
-pub(crate) struct DiskReplacement(Option<(usize, Step)>);
+pub(crate) struct DiskReplacement {
+    current: Option<Progress>,
+}
 
 impl DiskReplacement {
     pub(crate) const fn is_in_progress(&self) -> bool {
-        self.0.is_some()
+        self.current.is_some()
     }
 
     pub(crate) fn is_of(&self, n: usize) -> bool {
-        self.0.is_some_and(|(replaced, _)| replaced == n)
+        self.current.is_some_and(|current| current.n == n)
+    }
+
+    fn set_next_step(&mut self, n: usize, step: Step) {
+        self.current = Some(Progress { n, step });
+    }
+
+    fn finish(&mut self) {
+        self.current = None;
     }
 }
 
@@ -91,7 +109,7 @@ impl World<'_> {
         let others = view.voters.iter().filter(|voter| **voter != id);
         let others_are_healthy = others.filter_map(|voter| self.host_index(*voter)).all(|at| {
             let host = &self.hosts[usize::from(at)];
-            // A deposed leader's uncommitted configuration stays in force until it is truncated.
+            // A deposed leader's uncommitted configuration stays effective until it is truncated.
             let needs_disk = host.view.configuration > view.configuration
                 && host.view.voters.contains(&id)
                 && (host.view.voters.len() as u32) < VOTERS_MIN;
@@ -132,7 +150,7 @@ impl World<'_> {
             noticed_at =
                 noticed_at.saturating_add(self.election().saturating_mul(UNNOTICED_TIMEOUTS));
         }
-        self.replacement.0 = Some((n, Step::Remove { noticed_at }));
+        self.replacement.set_next_step(n, Step::Remove { noticed_at });
         self.schedule_operator();
     }
 
@@ -199,7 +217,7 @@ impl World<'_> {
     /// Asks `leader` for the next step of the disk replacement, once the previous step is
     /// committed.
     fn continue_replacement(&mut self, leader: usize) {
-        let Some((n, step)) = self.replacement.0 else { return };
+        let Some(Progress { n, step }) = self.replacement.current else { return };
         let view = &self.hosts[leader].view;
         let is_committed = view.configuration <= view.commit;
         let settled = view.outgoing.is_empty() && is_committed;
@@ -227,7 +245,7 @@ impl World<'_> {
                 if voter && view.lives.contains(&(id, Incarnation(incarnation))) =>
             {
                 self.hosts[n].condition.unannounced = false;
-                self.replacement.0 = None;
+                self.replacement.finish();
                 self.goal_check_due = true;
             }
             Step::Remove { noticed_at } if self.watch.now < noticed_at && self.in_chaos() => {}
@@ -238,15 +256,15 @@ impl World<'_> {
             Step::Remove { .. } if self.is_superseded(index) => {}
             Step::Remove { .. } => {
                 self.hosts[n].condition.unannounced = false;
-                self.replacement.0 =
-                    Some((n, Step::Add { requested_in: Term::ZERO, removed_at: index }));
+                let add = Step::Add { requested_in: Term::ZERO, removed_at: index };
+                self.replacement.set_next_step(n, add);
                 self.hosts[n].gone = false;
                 self.boot_soon(n);
             }
             // Require a configuration newer than the removal, because a deposed leader may still
             // list the old incarnation as a voter.
             Step::Add { removed_at, .. } if voter && index > removed_at => {
-                self.replacement.0 = None;
+                self.replacement.finish();
                 self.goal_check_due = true;
                 self.watch.see(Observation::Met { mark: Mark::DiskReplaced });
             }
@@ -261,7 +279,7 @@ impl World<'_> {
                 let life = if unstated { 0 } else { incarnation };
                 let request = Operation::AddVoter { member: id.0, witness: false, life };
                 if self.operate(Fault::TO_LEADER, &request) {
-                    self.replacement.0 = Some((n, Step::Add { requested_in: term, removed_at }));
+                    self.replacement.set_next_step(n, Step::Add { requested_in: term, removed_at });
                 }
             }
         }

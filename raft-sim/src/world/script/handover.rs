@@ -86,7 +86,8 @@ impl Player<'_, '_> {
 
 fn schedule_pending_writes(world: &mut World<'_>, n: usize) {
     // One delay for all writes keeps them in order, as some disks require.
-    let delay = world.fates.choose(CHOOSE_DELAY, 1 << 32 | n as u64, world.election());
+    let key = (1 << 32) | n as u64;
+    let delay = world.fates.choose(CHOOSE_DELAY, key, world.election());
     let mut at = world.watch.now + delay;
 
     for sequence in world.hosts[n].disk.incomplete().collect::<Vec<_>>() {

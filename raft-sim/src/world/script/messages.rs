@@ -17,6 +17,9 @@ use crate::{
 const FLIGHTS_MAX: usize = 100_000;
 /// How many appends a follower may reject at one instant, apart from those for searching its log.
 const REJECTIONS_MAX: u64 = 16;
+/// How many further appends a follower may reject for each entry of the leader, while the leader searches for
+/// the point at which their logs match.
+const REJECTIONS_PER_ENTRY: u64 = 4;
 /// The largest number of messages that an error message lists.
 const LISTED_MAX: usize = 12;
 
@@ -275,7 +278,8 @@ impl Player<'_, '_> {
 
         let count = rejections.entry(flight.link()).or_default();
         *count += 1;
-        *count > REJECTIONS_MAX + 4 * self.world.hosts[usize::from(flight.to)].view.last.index.0
+        let leader_entries = self.world.hosts[usize::from(flight.to)].view.last.index.0;
+        *count > REJECTIONS_MAX + REJECTIONS_PER_ENTRY * leader_entries
     }
 
     pub(super) fn print_messages(&mut self) -> PlayResult {
