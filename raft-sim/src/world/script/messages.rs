@@ -17,8 +17,8 @@ use crate::{
 const FLIGHTS_MAX: usize = 100_000;
 /// How many appends a follower may reject at one instant, apart from those for searching its log.
 const REJECTIONS_MAX: u64 = 16;
-/// How many further appends a follower may reject for each entry of the leader, while the leader searches for
-/// the point at which their logs match.
+/// How many further appends a follower may reject for each entry of the leader, while the leader
+/// searches for the point at which their logs match.
 const REJECTIONS_PER_ENTRY: u64 = 4;
 /// The largest number of messages that an error message lists.
 const LISTED_MAX: usize = 12;
