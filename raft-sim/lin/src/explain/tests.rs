@@ -50,7 +50,8 @@ fn an_early_dequeue_is_explained_by_the_skipped_value() {
 
     let found = explained(&Queue, &history);
     assert_eq!(found.explanation.core, [0, 1, 2]);
-    assert_eq!((found.stuck, found.state), (0, vec![1, 2]));
+    assert_eq!(found.stuck, 0);
+    assert_eq!(found.state, [1, 2]);
 }
 
 #[test]
@@ -69,7 +70,10 @@ fn a_lock_granted_twice_is_explained_by_its_holder() {
     ]);
 
     let found = explained(&Lock, &history);
-    assert_eq!((found.stuck, found.state, found.since), (4, Some(None), Some(2)), "{found:#?}");
+    let held_without_owner = Some(None);
+    assert_eq!(found.stuck, 4, "{found:#?}");
+    assert_eq!(found.state, held_without_owner, "{found:#?}");
+    assert_eq!(found.since, Some(2), "{found:#?}");
 }
 
 #[test]
@@ -103,7 +107,8 @@ fn the_longest_order_includes_a_concurrent_write() {
 
     let report = check_model(&Kv, &history, &Budget::default(), &mut || false).unwrap();
     let Verdict::Illegal(illegal) = report.verdict else { panic!("{report:?}") };
-    assert_eq!((illegal.prefix, illegal.stuck), (vec![1], 0));
+    assert_eq!(illegal.prefix, [1]);
+    assert_eq!(illegal.stuck, 0);
 }
 
 #[test]
@@ -116,8 +121,11 @@ fn a_stale_read_names_the_observed_write_and_the_overwrite() {
     ]);
 
     let found = explained(&Kv, &history);
-    assert_eq!((found.stuck, found.since, found.right), (2, Some(1), Right::Behind(0)));
-    assert_eq!((found.facts, found.sources), (vec![0, 1, 2], vec![]));
+    assert_eq!(found.stuck, 2);
+    assert_eq!(found.since, Some(1));
+    assert_eq!(found.right, Right::Behind(0));
+    assert_eq!(found.facts, [0, 1, 2]);
+    assert!(found.sources.is_empty(), "{:?}", found.sources);
 }
 
 /// The reported state includes both appends, although only the first is one of the conflicting
@@ -132,7 +140,9 @@ fn a_reordered_list_is_reported_with_the_whole_state() {
     ]);
 
     let found = explained(&Kv, &history);
-    assert_eq!((found.stuck, found.state, found.since), (2, Some(vec![1, 2]), Some(1)));
+    assert_eq!(found.stuck, 2);
+    assert_eq!(found.state, Some(vec![1, 2]));
+    assert_eq!(found.since, Some(1));
 }
 
 /// A read that is wrong regardless of the transfers is reported with the state that it should have
@@ -155,7 +165,10 @@ fn an_impossible_read_is_reported_with_the_actual_state() {
     let found = explained(&Bank::of(&history), &history);
     assert_eq!(found.explanation.core, [2]);
     let held = bank::Accounts::Hold([(1, 30), (2, 70)].into_iter().collect());
-    assert_eq!((found.stuck, found.met, found.state, found.since), (2, true, held, Some(1)));
+    assert_eq!(found.stuck, 2);
+    assert!(found.met);
+    assert_eq!(found.state, held);
+    assert_eq!(found.since, Some(1));
 }
 
 /// A conflict after thousands of additions is explained starting from the previous read.
@@ -179,7 +192,9 @@ fn a_sum_of_thousands_is_explained_from_the_last_read_on() {
     assert_eq!(found.explanation.core, [many, many + 1, many + 2]);
     assert_eq!(found.facts, [many, many + 2]);
     assert!(found.explanation.minimal);
-    assert_eq!((found.stuck, found.state, found.since), (many + 2, 12_002, Some(many + 1)));
+    assert_eq!(found.stuck, many + 2);
+    assert_eq!(found.state, 12_002);
+    assert_eq!(found.since, Some(many + 1));
 }
 
 /// Returns a long register history in which one late read returns `value` instead of its true

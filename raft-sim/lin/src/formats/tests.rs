@@ -20,29 +20,37 @@ fn recorded_histories_get_their_known_verdicts() {
 
     for line in expected.lines().skip(1) {
         let fields: Vec<&str> = line.split('\t').collect();
-        let content = fs::read(directory.join(fields[0])).unwrap();
+        let [path, model_name, expected_verdict, ..] = fields[..] else {
+            panic!("expected.tsv has a line with fewer than three columns: {line}")
+        };
+        let content = fs::read(directory.join(path)).unwrap();
         let options = FileOptions { explain: true, ..FileOptions::default() };
         let report = check_file(&content, &options, &mut || false).unwrap();
 
-        let illegal = fields[2] == "not-linearizable";
-        assert_eq!(report.explanation.is_some(), illegal, "{}", fields[0]);
-        let (format, model) = if fields[1] == "cas-register" {
-            (Format::JepsenLog, ModelName::CasRegister)
+        let illegal = expected_verdict == "not-linearizable";
+        assert_eq!(report.explanation.is_some(), illegal, "{path}");
+        if model_name == "cas-register" {
+            assert_eq!(report.format, Format::JepsenLog, "{path}");
+            assert_eq!(report.model, ModelName::CasRegister, "{path}");
         } else {
-            (Format::Porcupine, ModelName::KvString)
-        };
-        assert_eq!((report.format, report.model), (format, model), "{}", fields[0]);
+            assert_eq!(report.format, Format::Porcupine, "{path}");
+            assert_eq!(report.model, ModelName::KvString, "{path}");
+        }
 
         let verdict = match report.report.verdict {
             Verdict::Ok { .. } => "linearizable",
             Verdict::Illegal(_) => "not-linearizable",
             Verdict::Unknown { .. } => "unknown",
         };
-        assert_eq!(verdict, fields[2], "{}", fields[0]);
+        assert_eq!(verdict, expected_verdict, "{path}");
         checked += 1;
     }
     assert_eq!(checked, 84);
+}
 
+#[test]
+fn an_empty_recorded_log_is_rejected() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/recorded");
     let empty = fs::read(directory.join("jepsen-etcd/etcd_095.log")).unwrap();
     let options = FileOptions { format: Some(Format::JepsenLog), ..FileOptions::default() };
     assert_eq!(check_file(&empty, &options, &mut || false), Err(HistoryError::Empty));
@@ -152,16 +160,31 @@ fn bad_jsonl_lines_are_named_with_line_and_reason() {
     for (found, expected) in cases {
         assert_eq!(found, expected);
     }
+}
 
-    // An unknown operation name with an explicit model, an unknown field, and empty input.
+#[test]
+fn an_unknown_operation_is_rejected_with_the_supported_names() {
     let unknown = r#"{"i":0,"t":5,"client":1,"op":1,"type":"invoke","f":"putt","key":0,"arg":3}"#;
     assert_eq!(
         read_jsonl(unknown).unwrap_err().to_string(),
         "line 1: unknown operation \"putt\"; this model supports: get, put, delete, cas, append"
     );
-    let field = second(r#"{"i":1,"t":6,"client":1,"op":1,"type":"ok","f":"put","rett":1}"#);
-    assert!(field.starts_with("line 2: unknown field `rett`"), "{field}");
+}
+
+#[test]
+fn an_unknown_jsonl_field_is_rejected() {
+    let misspelt = r#"{"i":1,"t":6,"client":1,"op":1,"type":"ok","f":"put","rett":1}"#;
+    let error = error_for(&[INVOKE, misspelt]);
+    assert!(error.starts_with("line 2: unknown field `rett`"), "{error}");
+}
+
+#[test]
+fn a_blank_file_is_rejected() {
     assert_eq!(check_text(" \n\n"), Err(HistoryError::Empty));
+}
+
+#[test]
+fn a_file_in_no_known_format_is_rejected() {
     assert!(
         error_for(&["hello"])
             .starts_with("cannot detect the format of a file that starts with \"hello\"")
@@ -189,44 +212,56 @@ fn a_failure_is_dropped_and_an_unknown_outcome_stays_pending() {
     assert!(matches!(check_text(&lines.join("\n")).unwrap().report.verdict, Verdict::Ok { .. }));
 }
 
+/// A valid history in EDN, in which a read observes a write that timed out.
+const REGISTER_EDN: &str = "\
+    {:process 0, :type :invoke, :f :write, :value 3, :time 5, :index 0}\n\
+    {:process 0, :type :info, :f :write, :value 3, :error :timeout, :time 6}\n\
+    {:process :nemesis, :type :info, :f :start, :value nil}\n\
+    {:process 1, :type :invoke, :f :read, :value nil}\n\
+    {:process 1, :type :ok, :f :read, :value 3}\n";
+
 #[test]
-fn common_forms_of_edn_are_read_and_malformed_ones_rejected() {
-    let register = "{:process 0, :type :invoke, :f :write, :value 3, :time 5, :index 0}\n\
-                    {:process 0, :type :info, :f :write, :value 3, :error :timeout, :time 6}\n\
-                    {:process :nemesis, :type :info, :f :start, :value nil}\n\
-                    {:process 1, :type :invoke, :f :read, :value nil}\n\
-                    {:process 1, :type :ok, :f :read, :value 3}\n";
-    let report = check_text(register).unwrap();
+fn common_forms_of_edn_are_read() {
+    let report = check_text(REGISTER_EDN).unwrap();
     assert_eq!((report.format, report.model), (Format::Edn, ModelName::CasRegister));
     assert!(matches!(report.report.verdict, Verdict::Ok { .. }));
 
-    let vector = format!("; a comment\n[{register}]");
+    let vector = format!("; a comment\n[{REGISTER_EDN}]");
     assert_eq!(check_text(&vector).unwrap().report, report.report);
-    let records = register.replace("{:process", "#jepsen.history.Op{:process");
+    let records = REGISTER_EDN.replace("{:process", "#jepsen.history.Op{:process");
     assert_eq!(check_text(&records).unwrap().report, report.report);
-    let stale = register.replace(":ok, :f :read, :value 3", ":ok, :f :read, :value 4");
+    let stale = REGISTER_EDN.replace(":ok, :f :read, :value 3", ":ok, :f :read, :value 4");
     assert!(matches!(check_text(&stale).unwrap().report.verdict, Verdict::Illegal(_)));
+}
 
-    for (change, expected) in [
+#[test]
+fn a_malformed_edn_event_is_rejected_with_its_line() {
+    for ((original, replacement), expected) in [
         ((":value 3, :time", ":value 3x, :time"), "line 1: \"3x\" is not a number"),
         ((":info, :f :write", ":gone, :f :write"), "line 2: unknown type \"gone\""),
         ((":process 0, :type :invoke", ":process 0"), "line 1: the event has no :type"),
         ((":ok, :f :read", ":ok, :f :write"), "line 5: this is a response to \"write\""),
         ((":index 0}", ":index 0, :index 1}"), "line 1: the event contains :index twice"),
     ] {
-        let broken = register.replacen(change.0, change.1, 1);
-        assert_ne!(broken, register, "the pattern is in the text");
+        let broken = REGISTER_EDN.replacen(original, replacement, 1);
+        assert_ne!(broken, REGISTER_EDN, "the history does not contain {original:?}");
         let error = check_text(&broken).unwrap_err().to_string();
         assert!(error.starts_with(expected), "{error}");
     }
+}
 
-    let unclosed = check_text(&format!("[{register}")).unwrap_err().to_string();
+#[test]
+fn an_unclosed_edn_vector_is_rejected() {
+    let unclosed = check_text(&format!("[{REGISTER_EDN}")).unwrap_err().to_string();
     assert_eq!(
         unclosed,
         "line 6: the vector of events is not closed; add `]`, or check whether the file is \
          truncated"
     );
+}
 
+#[test]
+fn a_deeply_nested_edn_value_is_rejected() {
     let deep = format!("{{:process 0 :type :invoke :f :write :value {}", "[".repeat(100_000));
     assert_eq!(
         check_text(&deep).unwrap_err().to_string(),
