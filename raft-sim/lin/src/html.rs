@@ -1,8 +1,8 @@
 //! Renders a violation as a self-contained HTML page.
 //!
-//! The page opens on the operations that suffice to show the violation, each on its own row with a
-//! description and a bar from its invocation to its return. Their neighbours are one click away.
-//! The page uses no scripts or external files, so it is easy to share and archive.
+//! The page opens on the *core*, the operations that suffice to show the violation. Each has its
+//! own row, with a description and a bar from its invocation to its return. Their neighbours are
+//! one click away. The page uses no scripts or external files, so it is easy to share and archive.
 
 use core::fmt::Write;
 
@@ -24,6 +24,9 @@ const STYLE: &str = include_str!("html.css");
 
 /// Renders the HTML page for a violation on `key` in the history called `name`. `stuck` is the id
 /// of the operation that cannot be placed in the order.
+///
+/// Operations and clients are identified by their ids. For a history that was read from a file,
+/// prefer [`page_in_words`].
 #[must_use]
 pub fn page(name: &str, key: &str, stuck: u64, explanation: &Explanation) -> String {
     let intro = format!(
@@ -33,8 +36,10 @@ pub fn page(name: &str, key: &str, stuck: u64, explanation: &Explanation) -> Str
     render_page(name, &intro, &Rows { explanation, stuck: Some(stuck), described: &[] })
 }
 
-/// Renders the HTML page for a violation in the history file called `name`, using the file's own
-/// names and line numbers. `hints` are shown below the summary.
+/// Renders the HTML page for a violation in the history file called `name`.
+///
+/// Unlike [`page`], which has only ids, this function shows the line numbers, client names and
+/// values of the file, and summarizes `violation` in a sentence. `hints` follow that sentence.
 #[must_use]
 pub fn page_in_words(
     name: &str,
@@ -68,26 +73,28 @@ pub fn page_in_words(
 }
 
 fn render_page(name: &str, intro: &str, rows: &Rows<'_>) -> String {
-    let Explanation { core, drawn, minimal, .. } = rows.explanation;
+    let explanation = rows.explanation;
+    let core_len = explanation.core.len();
     let name = escape(name);
-    let show = if core.len() == 1 { "operation shows" } else { "operations show" };
+    let show = if core_len == 1 { "operation shows" } else { "operations show" };
     let mut page = format!(
         "<!doctype html><html lang=\"en\"><head><meta charset=\"utf-8\">\
          <meta name=\"viewport\" content=\"width=device-width\">\
          <title>{name}: not linearizable</title><style>\n{STYLE}</style></head><body>\n\
-         <h1>{name} is <b>not linearizable</b></h1>\n{intro}<h2>{} {show} the violation</h2>\n",
-        core.len()
+         <h1>{name} is <b>not linearizable</b></h1>\n{intro}\
+         <h2>{core_len} {show} the violation</h2>\n"
     );
-    if !minimal {
+    if !explanation.minimal {
         page.push_str("<p>A search limit was reached, so fewer operations may be enough.</p>\n");
     }
 
-    let offending: Vec<&Drawn> = drawn.iter().filter(|drawn| drawn.core).collect();
-    let offending = &offending[offending.len().saturating_sub(ROWS_MAX)..];
-    if offending.len() < core.len() {
-        let _ = writeln!(page, "<p>The last {} are shown.</p>", offending.len());
+    let all_rows: Vec<&Drawn> = explanation.drawn.iter().collect();
+    let core_rows: Vec<&Drawn> = all_rows.iter().copied().filter(|row| row.core).collect();
+    let core_rows = &core_rows[core_rows.len().saturating_sub(ROWS_MAX)..];
+    if core_rows.len() < core_len {
+        let _ = writeln!(page, "<p>The last {} are shown.</p>", core_rows.len());
     }
-    rows.write_diagram(&mut page, offending);
+    rows.write_diagram(&mut page, core_rows);
     page.push_str(
         "<p class=\"legend\">A bar runs from an operation's invocation to its return, and the \
          operation takes effect somewhere in between. A dashed bar has an unknown outcome. The \
@@ -95,10 +102,10 @@ fn render_page(name: &str, intro: &str, rows: &Rows<'_>) -> String {
          The vertical line is the invocation of that operation.</p>\n",
     );
 
-    if drawn.len() > offending.len() {
-        let more = drawn.len() - offending.len();
+    if all_rows.len() > core_rows.len() {
+        let more = all_rows.len() - core_rows.len();
         let _ = writeln!(page, "<details><summary>Show with nearby operations ({more})</summary>");
-        rows.write_diagram(&mut page, &drawn.iter().collect::<Vec<_>>());
+        rows.write_diagram(&mut page, &all_rows);
         page.push_str("</details>\n");
     }
     page + "</body></html>\n"
@@ -112,46 +119,50 @@ struct Rows<'a> {
     described: &'a [ToldOperation],
 }
 
+/// The texts that identify an operation in its row, before escaping.
+struct RowText<'a> {
+    /// The operation's lines in its file, or else its id.
+    location: String,
+    client: String,
+    description: &'a str,
+}
+
 impl Rows<'_> {
     /// Writes a table with a row for each of `operations`, on a scale that fits the page.
     fn write_diagram(&self, page: &mut String, operations: &[&Drawn]) {
         let mut endpoints: Vec<u64> =
             operations.iter().flat_map(|op| [Some(op.invoked), op.returned]).flatten().collect();
         endpoints.sort();
-        let x = |at: u64| {
-            (2 * endpoints.partition_point(|&end| end < at) + 1) * WIDTH / (2 * endpoints.len())
+
+        // The axis has one slot of equal width per endpoint, and a time is drawn in the middle of
+        // its slot: `offset = (slot + 1/2) * WIDTH / slots`. The numerator and the denominator are
+        // doubled so that all terms are integers.
+        let offset_of = |time: u64| {
+            let slot = endpoints.partition_point(|&endpoint| endpoint < time);
+            (2 * slot + 1) * WIDTH / (2 * endpoints.len())
         };
 
-        let stuck = operations.iter().find(|operation| Some(operation.op) == self.stuck);
+        let stuck = operations.iter().find(|operation| self.is_stuck(operation));
         let _ = writeln!(
             page,
             "<table style=\"--stuck:{}\"><tr><th>order<th>where<th>client\
              <th class=\"axis\">time → <small>(the order of events, not to scale)</small>",
-            stuck.map_or_else(|| "-1px".to_owned(), |stuck| percent(x(stuck.invoked)))
+            stuck.map_or_else(|| "-1px".to_owned(), |stuck| percent(offset_of(stuck.invoked)))
         );
 
         for operation in operations {
-            let right = operation.returned.map_or(WIDTH, x);
-            self.write_row(page, operation, x(operation.invoked), right);
+            let left = offset_of(operation.invoked);
+            let right = operation.returned.map_or(WIDTH, offset_of);
+            self.write_row(page, operation, left, right);
         }
         page.push_str("</table>\n");
     }
 
     /// Writes the row of `operation`, whose bar runs from `left` to `right` out of [`WIDTH`].
     fn write_row(&self, page: &mut String, operation: &Drawn, left: usize, right: usize) {
-        let (place, client, text) =
-            match self.described.iter().find(|described| described.op == operation.op) {
-                Some(described) => (described.place(), described.client.clone(), &described.text),
-                None => {
-                    let client = format!("client {}", operation.client);
-                    (format!("operation {}", operation.op), client, &operation.text)
-                }
-            };
-        let (class, order) = match operation.place {
-            _ if Some(operation.op) == self.stuck => ("stuck", "✕".to_owned()),
-            Some(place) => ("core", place.to_string()),
-            None => (if operation.core { "core" } else { "near" }, String::new()),
-        };
+        let RowText { location, client, description } = self.row_text(operation);
+        let class = self.row_class(operation);
+        let order = self.order_mark(operation);
         let open = if operation.returned.is_none() { " open" } else { "" };
 
         // Put the label on the side of the bar that has more room.
@@ -173,20 +184,60 @@ impl Rows<'_> {
 
         let _ = writeln!(
             page,
-            "<tr class=\"{class}\"><td><b>{order}</b><td>{place}<td>{}<td class=\"track\">\
+            "<tr class=\"{class}\"><td><b>{order}</b><td>{location}<td>{}<td class=\"track\">\
              <div style=\"{label}\"><code>{}</code>{notes}</div>\
              <div class=\"bar{open}\" style=\"margin-left:{};width:{}\"></div>",
             escape(&client),
-            escape(text),
+            escape(description),
             percent(left),
             percent(right.saturating_sub(left))
         );
     }
+
+    /// Describes `operation` in the words of its file if it has one, and otherwise by its ids.
+    fn row_text<'a>(&'a self, operation: &'a Drawn) -> RowText<'a> {
+        match self.described.iter().find(|described| described.op == operation.op) {
+            Some(described) => RowText {
+                location: described.place(),
+                client: described.client.clone(),
+                description: &described.text,
+            },
+            None => RowText {
+                location: format!("operation {}", operation.op),
+                client: format!("client {}", operation.client),
+                description: &operation.text,
+            },
+        }
+    }
+
+    /// Returns the CSS class of the row of `operation`.
+    fn row_class(&self, operation: &Drawn) -> &'static str {
+        if self.is_stuck(operation) {
+            "stuck"
+        } else if operation.core || operation.place.is_some() {
+            "core"
+        } else {
+            "near"
+        }
+    }
+
+    /// Returns the content of the "order" column: the position of `operation` in the longest valid
+    /// order, or a cross if it is the operation that cannot follow that order.
+    fn order_mark(&self, operation: &Drawn) -> String {
+        if self.is_stuck(operation) {
+            return "✕".to_owned();
+        }
+        operation.place.map_or_else(String::new, |position| position.to_string())
+    }
+
+    fn is_stuck(&self, operation: &Drawn) -> bool {
+        self.stuck == Some(operation.op)
+    }
 }
 
-/// Formats `part` out of [`WIDTH`] as a CSS percentage.
-fn percent(part: usize) -> String {
-    format!("{}.{:02}%", part / 100, part % 100)
+/// Formats `length` out of [`WIDTH`] as a CSS percentage.
+fn percent(length: usize) -> String {
+    format!("{}.{:02}%", length / 100, length % 100)
 }
 
 /// Escapes `text` for use in HTML content or attributes, and truncates it if it is very long.

@@ -14,25 +14,25 @@ const NEIGHBOURS: usize = 50;
 /// between are omitted.
 const DRAWN_MAX: usize = 400;
 
-/// Selects the core and its neighbours from `part`, which holds one key's operations in order of
-/// invocation. Only the end of a very large core is included.
+/// Selects the core and its neighbours from `history`, which holds one key's operations in order
+/// of invocation. Only the end of a very large core is included.
 pub(crate) fn draw<C: Debug, R: Debug>(
-    part: &[&Operation<C, R>],
+    history: &[&Operation<C, R>],
     core: &[u64],
     prefix: &[u64],
 ) -> Vec<Drawn> {
     let core = &core[core.len().saturating_sub(DRAWN_MAX)..];
     let core_ids: BTreeSet<u64> = core.iter().copied().collect();
-    let places: FixedMap<u64, usize> = prefix.iter().copied().zip(1..).collect();
-    let is_core = |at: usize| core_ids.contains(&part[at].op);
+    let position_in_prefix: FixedMap<u64, usize> = prefix.iter().copied().zip(1..).collect();
+    let is_core = |at: usize| core_ids.contains(&history[at].op);
 
-    let mut chosen: BTreeSet<usize> = (0..part.len()).filter(|&at| is_core(at)).collect();
+    let mut chosen: BTreeSet<usize> = (0..history.len()).filter(|&at| is_core(at)).collect();
     let (Some(&first), Some(&last)) = (chosen.iter().next(), chosen.iter().last()) else {
         return Vec::new();
     };
 
     let from = first.saturating_sub(NEIGHBOURS);
-    let to = last.saturating_add(NEIGHBOURS + 1).min(part.len());
+    let to = last.saturating_add(NEIGHBOURS + 1).min(history.len());
     let room = DRAWN_MAX.saturating_sub(chosen.len());
     // Prefer the neighbours closest to the first or last conflicting operation.
     let mut near: Vec<usize> = (from..to).filter(|&at| !is_core(at)).collect();
@@ -42,7 +42,7 @@ pub(crate) fn draw<C: Debug, R: Debug>(
     chosen
         .into_iter()
         .map(|at| {
-            let operation = part[at];
+            let operation = history[at];
             Drawn {
                 op: operation.op,
                 client: operation.client,
@@ -51,7 +51,7 @@ pub(crate) fn draw<C: Debug, R: Debug>(
                 text: describe(operation),
                 index: operation.index,
                 core: is_core(at),
-                place: places.get(&operation.op).copied(),
+                place: position_in_prefix.get(&operation.op).copied(),
             }
         })
         .collect()
@@ -72,16 +72,16 @@ pub(crate) const DEAD_END: &str = "leaves no valid order for the remaining opera
 /// The reason given if the current state is unknown.
 pub(crate) const NO_ORDER: &str = "does not lead to a valid order of these operations";
 
-/// Returns each operation that is not in `prefix`, with the reason why it cannot come next. `state`
-/// is the state after `prefix`, if it is known.
+/// Returns each operation of `core` that is not in `prefix`, with the reason why it cannot come
+/// next. `state` is the state after `prefix`, if it is known.
 pub(super) fn candidates<M: Model>(
     model: &M,
-    part: &[&Operation<M::Call, M::Reply>],
+    core: &[&Operation<M::Call, M::Reply>],
     prefix: &[u64],
     state: Option<&M::State>,
 ) -> Vec<(u64, String)> {
     let placed: BTreeSet<u64> = prefix.iter().copied().collect();
-    let remaining = || part.iter().filter(|operation| !placed.contains(&operation.op));
+    let remaining = || core.iter().filter(|operation| !placed.contains(&operation.op));
     let first_return = remaining().filter_map(|operation| operation.returned).min();
 
     let reason = |Operation { call, reply, invoked, .. }: &Operation<_, _>| match (state, reply) {
@@ -99,21 +99,25 @@ pub(super) fn candidates<M: Model>(
 /// The width of the timeline, in characters.
 const COLUMNS: usize = 48;
 
-/// Draws one bar per time span on a common scale. A span without an end extends to the right edge.
-pub(crate) fn bars(columns: usize, spans: &[(u64, Option<u64>)]) -> Vec<String> {
+/// Draws one bar per operation on a common scale. The bar of an operation with an unknown outcome
+/// extends to the right edge.
+pub(crate) fn bars<C, R>(columns: usize, operations: &[&Operation<C, R>]) -> Vec<String> {
     let mut endpoints: Vec<u64> =
-        spans.iter().flat_map(|(begin, end)| [Some(*begin), *end]).flatten().collect();
+        operations.iter().flat_map(|op| [Some(op.invoked), op.returned]).flatten().collect();
     endpoints.sort();
-    let scale = endpoints.len().max(2) - 1;
-    let column = |at: u64| endpoints.partition_point(|&end| end < at) * (columns - 1) / scale;
 
-    let bar = |&(begin, end): &(u64, Option<u64>)| {
-        let start = column(begin);
-        let (end, close) = match end {
-            Some(at) => (column(at).max(start + 1), '|'),
-            None => (columns, '>'),
-        };
-        let mark = |at| match at {
+    // The endpoints are spread evenly, with the first in column 0 and the last in `columns - 1`.
+    let gaps = endpoints.len().max(2) - 1;
+    let column_of = |time: u64| {
+        let rank = endpoints.partition_point(|&endpoint| endpoint < time);
+        rank * (columns - 1) / gaps
+    };
+
+    let bar = |operation: &Operation<C, R>| -> String {
+        let start = column_of(operation.invoked);
+        let end = operation.returned.map_or(columns, |time| column_of(time).max(start + 1));
+        let close = if operation.returned.is_some() { '|' } else { '>' };
+        let mark = |at: usize| match at {
             _ if at == start => '|',
             _ if at == end => close,
             _ if start < at && at < end => '-',
@@ -121,15 +125,14 @@ pub(crate) fn bars(columns: usize, spans: &[(u64, Option<u64>)]) -> Vec<String> 
         };
         (0..=columns).map(mark).collect()
     };
-    spans.iter().map(bar).collect()
+    operations.iter().copied().map(bar).collect()
 }
 
 /// Draws one line per operation with its client, interval, call and reply. Positions reflect the
 /// order of events, not their durations.
-pub(super) fn timeline<C: Debug, R: Debug>(part: &[&Operation<C, R>]) -> String {
-    let spans: Vec<_> = part.iter().map(|op| (op.invoked, op.returned)).collect();
+pub(super) fn timeline<C: Debug, R: Debug>(operations: &[&Operation<C, R>]) -> String {
     let mut text = String::new();
-    for (operation, bar) in part.iter().zip(bars(COLUMNS, &spans)) {
+    for (operation, bar) in operations.iter().zip(bars(COLUMNS, operations)) {
         let Operation { op, client, .. } = operation;
         writeln!(text, "client {client:>4} {bar} op {op}: {}", describe(operation))
             .expect("writing to a string cannot fail");

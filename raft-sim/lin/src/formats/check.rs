@@ -119,11 +119,11 @@ fn check_interpretations(
         check_interpretation(content, options, read, interpretation, stop, enough)
     };
     let mut interpretation = read.interpretation();
-    let (ambiguities, mut answer) = check_as(interpretation);
+    let Attempt { ambiguities, mut answer } = check_as(interpretation);
 
     if ambiguities.keyed {
         let other = Interpretation { keyed: Some(true), ..interpretation };
-        match (check_as(other).1, answer) {
+        match (check_as(other).answer, answer) {
             (Err(limit @ HistoryError::Limit { .. }), _) => return Err(limit),
             (Err(_), whole) => answer = whole,
             (Ok(keyed), Err(_)) => {
@@ -146,7 +146,7 @@ fn check_interpretations(
     if let Some(line) = ambiguities.decrease {
         answer = require_same_verdict(
             answer,
-            check_as(Interpretation { by_time: true, ..interpretation }).1?,
+            check_as(Interpretation { by_time: true, ..interpretation }).answer?,
             &format!("the times decrease on line {line}"),
             "if the lines are sorted by time",
             "sort the lines by time, or pass --ignore-field time if the order of the lines is correct",
@@ -154,8 +154,8 @@ fn check_interpretations(
     }
 
     for (position, name) in ambiguities.key_fields.iter().enumerate() {
-        let keyed = match check_as(Interpretation { key_field: Some(position), ..interpretation }).1
-        {
+        let field_as_key = Interpretation { key_field: Some(position), ..interpretation };
+        let keyed = match check_as(field_as_key).answer {
             Ok(keyed) => keyed,
             Err(limit @ HistoryError::Limit { .. }) => return Err(limit),
             // The model accepts no such key.
@@ -177,8 +177,14 @@ fn check_interpretations(
     }
 }
 
-/// Checks one interpretation of `content`. Returns its ambiguities even if the check fails,
-/// because another interpretation may succeed.
+/// The result of checking one interpretation of a file.
+struct Attempt {
+    /// The other interpretations to try. One of them may succeed even if `answer` is an error.
+    ambiguities: Ambiguities,
+    answer: Result<FileAnswer, HistoryError>,
+}
+
+/// Checks one interpretation of `content`.
 fn check_interpretation(
     content: &[u8],
     options: &FileOptions,
@@ -186,10 +192,10 @@ fn check_interpretation(
     interpretation: Interpretation<'_>,
     stop: &mut dyn FnMut() -> bool,
     enough: &mut dyn FnMut() -> bool,
-) -> (Ambiguities, Result<FileAnswer, HistoryError>) {
+) -> Attempt {
     let mut file = match File::read(content, options, interpretation, stop) {
         Ok(file) => file,
-        Err(error) => return (Ambiguities::default(), Err(error)),
+        Err(error) => return Attempt { ambiguities: Ambiguities::default(), answer: Err(error) },
     };
     let ambiguities = core::mem::take(&mut file.ambiguities);
 
@@ -217,7 +223,7 @@ fn check_interpretation(
         }
         Ok(FileAnswer { hints, unused, ..answer })
     });
-    (ambiguities, answer)
+    Attempt { ambiguities, answer }
 }
 
 /// Returns `first` if both interpretations have the same kind of verdict, an unknown verdict if
@@ -261,14 +267,15 @@ fn overdraft_hint(events: &[Event]) -> Option<String> {
 /// Returns a hint if two keys differ only in type, such as `1` and `"1"`, which is probably
 /// unintended.
 fn similar_keys_hint(events: &[Event]) -> Option<String> {
-    let kind = |event: &Event| match event.key {
+    // Most files use keys of only one type, so rule that out before spelling every key.
+    let type_bit = |event: &Event| match event.key {
         Datum::Int(_) => 1,
         Datum::Text(_) => 2,
         Datum::Keyword(_) => 4,
         _ => 0_u8,
     };
-    let kinds = events.iter().fold(0, |kinds, event| kinds | kind(event));
-    if kinds.count_ones() < 2 {
+    let key_types = events.iter().fold(0, |types, event| types | type_bit(event));
+    if key_types.count_ones() < 2 {
         return None;
     }
 
@@ -295,8 +302,8 @@ fn check(
     enough: &mut dyn FnMut() -> bool,
 ) -> Result<FileAnswer, HistoryError> {
     let PairedFile { format, model: name, clients, paired, mut decoded } = file;
-    let PairedEvents { lines, asked, failures } = paired;
-    if asked == 0 {
+    let PairedEvents { lines, invocations, failures } = paired;
+    if invocations == 0 {
         return Err(HistoryError::Empty);
     }
 
@@ -310,8 +317,13 @@ fn check(
 
     let explainer = Explainer::new(&*decoded, &model, &history, &lines, &clients);
     let file = FileReport { format, model: name, report, explanation: None };
-    let mut answer =
-        FileAnswer { file, asked, violation: None, hints: Vec::new(), unused: Unused::default() };
+    let mut answer = FileAnswer {
+        file,
+        asked: invocations,
+        violation: None,
+        hints: Vec::new(),
+        unused: Unused::default(),
+    };
     match &mut answer.file.report.verdict {
         Verdict::Ok { .. } => {}
         Verdict::Unknown { key, .. } => {
@@ -481,7 +493,7 @@ fn infer_initial_state(
 fn with_line(error: HistoryError, history: &[Op], lines: &[Lines]) -> HistoryError {
     let line = |op: u64| {
         let at = history.iter().position(|operation| operation.op == op);
-        at.map_or(0, |at| lines[at].asked as usize)
+        at.map_or(0, |at| lines[at].invocation as usize)
     };
 
     match error {

@@ -54,8 +54,8 @@ pub(super) fn first_unverifiable_result(events: &[Event]) -> Option<HistoryError
             result => is_zero(result) && *value == Datum::Nil,
         };
         let is_echo = event.ret == call.arg;
-        if has_result(event) && !is_echo && !(is_alone && changes.value.is_some_and(matches_result))
-        {
+        let is_verified = is_alone && changes.value.is_some_and(matches_result);
+        if has_result(event) && !is_echo && !is_verified {
             let reason = format!(
                 "this delete returns {}, which the model cannot check; the rest of the history is \
                  valid, so pass --ignore-field {RESULT_FIELD} if such results do not matter",
@@ -81,6 +81,6 @@ pub(super) fn first_unverifiable_result(events: &[Event]) -> Option<HistoryError
 /// Returns whether `event` completes a delete with more than a word such as "ok".
 fn has_result(event: &Event) -> bool {
     let is_plain =
-        |ret: &Datum| *ret == Datum::Nil || ret.word().is_some() && is_acknowledgement(ret);
+        |ret: &Datum| *ret == Datum::Nil || (ret.word().is_some() && is_acknowledgement(ret));
     event.kind == Kind::Ok && event.f == "delete" && !is_plain(&event.ret)
 }

@@ -219,7 +219,7 @@ impl<'a, 'm> Explainer<'a, 'm> {
     }
 
     fn since(&self, at: usize) -> String {
-        format!(" since line {}", self.lines[at].asked)
+        format!(" since line {}", self.lines[at].invocation)
     }
 
     /// Describes why the operation at index `culprit` conflicts with the others in `core`, of which
@@ -285,7 +285,7 @@ impl<'a, 'm> Explainer<'a, 'm> {
         let sentence = match (added, before) {
             (0 | 1, Some(before)) => format!(
                 "{text}, but the operation on line {} also removed that value",
-                self.lines[before].asked
+                self.lines[before].invocation
             ),
             (0, None) => format!("{text}, but no operation added that value"),
             _ => return None,
@@ -347,7 +347,7 @@ impl<'a, 'm> Explainer<'a, 'm> {
         }
 
         if let Some(write) = rejected_write {
-            let sentence = failed_write(text, self.lines[write].asked);
+            let sentence = failed_write(text, self.lines[write].invocation);
             return Some(Diagnosis { sentence, before: Some(write), hint: None });
         }
 
@@ -427,12 +427,12 @@ impl<'a, 'm> Explainer<'a, 'm> {
 
     pub(super) fn operation(&self, at: usize) -> ToldOperation {
         let operation = &self.history[at];
-        let Lines { asked, answered } = self.lines[at];
+        let Lines { invocation, completion } = self.lines[at];
         ToldOperation {
             op: operation.op,
             client: self.clients.name(operation.client),
-            asked: asked as usize,
-            answered: (answered != Lines::UNANSWERED).then_some(answered as usize),
+            asked: invocation as usize,
+            answered: (completion != Lines::NO_COMPLETION).then_some(completion as usize),
             text: self.decoded.words(at),
         }
     }
@@ -443,15 +443,14 @@ impl<'a, 'm> Explainer<'a, 'm> {
         const COLUMNS: usize = 40;
 
         let shown = &core[core.len().saturating_sub(LINES_MAX)..];
-        let span = |&at: &usize| (self.history[at].invoked, self.history[at].returned);
-        let spans: Vec<_> = shown.iter().map(span).collect();
+        let operations: Vec<&Op> = shown.iter().map(|&at| &self.history[at]).collect();
 
         let mut text = String::new();
         if shown.len() < core.len() {
             let _ =
                 writeln!(text, "… {} earlier operations are not shown", core.len() - shown.len());
         }
-        for (&at, bar) in shown.iter().zip(bars(COLUMNS, &spans)) {
+        for (&at, bar) in shown.iter().zip(bars(COLUMNS, &operations)) {
             let ToldOperation { client, asked, text: description, .. } = self.operation(at);
             let _ = writeln!(text, "line {asked:>6} {bar} {client}: {description}");
         }

@@ -64,14 +64,14 @@ pub(super) type History<M> = Vec<Operation<<M as Model>::Call, <M as Model>::Rep
 /// The line numbers of an operation's invocation and completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lines {
-    pub(super) asked: u32,
-    /// The line of the completion, or [`Lines::UNANSWERED`].
-    pub(super) answered: u32,
+    pub(super) invocation: u32,
+    /// The line of the completion, or [`Lines::NO_COMPLETION`].
+    pub(super) completion: u32,
 }
 
 impl Lines {
-    /// The value of `answered` if there is no completion. Line numbers start at 1.
-    pub(super) const UNANSWERED: u32 = 0;
+    /// The value of `completion` if the file has none. Line numbers start at 1.
+    pub(super) const NO_COMPLETION: u32 = 0;
 }
 
 /// The source locations and the count of the operations in a file.
@@ -80,7 +80,7 @@ pub(super) struct PairedEvents {
     /// The line numbers of each operation, excluding those that definitely had no effect.
     pub(super) lines: Vec<Lines>,
     /// The number of operations invoked, including those that had no effect.
-    pub(super) asked: usize,
+    pub(super) invocations: usize,
     /// The operations that were dropped because they failed.
     pub(super) failures: Vec<Failure>,
 }
@@ -212,7 +212,7 @@ impl Pairing<'_> {
 
         let Event { line, client, f, key, arg, .. } = event;
         let pending = PendingOperation { position, op, line, f, key, arg, gave_up: false };
-        self.lines.push(Lines { asked: line as u32, answered: Lines::UNANSWERED });
+        self.lines.push(Lines { invocation: line as u32, completion: Lines::NO_COMPLETION });
         self.pending.insert(client, pending);
         Ok(())
     }
@@ -231,7 +231,7 @@ impl Pairing<'_> {
         let position = pending.position;
         let has_reply = self.record.complete(position, event, time)?;
         if has_reply || event.kind == Kind::Info {
-            self.lines[position].answered = event.line as u32;
+            self.lines[position].completion = event.line as u32;
         } else {
             self.failures.push(Failure { operation: position, event: time as usize });
         }
@@ -247,10 +247,10 @@ impl Pairing<'_> {
     /// Removes the failed operations from the history.
     fn finish(self) -> PairedEvents {
         let Self { record, mut lines, failures, .. } = self;
-        let asked = lines.len();
+        let invocations = lines.len();
 
         if !failures.is_empty() {
-            let mut kept = vec![true; asked];
+            let mut kept = vec![true; invocations];
             for failure in &failures {
                 kept[failure.operation] = false;
             }
@@ -258,7 +258,7 @@ impl Pairing<'_> {
             let mut kept = kept.iter();
             lines.retain(|_| kept.next().is_none_or(|kept| *kept));
         }
-        PairedEvents { lines, asked, failures }
+        PairedEvents { lines, invocations, failures }
     }
 }
 

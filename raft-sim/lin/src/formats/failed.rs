@@ -70,7 +70,8 @@ pub(super) fn examine(
     let writer = suspects.iter().copied().rfind(writes_seen);
     let observed = match writer {
         Some(writer) if !others.iter().any(writes_seen) => {
-            violation.sentence = failed_write(&decoded.words(stuck), paired.lines[writer].asked);
+            violation.sentence =
+                failed_write(&decoded.words(stuck), paired.lines[writer].invocation);
             vec![writer]
         }
         _ if suspects.is_empty() => return Some(Finding::Unrelated),
@@ -90,7 +91,7 @@ pub(super) fn examine(
          of `info`",
         names.join(" and "),
         if observed.len() == 1 { "is" } else { "are" },
-        paired.lines[stuck].answered
+        paired.lines[stuck].completion
     )))
 }
 

@@ -53,8 +53,10 @@ pub(super) struct JepsenReader<'a> {
 
 /// Returns whether `map` is an event or an operation, rather than unrelated data.
 pub(super) fn is_of_history(mut map: Fields) -> bool {
-    is_operation(&map) && operations::names_operation(&map)
-        || map.take_kind().is_ok_and(|kind| kind == Kind::Invoke || map.has(Name::F))
+    if is_operation(&map) && operations::names_operation(&map) {
+        return true;
+    }
+    map.take_kind().is_ok_and(|kind| kind == Kind::Invoke || map.has(Name::F))
 }
 
 /// Runs the parser `read` without limits. An error is the last element of the result.
@@ -194,7 +196,7 @@ impl<'a> JepsenReader<'a> {
             Datum::Nil => None,
             time => Some(Time::parse(&map.exact("time").unwrap_or(time))?),
         };
-        let time = self.extras.of_event(&event, map, time, has_process);
+        let time = self.extras.record_event_fields(&event, map, time, has_process);
         if let Some(time) = time {
             event.time = self.clock.admit(time)?.as_count();
             if event.time.is_none() {

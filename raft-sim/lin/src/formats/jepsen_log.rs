@@ -99,8 +99,10 @@ pub(super) fn history(text: &str, mut meter: Meter<'_>) -> Result<Parsed, Histor
             continue;
         }
 
-        let event =
-            at_line(line, parse_event(content, false, &mut parsed.clients, meter.elements_max))?;
+        // Only the old log format reports a compare-and-set that found another value as a failure.
+        let failure_is_reply = false;
+        let event = parse_event(content, failure_is_reply, &mut parsed.clients, meter.elements_max);
+        let event = at_line(line, event)?;
         in_error = !matches!(&event, Some(Event { kind: Kind::Invoke | Kind::Ok, .. }));
         if let Some(event) = event {
             meter.charge_event(&event)?;
@@ -209,7 +211,7 @@ fn parse_event(
         }
     };
 
-    let process = edn::read_first(word("process")?, elements_max)?.0;
+    let (process, _) = edn::read_first(word("process")?, elements_max)?;
     let kind = word("type")?;
     let kind = kind_named(kind.strip_prefix(':').unwrap_or(kind))
         .map_err(|_| format!("unknown type {}; use invoke, ok, fail or info", quoted(kind)))?;
@@ -262,7 +264,8 @@ fn parse_value(rest: &str, elements_max: usize) -> Result<Datum, String> {
     // Digits after a comma would be the rest of a number such as 1,5 or 1,000.
     let splits_number =
         tail.strip_prefix(',').is_some_and(|tail| tail.starts_with(|c: char| c.is_ascii_digit()));
-    if tail.starts_with(['\t', ',', ';']) && !splits_number || tail.trim().is_empty() {
+    let has_separator = tail.starts_with(['\t', ',', ';']) && !splits_number;
+    if has_separator || tail.trim().is_empty() {
         return Ok(value);
     }
 

@@ -182,7 +182,7 @@ pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
     validate(history)?;
 
     let mut text = String::new();
-    for (i, (t, position, kind)) in timeline(history).into_iter().enumerate() {
+    for (i, TimedEvent { time, position, kind }) in timeline(history).into_iter().enumerate() {
         let is_invocation = kind == Kind::Invoke;
         let Operation { op, client, call, reply, index, .. } = &history[position];
         let (f, key, arg) = match *call {
@@ -200,7 +200,7 @@ pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
 
         let line = OutputLine {
             i,
-            t,
+            t: time,
             client: *client,
             op: *op,
             r#type: kind,
@@ -218,8 +218,15 @@ pub fn write(history: &[Operation]) -> Result<String, HistoryError> {
     Ok(text)
 }
 
-/// Returns the events of `history` in order, each as its time, its operation's position and its kind.
-fn timeline(history: &[Operation]) -> Vec<(u64, usize, Kind)> {
+/// An event of the operation at `position` in a history.
+struct TimedEvent {
+    time: u64,
+    position: usize,
+    kind: Kind,
+}
+
+/// Returns the events of `history` in time order.
+fn timeline(history: &[Operation]) -> Vec<TimedEvent> {
     let mut invocations: Vec<_> = history.iter().enumerate().collect();
     invocations.sort_by_key(|(_, operation)| operation.invoked);
 
@@ -228,19 +235,23 @@ fn timeline(history: &[Operation]) -> Vec<(u64, usize, Kind)> {
     for (position, operation) in invocations {
         // The reader rejects an invocation while the client's previous operation is pending.
         if let Some(previous) = unknown_by_client.remove(&operation.client) {
-            events.push((operation.invoked, previous, Kind::Info));
+            events.push(TimedEvent {
+                time: operation.invoked,
+                position: previous,
+                kind: Kind::Info,
+            });
         }
 
-        events.push((operation.invoked, position, Kind::Invoke));
+        events.push(TimedEvent { time: operation.invoked, position, kind: Kind::Invoke });
         if let Some(returned) = operation.returned {
-            events.push((returned, position, Kind::Ok));
+            events.push(TimedEvent { time: returned, position, kind: Kind::Ok });
         } else {
             unknown_by_client.insert(operation.client, position);
         }
     }
 
     // The sort must be stable, because an `info` has the time of the invocation after it.
-    events.sort_by_key(|(time, ..)| *time);
+    events.sort_by_key(|event| event.time);
     events
 }
 

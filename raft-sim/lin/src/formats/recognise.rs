@@ -279,11 +279,13 @@ fn key_value(format: Format, events: &[Event], names: &[&str]) -> Result<ModelNa
         });
     }
 
+    // A key of the string model starts as "", so a read of nil suggests a register instead, unless
+    // the history also appends.
+    let looks_like_strings = is_all_text && (has_append || !reads_nil);
+
     if reads_lists || (format == Format::Jsonl && !reads_scalars && numbered(events)) {
         Ok(ModelName::Kv)
-    } else if has_only_string_calls
-        && (format == Format::Porcupine || is_all_text && (has_append || !reads_nil))
-    {
+    } else if has_only_string_calls && (format == Format::Porcupine || looks_like_strings) {
         Ok(ModelName::KvString)
     } else if !has_append {
         Ok(ModelName::CasRegister)

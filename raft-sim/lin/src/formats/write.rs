@@ -353,14 +353,27 @@ fn to_json(value: &Datum) -> Value {
 pub(super) struct OperationSummary {
     client: u64,
     text: String,
-    ranks: (usize, Option<usize>),
+    /// The rank of the invocation among all event times. Formats need not preserve the times.
+    invocation_rank: usize,
+    /// The rank of the return among all event times, or `None` if the outcome is unknown.
+    return_rank: Option<usize>,
 }
 
 /// Describes every operation of `history`. `text` formats the operation at a given index.
 pub(super) fn summarize(history: &[Op], text: &dyn Fn(usize) -> String) -> Vec<OperationSummary> {
+    let mut times: Vec<u64> =
+        history.iter().flat_map(|op| [Some(op.invoked), op.returned]).flatten().collect();
+    times.sort();
+    let rank = |time: u64| times.partition_point(|&other| other < time);
+
     let mut summaries = Vec::with_capacity(history.len());
-    for (at, ranks) in ranks(history).into_iter().enumerate() {
-        summaries.push(OperationSummary { client: history[at].client, text: text(at), ranks });
+    for (at, operation) in history.iter().enumerate() {
+        summaries.push(OperationSummary {
+            client: operation.client,
+            text: text(at),
+            invocation_rank: rank(operation.invoked),
+            return_rank: operation.returned.map(rank),
+        });
     }
     summaries
 }
@@ -386,13 +399,4 @@ pub(super) fn difference(
 
     (converted.len() > original.len())
         .then(|| "failed operations would be read back as if they had taken effect".to_owned())
-}
-
-/// Returns, for each operation, the ranks of its invocation and return among all event times.
-fn ranks(history: &[Op]) -> Vec<(usize, Option<usize>)> {
-    let ends = history.iter().flat_map(|op| [Some(op.invoked), op.returned]);
-    let mut sorted: Vec<u64> = ends.flatten().collect();
-    sorted.sort();
-    let rank = |at: u64| sorted.partition_point(|&other| other < at);
-    history.iter().map(|op| (rank(op.invoked), op.returned.map(rank))).collect()
 }

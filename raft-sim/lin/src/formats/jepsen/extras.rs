@@ -138,7 +138,7 @@ fn may_change_meaning(event: &Event, role: Role, content: &Datum) -> bool {
     let is_ok = event.kind == Kind::Ok;
     let value = if is_invoke { &event.arg } else { &event.ret };
     let needs_value = if is_invoke { !takes_no_argument(f) } else { is_ok && is_query(f) };
-    let lacks_value = *value == Datum::Nil && (needs_value || is_ok && f.is_empty());
+    let lacks_value = *value == Datum::Nil && (needs_value || (is_ok && f.is_empty()));
 
     match role {
         Role::Value if is_ok && !is_query(f) => {
@@ -200,7 +200,8 @@ impl Extras {
         core::mem::take(&mut self.new_bytes)
     }
 
-    fn field(&mut self, line: usize, name: String, value: &Datum) -> &mut Field {
+    /// Records that the field `name` holds `value` on `line`, and returns the field's record.
+    fn record_value(&mut self, line: usize, name: String, value: &Datum) -> &mut Field {
         let Self { fields, ignored, new_bytes, .. } = self;
         let field = fields.entry(name).or_insert_with_key(|name| {
             *new_bytes += 2 * size_of::<Field>() + name.len() + heap_bytes(value);
@@ -212,7 +213,7 @@ impl Extras {
 
     /// Records the fields that remain in `map` after `event` was read from it. Returns `time`, or
     /// else a timestamp that the map has under another name.
-    pub(super) fn of_event(
+    pub(super) fn record_event_fields(
         &mut self,
         event: &Event,
         mut map: Fields,
@@ -224,14 +225,14 @@ impl Extras {
         let needs_time = !self.is_ignored("time");
         let is_invoke = event.kind == Kind::Invoke;
         let value = if is_invoke { &event.arg } else { &event.ret };
-        let has_value = *value != Datum::Nil || is_invoke && takes_no_argument(&event.f);
+        let has_value = *value != Datum::Nil || (is_invoke && takes_no_argument(&event.f));
         if is_invoke {
             self.invocations += 1;
         }
 
         for (name, content) in map.take_rest() {
             let exact = map.exact(&name);
-            let field = self.field(event.line, name, &content);
+            let field = self.record_value(event.line, name, &content);
             field.occurs_with_value |= has_value;
 
             let is_own_time = match field.role {
@@ -290,9 +291,9 @@ impl Extras {
         possible
     }
 
-    /// Records an unused field of a whole operation. `is_data` tells whether it is part of the
-    /// request or the response, and `is_ok` whether the operation is read as a success.
-    pub(super) fn of_operation(
+    /// Records an unused field of a whole operation. `is_data` is set if the field is part of the
+    /// request or the response, and `is_ok` if the operation is read as a success.
+    pub(super) fn record_operation_field(
         &mut self,
         line: usize,
         name: String,
@@ -300,7 +301,7 @@ impl Extras {
         is_data: bool,
         is_ok: bool,
     ) {
-        let field = self.field(line, name, value);
+        let field = self.record_value(line, name, value);
         let is_suspect = match field.role {
             Role::Remark | Role::Ignored | Role::Process | Role::Time => false,
             Role::Error => is_ok && is_error(value),

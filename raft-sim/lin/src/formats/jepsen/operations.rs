@@ -183,12 +183,14 @@ impl Operations {
 
         let is_ok = request.outcome == Kind::Ok && interval.has_returned();
         for (name, value) in leftovers.0 {
-            extras.of_operation(line, name, &value, true, is_ok);
+            // These entries were inside the input or the output.
+            let is_data = true;
+            extras.record_operation_field(line, name, &value, is_data, is_ok);
         }
         for (name, value) in top.0 {
             // The field may be a misspelling of a missing one.
             let is_data = !is_complete || is_among(&name, VALUE);
-            extras.of_operation(line, name, &value, is_data, is_ok);
+            extras.record_operation_field(line, name, &value, is_data, is_ok);
         }
 
         if request.outcome == Kind::Ok && !interval.has_returned() && is_zero(&request.ret) {

@@ -101,7 +101,7 @@ impl Output {
             found
         } else if is_conditional(f) && success != Datum::Nil && is_zero(&result) {
             success
-        } else if is_unset || !is_conditional(f) && is_acknowledgement(&result) {
+        } else if is_unset || (!is_conditional(f) && is_acknowledgement(&result)) {
             Datum::Nil
         } else {
             result
