@@ -40,6 +40,7 @@ use super::{
     history::Operation,
     model::Model,
     per_key::{KeyVerdict, check_key, last_needed, suspected_times},
+    search::Lookahead,
     window::{Finding, Window, Work, contradiction},
 };
 
@@ -228,7 +229,7 @@ fn conflict_near_end<M: Model>(
 ) -> Option<ConflictSet> {
     let split = contradiction(model, part)?;
     let mut window = Window::new(model, &split, work)?;
-    let mut check = |facts: &[bool]| window.check(facts, false);
+    let mut check = |facts: &[bool]| window.check(facts, Lookahead::On);
     Some(minimize(model, part, &split.within, split.facts(), &mut check, work, keep_going))
 }
 
@@ -256,7 +257,8 @@ fn conflict_anywhere<M: Model>(
                 return None;
             }
             let checker = FullHistoryCheck::new(model, rest, &[], work);
-            Some(checker.check(&vec![true; rest.len()], false) == Finding::Contradiction)
+            let facts = vec![true; rest.len()];
+            Some(checker.check(&facts, Lookahead::On) == Finding::Contradiction)
         });
     }
 
@@ -269,7 +271,7 @@ fn conflict_anywhere<M: Model>(
             mem::take(&mut outside).into_iter().partition(is_observed);
         let checker = FullHistoryCheck::new(model, &inside, &around, work);
         let facts = vec![true; inside.len()];
-        let mut check = |facts: &[bool]| checker.check(facts, false);
+        let mut check = |facts: &[bool]| checker.check(facts, Lookahead::On);
         if check(&facts) == Finding::Contradiction {
             return Some(minimize(model, part, &inside, facts, &mut check, work, keep_going));
         }
@@ -313,12 +315,12 @@ fn minimize<M: Model>(
         let smaller = fact_positions.find_map(|at| {
             let mut needed = vec![true; chosen.len()];
             needed[at] = false;
-            if checker.check(&needed, true) != Finding::Contradiction {
+            if checker.check(&needed, Lookahead::Off) != Finding::Contradiction {
                 return None;
             }
 
-            let other =
-                shrink(&ids, needed, &order, &mut |facts| checker.check(facts, true), keep_going);
+            let mut check_in_isolation = |facts: &[bool]| checker.check(facts, Lookahead::Off);
+            let other = shrink(&ids, needed, &order, &mut check_in_isolation, keep_going);
             let mask: Vec<bool> = inside_ids.iter().map(|op| other.facts.contains(op)).collect();
             let all_allowed =
                 mask.iter().zip(&can_be_fact).all(|(&is_fact, &allowed)| !is_fact || allowed);
@@ -354,7 +356,7 @@ fn with_needed_sources<M: Model>(
         (0..chosen.len()).filter(|&at| facts[at]).all(|at| {
             let mut facts = facts.clone();
             facts[at] = false;
-            matches!(checker.check(&facts, false), Finding::Order(_))
+            matches!(checker.check(&facts, Lookahead::On), Finding::Order(_))
         })
     };
 
@@ -381,7 +383,7 @@ fn with_promoted_sources<M: Model>(
     let chosen = choose(part, &conflict);
     let checker = FullHistoryCheck::new(model, &chosen, &[], work);
     let mut facts = conflict.fact_mask(&chosen);
-    if checker.check(&facts, true) == Finding::Contradiction {
+    if checker.check(&facts, Lookahead::Off) == Finding::Contradiction {
         return conflict;
     }
 
@@ -389,7 +391,7 @@ fn with_promoted_sources<M: Model>(
     facts.fill(true);
     for at in sources {
         facts[at] = false;
-        if checker.check(&facts, true) != Finding::Contradiction {
+        if checker.check(&facts, Lookahead::Off) != Finding::Contradiction {
             facts[at] = true;
             conflict.sources.remove(&chosen[at].op);
             conflict.facts.insert(chosen[at].op);
@@ -419,7 +421,7 @@ fn with_sources_of_sources<M: Model>(
 
         let others = choose(part, &extended);
         let others: Vec<_> = others.into_iter().filter(|operation| operation.op != op).collect();
-        let finding = FullHistoryCheck::new(model, &[source], &others, work).check(&[true], false);
+        let finding = check_single(model, source, &others, work);
         if matches!(finding, Finding::Order(_)) {
             continue;
         }
@@ -427,7 +429,7 @@ fn with_sources_of_sources<M: Model>(
         let is_observed =
             |other: &&&Operation<_, _>| other.op != op && model.may_see(source, other);
         let around: Vec<_> = part.iter().filter(is_observed).copied().collect();
-        let finding = FullHistoryCheck::new(model, &[source], &around, work).check(&[true], false);
+        let finding = check_single(model, source, &around, work);
         let Finding::Order(used) = finding else { return conflict };
         for write in used {
             if write != op && !extended.contains(write) {
@@ -443,8 +445,20 @@ fn with_sources_of_sources<M: Model>(
     // Verify the conflict again, because the added operations may permit an order.
     let chosen = choose(part, &extended);
     let facts = extended.fact_mask(&chosen);
-    let finding = FullHistoryCheck::new(model, &chosen, &[], work).check(&facts, true);
+    let finding = FullHistoryCheck::new(model, &chosen, &[], work).check(&facts, Lookahead::Off);
     if finding == Finding::Contradiction { extended } else { conflict }
+}
+
+/// Checks `fact` as the only fact, with all operations in `around` loosened.
+fn check_single<M: Model>(
+    model: &M,
+    fact: &Operation<M::Call, M::Reply>,
+    around: &[&Operation<M::Call, M::Reply>],
+    work: &Work,
+) -> Finding {
+    let part = [fact];
+    let checker = FullHistoryCheck::new(model, &part, around, work);
+    checker.check(&[true], Lookahead::On)
 }
 
 /// Returns the operations of `part` that belong to `conflict`.

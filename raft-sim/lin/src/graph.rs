@@ -15,6 +15,14 @@ use super::history::Operation;
 /// The predecessor of a node that has none yet.
 const NO_NODE: u32 = u32::MAX;
 
+/// The invocation or the return of the operation with the node `node`, ordered by time.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Endpoint {
+    time: u64,
+    is_return: bool,
+    node: u32,
+}
+
 /// A directed graph of ordering constraints. Nodes and edges can be added but not removed.
 ///
 /// # Examples
@@ -72,12 +80,12 @@ impl Graph {
         part: &[&Operation<C, R>],
         node: impl Fn(usize) -> Option<u32>,
     ) {
-        let mut endpoints: Vec<(u64, bool, u32)> = Vec::with_capacity(part.len() * 2);
+        let mut endpoints: Vec<Endpoint> = Vec::with_capacity(part.len() * 2);
         for (position, operation) in part.iter().enumerate() {
             if let Some(node) = node(position) {
-                endpoints.push((operation.invoked, false, node));
-                if let Some(at) = operation.returned {
-                    endpoints.push((at, true, node));
+                endpoints.push(Endpoint { time: operation.invoked, is_return: false, node });
+                if let Some(time) = operation.returned {
+                    endpoints.push(Endpoint { time, is_return: true, node });
                 }
             }
         }
@@ -86,7 +94,7 @@ impl Graph {
         // Each auxiliary time node comes after all operations that have returned by that time.
         let mut time_node = None;
         let mut returned = Vec::new();
-        for (_, is_return, node) in endpoints {
+        for Endpoint { is_return, node, .. } in endpoints {
             if is_return {
                 returned.push(node);
                 continue;

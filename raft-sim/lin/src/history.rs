@@ -268,13 +268,13 @@ pub fn validate<C, R>(history: &[Operation<C, R>]) -> Result<(), HistoryError> {
     let mut endpoints = Vec::with_capacity(history.len() * 2);
     for operation in history {
         let op = operation.op;
-        endpoints.push((operation.invoked, op));
+        endpoints.push(TimeUse { time: operation.invoked, op });
         match (operation.returned, &operation.reply) {
             (Some(returned), Some(_)) => {
                 if returned < operation.invoked {
                     return Err(HistoryError::ReturnsBeforeInvoked { op });
                 }
-                endpoints.push((returned, op));
+                endpoints.push(TimeUse { time: returned, op });
             }
             (Some(_), None) => return Err(HistoryError::ReturnWithoutReply { op }),
             (None, Some(_)) => return Err(HistoryError::ReplyWithoutReturn { op }),
@@ -287,24 +287,32 @@ pub fn validate<C, R>(history: &[Operation<C, R>]) -> Result<(), HistoryError> {
     }
 
     endpoints.sort_unstable();
-    if let Some(pair) = endpoints.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-        return Err(HistoryError::EndpointsTie { at: pair[0].0, op: pair[0].1, other: pair[1].1 });
+    if let Some([first, second]) = endpoints.windows(2).find(|pair| pair[0].time == pair[1].time) {
+        return Err(HistoryError::EndpointsTie { at: first.time, op: first.op, other: second.op });
     }
     Ok(())
 }
 
-/// Returns whether the times of the `(time, id)` pairs are all small and distinct. Times are
-/// usually small consecutive numbers, so a bitmap can rule out duplicates without sorting.
-fn has_distinct_small_times(endpoints: &[(u64, u64)]) -> bool {
+/// A time at which the operation with the id `op` is invoked or returns.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TimeUse {
+    time: u64,
+    op: u64,
+}
+
+/// Returns whether the times of `endpoints` are all small and distinct. Times are usually small
+/// consecutive numbers, so a bitmap can rule out duplicates without sorting.
+fn has_distinct_small_times(endpoints: &[TimeUse]) -> bool {
+    // This bound limits the bitmap to one byte per endpoint.
     let bound = endpoints.len() * 8;
-    if endpoints.iter().any(|&(at, _)| at >= bound as u64) {
+    if endpoints.iter().any(|endpoint| endpoint.time >= bound as u64) {
         return false;
     }
 
     let mut seen = vec![0_u64; bound / 64 + 1];
-    for &(at, _) in endpoints {
-        let word = &mut seen[at as usize / 64];
-        let bit = 1 << (at % 64);
+    for &TimeUse { time, .. } in endpoints {
+        let word = &mut seen[time as usize / 64];
+        let bit = 1 << (time % 64);
         if *word & bit != 0 {
             return false;
         }

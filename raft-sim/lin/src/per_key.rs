@@ -245,11 +245,8 @@ fn unexplained_read<M: Model>(
 
     let positions: FixedMap<u64, u32> = part.iter().zip(0..).map(|(op, at)| (op.op, at)).collect();
     let order = order.iter().map(|&at| positions[&known[at as usize].op]);
-    (
-        replay_with_replies(model, part, order, end)
-            .map(|prefix| Stuck { prefix, stuck: position }),
-        cost,
-    )
+    let prefix = replay_with_replies(model, part, order, end);
+    (prefix.map(|prefix| Stuck { prefix, stuck: position }), cost)
 }
 
 /// Replays `order`, which was found for the history truncated at time `end`, with the later replies
@@ -303,8 +300,8 @@ fn confirm<M: Model>(
     let bound = Budget { configurations: limit.min(budget.configurations), ..*budget };
     match search_plainly(part, &mut *model.space(part), &bound, stop) {
         (Answer::OutOf(_), cost) => {
-            let (stuck, _) = extend_prefix(model, part, stuck, &EXTENSION_BUDGET, &mut || false);
-            (Answer::Impossible(stuck), cost)
+            let extended = extend_prefix(model, part, stuck, &EXTENSION_BUDGET, &mut || false);
+            (Answer::Impossible(extended.stuck), cost)
         }
         decided => decided,
     }
@@ -336,7 +333,8 @@ pub(super) fn last_needed<M: Model>(
     }
 
     let prefix = illegal.prefix.iter().filter_map(|op| positions.get(op).copied()).collect();
-    Some(extend_prefix(model, part, Stuck { prefix, stuck }, &EXTENSION_BUDGET, &mut stop).1)
+    let stuck = Stuck { prefix, stuck };
+    Some(extend_prefix(model, part, stuck, &EXTENSION_BUDGET, &mut stop).last_needed)
 }
 
 /// Returns, in ascending order, the times at which the violation at the return of `last` may become
@@ -355,16 +353,22 @@ pub(super) fn suspected_times<C, R>(part: &[&Operation<C, R>], last: u32) -> Vec
 /// extended.
 const RECONSIDERED: usize = 64;
 
+/// The result of [`extend_prefix`].
+struct Extension {
+    stuck: Stuck,
+    /// The position of the operation whose return the extended search could not get past.
+    last_needed: u32,
+}
+
 /// Extends the longest order that the search found, which may be short because lookahead makes the
-/// search backtrack early. Also returns the last operation whose return the extended search could
-/// not get past.
+/// search backtrack early.
 fn extend_prefix<M: Model>(
     model: &M,
     part: &[&Operation<M::Call, M::Reply>],
     stuck: Stuck,
     budget: &Budget,
     stop: &mut dyn FnMut() -> bool,
-) -> (Stuck, u32) {
+) -> Extension {
     let kept = &stuck.prefix[..stuck.prefix.len().saturating_sub(RECONSIDERED)];
     let mut state = initial_state(model, part);
     let mut is_placed = vec![false; part.len()];
@@ -394,12 +398,12 @@ fn extend_prefix<M: Model>(
                 let prefix =
                     kept.iter().copied().chain(further.prefix.iter().map(to_position)).collect();
                 let stuck = to_position(&further.stuck);
-                return (Stuck { prefix, stuck }, last.as_ref().map_or(stuck, to_position));
+                let last_needed = last.as_ref().map_or(stuck, to_position);
+                return Extension { stuck: Stuck { prefix, stuck }, last_needed };
             }
             (Answer::Order(_) | Answer::OutOf(_), ..) => break,
         }
     }
 
-    let last = stuck.stuck;
-    (stuck, last)
+    Extension { last_needed: stuck.stuck, stuck }
 }

@@ -28,7 +28,7 @@ use super::{
     initial::initial_state,
     local,
     model::Model,
-    search::{Answer, search, search_plainly, search_wide},
+    search::{Answer, Lookahead, search, search_plainly, search_wide},
     space::Interned,
     split::{Part, by_key},
     stream::{self, Progress},
@@ -216,8 +216,9 @@ fn late_contradiction<M: Model>(model: &M, part: &Part<'_, M>) -> bool {
     [1, 2, 4].into_iter().any(|facts| {
         let split = SplitHistory::new(part, facts);
         Window::new(model, &split, &Work::default()).is_some_and(|mut window| {
-            let mut verdict = |plainly| window.check(&split.facts(), plainly);
-            verdict(true) == Finding::Contradiction || verdict(false) == Finding::Contradiction
+            [Lookahead::Off, Lookahead::On]
+                .into_iter()
+                .any(|lookahead| window.check(&split.facts(), lookahead) == Finding::Contradiction)
         })
     })
 }

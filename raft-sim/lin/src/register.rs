@@ -35,14 +35,26 @@ pub enum Access {
 /// A point in time, where `None` precedes all operations.
 type Time = Option<u64>;
 
+/// An invocation or a return. Endpoints are ordered by time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Endpoint {
+    time: Time,
+    /// The position of the operation in the history. It has no meaning if `time` is `None`.
+    position: u32,
+}
+
+impl Endpoint {
+    /// The invocation and the return of the imaginary write of the initial state.
+    const BEFORE_HISTORY: Self = Self { time: None, position: 0 };
+}
+
 /// A write and the reads that returned its value.
 #[derive(Clone, Copy, Debug)]
 struct Cluster {
     write: Option<u32>,
-    /// The earliest return in the cluster, and the position of that operation.
-    first_return: Option<(Time, u32)>,
-    /// The latest invocation in the cluster, and the position of that operation.
-    last_invoked: (Time, u32),
+    /// The earliest return in the cluster, if any of its operations returned.
+    first_return: Option<Endpoint>,
+    last_invocation: Endpoint,
     was_read: bool,
 }
 
@@ -56,8 +68,8 @@ const INITIAL_CLUSTER: usize = 0;
 pub fn decide<M: Model + ?Sized>(model: &M, history: &[&Operation<M::Call, M::Reply>]) -> Quick {
     let mut clusters = vec![Cluster {
         write: None,
-        first_return: Some((None, 0)),
-        last_invoked: (None, 0),
+        first_return: Some(Endpoint::BEFORE_HISTORY),
+        last_invocation: Endpoint::BEFORE_HISTORY,
         was_read: false,
     }];
     let mut cluster_of: FixedMap<u64, usize> = FixedMap::default();
@@ -75,8 +87,10 @@ pub fn decide<M: Model + ?Sized>(model: &M, history: &[&Operation<M::Call, M::Re
                 }
                 clusters.push(Cluster {
                     write: Some(position),
-                    first_return: operation.returned.map(|at| (Some(at), position)),
-                    last_invoked: (Some(operation.invoked), position),
+                    first_return: operation
+                        .returned
+                        .map(|at| Endpoint { time: Some(at), position }),
+                    last_invocation: Endpoint { time: Some(operation.invoked), position },
                     was_read: false,
                 });
             }
@@ -99,10 +113,11 @@ pub fn decide<M: Model + ?Sized>(model: &M, history: &[&Operation<M::Call, M::Re
             return Quick::Illegal(vec![position, write]);
         }
 
-        if cluster.first_return.is_none_or(|(at, _)| returned < at) {
-            cluster.first_return = Some((returned, position));
+        if cluster.first_return.is_none_or(|first| returned < first.time) {
+            cluster.first_return = Some(Endpoint { time: returned, position });
         }
-        cluster.last_invoked = cluster.last_invoked.max((Some(operation.invoked), position));
+        let invocation = Endpoint { time: Some(operation.invoked), position };
+        cluster.last_invocation = cluster.last_invocation.max(invocation);
         cluster.was_read = true;
     }
 
@@ -114,9 +129,10 @@ pub fn decide<M: Model + ?Sized>(model: &M, history: &[&Operation<M::Call, M::Re
     check_zones(&clusters)
 }
 
+/// Checks that no two forward zones overlap, and that no backward zone lies inside a forward zone.
 fn check_zones(clusters: &[Cluster]) -> Quick {
-    let returned = |cluster: &Cluster| cluster.first_return.and_then(|(at, _)| at);
-    let invoked = |cluster: &Cluster| cluster.last_invoked.0;
+    let returned = |cluster: &Cluster| cluster.first_return.and_then(|first| first.time);
+    let invoked = |cluster: &Cluster| cluster.last_invocation.time;
     let (mut forward, backward): (Vec<&Cluster>, Vec<&Cluster>) =
         clusters.iter().partition(|cluster| returned(cluster) < invoked(cluster));
 
@@ -149,10 +165,10 @@ fn core(first: &Cluster, second: &Cluster) -> Vec<u32> {
         if let Some(write) = cluster.write {
             core.push(write);
         }
-        if let Some((Some(_), position)) = cluster.first_return {
+        if let Some(Endpoint { time: Some(_), position }) = cluster.first_return {
             core.push(position);
         }
-        core.push(cluster.last_invoked.1);
+        core.push(cluster.last_invocation.position);
     }
     core.sort_unstable();
     core.dedup();

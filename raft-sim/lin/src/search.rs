@@ -107,6 +107,14 @@ impl Cost {
     }
 }
 
+/// Whether a search applies pruning rules 4 to 7 and 9, which rely on hints from the state space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lookahead {
+    On,
+    /// The search is slower, but its result does not depend on those hints.
+    Off,
+}
+
 /// Searches for a valid order of one key's `history`, given in order of invocation, using the state
 /// space `space`.
 ///
@@ -129,7 +137,7 @@ pub(super) fn search_watched<C, R>(
     budget: &Budget,
     stop: &mut dyn FnMut(u32) -> bool,
 ) -> (Answer, Cost) {
-    let layout = Layout::new(history, space, false);
+    let layout = Layout::new(history, space, Lookahead::On);
     if layout.slots <= 64 {
         search_in::<u64>(layout, space, budget, GROUPS_AT_ONCE, stop)
     } else {
@@ -150,13 +158,13 @@ fn search_in<M: Mask>(
     stop: &mut dyn FnMut(u32) -> bool,
 ) -> (Answer, Cost) {
     if layout.groups.len() <= groups_at_once {
-        return Search::<M>::new(layout, space, budget, false).run(stop);
+        return Search::<M>::new(layout, space, budget, Lookahead::On).run(stop);
     }
 
     let first_limit = 4 * layout.returns.len() as u64 + 100_000;
     let first_budget =
         Budget { configurations: first_limit.min(budget.configurations / 4), ..*budget };
-    let mut search = Search::<M>::new(layout.clone(), space, &first_budget, false);
+    let mut search = Search::<M>::new(layout.clone(), space, &first_budget, Lookahead::On);
     search.direct_helpers_only = true;
     let (answer, first) = search.run(stop);
     if matches!(answer, Answer::Order(_) | Answer::OutOf(Exhausted::Stopped)) {
@@ -165,7 +173,7 @@ fn search_in<M: Mask>(
 
     let configurations = budget.configurations.saturating_sub(first.configurations);
     let rest = Budget { configurations, ..*budget };
-    let mut search = Search::<M>::new(layout, space, &rest, false);
+    let mut search = Search::<M>::new(layout, space, &rest, Lookahead::On);
     search.groups_at_once = groups_at_once;
     let (answer, second) = search.run(stop);
     let configurations = first.configurations + second.configurations;
@@ -203,11 +211,11 @@ pub(super) fn search_furthest<C, R>(
         (answer, cost, search.furthest_position())
     }
 
-    let layout = Layout::new(history, space, true);
+    let layout = Layout::new(history, space, Lookahead::Off);
     if layout.slots <= 64 {
-        run(Search::<u64>::new(layout, space, budget, true), stop)
+        run(Search::<u64>::new(layout, space, budget, Lookahead::Off), stop)
     } else {
-        run(Search::<Wide>::new(layout, space, budget, true), stop)
+        run(Search::<Wide>::new(layout, space, budget, Lookahead::Off), stop)
     }
 }
 
@@ -218,7 +226,10 @@ pub(super) fn search_wide<C, R>(
     space: &mut dyn Space,
     budget: &Budget,
 ) -> Answer {
-    search_in::<Wide>(Layout::new(history, space, false), space, budget, 0, &mut |_| false).0
+    let layout = Layout::new(history, space, Lookahead::On);
+    let groups_at_once = 0;
+    let (answer, _) = search_in::<Wide>(layout, space, budget, groups_at_once, &mut |_| false);
+    answer
 }
 
 /// A placeholder candidate for the remaining unknown-outcome operations. There may be thousands, so
@@ -249,6 +260,35 @@ struct Candidate {
     next: StateId,
 }
 
+impl Candidate {
+    const fn without_rank(&self) -> Choice {
+        Choice { code: self.code, next: self.next }
+    }
+}
+
+/// A [`Candidate`] on the candidate stack, where its position replaces its rank.
+#[derive(Clone, Copy, Debug)]
+struct Choice {
+    code: u32,
+    next: StateId,
+}
+
+/// One visit of a search state, as an element of the linked list of its visits.
+#[derive(Clone, Copy, Debug)]
+struct Visit {
+    /// The id of the set of unknown-outcome operations that had been used.
+    used: u32,
+    /// The index of the previous visit of the same search state, or `NONE`.
+    previous: u32,
+}
+
+/// How far an order got. The order of the fields is the order in which they are compared.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Reach {
+    completed_operations: u32,
+    returns_passed: u32,
+}
+
 /// A search state, excluding the set of unknown-outcome operations used to reach it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct SearchState<M> {
@@ -261,8 +301,9 @@ struct SearchState<M> {
 #[derive(Debug)]
 struct Frame<M> {
     search_state: SearchState<M>,
+    /// The id of the set of unknown-outcome operations that had been used.
     used: u32,
-    order: u32,
+    order_len: u32,
     /// The start of the untried range in the candidate stack.
     candidate: u32,
     /// The end of the untried range in the candidate stack.
@@ -287,8 +328,8 @@ struct Search<'a, M> {
 
     // The path to the current search state.
     frames: Vec<Frame<M>>,
-    /// The code and next state of the candidates of all frames.
-    candidates: Vec<(u32, StateId)>,
+    /// The candidates of all frames.
+    candidates: Vec<Choice>,
     /// The candidates of the frame that is being built.
     scratch: Vec<Candidate>,
     /// The classes of the pending operations that are not yet placed, for which rule 9 looks up
@@ -302,24 +343,20 @@ struct Search<'a, M> {
     last_tried_in: Vec<u32>,
     frame_id: u32,
 
-    // The memo of visited search states. Each maps to a linked list of the sets of unknown-outcome
-    // operations that it was reached with.
+    // The memo of visited search states. Each maps to the index in `visits` of its latest visit.
     seen: FixedMap<SearchState<M>, u32>,
-    chains: Vec<(u32, u32)>,
+    visits: Vec<Visit>,
     sets: UsageCounts,
 
     // The longest order found so far, and the length of its common prefix with the current order.
     best: Vec<u32>,
     best_shared: usize,
     best_stuck: u32,
-    /// The number of completed operations in the longest order, and the number of returns that it
-    /// passed.
-    best_reached: (u32, u32),
+    best_reached: Reach,
     /// The highest number of returns passed on any path.
     furthest: u32,
 
-    /// Whether the lookahead rules (4 to 7 and 9) are disabled.
-    plain: bool,
+    lookahead: Lookahead,
     groups_at_once: usize,
     /// Whether to try only the unknown-outcome operations that directly help a pending one. An
     /// order found this way is valid, but a failure proves nothing.
@@ -328,9 +365,18 @@ struct Search<'a, M> {
 }
 
 impl<'a, M: Mask> Search<'a, M> {
-    fn new(layout: Layout, space: &'a mut dyn Space, budget: &'a Budget, plain: bool) -> Self {
+    fn new(
+        layout: Layout,
+        space: &'a mut dyn Space,
+        budget: &'a Budget,
+        lookahead: Lookahead,
+    ) -> Self {
         let state = space.initial();
-        let branches = Branches::new(&layout, if plain { 0 } else { space.branches() });
+        let branch_count = match lookahead {
+            Lookahead::On => space.branches(),
+            Lookahead::Off => 0,
+        };
+        let branches = Branches::new(&layout, branch_count);
         let mut search = Self {
             branches,
             space,
@@ -350,14 +396,14 @@ impl<'a, M: Mask> Search<'a, M> {
             last_tried_in: vec![0; layout.traits.len()],
             frame_id: 0,
             seen: FixedMap::default(),
-            chains: Vec::new(),
+            visits: Vec::new(),
             sets: UsageCounts::new(layout.groups.len()),
             best: Vec::new(),
             best_shared: 0,
             best_stuck: NONE,
-            best_reached: (0, 0),
+            best_reached: Reach::default(),
             furthest: 0,
-            plain,
+            lookahead,
             groups_at_once: GROUPS_AT_ONCE,
             direct_helpers_only: false,
             cost: Cost::default(),
@@ -413,9 +459,10 @@ impl<'a, M: Mask> Search<'a, M> {
             + self.sets.bytes()
             + self.branches.bytes()
             + (self.seen.len() * (search_state + 1) * 2) as u64
-            + (self.chains.len() * 8) as u64
+            + (self.visits.len() * size_of::<Visit>()) as u64
             + (self.frames.len() * frame) as u64
-            + (self.candidates.len() * 8 + (self.order.len() + self.best.len()) * 4) as u64;
+            + (self.candidates.len() * size_of::<Choice>()) as u64
+            + ((self.order.len() + self.best.len()) * size_of::<u32>()) as u64;
         self.cost.bytes = self.cost.bytes.max(bytes);
 
         if bytes > self.budget.memory_bytes {
@@ -518,15 +565,15 @@ impl<'a, M: Mask> Search<'a, M> {
 
         let mut link = *head;
         while link != NONE {
-            let (set, next) = self.chains[link as usize];
-            if self.sets.within(set, self.used) {
+            let visit = self.visits[link as usize];
+            if self.sets.within(visit.used, self.used) {
                 return false;
             }
-            link = next;
+            link = visit.previous;
         }
 
-        self.chains.push((self.used, *head));
-        *head = self.chains.len() as u32 - 1;
+        self.visits.push(Visit { used: self.used, previous: *head });
+        *head = self.visits.len() as u32 - 1;
         true
     }
 
@@ -537,19 +584,18 @@ impl<'a, M: Mask> Search<'a, M> {
 
         let jumps = self.collect_completed(awaited, awaited_class);
         self.push_unknown(awaited_class);
-        if !self.plain {
+        if self.lookahead == Lookahead::On {
             self.prune_by_lookahead(awaited_class, jumps);
         }
         self.scratch.sort_unstable();
         self.keep_first_of_each_class();
 
         let start = self.candidates.len() as u32;
-        self.candidates
-            .extend(self.scratch.iter().map(|candidate| (candidate.code, candidate.next)));
+        self.candidates.extend(self.scratch.iter().map(Candidate::without_rank));
         self.frames.push(Frame {
             search_state: self.search_state(),
             used: self.used,
-            order: self.order.len() as u32,
+            order_len: self.order.len() as u32,
             candidate: start,
             candidates_end: self.candidates.len() as u32,
         });
@@ -640,23 +686,23 @@ impl<'a, M: Mask> Search<'a, M> {
             if frame.candidate == frame.candidates_end {
                 let placed = frame.search_state.placed.count();
                 self.record_dead_end(placed);
-                let frame = self.frames.pop().expect("just seen");
+                let frame = self.frames.pop().expect("the stack has a top frame");
                 let earlier = self.frames.last().map_or(0, |below| below.candidates_end);
                 debug_assert!(earlier <= frame.candidate);
                 self.candidates.truncate(earlier as usize);
                 if let Some(below) = self.frames.last() {
-                    self.undo_to(below.search_state.next_return, below.order);
+                    self.undo_to(below.search_state.next_return, below.order_len);
                 }
                 continue;
             }
 
-            let (code, next) = self.candidates[frame.candidate as usize];
+            let Choice { code, next } = self.candidates[frame.candidate as usize];
             frame.candidate += 1;
             let next_return = frame.search_state.next_return;
-            let order = frame.order;
+            let order_len = frame.order_len;
             self.placed = frame.search_state.placed.clone();
             self.used = frame.used;
-            self.undo_to(next_return, order);
+            self.undo_to(next_return, order_len);
 
             if code == REST {
                 self.state = next;
@@ -669,12 +715,12 @@ impl<'a, M: Mask> Search<'a, M> {
         }
     }
 
-    fn undo_to(&mut self, next_return: u32, order: u32) {
+    fn undo_to(&mut self, next_return: u32, order_len: u32) {
         self.retreat(next_return);
-        for position in self.order.drain(order as usize..) {
+        for position in self.order.drain(order_len as usize..) {
             self.branches.undo(position);
         }
-        self.best_shared = self.best_shared.min(order as usize);
+        self.best_shared = self.best_shared.min(order_len as usize);
     }
 
     fn take(&mut self, code: u32) {
@@ -708,7 +754,10 @@ impl<'a, M: Mask> Search<'a, M> {
     /// returns passed. `placed` is the number of operations that are placed but have not returned
     /// yet.
     fn record_dead_end(&mut self, placed: u32) {
-        let reached = (self.next_return + placed, self.next_return);
+        let reached = Reach {
+            completed_operations: self.next_return + placed,
+            returns_passed: self.next_return,
+        };
         if reached > self.best_reached || self.best_stuck == NONE {
             self.best_reached = reached;
             self.best.truncate(self.best_shared);

@@ -195,7 +195,7 @@ impl<M: Model + ?Sized> Space for Interned<'_, M> {
     }
 
     fn step(&mut self, state: StateId, class: ClassId) -> Option<StateId> {
-        let key = u64::from(state) << 32 | u64::from(class);
+        let key = (u64::from(state) << 32) | u64::from(class);
         if let Some(known) = self.transitions.get(&key) {
             return *known;
         }

@@ -17,7 +17,7 @@ use super::{
     initial::initial_state,
     model::Model,
     planted::{Mistake, planted},
-    search::{Answer, search, search_plainly},
+    search::{Answer, Lookahead, search, search_plainly},
     space::{ClassId, Space, StateId, Traits},
 };
 use crate::hash::FixedSet;
@@ -104,6 +104,8 @@ pub(super) type Work = Cell<u64>;
 pub(super) struct Window<'a, C, R> {
     work: &'a Work,
     split: &'a SplitHistory<'a, C, R>,
+    /// The state space. Its positions are those of `split.within`, then those of `split.loosened`,
+    /// and then those of `split.before`.
     space: Box<dyn Space + 'a>,
     /// For each operation in the window, whether it may change the state when its outcome is
     /// unknown.
@@ -181,8 +183,8 @@ impl<'a, C, R> Window<'a, C, R> {
     }
 
     /// Checks whether the operations selected by the mask `facts` conflict, whatever the others
-    /// did. If `plainly` is set, the search does not use lookahead pruning.
-    pub(super) fn check(&mut self, facts: &[bool], plainly: bool) -> Finding {
+    /// did.
+    pub(super) fn check(&mut self, facts: &[bool], lookahead: Lookahead) -> Finding {
         let within = self.split.within.len();
         let mut chosen = Vec::with_capacity(within);
         let mut classes = Vec::with_capacity(within);
@@ -201,7 +203,7 @@ impl<'a, C, R> Window<'a, C, R> {
             let first = self.starts[start].state;
             let mut space = ResumedSpace { inner: &mut *self.space, classes: &classes, first };
             let budget = Budget { configurations: remaining, ..Budget::default() };
-            let run_search = if plainly { search_plainly } else { search };
+            let run_search = if lookahead == Lookahead::Off { search_plainly } else { search };
             let (answer, cost) = run_search(&chosen, &mut space, &budget, &mut || false);
 
             // Also charge for setting up the search.
@@ -221,28 +223,32 @@ impl<'a, C, R> Window<'a, C, R> {
         Finding::Contradiction
     }
 
-    /// Returns the ids of earlier operations that lead to the start state with index `start`. Among
-    /// equivalent operations, the latest that returned before the window is preferred.
+    /// Returns the ids of earlier operations that lead to the start state with index `start`.
     fn path_to(&self, start: usize) -> Vec<u64> {
-        let within = self.split.within.len();
         let mut path = Vec::new();
         let mut at = start;
         while let Some((from, class)) = self.starts[at].origin {
-            let pending = (0..self.split.first_fact).map(|place| (within + place, place));
-            let earlier = (0..self.split.before.len()).map(|place| (2 * within + place, place));
-            let of_class = |&(position, _): &(usize, usize)| self.space.class(position) == class;
-            let op = match earlier.rev().find(of_class) {
-                Some((_, place)) => self.split.before[place].op,
-                None => {
-                    pending.rev().find(of_class).map_or(0, |(_, place)| self.split.within[place].op)
-                }
-            };
-            path.push(op);
+            path.push(self.earlier_operation_of(class).unwrap_or_default());
             at = from;
         }
 
         path.reverse();
         path
+    }
+
+    /// Returns the id of the latest operation of `class` that returned before the window, or else
+    /// of the latest that was pending when the window began.
+    fn earlier_operation_of(&self, class: ClassId) -> Option<u64> {
+        let SplitHistory { before, within, first_fact, .. } = self.split;
+        let loosened_start = within.len();
+        let before_start = 2 * within.len();
+        let has_class = |position: usize| self.space.class(position) == class;
+
+        if let Some(at) = (0..before.len()).rfind(|&at| has_class(before_start + at)) {
+            return Some(before[at].op);
+        }
+        let at = (0..*first_fact).rfind(|&at| has_class(loosened_start + at))?;
+        Some(within[at].op)
     }
 }
 
@@ -320,8 +326,9 @@ pub(super) fn contradiction<'a, M: Model>(
 ) -> Option<SplitHistory<'a, M::Call, M::Reply>> {
     let has_conflict = |split: &SplitHistory<'a, M::Call, M::Reply>| {
         let work = Work::default();
-        Window::new(model, split, &work)
-            .is_some_and(|mut window| window.check(&split.facts(), true) == Finding::Contradiction)
+        Window::new(model, split, &work).is_some_and(|mut window| {
+            window.check(&split.facts(), Lookahead::Off) == Finding::Contradiction
+        })
     };
 
     // All windows that cover the whole history are equivalent, so try only the first of them.

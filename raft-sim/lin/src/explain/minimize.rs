@@ -16,7 +16,7 @@ use crate::{
     history::Operation,
     model::Model,
     quick::Quick,
-    search::{Answer, search, search_plainly},
+    search::{Answer, Lookahead, search, search_plainly},
     window::{Finding, Work, with_unknown_outcome},
 };
 
@@ -158,7 +158,8 @@ impl<'a, M: Model> FullHistoryCheck<'a, M> {
     }
 
     /// Checks `part` with every operation loosened except those that the mask `facts` selects.
-    pub(super) fn check(&self, facts: &[bool], without_lookahead: bool) -> Finding {
+    /// Without `lookahead`, the model's specialized algorithm is not used either.
+    pub(super) fn check(&self, facts: &[bool], lookahead: Lookahead) -> Finding {
         let Self { work, model, part, loosened, around, initial } = self;
         let may_write = |operation: &&Operation<_, _>| !model.is_read(&operation.call, None);
         let mut chosen: Vec<&Operation<_, _>> = (0..part.len())
@@ -169,7 +170,7 @@ impl<'a, M: Model> FullHistoryCheck<'a, M> {
         drop_unobserved(*model, &mut chosen);
         chosen.sort_by_key(|operation| operation.invoked);
 
-        if !without_lookahead
+        if lookahead == Lookahead::On
             && initial.is_none()
             && matches!(model.decide(&chosen), Quick::Illegal(_))
         {
@@ -181,11 +182,11 @@ impl<'a, M: Model> FullHistoryCheck<'a, M> {
             Some(initial) => model.space_from(&chosen, initial.clone()),
             None => model.space(&chosen),
         };
-        let (answer, cost) = if without_lookahead {
-            search_plainly(&chosen, &mut *space, &budget, &mut || false)
-        } else {
-            search(&chosen, &mut *space, &budget, &mut || false)
+        let (answer, cost) = match lookahead {
+            Lookahead::On => search(&chosen, &mut *space, &budget, &mut || false),
+            Lookahead::Off => search_plainly(&chosen, &mut *space, &budget, &mut || false),
         };
+        // Also charge for setting up the search.
         work.set(work.get() + cost.configurations + chosen.len() as u64 / 8);
 
         match answer {

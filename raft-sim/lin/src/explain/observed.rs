@@ -10,6 +10,7 @@ use super::minimize::{ConflictSet, FullHistoryCheck, relaxation_order, shrink};
 use crate::{
     history::Operation,
     model::Model,
+    search::Lookahead,
     window::{Finding, Work},
 };
 
@@ -55,12 +56,12 @@ pub(super) fn conflict_since_last_read<'a, M: Model>(
         let checker =
             FullHistoryCheck::new(model, &later, &concurrent, work).starting_from(state.clone());
         let facts = vec![true; later.len()];
-        if checker.check(&facts, true) != Finding::Contradiction {
+        if checker.check(&facts, Lookahead::Off) != Finding::Contradiction {
             return None;
         }
 
         let ids: Vec<u64> = later.iter().map(|operation| operation.op).collect();
-        let mut check = |facts: &[bool]| checker.check(facts, true);
+        let mut check = |facts: &[bool]| checker.check(facts, Lookahead::Off);
         let mut conflict =
             shrink(&ids, facts, &relaxation_order(model, &later), &mut check, keep_going);
         conflict.facts.insert(by.op);

@@ -171,7 +171,7 @@ fn explore<C, R>(
             return None;
         }
 
-        let remaining = || (0..facts.len()).filter(|at| unplaced >> at & 1 == 1);
+        let remaining = || (0..facts.len()).filter(|at| (unplaced >> at) & 1 == 1);
         let deadline = remaining().filter_map(|at| facts[at].returned).min()?;
         let mut next = Vec::new();
         for step in moves {

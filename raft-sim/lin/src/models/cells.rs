@@ -35,6 +35,15 @@ enum InternedStep {
 /// read.
 type Nodes = Box<[StateId]>;
 
+/// The place of one list in a state and in the prefix tree.
+#[derive(Clone, Copy)]
+struct Cell {
+    /// The index of the list in [`Nodes`].
+    index: u32,
+    /// The node that represents this list when it is empty.
+    root: StateId,
+}
+
 /// A state space containing only the states that the transactions' replies can distinguish.
 #[derive(Debug)]
 pub(super) struct Cells {
@@ -57,12 +66,14 @@ impl Cells {
     ) -> Self {
         let mut tree = Tree::new();
         // Each list gets its own branch of the prefix tree.
-        let mut cells: FixedMap<u64, (u32, StateId)> = FixedMap::default();
+        let mut cells: FixedMap<u64, Cell> = FixedMap::default();
         let mut nodes: Vec<StateId> = Vec::new();
         for &(key, step) in transactions.iter().flatten() {
-            let (_, root) = *cells.entry(key).or_insert_with(|| {
-                nodes.push(tree.grow(EMPTY, nodes.len() as u64));
-                (nodes.len() as u32 - 1, nodes[nodes.len() - 1])
+            let Cell { root, .. } = *cells.entry(key).or_insert_with(|| {
+                let index = nodes.len() as u32;
+                let root = tree.grow(EMPTY, u64::from(index));
+                nodes.push(root);
+                Cell { index, root }
             });
             if let TxnStep::Read(seen) = step {
                 tree.insert(root, seen.iter().copied());
@@ -72,14 +83,14 @@ impl Cells {
         let path =
             |root, values: &[u64]| values.iter().fold(root, |node, &value| tree.walk(node, value));
         let intern = |&(key, step): &(u64, TxnStep<'_>)| {
-            let (cell, root) = cells[&key];
+            let Cell { index, root } = cells[&key];
             let interned = match step {
                 TxnStep::Read(seen) => InternedStep::Get(path(root, seen)),
                 TxnStep::ReadUnseen => InternedStep::GetAny,
                 TxnStep::Append(value) => InternedStep::Append(value),
                 TxnStep::Write(value) => InternedStep::Set(path(root, &[value])),
             };
-            (cell, interned)
+            (index, interned)
         };
 
         let mut classes: FixedMap<Vec<(u32, InternedStep)>, ClassId> = FixedMap::default();
@@ -96,8 +107,8 @@ impl Cells {
         }
 
         for (key, values) in first {
-            if let Some(&(cell, root)) = cells.get(&key) {
-                nodes[cell as usize] = path(root, values);
+            if let Some(&Cell { index, root }) = cells.get(&key) {
+                nodes[index as usize] = path(root, values);
             }
         }
         let nodes = nodes.into_boxed_slice();
@@ -161,7 +172,7 @@ impl Space for Cells {
     }
 
     fn step(&mut self, state: StateId, class: ClassId) -> Option<StateId> {
-        let key = u64::from(state) << 32 | u64::from(class);
+        let key = (u64::from(state) << 32) | u64::from(class);
         if let Some(known) = self.transitions.get(&key) {
             return *known;
         }

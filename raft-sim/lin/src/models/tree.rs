@@ -16,12 +16,19 @@ pub(super) const UNOBSERVED: StateId = 1;
 /// The number of nodes that have no token: the root and the catch-all state.
 const RESERVED: usize = 2;
 
+/// The pre-order positions `start..end` that a subtree occupies. Its root is at `start`.
+#[derive(Clone, Copy, Debug, Default)]
+struct Span {
+    start: u32,
+    end: u32,
+}
+
 #[derive(Debug)]
 pub(super) struct Tree {
     children: FixedMap<(StateId, u64), StateId>,
     parents: Vec<StateId>,
-    /// For each node, the range of pre-order positions that its subtree occupies.
-    spans: Vec<(u32, u32)>,
+    /// The span of each node's subtree.
+    spans: Vec<Span>,
     /// For each node, the child of the root whose subtree contains it. The root and the catch-all
     /// state map to themselves.
     branches: Vec<StateId>,
@@ -68,15 +75,16 @@ impl Tree {
             sizes[parent as usize] += sizes[node];
         }
 
+        // For each node, the offset within its span at which its next child starts.
         let mut free = vec![1; self.parents.len()];
-        self.spans = vec![(0, 0); self.parents.len()];
+        self.spans = vec![Span::default(); self.parents.len()];
         self.branches = vec![EMPTY, UNOBSERVED];
-        self.spans[EMPTY as usize] = (0, sizes[EMPTY as usize]);
+        self.spans[EMPTY as usize] = Span { start: 0, end: sizes[EMPTY as usize] };
         for (node, &parent) in self.parents.iter().enumerate().skip(RESERVED) {
             let parent = parent as usize;
-            let start = self.spans[parent].0 + free[parent];
+            let start = self.spans[parent].start + free[parent];
             free[parent] += sizes[node];
-            self.spans[node] = (start, start + sizes[node]);
+            self.spans[node] = Span { start, end: start + sizes[node] };
             self.branches.push(if parent == EMPTY as usize {
                 node as StateId
             } else {
@@ -95,8 +103,8 @@ impl Tree {
         if ancestor == UNOBSERVED || node == UNOBSERVED {
             return ancestor == node;
         }
-        let (start, end) = self.spans[ancestor as usize];
-        (start..end).contains(&self.spans[node as usize].0)
+        let Span { start, end } = self.spans[ancestor as usize];
+        (start..end).contains(&self.spans[node as usize].start)
     }
 
     /// Returns the branch of `node`, which is identified by the node for its first token.

@@ -98,8 +98,13 @@ struct Span {
 /// A simulated client.
 struct Client {
     id: u64,
-    /// The index of the client's pending operation, and whether it has taken effect.
-    pending: Option<(usize, bool)>,
+    pending: Option<Pending>,
+}
+
+/// An operation that a client has invoked and is still waiting for.
+struct Pending {
+    position: usize,
+    took_effect: bool,
 }
 
 /// Interleaves the clients' invocations, effects and returns at random, and returns the interval of
@@ -125,13 +130,13 @@ fn take_turns(dice: &mut Dice, ops_max: u64, workload: &mut dyn Workload) -> Vec
         let client = &mut clients[dice.below(client_count) as usize];
         match client.pending.take() {
             None if (spans.len() as u64) < ops => {
-                client.pending = Some((spans.len(), false));
+                client.pending = Some(Pending { position: spans.len(), took_effect: false });
                 clock += 1;
                 workload.random_call(dice, spans.len() as u64);
                 spans.push(Span { client: client.id, invoked: clock, returned: None });
             }
             None => {}
-            Some((position, took_effect)) if dice.one_in(8) => {
+            Some(Pending { position, took_effect }) if dice.one_in(8) => {
                 // The client abandons the operation and continues under a new id.
                 if !took_effect {
                     abandoned.push(position);
@@ -139,11 +144,11 @@ fn take_turns(dice: &mut Dice, ops_max: u64, workload: &mut dyn Workload) -> Vec
                 client.id = next_id;
                 next_id += 1;
             }
-            Some((position, false)) => {
+            Some(Pending { position, took_effect: false }) => {
                 workload.take_effect(position);
-                client.pending = Some((position, true));
+                client.pending = Some(Pending { position, took_effect: true });
             }
-            Some((position, true)) => {
+            Some(Pending { position, took_effect: true }) => {
                 clock += 1;
                 spans[position].returned = Some(clock);
                 if !mostly_correct || dice.one_in(12) {

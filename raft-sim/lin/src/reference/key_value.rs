@@ -3,7 +3,7 @@
 
 use super::draw::draw;
 use crate::{
-    generate::{Dice, correct_reply},
+    generate::{Calls, Dice, correct_reply},
     history::Operation,
     model::Model,
     models::{
@@ -18,19 +18,29 @@ use crate::{
 /// `mix` selects the calls: 0 gives get and put, 1 adds compare-and-set to those, 2 adds append
 /// instead, and any other value gives all calls.
 pub fn random_kv(dice: &mut Dice, ops_max: u64, mix: u64) -> Vec<Operation> {
-    random_keys(dice, ops_max, mix, 1)
+    let calls = match mix {
+        0 => Calls::Register,
+        1 => Calls::CasRegister,
+        2 => Calls::Append,
+        _ => Calls::All,
+    };
+    random_keys(dice, ops_max, calls, 1)
 }
 
-/// Generates a random history of the key-value model on up to `keys` keys. `mix` selects the kinds
-/// of calls.
-pub(super) fn random_keys(dice: &mut Dice, ops_max: u64, mix: u64, keys: u32) -> Vec<Operation> {
+/// Generates a random history of the key-value model on up to `keys` keys.
+pub(super) fn random_keys(
+    dice: &mut Dice,
+    ops_max: u64,
+    calls: Calls,
+    keys: u32,
+) -> Vec<Operation> {
     // Either give each put a unique value, or draw from very few values.
     let distinct = dice.one_in(2);
     let values = if distinct { ops_max } else { 1 + dice.below(3) };
 
     let next_call = |dice: &mut Dice, number| {
         let key = if keys > 1 { dice.below(u64::from(keys)) as u32 } else { 0 };
-        let mut call = random_call(dice, values, mix, key);
+        let mut call = random_call(dice, values, calls, key);
         if let Call::Put { value, .. } = &mut call
             && distinct
         {
@@ -43,19 +53,21 @@ pub(super) fn random_keys(dice: &mut Dice, ops_max: u64, mix: u64, keys: u32) ->
     })
 }
 
-fn random_call(dice: &mut Dice, values: u64, mix: u64, key: u32) -> Call {
+fn random_call(dice: &mut Dice, values: u64, calls: Calls, key: u32) -> Call {
     let value = dice.below(values);
-    match (mix, dice.below(10)) {
+    match (calls, dice.below(10)) {
         (_, 0..=3) => Call::Get { key },
-        (0, _) | (1 | 2, 4..=6) | (3.., 4..=5) => Call::Put { key, value },
-        (1, _) => {
+        (Calls::Register, _)
+        | (Calls::CasRegister | Calls::Append, 4..=6)
+        | (Calls::All, 4..=5) => Call::Put { key, value },
+        (Calls::CasRegister, _) => {
             let expected = dice.below(values);
             let old = if dice.one_in(4) { None } else { Some(expected) };
             Call::Cas { key, old, new: value }
         }
-        (2, _) | (3.., 6..=7) => Call::Append { key, value },
-        (_, 8) => Call::Delete { key },
-        _ => {
+        (Calls::Append, _) | (Calls::All, 6..=7) => Call::Append { key, value },
+        (Calls::All, 8) => Call::Delete { key },
+        (Calls::All, _) => {
             let expected = dice.below(values);
             let old = if dice.one_in(3) { None } else { Some(expected) };
             Call::Cas { key, old, new: value }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     erased::BoundModel,
-    generate::Dice,
+    generate::{Calls, Dice},
     history::Operation,
     initial::Starting,
     model::Model,
@@ -22,6 +22,9 @@ use crate::{
         set::Set, strings::Strings, txn::ListAppend,
     },
 };
+
+/// The maximum number of operations in a history of the key-value model.
+const KV_OPERATIONS_MAX: u64 = 7;
 
 /// A model and a generator of random histories for it, for comparing the checker with brute force.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,11 +100,15 @@ impl Subject {
     pub(super) fn run(self, dice: &mut Dice, run: u64) -> Result<Tally, Disagreement> {
         // Use two keys in some runs, to test that keys are kept separate.
         let keys = if run.is_multiple_of(5) { 2 } else { 1 };
+        let compare_kv = |dice: &mut Dice, calls: Calls| {
+            compare_erased(Kv, random_keys(dice, KV_OPERATIONS_MAX, calls, keys))
+        };
+
         match self {
-            Self::Register => compare_erased(Kv, random_keys(dice, 7, 0, keys)),
-            Self::CasRegister => compare_erased(Kv, random_keys(dice, 7, 1, keys)),
-            Self::Append => compare_erased(Kv, random_keys(dice, 7, 2, keys)),
-            Self::Kv => compare_erased(Kv, random_keys(dice, 7, 3, keys)),
+            Self::Register => compare_kv(dice, Calls::Register),
+            Self::CasRegister => compare_kv(dice, Calls::CasRegister),
+            Self::Append => compare_kv(dice, Calls::Append),
+            Self::Kv => compare_kv(dice, Calls::All),
             Self::Strings => compare_erased(Strings, random_strings(dice)),
             Self::Counter => compare_erased(Counter, random_counter(dice, run)),
             Self::SetByElement => {

@@ -92,6 +92,14 @@ struct Item {
     is_placed: bool,
 }
 
+/// The place of an operation in [`RankedOperations`].
+#[derive(Clone, Copy, Debug)]
+struct Location {
+    /// The index in `items`, or `NONE` if the operation is not indexed.
+    item: u32,
+    branch: u32,
+}
+
 /// An index of operations by branch and rank, for finding the first unplaced one in a branch.
 #[derive(Debug)]
 struct RankedOperations {
@@ -99,18 +107,19 @@ struct RankedOperations {
     items: Vec<Item>,
     /// For each branch, its range in `items` without the leading ones that are known to be placed.
     branches: Vec<Range<u32>>,
-    /// For each position in the history, the operation's index in `items` and its branch.
-    item_of: Vec<(u32, u32)>,
+    /// The location of the operation at each position in the history. Empty if `items` is empty.
+    item_of: Vec<Location>,
 }
 
 impl RankedOperations {
     fn new(mut entries: Vec<Entry>, branches: usize, positions: usize) -> Self {
         entries.sort_unstable();
 
-        let mut item_of = vec![(NONE, 0); if entries.is_empty() { 0 } else { positions }];
+        let unindexed = Location { item: NONE, branch: 0 };
+        let mut item_of = vec![unindexed; if entries.is_empty() { 0 } else { positions }];
         let mut ranges = vec![0..0; branches];
         for (item, entry) in (0..).zip(&entries) {
-            item_of[entry.position as usize] = (item, entry.branch);
+            item_of[entry.position as usize] = Location { item, branch: entry.branch };
             let range = &mut ranges[entry.branch as usize];
             if range.end == 0 {
                 range.start = item;
@@ -123,7 +132,7 @@ impl RankedOperations {
     }
 
     fn place(&mut self, position: u32) {
-        if let Some(&(item, _)) = self.item_of.get(position as usize)
+        if let Some(&Location { item, .. }) = self.item_of.get(position as usize)
             && item != NONE
         {
             self.items[item as usize].is_placed = true;
@@ -131,7 +140,7 @@ impl RankedOperations {
     }
 
     fn undo(&mut self, position: u32) {
-        if let Some(&(item, branch)) = self.item_of.get(position as usize)
+        if let Some(&Location { item, branch }) = self.item_of.get(position as usize)
             && item != NONE
         {
             self.items[item as usize].is_placed = false;

@@ -4,6 +4,7 @@
 //! operation occupies while it is pending, and the groups of equivalent unknown-outcome operations.
 //! The slots follow just-in-time linearization (Lowe 2017).
 
+use super::Lookahead;
 use crate::{
     history::Operation,
     planted::{Mistake, planted},
@@ -78,12 +79,15 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Preprocesses `history`. Set `plain` for a search without lookahead pruning, which ignores
-    /// whether writes are dead.
-    pub(super) fn new<C, R>(history: &[&Operation<C, R>], space: &dyn Space, plain: bool) -> Self {
+    /// Preprocesses `history`. Without `lookahead`, no write counts as dead.
+    pub(super) fn new<C, R>(
+        history: &[&Operation<C, R>],
+        space: &dyn Space,
+        lookahead: Lookahead,
+    ) -> Self {
         let traits_of = |class| {
             let traits = space.traits(class);
-            Traits { dead: traits.dead && !plain, ..traits }
+            Traits { dead: traits.dead && lookahead == Lookahead::On, ..traits }
         };
         let classes = 0..space.classes() as ClassId;
         let mut layout = Self {

@@ -23,7 +23,7 @@ impl Mask for u64 {
     }
 
     fn has(&self, slot: u32) -> bool {
-        self >> slot & 1 == 1
+        (self >> slot) & 1 == 1
     }
 
     fn set(&mut self, slot: u32) {
@@ -53,7 +53,7 @@ impl Mask for Wide {
     }
 
     fn has(&self, slot: u32) -> bool {
-        self.0[slot as usize / 64] >> (slot % 64) & 1 == 1
+        (self.0[slot as usize / 64] >> (slot % 64)) & 1 == 1
     }
 
     fn set(&mut self, slot: u32) {

@@ -4,11 +4,22 @@
 //! help a pending operation become ordinary candidates. The rest are represented by one
 //! placeholder, which is expanded only after all other candidates have failed.
 
-use super::{Candidate, Group, Mask, NONE, RANK_UNKNOWN_BIT, REST, Search, UNKNOWN, base_rank};
+use super::{
+    Candidate, Group, Lookahead, Mask, NONE, RANK_UNKNOWN_BIT, REST, Search, UNKNOWN, base_rank,
+};
 use crate::{
     planted::{Mistake, planted},
     space::ClassId,
 };
+
+/// Which unknown-outcome operations count as useful.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Depth {
+    /// Only those that affect a pending operation.
+    Direct,
+    /// Also those that affect a pending operation through other unknown-outcome operations.
+    Transitive,
+}
 
 impl<M: Mask> Search<'_, M> {
     /// Adds the unknown-outcome candidates for the current search state.
@@ -16,14 +27,14 @@ impl<M: Mask> Search<'_, M> {
         if self.layout.groups.is_empty() {
             return;
         }
-        if self.plain {
+        if self.lookahead == Lookahead::Off {
             for group in 0..self.layout.groups.len() {
                 self.push_group(group, awaited_class);
             }
             return;
         }
 
-        let is_complete = self.push_helpers(false, awaited_class);
+        let is_complete = self.push_helpers(Depth::Direct, awaited_class);
         if !is_complete && !self.direct_helpers_only {
             if self.layout.groups.len() <= self.groups_at_once {
                 self.push_rest(awaited_class);
@@ -35,7 +46,8 @@ impl<M: Mask> Search<'_, M> {
 
     /// Adds the unknown-outcome operations that the state space reports as useful. Returns `false`
     /// if there may be others.
-    fn push_helpers(&mut self, deep: bool, awaited_class: ClassId) -> bool {
+    fn push_helpers(&mut self, depth: Depth, awaited_class: ClassId) -> bool {
+        let deep = depth == Depth::Transitive;
         self.helpers.clear();
         let is_complete =
             self.space.helpers(self.state, &self.pending_classes, deep, &mut self.helpers);
@@ -52,7 +64,7 @@ impl<M: Mask> Search<'_, M> {
         if planted(Mistake::OnlyHelpAtOnce) {
             return;
         }
-        if !self.push_helpers(true, awaited_class) {
+        if !self.push_helpers(Depth::Transitive, awaited_class) {
             for group in 0..self.layout.groups.len() {
                 self.push_group(group, awaited_class);
             }
@@ -78,8 +90,7 @@ impl<M: Mask> Search<'_, M> {
         self.scratch.sort_unstable();
         self.scratch.dedup();
 
-        self.candidates
-            .extend(self.scratch.iter().map(|candidate| (candidate.code, candidate.next)));
+        self.candidates.extend(self.scratch.iter().map(Candidate::without_rank));
         if let Some(frame) = self.frames.last_mut() {
             frame.candidates_end = self.candidates.len() as u32;
         }

@@ -18,7 +18,7 @@ use crate::{
     history::Operation,
     model::Model,
     search::{Cost, STATES_PER_POLL},
-    space::{Space, StateId},
+    space::{ClassId, Space, StateId},
 };
 
 /// Checks each key of `history` separately, and then all keys together.
@@ -99,12 +99,22 @@ struct Longest {
     stuck: u32,
 }
 
+/// The place of an operation in the state spaces of a [`Walk`].
+#[derive(Clone, Copy, Default)]
+struct SpaceClass {
+    /// The index of the state space of the operation's key.
+    space: u32,
+    /// The class of the operation in that space.
+    class: ClassId,
+}
+
+/// A depth-first search over the interleavings of the clients' operations.
 struct Walk<'a, C, R> {
     history: &'a [Operation<C, R>],
+    /// For each client, the positions of its operations in order of invocation.
     programs: Vec<Vec<u32>>,
     spaces: Vec<Box<dyn Space + 'a>>,
-    /// For each operation, the index of its key's state space and its class in that space.
-    class_of: Vec<(u32, u32)>,
+    class_of: Vec<SpaceClass>,
     seen: FixedSet<SearchState>,
     cost: Cost,
 }
@@ -117,13 +127,14 @@ impl<'a, C, R> Walk<'a, C, R> {
         parts: impl Iterator<Item = &'a Vec<u32>>,
     ) -> Self {
         let mut spaces = Vec::new();
-        let mut class_of = vec![(0, 0); history.len()];
+        let mut class_of = vec![SpaceClass::default(); history.len()];
         for part in parts {
             let operations: Vec<&Operation<C, R>> =
                 part.iter().map(|&at| &history[at as usize]).collect();
             let space = model.space(&operations);
             for (local, &at) in part.iter().enumerate() {
-                class_of[at as usize] = (spaces.len() as u32, space.class(local));
+                class_of[at as usize] =
+                    SpaceClass { space: spaces.len() as u32, class: space.class(local) };
             }
             spaces.push(space);
         }
@@ -231,7 +242,7 @@ impl<'a, C, R> Walk<'a, C, R> {
 
     fn step(&mut self, current: &SearchState, client: usize) -> Option<(SearchState, u32)> {
         let op = *self.programs[client].get(current.placed[client] as usize)?;
-        let (space, class) = self.class_of[op as usize];
+        let SpaceClass { space, class } = self.class_of[op as usize];
         let state = current.states[space as usize];
         let next = self.spaces[space as usize].step(state, class)?;
         if self.history[op as usize].returned.is_none() && next == state {
@@ -255,9 +266,9 @@ impl<'a, C, R> Walk<'a, C, R> {
             moved = false;
             for client in 0..self.programs.len() {
                 while let Some(&op) = self.programs[client].get(current.placed[client] as usize) {
-                    let (key, class) = self.class_of[op as usize];
-                    let space = &mut self.spaces[key as usize];
-                    let state = current.states[key as usize];
+                    let SpaceClass { space, class } = self.class_of[op as usize];
+                    let state = current.states[space as usize];
+                    let space = &mut self.spaces[space as usize];
                     if !space.traits(class).read || space.step(state, class).is_none() {
                         break;
                     }

@@ -366,43 +366,59 @@ impl Classified {
     }
 }
 
+/// A register write. The order of the fields is the order in which writes are numbered.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Write<K> {
+    key: K,
+    value: u64,
+    position: u32,
+}
+
+/// A register read whose result is known.
+struct Read<K> {
+    key: K,
+    /// The value that the read returned, or `None` for the initial state.
+    value: Option<u64>,
+    position: u32,
+}
+
 /// Classifies the operations and numbers the writes, so that those of one key are consecutive. The
 /// inner error is the position of a read that returned a value which was never written.
 fn classify<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],
 ) -> Result<Result<Classified, u32>, HistoryError> {
-    let mut writes: Vec<(M::Key, u64, u32)> = Vec::new();
-    let mut reads: Vec<(M::Key, Option<u64>, u32)> = Vec::new();
+    let mut writes: Vec<Write<M::Key>> = Vec::new();
+    let mut reads: Vec<Read<M::Key>> = Vec::new();
     for (position, operation) in history.iter().enumerate() {
         let key = model.key(&operation.call);
         let position = position as u32;
         match model.access(&operation.call, operation.reply.as_ref()) {
-            Some(Access::Write(value)) => writes.push((key, value, position)),
-            Some(Access::Read(value)) => reads.push((key, value, position)),
+            Some(Access::Write(value)) => writes.push(Write { key, value, position }),
+            Some(Access::Read(value)) => reads.push(Read { key, value, position }),
             Some(Access::ReadUnseen) => {}
             None => return Err(HistoryError::NotARegister { op: operation.op }),
         }
     }
 
     writes.sort();
-    if let Some(pair) =
-        writes.windows(2).find(|pair| pair[0].0 == pair[1].0 && pair[0].1 == pair[1].1)
-    {
-        return Err(HistoryError::NotARegister { op: history[pair[1].2 as usize].op });
+    for (earlier, later) in writes.iter().zip(writes.iter().skip(1)) {
+        if earlier.key == later.key && earlier.value == later.value {
+            return Err(HistoryError::NotARegister { op: history[later.position as usize].op });
+        }
     }
 
     let mut kinds = vec![Kind::Ignored; history.len()];
-    for (number, (_, _, position)) in writes.iter().enumerate() {
-        kinds[*position as usize] = Kind::Write(number as u32);
+    for (number, write) in writes.iter().enumerate() {
+        kinds[write.position as usize] = Kind::Write(number as u32);
     }
-    for (key, value, position) in reads {
-        let start = writes.partition_point(|(other, ..)| *other < key);
-        let end = writes.partition_point(|(other, ..)| *other <= key);
+    for Read { key, value, position } in reads {
+        let start = writes.partition_point(|write| write.key < key);
+        let end = writes.partition_point(|write| write.key <= key);
         let observed = match value {
             None => None,
             Some(value) => {
-                match writes[start..end].binary_search_by_key(&value, |&(_, value, _)| value) {
+                match writes[start..end].binary_search_by_key(&value, |write| write.value) {
                     Ok(found) => Some((start + found) as u32),
                     Err(_) => return Ok(Err(position)),
                 }
@@ -412,6 +428,6 @@ fn classify<M: Model>(
         kinds[position as usize] = Kind::Read { observed, key };
     }
 
-    let write_positions = writes.into_iter().map(|(_, _, position)| position).collect();
+    let write_positions = writes.into_iter().map(|write| write.position).collect();
     Ok(Ok(Classified { kinds, write_positions }))
 }
