@@ -3,7 +3,7 @@
 
 use raft_core::{LogIndex, LogPosition};
 
-use super::hosted::{Host, Hosted};
+use super::hosted::{Host, Hosted, PendingProposal};
 use crate::process::{Effect, Ending, Entry};
 
 impl Host {
@@ -27,7 +27,10 @@ impl Host {
             batch.push(entry);
         }
         self.emit_apply(batch, first_ticket);
+        self.take_snapshot_if_due();
+    }
 
+    fn take_snapshot_if_due(&mut self) {
         let every = u64::from(self.plan.snapshots.every_entries);
         if every > 0
             && self.last_emitted.since(self.snapshot_index) >= every
@@ -40,9 +43,12 @@ impl Host {
     /// Removes the proposals up to the `committed` entry. Returns the request id of the one that
     /// created the entry, and ends the others as superseded.
     fn resolve_proposals(&mut self, committed: LogPosition) -> Option<u64> {
+        let is_decided =
+            |proposal: &mut PendingProposal| proposal.position.index <= committed.index;
+
         let mut creator = None;
-        for (at, ticket) in self.tickets.extract_if(.., |(at, _)| at.index <= committed.index) {
-            if at == committed && creator.is_none() {
+        for PendingProposal { position, ticket } in self.proposals.extract_if(.., is_decided) {
+            if position == committed && creator.is_none() {
                 creator = Some(ticket);
             } else {
                 self.effects.push_back(ended(ticket, Ending::Superseded));

@@ -33,12 +33,18 @@ pub struct Hosted(pub(super) Rc<Host>);
 
 /// An input that is queued for the Raft library under test.
 pub(super) enum Arrival {
-    Message(NodeId, Message),
+    Message { from: NodeId, message: Message },
     Timeout,
-    Propose(u64, Bytes),
-    Read(u64),
-    Taken(Snapshot),
-    Reconfigure(Vec<NodeId>),
+    Propose { ticket: u64, command: Bytes },
+    Read { ticket: u64 },
+    SnapshotTaken(Snapshot),
+    Reconfigure { voters: Vec<NodeId> },
+}
+
+/// A proposal that was appended to the log and has no outcome yet.
+pub(super) struct PendingProposal {
+    pub(super) position: LogPosition,
+    pub(super) ticket: u64,
 }
 
 /// The iteration limit for the work that one input causes. A Raft library that exceeds it is
@@ -62,8 +68,7 @@ pub(super) struct Host {
     pub(super) voters: Vec<NodeId>,
     pub(super) plan: Plan,
     pub(super) seed: u64,
-    /// The number of election timeouts that have been sampled.
-    pub(super) draws: u64,
+    pub(super) election_timeouts_sampled: u64,
     pub(super) now: Ns,
     pub(super) timer_at: Option<Ns>,
     /// Whether the Raft library's outputs have been collected at least once since it started.
@@ -84,8 +89,7 @@ pub(super) struct Host {
     pub(super) hard: HardRecord,
     /// The opaque bytes that the library stores with its hard state.
     pub(super) words: Bytes,
-    /// The log position and request id of each proposal that was appended and has no outcome yet.
-    pub(super) tickets: Vec<(LogPosition, u64)>,
+    pub(super) proposals: Vec<PendingProposal>,
     /// The tickets of all pending reads. Those that the host must confirm are also in `rounds`.
     pub(super) reads: Vec<u64>,
     pub(super) rounds: ReadRounds,
@@ -98,6 +102,7 @@ pub(super) struct Host {
     pub(super) pending_snapshot: Option<SnapshotMeta>,
     /// The snapshot that replaces the compacted prefix of the log.
     pub(super) newest: Option<Snapshot>,
+    /// The lowest log index that has changed since the simulator last asked.
     pub(super) log_from: Option<LogIndex>,
     pub(super) halted: bool,
 }
@@ -152,7 +157,7 @@ impl Host {
             voters: start.voters.to_vec(),
             plan: start.plan.clone(),
             seed: start.seed,
-            draws: 0,
+            election_timeouts_sampled: 0,
             now: start.now,
             timer_at: None,
             started: false,
@@ -166,7 +171,7 @@ impl Host {
             installing: None,
             hard,
             words,
-            tickets: Vec::new(),
+            proposals: Vec::new(),
             reads: Vec::new(),
             rounds: ReadRounds::default(),
             last_ticket: 0,
@@ -222,43 +227,48 @@ impl Host {
         }
     }
 
+    /// Passes up to one batch of queued inputs to the core, and returns whether there were any.
     fn deliver_inputs(&mut self) -> bool {
         let count = self.batch.min(self.inbox.len());
         for _ in 0..count {
             let Some(arrival) = self.inbox.pop_front() else { break };
             self.core.set_time(self.now);
-            match arrival {
-                Arrival::Message(from, message) => {
-                    self.delivered.push_back((from, message.label));
-                    self.rounds.on_receive(from, &message.label, message.round);
-                    match message.body::<Snapshot>() {
-                        Some(snapshot) => self.receive_snapshot(snapshot),
-                        None => self.core.receive(from, &message),
-                    }
-                }
-                Arrival::Timeout => self.core.timeout(),
-                Arrival::Propose(ticket, command) => match self.core.propose(command) {
-                    Some(position) => self.tickets.push((position, ticket)),
-                    None => self.effects.push_back(ended(ticket, Ending::Refused("not-leader"))),
-                },
-                Arrival::Read(ticket) => match self.core.read(ticket) {
-                    Read::Refused => self.effects.push_back(Effect::ReadFailed { ticket }),
-                    Read::Taken => self.reads.push(ticket),
-                    Read::Confirm(index) => {
-                        self.reads.push(ticket);
-                        self.rounds.begin(ticket, index, self.core.status().term);
-                    }
-                },
-                Arrival::Taken(snapshot) => {
-                    if self.core.compact(&snapshot) {
-                        self.effects.push_back(Effect::CompactTo(snapshot.last.index));
-                        self.newest = Some(snapshot);
-                    }
-                }
-                Arrival::Reconfigure(voters) => self.core.reconfigure(&voters),
-            }
+            self.deliver(arrival);
         }
         count > 0
+    }
+
+    fn deliver(&mut self, arrival: Arrival) {
+        match arrival {
+            Arrival::Message { from, message } => {
+                self.delivered.push_back((from, message.label));
+                self.rounds.on_receive(from, &message.label, message.round);
+                match message.body::<Snapshot>() {
+                    Some(snapshot) => self.receive_snapshot(snapshot),
+                    None => self.core.receive(from, &message),
+                }
+            }
+            Arrival::Timeout => self.core.timeout(),
+            Arrival::Propose { ticket, command } => match self.core.propose(command) {
+                Some(position) => self.proposals.push(PendingProposal { position, ticket }),
+                None => self.effects.push_back(ended(ticket, Ending::Refused("not-leader"))),
+            },
+            Arrival::Read { ticket } => match self.core.read(ticket) {
+                Read::Refused => self.effects.push_back(Effect::ReadFailed { ticket }),
+                Read::Taken => self.reads.push(ticket),
+                Read::Confirm(index) => {
+                    self.reads.push(ticket);
+                    self.rounds.begin(ticket, index, self.core.status().term);
+                }
+            },
+            Arrival::SnapshotTaken(snapshot) => {
+                if self.core.compact(&snapshot) {
+                    self.effects.push_back(Effect::CompactTo(snapshot.last.index));
+                    self.newest = Some(snapshot);
+                }
+            }
+            Arrival::Reconfigure { voters } => self.core.reconfigure(&voters),
+        }
     }
 
     fn execute(&mut self, work: Work) {
@@ -269,7 +279,7 @@ impl Host {
                 self.effects.push_back(Effect::Send { to, message });
             }
             Work::Wait(wait) => {
-                let duration_ns = self.draw_duration(wait);
+                let duration_ns = self.sample_duration(wait);
                 self.timer_at = Some(self.now.saturating_add(duration_ns));
             }
             // The Raft library may still answer a read that was already failed when this node lost
@@ -296,18 +306,18 @@ impl Host {
         }
     }
 
-    fn draw_duration(&mut self, wait: Wait) -> Ns {
+    fn sample_duration(&mut self, wait: Wait) -> Ns {
         let knobs = &self.plan.knobs;
         match wait {
             Wait::Heartbeat => knobs.heartbeat_ns,
             Wait::ByRole if self.core.status().role == Role::Leader => knobs.heartbeat_ns,
             Wait::For(duration_ns) => duration_ns,
             Wait::Election | Wait::ByRole => {
-                self.draws += 1;
-                let mut draw = Digest::new();
-                draw.word(self.seed);
-                draw.word(self.draws);
-                let jitter = draw.value() % knobs.election_jitter_ns.saturating_add(1);
+                self.election_timeouts_sampled += 1;
+                let mut random = Digest::new();
+                random.word(self.seed);
+                random.word(self.election_timeouts_sampled);
+                let jitter = random.value() % knobs.election_jitter_ns.saturating_add(1);
                 knobs.election_ns.saturating_add(jitter)
             }
         }
@@ -348,12 +358,13 @@ impl Host {
         if truncate_from.is_some() || !entries.is_empty() {
             self.mark_log_changed(after.next());
         }
-        self.write(has_hard_state, truncate_from, entries, None);
+        let hard = has_hard_state.then_some(self.hard);
+        self.write(hard, truncate_from, entries, None);
     }
 
     pub(super) fn write(
         &mut self,
-        has_hard_state: bool,
+        hard: Option<HardRecord>,
         truncate_from: Option<LogIndex>,
         entries: Vec<Entry>,
         snapshot: Option<Box<Publish>>,
@@ -362,7 +373,6 @@ impl Host {
         self.writes += 1;
 
         let ack = self.writes;
-        let hard = has_hard_state.then_some(self.hard);
         self.effects.push_back(Effect::Persist { ack, hard, truncate_from, entries, snapshot });
     }
 
@@ -391,7 +401,10 @@ impl Host {
             self.last_emitted = meta.index();
             self.snapshot_index = meta.index();
             self.observed.committed(meta.index());
-            for (_, ticket) in self.tickets.extract_if(.., |(at, _)| at.index <= meta.index()) {
+
+            let is_covered =
+                |proposal: &mut PendingProposal| proposal.position.index <= meta.index();
+            for PendingProposal { ticket, .. } in self.proposals.extract_if(.., is_covered) {
                 self.effects.push_back(ended(ticket, Ending::Unknown("snapshot")));
             }
             self.effects.push_back(Effect::InstallSnapshot { meta });
@@ -405,7 +418,7 @@ impl Host {
         self.observed.on_idle(&status, self.hard, self.snapshot_index);
         self.observed.view.configuration = match status.voters[..] {
             [] => LogIndex::ZERO,
-            _ => self.members.at(self.log.last().index).0,
+            _ => self.members.at(self.log.last().index).index,
         };
 
         self.apply(status.commit);

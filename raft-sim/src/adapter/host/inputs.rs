@@ -44,10 +44,10 @@ impl Host {
                 }
             }
             Input::Receive { from, message } => {
-                self.inbox.push_back(Arrival::Message(from, message));
+                self.inbox.push_back(Arrival::Message { from, message });
             }
             Input::Propose(command) | Input::ProposeWith(command, _) => {
-                answer = Some(self.admit(|ticket| Arrival::Propose(ticket, command)));
+                answer = Some(self.admit(|ticket| Arrival::Propose { ticket, command }));
             }
             Input::ReadWith(wanted)
                 if wanted.level == Level::Local || wanted.least > self.observed.view.commit =>
@@ -55,7 +55,9 @@ impl Host {
                 answer =
                     Some(Answer::Refused { why: "not-offered", hint: self.observed.view.leader });
             }
-            Input::Read | Input::ReadWith(_) => answer = Some(self.admit(Arrival::Read)),
+            Input::Read | Input::ReadWith(_) => {
+                answer = Some(self.admit(|ticket| Arrival::Read { ticket }));
+            }
             Input::Persisted(_) => self.on_persisted(),
             Input::PersistFailed(write) => self.halt(format!("write {write} failed")),
             Input::Applied(upto) => self.applied = self.applied.max(upto),
@@ -65,7 +67,8 @@ impl Host {
                 if self.observed.is_leader()
                     && let Some(voters) = operation.voters_after(&self.observed.view.voters)
                 {
-                    self.inbox.push_back(Arrival::Reconfigure(voters));
+                    self.inbox.push_back(Arrival::Reconfigure { voters });
+                    // The id 0 announces that no result will be reported.
                     answer = Some(Answer::Accepted(0));
                 }
             }

@@ -45,41 +45,50 @@ pub(super) fn configuration(voters: &[NodeId], outgoing: &[NodeId]) -> Option<Co
     Configuration::from_parts(parts).ok()
 }
 
-/// The configurations in a log, sorted by index. The first is the one that was active before the
-/// log's first entry.
+/// A configuration, and the index of the entry that holds it.
 #[derive(Debug)]
-pub(super) struct Members(Vec<(LogIndex, Configuration)>);
+pub(super) struct IndexedConfiguration {
+    pub(super) index: LogIndex,
+    pub(super) configuration: Configuration,
+}
+
+/// The configurations in a log.
+#[derive(Debug)]
+pub(super) struct Members {
+    /// Sorted by index. The first element was active before the log's first entry, and is never
+    /// removed.
+    history: Vec<IndexedConfiguration>,
+}
 
 impl Members {
-    pub(super) fn new(index: LogIndex, first: Configuration) -> Self {
-        Self(vec![(index, first)])
+    pub(super) fn new(index: LogIndex, configuration: Configuration) -> Self {
+        Self { history: vec![IndexedConfiguration { index, configuration }] }
     }
 
     /// Drops the configurations after `index` and adds those in `entries`. Fails if one cannot be
     /// decoded.
     pub(super) fn append(&mut self, index: LogIndex, entries: &[Entry]) -> Result<(), String> {
-        let keep = self.0.partition_point(|(at, _)| *at <= index).max(1);
-        self.0.truncate(keep);
+        let keep = self.history.partition_point(|known| known.index <= index).max(1);
+        self.history.truncate(keep);
 
-        for entry in
-            entries.iter().filter(|entry| EntryKind(entry.kind) == EntryKind::CONFIGURATION)
-        {
-            let Ok(new) = Configuration::decode(entry.payload.clone()) else {
+        let is_configuration = |entry: &&Entry| EntryKind(entry.kind) == EntryKind::CONFIGURATION;
+        for entry in entries.iter().filter(is_configuration) {
+            let Ok(configuration) = Configuration::decode(entry.payload.clone()) else {
                 return Err(format!(
                     "the configuration entry at position {} cannot be decoded; its payload must \
                      be an encoded `Configuration`",
                     entry.position
                 ));
             };
-            self.0.push((entry.position.index, new));
+            self.history.push(IndexedConfiguration { index: entry.position.index, configuration });
         }
         Ok(())
     }
 
-    /// Returns the newest configuration at or before `index`, with its log index.
-    pub(super) fn at(&self, index: LogIndex) -> &(LogIndex, Configuration) {
-        let after = self.0.partition_point(|(at, _)| *at <= index);
-        &self.0[after.saturating_sub(1)]
+    /// Returns the newest configuration at or before `index`.
+    pub(super) fn at(&self, index: LogIndex) -> &IndexedConfiguration {
+        let after = self.history.partition_point(|known| known.index <= index);
+        &self.history[after.saturating_sub(1)]
     }
 }
 

@@ -42,17 +42,17 @@ impl Host {
         self.newest = Some(snapshot.clone());
         let publish = Publish { stage: None, meta: meta.clone(), keep_log };
         self.installing = Some(Box::new(meta));
-        self.write(false, None, Vec::new(), Some(Box::new(publish)));
+        self.write(None, None, Vec::new(), Some(Box::new(publish)));
     }
 
     pub(super) fn take_snapshot(&mut self) {
         let Some(last) = self.log.get(self.last_emitted).map(|entry| entry.position) else {
             return;
         };
-        let (at, members) = self.members.at(last.index);
+        let active = self.members.at(last.index);
         let settings = raft_core::Options::default().settings();
-        let mut meta = SnapshotMeta::empty(last, members.clone(), settings, 0);
-        meta.configuration_index = *at;
+        let mut meta = SnapshotMeta::empty(last, active.configuration.clone(), settings, 0);
+        meta.configuration_index = active.index;
 
         self.pending_snapshot = Some(meta.clone());
         self.effects.push_back(Effect::TakeSnapshot { id: last.index.0, meta: Box::new(meta) });
@@ -66,7 +66,7 @@ impl Host {
         // Ignore this snapshot if a newer one arrived from the leader in the meantime.
         if meta.index() > self.snapshot_index {
             self.snapshot_index = meta.index();
-            self.inbox.push_back(Arrival::Taken(snapshot_of(&meta)));
+            self.inbox.push_back(Arrival::SnapshotTaken(snapshot_of(&meta)));
         }
     }
 }

@@ -45,8 +45,10 @@ impl Raft for SoleVoter {
     }
 }
 
-/// Starts a fake single-voter node and fires its first election timeout.
-fn campaigning(variant: u8) -> Hosted {
+/// Starts a fake single-voter node and fires its first election timeout. The node appends its first
+/// entry after the index `append_after`, which reaches it as its variant.
+fn campaigning(append_after: LogIndex) -> Hosted {
+    let variant = u8::try_from(append_after.0).unwrap();
     let plan = swarm::plan("default", 0).unwrap();
     let image = DiskImage::default();
     let start = Start {
@@ -65,7 +67,7 @@ fn campaigning(variant: u8) -> Hosted {
 
     let mut host = Hosted::boot_as(&kind::<SoleVoter>(variant), &start, &Told::default()).unwrap();
     host.step(0, Input::Tick);
-    let due = host.deadline().expect("it waits for its election");
+    let due = host.deadline().expect("the node has no election timer");
     assert!(due >= plan.knobs.election_ns);
     host.step(due, Input::Tick);
     host
@@ -79,24 +81,26 @@ fn view(host: &Hosted) -> NodeView {
 
 #[test]
 fn a_sole_voter_is_reported_as_leader_once_its_writes_are_durable() {
-    let mut host = campaigning(0);
+    let mut host = campaigning(LogIndex::ZERO);
     for write in [1, 2] {
-        assert_eq!((view(&host).role, view(&host).commit), (Role::Candidate, LogIndex::ZERO));
+        assert_eq!(view(&host).role, Role::Candidate);
+        assert_eq!(view(&host).commit, LogIndex::ZERO);
         assert!(matches!(host.poll(), Some(Effect::Persist { ack, .. }) if ack == write));
-        assert!(host.poll().is_none(), "one write at a time, and nothing behind it");
+        assert!(host.poll().is_none(), "later work must wait for the write in flight");
 
         let answer = host.step(0, Input::Propose(Bytes::new())).answer;
         assert!(matches!(answer, Some(Answer::Refused { .. })), "{answer:?}");
         host.step(0, Input::Persisted(write));
     }
 
-    assert_eq!((view(&host).role, view(&host).commit), (Role::Leader, LogIndex(1)));
+    assert_eq!(view(&host).role, Role::Leader);
+    assert_eq!(view(&host).commit, LogIndex(1));
     assert!(matches!(host.poll(), Some(Effect::Apply { entries, .. }) if entries.len() == 1));
 }
 
 #[test]
-fn a_core_that_leaves_a_hole_in_its_log_is_a_finding() {
-    let mut host = campaigning(3);
+fn a_core_that_leaves_a_hole_in_its_log_is_halted() {
+    let mut host = campaigning(LogIndex(3));
     assert!(matches!(host.poll(), Some(Effect::Persist { .. })));
 
     host.step(0, Input::Persisted(1));

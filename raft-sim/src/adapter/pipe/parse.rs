@@ -90,10 +90,15 @@ pub(super) fn position(fields: &mut Fields) -> Parsed<LogPosition> {
 fn entry(fields: &mut Fields) -> Parsed<Entry> {
     let position = position(fields)?;
     let outgoing = fields.optional("outgoing", nodes)?.unwrap_or_default();
-    Ok(match (fields.optional("command", bytes)?, fields.optional("voters", nodes)?) {
-        (Some(command), _) => Entry::command(position, command),
-        (_, Some(voters)) => Entry::configuration(position, &voters, &outgoing),
-        _ => Entry::noop(position),
+    let command = fields.optional("command", bytes)?;
+    let voters = fields.optional("voters", nodes)?;
+
+    if let Some(command) = command {
+        return Ok(Entry::command(position, command));
+    }
+    Ok(match voters {
+        Some(voters) => Entry::configuration(position, &voters, &outgoing),
+        None => Entry::noop(position),
     })
 }
 
@@ -118,25 +123,33 @@ fn send(fields: &mut Fields) -> Parsed<Work> {
     Ok(Work::Send { to, message: Message::new(label, fields.get("body", text)?) })
 }
 
+fn save(fields: &mut Fields) -> Parsed<Save> {
+    let term = fields.optional("term", term)?;
+    let vote = fields.optional("vote", node)?;
+    let words = fields.optional("words", text)?.map(Bytes::from);
+
+    let entries = fields.optional("entries", |items| list(items, |item| object(item, entry)))?;
+    let log = match entries {
+        Some(entries) => Some((fields.get("after", index)?, entries)),
+        None => None,
+    };
+    Ok(Save { term, vote, words, log })
+}
+
+fn wait(fields: &mut Fields) -> Parsed<Wait> {
+    let duration = fields.get("for", Ok)?;
+    match duration.as_str() {
+        Some("election") => Ok(Wait::Election),
+        Some("heartbeat") => Ok(Wait::Heartbeat),
+        _ => uint64(duration).map(Wait::For),
+    }
+}
+
 pub(super) fn work(fields: &mut Fields) -> Parsed<Work> {
     Ok(match &*fields.get("do", text)? {
-        "save" => Work::Save(Save {
-            term: fields.optional("term", term)?,
-            vote: fields.optional("vote", node)?,
-            words: fields.optional("words", text)?.map(Bytes::from),
-            log: match fields
-                .optional("entries", |entries| list(entries, |item| object(item, entry)))?
-            {
-                Some(entries) => Some((fields.get("after", index)?, entries)),
-                None => None,
-            },
-        }),
+        "save" => Work::Save(save(fields)?),
         "send" => send(fields)?,
-        "wait" => Work::Wait(match fields.get("for", Ok)? {
-            duration if duration == "election" => Wait::Election,
-            duration if duration == "heartbeat" => Wait::Heartbeat,
-            duration => Wait::For(uint64(duration)?),
-        }),
+        "wait" => Work::Wait(wait(fields)?),
         "read-ready" => Work::ReadReady {
             ticket: fields.get("ticket", uint64)?,
             index: fields.get("index", index)?,

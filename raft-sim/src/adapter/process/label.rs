@@ -54,24 +54,24 @@ impl MessageKind {
     /// Returns a human-readable name, or `other` for an unknown kind.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        match self.0 {
-            1 => "pre-vote",
-            2 => "pre-vote-reply",
-            3 => "request-vote",
-            4 => "vote-reply",
-            5 => "append",
-            6 => "heartbeat",
-            7 => "append-reply",
-            8 => "timeout-now",
-            9 => "transfer-refused",
-            10 => "snapshot",
-            11 => "install-meta",
-            12 => "read-index",
-            13 => "read-index-reply",
-            14 => "not-member",
-            15 => "talk",
-            16 => "call",
-            17 => "chunk",
+        match self {
+            Self::PRE_VOTE => "pre-vote",
+            Self::PRE_VOTE_REPLY => "pre-vote-reply",
+            Self::REQUEST_VOTE => "request-vote",
+            Self::VOTE_REPLY => "vote-reply",
+            Self::APPEND => "append",
+            Self::HEARTBEAT => "heartbeat",
+            Self::APPEND_REPLY => "append-reply",
+            Self::TIMEOUT_NOW => "timeout-now",
+            Self::TRANSFER_REFUSED => "transfer-refused",
+            Self::SNAPSHOT => "snapshot",
+            Self::INSTALL_META => "install-meta",
+            Self::READ_INDEX => "read-index",
+            Self::READ_INDEX_REPLY => "read-index-reply",
+            Self::NOT_MEMBER => "not-member",
+            Self::TALK => "talk",
+            Self::CALL => "call",
+            Self::CHUNK => "chunk",
             _ => "other",
         }
     }

@@ -109,7 +109,7 @@ fn marks_of(image: &DiskImage) -> Vec<(LogPosition, raft_core::Entry)> {
     let covered = image.snapshot.as_ref().map_or(LogIndex::ZERO, |snapshot| snapshot.index());
     let marks = image.entries.iter().filter(|entry| {
         let kind = EntryKind(entry.kind);
-        entry.position.index > covered && kind.is_mark() || kind == EntryKind::SKIP
+        (entry.position.index > covered && kind.is_mark()) || kind == EntryKind::SKIP
     });
     marks.map(|entry| (entry.position, content_of(entry.clone()))).collect()
 }

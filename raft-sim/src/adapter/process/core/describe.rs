@@ -83,7 +83,7 @@ pub(super) fn label_of(message: &Envelope) -> MessageLabel {
 
 /// Adds the main fields of `message` to the digest.
 pub(super) fn fold(message: &Envelope, digest: &mut Digest) {
-    digest.word(message.from.0 << 32 ^ message.to.0);
+    digest.word((message.from.0 << 32) ^ message.to.0);
     digest.word(message.term.0);
 
     let position = |digest: &mut Digest, at: LogPosition| {

@@ -207,23 +207,36 @@ mod tests {
         }
     }
 
+    /// Encodes the result of `promise` as a node of version 1 does for a receiver of `version`.
+    fn promise_for(version: u8) -> Letter {
+        let mut sender = wire::Peers::new(1);
+        sender.learn(NodeId(2), version);
+        Letter::new(envelope(promise()), Some(&mut sender))
+    }
+
     #[test]
     fn fields_that_an_older_version_lacks_are_lost_in_transit() {
-        let mut new = wire::Peers::new(1);
-        let mut old = wire::Peers::new(0);
-
-        new.learn(NodeId(2), 0);
-        let letter = Letter::new(envelope(promise()), Some(&mut new));
+        let letter = promise_for(0);
         assert_eq!(letter.wording(), Some(Wording { version: 0, sayable: true }));
-        assert_eq!(promised(&letter.clone().read(Some(&mut old)).unwrap()), 0);
         assert_eq!(promised(&letter.envelope), 99, "the sender's envelope is unchanged");
 
-        // Nothing is lost between two nodes of the newest version.
-        let mut peer = wire::Peers::new(1);
-        new.learn(NodeId(2), 1);
-        let letter = Letter::new(envelope(promise()), Some(&mut new));
-        assert_eq!(promised(&letter.clone().read(Some(&mut peer)).unwrap()), 99);
-        assert!(letter.read(Some(&mut old)).is_none(), "an older node refuses the frame");
+        let received = letter.read(Some(&mut wire::Peers::new(0))).unwrap();
+        assert_eq!(promised(&received), 0);
+    }
+
+    #[test]
+    fn no_field_is_lost_between_nodes_of_the_newest_version() {
+        let received = promise_for(1).read(Some(&mut wire::Peers::new(1))).unwrap();
+        assert_eq!(promised(&received), 99);
+    }
+
+    #[test]
+    fn an_older_node_rejects_a_frame_of_a_newer_version() {
+        assert!(promise_for(1).read(Some(&mut wire::Peers::new(0))).is_none());
+    }
+
+    #[test]
+    fn a_message_that_is_not_encoded_keeps_its_fields() {
         assert_eq!(promised(&Letter::new(envelope(promise()), None).envelope), 99);
     }
 

@@ -122,13 +122,13 @@ impl Core {
         };
 
         let peers = start.level.map(wire::Peers::new);
-        let spared = match node.options() {
-            _ if start.plan.admission == AdmissionPlan::default() => (0, 0),
+        let spared = if start.plan.admission == AdmissionPlan::default() {
+            (0, 0)
+        } else {
+            let options = node.options();
             // An empty queue accepts one proposal of any size.
-            options => (
-                u64::from(options.deferred_max),
-                options.deferred_bytes_max.max(options.entry_bytes_max),
-            ),
+            let bytes = options.deferred_bytes_max.max(options.entry_bytes_max);
+            (u64::from(options.deferred_max), bytes)
         };
         Ok(Self {
             node,
@@ -196,17 +196,44 @@ impl Core {
                 }
                 stepped
             }
-            Err(rejected) => Stepped {
-                answer: Some(Answer::Refused {
-                    why: rejected.name(),
-                    hint: if rejected == Rejected::NotLeader {
-                        self.node.leader_hint()
-                    } else {
-                        None
-                    },
-                }),
-                ..Stepped::default()
-            },
+            Err(rejected) => {
+                let hint =
+                    if rejected == Rejected::NotLeader { self.node.leader_hint() } else { None };
+                let answer = Answer::Refused { why: rejected.name(), hint };
+                Stepped { answer: Some(answer), ..Stepped::default() }
+            }
+        }
+    }
+
+    /// Returns the sizes and limits of the node's queues. `peers` is the node's current progress.
+    #[inline]
+    fn loads(&self, peers: &[PeerView]) -> Loads {
+        let options = self.node.options();
+        let queues = self.node.queues();
+        let (spare_entries, spare_bytes) = self.spared;
+        let inflight = peers.iter().map(|peer| peer.inflight).max().unwrap_or(0);
+
+        // A leader always appends its first entry of the term, so the log may exceed its limits by
+        // that entry.
+        let tail_entries_max = options.tail_entries_max.saturating_add(spare_entries + 1);
+        let tail_bytes_max =
+            options.tail_bytes_max.saturating_add(spare_bytes).saturating_add(Settings::BYTES_MAX);
+        // Each of the two queues accepts one proposal of any size when it is empty.
+        let deferred_bytes_max =
+            options.deferred_bytes_max.max(options.entry_bytes_max).saturating_mul(2);
+
+        Loads {
+            tail_entries: (queues.tail_entries, tail_entries_max),
+            tail_bytes: (queues.tail_bytes, tail_bytes_max),
+            persists: (queues.persists, u64::from(options.persist_inflight_max)),
+            reads: (queues.reads, u64::from(options.reads_max)),
+            applying: (queues.applying, options.apply_inflight_entries_max),
+            inflight: (inflight, u64::from(options.inflight_messages_max)),
+            outbox: (queues.outbox, OUTBOX_MAX),
+            proposals: (queues.proposals, options.proposals_max.saturating_add(spare_entries)),
+            deferred: (queues.buffered.max(queues.deferred), u64::from(options.deferred_max)),
+            deferred_bytes: (queues.deferred_bytes, deferred_bytes_max),
+            operations: (queues.operations, OPERATIONS_MAX),
         }
     }
 }
@@ -323,7 +350,8 @@ impl Process for Core {
 
     fn words(&mut self, ack: PersistAck) -> Option<Bytes> {
         let at = self.words.iter().position(|(write, _)| *write == ack)?;
-        Some(self.words.remove(at).1)
+        let (_, encoded) = self.words.remove(at);
+        Some(encoded)
     }
 
     fn origin(&self) -> Option<Origin> {
@@ -431,38 +459,8 @@ impl Process for Core {
 
     #[inline]
     fn view(&self, view: &mut NodeView) {
-        let node = &self.node;
-        let options = node.options();
-        view_of(node, view);
-
-        let queues = node.queues();
-        let (entries, bytes) = self.spared;
-        let inflight = view.peers.iter().map(|peer| peer.inflight).max().unwrap_or(0);
-        view.loads = Loads {
-            // A leader always appends its first entry of the term, so the log may exceed its limits
-            // by that entry.
-            tail_entries: (
-                queues.tail_entries,
-                options.tail_entries_max.saturating_add(entries + 1),
-            ),
-            tail_bytes: (
-                queues.tail_bytes,
-                options.tail_bytes_max.saturating_add(bytes).saturating_add(Settings::BYTES_MAX),
-            ),
-            persists: (queues.persists, u64::from(options.persist_inflight_max)),
-            reads: (queues.reads, u64::from(options.reads_max)),
-            applying: (queues.applying, options.apply_inflight_entries_max),
-            inflight: (inflight, u64::from(options.inflight_messages_max)),
-            outbox: (queues.outbox, OUTBOX_MAX),
-            proposals: (queues.proposals, options.proposals_max.saturating_add(entries)),
-            deferred: (queues.buffered.max(queues.deferred), u64::from(options.deferred_max)),
-            // Each of the two queues accepts one proposal of any size when it is empty.
-            deferred_bytes: (
-                queues.deferred_bytes,
-                options.deferred_bytes_max.max(options.entry_bytes_max).saturating_mul(2),
-            ),
-            operations: (queues.operations, OPERATIONS_MAX),
-        };
+        view_of(&self.node, view);
+        view.loads = self.loads(&view.peers);
     }
 
     fn log_from(&self, from: LogIndex, out: &mut Vec<EntryId>) {
