@@ -19,14 +19,30 @@ pub(super) struct View {
     pub(super) disk: Vec<Term>,
 }
 
+/// The node that has led a term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Leadership {
+    pub(super) term: Term,
+    pub(super) node: NodeId,
+}
+
+/// A committed entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Commit {
+    /// The entry's term.
+    pub(super) term: Term,
+    /// The term of the first node that committed the entry.
+    seen_in: Term,
+}
+
 /// The current view of each server, and everything that the cluster has decided so far.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Record {
     pub(super) views: Vec<View>,
     /// The leader of each term that had one, in ascending order of term.
-    pub(super) leaders: Vec<(Term, NodeId)>,
-    /// For each committed entry, its term and the term of the first node that committed it.
-    pub(super) committed: Vec<(Term, Term)>,
+    pub(super) leaders: Vec<Leadership>,
+    /// The committed entries, starting at index 1.
+    pub(super) committed: Vec<Commit>,
 }
 
 impl Record {
@@ -48,18 +64,18 @@ impl Record {
     }
 
     fn observe_election(&mut self, View { node, term, log, .. }: &View) -> Result<(), Violation> {
-        match self.leaders.binary_search_by_key(term, |(term, _)| *term) {
+        match self.leaders.binary_search_by_key(term, |leader| leader.term) {
             Ok(at) => {
-                let other = self.leaders[at].1;
+                let other = self.leaders[at].node;
                 let message = format!("{node} became leader of term {term}, which {other} has led");
                 return Err(Violation::new("election-safety", message));
             }
-            Err(at) => self.leaders.insert(at, (*term, *node)),
+            Err(at) => self.leaders.insert(at, Leadership { term: *term, node: *node }),
         }
 
-        for (at, (entry, committed_in)) in self.committed.iter().enumerate() {
+        for (at, Commit { term: entry, seen_in }) in self.committed.iter().enumerate() {
             // Delayed votes can elect a leader for an old term, which need not have later commits.
-            if committed_in <= term && log.get(at) != Some(entry) {
+            if seen_in <= term && log.get(at) != Some(entry) {
                 let index = at + 1;
                 let message = format!(
                     "{node} leads term {term} but lacks the committed entry {entry}/{index}"
@@ -73,9 +89,9 @@ impl Record {
     fn observe_commits(&mut self, view: &View) -> Result<(), Violation> {
         for (at, entry) in view.log.iter().take(view.commit).enumerate() {
             match self.committed.get(at) {
-                None => self.committed.push((*entry, view.term)),
-                Some((known, _)) if known == entry => {}
-                Some((known, _)) => {
+                None => self.committed.push(Commit { term: *entry, seen_in: view.term }),
+                Some(Commit { term: known, .. }) if known == entry => {}
+                Some(Commit { term: known, .. }) => {
                     let node = view.node;
                     let index = at + 1;
                     let message = format!(
@@ -109,8 +125,7 @@ impl Record {
             self.views.iter().flat_map(|peer| [(peer.node, &peer.log), (peer.node, &peer.disk)]);
         for (other, theirs) in logs {
             for ours in [&view.log, &view.disk] {
-                let from_the_end = ours.iter().zip(theirs).rev();
-                if from_the_end.skip_while(|(a, b)| a != b).any(|(a, b)| a != b) {
+                if differ_before_shared_entry(ours, theirs) {
                     let message = format!(
                         "the logs of {} and {other} share an entry but differ before it: {ours:?} \
                          and {theirs:?}",
@@ -124,10 +139,17 @@ impl Record {
     }
 }
 
+/// Returns whether two logs have the same term at one index, but different terms at an earlier one.
+fn differ_before_shared_entry(left: &[Term], right: &[Term]) -> bool {
+    let newest_first = left.iter().zip(right).rev();
+    newest_first.skip_while(|(a, b)| a != b).any(|(a, b)| a != b)
+}
+
 /// The numbered records, with the cached results of [`Record::observe`].
 #[derive(Debug, Default)]
 pub(super) struct Safety {
     pub(super) records: Numbered<Record>,
+    /// The number of the resulting record, by the numbers of a record and a view.
     observed: FixedMap<(u32, u32), u32>,
 }
 

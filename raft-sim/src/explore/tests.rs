@@ -7,7 +7,7 @@ use raft_core::{NodeId, Term};
 
 use super::{
     Bounds, End, Merge, Search, Violation,
-    safety::{Record, View},
+    safety::{Leadership, Record, View},
     world::State,
 };
 
@@ -30,16 +30,23 @@ fn records(search: &Search) -> &[Record] {
 fn a_sole_voter_has_the_states_that_can_be_counted_by_hand() {
     // The follower, and the leader with 0, 1 and 2 commands.
     let size = complete(Bounds { entries: 2, ..bounds(1, 1) }, Merge::Digest).size();
-    assert_eq!((size.states, size.transitions, size.depth, size.queued), (4, 3, 3, 0));
+    assert_eq!(size.states, 4);
+    assert_eq!(size.transitions, 3);
+    assert_eq!(size.depth, 3);
+    assert_eq!(size.queued, 0);
 }
 
 #[test]
 fn the_search_reaches_a_second_leader_that_keeps_or_replaces_the_first_entry() {
     let search = complete(bounds(3, 2), Merge::Digest);
-    let led_twice =
-        |record: &&Record| record.leaders == [(Term(1), NodeId(1)), (Term(2), NodeId(2))];
-    let logs: BTreeSet<Vec<u64>> = (records(&search).iter().filter(led_twice))
-        .map(|record| record.committed.iter().map(|(term, _)| term.0).collect())
+    let leaders = [
+        Leadership { term: Term(1), node: NodeId(1) },
+        Leadership { term: Term(2), node: NodeId(2) },
+    ];
+
+    let led_twice = records(&search).iter().filter(|record| record.leaders == leaders);
+    let logs: BTreeSet<Vec<u64>> = led_twice
+        .map(|record| record.committed.iter().map(|commit| commit.term.0).collect())
         .collect();
     assert_eq!(logs, BTreeSet::from([vec![], vec![1], vec![1, 2], vec![2]]));
 }
@@ -114,26 +121,40 @@ fn scripts_replay_to_the_state_that_the_search_reached() {
     }
 }
 
-/// Returns a view in which `log` is also on disk.
-fn view(node: u64, term: u64, leads: bool, commit: usize, log: &[u64]) -> View {
+/// Returns the view of a follower whose `log` is also on disk, and that has committed nothing.
+fn follower(node: u64, term: u64, log: &[u64]) -> View {
     let log: Vec<Term> = log.iter().copied().map(Term).collect();
-    View { node: NodeId(node), term: Term(term), leads, commit, disk: log.clone(), log }
+    View { node: NodeId(node), term: Term(term), leads: false, commit: 0, disk: log.clone(), log }
+}
+
+fn leader(node: u64, term: u64, log: &[u64]) -> View {
+    View { leads: true, ..follower(node, term, log) }
+}
+
+/// Returns the rule that `view` violates in a cluster of three. Node 1 leads term 1, has two
+/// entries, and has committed the first one, which node 2 also has.
+fn violated_rule(view: View) -> Option<String> {
+    let mut record = Record::new((1..=3).map(|id| follower(id, 0, &[])).collect());
+    record.observe(&follower(2, 1, &[1])).unwrap();
+    record.observe(&View { commit: 1, ..leader(1, 1, &[1, 1]) }).unwrap();
+
+    record.observe(&view).err().map(|violation| violation.rule)
+}
+
+#[test]
+fn a_new_leader_may_replace_an_uncommitted_entry() {
+    assert_eq!(violated_rule(View { commit: 1, ..leader(2, 2, &[1, 2]) }), None);
 }
 
 #[test]
 fn every_rule_fires() {
-    let broken_by = |last: View| {
-        let mut record = Record::new((1..=3).map(|id| view(id, 0, false, 0, &[])).collect());
-        for safe in [view(2, 1, false, 0, &[1]), view(1, 1, true, 1, &[1, 1])] {
-            record.observe(&safe).unwrap();
-        }
-        record.observe(&last).err().map(|violation| violation.rule).unwrap_or_default()
-    };
-
-    assert_eq!(broken_by(view(2, 2, true, 1, &[1, 2])), "");
-    assert_eq!(broken_by(view(2, 1, true, 0, &[1])), "election-safety");
-    assert_eq!(broken_by(view(3, 2, true, 0, &[2])), "leader-completeness");
-    assert_eq!(broken_by(view(3, 2, false, 1, &[2])), "committed-immutable");
-    assert_eq!(broken_by(view(1, 1, true, 2, &[1, 1])), "committed-durable");
-    assert_eq!(broken_by(view(3, 2, false, 0, &[2, 1])), "log-matching");
+    for (view, rule) in [
+        (leader(2, 1, &[1]), "election-safety"),
+        (leader(3, 2, &[2]), "leader-completeness"),
+        (View { commit: 1, ..follower(3, 2, &[2]) }, "committed-immutable"),
+        (View { commit: 2, ..leader(1, 1, &[1, 1]) }, "committed-durable"),
+        (follower(3, 2, &[2, 1]), "log-matching"),
+    ] {
+        assert_eq!(violated_rule(view).as_deref(), Some(rule));
+    }
 }

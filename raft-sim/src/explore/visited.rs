@@ -95,10 +95,11 @@ pub(super) struct Stored<'a> {
     pub(super) end: usize,
 }
 
-fn state_at(records: &[u8], offset: usize) -> (&[u8], &[u8]) {
+/// Returns the encoded state of the record at `offset`.
+fn state_at(records: &[u8], offset: usize) -> &[u8] {
     let mut rest = &records[offset..];
     let len = take(&mut rest);
-    rest.split_at(len)
+    &rest[..len]
 }
 
 impl Visited {
@@ -106,17 +107,20 @@ impl Visited {
     pub(super) fn insert(&mut self, state: &[u8], parent: usize) {
         let Self { records, offsets } = self;
         let hash = hash_of(state);
-        if offsets.find(hash, |offset| state_at(records, *offset).0 == state).is_none() {
-            offsets
-                .insert_unique(hash, records.len(), |offset| hash_of(state_at(records, *offset).0));
-            put(records, state.len());
-            records.extend_from_slice(state);
-            put(records, parent);
+        if offsets.find(hash, |offset| state_at(records, *offset) == state).is_some() {
+            return;
         }
+
+        offsets.insert_unique(hash, records.len(), |offset| hash_of(state_at(records, *offset)));
+        put(records, state.len());
+        records.extend_from_slice(state);
+        put(records, parent);
     }
 
     pub(super) fn get(&self, offset: usize) -> Stored<'_> {
-        let (state, mut rest) = state_at(&self.records, offset);
+        let mut record = &self.records[offset..];
+        let len = take(&mut record);
+        let (state, mut rest) = record.split_at(len);
         let parent = take(&mut rest);
         Stored { state, parent, end: self.records.len() - rest.len() }
     }

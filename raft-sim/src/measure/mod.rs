@@ -108,20 +108,22 @@ impl Measurement {
         let mut held = 0;
         let total = runs_per_point.saturating_mul(runs.len() as u64);
         pool::in_order_watched(jobs, Some(total), Arc::new(work), &mut |status| {
-            let (number, run, hangs) = match status {
+            let has_hung = matches!(status, RunStatus::Hung(..));
+            let (number, run) = match status {
                 RunStatus::Pending => return ControlFlow::Continue(()),
-                RunStatus::Done(number, run) => (number, run, false),
+                RunStatus::Done(number, run) => (number, run),
                 RunStatus::Hung(number, crash) => {
                     let guard::Crash { message, node, event, at_ns: at, .. } = crash;
                     let verdict = Verdict::Panic { message, node, event, at };
-                    (number, Run::without_samples(seed_of(number), verdict), true)
+                    (number, Run::without_samples(seed_of(number), verdict))
                 }
             };
 
+            // Each list counts as one more sample, so that the limit also bounds runs without any.
             held += run.samples.iter().map(|samples| samples.len() + 1).sum::<usize>();
             runs[point_of(number)].push(run);
             progress(number + 1);
-            if hangs || held > SAMPLES_MAX {
+            if has_hung || held > SAMPLES_MAX {
                 return ControlFlow::Break(StopReason::Enough);
             }
             ControlFlow::Continue(())

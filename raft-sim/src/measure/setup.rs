@@ -55,6 +55,15 @@ impl Base {
     }
 }
 
+/// The assignment of one kind of host, nodes or clients, to regions.
+#[derive(Clone, Copy)]
+pub(super) struct Placement<'a> {
+    /// The listed region of each host.
+    pub(super) regions: &'a [String],
+    /// The number of hosts that exist, which may differ from the number of listed regions.
+    pub(super) hosts: usize,
+}
+
 /// Everything that determines a run except its seed.
 #[derive(Debug)]
 pub(crate) struct Setup {
@@ -196,11 +205,14 @@ impl Setup {
         !self.base.lists("ops")
     }
 
-    /// Returns the listed regions and the number of the nodes, and then those of the clients.
-    pub(super) fn placements(&self) -> [(&[String], usize); 2] {
-        let plan = &self.plan.base;
-        let regions = &self.plan.extension.regions;
-        [(&regions.nodes, plan.nodes() as usize), (&regions.clients, plan.work.clients as usize)]
+    pub(super) fn node_placement(&self) -> Placement<'_> {
+        let hosts = self.plan.base.nodes() as usize;
+        Placement { regions: &self.plan.extension.regions.nodes, hosts }
+    }
+
+    pub(super) fn client_placement(&self) -> Placement<'_> {
+        let hosts = self.plan.base.work.clients as usize;
+        Placement { regions: &self.plan.extension.regions.clients, hosts }
     }
 
     /// Returns the schedule of the run with `seed`.
@@ -290,17 +302,17 @@ fn field(path: &str, ns: Ns) -> Setting {
 
 /// Converts a range such as `150-300ms` or `500ms-1s` to fields of the plan.
 fn election_range(given: &Setting) -> Result<[Setting; 2], CliError> {
-    let (min, width) = parse_range(given)?;
-    Ok([field("knobs.election_ns", min), field("knobs.election_jitter_ns", width)])
+    let TimeoutRange { min, max } = parse_range(given)?;
+    Ok([field("knobs.election_ns", min), field("knobs.election_jitter_ns", max - min)])
 }
 
 /// Converts a range of timeouts to the options of a script, with those that depend on it.
 fn election_options(given: &Setting) -> Result<Vec<Setting>, CliError> {
     const DEFAULT_HEARTBEAT_NS: Ns = quiet::ELECTION_NS / 3;
 
-    let (min, width) = parse_range(given)?;
-    let mut options =
-        vec![("election-min", min), ("election-max", min + width), ("check-quorum", min + width)];
+    let TimeoutRange { min, max } = parse_range(given)?;
+    let mut options = vec![("election-min", min), ("election-max", max), ("check-quorum", max)];
+    // Keep the default heartbeat interval only while it is at most 60 % of the minimum timeout.
     if DEFAULT_HEARTBEAT_NS > min / 5 * 3 {
         options.push(("heartbeat", min / 2));
     }
@@ -309,12 +321,19 @@ fn election_options(given: &Setting) -> Result<Vec<Setting>, CliError> {
     Ok(options.into_iter().map(setting).collect())
 }
 
-/// Returns the start and the width of a range of timeouts.
-fn parse_range(given: &Setting) -> Result<(Ns, Ns), CliError> {
+/// The limits of an election timeout, with `min <= max`.
+struct TimeoutRange {
+    min: Ns,
+    max: Ns,
+}
+
+/// Parses a range of timeouts. A minimum without a unit, as in `150-300ms`, has that of the maximum.
+fn parse_range(given: &Setting) -> Result<TimeoutRange, CliError> {
     let range = given.value.split_once('-').and_then(|(min, max)| {
         let unit = max.trim_start_matches(|c: char| !c.is_alphabetic());
         let min = duration(min).or_else(|| duration(&format!("{min}{unit}")))?;
-        Some((min, duration(max)?.checked_sub(min)?))
+        let max = duration(max)?;
+        (min <= max).then_some(TimeoutRange { min, max })
     });
     range.ok_or_else(|| bad_value(given, "a range of timeouts such as 150-300ms"))
 }

@@ -3,7 +3,7 @@
 use super::{
     Measurement,
     metric::Labels,
-    samples::{Sample, Samples, decimal},
+    samples::{STEPS, Sample, Samples, decimal},
 };
 use crate::{outcome::Verdict, story::words::printable};
 
@@ -26,6 +26,17 @@ fn statistics(samples: &Samples) -> [Option<Sample>; 7] {
         Some(percent) => samples.percentile(percent),
         None => samples.mean(),
     })
+}
+
+/// Returns the names of the statistics whose `values` are only lower bounds, separated by spaces.
+fn lower_bounds(values: &[Option<Sample>]) -> String {
+    let mut names = Vec::new();
+    for ((name, _), value) in STATISTICS.iter().zip(values) {
+        if value.is_some_and(|sample| sample.is_lower_bound) {
+            names.push(*name);
+        }
+    }
+    names.join(" ")
 }
 
 /// A CSV file whose first columns are the swept parameters.
@@ -74,9 +85,6 @@ impl Measurement {
                 let failed = runs.iter().filter(|run| run.has_failed()).count();
                 let counts = [runs.len(), failed, samples.all().len(), samples.unfinished()];
                 let values = statistics(&samples);
-                let bounds = names.iter().zip(values);
-                let bounds =
-                    bounds.filter(|(_, value)| value.is_some_and(|value| value.is_lower_bound));
 
                 let mut cells = vec![name.to_owned(), unit.to_owned()];
                 cells.extend(counts.map(|count| count.to_string()));
@@ -84,7 +92,7 @@ impl Measurement {
                     Some(sample) => decimal(sample.value, CSV_PLACES),
                     None => String::new(),
                 }));
-                cells.push(bounds.map(|(name, _)| *name).collect::<Vec<_>>().join(" "));
+                cells.push(lower_bounds(&values));
                 csv.row(point, &cells)?;
             }
         }
@@ -143,33 +151,48 @@ impl Measurement {
                 continue;
             }
 
-            let names = self.sweep.parameters.iter().map(|parameter| parameter.name.as_str());
-            let names =
-                names.chain(["samples", "unfinished"]).chain(STATISTICS.map(|(name, _)| name));
-            let mut rows = vec![names.map(str::to_owned).collect::<Vec<_>>()];
-            for (point, samples) in self.sweep.points.iter().zip(&all) {
-                let mut row = point.values.clone();
-                row.extend(
-                    [samples.all().len(), samples.unfinished()].map(|count| count.to_string()),
-                );
-                row.extend(
-                    statistics(samples).map(|value| value.map_or_else(|| "-".into(), rounded)),
-                );
-                rows.push(row);
-            }
-            text.push_str(&format!("{name}: {title} ({unit})\n{}\n", aligned(&rows)));
+            let table = aligned(&self.table_rows(&all));
+            text.push_str(&format!("{name}: {title} ({unit})\n{table}\n"));
         }
         text.trim_end().to_owned()
+    }
+
+    /// Returns the header of a table, followed by a row for the samples of each point.
+    fn table_rows(&self, all: &[Samples]) -> Vec<Vec<String>> {
+        let mut header: Vec<String> =
+            self.sweep.parameters.iter().map(|parameter| parameter.name.clone()).collect();
+        header.extend(["samples", "unfinished"].map(str::to_owned));
+        header.extend(STATISTICS.map(|(name, _)| name.to_owned()));
+
+        let mut rows = vec![header];
+        for (point, samples) in self.sweep.points.iter().zip(all) {
+            let mut row = point.values.clone();
+            row.push(samples.all().len().to_string());
+            row.push(samples.unfinished().to_string());
+            for value in statistics(samples) {
+                row.push(value.map_or_else(|| "-".to_owned(), rounded));
+            }
+            rows.push(row);
+        }
+        rows
     }
 }
 
 fn rounded(Sample { value, is_lower_bound }: Sample) -> String {
-    let places = if value < 100 * super::samples::STEPS { 2 } else { 0 };
+    let places = if value < 100 * STEPS { 2 } else { 0 };
     format!("{}{}", if is_lower_bound { "≥" } else { "" }, decimal(value, places))
 }
 
+/// Formats `rows` as lines with right-aligned columns.
 fn aligned(rows: &[Vec<String>]) -> String {
     let width = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
-    let cell = |(at, cell)| format!("  {cell:>0$}", width(at));
-    rows.iter().map(|row| row.iter().enumerate().map(cell).collect::<String>() + "\n").collect()
+
+    let mut text = String::new();
+    for row in rows {
+        for (at, cell) in row.iter().enumerate() {
+            text.push_str(&format!("  {cell:>width$}", width = width(at)));
+        }
+        text.push('\n');
+    }
+    text
 }

@@ -79,18 +79,19 @@ impl Measurement {
         let mut series = Vec::new();
         for (nth, (point, samples)) in self.sweep.points.iter().zip(all).enumerate() {
             let mut name = point.values.join(", ");
-            match (samples.all().len(), samples.unfinished()) {
-                (0, _) => name.push_str(" (no samples)"),
-                (_, 0) => {}
-                (total, open) => name.push_str(&format!(" ({open} of {total} unfinished)")),
+            let total = samples.all().len();
+            let unfinished = samples.unfinished();
+            if total == 0 {
+                name.push_str(" (no samples)");
+            } else if unfinished > 0 {
+                name.push_str(&format!(" ({unfinished} of {total} unfinished)"));
             }
 
             let line = curve(samples);
             // Each series has its markers at other heights, so that equal curves remain visible.
             let heights =
                 (0..4).map(|at| 25.0 * (f64::from(at) + (nth as f64 + 0.5) / all.len() as f64));
-            let at = |y: f64| line.iter().find(|step| step.1 >= y).map(|step| (step.0, y));
-            let markers = heights.filter_map(at).collect();
+            let markers = heights.filter_map(|height| crossing(&line, height)).collect();
             series.push(Series { name, markers, lines: vec![line], remarks: Vec::new() });
         }
 
@@ -132,6 +133,12 @@ fn add_bar(series: &mut Series, x: f64, samples: &Samples) {
     }
 }
 
+/// Returns the position at which the rising `curve` first reaches `height`.
+fn crossing(curve: &[Position], height: f64) -> Option<Position> {
+    let (x, _) = curve.iter().find(|(_, y)| *y >= height)?;
+    Some((*x, height))
+}
+
 fn number(sample: Sample) -> f64 {
     sample.value as f64 / STEPS as f64
 }
@@ -139,6 +146,7 @@ fn number(sample: Sample) -> f64 {
 /// Returns a scale that shows all samples between two percentiles.
 fn scale_for(all: &[Samples], low: usize, high: usize) -> Scale {
     let at = |percent| all.iter().filter_map(move |samples| samples.percentile(percent));
+    // The lower quartile of the medians, so that a few slow points do not hide the fast ones.
     let typical = at(50).collect::<Samples>().percentile(25);
     let value = |sample: Option<Sample>| sample.map_or(0.0, number);
     Scale::fitting(value(at(low).min()), value(typical), value(at(high).max()))

@@ -32,13 +32,16 @@ type AnswerOf = Answer<Reply, Found>;
 /// Spreads consecutive operation ids over all bits (Fibonacci hashing).
 const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
+/// The time for which a client retries a request, in election timeouts.
+const REQUEST_ELECTIONS: u64 = 16;
+
 /// The purpose of a request, which determines how its result is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
     /// A workload read, with its caller's number.
     Read(u64),
-    /// A watch's id, and the caller's number if the watch also serves a workload read.
-    Watch(u64, Option<u64>),
+    /// The initial query of a watch. It has a `caller` if it also serves a workload read.
+    Watch { id: u64, caller: Option<u64> },
     /// A workload write, with its caller's number.
     Write(u64),
     /// A lock command, for which no caller waits.
@@ -119,7 +122,7 @@ impl Clients {
         self.clients.retain(|client| !client.ended || client.driver.deadline().is_some());
         if self.clients.last().is_none_or(|client| client.ended) {
             self.clients_created += 1;
-            let nonce = u128::from(self.seed) << 64 | u128::from(self.clients_created);
+            let nonce = (u128::from(self.seed) << 64) | u128::from(self.clients_created);
             // With this TTL, an outage of a few election timeouts expires only some sessions.
             let ttl_ns = self.election_ns.saturating_mul(4);
             let driver = SessionClient::new(
@@ -149,7 +152,7 @@ impl Clients {
         };
 
         let choice = op.wrapping_mul(GOLDEN_RATIO) >> 32;
-        let until = now.plus(self.election_ns.saturating_mul(16));
+        let until = now.plus(self.election_ns.saturating_mul(REQUEST_ELECTIONS));
         // A retry must not repeat the extra action, which might close another session.
         if self.seen_ops.insert(op) {
             self.run_extra_action(now, choice >> 8, until);
@@ -199,7 +202,7 @@ impl Clients {
         let key = query.key();
 
         let client = &mut self.clients[at];
-        let number = client.driver.watch(Purpose::Watch(id, caller), query, until);
+        let number = client.driver.watch(Purpose::Watch { id, caller }, query, until);
         self.watched.insert(WatchName(client.number, number), Watch { id, key, armed: false });
     }
 
@@ -314,7 +317,9 @@ impl Clients {
                 }
                 // A skipped command has not written the key.
                 let skipped = matches!(result, Ok(Answer::Written(Response::Skipped)));
-                client.registered |= caller == Purpose::Register && result.is_ok() && !skipped;
+                if caller == Purpose::Register && result.is_ok() && !skipped {
+                    client.registered = true;
+                }
                 self.on_done(number, caller, result);
             }
             SessionAction::Fired { watch, fired } => self.on_fired(WatchName(number, watch), fired),
@@ -341,27 +346,29 @@ impl Clients {
             _ => {}
         }
 
-        let (caller, read) = match purpose {
-            Purpose::Read(caller) => (caller, true),
-            Purpose::Write(caller) => (caller, false),
-            Purpose::Watch(id, caller) => {
-                self.watch_answered(client, id, &result);
-                let Some(caller) = caller else { return };
-                (caller, true)
+        match purpose {
+            Purpose::Read(caller) | Purpose::Write(caller) => {
+                let read = matches!(purpose, Purpose::Read(_));
+                self.report(News::Answered(Answered { caller, read, how: outcome(result) }));
             }
-            Purpose::Lock | Purpose::Register => return,
+            Purpose::Watch { id, caller } => {
+                self.activate_watch(client, id, &result);
+                if let Some(caller) = caller {
+                    let how = outcome(result);
+                    self.report(News::Answered(Answered { caller, read: true, how }));
+                }
+            }
             Purpose::CheckKey(session) => {
                 if let Ok(Answer::Read { answer: Found::Member(false), index }) = result {
                     self.report(News::Missing { session, index });
                 }
-                return;
             }
-        };
-        self.report(News::Answered(Answered { caller, read, how: outcome(result) }));
+            Purpose::Lock | Purpose::Register => {}
+        }
     }
 
     /// Activates a watch if its initial query succeeded, and otherwise drops the watch.
-    fn watch_answered(&mut self, client: u64, id: u64, result: &Result<AnswerOf, Failure>) {
+    fn activate_watch(&mut self, client: u64, id: u64, result: &Result<AnswerOf, Failure>) {
         let mut watches =
             self.watched.range_mut(WatchName(client, 0)..=WatchName(client, u64::MAX));
         let Some((&name, watched)) = watches.find(|(_, watched)| watched.id == id) else { return };

@@ -14,11 +14,24 @@ use crate::subject::{About, Details, Topic};
 /// A rule that was checked, and the details of the violation if there was one.
 pub(crate) type Finding = (Rule, Option<Details>);
 
+/// The digest of the replicated state at one index, and the first node that reported it.
+#[derive(Clone, Copy, Debug)]
+struct ReportedState {
+    digest: u64,
+    node: NodeId,
+}
+
+#[derive(Debug)]
+struct ActiveWatch {
+    key: Bytes,
+    /// The index of the state that the watch initially read.
+    since: LogIndex,
+}
+
 /// The checker's state for one run.
 #[derive(Debug, Default)]
 pub(crate) struct Judge {
-    /// For each applied index, the first state digest reported and the node that reported it.
-    states: BTreeMap<LogIndex, (u64, NodeId)>,
+    states: BTreeMap<LogIndex, ReportedState>,
     /// Each change of a key, with the index of its entry.
     changes: BTreeSet<(Bytes, LogIndex)>,
     /// The indexes of the entries that set the session limits.
@@ -29,8 +42,7 @@ pub(crate) struct Judge {
     opened: BTreeMap<SessionId, NodeId>,
     /// The sessions that their clients have given up or lost in a crash.
     abandoned: BTreeSet<SessionId>,
-    /// For each active watch, its key and the index of the state that it initially read.
-    watches: BTreeMap<(NodeId, WatchName), (Bytes, LogIndex)>,
+    watches: BTreeMap<(NodeId, WatchName), ActiveWatch>,
     session_model: SessionModel,
 }
 
@@ -80,27 +92,36 @@ impl Judge {
                 return vec![(Rule::EphemeralKeys, (!has_ended).then(details))];
             }
             News::Armed { watch, key, since } => {
-                self.watches.insert((node, watch), (key, since));
+                self.watches.insert((node, watch), ActiveWatch { key, since });
             }
             News::Disarmed(watch) => {
                 self.watches.remove(&(node, watch));
             }
-            News::Fired { watch, changed_at } => {
-                let Some((key, since)) = self.watches.remove(&(node, watch)) else {
-                    return Vec::new();
-                };
-                let Some(index) = changed_at else { return vec![(Rule::Watches, None)] };
-                let is_valid = index > since && self.changes.contains(&(key, index));
-                let details = || {
-                    format!("a watch since {since} fires for {index}, which changed nothing")
-                        .about(&[&since, &index])
-                };
-                return vec![(Rule::Watches, (!is_valid).then(details))];
-            }
+            News::Fired { watch, changed_at } => return self.on_fired(node, watch, changed_at),
             News::Broken { rule, how } => return vec![(rule, Some(Details::quote(how)))],
             News::Answered(_) | News::Met(_) | News::Did(Deed::Ran { .. }) => {}
         }
         Vec::new()
+    }
+
+    /// Ends a watch, and checks that its key has changed at `changed_at` if the event claims that.
+    fn on_fired(
+        &mut self,
+        node: NodeId,
+        watch: WatchName,
+        changed_at: Option<LogIndex>,
+    ) -> Vec<Finding> {
+        let Some(ActiveWatch { key, since }) = self.watches.remove(&(node, watch)) else {
+            return Vec::new();
+        };
+        let Some(index) = changed_at else { return vec![(Rule::Watches, None)] };
+
+        let is_valid = index > since && self.changes.contains(&(key, index));
+        let details = || {
+            format!("a watch since {since} fires for {index}, which changed nothing")
+                .about(&[&since, &index])
+        };
+        vec![(Rule::Watches, (!is_valid).then(details))]
     }
 
     fn has_ended_by(&self, session: SessionId, index: LogIndex) -> bool {
@@ -114,7 +135,8 @@ impl Judge {
         digest: u64,
         owners: &[SessionId],
     ) -> Vec<Finding> {
-        let (known, first) = *self.states.entry(index).or_insert((digest, node));
+        let ReportedState { digest: known, node: first } =
+            *self.states.entry(index).or_insert(ReportedState { digest, node });
         let difference = (known != digest).then(|| {
             let text =
                 format!("the state of {node} at {index} is another one than that of {first}");
@@ -158,9 +180,11 @@ impl Judge {
         &self,
         is_checked: impl Fn(NodeId) -> bool,
     ) -> Option<(Rule, Details)> {
-        for ((node, _), (key, since)) in
-            self.watches.iter().filter(|((node, _), _)| is_checked(*node))
-        {
+        for ((node, _), ActiveWatch { key, since }) in &self.watches {
+            if !is_checked(*node) {
+                continue;
+            }
+
             let later = (key.clone(), since.next())..=(key.clone(), LogIndex(u64::MAX));
             if let Some((_, index)) = self.changes.range(later).next() {
                 let details = format!("{node} has a watch since {since} that {index} did not fire")
@@ -194,6 +218,18 @@ mod tests {
             .collect()
     }
 
+    fn unmet_rule(checker: &Judge) -> Option<Rule> {
+        checker.unmet_obligation(|_| true).map(|(rule, _)| rule)
+    }
+
+    fn ended(index: u64) -> News {
+        News::Did(Deed::Ended { session: SESSION, index: LogIndex(index) })
+    }
+
+    fn fired(index: u64) -> News {
+        News::Fired { watch: WATCH, changed_at: Some(LogIndex(index)) }
+    }
+
     fn changed(index: u64) -> News {
         News::Did(Deed::Changed { key: Bytes::from_static(b"x"), index: LogIndex(index) })
     }
@@ -212,39 +248,56 @@ mod tests {
     }
 
     #[test]
-    fn sessions_end_once_and_take_their_keys_along() {
+    fn the_session_of_a_crashed_client_must_end() {
         let mut checker = Judge::default();
-        let ended = |index| News::Did(Deed::Ended { session: SESSION, index: LogIndex(index) });
+        checker.observe(NODE, News::Opened(SESSION));
+        checker.crashed(NODE);
+        assert_eq!(unmet_rule(&checker), Some(Rule::Sessions));
+
+        assert_eq!(broken(&mut checker, 1, ended(5)), []);
+        assert_eq!(unmet_rule(&checker), None);
+    }
+
+    #[test]
+    fn a_session_ends_at_the_same_index_on_all_nodes() {
+        let mut checker = Judge::default();
+        checker.observe(NODE, ended(5));
+        assert_eq!(broken(&mut checker, 2, ended(6)), [Rule::Sessions]);
+    }
+
+    #[test]
+    fn an_ephemeral_key_exists_exactly_until_its_session_ends() {
+        let mut checker = Judge::default();
         let missing = |index| News::Missing { session: SESSION, index: LogIndex(index) };
         assert_eq!(broken(&mut checker, 1, missing(4)), [Rule::EphemeralKeys]);
 
-        checker.observe(NODE, News::Opened(SESSION));
-        checker.crashed(NODE);
-        assert_eq!(checker.unmet_obligation(|_| true).unwrap().0, Rule::Sessions);
-
-        assert_eq!(broken(&mut checker, 1, ended(5)), []);
-        assert_eq!(checker.unmet_obligation(|_| true), None);
+        checker.observe(NODE, ended(5));
         assert_eq!(broken(&mut checker, 1, missing(5)), []);
-        assert_eq!(broken(&mut checker, 2, ended(6)), [Rule::Sessions]);
 
         let kept = News::State { index: LogIndex(6), digest: 1, owners: vec![SESSION] };
         assert_eq!(broken(&mut checker, 1, kept), [Rule::EphemeralKeys]);
     }
 
     #[test]
-    fn a_watch_fires_for_a_later_change_and_is_not_forgotten() {
+    fn a_watch_must_fire_after_a_later_change() {
         let mut checker = Judge::default();
         checker.observe(NODE, changed(4));
         checker.observe(NODE, armed(4));
-        assert_eq!(checker.unmet_obligation(|_| true), None, "the watch has read that change");
+        assert_eq!(unmet_rule(&checker), None, "the watch has read that change");
 
         checker.observe(NODE, changed(6));
-        assert_eq!(checker.unmet_obligation(|_| true).unwrap().0, Rule::Watches);
+        assert_eq!(unmet_rule(&checker), Some(Rule::Watches));
         assert_eq!(checker.unmet_obligation(|_| false), None);
 
-        let fired = |at| News::Fired { watch: WATCH, changed_at: Some(LogIndex(at)) };
         assert_eq!(broken(&mut checker, 1, fired(6)), []);
-        assert_eq!(checker.unmet_obligation(|_| true), None);
+        assert_eq!(unmet_rule(&checker), None);
+    }
+
+    #[test]
+    fn a_watch_may_fire_only_for_a_later_change() {
+        let mut checker = Judge::default();
+        checker.observe(NODE, changed(4));
+        checker.observe(NODE, changed(6));
 
         for (at, is_valid) in [(6, true), (4, false), (7, false)] {
             checker.observe(NODE, armed(4));

@@ -1,4 +1,5 @@
-//! Predicts which commands every state machine executes, because only those can make all fail.
+//! Predicts which commands every state machine executes, because only such a command can make all
+//! state machines fail.
 //!
 //! A duplicate write, or a write whose session has ended, never reaches the state machine. The
 //! prediction is conservative: a predicted command always runs, but others may run too.
@@ -51,10 +52,15 @@ impl SessionModel {
 
         self.last_index = index;
         self.clock = self.clock.max(stamp);
-        self.read(index, &mut Reader::new(payload)).unwrap_or(false)
+        self.apply_payload(index, &mut Reader::new(payload)).unwrap_or(false)
     }
 
-    fn read(&mut self, index: LogIndex, from: &mut Reader<'_>) -> Result<bool, CursorError> {
+    /// Updates the sessions for one entry, and returns whether its command is certain to run.
+    fn apply_payload(
+        &mut self,
+        index: LogIndex,
+        from: &mut Reader<'_>,
+    ) -> Result<bool, CursorError> {
         match from.tag()? {
             RUN => return Ok(true),
             IN_SESSION => {
@@ -104,6 +110,7 @@ mod tests {
     #[test]
     fn only_the_first_copy_of_a_write_in_a_live_session_runs() {
         let mut model = SessionModel::default();
+        // After `IN_SESSION` follow the session, the serial number and the acknowledged serial number.
         let mut runs = |index, stamp, payload: &[u8]| {
             model.record_entry(LogIndex(index), stamp, &Bytes::copy_from_slice(payload))
         };
@@ -113,14 +120,14 @@ mod tests {
         assert!(!runs(2, 0, &[IN_SESSION, 3, 1, 0]), "there is no such session");
         assert!(!runs(3, 0, &[OPEN]));
         assert!(runs(4, 0, &[IN_SESSION, 3, 1, 0]));
-        assert!(!runs(4, 0, &[IN_SESSION, 3, 2, 0]), "it was seen");
-        assert!(!runs(5, 0, &[IN_SESSION, 3, 1, 0]), "a copy");
-        assert!(!runs(6, 0, &[IN_SESSION, 3, 10, 1]), "beyond the window, perhaps");
+        assert!(!runs(4, 0, &[IN_SESSION, 3, 2, 0]), "the index was already recorded");
+        assert!(!runs(5, 0, &[IN_SESSION, 3, 1, 0]), "the write is a duplicate");
+        assert!(!runs(6, 0, &[IN_SESSION, 3, 10, 1]), "the write may be beyond the window");
 
         assert!(!runs(7, second - 1, &[KEEP_ALIVE, 3, 11]));
-        assert!(!runs(8, second, &[IN_SESSION, 3, 11, 10]), "acknowledged");
+        assert!(!runs(8, second, &[IN_SESSION, 3, 11, 10]), "the write was acknowledged");
         assert!(runs(9, 2 * second - 1, &[IN_SESSION, 3, 12, 11]));
-        assert!(!runs(10, 3 * second, &[IN_SESSION, 3, 13, 12]), "over, perhaps");
+        assert!(!runs(10, 3 * second, &[IN_SESSION, 3, 13, 12]), "the session may have expired");
 
         assert!(!runs(11, 3 * second, &[OPEN]));
         assert!(!runs(12, 3 * second, &[CLOSE, 11]));

@@ -24,15 +24,16 @@ pub(super) const READS_MAX: usize = 256;
 
 impl Naive {
     pub(super) fn on_read(&mut self) -> Answer {
-        self.on_leader_read(LogIndex::ZERO, false)
+        self.on_leader_read(LogIndex::ZERO, Level::Linearizable)
     }
 
     /// Starts a read at the requested level. A read through the log is served like an ordinary
     /// linearizable read.
     pub(super) fn on_read_with(&mut self, wanted: Wanted) -> Answer {
         match wanted.level {
-            Level::Linearizable | Level::ThroughLog => self.on_leader_read(wanted.least, false),
-            Level::Lease => self.on_leader_read(wanted.least, true),
+            Level::Linearizable | Level::ThroughLog | Level::Lease => {
+                self.on_leader_read(wanted.least, wanted.level)
+            }
             Level::Local if self.applied < wanted.least => {
                 Answer::Refused { why: "behind", hint: self.leader }
             }
@@ -47,7 +48,7 @@ impl Naive {
         }
     }
 
-    fn on_leader_read(&mut self, min_index: LogIndex, lease: bool) -> Answer {
+    fn on_leader_read(&mut self, min_index: LogIndex, level: Level) -> Answer {
         if self.role != Role::Leader {
             return Answer::Refused { why: "not-leader", hint: self.leader };
         }
@@ -55,21 +56,24 @@ impl Naive {
             return Answer::Refused { why: "queue-full", hint: Some(self.id) };
         }
 
-        // A new leader does not know the true commit index until it commits an entry of its own
-        // term. The index of that entry is a safe upper bound.
-        let floor = if self.has(Bug::ReadBeforeOwnTerm) { LogIndex::ZERO } else { self.term_start };
-        if lease && !self.has_lease() {
+        let is_lease_read = level == Level::Lease;
+        if is_lease_read && !self.has_lease() {
             return Answer::Refused { why: "no-lease", hint: Some(self.id) };
         }
 
-        if !lease && !self.round_due {
+        if !is_lease_read && !self.round_due {
             self.read_round += 1;
             self.round_due = true;
         }
-        self.next_read += 1;
-        let index = self.commit.max(floor).max(min_index);
         // Round 0 always counts as confirmed, so a lease read needs no heartbeats.
-        let round = if lease { 0 } else { self.read_round };
+        let round = if is_lease_read { 0 } else { self.read_round };
+
+        // A new leader does not know the true commit index until it commits an entry of its own
+        // term. The index of that entry is a safe upper bound.
+        let floor = if self.has(Bug::ReadBeforeOwnTerm) { LogIndex::ZERO } else { self.term_start };
+        let index = self.commit.max(floor).max(min_index);
+
+        self.next_read += 1;
         self.reads.push(PendingRead { ticket: self.next_read, index, round });
         Answer::Accepted(self.next_read)
     }

@@ -302,15 +302,20 @@ impl Naive {
             peer.probe_sent = false;
             peer.refused = true;
             if self.has(Bug::LeaderTruncates) && upto >= self.commit && upto < last {
-                self.truncate_log(upto.next());
-                for peer in &mut self.peers {
-                    peer.next = peer.next.min(upto.next());
-                    peer.matched = peer.matched.min(upto);
-                    peer.inflight.clear();
-                }
+                self.truncate_leader_log_after(upto);
             }
         }
         self.mark(Changed::PEERS);
+    }
+
+    /// Implements [`Bug::LeaderTruncates`].
+    fn truncate_leader_log_after(&mut self, last_kept: LogIndex) {
+        self.truncate_log(last_kept.next());
+        for peer in &mut self.peers {
+            peer.next = peer.next.min(last_kept.next());
+            peer.matched = peer.matched.min(last_kept);
+            peer.inflight.clear();
+        }
     }
 
     /// Raises the commit index to the highest entry of the current term that is durable on a
