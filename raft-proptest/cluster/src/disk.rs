@@ -311,7 +311,7 @@ impl Disk {
 
         let base = self.base().index;
         let marks = self.log.iter().filter(|(at, entry)| {
-            at.index > base && entry.kind.is_mark() || entry.kind == EntryKind::SKIP
+            (at.index > base && entry.kind.is_mark()) || entry.kind == EntryKind::SKIP
         });
         let last_stub =
             self.log.iter().rfind(|(_, entry)| entry.kind.is_stub() && entry.kind.is_known(1));

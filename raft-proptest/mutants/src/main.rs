@@ -77,20 +77,7 @@ fn target() -> PathBuf {
 fn run(args: &Args) -> Result<bool, String> {
     let list = List::read(&args.list)?;
     list.check(root())?;
-
-    let is_named = |mutant: &Mutant, name: &String| *name == mutant.area || *name == mutant.id;
-    if let Some(name) =
-        args.only.iter().find(|name| !list.mutants.iter().any(|mutant| is_named(mutant, name)))
-    {
-        return Err(format!("`{name}` is neither an area nor a mutant in {}", args.list.display()));
-    }
-    let selected: Vec<&Mutant> = list
-        .mutants
-        .iter()
-        .filter(|mutant| {
-            args.only.is_empty() || args.only.iter().any(|name| is_named(mutant, name))
-        })
-        .collect();
+    let selected = select(args, &list)?;
 
     let mut state = State::read(&args.state)?;
     if !args.report {
@@ -109,6 +96,22 @@ fn run(args: &Args) -> Result<bool, String> {
     Ok(!results.iter().any(|(mutant, record)| report::is_unexplained(mutant, *record)))
 }
 
+/// Returns the mutants that `--only` names, or all mutants without that option.
+fn select<'a>(args: &Args, list: &'a List) -> Result<Vec<&'a Mutant>, String> {
+    let is_named = |mutant: &Mutant, name: &String| *name == mutant.area || *name == mutant.id;
+    for name in &args.only {
+        if !list.mutants.iter().any(|mutant| is_named(mutant, name)) {
+            let path = args.list.display();
+            return Err(format!("`{name}` is neither an area nor a mutant in {path}"));
+        }
+    }
+
+    let is_selected = |mutant: &&Mutant| {
+        args.only.is_empty() || args.only.iter().any(|name| is_named(mutant, name))
+    };
+    Ok(list.mutants.iter().filter(is_selected).collect())
+}
+
 fn test_mutants(
     args: &Args,
     list: &List,
@@ -116,8 +119,8 @@ fn test_mutants(
     state: &mut State,
 ) -> Result<(), String> {
     let is_due = |mutant: &&Mutant| {
-        let record = state.record_of(mutant, root());
-        record.is_none_or(|record| args.again || args.retry && record.outcome == Outcome::Survived)
+        let Some(record) = state.record_of(mutant, root()) else { return true };
+        args.again || (args.retry && record.outcome == Outcome::Survived)
     };
     let due: Vec<&Mutant> = selected.iter().copied().filter(is_due).collect();
     if due.is_empty() {

@@ -148,12 +148,11 @@ impl State {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_record_is_valid_only_for_its_source_and_a_torn_line_is_dropped() {
-        let directory = tempfile::tempdir().unwrap();
-        let root = directory.path();
-        fs::write(root.join("a.rs"), "a < b").expect("written");
-        let mutant = Mutant {
+    const SOURCE: &str = "a < b";
+    const STATE_FILE: &str = "state/known.jsonl";
+
+    fn mutant() -> Mutant {
+        Mutant {
             id: "m".into(),
             area: "election".into(),
             file: "a.rs".into(),
@@ -161,27 +160,50 @@ mod tests {
             replacement: "<=".into(),
             breaks: "A rule.".into(),
             survives: None,
-        };
+        }
+    }
 
-        let path = root.join("state/known.jsonl");
-        let mut state = State::read(&path).expect("nothing yet");
-        assert!(state.record_of(&mutant, root).is_none());
+    /// Writes the mutant's source file below `root`, and records that a script kills the mutant.
+    fn state_with_record(root: &Path) -> State {
+        fs::write(root.join("a.rs"), SOURCE).unwrap();
+        let mut state = State::read(&root.join(STATE_FILE)).unwrap();
+        assert!(state.record_of(&mutant(), root).is_none());
 
         let by = vec!["election/x".to_owned()];
-        state.add(Record::new(&mutant, "a < b", Outcome::KilledByScripts, by)).expect("added");
-        let text = list::read(&path).expect("there");
-        fs::write(&path, format!("{text}{{\"id\":\"half")).expect("written");
+        state.add(Record::new(&mutant(), SOURCE, Outcome::KilledByScripts, by)).unwrap();
+        state
+    }
 
-        let state = State::read(&path).expect("read");
-        assert_eq!(
-            state.record_of(&mutant, root).map(|r| r.outcome),
-            Some(Outcome::KilledByScripts)
-        );
-        assert_eq!(list::read(&path).expect("there"), text, "the half line is gone");
+    #[test]
+    fn a_torn_last_line_is_dropped() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        state_with_record(root);
 
-        let other = Mutant { replacement: "==".into(), ..mutant.clone() };
-        assert!(state.record_of(&other, root).is_none(), "another change");
-        fs::write(root.join("a.rs"), "a < b ").expect("written");
-        assert!(state.record_of(&mutant, root).is_none(), "another source");
+        let path = root.join(STATE_FILE);
+        let intact = list::read(&path).unwrap();
+        fs::write(&path, format!("{intact}{{\"id\":\"half")).unwrap();
+
+        let state = State::read(&path).unwrap();
+        assert_eq!(state.record_of(&mutant(), root).unwrap().outcome, Outcome::KilledByScripts);
+        assert_eq!(list::read(&path).unwrap(), intact);
+    }
+
+    #[test]
+    fn a_record_is_invalid_for_another_replacement() {
+        let directory = tempfile::tempdir().unwrap();
+        let state = state_with_record(directory.path());
+
+        let changed = Mutant { replacement: "==".into(), ..mutant() };
+        assert!(state.record_of(&changed, directory.path()).is_none());
+    }
+
+    #[test]
+    fn a_record_is_invalid_after_its_source_file_changes() {
+        let directory = tempfile::tempdir().unwrap();
+        let state = state_with_record(directory.path());
+
+        fs::write(directory.path().join("a.rs"), "a < b ").unwrap();
+        assert!(state.record_of(&mutant(), directory.path()).is_none());
     }
 }

@@ -22,13 +22,20 @@ struct Commit {
     seen_in: Term,
 }
 
+/// One boot of a node that has led a term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Leader {
+    id: u64,
+    boot: u64,
+}
+
 /// The record of everything that the cluster has decided.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Safety {
     /// The ids of the invariants that a script violates on purpose.
     pub(crate) ignored: BTreeSet<String>,
-    /// The node and boot that led each term.
-    leaders: BTreeMap<Term, (u64, u64)>,
+    leaders: BTreeMap<Term, Leader>,
+    /// The vote on each server's disk, by server id and term.
     durable_votes: BTreeMap<(u64, Term), NodeId>,
     committed: BTreeMap<LogIndex, Commit>,
     applied: BTreeMap<LogIndex, (LogPosition, Entry)>,
@@ -76,9 +83,10 @@ impl Safety {
 
     fn observe_leader(&mut self, state: &NodeState, node: &Node) -> Result<(), String> {
         let NodeState { id, boot, term, .. } = *state;
-        match self.leaders.insert(term, (id, boot)) {
-            Some(known) if known == (id, boot) => return Ok(()),
-            Some((other, _)) => {
+        let leader = Leader { id, boot };
+        match self.leaders.insert(term, leader) {
+            Some(known) if known == leader => return Ok(()),
+            Some(Leader { id: other, .. }) => {
                 return Err(format!(
                     "inv:election-safety: n{id} became leader of term {term}, which n{other} had \
                      already led"
@@ -130,11 +138,12 @@ impl Safety {
             Output::Send(envelope) => check_backed_by_disk(server, envelope),
             Output::Apply(apply) => self.check_apply(server, apply),
             Output::TakeSnapshot { meta, .. } => {
-                self.check_snapshot(server, meta, meta.index() == server.requests.emitted)
+                let follows_applies = meta.index() == server.requests.emitted;
+                self.check_snapshot(server, meta, follows_applies)
             }
             Output::InstallSnapshot(meta) => {
-                let verdict =
-                    self.check_snapshot(server, meta, meta.index() >= server.requests.emitted);
+                let follows_applies = meta.index() >= server.requests.emitted;
+                let verdict = self.check_snapshot(server, meta, follows_applies);
                 server.requests.emitted = meta.index();
                 verdict
             }
@@ -163,7 +172,8 @@ impl Safety {
             self.check_timestamp(id, position, at.entry.stamp)?;
 
             let known = self.applied.entry(index).or_insert_with(|| (position, at.entry.clone()));
-            if (known.0, &known.1) != (position, at.entry) {
+            let (known_position, known_entry) = &*known;
+            if *known_position != position || known_entry != at.entry {
                 return fail(format!("{known:?} was applied there before, not {:?}", at.entry));
             }
             last = index;
@@ -261,8 +271,9 @@ pub(crate) fn check_commit_is_durable(leader: &Node, servers: &[Server]) -> Resu
 
     let (configuration, ..) = leader.configuration(ConfigLevel::InForce);
     for voters in [configuration.voters(), configuration.outgoing()] {
-        let count = servers.iter().filter(|s| voters.contains(&NodeId(s.id)) && holds(s)).count();
-        if count * 2 <= voters.len() && !voters.is_empty() {
+        let is_voter = |server: &Server| voters.contains(&NodeId(server.id));
+        let count = servers.iter().filter(|server| is_voter(server) && holds(server)).count();
+        if !voters.is_empty() && count * 2 <= voters.len() {
             return Err(format!(
                 "inv:committed-durable: {} committed index {commit}, which only {count} of {} \
                  voters have on disk; expected a majority",

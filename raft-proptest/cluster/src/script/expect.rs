@@ -59,7 +59,7 @@ pub(super) fn compare(
         let recent: String = recent.map(|line| format!(" {line}\n")).collect();
         return Verdict::Failed(format!(
             "{name}.txt:{line}: `{command}`: {error}\n{recent}{}",
-            advice(name, &invariants, false)
+            advice(name, &invariants)
         ));
     }
 
@@ -74,12 +74,12 @@ pub(super) fn compare(
     };
     Verdict::Failed(format!(
         "{name}.txt:{}: the output differs from the expected output in {} lines; the first \
-         is:\n{}{}{}",
+         is:\n{}{}{}\naccept: cargo bless -p raft-core --test script {name}",
         first.line,
         differences.len(),
         diff_line('-', first.expected),
         diff_line('+', first.actual),
-        advice(name, &invariants, true)
+        advice(name, &invariants)
     ))
 }
 
@@ -103,13 +103,13 @@ pub(super) fn invariant_ids(description: &str) -> Vec<String> {
     words.filter(|word| word.starts_with("inv:") && *word != "inv:").map(str::to_owned).collect()
 }
 
-fn advice(name: &str, invariant_ids: &[String], accept: bool) -> String {
-    let mut text = format!("rule:   {}, docs/reference/rules.md\n", invariant_ids.join(", "));
-    text += &format!("rerun:  cargo test -p raft-core --test script {name}");
-    if accept {
-        text += &format!("\naccept: cargo bless -p raft-core --test script {name}");
-    }
-    text
+/// Returns the lines that name the rules which a script tests, and the command that reruns it.
+fn advice(name: &str, invariant_ids: &[String]) -> String {
+    let rules = invariant_ids.join(", ");
+    format!(
+        "rule:   {rules}, docs/reference/rules.md\n\
+         rerun:  cargo test -p raft-core --test script {name}"
+    )
 }
 
 #[cfg(test)]
@@ -126,11 +126,17 @@ mod tests {
         Transcript { outputs: vec![lines(first), lines(second)], failure: None }
     }
 
+    fn verdict(transcript: &Transcript) -> Verdict {
+        compare("area/name", &script(), transcript, false)
+    }
+
+    #[test]
+    fn the_expected_output_passes() {
+        assert_eq!(verdict(&transcript(&["one", "two"], &[])), Verdict::Passed);
+    }
+
     #[test]
     fn a_difference_is_reported_with_its_line_and_how_to_rerun() {
-        let verdict = |transcript: &Transcript| compare("area/name", &script(), transcript, false);
-        assert_eq!(verdict(&transcript(&["one", "two"], &[])), Verdict::Passed);
-
         let want = "area/name.txt:5: the output differs from the expected output in 2 lines; the \
                     first is:\n-two\n+2\n\
                     rule:   inv:monotone, docs/reference/rules.md\n\
@@ -140,11 +146,15 @@ mod tests {
             verdict(&transcript(&["one", "2"], &["more"])),
             Verdict::Failed(want.to_owned())
         );
+    }
 
+    #[test]
+    fn a_missing_line_is_reported_with_its_line() {
         let Verdict::Failed(text) = verdict(&transcript(&["one"], &[])) else {
             panic!("a missing line must fail the script")
         };
-        assert!(text.contains(":5: ") && text.contains("-two\nrule"), "{text}");
+        assert!(text.contains(":5: "), "{text}");
+        assert!(text.contains("-two\nrule"), "{text}");
     }
 
     #[test]

@@ -71,12 +71,17 @@ impl Pattern {
             && self.kind.as_ref().is_none_or(|wanted| wanted == kind)
     }
 
-    /// Returns the queue positions of the selected messages whose held flag equals `held`.
-    fn find(&self, net: &Network, held: bool) -> Result<Vec<usize>, String> {
-        self.select(net.flights.iter().map(|Flight { envelope, held: is_held, .. }| {
-            let kind = envelope.message.name();
-            *is_held == held && self.matches(envelope.from.0, envelope.to.0, kind)
+    /// Returns the queue positions of the selected messages among those that are `eligible`.
+    fn find(&self, net: &Network, eligible: fn(&Flight) -> bool) -> Result<Vec<usize>, String> {
+        self.select(net.flights.iter().map(|flight| {
+            let Envelope { from, to, message, .. } = &flight.envelope;
+            eligible(flight) && self.matches(from.0, to.0, message.name())
         }))
+    }
+
+    /// Returns the queue positions of the selected messages among those that are not held.
+    fn find_deliverable(&self, net: &Network) -> Result<Vec<usize>, String> {
+        self.find(net, |flight| !flight.held)
     }
 
     /// Returns the queue positions of the selected messages, in the order given by `nth`. `queue`
@@ -108,7 +113,7 @@ impl Pattern {
 
     /// Removes and returns the selected messages. Held messages are ignored.
     pub(super) fn take(&self, net: &mut Network) -> Result<Vec<Envelope>, String> {
-        let mut found = self.find(net, false)?;
+        let mut found = self.find_deliverable(net)?;
         let taken = found.iter().map(|at| net.flights[*at].envelope.clone()).collect();
 
         found.sort_unstable();
@@ -121,7 +126,7 @@ impl Pattern {
 
     /// Appends a copy of each selected message to the network queue. Held messages are ignored.
     pub(super) fn duplicate(&self, net: &mut Network) -> Result<(), String> {
-        for at in self.find(net, false)? {
+        for at in self.find_deliverable(net)? {
             net.flights.push(net.flights[at].clone());
         }
         Ok(())
@@ -129,18 +134,25 @@ impl Pattern {
 
     /// Reverses the order of the selected messages in the network queue. Held messages are ignored.
     pub(super) fn reverse(&self, net: &mut Network) -> Result<(), String> {
-        let found = self.find(net, false)?;
+        let found = self.find_deliverable(net)?;
         for (left, right) in found.iter().zip(found.iter().rev()).take(found.len() / 2) {
             net.flights.swap(*left, *right);
         }
         Ok(())
     }
 
-    /// Holds back the matching messages if `hold` is set, and otherwise releases matching messages
-    /// that are held.
-    pub(super) fn hold(&self, net: &mut Network, hold: bool) -> Result<(), String> {
-        for at in self.find(net, !hold)? {
-            net.flights[at].held = hold;
+    /// Holds back the selected messages.
+    pub(super) fn hold(&self, net: &mut Network) -> Result<(), String> {
+        for at in self.find_deliverable(net)? {
+            net.flights[at].held = true;
+        }
+        Ok(())
+    }
+
+    /// Releases the selected messages among those that are held.
+    pub(super) fn release(&self, net: &mut Network) -> Result<(), String> {
+        for at in self.find(net, |flight| flight.held)? {
+            net.flights[at].held = false;
         }
         Ok(())
     }

@@ -72,7 +72,10 @@ mod tests {
         assert!(fails("cluster nodes=(1); tick n1 now").contains("unexpected argument \"now\""));
         assert!(fails("cluster nodes=(1); show n1 colour").contains("status has no colour"));
         assert!(fails("cluster nodes=(1); forge n2->n1 Hello").contains("unknown message"));
+    }
 
+    #[test]
+    fn a_script_must_name_the_rule_that_it_tests() {
         let Verdict::Failed(why) = run("x/y", "a\n----\n", true) else {
             panic!("a script without a description must fail")
         };
@@ -80,19 +83,27 @@ mod tests {
     }
 
     #[test]
-    fn a_violated_invariant_fails_the_script_regardless_of_its_output() {
-        // Two logs that no real run can produce: they share position 3/2 but differ before it.
-        let logs = "cluster nodes=(1,2); boot n1 term=3 log=1,3; boot n2 term=3 log=2,3";
-        assert!(fails(logs).contains("inv:log-matching"), "{}", fails(logs));
+    fn logs_that_share_an_entry_but_differ_before_it_fail_the_script() {
+        let why = fails("cluster nodes=(1,2); boot n1 term=3 log=1,3; boot n2 term=3 log=2,3");
+        assert!(why.contains("inv:log-matching"), "{why}");
+    }
 
-        // A forged vote elects a second leader in term 1.
-        let votes = "cluster nodes=(1,2,3) disk=auto; elect n1; \
-                     boot n2 term=0 vote=none mark=0/0 log=(); expire n2 election; forge n3->n2 VoteReply granted term=1";
-        assert!(fails(votes).contains("inv:election-safety"), "{}", fails(votes));
+    #[test]
+    fn a_second_leader_in_one_term_fails_the_script() {
+        let why = fails(
+            "cluster nodes=(1,2,3) disk=auto; elect n1; \
+             boot n2 term=0 vote=none mark=0/0 log=(); expire n2 election; \
+             forge n3->n2 VoteReply granted term=1",
+        );
+        assert!(why.contains("inv:election-safety"), "{why}");
+    }
 
-        // A forged acknowledgement makes the leader commit an entry that is on only one disk.
-        let acks = "cluster nodes=(1,2,3) disk=auto; elect n1; propose n1 a; \
-                    forge n2->n1 AppendReply match=2 round=1";
-        assert!(fails(acks).contains("inv:committed-durable"), "{}", fails(acks));
+    #[test]
+    fn a_commit_that_is_on_only_one_disk_fails_the_script() {
+        let why = fails(
+            "cluster nodes=(1,2,3) disk=auto; elect n1; propose n1 a; \
+             forge n2->n1 AppendReply match=2 round=1",
+        );
+        assert!(why.contains("inv:committed-durable"), "{why}");
     }
 }

@@ -288,13 +288,11 @@ fn request(name: &str, args: &mut Args<'_>, setup: &Setup) -> Result<Input, Stri
             replace: args.take_word("replace"),
         }),
         "campaign" => Input::Campaign { min_term: args.get("min-term", Term::ZERO, read_term)? },
-        "eligibility" => Input::SetEligibility {
-            priority: at_most(
-                args.value("priority").ok_or("priority= is missing")?,
-                u8::MAX.into(),
-            )? as u8,
-            can_lead: args.get("lead", true, switch)?,
-        },
+        "eligibility" => {
+            let priority = args.value("priority").ok_or("priority= is missing")?;
+            let priority = at_most(priority, u8::MAX.into())? as u8;
+            Input::SetEligibility { priority, can_lead: args.get("lead", true, switch)? }
+        }
         "capacity" => Input::Capacity(capacity(args)?),
         "unreachable" => Input::Unreachable(NodeId(servers.next(args)?)),
         "disable" => Input::Disable(DisableReason::Operator(0)),
@@ -303,6 +301,7 @@ fn request(name: &str, args: &mut Args<'_>, setup: &Setup) -> Result<Input, Stri
         "cancel-transfer" => Input::CancelTransfer,
         "step-down" => Input::StepDown,
         "forget-leader" => Input::ForgetLeader,
+        // Only `snapshot` is left among the commands that `read` passes.
         _ => Input::TakeSnapshot,
     })
 }

@@ -300,21 +300,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_round_trip_through_their_notation() {
+    fn configurations_round_trip_through_their_notation() {
         for text in ["(1,2,3)", "(1,2,4)&(1,2,3)+(7)~(3)w(2)!", "(1)+(2)"] {
             assert_eq!(configuration(&read_configuration(text).unwrap()), text);
         }
+    }
+
+    #[test]
+    fn invalid_configurations_are_rejected() {
         assert!(read_configuration("1,2").is_err());
         assert!(read_configuration("(1)x(2)").is_err());
-        assert!(read_configuration("(1)+(1)").is_err(), "voter and learner");
+        assert!(read_configuration("(1)+(1)").is_err(), "a voter cannot also be a learner");
+    }
 
+    #[test]
+    fn entries_are_printed_with_their_positions_and_contents() {
         let text = "1,2:x,2:noop,3:config(1,2)+(3),3:kind-77,4:query";
         let read = entries_after(LogIndex(4), text).unwrap();
         assert_eq!(entries(&read), "1/5,2/6:x,2/7:noop,3/8:config(1,2)+(3),3/9:kind-77,4/10:query");
-        assert!(entries_after(LogIndex(0), "2,1").is_err(), "terms fall");
+    }
 
+    #[test]
+    fn entries_with_decreasing_terms_are_rejected() {
+        assert!(entries_after(LogIndex(0), "2,1").is_err());
+    }
+
+    #[test]
+    fn many_entries_are_printed_as_a_range() {
         let many = entries_after(LogIndex(0), "1,1,1,1,1,1,1").unwrap();
         assert_eq!(entries(&many), "1/1..1/7");
-        assert_eq!((duration(1_500), duration(3_000_000_000)), ("1500ns".into(), "3s".into()));
+    }
+
+    #[test]
+    fn a_duration_is_printed_in_the_largest_exact_unit() {
+        assert_eq!(duration(1_500), "1500ns");
+        assert_eq!(duration(3_000_000_000), "3s");
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! For example, a script can end with a single command that shows that all logs are equal.
 
-use raft_core::{LogIndex, Rejected, Term};
+use raft_core::{LogIndex, Rejected};
 
 use super::Verb;
 use crate::script::{
@@ -129,13 +129,16 @@ fn rejected(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 fn log(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     for id in selected_nodes(world, args)? {
         let node = world.node(id)?;
-        let entries = (1..=node.last().index.0)
-            .filter_map(|index| Some((index, node.term_at(LogIndex(index))?)));
-        let entries: Vec<(u64, Term)> = entries.collect();
+        // The node knows no term for an entry that it has compacted.
+        let indexes = (1..=node.last().index.0).map(LogIndex);
+        let first = indexes.clone().find(|index| node.term_at(*index).is_some());
+        let from = match first {
+            Some(LogIndex(first)) if first > 1 => format!(" from {first}:"),
+            _ => String::new(),
+        };
 
-        let compacted = entries.first().map_or(0, |(index, _)| index - 1);
-        let from = if compacted > 0 { format!(" from {}:", compacted + 1) } else { String::new() };
-        let terms = entries.iter().map(|(_, term)| term.to_string()).collect::<Vec<_>>().join(",");
+        let terms = indexes.filter_map(|index| node.term_at(index));
+        let terms = terms.map(|term| term.to_string()).collect::<Vec<_>>().join(",");
         let text = format!("n{id} log{from} {terms}");
         world.print_always(text.trim_end().to_owned());
     }

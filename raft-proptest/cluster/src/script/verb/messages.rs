@@ -97,12 +97,12 @@ fn reorder(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 
 fn hold(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let pattern = Pattern::read(args)?;
-    pattern.hold(&mut world.cluster.net, true)
+    pattern.hold(&mut world.cluster.net)
 }
 
 fn release(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let pattern = Pattern::read(args)?;
-    pattern.hold(&mut world.cluster.net, false)
+    pattern.release(&mut world.cluster.net)
 }
 
 fn cut(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {

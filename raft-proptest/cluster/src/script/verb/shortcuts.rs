@@ -60,23 +60,9 @@ fn is_among(envelope: &Envelope, nodes: &[u64]) -> bool {
 /// messages, and snapshots whose sender is down, stay in flight.
 fn settle(world: &mut World, nodes: &[u64]) -> Result<(), String> {
     for _ in 0..ROUNDS_MAX {
-        let writing = nodes.iter().copied().find(|id| {
-            world.node(*id).is_ok()
-                && world
-                    .cluster
-                    .server(*id)
-                    .is_ok_and(|server| server.disk.in_flight().next().is_some())
-        });
-        let first_message = world
-            .cluster
-            .net
-            .flights
-            .iter()
-            .position(|flight| !flight.held && is_among(&flight.envelope, nodes));
-
-        if let Some(id) = writing {
+        if let Some(id) = nodes.iter().copied().find(|id| is_writing(world, *id)) {
             world.sync(id, 0)?;
-        } else if let Some(at) = first_message {
+        } else if let Some(at) = first_message_among(world, nodes) {
             let envelope = world.cluster.net.remove(at);
             world.receive(envelope.to.0, envelope)?;
         } else if let Some(parcel) = next_shipment(world, nodes) {
@@ -90,6 +76,18 @@ fn settle(world: &mut World, nodes: &[u64]) -> Result<(), String> {
     }
 
     Err(format!("the nodes are still busy after {ROUNDS_MAX} writes and messages"))
+}
+
+/// Returns whether server `id` is running and has a write in flight.
+fn is_writing(world: &World, id: u64) -> bool {
+    let Ok(server) = world.cluster.server(id) else { return false };
+    server.up && server.disk.in_flight().next().is_some()
+}
+
+/// Returns the queue position of the oldest message among `nodes` that is not held.
+fn first_message_among(world: &World, nodes: &[u64]) -> Option<usize> {
+    let flights = &world.cluster.net.flights;
+    flights.iter().position(|flight| !flight.held && is_among(&flight.envelope, nodes))
 }
 
 /// Removes and returns a pending snapshot transfer whose sender is running and whose sender and receiver
@@ -115,9 +113,8 @@ fn elect(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     }
 
     let muted = world.muted.clone();
-    world
-        .muted
-        .extend(print::KINDS.iter().filter(|kind| **kind != "role").map(|kind| (*kind).to_owned()));
+    let all_but_role = print::KINDS.iter().copied().filter(|kind| *kind != "role");
+    world.muted.extend(all_but_role.map(str::to_owned));
     let result = elect_among(world, id, &participants);
     world.muted = muted;
     result

@@ -52,18 +52,16 @@ fn snapshot(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
 
 fn take(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
+    let none_pending = || format!("n{id} has no pending request to take a snapshot");
+
     match args.next() {
         None => {
-            let taken = world.cluster.server_mut(id)?.finish_take();
-            world.step(id, taken.ok_or(format!("n{id} has no pending request to take a snapshot"))?)
+            let taken = world.cluster.server_mut(id)?.finish_take().ok_or_else(none_pending)?;
+            world.step(id, taken)
         }
         Some("failed") => {
-            let (request, _) = world
-                .cluster
-                .server_mut(id)?
-                .takes
-                .pop_front()
-                .ok_or(format!("n{id} has no pending request to take a snapshot"))?;
+            let takes = &mut world.cluster.server_mut(id)?.takes;
+            let (request, _) = takes.pop_front().ok_or_else(none_pending)?;
             world.step(id, Input::SnapshotFailed(request))
         }
         Some(which @ ("again" | "older")) => {
@@ -112,7 +110,8 @@ fn ship(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         return world.step(from, Input::SnapshotSent(request));
     }
 
-    let at = world.cluster.parcels.iter().rposition(|p| p.from == from && p.send.to.0 == to);
+    let is_on_link = |parcel: &Parcel| parcel.from == from && parcel.send.to.0 == to;
+    let at = world.cluster.parcels.iter().rposition(is_on_link);
     let at = at.ok_or(format!("no snapshot is in flight from n{from} to n{to}"))?;
     let parcel = world.cluster.parcels.remove(at);
     let id = parcel.send.id;

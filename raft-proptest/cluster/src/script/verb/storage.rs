@@ -127,6 +127,18 @@ fn apply_failed(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     world.step(id, Input::ApplyFailed(LogIndex(index)))
 }
 
+/// Returns the `nth` request of node `id` to read entries, counting from 1, or else its newest.
+fn fetch_of_this_boot(world: &World, id: u64, nth: Option<u64>) -> Result<ReadEntries, String> {
+    let fetches = &world.cluster.server(id)?.fetches;
+    let count = fetches.len() as u64;
+
+    let at = nth.unwrap_or(count).checked_sub(1).and_then(|at| usize::try_from(at).ok());
+    let request = at.and_then(|at| fetches.get(at)).copied();
+    request.ok_or_else(|| {
+        format!("no such request: n{id} has requested entries {count} times in this boot")
+    })
+}
+
 fn answer(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
     let id = args.node()?;
     let mut failure = None;
@@ -142,16 +154,11 @@ fn answer(world: &mut World, args: &mut Args<'_>) -> Result<(), String> {
         }
     }
 
-    let older_fetch = world.memo(id).older_fetch;
-    let fetches = &world.cluster.server(id)?.fetches;
-    let newest = u64::try_from(fetches.len()).unwrap_or(u64::MAX);
-    let at = nth.unwrap_or(newest).checked_sub(1).and_then(|at| usize::try_from(at).ok());
-    let request: ReadEntries = if older {
-        older_fetch.ok_or(format!("n{id} requested no entries before this boot"))?
+    let request = if older {
+        world.cluster.server(id)?;
+        world.memo(id).older_fetch.ok_or(format!("n{id} requested no entries before this boot"))?
     } else {
-        *at.and_then(|at| fetches.get(at)).ok_or(format!(
-            "no such request: n{id} has requested entries {newest} times in this boot"
-        ))?
+        fetch_of_this_boot(world, id, nth)?
     };
     if let Some(failure) = failure {
         return world.step(id, Input::EntriesReadFailed { id: request.id, failure });
