@@ -54,7 +54,7 @@ impl<'a> Source<'a> {
 
     /// Consumes eight bytes and returns them as a big-endian `u64`.
     pub fn word(&mut self) -> u64 {
-        (0..8).fold(0, |word, _| word << 8 | u64::from(self.byte()))
+        (0..8).fold(0, |word, _| (word << 8) | u64::from(self.byte()))
     }
 
     /// Generates a `u64`, biased towards small values, values near `u64::MAX` and powers of two.

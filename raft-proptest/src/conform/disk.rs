@@ -216,8 +216,8 @@ impl Disk {
     /// # Errors
     /// Fails during a simulated power failure.
     pub fn append(&self, name: &str, bytes: &[u8]) -> Result<()> {
-        let mut state = self.begin()?;
-        let file = state.file(name);
+        let mut directory = self.begin()?;
+        let file = directory.file(name);
         file.write_at(file.contents.len(), bytes);
         Ok(())
     }
@@ -303,7 +303,9 @@ impl Disk {
 
         for (file, number) in directory.files.iter_mut().zip(1..) {
             file.crash(|sector| {
-                luck != LOSE_UNSYNCED && mix(luck ^ mix(number << 32 | sector as u64)) & 1 == 1
+                let sector_id = (number << 32) | sector as u64;
+                let coin = mix(luck ^ mix(sector_id)) & 1;
+                luck != LOSE_UNSYNCED && coin == 1
             });
         }
     }
@@ -333,7 +335,7 @@ pub(super) fn unsynced_write_survival() -> impl Strategy<Value = u64> {
 
 /// Scrambles the bits of `number` with the SplitMix64 finaliser.
 fn mix(number: u64) -> u64 {
-    let number = (number ^ number >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let number = (number ^ number >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    number ^ number >> 31
+    let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    number ^ (number >> 31)
 }

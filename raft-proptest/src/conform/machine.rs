@@ -78,7 +78,8 @@ impl<M: Format> Machine for Typed<M> {
     }
 
     fn look(&self) -> String {
-        self.1(&self.0)
+        let Self(machine, look) = self;
+        look(machine)
     }
 
     fn save(&self) -> Result<Vec<u8>> {
@@ -174,19 +175,26 @@ fn difference(first: &[Observation], second: &[Observation]) -> Option<String> {
     None
 }
 
+/// How a replica handles [`Step::Restart`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Restarts {
+    Skip,
+    FromSnapshot,
+}
+
 fn run<M: Machine>(new: &dyn Fn() -> M, steps: &[Step<M::Command>]) -> Checked {
-    let first = observe(new, steps, false)?;
+    let first = observe(new, steps, Restarts::Skip)?;
 
     // Run the second replica after the first has finished, so that any dependence on clocks or
     // global counters shows as a difference.
-    if let Some(seen) = difference(&first, &observe(new, steps, false)?) {
+    if let Some(seen) = difference(&first, &observe(new, steps, Restarts::Skip)?) {
         return Err(Violation::new(
             Promise::SameEverywhere,
             format!("two state machines applied the same commands; {seen}"),
         ));
     }
 
-    if let Some(seen) = difference(&first, &observe(new, steps, true)?) {
+    if let Some(seen) = difference(&first, &observe(new, steps, Restarts::FromSnapshot)?) {
         let seen = format!("the second of two state machines restarted from a snapshot; {seen}");
         return Err(Violation::new(Promise::SnapshotIsReplay, seen));
     }
@@ -196,7 +204,7 @@ fn run<M: Machine>(new: &dyn Fn() -> M, steps: &[Step<M::Command>]) -> Checked {
 fn observe<M: Machine>(
     new: &dyn Fn() -> M,
     steps: &[Step<M::Command>],
-    restarts: bool,
+    restarts: Restarts,
 ) -> Checked<Vec<Observation>> {
     let mut machine = new();
     let mut observations = Vec::new();
@@ -213,7 +221,7 @@ fn observe<M: Machine>(
                 String::new()
             }
             Step::Restart => {
-                if restarts {
+                if restarts == Restarts::FromSnapshot {
                     let data = require_ok("Machine::save", machine.save())?;
                     machine = new();
                     require_ok("Machine::load", machine.load(data))?;

@@ -153,6 +153,14 @@ impl From<StoreError> for Stop {
     }
 }
 
+/// The occasion on which a store is opened.
+#[derive(Clone, Copy)]
+enum Start {
+    First,
+    Restart,
+}
+
+/// One test case in progress: the store, its disk and the model of its contents.
 struct Session<'a> {
     opener: &'a dyn OpenStore,
     disk: Disk,
@@ -181,13 +189,13 @@ fn run<S: OpenStore>(new: &dyn Fn(&Disk) -> S, steps: &[Step]) -> Checked {
         survival: LOSE_UNSYNCED,
         serial: 0,
     };
-    session.attempt(Promise::Works, |session| session.open(true))?;
+    session.attempt(Promise::Works, |session| session.open(Start::First))?;
 
     // The final crash shows whether the last save was durable.
     for step in steps.iter().chain([&Step::Crash(0, LOSE_UNSYNCED)]) {
         session.attempt(Promise::Works, |session| session.step(*step))?;
         while session.store.is_none() {
-            session.attempt(Promise::OpensAgain, |session| session.open(false))?;
+            session.attempt(Promise::OpensAgain, |session| session.open(Start::Restart))?;
         }
     }
     Ok(())
@@ -220,7 +228,8 @@ impl Session<'_> {
         self.disk.crash(survival);
     }
 
-    fn open(&mut self, is_new: bool) -> Result<(), Stop> {
+    fn open(&mut self, start: Start) -> Result<(), Stop> {
+        let is_new = matches!(start, Start::First);
         let mut opening = Opening::new(Arc::new(self.disk.clone()), 0x5eed, is_new);
         opening.segment_bytes = SEGMENT_BYTES;
         self.store = Some(self.opener.open(&opening)?);
@@ -288,7 +297,9 @@ impl Session<'_> {
                 }
             }
             Step::Truncate(_, count) if count > 0 && !group.entries.is_empty() => {
-                let from = group.entries[group.entries.len().saturating_sub(count.into())].0.index;
+                let kept = group.entries.len().saturating_sub(count.into());
+                let (first_removed, _) = &group.entries[kept];
+                let from = first_removed.index;
                 truncate(update, from);
                 entries.retain(|(at, _)| at.index < from);
             }
@@ -321,7 +332,6 @@ impl Session<'_> {
     /// survived, the model adopts it.
     fn check(&mut self) -> Result<(), Stop> {
         let Some(store) = &mut self.store else { return Ok(()) };
-        let violated = |promise, seen: String| Err(Stop::Violated(Violation::new(promise, seen)));
 
         for (&id, expected) in &mut self.saved {
             let found = read_group(&mut **store, id)?;
@@ -333,7 +343,7 @@ impl Session<'_> {
                     let expected = expected.summary();
                     let or = if is_in_flight { ", or all of the interrupted update" } else { "" };
                     let seen = format!("group {} has {found}; expected {expected}{or}", id.0);
-                    return violated(promise, seen);
+                    return Err(Stop::Violated(Violation::new(promise, seen)));
                 }
 
                 // Until the next save, another crash may still undo the update.
@@ -343,22 +353,22 @@ impl Session<'_> {
             check_ranges(&mut **store, id, expected, self.serial)?;
         }
 
-        let mut found = store.groups()?;
-        found.sort_unstable();
-        let expected: Vec<_> = self
-            .saved
-            .iter()
-            .filter(|(_, group)| group.state.is_some())
-            .map(|(id, _)| *id)
-            .collect();
-        if found != expected {
-            return violated(
-                Promise::AsWritten,
-                format!("`groups` is {found:?}, not {expected:?}"),
-            );
-        }
-        Ok(())
+        check_group_list(&mut **store, &self.saved)
     }
+}
+
+/// Checks that the store lists exactly the groups of `saved` that have a state record.
+fn check_group_list(store: &mut dyn Store, saved: &Groups) -> Result<(), Stop> {
+    let mut found = store.groups()?;
+    found.sort_unstable();
+
+    let existing = saved.iter().filter(|(_, group)| group.state.is_some());
+    let expected: Vec<GroupId> = existing.map(|(id, _)| *id).collect();
+    if found != expected {
+        let seen = format!("`groups` is {found:?}, not {expected:?}");
+        return Err(Stop::Violated(Violation::new(Promise::AsWritten, seen)));
+    }
+    Ok(())
 }
 
 /// Returns entry number `offset` of the append with the number `serial`, counting from 1.
@@ -383,7 +393,8 @@ fn read_group(store: &mut dyn Store, id: GroupId) -> Result<Group, StoreError> {
     }
 }
 
-/// Checks a read that starts and ends inside the log, with a limit on its size.
+/// Checks a read that starts and ends inside the log, with a limit on its size. `serial` selects the
+/// start, the length and the limit, so that they vary from step to step.
 fn check_ranges(
     store: &mut dyn Store,
     id: GroupId,

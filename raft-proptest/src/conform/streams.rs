@@ -173,8 +173,16 @@ async fn within<T>(
     }
 }
 
+/// The node that the dialing side expects at the address which it calls.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Expecting {
+    RightNode,
+    WrongNode,
+}
+
 struct Test {
     endpoints: Endpoints,
+    /// The listeners of nodes 1 and 2.
     listeners: [Option<Box<dyn Listener>>; 2],
     connections: Vec<[Box<dyn Stream>; 2]>,
     /// Makes the bytes of each step different.
@@ -184,8 +192,8 @@ struct Test {
 impl Test {
     async fn step(&mut self, step: Step) -> Checked {
         match step {
-            Step::Connect(from, to) => self.connect(from, to, false).await,
-            Step::Misdial(from, to) => self.connect(from, to, true).await,
+            Step::Connect(from, to) => self.connect(from, to, Expecting::RightNode).await,
+            Step::Misdial(from, to) => self.connect(from, to, Expecting::WrongNode).await,
             Step::Abandon(from, to) => {
                 self.abandon(from, to).await;
                 Ok(())
@@ -214,7 +222,7 @@ impl Test {
 
     async fn send(&mut self, end: u8, length: u32) -> Checked {
         let [mut near, mut far] = self.take(end).await?;
-        let bytes = self.bytes(length);
+        let bytes = self.next_payload(length);
 
         let transfer =
             async { tokio::try_join!(send(&mut near, &bytes), receive(&mut far, &bytes)) };
@@ -225,8 +233,8 @@ impl Test {
 
     async fn exchange(&mut self, end: u8, length: u32) -> Checked {
         let [mut near, mut far] = self.take(end).await?;
-        let outgoing = self.bytes(length);
-        let incoming = self.bytes(length);
+        let outgoing = self.next_payload(length);
+        let incoming = self.next_payload(length);
 
         let transfer = async {
             tokio::try_join!(
@@ -241,7 +249,7 @@ impl Test {
 
     async fn close(&mut self, end: u8, length: u32) -> Checked {
         let [mut near, mut far] = self.take(end).await?;
-        let bytes = self.bytes(length);
+        let bytes = self.next_payload(length);
 
         let close = async {
             check("a write", near.write_all(&bytes).await)?;
@@ -259,10 +267,10 @@ impl Test {
         let listener = self.endpoints.transports[node].listen(&address);
         let operation = "Transport::listen at the address of a dropped listener";
         self.listeners[node - 1] = Some(check(operation, listener)?);
-        self.connect(CLIENT, node as u8, false).await
+        self.connect(CLIENT, node as u8, Expecting::RightNode).await
     }
 
-    /// Returns node 1 or 2, and its address.
+    /// Returns node 1 for an odd `node` and node 2 for an even one, with its address.
     fn target(&self, node: u8) -> (usize, String) {
         let node = 2 - usize::from(node % 2);
         let listener = self.listeners[node - 1].as_ref();
@@ -270,16 +278,17 @@ impl Test {
         (node, address)
     }
 
-    fn bytes(&mut self, length: u32) -> Vec<u8> {
+    /// Returns pseudorandom bytes, which differ from one call to the next.
+    fn next_payload(&mut self, length: u32) -> Vec<u8> {
         self.serial += 1;
-        let byte = |at: u32| ((at ^ self.serial << 20).wrapping_mul(0x9e37_79b1) >> 24) as u8;
+        let byte = |at: u32| ((at ^ (self.serial << 20)).wrapping_mul(0x9e37_79b1) >> 24) as u8;
         (0..length).map(byte).collect()
     }
 
     /// Removes a connection from the list, and returns it with the selected end first.
     async fn take(&mut self, end: u8) -> Checked<[Box<dyn Stream>; 2]> {
         if self.connections.is_empty() {
-            self.connect(CLIENT, 1, false).await?;
+            self.connect(CLIENT, 1, Expecting::RightNode).await?;
         }
 
         let mut ends = self.connections.remove(usize::from(end / 2) % self.connections.len());
@@ -287,10 +296,11 @@ impl Test {
         Ok(ends)
     }
 
-    async fn connect(&mut self, from: u8, to: u8, is_misdial: bool) -> Checked {
+    async fn connect(&mut self, from: u8, to: u8, expecting: Expecting) -> Checked {
+        let is_misdial = expecting == Expecting::WrongNode;
         let from = usize::from(from % 3);
         let (to, address) = self.target(to);
-        let token = self.bytes(8);
+        let token = self.next_payload(8);
         let Endpoints { transports, timeout, .. } = &self.endpoints;
         let Some(listener) = &mut self.listeners[to - 1] else { return Ok(()) };
 
@@ -304,6 +314,8 @@ impl Test {
             Some(NodeId(to as u64))
         };
 
+        // A rejected misdial must also end the wait for the accept, so it is an error for
+        // `try_join!`. That error is `None`, and a violation is `Some`.
         let dial = async {
             match transports[from].connect(&address, expected).await {
                 // A transport may reject the wrong node itself, or leave that to the runtime.

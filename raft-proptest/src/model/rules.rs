@@ -86,13 +86,13 @@ impl FollowerModel {
     /// Returns the term and index of the last entry, or `(0, 0)` if the log is empty.
     #[must_use]
     pub fn last(&self) -> (u64, u64) {
-        (self.log.last().map_or(0, |entry| entry.0), self.log.len() as u64)
+        (self.log.last().map_or(0, |(term, _)| *term), self.log.len() as u64)
     }
 
     fn term_at(&self, index: u64) -> Option<u64> {
         match index {
             0 => Some(0),
-            _ => self.log.get(index as usize - 1).map(|entry| entry.0),
+            _ => self.log.get(index as usize - 1).map(|(term, _)| *term),
         }
     }
 
@@ -163,7 +163,7 @@ impl FollowerModel {
     #[must_use]
     pub fn pre_vote(&self, now: u64, from: u64, campaign: u64, last: (u64, u64)) -> Outcome {
         let can_vote = campaign > self.term
-            || campaign == self.term && self.vote.is_none_or(|holder| holder == from);
+            || (campaign == self.term && self.vote.is_none_or(|holder| holder == from));
         let granted = can_vote && last >= self.last() && !self.is_bound_by_promise(now, from);
         Outcome::Taken(Some(Reply::PreVote(granted)))
     }
@@ -212,8 +212,9 @@ impl FollowerModel {
         }
 
         for (index, entry) in (previous_index + 1..).zip(entries) {
+            let (entry_term, _) = entry;
             match self.term_at(index) {
-                Some(held) if held == entry.0 => continue,
+                Some(held) if held == *entry_term => continue,
                 Some(_) if index <= self.commit => return Outcome::Stop,
                 Some(_) => self.log.truncate(index as usize - 1),
                 None => {}
@@ -253,7 +254,7 @@ impl FollowerModel {
         // Find the last entry that may match: its index and term must not exceed those of
         // the append's previous entry.
         let mut index = previous_index.min(self.log.len() as u64);
-        while index > 0 && self.log[index as usize - 1].0 > previous_term {
+        while index > 0 && self.term_at(index).is_some_and(|term| term > previous_term) {
             index -= 1;
         }
         // The hint is never below the commit index, because every leader has all committed entries.

@@ -31,6 +31,9 @@ use tape::{Tape, TapeEvent};
 /// far above the number that a correct node emits without new input.
 const OUTPUTS_MAX: usize = 100_000;
 
+/// The number of rounds of votes after which [`Move::Elect`] gives up.
+const ELECTION_ROUNDS_MAX: usize = 4;
+
 /// A single node with a simulated disk, state machine and peers. Each move is checked against the
 /// node's invariants and the driver contract.
 #[derive(Clone, Debug)]
@@ -46,11 +49,12 @@ pub struct Rig {
     acknowledged: Vec<PersistAck>,
     /// An acknowledgement from an earlier boot.
     earlier_boot_ack: Option<PersistAck>,
+    /// The last index of each batch or snapshot that has not been reported as applied.
     applies: VecDeque<LogIndex>,
     fetches: Vec<ReadEntries>,
     pre_vote_round: Option<RoundId>,
     read_index_round: Option<RoundId>,
-    round: u64,
+    append_round: u64,
     tape: Tape,
     counts: Counts,
 }
@@ -121,7 +125,7 @@ impl Rig {
             fetches: Vec::new(),
             pre_vote_round: None,
             read_index_round: None,
-            round: 0,
+            append_round: 0,
             counts: Counts::default(),
         })
     }
@@ -149,8 +153,8 @@ impl Rig {
     ///
     /// # Errors
     /// Returns a description of the first invariant that the node violated.
-    pub fn play(&mut self, play: &Move) -> Result<(), String> {
-        match play {
+    pub fn play(&mut self, next: &Move) -> Result<(), String> {
+        match next {
             Move::Tick(pass) => self.tick(*pass),
             Move::Receive(sketch) => self.receive(sketch),
             Move::Propose(size) => self.step(Input::Propose(Bytes::from(vec![b'a'; *size]))),
@@ -227,7 +231,7 @@ impl Rig {
             Output::Send(envelope) => match envelope.message {
                 Message::PreVote(request) => self.pre_vote_round = Some(request.round),
                 Message::ReadIndex(request) => self.read_index_round = Some(request.context),
-                Message::AppendEntries(append) => self.round = append.round,
+                Message::AppendEntries(append) => self.append_round = append.round,
                 _ => {}
             },
             _ => {}
@@ -282,7 +286,7 @@ impl Rig {
             voters: self.voters.voters().len() as u64,
             asked: self.pre_vote_round,
             reading: self.read_index_round,
-            round: self.round,
+            round: self.append_round,
         };
         let envelope = sketch.envelope(&scene);
         self.step(Input::Receive(Box::new(envelope)))
@@ -374,7 +378,7 @@ impl Rig {
     /// Tries to make the node leader: expires its election timeout, completes its writes and grants
     /// all of its vote requests.
     fn elect(&mut self) -> Result<(), String> {
-        for _ in 0..4 {
+        for _ in 0..ELECTION_ROUNDS_MAX {
             if self.node.role() == Role::Leader || self.node.halted().is_some() {
                 return Ok(());
             }
@@ -425,7 +429,7 @@ impl Rig {
         self.fetches.clear();
         self.pre_vote_round = None;
         self.read_index_round = None;
-        self.round = 0;
+        self.append_round = 0;
         Ok(())
     }
 }

@@ -27,7 +27,7 @@ fn campaign(mode: Mode, inputs: u64) -> Figures {
             broken.number, broken.what, broken.number
         );
     }
-    assert!(!figures.is_vacuous(mode), "too little reached: {figures}");
+    assert!(!figures.is_vacuous(mode), "too few inputs passed the first check: {figures}");
     figures
 }
 
@@ -41,7 +41,7 @@ fn every_decoded_frame_encodes_to_the_same_bytes() {
 #[test]
 fn every_disk_boots_or_is_rejected_with_an_error() {
     let figures = campaign(Mode::Boot, 20_000);
-    assert!(figures.errors.len() >= 8, "too few refusals: {figures}");
+    assert!(figures.errors.len() >= 8, "too few kinds of error: {figures}");
 }
 
 #[test]
@@ -49,7 +49,8 @@ fn no_sequence_of_inputs_violates_an_invariant() {
     let figures = campaign(Mode::Steps, 1_500);
     let tally = figures.tally;
     assert!(tally.by_role.iter().all(|steps| *steps > 200), "a role is missing: {tally:?}");
-    assert!(tally.applied > 500 && tally.restarts > 500, "too little done: {tally:?}");
+    assert!(tally.applied > 500, "too few applied entries: {tally:?}");
+    assert!(tally.restarts > 500, "too few restarts: {tally:?}");
 }
 
 #[test]
@@ -90,7 +91,7 @@ fn statistics_do_not_depend_on_how_the_inputs_are_batched() {
 
 #[test]
 fn a_panic_stops_the_fuzz_campaign() {
-    let broken = run(Mode::Wire, 9, 0, 500, |_| panic!("planted"));
-    assert_eq!(broken.inputs, 1);
-    assert_eq!(broken.broken.map(|broken| broken.what), Some("planted".to_owned()));
+    let figures = run(Mode::Wire, 9, 0, 500, |_| panic!("planted"));
+    assert_eq!(figures.inputs, 1);
+    assert_eq!(figures.broken.unwrap().what, "planted");
 }

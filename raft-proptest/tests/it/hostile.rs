@@ -37,7 +37,8 @@ fn play_all(cases: u32, moves: impl Strategy<Value = Vec<Move>>) -> Counts {
     let total = Cell::new(Counts::default());
     let inputs = (options(), boot(), moves);
     let result = TestRunner::new(config(cases)).run(&inputs, |(options, boot, moves)| {
-        total.set(total.get().and(play(options, boot, &moves)?.counts()));
+        let rig = play(options, boot, &moves)?;
+        total.set(total.get().and(rig.counts()));
         Ok(())
     });
 
@@ -52,9 +53,11 @@ fn hostile_inputs_violate_no_invariant() {
     let total = play_all(600, hostile_moves(400));
     println!("{total:?}");
 
-    assert!(total.steps >= 100_000 && total.refused >= 20_000, "too tame: {total:?}");
+    assert!(total.steps >= 100_000, "too few inputs: {total:?}");
+    assert!(total.refused >= 20_000, "too few rejected inputs: {total:?}");
     assert!(total.by_role.iter().all(|steps| *steps >= 5_000), "a role is missing: {total:?}");
-    assert!(total.applies >= 1_000 && total.fetches >= 500, "too little done: {total:?}");
+    assert!(total.applies >= 1_000, "too few applies: {total:?}");
+    assert!(total.fetches >= 500, "too few reads of the log: {total:?}");
     assert!(total.installs >= 10, "too few snapshots: {total:?}");
 }
 
@@ -82,5 +85,6 @@ fn every_kind_of_message_is_generated() {
 fn a_node_makes_progress_on_valid_inputs() {
     let total = play_all(400, orderly_moves(200));
     println!("{total:?}");
-    assert!(total.applies >= 1_000 && total.fetches >= 500, "too little done: {total:?}");
+    assert!(total.applies >= 1_000, "too few applies: {total:?}");
+    assert!(total.fetches >= 500, "too few reads of the log: {total:?}");
 }

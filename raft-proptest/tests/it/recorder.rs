@@ -38,13 +38,13 @@ proptest! {
         rig.settle().map_err(TestCaseError::fail)?;
 
         let tape = rig.tape();
-        let replayed = tape.replay(usize::MAX, Ok).expect("it booted before");
+        let replayed = tape.replay(usize::MAX, Ok).expect("the recorded boot data is valid");
         prop_assert_eq!(&replayed.node, rig.node(), "{}", rerun("recorder"));
         prop_assert_eq!(replayed.outputs.as_slice(), tape.outputs());
         prop_assert_eq!(format!("{:?}", replayed.outputs), format!("{:?}", tape.outputs()));
 
         let at = interruption.index(tape.events().len() + 1);
-        let resumed = tape.replay(at, json_round_trip).expect("a node survives a file");
+        let resumed = tape.replay(at, json_round_trip).expect("a node round-trips through JSON");
         prop_assert_eq!(&resumed.node, rig.node(), "event {}\n{}", at, rerun("recorder"));
         prop_assert_eq!(resumed.outputs.as_slice(), tape.outputs());
     }

@@ -44,7 +44,7 @@ fn entries() -> Entries {
 }
 
 #[test]
-fn ids_and_plain_values() {
+fn ids_and_plain_values_round_trip() {
     for number in [0, 1, u64::MAX] {
         assert_round_trip(&NodeId(number));
         assert_round_trip(&Term(number));
@@ -61,7 +61,6 @@ fn ids_and_plain_values() {
         assert_round_trip(&LogPosition::new(Term(number), LogIndex(number)));
         assert_round_trip(&RecoveryEpoch { number, plan_id: number });
     }
-    assert_eq!(serde_json::to_value(NodeId(5)).unwrap(), json!(5), "an id is a bare number");
 
     for role in [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader] {
         assert_round_trip(&role);
@@ -71,7 +70,12 @@ fn ids_and_plain_values() {
 }
 
 #[test]
-fn entries_and_logs() {
+fn an_id_is_serialised_as_a_bare_number() {
+    assert_eq!(serde_json::to_value(NodeId(5)).unwrap(), json!(5));
+}
+
+#[test]
+fn entries_and_logs_round_trip() {
     assert_round_trip(&run(3, 7, 2));
     assert_round_trip(&run(3, 7, 5).as_slice().to_vec());
     assert_round_trip(&entries());
@@ -79,8 +83,10 @@ fn entries_and_logs() {
     assert_round_trip(&TermRun { first: LogIndex(3), term: Term(2) });
     let at = LogPosition::new(Term(1), LogIndex(2));
     assert_round_trip(&NotContiguous { after: at, found: at });
+}
 
-    // A slice of entries serialises only its own entries, not the rest of the shared chunk.
+#[test]
+fn a_slice_of_entries_serialises_only_its_own_entries() {
     let whole = entries();
     let middle = Entries::from(whole.runs()[0].clone());
     assert!(!serde_json::to_string(&middle).unwrap().contains("\"first\":9"));
@@ -96,19 +102,19 @@ fn invalid_entries_are_rejected() {
         corrupt(&mut value);
         serde_json::from_value::<Entries>(value).map_err(|error| error.to_string())
     };
-    let refused = [
+    let rejected = [
         decode_corrupted(&|value| value[1]["first"] = json!(9)),
         decode_corrupted(&|value| value[1]["term"] = json!(1)),
         decode_corrupted(&|value| value[0]["first"] = json!(0)),
         decode_corrupted(&|value| value[2]["first"] = json!(u64::MAX)),
         decode_corrupted(&|value| value[0]["entries"] = json!([])),
-        decode_corrupted(&|value| drop(value.as_array_mut().unwrap().remove(1))),
     ];
 
-    for (number, result) in refused.iter().enumerate() {
+    for (number, result) in rejected.iter().enumerate() {
         assert!(result.is_err(), "case {number}: {result:?}");
     }
-    let gap = refused[5].as_ref().unwrap_err();
+
+    let gap = decode_corrupted(&|value| drop(value.as_array_mut().unwrap().remove(1))).unwrap_err();
     assert!(gap.contains("entry 4/9 cannot follow entry 2/7"), "{gap}");
 
     let run: Result<Run, _> = serde_json::from_value(json!({"term": 1, "first": 1, "entries": []}));
@@ -116,18 +122,12 @@ fn invalid_entries_are_rejected() {
 }
 
 #[test]
-fn membership_options_and_settings() {
+fn configurations_options_and_settings_round_trip() {
     let options = Options::default();
     assert_round_trip(&options);
     assert_round_trip(&options.settings());
     assert_round_trip(&Configuration::new([1, 2, 3].map(NodeId)).unwrap());
     assert_round_trip(&Configuration::default());
-
-    let refused: Result<Configuration, _> = serde_json::from_value(json!({
-        "voters": [1, 2, 3], "outgoing": [], "learners": [2], "learners_next": [],
-        "witnesses": [], "incarnations": [], "explicit_leave": false, "recoveries": []
-    }));
-    assert!(refused.is_err(), "a voter is no learner");
 
     for number in 0..200 {
         let bytes = choices(3, number, 60);
@@ -136,7 +136,16 @@ fn membership_options_and_settings() {
 }
 
 #[test]
-fn messages_and_frames() {
+fn a_configuration_in_which_a_voter_is_also_a_learner_is_rejected() {
+    let decoded: Result<Configuration, _> = serde_json::from_value(json!({
+        "voters": [1, 2, 3], "outgoing": [], "learners": [2], "learners_next": [],
+        "witnesses": [], "incarnations": [], "explicit_leave": false, "recoveries": []
+    }));
+    assert!(decoded.is_err());
+}
+
+#[test]
+fn messages_and_frames_round_trip() {
     for number in 0..600 {
         let bytes = choices(4, number, 80);
         let envelope = envelope(&mut Source::new(&bytes), &Around::default());
@@ -159,7 +168,7 @@ fn messages_and_frames() {
 }
 
 #[test]
-fn disks_and_snapshots() {
+fn disks_and_snapshots_round_trip() {
     for number in 0..200 {
         let bytes = choices(5, number, 80);
         let mut source = Source::new(&bytes);
@@ -191,7 +200,7 @@ fn disks_and_snapshots() {
 }
 
 #[test]
-fn inputs() {
+fn inputs_round_trip() {
     let change = ConfigChange {
         expect: Some(ConfigExpect::Voters(vec![NodeId(1)])),
         action: ConfigAction::ReplaceVoters { voters: vec![NodeId(2)], explicit_leave: true },
@@ -246,7 +255,7 @@ fn inputs() {
 }
 
 #[test]
-fn outputs_and_step_results() {
+fn outputs_and_step_results_round_trip() {
     for output in [
         Output::Apply(Apply { entries: entries(), first_ticket: Some(Ticket(4)), skipped: false }),
         Output::RoleChanged { role: Role::Leader, term: Term(3) },
@@ -273,7 +282,7 @@ fn outputs_and_step_results() {
 }
 
 #[test]
-fn a_running_node_and_its_outputs() {
+fn a_running_node_and_its_outputs_round_trip() {
     let hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
     let voters = Configuration::new([NodeId(1)]).unwrap();
     let boot = Boot::new(BootId(1), 1, hard, voters);
@@ -301,7 +310,7 @@ fn a_running_node_and_its_outputs() {
         }
     }
 
-    assert!(node.applied() > LogIndex(20), "it led and applied: {}", node.status());
+    assert!(node.applied() > LogIndex(20), "the node applied too few entries: {}", node.status());
     assert_round_trip(&node.status());
     assert_round_trip(&node.queues());
 }
@@ -323,7 +332,7 @@ mod errors {
     const AT: LogPosition = LogPosition::new(Term(3), LogIndex(9));
 
     #[test]
-    fn request_errors() {
+    fn request_errors_round_trip() {
         let hint = Some(NodeId(2));
         let reason = Some(DisableReason::MustRejoin);
         for error in [
@@ -353,14 +362,17 @@ mod errors {
 
         assert_round_trip(&ReadFailure::Transferring { to: NodeId(1) });
         assert_round_trip(&OperationFailure::Refused(TransferRefusal::LogDiffers));
-
-        let error: ProposeError =
-            serde_json::from_value(json!("QuorumOfOne")).unwrap_or(ProposeError::Halted);
-        assert_eq!(error, ProposeError::Halted, "an unknown reason is not taken for a known one");
     }
 
     #[test]
-    fn operator_errors() {
+    fn an_unknown_reason_is_not_taken_for_a_known_one() {
+        let error: ProposeError =
+            serde_json::from_value(json!("QuorumOfOne")).unwrap_or(ProposeError::Halted);
+        assert_eq!(error, ProposeError::Halted);
+    }
+
+    #[test]
+    fn operator_errors_round_trip() {
         let lagging =
             Readiness::Lagging { matched: LogIndex(1), applied: LogIndex(2), needed: LogIndex(3) };
         let configuration = Configuration::new([1, 2].map(NodeId)).unwrap();
@@ -395,7 +407,7 @@ mod errors {
     }
 
     #[test]
-    fn storage_errors() {
+    fn storage_errors_round_trip() {
         for error in [
             BootError::Options(OptionsError::Zero("tail_bytes_max")),
             BootError::SnapshotMismatch { snapshot: AT },

@@ -1,8 +1,10 @@
 //! Property tests of the wire codec: every encodable value decodes to itself, and invalid input is
 //! rejected.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use proptest::{collection::vec, prelude::*, test_runner::TestRunner};
+use proptest::{collection::vec, prelude::*, strategy::ValueTree, test_runner::TestRunner};
 use raft_core::{Envelope, LogIndex, Message, wire};
 use raft_proptest::{
     bytes::{
@@ -45,7 +47,8 @@ fn every_envelope_round_trips() {
         for version in [0, 1] {
             let mut frame = Vec::new();
             if wire::encode(&envelope, version, &mut frame).is_err() {
-                prop_assert!(version == 0 && frame.is_empty());
+                prop_assert_eq!(version, 0);
+                prop_assert!(frame.is_empty());
                 continue;
             }
 
@@ -56,7 +59,8 @@ fn every_envelope_round_trips() {
             prop_assert_eq!(&decoded.envelope, &wanted);
 
             let mut encoded = Vec::new();
-            wire::encode(&decoded.envelope, version, &mut encoded).expect("it encoded before");
+            wire::encode(&decoded.envelope, version, &mut encoded)
+                .expect("a decoded envelope encodes");
             prop_assert_eq!(encoded, frame);
         }
         Ok(())
@@ -65,16 +69,15 @@ fn every_envelope_round_trips() {
 
 #[test]
 fn every_kind_of_message_is_generated() {
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = BTreeSet::new();
     let mut runner = TestRunner::new(config(400));
     let strategy = any_envelope();
     for _ in 0..400 {
         let tree = strategy.new_tree(&mut runner).expect("the strategy has no filter");
-        seen.insert(proptest::strategy::ValueTree::current(&tree).message.name());
+        seen.insert(tree.current().message.name());
     }
 
-    let all: std::collections::BTreeSet<_> =
-        wire::MESSAGE_KINDS.iter().map(|(_, name, _)| *name).collect();
+    let all: BTreeSet<_> = wire::MESSAGE_KINDS.iter().map(|(_, name, _)| *name).collect();
     assert_eq!(seen, all);
 }
 
@@ -137,7 +140,9 @@ fn a_stream_splits_at_frame_boundaries() {
         let mut stream = Bytes::from(stream);
         let mut read = Vec::new();
         while let Ok(Some(len)) = wire::frame_bytes(&stream, 1 << 20) {
-            read.push(wire::decode(stream.split_to(len)).expect("as written").envelope);
+            read.push(
+                wire::decode(stream.split_to(len)).expect("an unchanged frame decodes").envelope,
+            );
         }
 
         prop_assert!(stream.is_empty());

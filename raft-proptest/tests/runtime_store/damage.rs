@@ -13,29 +13,62 @@ const SECTOR: usize = 512;
 const GROUPS: [GroupId; 2] = [GROUP, GroupId(8)];
 /// The length of the start of a file in which every byte is corrupted in turn.
 const HEADER_BYTES: usize = 72;
+/// The id of the store under test.
+const STORE_ID: u64 = 1;
+/// The id of another store, whose files are foreign to the store under test.
+const FOREIGN_ID: u64 = 2;
 
-fn open(
-    kind: &dyn OpenStore,
-    disk: &Disk,
-    id: u64,
-    is_new: bool,
-) -> Result<Box<dyn Store>, StoreError> {
+/// How the process that filled a store ended.
+#[derive(Clone, Copy, PartialEq)]
+enum Exit {
+    Shutdown,
+    Kill,
+}
+
+/// The stored data of one group.
+#[derive(PartialEq)]
+struct Group {
+    state: Option<Bytes>,
+    entries: Entries,
+}
+
+/// A corrupt version of a file.
+struct Corruption {
+    description: String,
+    /// The new contents, or `None` if the file is deleted.
+    bytes: Option<Vec<u8>>,
+}
+
+fn opening(disk: &Disk, id: u64, is_new: bool) -> Opening {
     let mut opening = Opening::new(Arc::new(disk.clone()), id, is_new);
     opening.segment_bytes = SEGMENT_BYTES;
-    kind.open(&opening)
+    opening
 }
 
-fn read_all(store: &mut dyn Store) -> Result<Vec<(Option<Bytes>, Entries)>, StoreError> {
-    let read_group = |id: GroupId| {
-        Ok((store.state(id)?, store.read(id, LogIndex(1), LogIndex(u64::MAX), u64::MAX)?))
-    };
-    GROUPS.into_iter().map(read_group).collect()
+fn create(kind: &dyn OpenStore, disk: &Disk, id: u64) -> Box<dyn Store> {
+    kind.open(&opening(disk, id, true)).unwrap()
 }
 
-/// Fills a store. Returns its files after each save and restart, ending with a kill or a shutdown.
-fn history(kind: &dyn OpenStore, id: u64, is_clean: bool) -> Vec<Contents> {
+fn reopen(kind: &dyn OpenStore, disk: &Disk, id: u64) -> Result<Box<dyn Store>, StoreError> {
+    kind.open(&opening(disk, id, false))
+}
+
+/// Opens the store under test and reads each of [`GROUPS`].
+fn read_all(kind: &dyn OpenStore, disk: &Disk) -> Result<Vec<Group>, StoreError> {
+    let mut store = reopen(kind, disk, STORE_ID)?;
+    let mut groups = Vec::new();
+    for id in GROUPS {
+        let state = store.state(id)?;
+        let entries = store.read(id, LogIndex(1), LogIndex(u64::MAX), u64::MAX)?;
+        groups.push(Group { state, entries });
+    }
+    Ok(groups)
+}
+
+/// Fills a store. Returns its files after each save and restart.
+fn history(kind: &dyn OpenStore, id: u64, exit: Exit) -> Vec<Contents> {
     let disk = Disk::default();
-    let mut store = open(kind, &disk, id, true).unwrap();
+    let mut store = create(kind, &disk, id);
     let mut history = vec![contents(&disk)];
     store.save(&[append(GROUPS[1], 1, 2, 10)]).unwrap();
 
@@ -44,22 +77,22 @@ fn history(kind: &dyn OpenStore, id: u64, is_clean: bool) -> Vec<Contents> {
         update.compact_to = (round == 8).then_some(LogIndex(13));
         store.save(&[update]).unwrap();
         history.push(contents(&disk));
-        if round == 11 || round == 13 && is_clean {
+        if round == 11 || (round == 13 && exit == Exit::Shutdown) {
             store.close().unwrap();
             history.push(contents(&disk));
-            store = open(kind, &disk, id, false).unwrap();
+            store = reopen(kind, &disk, id).unwrap();
         }
     }
     history
 }
 
-/// Returns each damaged version of `file`, with a description. `None` is a deleted file.
-fn corruptions(file: &[u8], stride: usize) -> Vec<(String, Option<Vec<u8>>)> {
-    let mut all = vec![("deleted".into(), None)];
+/// Returns corrupt versions of `file`. After the header, every `stride`-th byte is flipped.
+fn corruptions(file: &[u8], stride: usize) -> Vec<Corruption> {
+    let mut all = vec![Corruption { description: "deleted".into(), bytes: None }];
     let mut add = |description: &str, at: usize, change: &dyn Fn(&mut Vec<u8>)| {
         let mut copy = file.to_vec();
         change(&mut copy);
-        all.push((format!("{description} at {at}"), Some(copy)));
+        all.push(Corruption { description: format!("{description} at {at}"), bytes: Some(copy) });
     };
 
     // Headers get every byte. Long runs of zeros in a database are free pages, and get fewer.
@@ -92,45 +125,58 @@ fn with_version(files: &Contents, name: &str, version: Option<Vec<u8>>) -> Conte
     changed
 }
 
-/// Returns the number of damaged directories that were rejected.
-fn sweep(kind: &dyn OpenStore, is_clean: bool, stride: usize) -> usize {
-    let foreign = history(kind, 2, is_clean).pop().unwrap();
-    let states = history(kind, 1, is_clean);
+/// Returns the older versions of the file `name` in `states`, and its final version with single
+/// sectors of these, as lost writes leave it.
+fn rollbacks(states: &[Contents], name: &str, stride: usize) -> Vec<Corruption> {
+    let file = &states.last().unwrap()[name];
+
+    let mut all = Vec::new();
+    for (age, older) in states.iter().filter_map(|files| files.get(name)).enumerate() {
+        all.push(Corruption { description: format!("version {age}"), bytes: Some(older.clone()) });
+        for at in (0..older.len().min(file.len()) / SECTOR).map(|sector| sector * SECTOR) {
+            let mut copy = file.clone();
+            copy[at..at + SECTOR].copy_from_slice(&older[at..at + SECTOR]);
+
+            let is_sampled = (at + age * SECTOR).is_multiple_of(stride.next_multiple_of(SECTOR));
+            if is_sampled && copy != *file {
+                let description = format!("lost write {age} at {at}");
+                all.push(Corruption { description, bytes: Some(copy) });
+            }
+        }
+    }
+    all
+}
+
+/// Corrupts each file of a store in every way. Returns the number of directories that were rejected.
+fn sweep(kind: &dyn OpenStore, exit: Exit, stride: usize) -> usize {
+    let foreign = history(kind, FOREIGN_ID, exit).pop().unwrap();
+    let states = history(kind, STORE_ID, exit);
     let files = states.last().unwrap();
-    let expected = read_all(&mut *open(kind, &disk_with(files), 1, false).unwrap()).unwrap();
-    assert_eq!((expected[0].1.len(), expected[1].1.len()), (15, 2));
+    let expected = read_all(kind, &disk_with(files)).unwrap();
+    assert_eq!(expected[0].entries.len(), 15);
+    assert_eq!(expected[1].entries.len(), 2);
 
     let mut rejected = 0;
     for (name, file) in files {
         let mut versions = corruptions(file, stride);
-        versions.push(("foreign".into(), foreign.get(name).cloned()));
-        for (age, older) in states.iter().filter_map(|files| files.get(name)).enumerate() {
-            versions.push((format!("version {age}"), Some(older.clone())));
-            for at in (0..older.len().min(file.len()) / SECTOR).map(|sector| sector * SECTOR) {
-                let mut copy = file.clone();
-                copy[at..at + SECTOR].copy_from_slice(&older[at..at + SECTOR]);
-                if copy != *file
-                    && (at + age * SECTOR).is_multiple_of(stride.next_multiple_of(SECTOR))
-                {
-                    versions.push((format!("lost write {age} at {at}"), Some(copy)));
-                }
-            }
+        let bytes = foreign.get(name).cloned();
+        versions.push(Corruption { description: "foreign".into(), bytes });
+        versions.extend(rollbacks(&states, name, stride));
+        for (other, bytes) in files.iter().filter(|(other, _)| *other != name) {
+            let description = format!("copy of {other}");
+            versions.push(Corruption { description, bytes: Some(bytes.clone()) });
         }
+        versions.dedup_by(|a, b| a.bytes == b.bytes);
 
-        let others = files.iter().filter(|(other, _)| *other != name);
-        versions
-            .extend(others.map(|(other, file)| (format!("copy of {other}"), Some(file.clone()))));
-        versions.dedup_by(|a, b| a.1 == b.1);
-
-        for (description, version) in versions {
-            let corrupted = with_version(files, name, version);
+        for Corruption { description, bytes } in versions {
+            let corrupted = with_version(files, name, bytes);
             let disk = disk_with(&corrupted);
 
-            match open(kind, &disk, 1, false).and_then(|mut store| read_all(&mut *store)) {
+            match read_all(kind, &disk) {
                 Ok(found) => assert!(found == expected, "{name}, {description}: data was lost"),
                 Err(error) => {
                     assert!(error.is_corruption(), "{name}, {description}: {error}");
-                    // An old manifest cannot be told from the loss of the files that it lists.
+                    // An old manifest looks the same as the loss of the files that it lists.
                     let is_named =
                         error.to_string().contains(name) || description.starts_with("version");
                     assert!(is_named, "{name}, {description}: {error}");
@@ -145,15 +191,15 @@ fn sweep(kind: &dyn OpenStore, is_clean: bool, stride: usize) -> usize {
 
 #[test]
 fn corruption_of_the_file_store_is_never_taken_for_a_torn_write() {
-    for is_clean in [true, false] {
-        assert!(sweep(&Files, is_clean, 13) > 500);
+    for exit in [Exit::Shutdown, Exit::Kill] {
+        assert!(sweep(&Files, exit, 13) > 500);
     }
 }
 
 #[test]
 fn corruption_of_the_redb_store_is_never_taken_for_a_torn_write() {
-    for is_clean in [true, false] {
-        assert!(sweep(&Redb, is_clean, 1_021) > 30);
+    for exit in [Exit::Shutdown, Exit::Kill] {
+        assert!(sweep(&Redb, exit, 1_021) > 30);
     }
 }
 
@@ -161,7 +207,7 @@ fn corruption_of_the_redb_store_is_never_taken_for_a_torn_write() {
 #[test]
 fn corruption_is_detected_in_saves_that_are_newer_than_the_manifest() {
     let disk = Disk::default();
-    let mut store = open(&Files, &disk, 1, true).unwrap();
+    let mut store = create(&Files, &disk, STORE_ID);
     store.save(&[]).unwrap();
     let mut before_last = Vec::new();
     for first in [1, 3, 5] {
@@ -175,14 +221,13 @@ fn corruption_is_detected_in_saves_that_are_newer_than_the_manifest() {
     let filler = &before_last[before_last.len() - 8..];
     let last_index = |version: Option<Vec<u8>>| {
         let corrupted = with_version(&files, "journal-1-1", version);
-        let all = read_all(&mut *open(&Files, &disk_with(&corrupted), 1, false)?)?;
-        Ok::<_, StoreError>(all[0].1.len())
+        read_all(&Files, &disk_with(&corrupted)).map(|groups| groups[0].entries.len())
     };
 
-    for (description, version) in corruptions(file, 1) {
+    for Corruption { description, bytes } in corruptions(file, 1) {
         // A sector of filler in the wrong place is the same as a lost write.
         let is_lost_write = description.starts_with("misdirected");
-        let found = last_index(version);
+        let found = last_index(bytes);
         assert!(
             is_lost_write || found.map_or_else(|error| error.is_corruption(), |last| last == 6),
             "{description}"
@@ -200,10 +245,10 @@ fn corruption_is_detected_in_saves_that_are_newer_than_the_manifest() {
 
 #[test]
 fn a_scrub_detects_corruption_in_a_running_store() {
-    let files = history(&Files, 1, false).pop().unwrap();
+    let files = history(&Files, STORE_ID, Exit::Kill).pop().unwrap();
     let scrub = |change: &dyn Fn(&Disk)| {
         let disk = disk_with(&files);
-        let mut store = open(&Files, &disk, 1, false).unwrap();
+        let mut store = reopen(&Files, &disk, STORE_ID).unwrap();
         change(&disk);
         (0..20).try_for_each(|_| store.scrub())
     };

@@ -162,29 +162,48 @@ fn a_directory_with_a_missing_or_corrupt_file_is_never_taken_for_an_empty_one() 
 }
 
 #[test]
-fn a_directory_that_cannot_be_used_is_rejected_with_the_reason() {
+fn an_empty_directory_is_left_empty_unless_a_store_may_be_created() {
     let fs = MemoryFs::new();
     assert!(matches!(open(&fs, None, false), Err(StoreError::NoData { .. })));
     assert!(fs.list().unwrap().is_empty());
+}
 
-    let mut storage = open(&fs, Some(&Redb), true).unwrap();
+#[test]
+fn a_directory_that_is_in_use_is_rejected() {
+    let fs = MemoryFs::new();
+    let _storage = open(&fs, Some(&Redb), true).unwrap();
     assert!(matches!(open(&fs, None, true), Err(StoreError::InUse { .. })));
-    start(&mut storage, 1).unwrap();
-    drop(storage);
+}
+
+#[test]
+fn a_directory_of_another_store_or_node_is_rejected() {
+    let fs = MemoryFs::new();
+    start(&mut open(&fs, Some(&Redb), true).unwrap(), 1).unwrap();
 
     assert!(matches!(open(&fs, Some(&Files), true), Err(StoreError::OtherStore { .. })));
     let other = start(&mut open(&fs, None, true).unwrap(), 2);
     assert!(matches!(other, Err(StoreError::OtherNode { node: NodeId(1), .. })));
+}
 
-    let with = |name: &str, text: &str| disk_with(&[(name.into(), text.into())].into());
-    assert!(matches!(open(&with("photo", ""), None, true), Err(StoreError::NotEmpty { .. })));
-    let newer = with("FORMAT", "raft-kv 4 File and other words\n");
-    assert!(matches!(open(&newer, None, true), Err(StoreError::Newer { .. })));
-    assert!(matches!(open(&with("founding.new", ""), None, true), Err(StoreError::Backup { .. })));
+#[test]
+fn a_directory_with_an_unexpected_file_is_rejected_with_the_reason() {
+    let open_with = |name: &str, text: &str| {
+        let disk = disk_with(&[(name.into(), text.into())].into());
+        open(&disk, None, true)
+    };
 
+    assert!(matches!(open_with("photo", ""), Err(StoreError::NotEmpty { .. })));
+    let newer = open_with("FORMAT", "raft-kv 4 File and other words\n");
+    assert!(matches!(newer, Err(StoreError::Newer { .. })));
+    assert!(matches!(open_with("founding.new", ""), Err(StoreError::Backup { .. })));
+}
+
+#[test]
+fn a_memory_store_opens_only_with_its_own_directory() {
     let fs = MemoryFs::new();
     let memory = Memory::new();
     start(&mut open(&fs, Some(&memory), true).unwrap(), 1).unwrap();
+
     assert!(open(&fs, Some(&Memory::new()), true).is_err_and(|error| error.is_corruption()));
     assert!(open(&MemoryFs::new(), Some(&memory), true).is_err(), "the log has another owner");
 }
@@ -209,8 +228,16 @@ fn a_first_start_can_crash_at_any_point() {
     }
 }
 
-/// Returns the metadata of a snapshot, its backup file, and its data.
-fn make_backup() -> (SnapshotMeta, Vec<u8>, Vec<u8>) {
+/// The backup of a snapshot.
+struct Backup {
+    meta: SnapshotMeta,
+    /// The snapshot data.
+    data: Vec<u8>,
+    /// The contents of the backup file.
+    bytes: Vec<u8>,
+}
+
+fn make_backup() -> Backup {
     let disk = Disk::default();
     let mut single = Single::start(&disk, &Files).unwrap();
     single.add(3);
@@ -218,12 +245,13 @@ fn make_backup() -> (SnapshotMeta, Vec<u8>, Vec<u8>) {
 
     let stored = single.server.journal().snapshot().unwrap();
     let data = disk.read(&stored.file().unwrap().to_string()).unwrap().unwrap();
-    (stored.meta.clone(), [stored.meta.backup_head(BACKUP_MAGIC), data.clone()].concat(), data)
+    let bytes = [stored.meta.backup_head(BACKUP_MAGIC), data.clone()].concat();
+    Backup { meta: stored.meta.clone(), data, bytes }
 }
 
 #[test]
 fn only_an_intact_backup_is_restored() {
-    let (meta, backup, data) = make_backup();
+    let Backup { meta, data, bytes: backup } = make_backup();
     let disk = Disk::default();
     let restore = |bytes: &[u8]| restore_into(bytes, "saved", Arc::new(disk.clone()), 0);
 
@@ -255,7 +283,7 @@ fn a_real_directory_is_private_locked_and_watched() {
     let saved = root.path().join("saved");
     let fs = OsFs::new(&dir).unwrap();
     std::fs::create_dir(dir.join("lost+found")).unwrap();
-    std::fs::write(&saved, make_backup().1).unwrap();
+    std::fs::write(&saved, make_backup().bytes).unwrap();
     restore(&saved, &dir).unwrap();
 
     let mut storage = open(&fs, None, true).unwrap();

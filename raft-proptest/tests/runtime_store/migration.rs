@@ -56,9 +56,10 @@ fn start(disk: &Disk) -> Result<MemoryLog, StoreError> {
 }
 
 #[test]
-fn a_migration_preserves_the_log() {
+fn a_migration_of_the_file_store_preserves_the_log() {
     let old = Journal::open(&sample("file")["journal-1-1"]).unwrap();
-    assert!(old.snapshot().is_some() && old.log().last().index.0 > 10);
+    assert!(old.snapshot().is_some());
+    assert!(old.log().last().index.0 > 10);
 
     for files in [sample("file"), format_1(), segments()] {
         let disk = disk_with(&files);
@@ -69,8 +70,12 @@ fn a_migration_preserves_the_log() {
             files.keys().all(|name| !name.starts_with("journal") || name.starts_with("journal-0-"))
         );
     }
+}
 
-    // Both samples were written by the same commands.
+/// Both samples were written by the same commands, so the file store's journal is the reference.
+#[test]
+fn a_migration_of_the_redb_store_preserves_the_commands() {
+    let old = Journal::open(&sample("file")["journal-1-1"]).unwrap();
     let commands = |log: &MemoryLog| {
         let entries = log.runs().flat_map(|run| run.as_slice());
         entries.filter(|entry| entry.payload.windows(5).any(|window| window == b"value")).count()

@@ -67,7 +67,8 @@ fn recover(disks: &[Disk; 2]) -> raft_runtime::Result<Recovery> {
 
 /// Checks that both directories start as members of one cluster that has both writes.
 fn check(disks: &[Disk; 2], recovery: &Recovery) {
-    assert_eq!((recovery.source, &recovery.lost), (NodeId(2), &vec![NodeId(3), NodeId(4)]));
+    assert_eq!(recovery.source, NodeId(2));
+    assert_eq!(recovery.lost, [NodeId(3), NodeId(4)]);
 
     let start = |id: u64| {
         let group = GroupId(SnapshotDigest::of(b"raft") >> 2);

@@ -170,7 +170,8 @@ fn a_full_disk_fails_a_save_without_losing_earlier_ones() {
                 break error;
             }
         };
-        assert!(error.is_full() && index > before + 2, "save {index}: {error}");
+        assert!(error.is_full(), "save {index}: {error}");
+        assert!(index > before + 2, "save {index} failed too soon after the disk became full");
 
         fs.inner.crash(before);
         let mut log = open_store(&fs, false, SEGMENT_BYTES);
@@ -195,7 +196,8 @@ fn redb_saves_on_a_full_disk_until_its_reserve_is_used_up() {
 
     let without = saves_when_full(false);
     let with = saves_when_full(true);
-    assert!(without + 10 < with && with < 199, "{without} and {with} saves");
+    assert!(without + 10 < with, "{with} saves with a reserve, and {without} without");
+    assert!(with < 199, "the reserve was never used up");
 }
 
 #[test]

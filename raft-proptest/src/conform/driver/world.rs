@@ -34,7 +34,14 @@ struct Member {
 #[derive(Clone)]
 enum Packet {
     Letter(Letter),
-    Bytes(NodeId, Vec<u8>),
+    Bytes { to: NodeId, bytes: Vec<u8> },
+}
+
+/// A proposed command, with the index at which it was appended. The entry may have been overwritten
+/// since.
+struct Proposal {
+    command: String,
+    index: LogIndex,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -50,12 +57,11 @@ struct DurableState {
 pub(super) struct World<'a> {
     open: Open<'a>,
     members: Vec<Member>,
+    /// The packets in flight, oldest first, each with its sender.
     in_flight: VecDeque<(NodeId, Packet)>,
     now: Instant,
     commands: u64,
-    /// Proposed commands with the log index at which each was appended. An entry may have been
-    /// overwritten since.
-    proposals: Vec<(String, LogIndex)>,
+    proposals: Vec<Proposal>,
     /// The longest state machine contents seen on any node so far.
     history: String,
 }
@@ -246,7 +252,7 @@ impl<'a> World<'a> {
         self.drive(at, |driver, now| driver.step(now, Input::Propose(payload)))?;
         let last = self.members[at].driver.node().last().index;
         if last > last_before {
-            self.proposals.push((command, last));
+            self.proposals.push(Proposal { command, index: last });
         }
         Ok(())
     }
@@ -275,7 +281,7 @@ impl<'a> World<'a> {
         let Some((from, packet)) = self.in_flight.pop_front() else { return Ok(()) };
         let to = match &packet {
             Packet::Letter(Letter::Message(message)) => message.to,
-            Packet::Letter(Letter::Snapshot { to, .. }) | Packet::Bytes(to, _) => *to,
+            Packet::Letter(Letter::Snapshot { to, .. }) | Packet::Bytes { to, .. } => *to,
         };
 
         let connected =
@@ -290,7 +296,7 @@ impl<'a> World<'a> {
             Packet::Letter(Letter::Snapshot { snapshot, data, .. }) => {
                 driver.receive_snapshot(now, *snapshot, data)
             }
-            Packet::Bytes(_, bytes) => driver.receive_bytes(now, from, bytes),
+            Packet::Bytes { bytes, .. } => driver.receive_bytes(now, from, bytes),
         })
     }
 
@@ -316,7 +322,7 @@ impl<'a> World<'a> {
         member.durable.record(member.driver.node());
         let letters = member.driver.sent().into_iter().map(Packet::Letter);
         let bytes =
-            member.driver.sent_bytes().into_iter().map(|(to, bytes)| Packet::Bytes(to, bytes));
+            member.driver.sent_bytes().into_iter().map(|(to, bytes)| Packet::Bytes { to, bytes });
         self.in_flight.extend(letters.chain(bytes).map(|packet| (member.id, packet)));
         self.check_machine(at)
     }
@@ -398,10 +404,11 @@ impl<'a> World<'a> {
         }
 
         let applied = self.members[at].driver.node().applied();
-        let missing = |(command, index): &&(String, LogIndex)| {
+        let missing = |Proposal { command, index }: &&Proposal| {
             *index <= applied && self.history.contains(command) && !text.contains(command)
         };
-        if let Some((command, _)) = self.proposals.iter().find(missing) {
+        if let Some(Proposal { command, .. }) = self.proposals.iter().find(missing) {
+            // Every command ends with a space.
             let problem = format!("reported command {command}as applied without applying it");
             return violation(Promise::ReportedIsExecuted, problem);
         }

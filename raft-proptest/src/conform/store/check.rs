@@ -13,26 +13,26 @@ impl Held {
     /// Returns whether the recovered log and snapshot match `state`, allowing for compaction.
     fn has_log_of(&self, state: &State, local_snapshots: &[SnapshotMeta]) -> bool {
         let covered = self.snapshot.as_ref().map(|meta| meta.position).unwrap_or_default();
-        let is_known_snapshot = match &self.snapshot {
-            None => state.published.is_none(),
-            Some(meta) => {
-                let newer = state
-                    .published
-                    .as_ref()
-                    .is_none_or(|published| published.index() <= meta.index());
-                newer && (state.published.as_ref() == Some(meta) || local_snapshots.contains(meta))
-            }
-        };
-
         let compacted = state.log.len().checked_sub(self.entries.len());
         let is_suffix =
             compacted.is_some_and(|compacted| state.log[compacted..] == self.entries[..]);
 
         let first = self.entries.first().map_or(state.last().index.next(), |(at, _)| at.index);
-        is_known_snapshot
+        self.has_snapshot_of(state, local_snapshots)
             && is_suffix
             && first <= covered.index.next()
             && covered.index <= state.last().index
+    }
+
+    /// Returns whether the recovered snapshot is the one that `state` has published, or a local
+    /// snapshot that is at least as new.
+    fn has_snapshot_of(&self, state: &State, local_snapshots: &[SnapshotMeta]) -> bool {
+        let published = state.published.as_ref();
+        let Some(meta) = &self.snapshot else { return published.is_none() };
+
+        let is_recent = published.is_none_or(|published| published.index() <= meta.index());
+        let is_known = published == Some(meta) || local_snapshots.contains(meta);
+        is_recent && is_known
     }
 
     /// Summarises the recovered contents for a violation message.
@@ -88,7 +88,8 @@ fn diagnose(held: &Held, ledger: &Ledger) -> (Promise, String) {
 
     for entry in &held.entries {
         if written_by(entry).is_none() {
-            let problem = format!("entry {} differs from every entry that was written", entry.0);
+            let (at, _) = entry;
+            let problem = format!("entry {at} differs from every entry that was written");
             return (Promise::AsWritten, problem);
         }
     }
