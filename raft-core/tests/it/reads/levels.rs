@@ -11,7 +11,8 @@ use crate::rig::*;
 
 const LINEARIZABLE: ReadLevel = ReadLevel::Linearizable;
 
-fn led() -> Rig {
+/// Returns a three-node group with default options in which n1 leads and no message is in flight.
+fn idle_group() -> Rig {
     let mut rig = Rig::with(3, Options::default());
     rig.elect(1);
     rig.run(60 * MS);
@@ -53,13 +54,14 @@ fn read_context(envelope: &Envelope) -> RoundId {
 #[test]
 fn a_follower_reads_at_the_index_its_leader_names() {
     // The read index in the leader's reply does not advance the follower's commit index.
-    let mut rig = led();
+    let mut rig = idle_group();
     rig.at(3).slow_apply = true;
     rig.propose(1, "x");
     rig.deliver(|e| e.to.0 == 2);
     rig.deliver(|e| e.to.0 == 1);
     rig.lose_all();
-    assert_eq!((rig.commit(1), rig.commit(3)), (2, 1));
+    assert_eq!(rig.commit(1), 2);
+    assert_eq!(rig.commit(3), 1);
 
     let ticket = read(&mut rig, 3, level(LINEARIZABLE)).unwrap();
     rig.deliver(is_read_index);
@@ -70,9 +72,12 @@ fn a_follower_reads_at_the_index_its_leader_names() {
 
     rig.lose_all();
     rig.receive(replies[0].clone()).unwrap();
-    assert_eq!((rig.commit(3), rig.at(3).ready.len()), (1, 0), "told the index, has nothing yet");
+    assert_eq!(rig.commit(3), 1);
+    assert_eq!(rig.at(3).ready, [], "n3 knows the read index but lacks the entry");
+
     rig.run(60 * MS);
-    assert_eq!((rig.commit(3), rig.at(3).ready.len()), (2, 0), "committed is not applied");
+    assert_eq!(rig.commit(3), 2);
+    assert_eq!(rig.at(3).ready, [], "the entry is committed but not applied");
 
     rig.step(3, Input::Applied(LogIndex(2))).unwrap();
     assert_eq!(rig.at(3).ready, [(ticket, LogIndex(2), Term(1))]);
@@ -82,7 +87,7 @@ fn a_follower_reads_at_the_index_its_leader_names() {
 #[test]
 fn a_leader_confirms_a_read_index_only_with_a_later_round() {
     // The leader confirms follower reads with the same rules and heartbeat rounds as its own reads.
-    let mut rig = led();
+    let mut rig = idle_group();
     rig.tick(1);
     rig.deliver(|e| e.from.0 == 1);
     let old = rig.take(|e| e.to.0 == 1);
@@ -100,7 +105,7 @@ fn a_leader_confirms_a_read_index_only_with_a_later_round() {
 
 #[test]
 fn a_deposed_leader_confirms_no_read_index() {
-    let mut rig = led();
+    let mut rig = idle_group();
     read(&mut rig, 3, level(LINEARIZABLE)).unwrap();
     rig.deliver(is_read_index);
     rig.deliver(|e| e.from.0 == 1);
@@ -111,7 +116,7 @@ fn a_deposed_leader_confirms_no_read_index() {
 
 #[test]
 fn one_read_index_request_covers_all_earlier_reads() {
-    let mut rig = led();
+    let mut rig = idle_group();
     for _ in 0..1_000 {
         rig.step_only(3, Input::ReadWith(level(LINEARIZABLE))).unwrap();
     }
@@ -138,7 +143,7 @@ fn one_read_index_request_covers_all_earlier_reads() {
 fn a_lost_read_index_request_is_retried_with_the_same_id() {
     // A retry with a new id would restart the leader's confirmation round, so a round that takes
     // longer than the retry interval would never complete.
-    let mut rig = led();
+    let mut rig = idle_group();
     let ticket = read(&mut rig, 3, level(LINEARIZABLE)).unwrap();
     let first = read_context(&rig.take(is_read_index)[0]);
     for _ in 0..3 {
@@ -167,12 +172,12 @@ fn a_lost_read_index_request_is_retried_with_the_same_id() {
     assert_eq!(replies.len(), 1);
     rig.receive(replies[0].clone()).unwrap();
     assert_eq!(rig.at(3).ready, [(ticket, LogIndex(1), Term(1))]);
-    assert_eq!(rig.receive(replies[0].clone()), Err(Rejected::Stale), "a copy of the answer");
+    assert_eq!(rig.receive(replies[0].clone()), Err(Rejected::Stale), "a duplicate reply");
 }
 
 #[test]
 fn unsolicited_read_index_replies_are_rejected() {
-    let mut rig = led();
+    let mut rig = idle_group();
     read(&mut rig, 3, level(LINEARIZABLE)).unwrap();
     let context = read_context(&rig.take(is_read_index)[0]);
     let reply =
@@ -195,28 +200,32 @@ fn unsolicited_read_index_replies_are_rejected() {
     assert_eq!(rig.forge(9, 1, 1, request(context)), Err(Rejected::UnknownSender));
 }
 
+/// See raft-rs #169 and Ratis-2044.
 #[test]
-fn follower_reads_fail_when_the_follower_loses_its_leader() {
-    // See raft-rs #169 and Ratis-2044.
-    let lost = ReadFailure::LeadershipLost;
-    let mut rig = led();
+fn a_follower_read_fails_when_the_leader_changes() {
+    let mut rig = idle_group();
     let ticket = read(&mut rig, 3, level(LINEARIZABLE)).unwrap();
     rig.lose_all();
     rig.forge(2, 3, 2, append((1, 1), &[2], 1, 1)).unwrap();
-    assert_eq!(rig.at(3).failed_reads, [(ticket, lost)]);
+    assert_eq!(rig.at(3).failed_reads, [(ticket, ReadFailure::LeadershipLost)]);
+}
 
-    let mut rig = led();
+#[test]
+fn follower_reads_fail_when_the_follower_starts_an_election() {
+    let mut rig = idle_group();
     let ticket = read(&mut rig, 3, level(LINEARIZABLE)).unwrap();
     rig.lose_all();
     rig.expire(3);
-    assert_eq!(rig.at(3).failed_reads, [(ticket, lost)], "it gave its leader up");
+    assert_eq!(rig.at(3).failed_reads, [(ticket, ReadFailure::LeadershipLost)]);
     assert_eq!(
         read(&mut rig, 3, level(LINEARIZABLE)),
         Err(ReadError::ElectionInProgress { term: Term(1) })
     );
+}
 
-    // A follower that knows no leader rejects the read.
-    let mut rig = led();
+#[test]
+fn a_follower_that_knows_no_leader_rejects_a_read() {
+    let mut rig = idle_group();
     rig.step(3, Input::ForgetLeader).unwrap();
     let none = Err(ReadError::NotLeader { hint: None });
     assert_eq!(read(&mut rig, 3, level(LINEARIZABLE)), none);
@@ -225,7 +234,7 @@ fn follower_reads_fail_when_the_follower_loses_its_leader() {
 #[test]
 fn a_follower_read_times_out_if_it_is_never_confirmed() {
     // The follower's `ReadIndex` requests are lost, but the leader's heartbeats arrive.
-    let mut rig = led();
+    let mut rig = idle_group();
     let ticket = read(&mut rig, 3, level(LINEARIZABLE)).unwrap();
     let timeout = rig.options.pending_after_loss_ns;
     let start = rig.now;
@@ -242,7 +251,7 @@ fn a_follower_read_times_out_if_it_is_never_confirmed() {
 
 #[test]
 fn a_confirmed_read_at_a_follower_survives_its_leader() {
-    let mut rig = led();
+    let mut rig = idle_group();
     rig.at(3).slow_apply = true;
     rig.propose(1, "x");
     rig.run(60 * MS);
@@ -258,7 +267,7 @@ fn a_confirmed_read_at_a_follower_survives_its_leader() {
 
 #[test]
 fn a_leader_confirms_no_follower_reads_during_a_transfer() {
-    let mut rig = led();
+    let mut rig = idle_group();
     let pending = read(&mut rig, 3, level(LINEARIZABLE)).unwrap();
     rig.deliver(is_read_index);
 
@@ -277,7 +286,7 @@ fn a_leader_confirms_no_follower_reads_during_a_transfer() {
 #[test]
 fn a_read_through_the_log_waits_for_its_own_entry() {
     // On the other replicas, the read's entry is a no-op.
-    let mut rig = led();
+    let mut rig = idle_group();
     let before = rig.propose(1, "a");
     let ticket = read(&mut rig, 1, level(ReadLevel::ThroughLog)).unwrap();
     let after = rig.propose(1, "b");
@@ -287,7 +296,7 @@ fn a_read_through_the_log_waits_for_its_own_entry() {
     assert_eq!(rig.at(1).ready, [(ticket, LogIndex(3), Term(1))]);
     assert_eq!(rig.at(1).freshness, [(ReadLevel::ThroughLog, Some(0))]);
     let want = [(1, None), (2, Some(before.0)), (3, None), (4, Some(after.0))];
-    assert_eq!(rig.applied(1), want, "the read's place is nobody's proposal");
+    assert_eq!(rig.applied(1), want, "the read's entry has no proposal ticket");
 
     for id in [2, 3] {
         let kinds: Vec<_> = rig
@@ -297,26 +306,32 @@ fn a_read_through_the_log_waits_for_its_own_entry() {
             .flat_map(|a| a.entries.iter().map(|e| e.entry.kind))
             .collect();
         assert_eq!(kinds.iter().filter(|kind| **kind == EntryKind::QUERY).count(), 1);
-        assert_eq!((rig.at(id).ready.len(), rig.at(id).failed_reads.len()), (0, 0));
+        assert_eq!(rig.at(id).ready, []);
+        assert_eq!(rig.at(id).failed_reads, []);
     }
+}
 
+#[test]
+fn a_follower_rejects_a_read_through_the_log() {
+    let mut rig = idle_group();
     let hint = Some(NodeId(1));
     assert_eq!(read(&mut rig, 2, level(ReadLevel::ThroughLog)), Err(ReadError::NotLeader { hint }));
 }
 
 #[test]
 fn a_read_through_the_log_fails_when_leadership_is_lost() {
-    let mut rig = led();
+    let mut rig = idle_group();
     let ticket = read(&mut rig, 1, level(ReadLevel::ThroughLog)).unwrap();
     rig.lose_all();
     rig.forge(2, 1, 2, append((1, 1), &[2], 2, 1)).unwrap();
     assert_eq!(rig.at(1).failed_reads, [(ticket, ReadFailure::LeadershipLost)]);
-    assert_eq!((rig.at(1).ready.len(), rig.log(1)), (0, vec![1, 2]));
+    assert_eq!(rig.at(1).ready, []);
+    assert_eq!(rig.log(1), [1, 2]);
 }
 
 #[test]
 fn a_read_that_is_already_in_the_log_completes_during_a_transfer() {
-    let mut rig = led();
+    let mut rig = idle_group();
     let ticket = read(&mut rig, 1, level(ReadLevel::ThroughLog)).unwrap();
     let request = TransferRequest { to: Some(NodeId(2)), replace: false };
     rig.step(1, Input::TransferLeader(request)).unwrap();
@@ -330,14 +345,17 @@ fn a_read_that_is_already_in_the_log_completes_during_a_transfer() {
 }
 
 #[test]
-fn a_local_read_reports_its_staleness() {
+fn the_staleness_of_a_local_read_is_unknown_before_any_leader_contact() {
     let mut rig = Rig::with(3, Options::default());
-    let local = level(ReadLevel::Local);
-    let never = read(&mut rig, 2, local).unwrap();
-    assert_eq!(rig.at(2).ready, [(never, LogIndex(0), Term(0))]);
-    assert_eq!(rig.at(2).freshness, [(ReadLevel::Local, None)], "never heard a leader");
+    let ticket = read(&mut rig, 2, level(ReadLevel::Local)).unwrap();
+    assert_eq!(rig.at(2).ready, [(ticket, LogIndex(0), Term(0))]);
+    assert_eq!(rig.at(2).freshness, [(ReadLevel::Local, None)]);
+}
 
-    let mut rig = led();
+#[test]
+fn a_local_read_reports_its_staleness() {
+    let local = level(ReadLevel::Local);
+    let mut rig = idle_group();
     rig.propose(1, "x");
     rig.deliver_all();
     rig.run(60 * MS);
@@ -356,14 +374,14 @@ fn a_local_read_reports_its_staleness() {
 
     // Local reads also work during an election.
     rig.expire(3);
-    assert_ne!(rig.election_state(3).0, Role::Follower);
+    assert_ne!(rig.node(3).role(), Role::Follower);
     read(&mut rig, 3, local).unwrap();
     assert!(rig.at(3).freshness[0].1.unwrap() >= 150 * MS);
 }
 
 #[test]
 fn a_delayed_append_does_not_reduce_the_reported_staleness() {
-    let mut rig = led();
+    let mut rig = idle_group();
     rig.propose(1, "x");
     let late: Vec<_> = rig.net.iter().filter(|e| e.to.0 == 2).cloned().collect();
     rig.deliver_all();
@@ -383,7 +401,7 @@ fn a_delayed_append_does_not_reduce_the_reported_staleness() {
 
     read(&mut rig, 2, level(ReadLevel::Local)).unwrap();
     let age = rig.at(2).freshness[0].1.unwrap();
-    assert!(age >= 500 * MS, "the write known to be committed since is not in the machine: {age}");
+    assert!(age >= 500 * MS, "staleness {age} ignores a committed write that is not applied");
 }
 
 #[test]
@@ -434,9 +452,11 @@ fn a_read_waits_for_its_minimum_index() {
         rig.deliver_all();
         assert_eq!(rig.at(1).ready[2..], [(ticket, LogIndex(far), Term(1))], "{wanted:?}");
     }
+}
 
-    // The minimum index also works on a lagging follower.
-    let mut rig = led();
+#[test]
+fn a_read_at_a_follower_waits_for_its_minimum_index() {
+    let mut rig = idle_group();
     let ticket = read(&mut rig, 3, not_before(LINEARIZABLE, 2)).unwrap();
     let local = read(&mut rig, 3, not_before(ReadLevel::Local, 2)).unwrap();
     rig.deliver_all();
@@ -444,14 +464,15 @@ fn a_read_waits_for_its_minimum_index() {
 
     rig.propose(1, "x");
     rig.run(60 * MS);
-    let ready: Vec<_> = rig.at(3).ready.iter().map(|ready| (ready.0, ready.1)).collect();
+    let ready: Vec<_> = rig.at(3).ready.iter().map(|&(read, index, _)| (read, index)).collect();
     assert_eq!(ready.len(), 2);
-    assert!(ready.contains(&(ticket, LogIndex(2))) && ready.contains(&(local, LogIndex(2))));
+    assert!(ready.contains(&(ticket, LogIndex(2))));
+    assert!(ready.contains(&(local, LogIndex(2))));
 }
 
 #[test]
 fn a_wait_for_an_index_is_bounded() {
-    let mut rig = led();
+    let mut rig = idle_group();
     let far = 1 + rig.options.ready_lag_max;
     for id in [1, 3] {
         for wanted in [ReadLevel::Local, LINEARIZABLE] {
@@ -463,7 +484,8 @@ fn a_wait_for_an_index_is_bounded() {
     }
 
     rig.run(rig.options.pending_after_loss_ns - 1);
-    assert_eq!((rig.at(1).failed_reads.len(), rig.at(3).failed_reads.len()), (0, 0));
+    assert_eq!(rig.at(1).failed_reads, []);
+    assert_eq!(rig.at(3).failed_reads, []);
 
     rig.run(1);
     for id in [1, 3] {
@@ -475,7 +497,7 @@ fn a_wait_for_an_index_is_bounded() {
 
 #[test]
 fn a_read_fails_at_its_deadline() {
-    let mut rig = led();
+    let mut rig = idle_group();
     rig.at(1).slow_apply = true;
     rig.propose(1, "x");
     rig.run(60 * MS);
@@ -488,7 +510,7 @@ fn a_read_fails_at_its_deadline() {
     let confirmed = read(&mut rig, 1, by(soon)).unwrap();
     rig.deliver_all();
     let unconfirmed = read(&mut rig, 1, by(soon)).unwrap();
-    let patient = read(&mut rig, 1, by(soon.plus(1))).unwrap();
+    let later = read(&mut rig, 1, by(soon.plus(1))).unwrap();
     rig.lose_all();
     assert_eq!(rig.node(1).deadline(), Some(soon));
 
@@ -500,14 +522,17 @@ fn a_read_fails_at_its_deadline() {
 
     rig.advance_clock(1);
     rig.step(1, Input::Tick).unwrap();
-    assert_eq!(rig.at(1).failed_reads.last(), Some(&(patient, ReadFailure::DeadlinePassed)));
+    assert_eq!(rig.at(1).failed_reads.last(), Some(&(later, ReadFailure::DeadlinePassed)));
     rig.step(1, Input::Applied(LogIndex(2))).unwrap();
-    assert_eq!(rig.at(1).ready, [], "each ends once");
+    assert_eq!(rig.at(1).ready, [], "a failed read does not also succeed");
+}
 
-    // The deadline also applies to a follower read.
-    let mut rig = led();
+#[test]
+fn a_follower_read_fails_at_its_deadline() {
+    let mut rig = idle_group();
     let soon = rig.now.plus(10 * MS);
-    let ticket = read(&mut rig, 3, by(soon)).unwrap();
+    let request = ReadRequest { deadline: Some(soon), ..level(LINEARIZABLE) };
+    let ticket = read(&mut rig, 3, request).unwrap();
     rig.now = soon;
     rig.step(3, Input::Tick).unwrap();
     assert_eq!(rig.at(3).failed_reads, [(ticket, ReadFailure::DeadlinePassed)]);
@@ -539,7 +564,8 @@ fn reads_are_admitted_up_to_their_bound_at_every_level() {
     rig.run(60 * MS);
     rig.step(1, Input::Applied(LogIndex(2))).unwrap();
     rig.step(1, Input::Applied(LogIndex(3))).unwrap();
-    assert_eq!((rig.at(1).ready.len(), rig.node(1).queues().reads), (4, 0));
+    assert_eq!(rig.at(1).ready.len(), 4);
+    assert_eq!(rig.node(1).queues().reads, 0);
 }
 
 #[test]
@@ -561,8 +587,8 @@ fn reads_are_rejected_while_the_state_machine_is_far_behind() {
 }
 
 #[test]
-fn all_pending_reads_fail_when_the_node_halts() {
-    let mut rig = led();
+fn all_pending_reads_fail_when_the_leader_halts() {
+    let mut rig = idle_group();
     rig.at(1).slow_apply = true;
     rig.propose(1, "x");
     rig.run(60 * MS);
@@ -578,8 +604,11 @@ fn all_pending_reads_fail_when_the_node_halts() {
     tickets.sort_unstable();
     assert_eq!(failed, tickets);
     assert!(rig.at(1).failed_reads.iter().all(|(_, why)| *why == ReadFailure::Halted));
+}
 
-    let mut rig = led();
+#[test]
+fn a_pending_read_fails_when_the_follower_halts() {
+    let mut rig = idle_group();
     let ticket = read(&mut rig, 3, level(LINEARIZABLE)).unwrap();
     rig.step(3, Input::Shutdown).unwrap();
     assert_eq!(rig.at(3).failed_reads, [(ticket, ReadFailure::Halted)]);

@@ -74,19 +74,25 @@ fn a_node_that_does_not_lead_rejects_proposals_with_the_reason() {
 }
 
 #[test]
-fn a_leader_reports_which_limit_a_proposal_exceeds() {
-    let mut rig = leading(|o| {
-        o.entry_bytes_max = 4;
-        o.proposals_max = 3;
-        o.deferred_max = 2;
-        o.apply_queue_entries_max = 5;
-    });
-
+fn a_leader_rejects_a_proposal_that_is_too_large() {
+    let mut rig = leading(|o| o.entry_bytes_max = 4);
     assert_eq!(offer(&mut rig, 1, high("12345")), Err(ProposeError::TooLarge { max: 4 }));
     assert_eq!(offer(&mut rig, 1, low("12345")), Err(ProposeError::TooLarge { max: 4 }));
+}
+
+#[test]
+fn a_leader_rejects_a_proposal_whose_deadline_has_passed() {
+    let mut rig = leading(|_| ());
     let past = Proposal { deadline: Some(rig.now), ..high("x") };
     assert_eq!(offer(&mut rig, 1, past), Err(ProposeError::DeadlinePassed));
+}
 
+#[test]
+fn each_priority_has_its_own_queue_limit() {
+    let mut rig = leading(|o| {
+        o.proposals_max = 3;
+        o.deferred_max = 2;
+    });
     for priority in [Priority::High, Priority::Low] {
         let room = if priority == Priority::High { 3 } else { 2 };
         for _ in 0..room {
@@ -95,10 +101,11 @@ fn a_leader_reports_which_limit_a_proposal_exceeds() {
         let full = Err(ProposeError::QueueFull { priority });
         assert_eq!(offer(&mut rig, 1, Proposal { priority, ..high("x") }), full);
     }
-    rig.drain(1);
-    rig.deliver_all();
+}
 
-    // Proposals are rejected while the store is full.
+#[test]
+fn a_leader_rejects_proposals_while_its_store_is_full() {
+    let mut rig = leading(|_| ());
     for capacity in [Capacity::ConfigOnly, Capacity::None] {
         rig.step(1, Input::Capacity(capacity)).unwrap();
         assert_eq!(offer(&mut rig, 1, high("x")), Err(ProposeError::CommitStalled));
@@ -106,8 +113,12 @@ fn a_leader_reports_which_limit_a_proposal_exceeds() {
         assert_eq!(rig.node(1).admits_changes(), capacity == Capacity::ConfigOnly);
     }
     rig.step(1, Input::Capacity(Capacity::All)).unwrap();
+    offer(&mut rig, 1, high("x")).unwrap();
+}
 
-    // Proposals are rejected while too many entries wait to be applied.
+#[test]
+fn a_leader_rejects_requests_while_too_many_entries_wait_to_be_applied() {
+    let mut rig = leading(|o| o.apply_queue_entries_max = 5);
     rig.at(1).slow_apply = true;
     for _ in 0..5 {
         offer(&mut rig, 1, high("x")).unwrap();
@@ -141,7 +152,9 @@ fn unapplied_bytes_beyond_the_apply_window_count_towards_the_limit() {
     }
 
     let queues = rig.node(1).queues();
-    assert_eq!((queues.applying, queues.unapplied, queues.unapplied_bytes), (2, 3, 12));
+    assert_eq!(queues.applying, 2);
+    assert_eq!(queues.unapplied, 3);
+    assert_eq!(queues.unapplied_bytes, 12);
     let behind = ProposeError::ApplyQueueFull { entries: 3, bytes: 12 };
     assert_eq!(offer(&mut rig, 1, high("x")), Err(behind));
 
@@ -169,7 +182,8 @@ fn proposals_are_appended_by_priority_and_then_in_order() {
     // `Admitted` maps the deferred ticket to a log ticket before the proposal completes, and the
     // completion uses the log ticket.
     let (deferred, ticket, index) = rig.at(1).admitted[0];
-    assert_eq!((deferred, index), (first, LogIndex(4)));
+    assert_eq!(deferred, first);
+    assert_eq!(index, LogIndex(4));
     assert!(!ticket.is_deferred());
 
     rig.deliver_all();
@@ -189,7 +203,7 @@ fn entries_appended_during_a_poll_are_reported_by_the_next_step() {
     assert_eq!(accepted.log_from, LogIndex(2));
 
     let accepted = rig.step_only(1, Input::Tick).unwrap();
-    assert!(!accepted.changed.any(raft_core::Changed::LOG), "once");
+    assert!(!accepted.changed.any(raft_core::Changed::LOG), "the change is reported only once");
 }
 
 #[test]
@@ -211,8 +225,8 @@ fn low_priority_proposals_are_batched_by_time_and_by_count() {
         offer(&mut rig, 1, low(payload)).unwrap();
         rig.drain(1);
     }
-    assert_eq!(payloads(&rig, 1), ["a", "b", "c", "d"], "three do not wait");
-    assert!(rig.node(1).deadline().unwrap() > rig.now, "no deadline stays behind");
+    assert_eq!(payloads(&rig, 1), ["a", "b", "c", "d"], "a full batch does not wait");
+    assert!(rig.node(1).deadline().unwrap() > rig.now, "no expired deadline remains");
 }
 
 /// Returns the rejection, if any, of each of a series of high-priority proposals. If `with_low` is
@@ -269,7 +283,7 @@ fn low_priority_proposals_never_displace_high_priority_ones() {
 
     for (change, expected) in cases {
         let alone = high_priority_rejections(false, change);
-        assert!(alone.contains(&Some(expected)), "{alone:?}: the bound is met");
+        assert!(alone.contains(&Some(expected)), "{alone:?}: the limit was never reached");
         assert!(alone.contains(&None));
         assert_eq!(high_priority_rejections(true, change), alone, "{expected}");
     }
@@ -338,8 +352,8 @@ fn queue_counters_match_the_pending_proposals_after_every_step() {
         }
 
         let queues = rig.node(1).queues();
-        let counted = (queues.buffered + queues.deferred, queues.proposals);
-        assert_eq!(counted, (waiting.len() as u64, appended.len() as u64));
+        assert_eq!(queues.buffered + queues.deferred, waiting.len() as u64);
+        assert_eq!(queues.proposals, appended.len() as u64);
     }
     assert!(elections_won > 5, "{elections_won} elections won");
 
@@ -348,8 +362,11 @@ fn queue_counters_match_the_pending_proposals_after_every_step() {
     }
     rig.run(2_000 * MS);
     let queues = rig.node(1).queues();
-    assert_eq!((queues.buffered, queues.deferred, queues.proposals), (0, 0, 0));
-    assert_eq!((queues.deferred_bytes, queues.unapplied_bytes), (0, 0));
+    assert_eq!(queues.buffered, 0);
+    assert_eq!(queues.deferred, 0);
+    assert_eq!(queues.proposals, 0);
+    assert_eq!(queues.deferred_bytes, 0);
+    assert_eq!(queues.unapplied_bytes, 0);
 }
 
 #[test]
@@ -369,7 +386,8 @@ fn a_candidate_appends_its_buffered_proposals_when_it_wins() {
 
     rig.deliver_all();
     assert_eq!(payloads(&rig, 1), ["h1", "h2", "l1"]);
-    assert_eq!((rig.commit(1), rig.at(1).admitted.len()), (4, 3));
+    assert_eq!(rig.commit(1), 4);
+    assert_eq!(rig.at(1).admitted.len(), 3);
 }
 
 #[test]
@@ -420,7 +438,7 @@ fn losing_leadership_rejects_the_deferred_proposals() {
 
     rig.forge(2, 1, 9, append((0, 0), &[], 0, 1)).unwrap();
     let lost = Outcome::Refused(DeferredRefusal::NotLeader);
-    assert_eq!(rig.at(1).ends, [(deferred, 1, lost)], "the appended {appended} stays open");
+    assert_eq!(rig.at(1).ends, [(deferred, 1, lost)], "the appended {appended} stays pending");
     assert_eq!(rig.node(1).queues().proposals, 1);
 }
 
@@ -441,13 +459,16 @@ fn a_deadline_affects_only_proposals_that_are_not_yet_appended() {
     rig.run(30 * MS);
     assert_eq!(payloads(&rig, 1), ["h", "stays"]);
     assert_eq!(rig.at(1).ends.len(), 1, "{appended} was applied");
+}
 
-    // A deferred proposal whose deadline has passed is dropped, even if no tick arrived in time.
-    rig.step(1, Input::Capacity(Capacity::All)).unwrap();
+#[test]
+fn an_expired_deferred_proposal_is_dropped_even_without_a_tick() {
+    let mut rig = leading(|o| o.batch_delay_ns = 20 * MS);
     let at = rig.now.plus(5 * MS);
     let dropped = offer(&mut rig, 1, Proposal { deadline: Some(at), ..low("x") }).unwrap();
     rig.advance_clock(50 * MS);
     rig.step(1, Input::Read).unwrap();
+    let late = Outcome::Refused(DeferredRefusal::DeadlinePassed);
     assert_eq!(rig.at(1).ends.last(), Some(&(dropped, 1, late)));
 }
 
@@ -472,8 +493,10 @@ fn a_shutdown_ends_every_request_once_with_the_right_outcome() {
     let failure = raft_core::OperationFailure::Unknown(UnknownReason::Shutdown);
     assert_eq!(server.operations, [(operation, Err(failure))]);
     assert_eq!(server.halted, Some(HaltReason::Shutdown));
+}
 
-    // Shutdown also rejects deferred proposals when no role change precedes it.
+#[test]
+fn a_shutdown_without_a_role_change_rejects_the_deferred_proposals() {
     let mut rig = leading(|o| o.batch_delay_ns = 7 * MS);
     let deferred = offer(&mut rig, 1, low("l")).unwrap();
     rig.step(1, Input::Shutdown).unwrap();
@@ -525,17 +548,20 @@ fn a_label_carries_over_to_later_entries_and_leaders() {
     rig.elect_among(2, &[2, 3]);
     assert_eq!(rig.node(2).last_label(), Some(42), "its no-op carries the label on");
 
-    // The label also survives a restart and follows a truncation.
+    // The label also survives a restart.
     rig.restart(1);
     assert_eq!(rig.node(1).last_label(), Some(42));
+}
 
+#[test]
+fn a_truncation_discards_the_labels_of_the_truncated_entries() {
     let mut rig = Rig::new(3);
     rig.boot_with_log(1, 1, None, &[1, 1]);
     rig.at(1).disk.log[0].1.label = 5;
     rig.restart(1);
     assert_eq!(rig.node(1).last_label(), Some(0));
     rig.forge(2, 1, 3, append((0, 0), &[2], 0, 1)).unwrap();
-    assert_eq!(rig.node(1).last_label(), Some(0), "the leader's, not the one cut off");
+    assert_eq!(rig.node(1).last_label(), Some(0), "the label is that of the leader's entry");
 }
 
 #[test]
@@ -599,7 +625,8 @@ fn a_silent_peer_receives_small_probes_with_backoff() {
 
     let peer = rig.node(1).peers().find(|p| p.peer.0 == 3).unwrap();
     assert!(peer.silent);
-    assert_eq!((peer.inflight, peer.inflight_bytes), (1, 1), "it may still arrive");
+    assert_eq!(peer.inflight, 1, "the append may still arrive");
+    assert_eq!(peer.inflight_bytes, 1);
 }
 
 #[test]
@@ -608,12 +635,13 @@ fn a_dead_peer_costs_no_memory() {
     messages_to_dead_peer(&mut rig, 10);
     for _ in 0..500 {
         rig.propose(1, "xxxxxxxxxxxxxxxx");
-        assert_eq!(rig.take(|e| e.to.0 == 3).len(), 0, "nothing is streamed into the void");
+        assert_eq!(rig.take(|e| e.to.0 == 3).len(), 0, "no entries are streamed to a silent peer");
         rig.deliver_among(&[1, 2]);
     }
 
     let peer = rig.node(1).peers().find(|p| p.peer.0 == 3).unwrap();
-    assert_eq!((peer.inflight, peer.inflight_bytes), (0, 0));
+    assert_eq!(peer.inflight, 0);
+    assert_eq!(peer.inflight_bytes, 0);
     assert_eq!(rig.commit(1), 501);
 }
 
@@ -628,7 +656,7 @@ fn a_silent_peer_is_probed_as_soon_as_it_sends_a_message() {
 
     let term = rig.node(1).term().0;
     rig.forge(3, 1, term, stale_term()).unwrap_err();
-    assert_eq!(rig.take(|e| e.to.0 == 3).len(), 0, "a refused word says nothing");
+    assert_eq!(rig.take(|e| e.to.0 == 3).len(), 0, "a rejected message does not count as contact");
 
     rig.forge(3, 1, term, pre_vote(3, 1, term, (0, 0))).unwrap();
     let probe: Vec<_> = rig.take(|e| e.to.0 == 3 && is_append(e));
@@ -653,5 +681,5 @@ fn an_unreachable_report_stops_the_stream_of_entries() {
     assert_eq!(rig.step(1, Input::Unreachable(NodeId(9))), Err(Rejected::UnknownSender));
     rig.step(2, Input::Unreachable(NodeId(3))).unwrap();
     rig.run(200 * MS);
-    assert_eq!(rig.commit(3), 2, "it was reachable after all");
+    assert_eq!(rig.commit(3), 2, "n3 catches up despite the report");
 }

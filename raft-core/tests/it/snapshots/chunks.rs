@@ -140,7 +140,8 @@ impl Pair {
                 }
                 ReceiverOutput::Received(received) => {
                     let (stage, bytes) = self.stage.clone().unwrap();
-                    assert_eq!((received.stage, bytes), (stage, data()), "whole and right");
+                    assert_eq!(received.stage, stage);
+                    assert_eq!(bytes, data(), "the staged data is complete and correct");
                     self.received.push(*received);
                 }
                 other => panic!("{other:?}"),
@@ -171,7 +172,7 @@ impl Pair {
             return;
         };
 
-        assert_eq!(file.len() as u64, offset, "pieces come in turn");
+        assert_eq!(file.len() as u64, offset, "chunks are written in order");
         file.extend_from_slice(&bytes);
         self.written_bytes += bytes.len();
         let input = ReceiverInput::Written { stage: *held, upto: file.len() as u64 };
@@ -180,6 +181,17 @@ impl Pair {
 
     fn deliver(&mut self, message: ChunkMessage) {
         self.step_receiver(ReceiverInput::Message { from: NodeId(1), message });
+    }
+
+    /// Delivers the sender's offer, and returns the reason for which the receiver rejects it.
+    fn expect_refusal(&mut self) -> ChunkRefusal {
+        self.drain();
+        let offer = self.to_receiver.remove(0);
+        self.deliver(offer);
+        match self.to_sender.pop() {
+            Some(ChunkMessage::Refuse { why, .. }) => why,
+            other => panic!("expected a refusal, found {other:?}"),
+        }
     }
 
     /// Completes all pending work and delivers all messages until the transfer ends. Time advances
@@ -232,9 +244,11 @@ fn a_snapshot_arrives_intact_and_is_reported_once() {
     let mut pair = Pair::new();
     pair.run();
 
-    assert_eq!((pair.received.len(), pair.ended.clone()), (1, vec![Ok(())]));
+    assert_eq!(pair.received.len(), 1);
+    assert_eq!(pair.ended, [Ok(())]);
     let received = &pair.received[0];
-    assert_eq!((received.from, received.term), (NodeId(1), Term(1)));
+    assert_eq!(received.from, NodeId(1));
+    assert_eq!(received.term, Term(1));
     assert_eq!(received.meta, pair.send.meta);
     assert_eq!(pair.sender.confirmed(), 1_000);
     assert!(pair.sender.has_ended());
@@ -253,12 +267,14 @@ fn a_snapshot_that_the_node_discarded_is_transferred_again() {
     pair.stage = None;
     pair.sender = ChunkSender::new(options(), NodeId(1), pair.send.clone(), pair.now);
     pair.run();
-    assert_eq!((pair.received.len(), pair.ended.len()), (2, 2));
+    assert_eq!(pair.received.len(), 2);
+    assert_eq!(pair.ended.len(), 2);
 
     pair.step_receiver(known(pair.send.meta.index().0));
     pair.sender = ChunkSender::new(options(), NodeId(1), pair.send.clone(), pair.now);
     pair.run();
-    assert_eq!((pair.received.len(), pair.ended.len()), (2, 3), "it stands on it now");
+    assert_eq!(pair.received.len(), 2, "a committed snapshot is not transferred again");
+    assert_eq!(pair.ended.len(), 3);
 }
 
 #[test]
@@ -317,17 +333,17 @@ fn network_faults_delay_a_transfer_but_never_corrupt_it() {
         }
 
         pair.run();
-        assert!(pair.received.len() <= 1, "seed {seed}: told twice");
+        assert!(pair.received.len() <= 1, "seed {seed}: the snapshot was reported twice");
         if pair.ended == [Ok(())] {
             assert_eq!(pair.received.len(), 1, "seed {seed}");
             completed += 1;
         }
     }
 
-    assert!(
-        completed > 200 && corrupted > 300 && crashed > 50 && resumed > 10,
-        "{completed} {corrupted} {crashed} {resumed}"
-    );
+    assert!(completed > 200, "only {completed} transfers completed");
+    assert!(corrupted > 300, "only {corrupted} chunks were corrupted");
+    assert!(crashed > 50, "only {crashed} receivers crashed");
+    assert!(resumed > 10, "only {resumed} transfers were resumed");
 }
 
 /// The scenario comes from another Raft implementation: NATS #6459.
@@ -355,7 +371,8 @@ fn a_restarted_receiver_resumes_from_the_data_on_its_disk() {
     pair.to_sender.clear();
     pair.run();
 
-    assert_eq!((pair.received.len(), pair.received[0].stage), (1, stage), "the same stage");
+    assert_eq!(pair.received.len(), 1);
+    assert_eq!(pair.received[0].stage, stage);
     assert_eq!(pair.written_bytes, DATA_BYTES + 30, "only the lost bytes are written again");
     assert_eq!(pair.discarded, 0);
 }
@@ -391,16 +408,18 @@ fn pending_writes_survive_a_leader_change() {
     let offer = pair.to_receiver.remove(0);
     pair.deliver(offer);
     let written = pair.receiver.progress().map(|(_, written)| written);
-    assert_eq!(written, Some(file.len() as u64), "it goes on behind what is written");
+    assert_eq!(written, Some(file.len() as u64), "the transfer resumes after the written bytes");
 
     pair.run();
-    assert_eq!((pair.received.len(), pair.received[0].stage, pair.discarded), (1, stage, 0));
+    assert_eq!(pair.received.len(), 1);
+    assert_eq!(pair.received[0].stage, stage);
+    assert_eq!(pair.discarded, 0);
 }
 
 #[test]
 fn bytes_of_another_snapshot_are_never_mixed_in() {
-    // Another leader offers a snapshot at the same position, first with different bytes and then
-    // with the same bytes.
+    // A later leader offers a snapshot at the same position, first with the same bytes and then
+    // with different bytes.
     let mut pair = Pair::new();
     pair.drain();
     let stream = pair.sender.stream();
@@ -418,21 +437,23 @@ fn bytes_of_another_snapshot_are_never_mixed_in() {
     let newer = StreamId { term: Term(2), ..stream };
     let mut meta = pair.send.meta.clone();
     pair.deliver(ChunkMessage::Offer { stream: newer, meta: Box::new(meta.clone()) });
-    assert_eq!(pair.receiver.progress(), Some((newer, 64)), "the same bytes go on");
+    assert_eq!(pair.receiver.progress(), Some((newer, 64)), "an identical snapshot is resumed");
     pair.deliver(chunk(stream, 64));
-    assert_eq!(pair.writes.len(), 0, "a chunk of the old stream is not one of the new");
+    assert_eq!(pair.writes.len(), 0, "a chunk of the old stream is ignored");
 
     meta.digest ^= 1;
     let newest = StreamId { term: Term(3), ..newer };
     pair.deliver(ChunkMessage::Offer { stream: newest, meta: Box::new(meta.clone()) });
-    assert_eq!((pair.receiver.progress(), pair.discarded), (Some((newest, 0)), 1));
+    assert_eq!(pair.receiver.progress(), Some((newest, 0)));
+    assert_eq!(pair.discarded, 1);
 
     // A newer leader may offer an older snapshot than the one in progress.
     let position = LogPosition::new(meta.position.term, meta.position.index.prev());
     meta.position = position;
     let lower = StreamId { term: Term(4), position, ..newest };
     pair.deliver(ChunkMessage::Offer { stream: lower, meta: Box::new(meta) });
-    assert_eq!((pair.receiver.progress(), pair.discarded), (Some((lower, 0)), 2));
+    assert_eq!(pair.receiver.progress(), Some((lower, 0)));
+    assert_eq!(pair.discarded, 2);
 }
 
 /// The scenario comes from another Raft implementation: openraft 2eccb9e1.
@@ -452,7 +473,9 @@ fn a_late_chunk_starts_no_transfer() {
     pair.deliver(late);
     let why = ChunkRefusal::Unknown;
     assert_eq!(pair.to_sender.pop(), Some(ChunkMessage::Refuse { stream, why }));
-    assert_eq!((pair.receiver.progress(), pair.writes.len(), pair.received.len()), (None, 0, 1));
+    assert_eq!(pair.receiver.progress(), None);
+    assert_eq!(pair.writes.len(), 0);
+    assert_eq!(pair.received.len(), 1);
 }
 
 #[test]
@@ -462,47 +485,51 @@ fn a_snapshot_with_the_wrong_digest_is_discarded() {
     pair.send.meta.digest ^= 1;
     pair.sender = ChunkSender::new(options(), NodeId(1), pair.send.clone(), pair.now);
     pair.run();
-    assert_eq!((pair.received.len(), pair.discarded), (0, 1));
+    assert_eq!(pair.received.len(), 0);
+    assert_eq!(pair.discarded, 1);
     assert_eq!(pair.ended, [Err(SendFailure::Failed)]);
 }
 
 #[test]
-fn a_receiver_refuses_an_offer_with_the_reason() {
-    let refusal = |pair: &mut Pair| {
-        pair.drain();
-        let offer = pair.to_receiver.remove(0);
-        pair.deliver(offer);
-        match pair.to_sender.pop() {
-            Some(ChunkMessage::Refuse { why, .. }) => why,
-            other => panic!("{other:?}"),
-        }
-    };
-
+fn a_busy_receiver_rejects_an_offer() {
     let mut pair = Pair::new();
     pair.step_receiver(ReceiverInput::Busy(true));
-    assert_eq!(refusal(&mut pair), ChunkRefusal::Overloaded);
+    assert_eq!(pair.expect_refusal(), ChunkRefusal::Overloaded);
+
     let stream = pair.sender.stream();
     let why = ChunkRefusal::Overloaded;
     pair.step_sender(SenderInput::Message(ChunkMessage::Refuse { stream, why }));
     assert_eq!(pair.ended, [Err(SendFailure::Overloaded)]);
+}
 
+#[test]
+fn a_receiver_rejects_an_offer_from_an_older_term() {
     let mut pair = Pair::new();
     let origin = pair.send.origin;
     pair.step_receiver(ReceiverInput::Known { origin, term: Term(2), commit: LogIndex(0) });
-    assert_eq!(refusal(&mut pair), ChunkRefusal::StaleTerm);
+    assert_eq!(pair.expect_refusal(), ChunkRefusal::StaleTerm);
+}
 
+#[test]
+fn a_receiver_rejects_a_snapshot_that_is_too_large() {
     let mut pair = Pair::new();
     let small = ChunkOptions { size_bytes_max: 999, ..options() };
     pair.receiver = ChunkReceiver::new(small, BootId(1), 0, None);
-    assert_eq!(refusal(&mut pair), ChunkRefusal::TooLarge);
+    assert_eq!(pair.expect_refusal(), ChunkRefusal::TooLarge);
+}
 
-    // No data is transferred if the receiver has already committed the snapshot's index.
+#[test]
+fn no_data_is_transferred_if_the_receiver_has_committed_the_snapshots_index() {
     let mut pair = Pair::new();
+    let origin = pair.send.origin;
     pair.step_receiver(ReceiverInput::Known { origin, term: Term(1), commit: LogIndex(9) });
     pair.run();
-    assert_eq!((pair.ended.clone(), pair.received.len()), (vec![Ok(())], 0));
+    assert_eq!(pair.ended, [Ok(())]);
+    assert_eq!(pair.received.len(), 0);
+}
 
-    // A second leader has to wait until the first one has been silent for the idle timeout.
+#[test]
+fn a_second_leader_waits_until_the_first_has_been_silent_for_the_idle_timeout() {
     let mut pair = Pair::new();
     pair.drain();
     let offer = pair.to_receiver.remove(0);
@@ -520,7 +547,7 @@ fn a_receiver_refuses_an_offer_with_the_reason() {
     while let Some(output) = pair.receiver.poll() {
         last = Some(output);
     }
-    let message = ChunkMessage::Refuse { stream, why };
+    let message = ChunkMessage::Refuse { stream, why: ChunkRefusal::Overloaded };
     assert_eq!(last, Some(ReceiverOutput::Send { to: NodeId(2), message }));
 
     pair.now = pair.receiver.deadline().unwrap();
@@ -530,7 +557,7 @@ fn a_receiver_refuses_an_offer_with_the_reason() {
 }
 
 #[test]
-fn a_sender_fails_after_silence_a_new_term_or_a_bad_read() {
+fn a_sender_fails_if_the_receiver_never_replies() {
     let mut pair = Pair::new();
     for _ in 0..11 {
         pair.now = pair.sender.deadline().unwrap();
@@ -540,7 +567,10 @@ fn a_sender_fails_after_silence_a_new_term_or_a_bad_read() {
     }
     assert_eq!(pair.ended, [Err(SendFailure::Failed)]);
     assert_eq!(pair.sender.deadline(), None);
+}
 
+#[test]
+fn a_sender_cancels_the_transfer_on_a_new_term_a_request_or_a_failed_read() {
     for input in [SenderInput::Term(Term(2)), SenderInput::Cancel, SenderInput::ReadFailed] {
         let mut pair = Pair::new();
         pair.drain();
@@ -551,8 +581,10 @@ fn a_sender_fails_after_silence_a_new_term_or_a_bad_read() {
         let stream = pair.sender.stream();
         assert_eq!(pair.to_receiver.pop(), Some(ChunkMessage::Cancel { stream }));
     }
+}
 
-    // The sender fails if its disk returns fewer bytes than the metadata specifies.
+#[test]
+fn a_sender_fails_if_its_disk_returns_too_few_bytes() {
     let mut pair = Pair::new();
     pair.drain();
     let stream = pair.sender.stream();
@@ -571,7 +603,8 @@ fn a_sender_fails_if_the_receiver_replies_but_makes_no_progress() {
         let options = ChunkOptions { chunk_bytes, idle_ns: 100 * MS, ..options() };
         pair.sender = ChunkSender::new(options, NodeId(1), pair.send.clone(), pair.now);
         pair.run();
-        assert_eq!((pair.ended, pair.sender.confirmed()), (vec![Err(SendFailure::Failed)], 0));
+        assert_eq!(pair.ended, [Err(SendFailure::Failed)]);
+        assert_eq!(pair.sender.confirmed(), 0);
     }
 }
 
@@ -616,7 +649,7 @@ fn forged_chunks_are_bounded_and_change_nothing() {
 
     let other = StreamId { leader: NodeId(3), ..stream };
     pair.deliver(ChunkMessage::Cancel { stream: other });
-    assert_eq!(pair.receiver, before, "a leader speaks for itself alone");
+    assert_eq!(pair.receiver, before, "a node cannot cancel another leader's stream");
 
     // Chunks far ahead of the expected offset are not buffered.
     for offset in 1..200 {

@@ -24,13 +24,18 @@ fn samples() -> Vec<Message> {
         .collect()
 }
 
+fn vote_reply() -> Envelope {
+    envelope_of(every_kind().swap_remove(3))
+}
+
 fn frame(envelope: &Envelope, version: u8) -> Vec<u8> {
     let mut out = Vec::new();
     wire::encode(envelope, version, &mut out).unwrap();
     out
 }
 
-/// Computes a frame checksum, implemented independently from the specification in `docs/reference/wire.md`.
+/// Computes a frame checksum, implemented independently from the specification in
+/// `docs/reference/wire.md`.
 pub(crate) fn checksum(head: &[u8], body: &[u8]) -> u64 {
     const FIRST: u64 = 0x9e37_79b9_7f4a_7c15;
     const SECOND: u64 = 0xd1b5_4a32_d192_ed03;
@@ -82,7 +87,8 @@ fn every_message_round_trips_in_version_1() {
     for message in samples() {
         let envelope = envelope_of(message);
         let decoded = wire::decode(frame(&envelope, 1).into()).unwrap();
-        assert_eq!((decoded.version, decoded.speaks), (1, 1));
+        assert_eq!(decoded.version, 1);
+        assert_eq!(decoded.speaks, 1);
         assert_eq!(decoded.envelope, envelope);
         assert!(decoded.rest.is_empty());
     }
@@ -95,7 +101,7 @@ fn version_0_omits_only_the_fields_that_carry_a_guarantee() {
         let envelope = envelope_of(message);
         let mut out = vec![7];
         let Ok(()) = wire::encode(&envelope, 0, &mut out) else {
-            assert_eq!(out, [7], "the buffer is as it was");
+            assert_eq!(out, [7], "a failed encoding leaves the buffer unchanged");
             continue;
         };
 
@@ -110,7 +116,8 @@ fn version_0_omits_only_the_fields_that_carry_a_guarantee() {
         }
 
         let decoded = wire::decode(Bytes::from(out).slice(1..)).unwrap();
-        assert_eq!((decoded.version, decoded.speaks), (0, 1));
+        assert_eq!(decoded.version, 0);
+        assert_eq!(decoded.speaks, 1);
         assert_eq!(decoded.envelope, expected);
     }
 }
@@ -124,18 +131,18 @@ fn messages_and_entries_that_version_0_lacks_are_rejected() {
         assert_eq!(result.err(), (*since > 0).then_some(EncodeError::NotInVersion(unsupported)));
     }
 
-    let skip = |kind| {
+    let append_with = |kind| {
         envelope_of(Message::AppendEntries(AppendEntries {
             entries: entries(&[EntryKind::COMMAND, kind]),
             ..AppendEntries::default()
         }))
     };
     let unsupported = NotInVersion::Entry { index: LogIndex(42), kind: 5, version: 0 };
-    let result = wire::encode(&skip(EntryKind::SKIP), 0, &mut Vec::new());
+    let result = wire::encode(&append_with(EntryKind::SKIP), 0, &mut Vec::new());
     assert_eq!(result, Err(EncodeError::NotInVersion(unsupported)));
 
     // A version 0 frame that contains such an entry anyway is rejected.
-    let mut bytes = frame(&skip(EntryKind::SKIP), 1);
+    let mut bytes = frame(&append_with(EntryKind::SKIP), 1);
     bytes[4] = 0;
     seal(&mut bytes);
     assert_eq!(wire::decode(bytes.into()), Err(DecodeError::NotInVersion(unsupported)));
@@ -172,10 +179,10 @@ fn every_bit_flip_and_truncation_of_a_frame_is_detected() {
                 );
             }
 
-            let cut = wire::decode(Bytes::copy_from_slice(&good[..at]));
+            let truncated = wire::decode(Bytes::copy_from_slice(&good[..at]));
             assert!(
-                matches!(cut, Err(DecodeError::Frame(FrameError::Short { .. }))),
-                "cut at {at}"
+                matches!(truncated, Err(DecodeError::Frame(FrameError::Short { .. }))),
+                "truncated at {at}"
             );
         }
     }
@@ -186,18 +193,17 @@ fn nothing_shorter_or_longer_is_accepted_under_a_good_checksum() {
     for message in samples() {
         let envelope = envelope_of(message);
         let good = frame(&envelope, 1);
-        for cut in 24..good.len() {
-            assert!(
-                decode_modified(&envelope, |bytes| bytes.truncate(cut)).is_err(),
-                "cut at {cut}"
-            );
+        for end in 24..good.len() {
+            let result = decode_modified(&envelope, |bytes| bytes.truncate(end));
+            assert!(result.is_err(), "frame truncated at {end}");
+
             // Also repair the envelope's length, so that the only fault is a missing field.
             let shorter = |bytes: &mut Vec<u8>| {
-                bytes.truncate(cut.max(28));
+                bytes.truncate(end.max(28));
                 let len = u32::try_from(bytes.len() - 28).unwrap();
                 bytes[24..28].copy_from_slice(&len.to_le_bytes());
             };
-            assert!(decode_modified(&envelope, shorter).is_err(), "envelope cut at {cut}");
+            assert!(decode_modified(&envelope, shorter).is_err(), "envelope truncated at {end}");
         }
 
         assert!(decode_modified(&envelope, |bytes| bytes.push(0)).is_err());
@@ -222,7 +228,7 @@ fn nothing_shorter_or_longer_is_accepted_under_a_good_checksum() {
 
 #[test]
 fn decode_errors_name_the_fault_and_its_offset() {
-    let vote = envelope_of(every_kind().swap_remove(3));
+    let vote = vote_reply();
     let field = |part, at, fault| Err(DecodeError::Field { part, at, fault });
 
     assert_eq!(
@@ -246,7 +252,7 @@ fn decode_errors_name_the_fault_and_its_offset() {
     assert_eq!(
         decode_modified(&vote, |bytes| bytes[last - 1] |= 0x80),
         field("VoteReply.granted", last + 1, CursorError::Short),
-        "the term takes the last byte with it"
+        "the term's varint consumes the last byte"
     );
 
     assert_eq!(
@@ -318,7 +324,7 @@ fn an_unencodable_envelope_does_not_corrupt_its_batch() {
     let mut out = vec![1];
     assert_eq!(peers.batch(NodeId(3), &mut out).unwrap().finish(), Err(EncodeError::Empty));
     drop(peers.batch(NodeId(3), &mut out).unwrap());
-    assert_eq!(out, [1], "a frame that was not finished leaves nothing");
+    assert_eq!(out, [1], "an unfinished frame leaves the buffer unchanged");
 }
 
 #[test]
@@ -334,17 +340,20 @@ fn a_batch_respects_the_limits_of_its_receiver() {
         let mut out = Vec::new();
         let mut batch = peers.batch(NodeId(3), &mut out).unwrap();
         let taken = (0..9).take_while(|_| batch.push(&heartbeat).is_ok()).count();
-        assert_eq!((taken, batch.push(&heartbeat)), (fits, Err(EncodeError::TooLarge)));
+        assert_eq!(taken, fits);
+        assert_eq!(batch.push(&heartbeat), Err(EncodeError::TooLarge));
         if fits > 0 {
             batch.finish().unwrap();
             assert_eq!(peers.decode(out.into()).unwrap().into_iter().count(), fits);
         }
     }
+}
 
-    // Without `Peers`, a batch uses the default limits of a receiver.
+#[test]
+fn a_batch_without_peers_respects_the_default_limits() {
     let mut out = Vec::new();
     let mut batch = wire::Batch::begin(0, 1, &mut out).unwrap();
-    let vote = envelope_of(every_kind().swap_remove(3));
+    let vote = vote_reply();
     assert_eq!((0..9_999).take_while(|_| batch.push(&vote).is_ok()).count(), 4_096);
     batch.finish().unwrap();
     assert_eq!(wire::decode(out.into()).unwrap().into_iter().count(), 4_096);
@@ -365,14 +374,15 @@ fn an_unknown_peer_gets_the_oldest_version_that_represents_the_whole_message() {
     let mut peers = Peers::new(1);
     for message in every_kind() {
         let kind = format!("{message:?}");
-        assert!(peers.encode(&envelope_of(message), &mut Vec::new()).is_ok(), "never sent: {kind}");
+        assert!(peers.encode(&envelope_of(message), &mut Vec::new()).is_ok(), "rejected: {kind}");
     }
 
     assert_eq!(version(&mut peers, &request_vote(None)), 0);
-    assert_eq!(version(&mut peers, &request_vote(Some(Term(4)))), 1, "its reason is not left out");
+    let authorised = request_vote(Some(Term(4)));
+    assert_eq!(version(&mut peers, &authorised), 1, "version 0 would omit the authorisation");
     peers.learn(NodeId(3), 0);
-    assert_eq!(version(&mut peers, &request_vote(Some(Term(4)))), 0, "it would not read more");
-    assert_eq!(version(&mut Peers::new(0), &request_vote(Some(Term(4)))), 0, "nor do we write it");
+    assert_eq!(version(&mut peers, &authorised), 0, "the peer reads only version 0");
+    assert_eq!(version(&mut Peers::new(0), &authorised), 0, "the sender writes only version 0");
 }
 
 #[test]
@@ -388,11 +398,10 @@ fn two_nodes_use_the_newest_version_that_both_read() {
     }
 }
 
-/// Encodes message number `message` with `from` and decodes it with `to`. Returns the version of
-/// the frame.
-fn transmit(from: &mut Peers, to: &mut Peers, message: usize) -> Result<u8, DecodeError> {
+/// Encodes a vote reply with `from` and decodes it with `to`. Returns the version of the frame.
+fn transmit(from: &mut Peers, to: &mut Peers) -> Result<u8, DecodeError> {
     let mut out = Vec::new();
-    from.encode(&envelope_of(every_kind().swap_remove(message)), &mut out).unwrap();
+    from.encode(&vote_reply(), &mut out).unwrap();
     to.decode(out.into()).map(|decoded| decoded.version)
 }
 
@@ -402,26 +411,26 @@ fn the_version_follows_a_peers_upgrade_and_downgrade() {
     let mut theirs = Peers::new(0);
     // The test envelope is always from n2 to n3. It serves for both directions, because only the
     // versions matter.
-    assert_eq!(transmit(&mut ours, &mut theirs, 3), Ok(0), "nobody was heard: the oldest");
-    assert_eq!(transmit(&mut theirs, &mut ours, 3), Ok(0));
+    assert_eq!(transmit(&mut ours, &mut theirs), Ok(0), "an unknown peer gets the oldest version");
+    assert_eq!(transmit(&mut theirs, &mut ours), Ok(0));
     ours.learn(NodeId(3), 0);
-    assert_eq!(transmit(&mut ours, &mut theirs, 3), Ok(0));
+    assert_eq!(transmit(&mut ours, &mut theirs), Ok(0));
 
     // The peer is upgraded and announces the new version in its next frame.
     let mut theirs = Peers::new(1);
     ours.learn(NodeId(3), 1);
-    assert_eq!(transmit(&mut ours, &mut theirs, 3), Ok(1));
+    assert_eq!(transmit(&mut ours, &mut theirs), Ok(1));
 
     // The peer is downgraded. It rejects and counts version 1 frames until the sender learns of the
     // downgrade.
     let mut theirs = Peers::new(0);
     let refused = Err(DecodeError::Version { found: 1, speaks: 1 });
-    assert_eq!(transmit(&mut ours, &mut theirs, 3), refused);
-    assert_eq!(transmit(&mut ours, &mut theirs, 3), refused);
+    assert_eq!(transmit(&mut ours, &mut theirs), refused);
+    assert_eq!(transmit(&mut ours, &mut theirs), refused);
     assert_eq!(theirs.refused().collect::<Vec<_>>(), [(Refusal::Version, 2)]);
 
     ours.learn(NodeId(3), 0);
-    assert_eq!(transmit(&mut ours, &mut theirs, 3), Ok(0));
+    assert_eq!(transmit(&mut ours, &mut theirs), Ok(0));
     ours.forget(NodeId(3));
     assert_eq!(ours.versions(NodeId(3)).speak(), 0);
 }
@@ -431,26 +440,25 @@ fn a_silent_peer_is_probed_with_an_older_version() {
     let mut ours = Peers::new(1);
     let mut theirs = Peers::new(0);
     ours.learn(NodeId(3), 1);
-    let read: Vec<bool> = (0..15).map(|_| transmit(&mut ours, &mut theirs, 3).is_ok()).collect();
-    let first = Peers::PATIENCE as usize;
-    assert!(!read[..first].contains(&true), "it may be away for a moment");
-    let found = read[first..].iter().filter(|read| **read).count();
-    assert_eq!(found, 3, "every third: {read:?}");
+    let decoded: Vec<bool> = (0..15).map(|_| transmit(&mut ours, &mut theirs).is_ok()).collect();
+    let (before_probing, probing) = decoded.split_at(Peers::PATIENCE as usize);
+    assert!(!before_probing.contains(&true), "a short silence causes no probe");
+    let probes = probing.iter().filter(|is_decoded| **is_decoded).count();
+    assert_eq!(probes, 3, "every third frame is a probe: {decoded:?}");
 
     // A peer that was only offline can decode both versions, and gets version 1 again once it
     // responds.
     let mut theirs = Peers::new(1);
-    let versions: Vec<u8> =
-        (0..3).map(|_| transmit(&mut ours, &mut theirs, 3).expect("it reads both")).collect();
+    let versions: Vec<u8> = (0..3).map(|_| transmit(&mut ours, &mut theirs).unwrap()).collect();
     assert!(versions.contains(&0) && versions.contains(&1), "{versions:?}");
     ours.learn(NodeId(3), 1);
-    assert_eq!(transmit(&mut ours, &mut theirs, 3), Ok(1));
+    assert_eq!(transmit(&mut ours, &mut theirs), Ok(1));
 }
 
 #[test]
 fn peers_learn_from_every_frame_count_refusals_and_stay_bounded() {
     let mut peers = Peers::new(1);
-    let vote = envelope_of(every_kind().swap_remove(3));
+    let vote = vote_reply();
     for speaks in [1, 0] {
         let mut out = Vec::new();
         let mut batch = wire::Batch::begin(0, speaks, &mut out).unwrap();
@@ -512,7 +520,7 @@ fn a_corrupt_hard_state_is_rejected() {
                 assert!(HardState::decode(bytes.into()).is_err(), "byte {at} xor {xor}");
             }
             let result = HardState::decode(good.slice(..at));
-            assert!(matches!(result, Err(RecordError::Short { .. })), "cut at {at}");
+            assert!(matches!(result, Err(RecordError::Short { .. })), "truncated at {at}");
         }
 
         let mut longer = good.to_vec();
@@ -535,7 +543,7 @@ fn corrupt_snapshot_metadata_is_rejected() {
             let mut bytes = good.to_vec();
             bytes[at] ^= 1;
             assert!(SnapshotMeta::decode(bytes.into()).is_err(), "byte {at}");
-            assert!(SnapshotMeta::decode(good.slice(..at)).is_err(), "cut at {at}");
+            assert!(SnapshotMeta::decode(good.slice(..at)).is_err(), "truncated at {at}");
         }
         assert_eq!(HardState::decode(good), Err(RecordError::Tag { found: b's' }));
     }
@@ -566,14 +574,15 @@ fn a_log_is_read_up_to_a_torn_or_corrupt_record() {
     };
 
     let (found, end) = read(&file);
-    assert_eq!((Entries::collect(found).unwrap(), end), (all, None));
+    assert_eq!(Entries::collect(found).unwrap(), all);
+    assert_eq!(end, None);
 
-    for cut in 0..file.len() {
-        let (found, end) = read(&file[..cut]);
-        let whole = ends.iter().filter(|end| **end <= cut).count();
-        assert_eq!(found.len(), whole, "cut at {cut}");
+    for len in 0..file.len() {
+        let (found, end) = read(&file[..len]);
+        let whole = ends.iter().filter(|end| **end <= len).count();
+        assert_eq!(found.len(), whole, "truncated at {len}");
         match end {
-            None => assert!(cut == 0 || ends.contains(&cut)),
+            None => assert!(len == 0 || ends.contains(&len)),
             Some(error) => assert!(matches!(error, RecordError::Short { .. })),
         }
     }
@@ -641,7 +650,7 @@ fn every_chunk_message_round_trips_and_is_rejected_if_corrupt() {
             let mut bytes = good.to_vec();
             bytes[at] ^= 0x11;
             assert!(ChunkMessage::decode(bytes.into()).is_err(), "byte {at}");
-            assert!(ChunkMessage::decode(good.slice(..at)).is_err(), "cut at {at}");
+            assert!(ChunkMessage::decode(good.slice(..at)).is_err(), "truncated at {at}");
         }
         assert!(SnapshotMeta::decode(good).is_err());
     }
