@@ -66,8 +66,69 @@ pub(crate) fn with(change: impl FnOnce(&mut Options)) -> Options {
 pub(crate) fn led() -> Rig {
     let mut rig = Rig::new(3);
     rig.elect(1);
-    assert_eq!((rig.log(1), rig.commit(3)), (vec![1], 1));
+    assert_eq!(rig.log(1), [1]);
+    assert_eq!(rig.commit(3), 1);
     rig
+}
+
+/// Returns a three-node group in which n1 leads. Unlike [`led`], it uses the default options, which
+/// enable Pre-Vote and check-quorum.
+pub(crate) fn led_with_defaults() -> Rig {
+    let mut rig = Rig::with(3, Options::default());
+    rig.elect(1);
+    rig.run(20 * MS);
+    rig
+}
+
+/// The role, term and vote of a node.
+///
+/// A test writes the expected state as, for example, `follower_in_term(5).voted_for(1)`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ElectionState {
+    pub(crate) role: Role,
+    pub(crate) term: u64,
+    pub(crate) vote: Option<u64>,
+}
+
+impl ElectionState {
+    pub(crate) fn voted_for(self, id: u64) -> Self {
+        Self { vote: Some(id), ..self }
+    }
+}
+
+pub(crate) fn follower_in_term(term: u64) -> ElectionState {
+    ElectionState { role: Role::Follower, term, vote: None }
+}
+
+pub(crate) fn candidate_in_term(term: u64) -> ElectionState {
+    ElectionState { role: Role::Candidate, term, vote: None }
+}
+
+pub(crate) fn leader_in_term(term: u64) -> ElectionState {
+    ElectionState { role: Role::Leader, term, vote: None }
+}
+
+/// The ids of the voters of a configuration.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Voters {
+    /// The voters. In a joint configuration, these are the incoming voters.
+    pub(crate) current: Vec<u64>,
+    /// The outgoing voters. Empty unless the configuration is joint.
+    pub(crate) outgoing: Vec<u64>,
+}
+
+impl Voters {
+    /// Returns the voters of a configuration that is not joint.
+    pub(crate) fn simple(ids: &[u64]) -> Self {
+        Self { current: ids.to_vec(), outgoing: Vec::new() }
+    }
+}
+
+/// The match index and next index that a leader has for a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Progress {
+    pub(crate) matched: u64,
+    pub(crate) next: u64,
 }
 
 impl Rig {
@@ -464,12 +525,11 @@ impl Rig {
         configs.iter().map(|config| (config.index.0, config.committed)).collect()
     }
 
-    /// Returns the voters of the effective configuration of node `id`, and the outgoing voters if
-    /// that configuration is joint.
-    pub(crate) fn voters_at(&self, id: u64) -> (Vec<u64>, Vec<u64>) {
+    /// Returns the voters of the effective configuration of node `id`.
+    pub(crate) fn voters_at(&self, id: u64) -> Voters {
         let (configuration, _, _) = self.node(id).configuration(ConfigLevel::InForce);
         let ids = |list: &[NodeId]| list.iter().map(|node| node.0).collect();
-        (ids(configuration.voters()), ids(configuration.outgoing()))
+        Voters { current: ids(configuration.voters()), outgoing: ids(configuration.outgoing()) }
     }
 
     /// Requests a linearizable read at node `id`, which must accept it, and returns the ticket.
@@ -494,9 +554,14 @@ impl Rig {
     }
 
     /// Returns the role, term and vote of node `id`.
-    pub(crate) fn election_state(&self, id: u64) -> (Role, u64, Option<u64>) {
+    pub(crate) fn election_state(&self, id: u64) -> ElectionState {
         let node = self.node(id);
-        (node.role(), node.term().0, node.vote().map(|vote| vote.0))
+        ElectionState { role: node.role(), term: node.term().0, vote: node.vote().map(|id| id.0) }
+    }
+
+    /// Returns the ids of the nodes that consider themselves leader.
+    pub(crate) fn leader_ids(&self) -> Vec<u64> {
+        self.ids().into_iter().filter(|id| self.node(*id).role() == Role::Leader).collect()
     }
 
     pub(crate) fn commit(&self, id: u64) -> u64 {
@@ -517,8 +582,8 @@ impl Rig {
     }
 
     /// Returns the match index and next index that leader `id` has for `peer`.
-    pub(crate) fn progress(&self, id: u64, peer: u64) -> (u64, u64) {
+    pub(crate) fn progress(&self, id: u64, peer: u64) -> Progress {
         let peer = self.node(id).peers().find(|p| p.peer.0 == peer).unwrap();
-        (peer.matched.0, peer.next.0)
+        Progress { matched: peer.matched.0, next: peer.next.0 }
     }
 }

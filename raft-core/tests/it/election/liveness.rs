@@ -74,7 +74,7 @@ fn a_stalled_leader_transfers_leadership_in_a_joint_configuration() {
     let voters = [1, 2].map(NodeId).to_vec();
     rig.begin_change(1, ConfigAction::ReplaceVoters { voters, explicit_leave: true });
     rig.run(200 * MS);
-    assert_eq!(rig.voters_at(1), (vec![1, 2], vec![1, 2, 3]));
+    assert_eq!(rig.voters_at(1), Voters { current: vec![1, 2], outgoing: vec![1, 2, 3] });
 
     rig.at(1).slow_apply = true;
     work(&mut rig, 60);
@@ -392,10 +392,8 @@ fn the_lease_resumes_when_the_leaders_own_write_completes_last() {
             rig.run(50 * MS);
         }
     }
-    assert_eq!(
-        (rig.progress(1, 3).0, rig.commit(1)),
-        (last_before.index.0 + 1, last_before.index.0)
-    );
+    assert_eq!(rig.progress(1, 3).matched, last_before.index.0 + 1);
+    assert_eq!(rig.commit(1), last_before.index.0);
     assert!(rig.node(1).lease().is_err());
 
     rig.ack(1);
@@ -445,7 +443,7 @@ fn a_member_that_keeps_up_like_the_voters_is_ready() {
         }
     }
 
-    assert!(rig.voters_at(1).0.contains(&4), "{:?}", rig.node(1).peer_readiness(NodeId(4)));
+    assert!(rig.voters_at(1).current.contains(&4), "{:?}", rig.node(1).peer_readiness(NodeId(4)));
 }
 
 #[test]
@@ -459,7 +457,7 @@ fn readiness_depends_only_on_the_log_at_protocol_level_0() {
     let fourth = rig.add_blank();
     rig.begin_change(1, add_voter(fourth));
     work(&mut rig, 10);
-    assert_eq!(rig.voters_at(1).0, [1, 2, 3, fourth]);
+    assert_eq!(rig.voters_at(1).current, [1, 2, 3, fourth]);
 
     rig.step(1, Input::TransferLeader(TransferRequest::default())).unwrap();
     rig.run(1_000 * MS);

@@ -48,7 +48,7 @@ fn in_each_role() -> Vec<Rig> {
     pre.expire(1);
 
     let rigs = vec![follower, candidate, leader, pre];
-    let roles: Vec<_> = rigs.iter().map(|rig| rig.election_state(1).0).collect();
+    let roles: Vec<_> = rigs.iter().map(|rig| rig.node(1).role()).collect();
     assert_eq!(roles, [Role::Follower, Role::Candidate, Role::Leader, Role::PreCandidate]);
     assert!(rigs.iter().all(|rig| rig.node(1).term().0 == 5));
     rigs
@@ -118,13 +118,14 @@ fn a_higher_term_makes_a_follower_without_a_vote() {
             let message = one_of_each(6, (1, 2)).remove(kind);
             let name = message.name();
             let granted = matches!(message, Message::RequestVote(_)).then_some(2);
-            let old_role = rig.election_state(1).0;
+            let old_role = rig.node(1).role();
 
             rig.forge(2, 1, 6, message).unwrap();
             // The leader's log is one entry longer than the candidate's, so it does not grant its
             // vote.
             let vote = granted.filter(|_| old_role != Role::Leader);
-            assert_eq!(rig.election_state(1), (Role::Follower, 6, vote), "{name} at a {old_role}");
+            let expected = ElectionState { role: Role::Follower, term: 6, vote };
+            assert_eq!(rig.election_state(1), expected, "{name} at a {old_role}");
         }
     }
 }
@@ -135,7 +136,7 @@ fn a_vote_is_never_cleared_within_its_term() {
     // A candidate that steps down within its term keeps its vote.
     let mut rig = in_each_role().remove(1);
     rig.forge(3, 1, 5, append((1, 2), &[], 0, 1)).unwrap();
-    assert_eq!(rig.election_state(1), (Role::Follower, 5, Some(1)));
+    assert_eq!(rig.election_state(1), follower_in_term(5).voted_for(1));
 
     rig.lose_all();
     rig.forge(2, 1, 5, request_vote(1, 9)).unwrap();
@@ -160,7 +161,8 @@ fn a_request_of_an_older_term_is_rejected_with_the_current_term() {
                 other => other == stale_term(),
             };
             assert!(refused);
-            assert_eq!((rig.election_state(1), rig.log(1)), (state, log.clone()));
+            assert_eq!(rig.election_state(1), state);
+            assert_eq!(rig.log(1), log);
         }
     }
 }
@@ -171,11 +173,12 @@ fn a_reply_of_an_older_term_is_ignored() {
     // The scenario comes from Xraft #33, little-raft #44 and toniq Raft.
     let mut rig = in_each_role().remove(1);
     assert_eq!(rig.forge(2, 1, 4, vote(true)), Err(Rejected::Stale));
-    assert_eq!(rig.election_state(1).0, Role::Candidate);
+    assert_eq!(rig.node(1).role(), Role::Candidate);
 
     let mut rig = in_each_role().remove(2);
     assert_eq!(rig.forge(2, 1, 4, matched(3, 1)), Err(Rejected::Stale));
-    assert_eq!((rig.progress(1, 2).0, rig.commit(1)), (0, 0));
+    assert_eq!(rig.progress(1, 2).matched, 0);
+    assert_eq!(rig.commit(1), 0);
 }
 
 /// Tests a rule from §3.3 of the Raft thesis.
@@ -246,7 +249,7 @@ fn servers_start_and_restart_as_followers() {
         for n in [1, 3] {
             let mut rig = Rig::new(n);
             rig.boot_with_log(1, term, vote, log);
-            assert_eq!(rig.election_state(1), (Role::Follower, term, vote));
+            assert_eq!(rig.election_state(1), ElectionState { role: Role::Follower, term, vote });
         }
     }
 }
@@ -277,11 +280,11 @@ fn a_follower_waits_for_its_timeout() {
     let due = rig.node(1).deadline().unwrap();
     rig.advance_clock(due.since(rig.now) - 1);
     rig.step(1, raft_core::Input::Tick).unwrap();
-    assert_eq!(rig.election_state(1).0, Role::Follower);
+    assert_eq!(rig.node(1).role(), Role::Follower);
 
     rig.advance_clock(1);
     rig.step(1, raft_core::Input::Tick).unwrap();
-    assert_eq!(rig.election_state(1).0, Role::Candidate);
+    assert_eq!(rig.node(1).role(), Role::Candidate);
 }
 
 /// Tests a rule from §3.4 of the Raft thesis.
@@ -343,7 +346,7 @@ fn a_candidate_persists_its_term_and_vote_before_requesting_votes() {
     rig.at(1).slow_disk = true;
 
     rig.expire(1);
-    assert_eq!(rig.election_state(1), (Role::Candidate, 5, Some(1)));
+    assert_eq!(rig.election_state(1), candidate_in_term(5).voted_for(1));
     let write = rig.at(1).writes.last().unwrap().hard_state().unwrap().clone();
     assert_eq!((write.term.0, write.vote), (5, Some(NodeId(1))));
     assert!(rig.node(1).deadline().unwrap() > rig.now, "the timer restarted");
@@ -396,10 +399,10 @@ fn a_majority_of_all_voters_elects() {
         let mut rig = Rig::new(n);
         rig.expire(1);
         for voter in 2..2 + needed {
-            assert_eq!(rig.election_state(1).0, Role::Candidate, "{n} voters, {voter}");
+            assert_eq!(rig.node(1).role(), Role::Candidate, "{n} voters, {voter}");
             rig.forge(voter, 1, 1, vote(true)).unwrap();
         }
-        assert_eq!(rig.election_state(1).0, Role::Leader, "{n} voters");
+        assert_eq!(rig.node(1).role(), Role::Leader, "{n} voters");
     }
 }
 
@@ -418,10 +421,10 @@ fn a_voter_counts_once() {
     assert_eq!(rig.forge(4, 1, 4, vote(true)), Err(Rejected::Stale));
     assert_eq!(rig.forge(9, 1, 5, vote(true)), Err(Rejected::UnknownSender));
     assert_eq!(rig.forge(1, 1, 5, vote(true)), Err(Rejected::UnknownSender));
-    assert_eq!(rig.election_state(1).0, Role::Candidate);
+    assert_eq!(rig.node(1).role(), Role::Candidate);
 
     rig.forge(4, 1, 5, vote(true)).unwrap();
-    assert_eq!(rig.election_state(1).0, Role::Leader);
+    assert_eq!(rig.node(1).role(), Role::Leader);
 }
 
 /// Tests a rule from §3.4 of the Raft thesis.
@@ -430,12 +433,12 @@ fn a_candidate_follows_the_leader_of_its_term() {
     let mut rig = in_each_role().remove(1);
     rig.lose_all();
     rig.forge(2, 1, 4, append((1, 2), &[], 0, 1)).unwrap();
-    assert_eq!(rig.election_state(1), (Role::Candidate, 5, Some(1)));
+    assert_eq!(rig.election_state(1), candidate_in_term(5).voted_for(1));
     assert_eq!(rig.only_reply(1), stale_term());
 
     // The candidate steps down even if its log does not match the leader's.
     rig.forge(2, 1, 5, append((4, 9), &[], 0, 1)).unwrap();
-    assert_eq!(rig.election_state(1), (Role::Follower, 5, Some(1)));
+    assert_eq!(rig.election_state(1), follower_in_term(5).voted_for(1));
     assert_eq!(rig.node(1).leader_hint(), Some(NodeId(2)));
 }
 
@@ -445,7 +448,7 @@ fn an_undecided_election_is_followed_by_another() {
     let mut rig = Rig::new(3);
     for term in 1..=4 {
         rig.expire(1);
-        assert_eq!(rig.election_state(1), (Role::Candidate, term, Some(1)));
+        assert_eq!(rig.election_state(1), candidate_in_term(term).voted_for(1));
         assert_eq!(rig.take(is_request).iter().filter(|e| e.term.0 == term).count(), 2);
         rig.lose_all();
     }
@@ -486,10 +489,10 @@ fn a_sole_voter_elects_itself() {
         let mut rig = Rig::with(1, options);
         rig.at(1).slow_disk = true;
         rig.expire(1);
-        assert_eq!(rig.election_state(1).0, Role::Candidate);
+        assert_eq!(rig.node(1).role(), Role::Candidate);
 
         rig.ack(1);
-        assert_eq!(rig.election_state(1), (Role::Leader, 1, Some(1)));
+        assert_eq!(rig.election_state(1), leader_in_term(1).voted_for(1));
         assert!(rig.net.is_empty());
     }
 }
@@ -505,15 +508,13 @@ fn a_refused_candidate_does_not_delay_a_better_one() {
     let before = rig.node(1).deadline();
     rig.expire(2);
     rig.deliver_all();
-    assert_eq!(
-        (rig.election_state(1), rig.node(1).deadline()),
-        ((Role::Follower, 4, None), before)
-    );
+    assert_eq!(rig.election_state(1), follower_in_term(4));
+    assert_eq!(rig.node(1).deadline(), before);
 
     rig.crash(2, 0);
     rig.restart(3);
     rig.elect(1);
-    assert_eq!(rig.election_state(1).0, Role::Leader);
+    assert_eq!(rig.node(1).role(), Role::Leader);
 }
 
 /// Tests a rule from §3.6.1 of the Raft thesis.

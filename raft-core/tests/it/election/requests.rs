@@ -35,7 +35,8 @@ fn an_ineligible_leader_transfers_leadership() {
     let mut rig = led();
     set_eligibility(&mut rig, 1, 10, false);
     rig.deliver_all();
-    assert_eq!((rig.election_state(1).0, rig.election_state(2).0), (Role::Follower, Role::Leader));
+    assert_eq!(rig.node(1).role(), Role::Follower);
+    assert_eq!(rig.node(2).role(), Role::Leader);
     assert_eq!(rig.at(1).operations, [], "nobody asked");
 }
 
@@ -46,7 +47,7 @@ fn an_ineligible_leader_tries_the_next_target_if_the_first_declines() {
     set_eligibility(&mut rig, 1, 10, false);
     rig.deliver_all();
     rig.run(2_000 * MS);
-    assert_eq!(rig.election_state(3).0, Role::Leader, "live without its favourites");
+    assert_eq!(rig.node(3).role(), Role::Leader, "elected without the preferred nodes");
 }
 
 #[test]
@@ -55,14 +56,14 @@ fn an_ineligible_leader_without_a_successor_leads_until_it_loses_its_quorum() {
     rig.crash(2, 0);
     rig.crash(3, 0);
     rig.run(250 * MS);
-    assert_eq!(rig.election_state(1).0, Role::Leader);
+    assert_eq!(rig.node(1).role(), Role::Leader);
 
     rig.advance_clock(50 * MS);
     set_eligibility(&mut rig, 1, 10, false);
-    assert_eq!(rig.election_state(1).0, Role::Leader);
+    assert_eq!(rig.node(1).role(), Role::Leader);
 
     rig.run(100 * MS);
-    assert_eq!(rig.election_state(1).0, Role::Follower);
+    assert_eq!(rig.node(1).role(), Role::Follower);
 
     assert_eq!(
         rig.step(1, Input::SetEligibility { priority: 11, can_lead: true }),
@@ -79,7 +80,7 @@ fn an_ineligible_node_votes_but_never_campaigns() {
         for _ in 0..10 {
             rig.tick(1);
         }
-        assert_eq!(rig.election_state(1).0, Role::Follower);
+        assert_eq!(rig.node(1).role(), Role::Follower);
 
         // The node sends only Pre-Vote requests, which it uses to find out whether it is still a
         // member.
@@ -88,14 +89,14 @@ fn an_ineligible_node_votes_but_never_campaigns() {
 
         rig.crash(3, 0);
         rig.elect_among(2, &[1, 2]);
-        assert_eq!(rig.election_state(1).2, Some(2));
+        assert_eq!(rig.election_state(1).vote, Some(2));
 
         // Make n1 eligible again.
         set_eligibility(&mut rig, 1, 10, true);
         rig.crash(2, 0);
         rig.restart(3);
         rig.run(2_000 * MS);
-        assert!(rig.election_state(1).0 == Role::Leader || rig.election_state(3).0 == Role::Leader);
+        assert!(rig.node(1).role() == Role::Leader || rig.node(3).role() == Role::Leader);
     }
 }
 
@@ -103,18 +104,18 @@ fn an_ineligible_node_votes_but_never_campaigns() {
 fn a_candidacy_ends_when_its_node_may_not_lead() {
     let mut rig = Rig::with(3, Options::default());
     rig.expire(1);
-    assert_eq!(rig.election_state(1).0, Role::PreCandidate);
+    assert_eq!(rig.node(1).role(), Role::PreCandidate);
 
     set_eligibility(&mut rig, 1, 10, false);
-    assert_eq!(rig.election_state(1).0, Role::Follower);
+    assert_eq!(rig.node(1).role(), Role::Follower);
     rig.deliver_all();
-    assert_eq!(rig.election_state(1), (Role::Follower, 0, None), "late pre-votes elect nobody");
+    assert_eq!(rig.election_state(1), follower_in_term(0), "late pre-votes are ignored");
 
     let mut rig = Rig::new(3);
     rig.expire(1);
     set_eligibility(&mut rig, 1, 10, false);
     rig.deliver_all();
-    assert_eq!(rig.election_state(1), (Role::Follower, 1, Some(1)), "its vote is kept");
+    assert_eq!(rig.election_state(1), follower_in_term(1).voted_for(1), "n1 keeps its vote");
 }
 
 #[test]
@@ -145,19 +146,20 @@ fn a_campaign_on_request_is_an_ordinary_election() {
     // A requested campaign still needs a quorum of votes.
     let mut rig = Rig::with(3, Options::default());
     campaign(&mut rig, 1, 0).unwrap();
-    assert_eq!(rig.election_state(1).0, Role::PreCandidate);
+    assert_eq!(rig.node(1).role(), Role::PreCandidate);
     let role = Role::PreCandidate;
     assert_eq!(campaign(&mut rig, 1, 0), Err(CampaignError::WrongRole { role }));
 
     rig.deliver_all();
-    assert_eq!(rig.election_state(1), (Role::Leader, 1, Some(1)));
+    assert_eq!(rig.election_state(1), leader_in_term(1).voted_for(1));
     let role = Role::Leader;
     assert_eq!(campaign(&mut rig, 1, 0), Err(CampaignError::WrongRole { role }));
 
     // Voters that are in contact with the leader reject the campaign.
     campaign(&mut rig, 2, 0).unwrap();
     rig.deliver_all();
-    assert_eq!((rig.election_state(1).0, rig.election_state(2).1), (Role::Leader, 1));
+    assert_eq!(rig.node(1).role(), Role::Leader);
+    assert_eq!(rig.election_state(2).term, 1);
 }
 
 #[test]
@@ -166,9 +168,9 @@ fn a_requested_campaign_uses_the_minimum_term_or_is_rejected() {
     // succeeds.
     let mut rig = Rig::with(3, Options::default());
     campaign(&mut rig, 1, 7).unwrap();
-    assert_eq!(rig.election_state(1).1, 0);
+    assert_eq!(rig.election_state(1).term, 0);
     rig.deliver_all();
-    assert_eq!(rig.election_state(1), (Role::Leader, 7, Some(1)));
+    assert_eq!(rig.election_state(1), leader_in_term(7).voted_for(1));
 
     rig.crash(1, 0);
     rig.run(400 * MS);
@@ -198,7 +200,7 @@ fn a_node_that_forgets_its_leader_votes_for_another() {
     rig.step(3, Input::ForgetLeader).unwrap();
     assert_eq!(rig.node(3).leader_hint(), None);
     rig.forge(2, 3, 2, request_vote(1, 1)).unwrap();
-    assert_eq!(rig.election_state(3), (Role::Follower, 2, Some(2)));
+    assert_eq!(rig.election_state(3), follower_in_term(2).voted_for(2));
 
     let now = rig.now;
     let role = Role::Leader;

@@ -303,7 +303,7 @@ fn a_sole_voter_waits_until_its_vote_promise_expires() {
 
     let voters = vec![NodeId(1)];
     rig.begin_change(2, ConfigAction::ReplaceVoters { voters, explicit_leave: false });
-    while rig.voters_at(1) != (vec![1], vec![]) {
+    while rig.voters_at(1) != Voters::simple(&[1]) {
         rig.deliver(|_| true);
     }
 

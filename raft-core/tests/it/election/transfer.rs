@@ -13,13 +13,9 @@ use raft_core::{
 
 use crate::{membership::changes::remove, rig::*};
 
-/// Returns a three-node group with default options in which n1 leads term 1 and all followers have
-/// replied.
-fn led() -> Rig {
-    led_of(3)
-}
-
-fn led_of(n: u64) -> Rig {
+/// Returns a group of `n` nodes with default options in which n1 leads term 1, all followers have
+/// replied, and no message is in flight.
+fn idle_group(n: u64) -> Rig {
     let mut rig = Rig::with(n, Options::default());
     rig.elect(1);
     rig.run(60 * MS);
@@ -67,11 +63,17 @@ fn unknown() -> Result<LogIndex, OperationFailure> {
     Err(OperationFailure::Unknown(UnknownReason::LeadershipLost))
 }
 
+/// Builds a vote request from an up-to-date candidate whose campaign may be authorised by the
+/// leader of the term `authorised_by`.
+fn vote_request(authorised_by: Option<Term>) -> Message {
+    Message::RequestVote(RequestVote { last: at(1, 1), authorised_by })
+}
+
 /// Tests a rule from §3.10 of the Raft thesis.
 #[test]
 fn a_leader_rejects_requests_during_a_transfer() {
     // Requests are rejected as soon as the transfer starts, even before `TimeoutNow` is sent.
-    let mut rig = led();
+    let mut rig = idle_group(3);
     rig.crash(2, 0);
     rig.propose(1, "before");
     hand_over(&mut rig, 1, to(2)).unwrap();
@@ -93,7 +95,7 @@ fn a_leader_rejects_requests_during_a_transfer() {
 /// RaftedValue.
 #[test]
 fn timeout_now_is_sent_once_the_target_has_caught_up() {
-    let mut rig = led();
+    let mut rig = idle_group(3);
     rig.propose(1, "x");
     rig.deliver(|e| e.to.0 != 2 && e.from.0 != 2);
     hand_over(&mut rig, 1, to(2)).unwrap();
@@ -102,26 +104,30 @@ fn timeout_now_is_sent_once_the_target_has_caught_up() {
     rig.deliver(|e| e.to.0 == 2);
     rig.deliver(|e| e.to.0 == 1);
     let sent = take_timeout_nows(&mut rig);
-    assert_eq!(sent.len(), 1, "as soon as the match is told");
+    assert_eq!(sent.len(), 1, "sent as soon as the target acknowledges the last entry");
     let request = TimeoutNow { transfer: 1, last: at(1, 2) };
-    assert_eq!((sent[0].to, &sent[0].message), (NodeId(2), &Message::TimeoutNow(request)));
+    assert_eq!(sent[0].to, NodeId(2));
+    assert_eq!(sent[0].message, Message::TimeoutNow(request));
+}
 
-    let mut rig = led();
+#[test]
+fn timeout_now_is_sent_immediately_to_a_target_that_is_caught_up() {
+    let mut rig = idle_group(3);
     hand_over(&mut rig, 1, to(3)).unwrap();
-    assert_eq!(take_timeout_nows(&mut rig).len(), 1, "level already: at once");
+    assert_eq!(take_timeout_nows(&mut rig).len(), 1);
 }
 
 /// Tests a rule from §3.10 of the Raft thesis.
 #[test]
-fn the_target_campaigns_at_once_and_without_pre_vote() {
+fn the_target_campaigns_immediately_and_without_pre_vote() {
     // Voters elect the target even though they are still in contact with the old leader.
-    let mut rig = led();
+    let mut rig = idle_group(3);
     rig.tick(1);
     rig.deliver_all();
 
     hand_over(&mut rig, 1, to(2)).unwrap();
     rig.deliver(is_timeout_now);
-    assert_eq!(rig.election_state(2), (Role::Candidate, 2, Some(2)));
+    assert_eq!(rig.election_state(2), candidate_in_term(2).voted_for(2));
 
     let requests = rig.take(|e| e.from.0 == 2);
     assert_eq!(requests.len(), 2);
@@ -130,31 +136,31 @@ fn the_target_campaigns_at_once_and_without_pre_vote() {
 
     rig.receive(requests.iter().find(|e| e.to.0 == 3).unwrap().clone()).unwrap();
     rig.deliver(|e| e.from.0 == 3);
-    assert_eq!(rig.election_state(2).0, Role::Leader, "n3 heard n1 a moment ago and votes for n2");
+    assert_eq!(rig.node(2).role(), Role::Leader, "n3 votes for n2 despite recent contact with n1");
 }
 
 /// Tests a rule from §3.10 of the Raft thesis.
 #[test]
 fn a_transfer_succeeds_when_the_target_is_seen_leading() {
-    let mut rig = led();
+    let mut rig = idle_group(3);
     let ticket = hand_over(&mut rig, 1, to(2)).unwrap();
     rig.deliver(is_timeout_now);
     rig.deliver(is_request);
-    assert_eq!(rig.election_state(1), (Role::Follower, 2, Some(2)));
+    assert_eq!(rig.election_state(1), follower_in_term(2).voted_for(2));
     assert_eq!(rig.at(1).operations, [], "a higher term is not success yet");
 
     rig.deliver_all();
-    assert_eq!(rig.election_state(2).0, Role::Leader);
-    assert_eq!(rig.at(1).operations, [(ticket, Ok(LogIndex(2)))], "the target's opening entry");
+    assert_eq!(rig.node(2).role(), Role::Leader);
+    assert_eq!(rig.at(1).operations, [(ticket, Ok(LogIndex(2)))], "the target's first entry");
 
     rig.run(500 * MS);
-    assert_eq!(rig.at(1).operations.len(), 1, "once");
+    assert_eq!(rig.at(1).operations.len(), 1, "the transfer completes only once");
 }
 
 /// Tests a rule from §3.10 of the Raft thesis.
 #[test]
 fn a_transfer_that_takes_too_long_is_aborted() {
-    let mut rig = led();
+    let mut rig = idle_group(3);
     rig.crash(2, 0);
     let start = rig.now;
     let ticket = hand_over(&mut rig, 1, to(2)).unwrap();
@@ -165,12 +171,13 @@ fn a_transfer_that_takes_too_long_is_aborted() {
     rig.run(1);
     assert_eq!(rig.at(1).operations, [(ticket, Err(OperationFailure::TimedOut))]);
     assert_eq!(rig.now.since(start), rig.options.transfer_timeout_ns);
-    assert_eq!(rig.election_state(1), (Role::Leader, 1, Some(1)));
+    assert_eq!(rig.election_state(1), leader_in_term(1).voted_for(1));
 
     rig.propose(1, "served again");
     rig.read(1);
     rig.deliver_all();
-    assert_eq!((rig.commit(1), rig.at(1).ready.len()), (2, 1));
+    assert_eq!(rig.commit(1), 2);
+    assert_eq!(rig.at(1).ready.len(), 1);
 }
 
 /// Tests a rule from §3.10 of the Raft thesis.
@@ -179,7 +186,7 @@ fn a_late_timeout_now_does_no_harm() {
     // If the target has learned that the transfer was aborted, a late `TimeoutNow` starts no
     // election. Otherwise it starts at most one.
     for knows_of_abort in [true, false] {
-        let mut rig = led();
+        let mut rig = idle_group(3);
         hand_over(&mut rig, 1, to(2)).unwrap();
         let late = take_timeout_nows(&mut rig);
 
@@ -198,7 +205,7 @@ fn a_late_timeout_now_does_no_harm() {
 
         let result = rig.receive(late[0].clone());
         rig.run(1_000 * MS);
-        let term = rig.election_state(1).1;
+        let term = rig.election_state(1).term;
         if knows_of_abort {
             assert_eq!(result, Err(Rejected::Stale));
             assert_eq!(term, 1);
@@ -206,8 +213,7 @@ fn a_late_timeout_now_does_no_harm() {
             assert!(term <= 2, "one election at most: {term}");
         }
 
-        let leaders = rig.ids().into_iter().filter(|id| rig.election_state(*id).0 == Role::Leader);
-        assert_eq!(leaders.count(), 1);
+        assert_eq!(rig.leader_ids().len(), 1);
     }
 }
 
@@ -233,7 +239,7 @@ fn a_transfer_to_an_unsuitable_target_is_rejected() {
 
     rig.expire(1);
     rig.deliver_all();
-    assert_eq!(rig.election_state(1).0, Role::Leader);
+    assert_eq!(rig.node(1).role(), Role::Leader);
     rig.run(60 * MS);
 
     let mut before = rig.node(1).status();
@@ -284,11 +290,11 @@ fn a_target_that_is_far_behind_is_not_chosen() {
         rig.propose(1, payload);
     }
     rig.run(60 * MS);
-    assert_eq!(rig.progress(1, 2).0, 4);
+    assert_eq!(rig.progress(1, 2).matched, 4);
 
     assert_eq!(hand_over(&mut rig, 1, to(2)), Err(TransferError::TargetLagging { behind: 3 }));
     hand_over(&mut rig, 1, TransferRequest::default()).unwrap();
-    assert_eq!(rig.node(1).transfer_status().unwrap().to, NodeId(3), "the one that is ready");
+    assert_eq!(rig.node(1).transfer_status().unwrap().to, NodeId(3), "only n3 is ready");
 }
 
 /// Tests a rule from §3.10 of the Raft thesis.
@@ -296,7 +302,7 @@ fn a_target_that_is_far_behind_is_not_chosen() {
 fn an_ineligible_target_refuses_the_transfer() {
     // After the target rejects the transfer, the old leader immediately accepts requests again.
     for (priority, can_lead) in [(10, false), (0, true)] {
-        let mut rig = led();
+        let mut rig = idle_group(3);
         set_eligibility(&mut rig, 2, priority, can_lead);
         let ticket = hand_over(&mut rig, 1, to(2)).unwrap();
         rig.deliver_all();
@@ -305,10 +311,9 @@ fn an_ineligible_target_refuses_the_transfer() {
 
         rig.propose(1, "served again");
         rig.deliver_all();
-        assert_eq!(
-            (rig.election_state(2).0, rig.election_state(1).1, rig.commit(1)),
-            (Role::Follower, 1, 2)
-        );
+        assert_eq!(rig.node(2).role(), Role::Follower);
+        assert_eq!(rig.election_state(1).term, 1);
+        assert_eq!(rig.commit(1), 2);
     }
 }
 
@@ -316,7 +321,7 @@ fn an_ineligible_target_refuses_the_transfer() {
 fn a_target_refuses_a_timeout_now_that_does_not_match_its_log() {
     // If the target's log does not end where `TimeoutNow` says, the message is outdated and is
     // rejected. A duplicate is rejected again, in case the first reply was lost.
-    let mut rig = led();
+    let mut rig = idle_group(3);
     let request = TimeoutNow { transfer: 3, last: at(1, 7) };
     let refusal = TransferRefused { transfer: 3, reason: TransferRefusal::LogDiffers };
     for _ in 0..2 {
@@ -326,12 +331,13 @@ fn a_target_refuses_a_timeout_now_that_does_not_match_its_log() {
 
     let older = TimeoutNow { transfer: 2, last: at(1, 1) };
     assert_eq!(rig.forge(1, 2, 1, Message::TimeoutNow(older)), Err(Rejected::Stale));
-    assert_eq!((rig.election_state(2), rig.net.len()), ((Role::Follower, 1, Some(1)), 0));
+    assert_eq!(rig.election_state(2), follower_in_term(1).voted_for(1));
+    assert_eq!(rig.net.len(), 0);
 }
 
 #[test]
 fn only_the_leader_of_the_present_term_can_make_a_follower_campaign() {
-    let mut rig = led();
+    let mut rig = idle_group(3);
     let request = Message::TimeoutNow(TimeoutNow { transfer: 1, last: at(1, 1) });
     assert_eq!(rig.forge(3, 2, 1, request.clone()), Err(Rejected::Malformed), "n1 leads term 1");
     assert_eq!(rig.forge(3, 2, 0, request.clone()), Err(Rejected::Malformed));
@@ -346,7 +352,7 @@ fn only_the_leader_of_the_present_term_can_make_a_follower_campaign() {
 
 #[test]
 fn a_lost_timeout_now_is_sent_again() {
-    let mut rig = led();
+    let mut rig = idle_group(3);
     let ticket = hand_over(&mut rig, 1, to(2)).unwrap();
     assert_eq!(take_timeout_nows(&mut rig).len(), 1);
 
@@ -357,13 +363,13 @@ fn a_lost_timeout_now_is_sent_again() {
 
     rig.tick(1);
     rig.deliver_all();
-    assert_eq!(rig.election_state(2), (Role::Leader, 2, Some(2)));
+    assert_eq!(rig.election_state(2), leader_in_term(2).voted_for(2));
     assert_eq!(rig.at(1).operations, [(ticket, Ok(LogIndex(2)))]);
 }
 
 #[test]
-fn a_transfer_can_be_cancelled_until_timeout_now_is_sent() {
-    let mut rig = led();
+fn a_transfer_can_be_cancelled_before_timeout_now_is_sent() {
+    let mut rig = idle_group(3);
     rig.crash(2, 0);
     rig.propose(1, "x");
     let ticket = hand_over(&mut rig, 1, to(2)).unwrap();
@@ -371,8 +377,11 @@ fn a_transfer_can_be_cancelled_until_timeout_now_is_sent() {
     assert_eq!(rig.at(1).operations, [(ticket, Err(OperationFailure::Cancelled))]);
     assert_eq!(cancel(&mut rig, 1), Err(TransferError::NoTransfer));
     rig.propose(1, "served again");
+}
 
-    let mut rig = led();
+#[test]
+fn a_transfer_cannot_be_cancelled_after_timeout_now_is_sent() {
+    let mut rig = idle_group(3);
     hand_over(&mut rig, 1, to(2)).unwrap();
     assert_eq!(take_timeout_nows(&mut rig).len(), 1);
     assert_eq!(cancel(&mut rig, 1), Err(TransferError::TooLate));
@@ -384,7 +393,7 @@ fn a_transfer_can_be_cancelled_until_timeout_now_is_sent() {
 fn a_second_transfer_replaces_the_first_only_if_asked_to() {
     // RaftedValue replaces a running transfer and WARaft rejects the new one. Here the caller
     // chooses.
-    let mut rig = led();
+    let mut rig = idle_group(3);
     rig.crash(2, 0);
     rig.propose(1, "x");
     rig.deliver_all();
@@ -396,14 +405,14 @@ fn a_second_transfer_replaces_the_first_only_if_asked_to() {
 
     let second = hand_over(&mut rig, 1, TransferRequest { replace: true, ..to(3) }).unwrap();
     rig.deliver_all();
-    assert_eq!(rig.election_state(3).0, Role::Leader);
+    assert_eq!(rig.node(3).role(), Role::Leader);
     let cancelled = Err(OperationFailure::Cancelled);
     assert_eq!(rig.at(1).operations, [(first, cancelled), (second, Ok(LogIndex(3)))]);
 }
 
 #[test]
 fn a_transfer_to_the_leader_itself_succeeds_immediately() {
-    let mut rig = led();
+    let mut rig = idle_group(3);
     let ticket = hand_over(&mut rig, 1, to(1)).unwrap();
     assert_eq!(rig.at(1).operations, [(ticket, Ok(LogIndex(1)))]);
     rig.propose(1, "goes on");
@@ -412,7 +421,7 @@ fn a_transfer_to_the_leader_itself_succeeds_immediately() {
 
 #[test]
 fn the_best_target_is_the_most_caught_up_one() {
-    let mut rig = led_of(5);
+    let mut rig = idle_group(5);
     for payload in ["a", "b"] {
         rig.propose(1, payload);
         rig.deliver(|e| e.to.0 == 4);
@@ -422,18 +431,22 @@ fn the_best_target_is_the_most_caught_up_one() {
 
     hand_over(&mut rig, 1, TransferRequest::default()).unwrap();
     let status = rig.node(1).transfer_status().unwrap();
-    assert_eq!((status.to, status.told), (NodeId(4), true));
+    assert_eq!(status.to, NodeId(4));
+    assert!(status.told);
     assert_eq!(rig.node(1).status().transfer, Some(status));
+}
 
-    let mut rig = led_of(5);
+#[test]
+fn the_best_of_equally_caught_up_targets_has_the_lowest_id() {
+    let mut rig = idle_group(5);
     hand_over(&mut rig, 1, TransferRequest::default()).unwrap();
-    assert_eq!(rig.node(1).transfer_status().unwrap().to, NodeId(2), "of equals the lowest");
+    assert_eq!(rig.node(1).transfer_status().unwrap().to, NodeId(2));
 }
 
 #[test]
 fn a_transfer_has_an_unknown_outcome_if_another_node_becomes_leader() {
     // The transfer ends when the leader loses leadership, and is not resumed afterwards.
-    let mut rig = led();
+    let mut rig = idle_group(3);
     let ticket = hand_over(&mut rig, 1, to(2)).unwrap();
     rig.lose_all();
     rig.forge(3, 1, 2, append((1, 1), &[2], 1, 1)).unwrap();
@@ -446,7 +459,7 @@ fn a_transfer_has_an_unknown_outcome_if_another_node_becomes_leader() {
 
 #[test]
 fn a_transfer_has_an_unknown_outcome_if_no_new_leader_is_seen() {
-    let mut rig = led();
+    let mut rig = idle_group(3);
     let ticket = hand_over(&mut rig, 1, to(2)).unwrap();
     rig.forge(3, 1, 5, vote(false)).unwrap();
     rig.lose_all();
@@ -459,7 +472,7 @@ fn a_transfer_has_an_unknown_outcome_if_no_new_leader_is_seen() {
 
 #[test]
 fn a_transfer_has_an_unknown_outcome_after_a_shutdown() {
-    let mut rig = led();
+    let mut rig = idle_group(3);
     let ticket = hand_over(&mut rig, 1, to(2)).unwrap();
     rig.step(1, Input::Shutdown).unwrap();
     let shutdown = Err(OperationFailure::Unknown(UnknownReason::Shutdown));
@@ -469,7 +482,7 @@ fn a_transfer_has_an_unknown_outcome_after_a_shutdown() {
 /// The scenario comes from another Raft implementation: raft-rs #221.
 #[test]
 fn a_transfer_is_rejected_until_the_configuration_is_committed() {
-    let mut rig = led_of(4);
+    let mut rig = idle_group(4);
     rig.begin_change(1, remove(4));
     for request in [to(2), TransferRequest::default(), TransferRequest { replace: true, ..to(3) }] {
         assert_eq!(hand_over(&mut rig, 1, request), Err(TransferError::ChangeInProgress));
@@ -483,7 +496,7 @@ fn a_transfer_is_rejected_until_the_configuration_is_committed() {
 #[test]
 fn reads_that_wait_fail_when_a_transfer_begins() {
     // The leader also starts no confirmation round for the failed reads (see openraft #1749).
-    let mut rig = led();
+    let mut rig = idle_group(3);
     let read = rig.read(1);
     rig.lose_all();
     rig.tick(1);
@@ -499,44 +512,47 @@ fn reads_that_wait_fail_when_a_transfer_begins() {
     rig.tick(1);
     let sent = rig.sent_by(1);
     let round = as_append(&sent.iter().find(|e| is_append(e)).unwrap().message).round;
-    assert_eq!(round, rounds_before + 1, "the heartbeat's and no other");
+    assert_eq!(round, rounds_before + 1, "only the heartbeat starts a round");
 }
 
 #[test]
 fn voters_disregard_a_live_leader_only_for_the_campaign_that_it_authorised() {
     // The request must be authorised by the leader of the voter's current term, and must be for the
     // next term.
-    let request = |by| Message::RequestVote(RequestVote { last: at(1, 1), authorised_by: by });
     let try_vote = |term: u64, by: Option<u64>| {
-        let mut rig = led();
+        let mut rig = idle_group(3);
         rig.tick(1);
         rig.deliver_all();
-        rig.forge(2, 3, term, request(by.map(Term)))
+        rig.forge(2, 3, term, vote_request(by.map(Term)))
     };
 
     assert!(try_vote(2, Some(1)).is_ok());
     assert_eq!(try_vote(2, None), Err(Rejected::LeaderAlive));
-    assert_eq!(try_vote(3, Some(2)), Err(Rejected::LeaderAlive), "its term is 1");
+    assert_eq!(try_vote(3, Some(2)), Err(Rejected::LeaderAlive), "the voter is in term 1");
     assert_eq!(try_vote(3, Some(1)), Err(Rejected::Malformed), "for one campaign only");
     assert_eq!(try_vote(2, Some(2)), Err(Rejected::Malformed));
+}
 
-    // The exception also applies to the leader itself, and to a restarted voter that has a
-    // persisted vote promise.
-    let mut rig = led();
-    rig.forge(2, 1, 2, request(Some(Term(1)))).unwrap();
-    assert_eq!(rig.election_state(1), (Role::Follower, 2, Some(2)));
+#[test]
+fn a_leader_votes_in_the_campaign_that_it_authorised() {
+    let mut rig = idle_group(3);
+    rig.forge(2, 1, 2, vote_request(Some(Term(1)))).unwrap();
+    assert_eq!(rig.election_state(1), follower_in_term(2).voted_for(2));
+}
 
-    let mut rig = led();
+#[test]
+fn an_authorised_campaign_overrides_a_persisted_vote_promise() {
+    let mut rig = idle_group(3);
     rig.crash(3, 0);
     rig.restart(3);
-    assert_eq!(rig.forge(2, 3, 2, request(None)), Err(Rejected::LeaderAlive));
-    rig.forge(2, 3, 2, request(Some(Term(1)))).unwrap();
-    assert_eq!(rig.election_state(3), (Role::Follower, 2, Some(2)));
+    assert_eq!(rig.forge(2, 3, 2, vote_request(None)), Err(Rejected::LeaderAlive));
+    rig.forge(2, 3, 2, vote_request(Some(Term(1)))).unwrap();
+    assert_eq!(rig.election_state(3), follower_in_term(2).voted_for(2));
 }
 
 #[test]
 fn the_authorisation_of_a_campaign_lasts_for_one_term() {
-    let mut rig = led_of(5);
+    let mut rig = idle_group(5);
     hand_over(&mut rig, 1, to(2)).unwrap();
     rig.deliver(is_timeout_now);
 
@@ -569,7 +585,7 @@ fn the_authorisation_of_a_campaign_lasts_for_one_term() {
         rig.tick(2);
     }
 
-    assert!(seen.iter().filter(|(term, _)| *term == 2).count() > 4, "asked again: {seen:?}");
+    assert!(seen.iter().filter(|(term, _)| *term == 2).count() > 4, "no retry: {seen:?}");
     assert!(seen.iter().all(|(term, by)| (*term == 2) == (*by == Some(Term(1)))), "{seen:?}");
     assert!(seen.iter().any(|(term, _)| *term > 2));
 }
@@ -578,7 +594,7 @@ fn the_authorisation_of_a_campaign_lasts_for_one_term() {
 fn a_restarted_target_campaigns_despite_its_vote_promise() {
     // This is the sequence of a rolling restart: restart the followers, then transfer leadership to
     // one of them.
-    let mut rig = led();
+    let mut rig = idle_group(3);
     rig.crash(2, 0);
     rig.restart(2);
     rig.tick(1);
@@ -586,7 +602,7 @@ fn a_restarted_target_campaigns_despite_its_vote_promise() {
 
     hand_over(&mut rig, 1, to(2)).unwrap();
     rig.deliver_all();
-    assert_eq!(rig.election_state(2), (Role::Leader, 2, Some(2)));
+    assert_eq!(rig.election_state(2), leader_in_term(2).voted_for(2));
 }
 
 #[test]
@@ -594,7 +610,7 @@ fn transfers_in_every_order_of_loss_and_delay_leave_one_leader() {
     // Messages are randomly lost, delayed or duplicated. Each transfer must complete exactly once,
     // and the group must keep making progress.
     for seed in 1..=60_u64 {
-        let mut rig = led();
+        let mut rig = idle_group(3);
         let mut random = Random::new(seed);
         let mut started = [0_u64; 4];
         let mut held = Vec::new();
@@ -634,8 +650,7 @@ fn transfers_in_every_order_of_loss_and_delay_leave_one_leader() {
         }
 
         rig.run(3_000 * MS);
-        let leaders: Vec<u64> =
-            rig.ids().into_iter().filter(|id| rig.election_state(*id).0 == Role::Leader).collect();
+        let leaders = rig.leader_ids();
         assert_eq!(leaders.len(), 1, "seed {seed}");
 
         rig.propose(leaders[0], "x");
@@ -647,7 +662,8 @@ fn transfers_in_every_order_of_loss_and_delay_leave_one_leader() {
             let mut distinct = ended.clone();
             distinct.sort_unstable();
             distinct.dedup();
-            assert_eq!((distinct.len(), ended.len() as u64), (ended.len(), started[id as usize]));
+            assert_eq!(distinct.len(), ended.len(), "seed {seed}: a transfer completed twice");
+            assert_eq!(ended.len() as u64, started[id as usize], "seed {seed}");
         }
     }
 }

@@ -267,7 +267,7 @@ fn a_learner_that_holds_stubs_gets_data_before_it_votes() {
         rig.begin_change(1, action);
         rig.run(10_000 * MS);
         assert_eq!(rig.node(4).membership(), membership, "{}", rig.node(1).status());
-        assert_eq!(rig.voters_at(1).0, [1, 2, 3, 4]);
+        assert_eq!(rig.voters_at(1).current, [1, 2, 3, 4]);
     }
 }
 

@@ -39,6 +39,28 @@ pub(crate) fn with_two_outside() -> Rig {
     rig
 }
 
+/// Returns a group in which n1 has added incarnation 999 of n4 as a learner, and n4, whose disk has
+/// incarnation 104, has received that entry in an append addressed to `to_incarnation`.
+fn with_another_incarnation_added(to_incarnation: Incarnation) -> Rig {
+    let mut rig = Rig::with_spares(3, 1, basic_options());
+    rig.elect_among(1, &[1, 2, 3]);
+    let other =
+        ConfigAction::AddLearner { node: NodeId(4), incarnation: Incarnation(999), witness: false };
+    rig.begin_change(1, other);
+    let mut envelope = rig.take(|e| e.to.0 == 2).remove(0);
+    rig.deliver_all();
+
+    // The leader addresses incarnation 999, so rewrite its append to n2 into one that n4 accepts.
+    envelope.to = NodeId(4);
+    envelope.to_incarnation = to_incarnation;
+    if let Message::AppendEntries(append) = &mut envelope.message {
+        append.previous = at(0, 0);
+        append.entries = rig.entries_of(1, 1, 2);
+    }
+    rig.receive(envelope).unwrap();
+    rig
+}
+
 /// Tests a rule from §4.1 of the Raft thesis. The scenario comes from another Raft implementation:
 /// raft-rs #221.
 #[test]
@@ -50,16 +72,18 @@ fn a_configuration_takes_effect_when_appended_and_is_undone_by_truncation() {
 
     let change = forced(promote(4));
     let Ok(Change::Begun(ticket)) = rig.change_with(1, change) else { panic!() };
-    assert_eq!(rig.voters_at(1).0, [1, 2, 3, 4]);
+    assert_eq!(rig.voters_at(1).current, [1, 2, 3, 4]);
 
     rig.deliver(|e| e.to.0 == 2);
-    assert_eq!(rig.voters_at(2).0, [1, 2, 3, 4], "in force at a follower before commit");
+    assert_eq!(rig.voters_at(2).current, [1, 2, 3, 4], "effective at a follower before commit");
     let (committed, index, _) = rig.node(2).configuration(ConfigLevel::Committed);
-    assert_eq!((committed.voters().len(), index.0), (3, 2));
-    assert_eq!(rig.voters_at(3).0, [1, 2, 3]);
+    assert_eq!(committed.voters().len(), 3);
+    assert_eq!(index, LogIndex(2));
+    assert_eq!(rig.voters_at(3).current, [1, 2, 3]);
     rig.lose_all();
 
-    // n3 wins an election without the configuration entry, and the entry is removed from n2 and n1.
+    // Remove the configuration entry from the disk of n2, so that n2 votes for n3, which lacks the
+    // entry. As leader, n3 then truncates the entry from the log of n1.
     rig.at(2).disk.log.pop();
     rig.crash(2, 0);
     rig.restart(2);
@@ -68,11 +92,11 @@ fn a_configuration_takes_effect_when_appended_and_is_undone_by_truncation() {
 
     assert_eq!(rig.node(3).role(), Role::Leader);
     for id in [1, 2, 3] {
-        assert_eq!(rig.voters_at(id).0, [1, 2, 3], "n{id}");
+        assert_eq!(rig.voters_at(id).current, [1, 2, 3], "n{id}");
     }
     assert_eq!(rig.operation_result(1, ticket), Some(Err(OperationFailure::Superseded)));
     let reported = &rig.reported_configs(1);
-    assert_eq!(reported[reported.len() - 2..], [(3, false), (2, true)], "the cut was told");
+    assert_eq!(reported[reported.len() - 2..], [(3, false), (2, true)], "n1 reports the rollback");
 }
 
 /// Tests a rule from §4.1 of the Raft thesis.
@@ -87,11 +111,8 @@ fn a_change_ends_when_a_majority_of_the_new_configuration_holds_it() {
     let index = rig.node(1).last().index;
     rig.deliver(|e| e.to.0 == 4);
     rig.deliver(|e| e.to.0 == 1);
-    assert_eq!(
-        (rig.operation_result(1, ticket), rig.commit(1)),
-        (None, index.0 - 1),
-        "two of four"
-    );
+    assert_eq!(rig.operation_result(1, ticket), None, "two of four are not a majority");
+    assert_eq!(rig.commit(1), index.0 - 1);
 
     rig.deliver(|e| e.to.0 == 2);
     rig.deliver(|e| e.to.0 == 1);
@@ -112,18 +133,22 @@ fn a_change_ends_when_a_majority_of_the_new_configuration_holds_it() {
     assert!(rig.applied(1).iter().any(|(_, ticket)| *ticket == Some(write.0)));
 }
 
-/// Tests a rule from §4.1 of the Raft thesis.
+/// Tests a rule from §4.1 of the Raft thesis. See Redpanda #17675.
 #[test]
-fn one_change_at_a_time() {
-    // See Redpanda #17675.
+fn a_change_is_rejected_while_another_is_in_progress() {
     let mut rig = with_two_outside();
     rig.begin_change(1, add_learner(4));
     let refused = rig.change(1, add_learner(5));
     assert_eq!(refused, Err(ChangeError::ChangeInProgress { index: LogIndex(2) }));
+}
+
+/// Tests a rule from §4.1 of the Raft thesis. See Redpanda #17675.
+#[test]
+fn two_voters_that_are_added_while_down_are_promoted_when_they_start() {
+    let mut rig = with_two_outside();
+    rig.begin_change(1, add_learner(4));
     rig.deliver_all();
 
-    // Add two nodes that are unreachable at first. When they come up, they are promoted one at a
-    // time.
     rig.at(4).up = false;
     rig.at(5).up = false;
     rig.run(1_000 * MS);
@@ -131,12 +156,12 @@ fn one_change_at_a_time() {
         rig.begin_change(1, add_voter(id));
         rig.deliver_among(&[1, 2, 3]);
     }
-    assert_eq!(rig.voters_at(1).0, [1, 2, 3]);
+    assert_eq!(rig.voters_at(1).current, [1, 2, 3]);
 
     rig.at(4).up = true;
     rig.at(5).up = true;
     rig.run(300 * MS);
-    assert_eq!(rig.voters_at(1).0, [1, 2, 3, 4, 5]);
+    assert_eq!(rig.voters_at(1).current, [1, 2, 3, 4, 5]);
 }
 
 /// The scenario comes from another Raft implementation: Redpanda #17675.
@@ -148,10 +173,10 @@ fn a_second_promotion_waits_for_the_first_to_be_committed() {
     rig.run(100 * MS);
 
     rig.begin_change(1, add_voter(4));
-    assert_eq!(rig.voters_at(1).0, [1, 2, 3, 4], "ready at once");
+    assert_eq!(rig.voters_at(1).current, [1, 2, 3, 4], "a ready learner is promoted immediately");
     assert!(matches!(rig.change(1, add_voter(5)), Err(ChangeError::ChangeInProgress { .. })));
     rig.deliver_among(&[1, 4]);
-    assert_eq!(rig.voters_at(1).0, [1, 2, 3, 4], "two of four are no majority");
+    assert_eq!(rig.voters_at(1).current, [1, 2, 3, 4], "two of four are not a majority");
 }
 
 /// Tests a rule from §4.1 of the Raft thesis.
@@ -163,7 +188,8 @@ fn a_change_is_rejected_until_an_entry_of_the_leaders_term_commits() {
     rig.expire(1);
     rig.deliver(is_request);
     rig.deliver(|e| matches!(e.message, Message::VoteReply(_)));
-    assert_eq!((rig.node(1).role(), rig.commit(1)), (Role::Leader, 0));
+    assert_eq!(rig.node(1).role(), Role::Leader);
+    assert_eq!(rig.commit(1), 0);
     rig.lose_all();
 
     assert_eq!(rig.change(1, add_learner(5)), Err(ChangeError::NoQuorumInTerm));
@@ -184,12 +210,12 @@ fn commands_commit_during_a_change() {
 
     let ends: Vec<_> = rig.applied(1).into_iter().filter_map(|(i, t)| Some((i, t?))).collect();
     assert_eq!(ends[..2], [(2, first.0), (4, second.0)], "{ends:?}");
-    assert_eq!(rig.voters_at(4).0, [1, 2, 3, 4]);
+    assert_eq!(rig.voters_at(4).current, [1, 2, 3, 4]);
 }
 
 /// Tests a rule from §4.1 of the Raft thesis.
 #[test]
-fn a_node_votes_regardless_of_its_own_configuration() {
+fn a_node_votes_before_it_learns_of_its_promotion() {
     // The group has four voters, one of which is down. n4 must grant its vote although it does not
     // yet know that it is a voter.
     let mut rig = with_two_outside();
@@ -200,14 +226,17 @@ fn a_node_votes_regardless_of_its_own_configuration() {
     rig.deliver(|e| [2, 3].contains(&e.to.0));
     rig.deliver(|e| e.to.0 == 1);
     assert_eq!(rig.commit(1), 3);
-    assert_eq!(rig.node(4).membership(), Membership::Learner, "it has not heard of it");
+    assert_eq!(rig.node(4).membership(), Membership::Learner, "n4 lacks the promotion entry");
 
     rig.crash(1, 0);
     rig.lose_all();
     rig.elect_among(2, &[2, 3, 4]);
     assert_eq!(rig.node(2).role(), Role::Leader);
+}
 
-    // A voter also grants its vote to a candidate that is not in the voter's own configuration.
+/// Tests a rule from §4.1 of the Raft thesis.
+#[test]
+fn a_voter_votes_for_a_candidate_outside_its_configuration() {
     let mut rig = Rig::with_spares(3, 1, basic_options());
     rig.forge(4, 2, 1, request_vote(0, 0)).unwrap();
     let sent: Vec<_> = rig.sent_by(2).into_iter().map(|e| e.message).collect();
@@ -226,7 +255,8 @@ fn only_voters_count_towards_a_quorum() {
     rig.propose(1, "x");
     rig.deliver(|e| e.to.0 == 4);
     rig.deliver(|e| e.from.0 == 4);
-    assert_eq!((rig.commit(1), rig.progress(1, 4).0), (before, before + 1));
+    assert_eq!(rig.commit(1), before);
+    assert_eq!(rig.progress(1, 4).matched, before + 1);
 
     let read = rig.read(1);
     rig.deliver(|e| e.to.0 == 4);
@@ -236,8 +266,8 @@ fn only_voters_count_towards_a_quorum() {
     rig.lose_all();
     rig.expire(2);
     rig.forge(4, 2, 2, vote(true)).unwrap();
-    let stranger = rig.forge(5, 2, 2, vote(true));
-    assert_eq!((stranger, rig.node(2).role()), (Err(Rejected::UnknownSender), Role::Candidate));
+    assert_eq!(rig.forge(5, 2, 2, vote(true)), Err(Rejected::UnknownSender));
+    assert_eq!(rig.node(2).role(), Role::Candidate);
 
     rig.forge(3, 2, 2, vote(true)).unwrap();
     assert_eq!(rig.node(2).role(), Role::Leader);
@@ -253,12 +283,13 @@ fn a_new_leader_commits_the_change_that_it_inherits() {
 
     rig.crash(1, 0);
     rig.elect_among(2, &[2, 3]);
-    assert_eq!(rig.node(2).configuration(ConfigLevel::Committed).1, LogIndex(2));
+    let (_, index, _) = rig.node(2).configuration(ConfigLevel::Committed);
+    assert_eq!(index, LogIndex(2));
 
     rig.restart(1);
     rig.complete_change(2, add_voter(5));
-    assert_eq!(rig.voters_at(3).0, [1, 2, 3, 5]);
-    assert_eq!(rig.operation_result(1, ticket), None, "the boot that promised an answer is over");
+    assert_eq!(rig.voters_at(3).current, [1, 2, 3, 5]);
+    assert_eq!(rig.operation_result(1, ticket), None, "a ticket does not survive a restart");
 }
 
 /// The scenario comes from another Raft implementation: RaftedValue.
@@ -289,7 +320,7 @@ fn a_change_shares_the_outcome_of_its_entry_after_a_leader_change() {
     assert_eq!(rig.operation_result(2, pending), Some(lost));
 
     rig.run(3_000 * MS);
-    assert_eq!(rig.operation_result(2, pending), Some(lost), "once");
+    assert_eq!(rig.operation_result(2, pending), Some(lost), "the outcome is final");
 }
 
 #[test]
@@ -301,8 +332,9 @@ fn a_change_is_rejected_if_its_precondition_fails() {
     let request = |expect, action| ConfigChange { expect: Some(expect), action, force: false };
     let voters = |ids: &[u64]| ConfigExpect::Voters(ids.iter().copied().map(NodeId).collect());
 
-    let present = rig.node(1).configuration(ConfigLevel::InForce).0.clone();
-    let mismatch = ChangeError::ConfigMismatch { index: LogIndex(2), configuration: present };
+    let (effective, ..) = rig.node(1).configuration(ConfigLevel::InForce);
+    let mismatch =
+        ChangeError::ConfigMismatch { index: LogIndex(2), configuration: effective.clone() };
     for wrong in [ConfigExpect::Index(LogIndex(1)), voters(&[1, 2]), voters(&[1, 2, 3, 4])] {
         let refused = rig.change_with(1, request(wrong.clone(), add_learner(5)));
         assert_eq!(refused, Err(mismatch.clone()));
@@ -383,7 +415,7 @@ fn a_joiner_votes_only_once_it_is_caught_up() {
         for _ in 0..deliveries {
             rig.deliver(|_| true);
         }
-        if rig.voters_at(1).0.len() == 1 {
+        if rig.voters_at(1).current.len() == 1 {
             rig.at(2).up = false;
             rig.lose_all();
         }
@@ -395,7 +427,7 @@ fn a_joiner_votes_only_once_it_is_caught_up() {
         rig.at(2).up = true;
         rig.complete_change(1, add_learner(3));
         rig.run(1_000 * MS);
-        assert_eq!(rig.voters_at(1).0, [1, 2], "it came back");
+        assert_eq!(rig.voters_at(1).current, [1, 2], "n2 is promoted once it is running again");
         assert!(matches!(rig.operation_result(1, ticket), Some(Ok(_))));
     }
 }
@@ -414,7 +446,7 @@ fn a_learner_is_promoted_on_condition_only_when_ready() {
     assert_eq!(refused, Err(ChangeError::NotReady(Readiness::Unheard)));
     assert_eq!(rig.node(1).peer_readiness(NodeId(4)), Some(Readiness::Unheard));
     assert_eq!(rig.node(1).peer_readiness(NodeId(9)), None);
-    assert_eq!(rig.node(2).peer_readiness(NodeId(4)), None, "only a leader knows");
+    assert_eq!(rig.node(2).peer_readiness(NodeId(4)), None, "only a leader tracks readiness");
 
     for _ in 0..6 {
         rig.propose(1, "x");
@@ -434,7 +466,7 @@ fn a_learner_is_promoted_on_condition_only_when_ready() {
     rig.run(200 * MS);
     assert_eq!(rig.node(1).peer_readiness(NodeId(4)), Some(Readiness::Ready));
     rig.complete_change(1, if_ready);
-    assert_eq!(rig.voters_at(4).0, [1, 2, 3, 4]);
+    assert_eq!(rig.voters_at(4).current, [1, 2, 3, 4]);
 
     // A member that stops replying is no longer ready.
     rig.at(4).up = false;
@@ -449,15 +481,17 @@ fn a_change_that_would_cost_the_quorum_is_refused_unless_forced() {
     // change.
     let mut refusals = 0;
     for up in 0..8_u64 {
+        // Bits 0 to 2 of `up` specify whether n2 to n4 are running.
+        let is_up = |id: u64| ((up >> (id - 2)) & 1) == 1;
         let mut rig = Rig::with_spares(4, 1, basic_options());
         rig.elect_among(1, &[1, 2, 3, 4]);
         rig.complete_change(1, add_learner(5));
         for id in [2, 3, 4] {
-            rig.at(id).up = up >> (id - 2) & 1 == 1;
+            rig.at(id).up = is_up(id);
         }
         rig.run(400 * MS);
 
-        let responds = |id: u64| id == 1 || id == 5 || up >> (id - 2) & 1 == 1;
+        let responds = |id: u64| id == 1 || id == 5 || is_up(id);
         for action in [remove(2), remove(3), remove(4), promote(5)] {
             let mut after: Vec<u64> = vec![1, 2, 3, 4];
             let is_exempt = match &action {
@@ -475,7 +509,7 @@ fn a_change_that_would_cost_the_quorum_is_refused_unless_forced() {
 
             let mut copy = rig.node(1).clone();
             let got = copy.change(rig.now, forced(action.clone()));
-            assert!(got.is_ok(), "force skips this check alone: {got:?}");
+            assert!(got.is_ok(), "`force` skips the quorum check: {got:?}");
 
             let mut copy = rig.node(1).clone();
             let change = ConfigChange { expect: None, action: action.clone(), force: false };
@@ -504,10 +538,10 @@ fn a_promotion_keeps_all_match_indexes() {
         rig.deliver_all();
     }
 
-    let before = rig.progress(1, 4);
+    let before = rig.progress(1, 4).matched;
     rig.begin_change(1, promote(4));
-    assert_eq!(rig.progress(1, 4).0, before.0);
-    assert_eq!(rig.progress(1, 2).0, before.0);
+    assert_eq!(rig.progress(1, 4).matched, before);
+    assert_eq!(rig.progress(1, 2).matched, before);
 }
 
 /// The scenario comes from another Raft implementation: WARaft.
@@ -523,12 +557,12 @@ fn a_new_incarnation_inherits_no_progress() {
     };
 
     rig.complete_change(1, pinned(104));
-    assert!(rig.progress(1, 4).0 > 0);
+    assert!(rig.progress(1, 4).matched > 0);
     assert_eq!(rig.change(1, pinned(105)), Err(ChangeError::AlreadyLearner));
 
     rig.complete_change(1, remove(4));
     rig.begin_change(1, pinned(105));
-    assert_eq!(rig.progress(1, 4).0, 0, "the new life has shown nothing");
+    assert_eq!(rig.progress(1, 4).matched, 0, "the new incarnation has acknowledged nothing");
 
     let index = rig.node(1).last().index.0;
     rig.lose_all();
@@ -538,37 +572,20 @@ fn a_new_incarnation_inherits_no_progress() {
     let mut envelope = envelope(4, 1, 1, matched(0, 1));
     envelope.from_incarnation = Incarnation(105);
     assert!(rig.receive(envelope).is_ok());
-    assert_eq!(rig.progress(1, 4).0, 0);
+    assert_eq!(rig.progress(1, 4).matched, 0);
 }
 
 #[test]
 fn a_node_that_replays_its_earlier_incarnation_acknowledges_but_does_not_vote() {
     // n4 catches up through a log entry that added an earlier incarnation of n4. The leader
     // addresses the current incarnation, so a later entry must add that incarnation too.
-    let mut rig = Rig::with_spares(3, 1, basic_options());
-    rig.elect_among(1, &[1, 2, 3]);
-    let earlier =
-        ConfigAction::AddLearner { node: NodeId(4), incarnation: Incarnation(999), witness: false };
-    rig.begin_change(1, earlier);
-    let mut envelopes = rig.take(|e| e.to.0 == 2);
-    rig.deliver_all();
-
-    let mut envelope = envelopes.remove(0);
-    envelope.to = NodeId(4);
-    envelope.to_incarnation = Incarnation(104);
-    if let Message::AppendEntries(append) = &mut envelope.message {
-        append.previous = at(0, 0);
-        append.entries = rig.entries_of(1, 1, 2);
-    }
-    rig.receive(envelope).unwrap();
-
+    let mut rig = with_another_incarnation_added(Incarnation(104));
     assert_eq!(rig.node(4).lifecycle(), raft_core::Lifecycle::Quarantined);
     let sent = rig.sent_by(4);
     let [raft_core::Envelope { message: Message::AppendReply(reply), .. }] = &sent[..] else {
         panic!("{sent:?}")
     };
-    let read = raft_core::AppendResult::Matched { matched: LogIndex(2) };
-    assert_eq!(reply.result, read);
+    assert_eq!(reply.result, raft_core::AppendResult::Matched { matched: LogIndex(2) });
 
     // n4 acknowledges the entries that it has received, but does not vote until it has the entry
     // that adds its current incarnation.
@@ -579,43 +596,26 @@ fn a_node_that_replays_its_earlier_incarnation_acknowledges_but_does_not_vote() 
 #[test]
 fn a_disk_that_was_replaced_by_another_incarnation_is_quarantined() {
     // A quarantined node does not vote, acknowledge entries or campaign.
-    let mut rig = Rig::with_spares(3, 1, basic_options());
-    rig.elect_among(1, &[1, 2, 3]);
-    let other =
-        ConfigAction::AddLearner { node: NodeId(4), incarnation: Incarnation(999), witness: false };
-    rig.begin_change(1, other);
-    let mut envelopes = rig.take(|e| e.to.0 == 2);
-    rig.deliver_all();
-
-    // Deliver the entry to the old incarnation anyway, by rewriting the envelope.
-    let mut envelope = envelopes.remove(0);
-    envelope.to = NodeId(4);
-    envelope.to_incarnation = Incarnation(0);
-    if let Message::AppendEntries(append) = &mut envelope.message {
-        append.previous = at(0, 0);
-        append.entries = rig.entries_of(1, 1, 2);
-    }
-    rig.receive(envelope).unwrap();
-
+    let mut rig = with_another_incarnation_added(Incarnation(0));
     assert_eq!(rig.node(4).lifecycle(), raft_core::Lifecycle::Quarantined);
     assert!(rig.sent_by(4).is_empty(), "no acknowledgement");
     assert_eq!(rig.forge(2, 4, 9, request_vote(1, 9)), Err(Rejected::Quarantined));
-    let asked = rig.forge(2, 4, 0, pre_vote(9, 1, 0, (0, 0)));
-    assert_eq!(asked, Err(Rejected::Quarantined));
+    assert_eq!(rig.forge(2, 4, 0, pre_vote(9, 1, 0, (0, 0))), Err(Rejected::Quarantined));
 
     rig.advance_clock(2_000 * MS);
     rig.step(4, Input::Tick).unwrap();
-    assert_eq!((rig.node(4).role(), rig.node(4).term().0), (Role::Follower, 1));
+    assert_eq!(rig.node(4).role(), Role::Follower);
+    assert_eq!(rig.election_state(4).term, 1);
 
     rig.crash(4, 0);
     rig.restart(4);
     assert_eq!(rig.node(4).lifecycle(), raft_core::Lifecycle::Quarantined, "also after a restart");
 }
 
-/// The scenario comes from another Raft implementation: WARaft.
+/// The scenario comes from other Raft implementations: WARaft, and RaftedValue, which had a bug in
+/// which a restart preferred an older configuration.
 #[test]
 fn a_restart_uses_the_newest_configuration_in_the_log() {
-    // RaftedValue had a bug in which a restart preferred an older configuration.
     let mut rig = with_two_outside();
     rig.complete_change(1, add_voter(4));
     rig.complete_change(1, add_learner(5));
@@ -624,8 +624,8 @@ fn a_restart_uses_the_newest_configuration_in_the_log() {
         let reported = rig.reported_configs(id).len();
         rig.crash(id, 0);
         rig.restart(id);
-        assert_eq!(rig.voters_at(id).0, [1, 2, 3, 4], "n{id}");
-        assert_eq!(rig.reported_configs(id).len(), reported, "what boot found needs no telling");
+        assert_eq!(rig.voters_at(id).current, [1, 2, 3, 4], "n{id}");
+        assert_eq!(rig.reported_configs(id).len(), reported, "a boot reports no configuration");
     }
     assert_eq!(rig.node(4).membership(), Membership::Voter);
 }
@@ -635,11 +635,11 @@ fn configurations_are_reported_as_effective_before_committed() {
     let mut rig = with_two_outside();
     rig.complete_change(1, add_voter(4));
     for id in [1, 2, 3, 4] {
-        let reported = rig.reported_configs(id).clone();
-        let in_force: Vec<_> = reported.iter().filter(|(_, committed)| !committed).collect();
+        let reported = rig.reported_configs(id);
+        let uncommitted = reported.iter().filter(|(_, committed)| !committed).count();
         assert_eq!(reported.last(), Some(&(3, true)), "n{id}: {reported:?}");
         assert!(reported.windows(2).all(|pair| pair[0] < pair[1]), "n{id}: {reported:?}");
-        assert!(in_force.len() <= 2);
+        assert!(uncommitted <= 2);
     }
 }
 
@@ -647,7 +647,8 @@ fn configurations_are_reported_as_effective_before_committed() {
 fn a_refresh_appends_the_same_configuration_again() {
     let mut rig = with_two_outside();
     let index = rig.complete_change(1, ConfigAction::Refresh);
-    assert_eq!((index, rig.voters_at(3).0), (2, vec![1, 2, 3]));
+    assert_eq!(index, 2);
+    assert_eq!(rig.voters_at(3).current, [1, 2, 3]);
 
     let expect = Some(ConfigExpect::Index(LogIndex(2)));
     let change = ConfigChange { expect, action: ConfigAction::Refresh, force: false };
@@ -657,19 +658,23 @@ fn a_refresh_appends_the_same_configuration_again() {
 }
 
 #[test]
-fn a_demoted_voter_has_no_vote_and_a_removal_overrules_a_pending_addition() {
+fn a_demoted_voter_has_no_vote() {
     let mut rig = with_two_outside();
     rig.complete_change(1, ConfigAction::Demote { node: NodeId(3) });
     assert_eq!(rig.node(3).membership(), Membership::Learner);
 
+    rig.expire(2);
+    rig.lose_all();
+    rig.forge(3, 2, 2, vote(true)).unwrap();
+    assert_eq!(rig.node(2).role(), Role::Candidate, "a learner's vote does not count");
+}
+
+#[test]
+fn a_removal_overrules_a_pending_addition() {
+    let mut rig = with_two_outside();
     rig.at(4).up = false;
     let ticket = rig.begin_change(1, add_voter(4));
     rig.deliver_among(&[1, 2, 3]);
     rig.complete_change(1, remove(4));
     assert_eq!(rig.operation_result(1, ticket), Some(Err(OperationFailure::Overruled)));
-
-    rig.expire(2);
-    rig.lose_all();
-    rig.forge(3, 2, 2, vote(true)).unwrap();
-    assert_eq!(rig.node(2).role(), Role::Candidate, "a learner's vote counts nowhere");
 }

@@ -34,7 +34,7 @@ fn with_three_learners() -> Rig {
 fn joint(explicit: bool) -> Rig {
     let mut rig = with_three_learners();
     rig.begin_change(1, replace(&[4, 5, 6], explicit));
-    assert_eq!(rig.voters_at(1), (vec![4, 5, 6], vec![1, 2, 3]));
+    assert_eq!(rig.voters_at(1), Voters { current: vec![4, 5, 6], outgoing: vec![1, 2, 3] });
     rig
 }
 
@@ -55,7 +55,7 @@ fn both_majorities_commit_the_joint_entry_then_the_new_one_alone() {
     rig.deliver(|e| e.to.0 == 5);
     rig.deliver(|e| e.from.0 == 5);
     assert_eq!((rig.commit(1), rig.node(1).last().index), (index.0, index.next()));
-    assert_eq!(rig.voters_at(1), (vec![4, 5, 6], vec![]));
+    assert_eq!(rig.voters_at(1), Voters::simple(&[4, 5, 6]));
 
     // The final configuration commits with the acknowledgements of n4 to n6 alone.
     rig.lose_all();
@@ -83,7 +83,7 @@ fn an_outgoing_leader_leads_until_its_removal_commits_but_is_not_counted() {
 
     rig.deliver(|e| e.to.0 != 1);
     rig.deliver(|e| e.to.0 == 1);
-    assert_eq!(rig.voters_at(1), (vec![4, 5, 6], vec![]));
+    assert_eq!(rig.voters_at(1), Voters::simple(&[4, 5, 6]));
 
     let index = rig.node(1).last().index;
     rig.deliver(|e| e.to.0 == 4);
@@ -95,7 +95,7 @@ fn an_outgoing_leader_leads_until_its_removal_commits_but_is_not_counted() {
     rig.lose_all();
     rig.forge(5, 1, 1, matched(index.0, 1)).unwrap();
     assert_eq!(rig.operation_result(1, ticket), Some(Ok(index)));
-    assert_eq!(rig.election_state(1), (Role::Follower, 1, Some(1)), "in the same term");
+    assert_eq!(rig.election_state(1), follower_in_term(1).voted_for(1), "in the same term");
     assert_eq!(rig.node(1).membership(), Membership::Removed);
 
     let sent = rig.sent_by(1);
@@ -106,7 +106,7 @@ fn an_outgoing_leader_leads_until_its_removal_commits_but_is_not_counted() {
 
     rig.advance_clock(5_000 * MS);
     rig.step(1, Input::Tick).unwrap();
-    assert_eq!(rig.election_state(1), (Role::Follower, 1, Some(1)), "it never campaigns");
+    assert_eq!(rig.election_state(1), follower_in_term(1).voted_for(1), "n1 never campaigns");
 }
 
 /// Tests a rule from §4.3 of the Raft thesis.
@@ -164,11 +164,11 @@ fn votes_in_a_joint_configuration_need_both_halves() {
     rig.expire(4);
     rig.deliver_among(&[2, 3, 4, 5]);
     assert_eq!(rig.node(4).role(), Role::Leader, "a voter of the new half may lead");
-    assert_eq!(rig.voters_at(4).1, [1, 2, 3], "it waits to be asked");
+    assert_eq!(rig.voters_at(4).outgoing, [1, 2, 3], "joint until a request to leave");
 
     rig.restart(1);
     rig.complete_change(4, ConfigAction::LeaveJoint);
-    assert_eq!(rig.voters_at(4), (vec![4, 5, 6], vec![]));
+    assert_eq!(rig.voters_at(4), Voters::simple(&[4, 5, 6]));
 }
 
 /// The scenario comes from other Raft implementations: etcd #12136, matrixcube #72.
@@ -186,7 +186,7 @@ fn a_new_leader_leaves_the_joint_configuration_it_finds() {
         rig.crash(1, 0);
         rig.run(3_000 * MS);
         for id in [4, 5, 6] {
-            assert_eq!(rig.voters_at(id), (vec![4, 5, 6], vec![]), "n{id}, {committed}");
+            assert_eq!(rig.voters_at(id), Voters::simple(&[4, 5, 6]), "n{id}, {committed}");
         }
 
         rig.restart(1);
@@ -225,7 +225,7 @@ fn no_change_while_joint() {
     assert_eq!(rig.change(1, add_learner(7)), busy, "committed, and joint");
     assert_eq!(rig.change(1, ConfigAction::Refresh), busy);
     rig.run(1_000 * MS);
-    assert_eq!(rig.voters_at(1).1, [1, 2, 3], "an explicit one waits");
+    assert_eq!(rig.voters_at(1).outgoing, [1, 2, 3], "an explicit joint configuration stays");
 
     let left = rig.begin_change(1, ConfigAction::LeaveJoint);
     assert!(matches!(
@@ -249,9 +249,10 @@ fn a_group_of_one_does_not_commit_a_joint_entry_alone() {
 
     rig.begin_change(1, replace(&[1, 2, 3], false));
     let index = rig.node(1).last().index;
-    assert_eq!((rig.commit(1), rig.voters_at(1).1), (index.0 - 1, vec![1]));
+    assert_eq!(rig.commit(1), index.0 - 1);
+    assert_eq!(rig.voters_at(1).outgoing, [1]);
     rig.run(100 * MS);
-    assert_eq!(rig.voters_at(1), (vec![1, 2, 3], vec![]));
+    assert_eq!(rig.voters_at(1), Voters::simple(&[1, 2, 3]));
 }
 
 /// The scenario comes from another Raft implementation: braft #410.
@@ -291,7 +292,7 @@ fn the_quorum_check_of_a_joint_change_covers_the_new_voters() {
     rig.run(400 * MS);
     rig.begin_change(1, replace(&[4, 5, 6], false));
     rig.run(2_000 * MS);
-    assert_eq!(rig.voters_at(4), (vec![4, 5, 6], vec![]));
+    assert_eq!(rig.voters_at(4), Voters::simple(&[4, 5, 6]));
 }
 
 /// Tests a rule from §4.3 of the Raft thesis.
@@ -406,7 +407,7 @@ fn stranded() -> (Rig, raft_core::OperationTicket) {
 
     let ticket = rig.begin_change(1, replace(&[1, 3, 4], true));
     rig.run(100 * MS);
-    assert_eq!(rig.voters_at(3), (vec![1, 3, 4], vec![1, 2, 3]));
+    assert_eq!(rig.voters_at(3), Voters { current: vec![1, 3, 4], outgoing: vec![1, 2, 3] });
     rig.crash(4, 0);
     rig.run(1_000 * MS);
     (rig, ticket)
@@ -427,7 +428,7 @@ fn a_joint_change_can_be_reverted_after_a_new_voter_crashes() {
     let index = rig.node(1).status().configuration_index;
     assert_eq!(rig.operation_result(1, revert), Some(Ok(index)));
     assert_eq!(rig.operation_result(1, ticket), Some(Err(OperationFailure::Overruled)));
-    assert_eq!(rig.voters_at(2), (vec![1, 2, 3], vec![]));
+    assert_eq!(rig.voters_at(2), Voters::simple(&[1, 2, 3]));
 
     // After the revert, the crashed node is a learner and can be removed.
     rig.complete_change(1, crate::membership::changes::remove(4));
@@ -457,7 +458,7 @@ fn a_joint_change_can_be_reverted_only_when_that_is_safe() {
     // n4 leaves the joint configuration, but no other node receives that entry.
     rig.elect(4);
     rig.begin_change(4, ConfigAction::LeaveJoint);
-    assert_eq!(rig.voters_at(4), (vec![4, 5, 6], vec![]));
+    assert_eq!(rig.voters_at(4), Voters::simple(&[4, 5, 6]));
     rig.lose_all();
 
     rig.at(4).up = false;
@@ -476,6 +477,6 @@ fn a_joint_change_can_be_reverted_only_when_that_is_safe() {
     rig.at(4).up = true;
     rig.run(1_000 * MS);
     for id in rig.ids() {
-        assert_eq!(rig.voters_at(id), (vec![1, 2, 3], vec![]), "n{id}");
+        assert_eq!(rig.voters_at(id), Voters::simple(&[1, 2, 3]), "n{id}");
     }
 }

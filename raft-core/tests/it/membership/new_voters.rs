@@ -20,7 +20,7 @@ fn with_an_empty_voter(unique_incarnations: bool) -> Rig {
     );
     rig.change_with(1, forced(promote(3))).unwrap();
     rig.run(200 * MS);
-    assert_eq!(rig.voters_at(2).0, [1, 2, 3]);
+    assert_eq!(rig.voters_at(2).current, [1, 2, 3]);
 
     rig.lose_all();
     rig.at(3).up = true;
@@ -121,5 +121,5 @@ fn a_leader_that_reaches_only_a_learner_does_not_block_the_next_election() {
 
     rig.run(5_000 * MS);
     assert_eq!(rig.node(1).role(), Role::Leader);
-    assert_eq!(rig.voters_at(3).0, [1, 2, 3, 4]);
+    assert_eq!(rig.voters_at(3).current, [1, 2, 3, 4]);
 }

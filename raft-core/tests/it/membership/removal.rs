@@ -35,7 +35,7 @@ fn a_removed_node_learns_it_from_its_own_log() {
 
     rig.advance_clock(5_000 * MS);
     rig.step(3, Input::Tick).unwrap();
-    assert_eq!(rig.election_state(3), (Role::Follower, 1, Some(1)), "it never campaigns");
+    assert_eq!(rig.election_state(3), follower_in_term(1).voted_for(1), "n3 never campaigns");
     assert_eq!(rig.change(3, add_learner(3)), Err(ChangeError::NotInGroup));
 }
 
@@ -137,7 +137,7 @@ fn a_node_learns_of_a_missed_removal_when_it_requests_votes() {
         rig.at(4).up = false;
         rig.complete_change(1, remove(4));
         rig.run(5_000 * MS);
-        assert_eq!(rig.node(4).membership(), Membership::Voter, "nobody could tell it");
+        assert_eq!(rig.node(4).membership(), Membership::Voter, "n4 has missed its removal");
 
         let before = rig.election_state(1);
         rig.at(4).disk.hard.term = raft_core::Term(40);
@@ -186,14 +186,14 @@ fn a_candidate_steps_down_on_not_member_even_from_an_older_term() {
     let mut rig = Rig::new(3);
     rig.expire(3);
     rig.expire(3);
-    assert_eq!(rig.election_state(3), (Role::Candidate, 2, Some(3)));
+    assert_eq!(rig.election_state(3), candidate_in_term(2).voted_for(3));
 
     rig.lose_all();
     rig.forge(1, 3, 1, not_member(5, 5)).unwrap();
     assert_eq!(
         rig.election_state(3),
-        (Role::Follower, 2, Some(3)),
-        "what is committed does not age"
+        follower_in_term(2).voted_for(3),
+        "a committed removal is valid in later terms"
     );
 
     let blank = rig.add_blank();
@@ -232,7 +232,7 @@ fn a_departing_leader_may_be_elected_to_commit_its_removal() {
     rig.elect(1);
     let only_two = ConfigAction::ReplaceVoters { voters: vec![NodeId(2)], explicit_leave: false };
     rig.begin_change(1, only_two);
-    assert_eq!(rig.voters_at(1), (vec![2], vec![]));
+    assert_eq!(rig.voters_at(1), Voters::simple(&[2]));
 
     rig.lose_all();
     rig.crash(1, 0);
@@ -245,7 +245,8 @@ fn a_departing_leader_may_be_elected_to_commit_its_removal() {
 
     rig.run(5_000 * MS);
     assert_eq!(rig.node(2).role(), Role::Leader);
-    assert_eq!((rig.voters_at(2).0, rig.voters_at(1).0), (vec![2], vec![2]));
+    assert_eq!(rig.voters_at(2).current, [2]);
+    assert_eq!(rig.voters_at(1).current, [2]);
     assert_eq!(rig.node(1).membership(), Membership::Removed);
     let write = rig.propose(2, "x");
     assert!(rig.applied(2).iter().any(|(_, ticket)| *ticket == Some(write.0)));

@@ -232,7 +232,7 @@ fn give_the_snapshot(rig: &mut Rig) {
 fn assert_n3_catches_up(rig: &mut Rig) {
     rig.run(3_000 * MS);
     let leader = leader(rig).unwrap();
-    assert_eq!(rig.progress(leader, 3).0, rig.node(leader).last().index.0);
+    assert_eq!(rig.progress(leader, 3).matched, rig.node(leader).last().index.0);
     assert_eq!(rig.node(3).lifecycle(), Lifecycle::Running);
 }
 
@@ -315,7 +315,8 @@ fn a_voter_that_has_its_promotion_but_has_not_caught_up_is_not_counted() {
     let mut behind = envelope(3, 1, 1, matched(promotion, 1));
     behind.from_incarnation = Incarnation(999);
     rig.receive(behind).unwrap();
-    assert_eq!((rig.progress(1, 3).0, rig.commit(1)), (promotion, promotion + 1));
+    assert_eq!(rig.progress(1, 3).matched, promotion);
+    assert_eq!(rig.commit(1), promotion + 1);
 
     let refused = rig.change(1, remove(2));
     assert!(matches!(refused, Err(ChangeError::WouldBreakQuorum { .. })), "{refused:?}");

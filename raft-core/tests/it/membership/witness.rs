@@ -25,7 +25,7 @@ fn with_witness(options: Options) -> Rig {
     rig.propose(1, "before");
     rig.run(60 * MS);
     rig.complete_change(1, add_witness(3));
-    assert_eq!(rig.voters_at(3).0, [1, 2, 3]);
+    assert_eq!(rig.voters_at(3).current, [1, 2, 3]);
     rig
 }
 
@@ -519,7 +519,7 @@ fn a_replaced_leader_stays_until_a_remaining_voter_has_the_data() {
     let begun = rig.change_with(1, forced(action));
     let Ok(Change::Begun(ticket)) = begun else { panic!("{begun:?}") };
     rig.run(2_000 * MS);
-    assert_eq!(rig.voters_at(1).0, [2, 3, 4], "{}", rig.node(1).status());
+    assert_eq!(rig.voters_at(1).current, [2, 3, 4], "{}", rig.node(1).status());
     assert_eq!(
         (rig.node(1).role(), rig.operation_result(1, ticket)),
         (Role::Leader, None),

@@ -56,11 +56,11 @@ fn the_sole_remaining_voter_keeps_its_promise_to_the_outgoing_leader() {
     let mut rig = led();
     let voters = vec![NodeId(2)];
     rig.begin_change(1, ConfigAction::ReplaceVoters { voters, explicit_leave: false });
-    while rig.voters_at(1) != (vec![2], vec![]) {
+    while rig.voters_at(1) != Voters::simple(&[2]) {
         rig.deliver(|_| true);
     }
     rig.deliver(|e| e.to.0 == 2);
-    assert_eq!(rig.voters_at(2), (vec![2], vec![]), "n1 does not know that it holds this");
+    assert_eq!(rig.voters_at(2), Voters::simple(&[2]), "n1 does not know that n2 has this entry");
 
     let now = rig.now;
     let until = lease(&rig, 1).unwrap();
@@ -237,7 +237,7 @@ fn replies_of_empty_disks_count_neither_for_a_lease_nor_for_check_quorum() {
     let mut rig = led();
     let start = rig.now;
 
-    while rig.election_state(1).0 == Role::Leader {
+    while rig.node(1).role() == Role::Leader {
         assert!(rig.now.since(start) <= 400 * MS, "it steps down");
         rig.tick(1);
         let sent = rig.sent_by(1);
@@ -367,7 +367,7 @@ fn an_aborted_transfer_suspends_the_lease_until_its_target_cannot_win() {
     assert!(lease(&rig, 1).is_ok(), "{:?}", lease(&rig, 1));
     rig.receive(late.clone()).unwrap();
     rig.deliver_among(&[2, 3]);
-    assert_eq!(rig.election_state(2).0, Role::Candidate, "n3 holds more");
+    assert_eq!(rig.node(2).role(), Role::Candidate, "n3 has a longer log");
 
     let (mut rig, late) = aborted_transfer();
     // If the late `TimeoutNow` arrives, the target wins despite n3's vote promise. That is safe,
@@ -376,10 +376,8 @@ fn an_aborted_transfer_suspends_the_lease_until_its_target_cannot_win() {
     other.lose_all();
     other.receive(late.clone()).unwrap();
     other.deliver_among(&[2, 3]);
-    assert_eq!(
-        (other.election_state(2).0, other.election_state(1).0),
-        (Role::Leader, Role::Leader)
-    );
+    assert_eq!(other.node(2).role(), Role::Leader);
+    assert_eq!(other.node(1).role(), Role::Leader);
     assert!(lease(&other, 1).is_err());
 
     // The target learns of the abort from the leader's next probe. The lease then returns, and the
@@ -390,7 +388,7 @@ fn an_aborted_transfer_suspends_the_lease_until_its_target_cannot_win() {
     }
     assert!(lease(&rig, 1).is_ok(), "{:?}", lease(&rig, 1));
     assert_eq!(rig.receive(late), Err(Rejected::Stale));
-    assert_eq!(rig.election_state(2), (Role::Follower, 1, Some(1)));
+    assert_eq!(rig.election_state(2), follower_in_term(1).voted_for(1));
 }
 
 /// The scenario comes from another Raft implementation: WARaft.
@@ -408,11 +406,7 @@ fn a_restart_of_the_target_does_not_revive_an_aborted_transfer() {
     rig.restart(2);
     rig.receive(old_heartbeat).unwrap();
     rig.receive(late).unwrap();
-    assert_eq!(
-        rig.election_state(2).0,
-        Role::Follower,
-        "its log goes on past where the message says"
-    );
+    assert_eq!(rig.node(2).role(), Role::Follower, "the log of n2 ends after the message's index");
 }
 
 #[test]
@@ -438,7 +432,7 @@ fn a_restart_of_the_target_does_not_revive_a_refused_transfer() {
     rig.restart(2);
     rig.receive(envelope(1, 2, 1, append((1, 1), &[], 1, 1))).unwrap();
     rig.receive(duplicate).unwrap();
-    assert_eq!(rig.election_state(2).0, Role::Follower);
+    assert_eq!(rig.node(2).role(), Role::Follower);
 }
 
 #[test]
@@ -554,14 +548,13 @@ fn a_restarted_voter_keeps_the_promise_it_may_have_given() {
         }
         rig.deliver_among(&[2, 3]);
         if rig.now < until {
-            assert!(
-                rig.election_state(2).0 != Role::Leader && rig.election_state(3).0 != Role::Leader
-            );
+            assert_ne!(rig.node(2).role(), Role::Leader);
+            assert_ne!(rig.node(3).role(), Role::Leader);
         }
     }
 
     rig.run(1_000 * MS);
-    assert!(rig.ids().iter().any(|id| rig.election_state(*id).0 == Role::Leader));
+    assert!(!rig.leader_ids().is_empty());
 }
 
 /// The scenario comes from other Raft implementations: al8n/sailing tests, cockroach #23105.
@@ -575,12 +568,12 @@ fn a_voter_keeps_its_promise_in_a_higher_term() {
     assert!(lease(&rig, 1).is_ok());
 
     rig.forge(2, 3, 5, vote(false)).unwrap();
-    assert_eq!(rig.election_state(3), (Role::Follower, 5, None));
+    assert_eq!(rig.election_state(3), follower_in_term(5));
     assert_eq!(rig.forge(2, 3, 5, request_vote(1, 9)), Err(Rejected::LeaderAlive));
 
     rig.advance_clock(150 * MS);
     rig.forge(2, 3, 5, request_vote(1, 9)).unwrap();
-    assert_eq!(rig.election_state(3), (Role::Follower, 5, Some(2)));
+    assert_eq!(rig.election_state(3), follower_in_term(5).voted_for(2));
 }
 
 #[test]
@@ -617,5 +610,5 @@ fn no_request_shortens_a_promise() {
     rig.at(1).disk.hard.promise_ns = 90 * MS;
     rig.restart(1);
     rig.step(1, request).unwrap();
-    assert_eq!(rig.election_state(1).0, Role::Leader);
+    assert_eq!(rig.node(1).role(), Role::Leader);
 }

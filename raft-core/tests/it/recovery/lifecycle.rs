@@ -54,14 +54,16 @@ fn a_blank_node_neither_campaigns_nor_votes() {
     for _ in 0..20 {
         rig.tick(1);
     }
-    assert_eq!((rig.election_state(1), rig.net.len()), ((Role::Follower, 0, None), 0));
+    assert_eq!(rig.election_state(1), follower_in_term(0));
+    assert_eq!(rig.net.len(), 0);
 
     for message in [request_vote(1, 1), pre_vote(1, 1, 4, (1, 1)), vote(true)] {
         let mut request = envelope(2, 1, 5, message);
         request.cluster = ClusterId(0);
         assert_eq!(rig.receive(request), Err(Rejected::NotInGroup));
     }
-    assert_eq!((rig.election_state(1), rig.net.len()), ((Role::Follower, 0, None), 0));
+    assert_eq!(rig.election_state(1), follower_in_term(0));
+    assert_eq!(rig.net.len(), 0);
     assert!(!rig.node(1).status().health().live);
 }
 
@@ -152,19 +154,20 @@ fn a_sole_member_bootstraps_leads_and_commits() {
     let mut rig = blanks(1);
     let ticket = try_bootstrap(&mut rig, 1, bootstrap_request(&[1])).unwrap();
     assert_eq!(rig.at(1).operations, [(ticket, Ok(LogIndex(1)))]);
-    assert_eq!(rig.election_state(1), (Role::Follower, 1, None), "no vote is claimed");
+    assert_eq!(rig.election_state(1), follower_in_term(1), "no vote is recorded");
     assert_eq!(rig.at(1).machine.applied, 1, "the machine stands at the position");
     assert_eq!(rig.node(1).deadline(), Some(rig.now), "nobody else to wait for");
 
     rig.tick(1);
-    assert_eq!(rig.election_state(1), (Role::Leader, 2, Some(1)));
+    assert_eq!(rig.election_state(1), leader_in_term(2).voted_for(1));
     rig.propose(1, "x");
     assert_eq!((rig.commit(1), rig.at(1).machine.applied), (3, 3));
 
     rig.crash(1, 0);
     rig.restart(1);
     rig.expire(1);
-    assert_eq!((rig.election_state(1).0, rig.commit(1)), (Role::Leader, 4));
+    assert_eq!(rig.node(1).role(), Role::Leader);
+    assert_eq!(rig.commit(1), 4);
 }
 
 #[test]
@@ -327,7 +330,9 @@ fn assert_inert(rig: &mut Rig, id: u64, refusal: Rejected) {
         rig.tick(id);
     }
 
-    assert_eq!((rig.election_state(id), rig.log(id), rig.net.len()), (state, log, 0));
+    assert_eq!(rig.election_state(id), state);
+    assert_eq!(rig.log(id), log);
+    assert_eq!(rig.net.len(), 0);
     assert_eq!(rig.step(id, Input::Propose("x".into())), Err(refusal));
     assert_eq!(rig.step(id, Input::Read), Err(refusal));
     assert!(!rig.node(id).status().health().live);

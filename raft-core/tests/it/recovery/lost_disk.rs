@@ -4,7 +4,7 @@
 //! cannot leave a log that ends before that position, and a truncation or snapshot installation
 //! updates the position.
 
-use raft_core::{Input, Rejected, Role, Term};
+use raft_core::{Input, Rejected, Term};
 
 use crate::{
     rig::*,
@@ -41,7 +41,8 @@ fn a_disk_that_lost_acknowledged_entries_stays_quarantined() {
                 assert_eq!(rig.forge(1, 3, 7, message), Err(Rejected::Quarantined));
             }
             assert_eq!(rig.stage(3, image(5, 9), 1, 7), Err(Rejected::Quarantined));
-            assert_eq!((rig.net.len(), rig.election_state(3)), (0, (Role::Follower, 6, None)));
+            assert_eq!(rig.net.len(), 0);
+            assert_eq!(rig.election_state(3), follower_in_term(6));
             rig.crash(3, 0);
         }
     }

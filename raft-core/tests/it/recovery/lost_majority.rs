@@ -238,7 +238,7 @@ fn a_survivor_does_not_campaign_without_the_recovery_entry() {
     assert_eq!(plan.keep, NodeId(1), "of equals the lowest");
     for id in [2, 3] {
         accept(&mut rig, id, &plan).unwrap();
-        assert_eq!(rig.election_state(id), (Role::Follower, plan.term.0 + 1, Some(1)));
+        assert_eq!(rig.election_state(id), follower_in_term(plan.term.0 + 1).voted_for(1));
     }
 
     for _ in 0..20 {
@@ -396,7 +396,7 @@ fn a_learner_can_be_the_only_survivor() {
         rig.run(1_000 * MS);
         assert!(matches!(rig.operation_result(keep, ticket), Some(Ok(_))), "{survivors:?}");
 
-        assert_eq!(rig.voters_at(learner).0, [keep]);
+        assert_eq!(rig.voters_at(learner).current, [keep]);
         if keep != learner {
             rig.complete_change(
                 keep,
@@ -446,7 +446,7 @@ fn a_sole_survivor_leads_at_once() {
     let ticket = recover(&mut rig, 3, &plan).unwrap();
     rig.tick(3);
 
-    assert_eq!(rig.election_state(3), (Role::Leader, plan.term.0 + 2, Some(3)));
+    assert_eq!(rig.election_state(3), leader_in_term(plan.term.0 + 2).voted_for(3));
     assert_eq!(rig.at(3).operations, [(ticket, Ok(LogIndex(4)))]);
     assert_eq!(rig.commit(3), 5);
 }

@@ -82,11 +82,12 @@ fn a_disk_slower_than_the_timeout_still_lets_its_node_be_elected() {
     for _ in 0..20 {
         rig.tick(1);
     }
-    assert_eq!((rig.election_state(1), rig.at(1).writes.len()), ((Role::Candidate, 1, Some(1)), 1));
+    assert_eq!(rig.election_state(1), candidate_in_term(1).voted_for(1));
+    assert_eq!(rig.at(1).writes.len(), 1);
 
     rig.ack(1);
     rig.deliver_all();
-    assert_eq!(rig.election_state(1), (Role::Leader, 1, Some(1)));
+    assert_eq!(rig.election_state(1), leader_in_term(1).voted_for(1));
 }
 
 #[test]
@@ -344,15 +345,15 @@ fn tickets_of_an_earlier_term_are_not_attached_to_new_entries() {
     let (mut rig, old) = with_deposed_leader();
     rig.forge(2, 1, 2, append((1, 1), &[2], 1, 2)).unwrap();
     rig.lose_all();
-    while rig.election_state(1).0 != Role::Leader {
+    while rig.node(1).role() != Role::Leader {
         rig.expire(1);
-        let term = rig.election_state(1).1;
+        let term = rig.election_state(1).term;
         rig.forge(2, 1, term, vote(true)).unwrap();
         rig.lose_all();
     }
 
     let new = rig.propose(1, "c");
-    let term = rig.election_state(1).1;
+    let term = rig.election_state(1).term;
     let last = rig.node(1).last().index.0;
     rig.forge(2, 1, term, matched(last, 1)).unwrap();
 
@@ -415,7 +416,7 @@ fn a_clock_that_goes_back_is_counted_and_loses_no_input() {
 fn a_leader_asked_to_step_down_waits_longer_than_the_others() {
     let mut rig = leader();
     rig.step(1, Input::StepDown).unwrap();
-    assert_eq!(rig.election_state(1), (Role::Follower, 1, Some(1)));
+    assert_eq!(rig.election_state(1), follower_in_term(1).voted_for(1));
     assert!(rig.node(1).deadline().unwrap().since(rig.now) >= rig.options.election_max_ns);
     assert_eq!(rig.step(1, Input::StepDown), Err(Rejected::NotLeader));
 }
@@ -485,8 +486,7 @@ fn equal_steps_give_equal_outputs() {
     let run = |options: Options| {
         let mut rig = Rig::with(3, options);
         rig.run(1_000 * MS);
-        let leader =
-            rig.ids().into_iter().find(|id| rig.election_state(*id).0 == Role::Leader).unwrap();
+        let leader = rig.leader_ids()[0];
         rig.propose(leader, "x");
         rig.run(100 * MS);
         rig.servers

@@ -62,8 +62,9 @@ fn term_and_vote_are_one_write() {
 
         rig.crash(1, survives);
         rig.restart(1);
-        let want = if survives == 1 { (5, Some(2)) } else { (4, Some(3)) };
-        assert_eq!((rig.election_state(1).1, rig.election_state(1).2), want);
+        let state = rig.election_state(1);
+        assert_eq!(state.term, if survives == 1 { 5 } else { 4 });
+        assert_eq!(state.vote, if survives == 1 { Some(2) } else { Some(3) });
     }
 }
 
@@ -120,7 +121,8 @@ fn no_vote_is_requested_before_the_candidates_vote_is_durable() {
 
     rig.at(1).slow_disk = true;
     rig.expire(1);
-    assert_eq!((rig.election_state(1).1, rig.net.len()), (5, 0));
+    assert_eq!(rig.election_state(1).term, 5);
+    assert_eq!(rig.net.len(), 0);
     for _ in 0..3 {
         rig.tick(1);
     }
@@ -128,14 +130,15 @@ fn no_vote_is_requested_before_the_candidates_vote_is_durable() {
 
     // Inject votes that no peer could have sent: even a quorum of peers does not elect n1 before
     // its own vote is durable.
-    let term = rig.election_state(1).1;
+    let term = rig.election_state(1).term;
     rig.forge(2, 1, term, vote(true)).unwrap();
     rig.forge(3, 1, term, vote(true)).unwrap();
-    assert_eq!(rig.election_state(1).0, Role::Candidate);
+    assert_eq!(rig.node(1).role(), Role::Candidate);
 
     rig.crash(1, 0);
     rig.restart(1);
-    assert_eq!((rig.election_state(1), rig.node(2).term().0), ((Role::Follower, 4, None), 4));
+    assert_eq!(rig.election_state(1), follower_in_term(4));
+    assert_eq!(rig.election_state(2).term, 4);
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn a_busy_store_is_retried_and_the_entries_are_then_sent() {
     rig.step(1, Input::EntriesRead { id: retry.id, entries }).unwrap();
     let sent = rig.take(|e| is_append(e) && e.to.0 == 2);
     assert_eq!(as_append(&sent[0].message).entries.first(), Some(LogIndex(1)));
-    assert_eq!(rig.progress(1, 2).1, 7, "what was read and what is in memory");
+    assert_eq!(rig.progress(1, 2).next, 7, "the entries from disk and from memory are sent");
 
     // A response to a request that has already completed is rejected as stale.
     let late = Input::EntriesReadFailed { id: request.id, failure: FetchFailure::Broken };
@@ -106,7 +106,7 @@ fn entries_overtaken_by_an_acknowledgement_are_not_sent() {
         let follows = append.entries.first().is_none_or(|i| i == append.previous.index.next());
         assert!(follows, "{append:?}");
     }
-    assert!(rig.progress(1, 2).1 > 3);
+    assert!(rig.progress(1, 2).next > 3);
 }
 
 #[test]

@@ -200,7 +200,7 @@ fn no_term_is_adopted_from_a_malformed_message() {
 
     for message in [torn, impossible_log, refused(3, (1, 5), 1)] {
         assert_eq!(rig.forge(2, 1, 9, message), Err(Rejected::Malformed));
-        assert_eq!(rig.election_state(1), (Role::Leader, 5, Some(1)));
+        assert_eq!(rig.election_state(1), leader_in_term(5).voted_for(1));
     }
 }
 
@@ -270,7 +270,7 @@ fn an_append_from_a_second_leader_of_the_term_is_rejected() {
 
     let mut rig = in_role(Role::Leader);
     assert_eq!(rig.forge(2, 1, 5, append((1, 1), &[5], 4, 9)), Err(Rejected::Malformed));
-    assert_eq!(rig.election_state(1).0, Role::Leader);
+    assert_eq!(rig.node(1).role(), Role::Leader);
 }
 
 #[test]
@@ -281,7 +281,8 @@ fn an_answer_that_claims_too_much_is_refused() {
         assert_eq!(rig.forge(3, 1, 5, lie), Err(Rejected::Malformed));
     }
     assert_eq!(rig.forge(3, 1, 5, stale_term()), Err(Rejected::Stale), "of an earlier reign");
-    assert_eq!((rig.commit(1), rig.progress(1, 3).0), (commit, 0));
+    assert_eq!(rig.commit(1), commit);
+    assert_eq!(rig.progress(1, 3).matched, 0);
 }
 
 #[test]
@@ -294,8 +295,8 @@ fn duplicated_rejections_keep_the_next_index_above_the_match_index() {
         rig.lose_all();
     }
 
-    assert_eq!(rig.progress(1, 3), (0, 1));
-    assert_eq!(rig.progress(1, 2), (4, 5), "what is known is not searched again");
+    assert_eq!(rig.progress(1, 3), Progress { matched: 0, next: 1 });
+    assert_eq!(rig.progress(1, 2), Progress { matched: 4, next: 5 }, "a known match is kept");
 }
 
 #[test]

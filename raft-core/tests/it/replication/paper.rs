@@ -142,7 +142,8 @@ fn a_new_leader_resets_the_next_and_match_indexes() {
     rig.boot_with_log(1, 2, None, &[1, 1, 1, 2, 2, 2, 2]);
     rig.expire(1);
     rig.forge(2, 1, 3, vote(true)).unwrap();
-    assert_eq!([rig.progress(1, 2), rig.progress(1, 3)], [(0, 8), (0, 8)]);
+    assert_eq!(rig.progress(1, 2), Progress { matched: 0, next: 8 });
+    assert_eq!(rig.progress(1, 3), Progress { matched: 0, next: 8 });
 }
 
 /// Tests a rule from §3.5 of the Raft thesis.
@@ -157,8 +158,8 @@ fn a_match_index_never_decreases() {
 
     for (ack, want) in [(5, 5), (3, 5), (6, 6), (5, 6)] {
         rig.forge(2, 1, 1, matched(ack, 0)).unwrap();
-        assert_eq!(rig.progress(1, 2).0, want);
-        assert!(rig.progress(1, 2).1 > want);
+        assert_eq!(rig.progress(1, 2).matched, want);
+        assert!(rig.progress(1, 2).next > want);
     }
 }
 
@@ -330,7 +331,7 @@ fn figure_3_7_c() -> Rig {
     rig.expire(1);
     rig.deliver(is_request);
     rig.deliver(|e| e.to.0 == 1 && [2, 3, 4].contains(&e.from.0));
-    assert_eq!(rig.election_state(1), (Role::Leader, 4, Some(1)));
+    assert_eq!(rig.election_state(1), leader_in_term(4).voted_for(1));
 
     rig.lose_all();
     rig.forge(2, 1, 4, matched(2, 1)).unwrap();
@@ -341,7 +342,9 @@ fn figure_3_7_c() -> Rig {
     rig.forge(1, 3, 4, append((1, 1), &[2], 0, 1)).unwrap();
     rig.deliver(|e| e.from.0 == 3);
     rig.lose_all();
-    assert_eq!((rig.log(1), rig.log(3), rig.progress(1, 3).0), (vec![1, 2, 4], vec![1, 2], 2));
+    assert_eq!(rig.log(1), [1, 2, 4]);
+    assert_eq!(rig.log(3), [1, 2]);
+    assert_eq!(rig.progress(1, 3).matched, 2);
     rig
 }
 
@@ -371,7 +374,7 @@ fn an_entry_of_the_leaders_term_commits_all_earlier_entries() {
 fn an_old_entry_on_a_majority_may_be_overwritten() {
     let mut rig = figure_3_7_c();
     rig.crash(1, 0);
-    while rig.election_state(5).0 != Role::Leader {
+    while rig.node(5).role() != Role::Leader {
         rig.expire(5);
         rig.deliver_among(&[2, 3, 4, 5]);
     }

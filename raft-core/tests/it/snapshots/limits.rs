@@ -149,7 +149,7 @@ fn a_member_that_has_caught_up_gets_no_extra_retention() {
     let mut rig = with_a_transfer(4_000);
     rig.slow_parcels = false;
     rig.run(200 * MS);
-    assert_eq!(rig.progress(1, 3).0, rig.node(1).last().index.0, "it is level");
+    assert_eq!(rig.progress(1, 3).matched, rig.node(1).last().index.0, "n3 has caught up");
 
     // The disk of n3 stalls, but n3 still replies.
     rig.at(3).slow_disk = true;
@@ -196,7 +196,7 @@ fn writes_are_throttled_for_a_transfer_even_if_snapshots_are_rare() {
     rig.slow_parcels = false;
     rig.run(200 * MS);
     assert_eq!(rig.at(1).sends.len(), 1, "the first snapshot was enough");
-    assert_eq!(rig.progress(1, 3).0, rig.node(1).last().index.0);
+    assert_eq!(rig.progress(1, 3).matched, rig.node(1).last().index.0);
     assert_eq!(accepted_of_ten(&mut rig), 10);
 }
 

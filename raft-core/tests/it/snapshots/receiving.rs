@@ -10,7 +10,7 @@ use raft_core::{
     Rejected, Role, SnapshotMeta, StageId, Term, UnknownReason,
 };
 
-use crate::rig::*;
+use crate::{rig::*, snapshots::sending::eager};
 
 fn voters(n: u64) -> Configuration {
     Configuration::new((1..=n).map(NodeId)).unwrap()
@@ -33,7 +33,8 @@ pub(crate) fn follower(log: &[u64], commit: u64) -> Rig {
     let mut rig = Rig::new(3);
     rig.forge(1, 3, 5, append((0, 0), log, commit, 1)).unwrap();
     rig.lose_all();
-    assert_eq!((rig.log(3), rig.commit(3)), (log.to_vec(), commit));
+    assert_eq!(rig.log(3), log);
+    assert_eq!(rig.commit(3), commit);
     rig
 }
 
@@ -63,10 +64,9 @@ fn a_snapshot_at_or_below_the_commit_index_is_discarded() {
         assert_eq!(acknowledged_indexes(&rig.sent_by(3)), [6]);
 
         let after = rig.node(3).status();
-        assert_eq!(
-            (after.last, after.commit, after.applied),
-            (before.last, before.commit, before.applied)
-        );
+        assert_eq!(after.last, before.last);
+        assert_eq!(after.commit, before.commit);
+        assert_eq!(after.applied, before.applied);
         assert_eq!(after.configuration, before.configuration);
     }
 }
@@ -85,16 +85,22 @@ fn the_suffix_stays_exactly_if_the_log_holds_the_position() {
 
         rig.stage(3, image(term, 6), 1, 5).unwrap();
         let write = rig.at(3).writes.last().unwrap().snapshot().cloned().unwrap();
-        assert_eq!((write.keep_log, write.meta.position), (kept, at(term, 6)));
+        assert_eq!(write.keep_log, kept);
+        assert_eq!(write.meta.position, at(term, 6));
+
         let last = if kept { at(2, 10) } else { at(3, 6) };
-        assert_eq!((rig.node(3).last(), rig.commit(3), rig.node(3).applied().0), (last, 6, 6));
-        assert_eq!((rig.at(3).machine.hash, rig.at(3).installs.len()), (1_006, 1));
-        assert_eq!(acknowledged_indexes(&rig.sent_by(3)), [6], "what lies above is not verified");
+        assert_eq!(rig.node(3).last(), last);
+        assert_eq!(rig.commit(3), 6);
+        assert_eq!(rig.node(3).applied().0, 6);
+        assert_eq!(rig.at(3).machine.hash, 1_006);
+        assert_eq!(rig.at(3).installs.len(), 1);
+        assert_eq!(acknowledged_indexes(&rig.sent_by(3)), [6], "later entries are not verified");
 
         // A restart recovers the same state.
         rig.crash(3, 0);
         rig.restart(3);
-        assert_eq!((rig.node(3).last(), rig.commit(3)), (last, 6));
+        assert_eq!(rig.node(3).last(), last);
+        assert_eq!(rig.commit(3), 6);
     }
 }
 
@@ -110,27 +116,27 @@ fn a_cut_that_is_not_yet_written_is_never_made_under_a_snapshot() {
 
     let write = rig.at(3).writes.last().unwrap();
     let publish = write.snapshot().unwrap();
-    assert_eq!((publish.keep_log, write.truncate_from()), (false, None));
+    assert!(!publish.keep_log);
+    assert_eq!(write.truncate_from(), None);
     assert_eq!(write.entries.first(), Some(LogIndex(3)));
-    assert_eq!((rig.node(3).last(), rig.commit(3), rig.node(3).applied().0), (at(5, 3), 2, 2));
+    assert_eq!(rig.node(3).last(), at(5, 3));
+    assert_eq!(rig.commit(3), 2);
+    assert_eq!(rig.node(3).applied().0, 2);
     assert_eq!(acknowledged_indexes(&rig.sent_by(3)), [3]);
 
     rig.crash(3, 0);
     rig.restart(3);
-    assert_eq!((rig.node(3).last(), rig.commit(3)), (at(5, 3), 2));
+    assert_eq!(rig.node(3).last(), at(5, 3));
+    assert_eq!(rig.commit(3), 2);
 }
 
 #[test]
 fn a_write_appends_only_entries_after_the_snapshot_that_it_publishes() {
     // One write is pending and two entries wait for the next write. The snapshot covers the first
     // of the two.
-    let mut rig = Rig::with(
-        3,
-        with(|o| {
-            *o = basic_options();
-            o.persist_inflight_max = 1;
-        }),
-    );
+    let mut options = basic_options();
+    options.persist_inflight_max = 1;
+    let mut rig = Rig::with(3, options);
     rig.forge(1, 3, 5, append((0, 0), &[5], 0, 1)).unwrap();
     rig.at(3).slow_disk = true;
     rig.forge(1, 3, 5, append((5, 1), &[5], 0, 1)).unwrap();
@@ -142,9 +148,12 @@ fn a_write_appends_only_entries_after_the_snapshot_that_it_publishes() {
 
     let write = rig.at(3).writes.last().unwrap();
     let publish = write.snapshot().unwrap();
-    assert_eq!((publish.meta.position, publish.keep_log), (at(5, 3), false));
+    assert_eq!(publish.meta.position, at(5, 3));
+    assert!(!publish.keep_log);
     assert_eq!(write.entries.first(), Some(LogIndex(4)));
-    assert_eq!((rig.node(3).last(), rig.node(3).durable().0, rig.commit(3)), (at(5, 4), 4, 3));
+    assert_eq!(rig.node(3).last(), at(5, 4));
+    assert_eq!(rig.node(3).durable().0, 4);
+    assert_eq!(rig.commit(3), 3);
 }
 
 #[test]
@@ -155,7 +164,8 @@ fn only_entries_after_an_installed_snapshot_are_applied() {
 
     let indexes: Vec<u64> = rig.applied(3).iter().map(|(index, _)| *index).collect();
     assert_eq!(indexes, [1, 2, 7, 8]);
-    assert_eq!((rig.log(3), rig.node(3).applied().0), (vec![4, 5, 5], 8));
+    assert_eq!(rig.log(3), [4, 5, 5]);
+    assert_eq!(rig.node(3).applied().0, 8);
 }
 
 /// Tests a rule from §5.1 of the Raft thesis.
@@ -165,13 +175,9 @@ fn a_snapshot_is_accepted_by_its_term_in_every_role() {
     // The node must keep working afterwards.
     for role in [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader] {
         for term in [3, 4, 5, 9] {
-            let mut rig = Rig::with(
-                3,
-                with(|o| {
-                    *o = basic_options();
-                    o.pre_vote = role == Role::PreCandidate;
-                }),
-            );
+            let mut options = basic_options();
+            options.pre_vote = role == Role::PreCandidate;
+            let mut rig = Rig::with(3, options);
             let has_campaigned = matches!(role, Role::Candidate | Role::Leader);
             rig.boot_with_log(3, if has_campaigned { 4 } else { 5 }, None, &[1]);
             if role != Role::Follower {
@@ -181,7 +187,8 @@ fn a_snapshot_is_accepted_by_its_term_in_every_role() {
                 rig.forge(2, 3, 5, vote(true)).unwrap();
             }
             rig.lose_all();
-            assert_eq!((rig.election_state(3).0, rig.node(3).term().0), (role, 5));
+            assert_eq!(rig.node(3).role(), role);
+            assert_eq!(rig.node(3).term(), Term(5));
 
             let result = rig.stage(3, image(2, 6), 1, term);
             let sent = rig.sent_by(3);
@@ -189,18 +196,17 @@ fn a_snapshot_is_accepted_by_its_term_in_every_role() {
             let case = format!("{role} term {term}: {result:?}");
 
             if term < 5 {
-                assert_eq!((installed, rig.at(3).discards.len()), (0, 1), "{case}");
+                assert_eq!(installed, 0, "{case}");
+                assert_eq!(rig.at(3).discards.len(), 1, "{case}");
                 assert!(sent.iter().any(|e| e.message == stale_term() && e.term.0 == 5), "{case}");
-                assert_eq!(rig.election_state(3).0, role, "{case}");
+                assert_eq!(rig.node(3).role(), role, "{case}");
             } else if term == 5 && role == Role::Leader {
                 assert_eq!(result, Err(Rejected::Malformed), "two leaders in one term");
             } else {
-                assert_eq!((installed, rig.commit(3)), (1, 6), "{case}");
-                assert_eq!(
-                    (rig.election_state(3).0, rig.node(3).term().0),
-                    (Role::Follower, term),
-                    "{case}"
-                );
+                assert_eq!(installed, 1, "{case}");
+                assert_eq!(rig.commit(3), 6, "{case}");
+                assert_eq!(rig.node(3).role(), Role::Follower, "{case}");
+                assert_eq!(rig.node(3).term(), Term(term), "{case}");
                 assert_eq!(rig.node(3).leader_hint(), Some(NodeId(1)), "{case}");
                 assert_eq!(rig.node(3).vote().is_some(), term == 5 && role == Role::Candidate);
             }
@@ -249,7 +255,8 @@ fn an_invalid_snapshot_is_rejected_and_changes_nothing() {
         assert_eq!(refused, Err(Rejected::Malformed));
     }
 
-    assert_eq!((rig.at(3).writes.len(), rig.node(3).term().0), (1, 5));
+    assert_eq!(rig.at(3).writes.len(), 1);
+    assert_eq!(rig.node(3).term(), Term(5));
 }
 
 #[test]
@@ -263,7 +270,8 @@ fn settings_of_the_group_need_not_suit_a_nodes_own_options() {
 
     rig.crash(3, 0);
     rig.restart(3);
-    assert_eq!((rig.commit(3), rig.node(3).settings().lease), (6, true));
+    assert_eq!(rig.commit(3), 6);
+    assert!(rig.node(3).settings().lease);
 }
 
 #[test]
@@ -276,8 +284,10 @@ fn a_snapshot_is_acknowledged_and_installed_only_once_it_is_durable() {
 
     let write = rig.at(3).writes[1].clone();
     assert_eq!(write.hard_state().unwrap().term, Term(6));
-    assert!(write.snapshot().is_some() && write.truncate_from().is_none());
-    assert_eq!((rig.at(3).installs.len(), rig.sent_by(3).len()), (0, 0));
+    assert!(write.snapshot().is_some());
+    assert_eq!(write.truncate_from(), None);
+    assert_eq!(rig.at(3).installs.len(), 0);
+    assert_eq!(rig.sent_by(3).len(), 0);
 
     rig.ack_nth(3, 0).unwrap();
     assert_eq!(rig.at(3).installs.len(), 1);
@@ -327,7 +337,7 @@ fn acknowledged_entries_survive_any_order_of_writes_and_any_crash() {
                 let disk = &rig.at(3).disk;
                 assert!(
                     disk.last().index.0 >= acknowledged,
-                    "{order:?} {done} {kept}: told {acknowledged}"
+                    "{order:?} {done} {kept}: acknowledged {acknowledged}"
                 );
                 assert!(
                     disk.last().index.0 >= durable,
@@ -357,7 +367,8 @@ fn a_new_leaders_snapshot_may_contradict_entries_of_the_previous_leader() {
     // had arrived.
     let mut rig = follower(&[1, 1, 2, 5], 2);
     rig.stage(3, image(3, 4), 2, 6).unwrap();
-    assert_eq!((rig.node(3).last(), rig.at(3).installs.len()), (at(3, 4), 1));
+    assert_eq!(rig.node(3).last(), at(3, 4));
+    assert_eq!(rig.at(3).installs.len(), 1);
 }
 
 #[test]
@@ -403,9 +414,10 @@ fn a_truncation_after_a_pending_snapshot_limits_the_durable_index() {
     rig.ack_nth(3, 0).unwrap();
     assert_eq!(rig.node(3).durable().0, 8);
     rig.ack_nth(3, 0).unwrap();
-    assert_eq!(rig.node(3).durable().0, 9, "the old entry 10 counts for nothing");
+    assert_eq!(rig.node(3).durable().0, 9, "the truncated entry 10 does not count");
     rig.ack(3);
-    assert_eq!((rig.node(3).durable().0, rig.at(3).disk.last().index.0), (10, 10));
+    assert_eq!(rig.node(3).durable().0, 10);
+    assert_eq!(rig.at(3).disk.last().index.0, 10);
 }
 
 #[test]
@@ -437,7 +449,8 @@ fn a_second_snapshot_may_come_at_every_stage_of_the_first() {
                     rig.step(3, input).unwrap();
                 }
             }
-            assert_eq!((rig.node(3).applied().0, rig.at(3).machine.hash), (12, 1_012));
+            assert_eq!(rig.node(3).applied().0, 12);
+            assert_eq!(rig.at(3).machine.hash, 1_012);
             assert_eq!(rig.node(3).snapshot().unwrap().index().0, 12);
         }
     }
@@ -461,7 +474,8 @@ fn the_second_of_two_snapshots_between_polls_is_discarded() {
     }
 
     rig.drain(3);
-    assert_eq!((rig.at(3).discards.clone(), rig.commit(3)), (vec![StageId(92)], 8));
+    assert_eq!(rig.at(3).discards, [StageId(92)]);
+    assert_eq!(rig.commit(3), 8);
 }
 
 /// The scenario comes from another Raft implementation: openraft eed681d5.
@@ -471,14 +485,15 @@ fn a_late_applied_report_does_not_undo_an_install() {
     rig.at(3).slow_apply = true;
     rig.forge(1, 3, 5, append((2, 3), &[], 3, 2)).unwrap();
     rig.stage(3, image(4, 8), 1, 5).unwrap();
-    assert_eq!(rig.at(3).lane.len(), 2 + 1, "two applies (one a term), then the install");
+    assert_eq!(rig.at(3).lane.len(), 2 + 1, "one apply for each term, then the install");
 
     rig.step(3, Input::Applied(LogIndex(2))).unwrap();
-    assert_eq!(rig.node(3).applied().0, 0, "ignored: an install is under way");
+    assert_eq!(rig.node(3).applied().0, 0, "the report is ignored during an install");
 
     rig.step(3, Input::Applied(LogIndex(8))).unwrap();
     rig.step(3, Input::Applied(LogIndex(3))).unwrap();
-    assert_eq!((rig.node(3).applied().0, rig.at(3).machine.hash), (8, 1_008));
+    assert_eq!(rig.node(3).applied().0, 8);
+    assert_eq!(rig.at(3).machine.hash, 1_008);
     assert_eq!(rig.step(3, Input::Applied(LogIndex(9))), Err(Rejected::AppliedTooFar));
 }
 
@@ -493,7 +508,8 @@ fn a_snapshot_cancels_a_pending_read_for_apply() {
 
     rig.stage(3, image(4, 8), 1, 5).unwrap();
     let late = rig.step(3, Input::EntriesRead { id: request.id, entries });
-    assert_eq!((late, rig.node(3).applied().0), (Err(Rejected::Stale), 8));
+    assert_eq!(late, Err(Rejected::Stale));
+    assert_eq!(rig.node(3).applied().0, 8);
 }
 
 #[test]
@@ -540,10 +556,9 @@ fn a_snapshot_sets_the_configuration_the_settings_and_the_timestamp() {
     rig.stage(3, image, 2, 6).unwrap();
     assert_eq!(rig.node(3).status().configuration, voters(4));
     let reported = rig.at(3).configs.last().unwrap().clone();
-    assert_eq!(
-        (reported.configuration, reported.index.0, reported.committed),
-        (voters(4), 3, true)
-    );
+    assert_eq!(reported.configuration, voters(4));
+    assert_eq!(reported.index, LogIndex(3));
+    assert!(reported.committed);
     assert_eq!(rig.node(3).options().heartbeat_ns, 33 * MS);
 
     // The node keeps the snapshot's settings after a restart and as leader.
@@ -555,10 +570,8 @@ fn a_snapshot_sets_the_configuration_the_settings_and_the_timestamp() {
     for from in [1, 2] {
         rig.forge(from, 3, 7, vote(true)).unwrap();
     }
-    assert_eq!(
-        (rig.election_state(3).0, rig.node(3).options().heartbeat_ns),
-        (Role::Leader, 33 * MS)
-    );
+    assert_eq!(rig.node(3).role(), Role::Leader);
+    assert_eq!(rig.node(3).options().heartbeat_ns, 33 * MS);
     let stamp = rig.node(3).entries_from(LogIndex(9)).next().unwrap().1.stamp;
     assert!(stamp >= 80, "the replicated clock never goes back: {stamp}");
 }
@@ -576,7 +589,8 @@ fn a_configuration_after_the_snapshot_stays_effective() {
     rig.forge(1, 3, 5, newer).unwrap();
 
     rig.stage(3, image(2, 3), 1, 5).unwrap();
-    assert_eq!((rig.log(3), rig.commit(3)), (vec![1, 1, 2, 5], 3));
+    assert_eq!(rig.log(3), [1, 1, 2, 5]);
+    assert_eq!(rig.commit(3), 3);
     assert_eq!(rig.node(3).status().configuration, voters(5));
 
     // When the newer configuration is truncated, the snapshot's configuration becomes effective
@@ -609,13 +623,12 @@ fn a_blank_learner_joins_a_group_that_has_no_snapshot() {
     rig.ack(learner);
     rig.run(60 * MS);
 
-    let meta = rig.at(learner).writes.iter().find_map(|w| w.snapshot().cloned()).unwrap();
-    assert_eq!(
-        (meta.stage, meta.meta.position, meta.meta.configuration),
-        (None, at(0, 0), with_learner.clone())
-    );
+    let published = rig.at(learner).writes.iter().find_map(|w| w.snapshot().cloned()).unwrap();
+    assert_eq!(published.stage, None);
+    assert_eq!(published.meta.position, at(0, 0));
+    assert_eq!(published.meta.configuration, with_learner);
     let peer = |rig: &Rig| rig.node(1).peers().find(|p| p.peer.0 == learner).unwrap();
-    assert_eq!(peer(&rig).state, ProgressState::Snapshot, "durable before it is told");
+    assert_eq!(peer(&rig).state, ProgressState::Snapshot, "not acknowledged until durable");
 
     rig.crash(learner, 0);
     rig.restart(learner);
@@ -628,7 +641,8 @@ fn a_blank_learner_joins_a_group_that_has_no_snapshot() {
     rig.ack(learner);
     rig.at(learner).slow_disk = false;
     rig.run(200 * MS);
-    assert_eq!((peer(&rig).state, rig.commit(learner)), (ProgressState::Replicate, rig.commit(1)));
+    assert_eq!(peer(&rig).state, ProgressState::Replicate);
+    assert_eq!(rig.commit(learner), rig.commit(1));
     assert_eq!(rig.servers[3].machine, rig.servers[0].machine);
     assert_eq!(rig.at(learner).installs.len(), 0, "there is nothing to install");
     assert_eq!(rig.at(learner).configs.last().unwrap().configuration, with_learner);
@@ -640,11 +654,7 @@ fn a_blank_learner_joins_a_group_that_has_no_snapshot() {
 
 #[test]
 fn a_blank_learner_of_a_compacted_group_gets_its_snapshot() {
-    let mut options = basic_options();
-    options.snapshot_entries = 3;
-    options.snapshot_keep_entries = 0;
-    options.retained_entries_max = 0;
-    let mut rig = Rig::with(3, options);
+    let mut rig = Rig::with(3, eager());
     let learner = rig.add_blank();
     rig.voters = Configuration::from_parts(ConfigurationParts {
         voters: (1..=3).map(NodeId).collect(),
@@ -672,15 +682,7 @@ fn a_blank_learner_of_a_compacted_group_gets_its_snapshot() {
 #[test]
 fn a_witness_stores_only_snapshot_metadata() {
     // A witness takes snapshots without data and is sent only snapshot metadata.
-    let mut rig = Rig::with(
-        3,
-        with(|o| {
-            *o = basic_options();
-            o.snapshot_entries = 3;
-            o.snapshot_keep_entries = 0;
-            o.retained_entries_max = 0;
-        }),
-    );
+    let mut rig = Rig::with(3, eager());
     rig.voters = Configuration::from_parts(ConfigurationParts {
         voters: (1..=3).map(NodeId).collect(),
         witnesses: vec![NodeId(3)],
@@ -699,12 +701,12 @@ fn a_witness_stores_only_snapshot_metadata() {
     assert_eq!(rig.node(1).log_base().index.0, 6);
 
     rig.run(200 * MS);
-    assert_eq!((rig.at(1).sends.len(), rig.commit(3)), (0, 8));
+    assert_eq!(rig.at(1).sends.len(), 0);
+    assert_eq!(rig.commit(3), 8);
     let published = rig.at(3).writes.iter().filter_map(|w| w.snapshot().cloned()).next().unwrap();
-    assert_eq!(
-        (published.stage, published.meta.size_bytes, published.meta.index().0),
-        (None, 0, 6)
-    );
+    assert_eq!(published.stage, None);
+    assert_eq!(published.meta.size_bytes, 0);
+    assert_eq!(published.meta.index().0, 6);
 
     for _ in 0..4 {
         rig.propose(1, "x");
@@ -730,7 +732,8 @@ fn install_meta_is_rejected_if_it_claims_data() {
     assert_eq!(rig.only_reply(3), stale_term());
 
     rig.forge(1, 3, 5, install(meta)).unwrap();
-    assert_eq!((acknowledged_indexes(&rig.sent_by(3)), rig.commit(3)), (vec![2, 6], 6));
+    assert_eq!(acknowledged_indexes(&rig.sent_by(3)), [2, 6]);
+    assert_eq!(rig.commit(3), 6);
 }
 
 #[test]

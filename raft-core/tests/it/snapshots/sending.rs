@@ -36,7 +36,9 @@ pub(crate) fn one_behind() -> Rig {
         rig.propose(1, "x");
         rig.deliver_among(&[1, 2]);
     }
-    assert_eq!((rig.node(1).last().index.0, rig.commit(1), rig.commit(3)), (9, 9, 1));
+    assert_eq!(rig.node(1).last().index.0, 9);
+    assert_eq!(rig.commit(1), 9);
+    assert_eq!(rig.commit(3), 1);
     assert_eq!(rig.node(1).log_base().index.0, 9);
     rig
 }
@@ -50,13 +52,13 @@ fn a_snapshot_is_taken_every_n_entries_and_the_log_is_compacted() {
         rig.deliver_all();
     }
 
-    let at = |rig: &mut Rig, id| -> Vec<u64> {
+    let snapshot_indexes = |rig: &mut Rig, id| -> Vec<u64> {
         rig.at(id).asked_takes.iter().map(|(_, meta)| meta.index().0).collect()
     };
-    assert_eq!(at(&mut rig, 1), [3, 6]);
-    assert_eq!(at(&mut rig, 2), [3, 6], "each server takes its own");
+    assert_eq!(snapshot_indexes(&mut rig, 1), [3, 6]);
+    assert_eq!(snapshot_indexes(&mut rig, 2), [3, 6], "each server takes its own snapshots");
     assert_eq!(rig.at(1).compactions, [3, 6]);
-    assert_eq!(rig.log(1), [1], "the term of the base is known, nothing below");
+    assert_eq!(rig.log(1), [1], "only the term at the compaction point is known");
     assert_eq!(rig.node(1).term_at(LogIndex(5)), None);
 }
 
@@ -81,7 +83,7 @@ fn a_snapshot_is_taken_when_the_log_outgrows_the_last_one() {
 
     rig.propose(1, big);
     rig.deliver_all();
-    assert_eq!(rig.at(1).asked_takes.len(), 1, "counted anew from the last one");
+    assert_eq!(rig.at(1).asked_takes.len(), 1, "growth is counted from the latest snapshot");
 }
 
 #[test]
@@ -94,14 +96,16 @@ fn one_snapshot_at_a_time_in_the_background() {
         rig.propose(1, "x");
         rig.deliver_all();
     }
-    assert_eq!((rig.at(1).asked_takes.len(), rig.node(1).applied().0), (1, 10));
+    assert_eq!(rig.at(1).asked_takes.len(), 1);
+    assert_eq!(rig.node(1).applied().0, 10);
     assert_eq!(rig.at(1).takes[0].1.machine.applied, 3);
-    assert_eq!((rig.at(1).compactions.len(), rig.node(1).snapshot()), (0, None));
+    assert_eq!(rig.at(1).compactions.len(), 0);
+    assert_eq!(rig.node(1).snapshot(), None);
 
     rig.finish_takes(1);
     rig.drain(1);
-    assert_eq!(rig.at(1).compactions, [3], "only what a durable snapshot covers");
-    assert_eq!(rig.at(1).asked_takes[1].1.index().0, 10, "the next one follows at once");
+    assert_eq!(rig.at(1).compactions, [3], "compaction stops at the durable snapshot");
+    assert_eq!(rig.at(1).asked_takes[1].1.index().0, 10, "the next snapshot starts immediately");
 }
 
 /// The scenario comes from another Raft implementation: RaftedValue.
@@ -117,7 +121,8 @@ fn a_snapshot_that_failed_is_taken_again_later_and_the_log_stays() {
     rig.step(1, Input::SnapshotFailed(id)).unwrap();
     rig.propose(1, "x");
     rig.deliver_all();
-    assert_eq!((rig.at(1).asked_takes.len(), rig.log(1)), (1, vec![1; 4]));
+    assert_eq!(rig.at(1).asked_takes.len(), 1);
+    assert_eq!(rig.log(1), [1; 4]);
     assert_eq!(rig.step(1, Input::SnapshotFailed(id)), Err(Rejected::StaleSnapshot));
 
     rig.run(rig.options.snapshot_retry_ns + MS);
@@ -190,7 +195,7 @@ fn a_snapshot_is_taken_on_request_and_refused_with_a_reason() {
 }
 
 /// Builds an append with one entry of `kind` after the entry with term 1 and index `before`.
-fn append_mark(before: u64, kind: EntryKind, payload: bytes::Bytes, commit: u64) -> Message {
+fn append_entry(before: u64, kind: EntryKind, payload: bytes::Bytes, commit: u64) -> Message {
     let mut message = append((before.min(1), before), &[1], commit, before);
     let entry = Entry { kind, payload, stamp: before * 10, label: before * 100 };
     if let Message::AppendEntries(append) = &mut message {
@@ -228,18 +233,23 @@ fn a_snapshot_describes_its_own_index_and_not_a_later_one() {
 
     for (before, (kind, payload)) in payloads.into_iter().enumerate() {
         // The last two entries will be committed, but are applied only after the snapshot.
-        let message = append_mark(before as u64, kind, payload, 4);
+        let message = append_entry(before as u64, kind, payload, 4);
         rig.forge(1, 3, 1, message).unwrap();
     }
     rig.forge(1, 3, 1, append((1, 6), &[], 6, 9)).unwrap();
 
     let taken = rig.at(3).asked_takes[0].1.clone();
     assert_eq!(taken.position, at(1, 4));
-    assert_eq!((taken.configuration, taken.configuration_index.0), (voters(4), 2));
+    assert_eq!(taken.configuration, voters(4));
+    assert_eq!(taken.configuration_index, LogIndex(2));
     assert_eq!(taken.settings.version, 1);
-    assert_eq!((taken.stamp, taken.label, taken.machine_id), (30, 300, 5));
+    assert_eq!(taken.stamp, 30);
+    assert_eq!(taken.label, 300);
+    assert_eq!(taken.machine_id, 5);
+
     let status = rig.node(3).status();
-    assert_eq!((status.commit.0, status.configuration), (6, voters(5)));
+    assert_eq!(status.commit, LogIndex(6));
+    assert_eq!(status.configuration, voters(5));
 
     // A restart recovers the same state from disk.
     while !rig.at(3).lane.is_empty()
@@ -250,12 +260,9 @@ fn a_snapshot_describes_its_own_index_and_not_a_later_one() {
     rig.finish_takes(3);
     rig.crash(3, 9);
     rig.restart(3);
-    assert_eq!(rig.node(3).status().configuration, voters(5), "of an entry above the snapshot");
-    assert_eq!(
-        (rig.commit(3), rig.node(3).applied().0),
-        (6, 4),
-        "the machine is the snapshot's, and the disk says what is committed"
-    );
+    assert_eq!(rig.node(3).status().configuration, voters(5), "from an entry after the snapshot");
+    assert_eq!(rig.commit(3), 6, "the commit index is restored from the disk");
+    assert_eq!(rig.node(3).applied().0, 4, "the state machine is restored from the snapshot");
 }
 
 #[test]
@@ -269,14 +276,14 @@ fn a_slow_peer_delays_compaction_up_to_a_limit() {
     }
     assert_eq!(rig.node(1).snapshot().unwrap().index().0, 9);
     assert!(rig.node(1).log_base().index.0 <= 1, "n3 lacks the rest");
-    assert_eq!(rig.node(2).log_base().index.0, 9, "a follower waits for nobody");
+    assert_eq!(rig.node(2).log_base().index.0, 9, "a follower retains no entries for its peers");
 
     for _ in 0..14 {
         rig.propose(1, "x");
         rig.deliver_among(&[1, 2]);
     }
     let held = rig.node(1).last().index.since(rig.node(1).log_base().index);
-    assert!((20..=23).contains(&held), "the bound and at most an eighth: {held}");
+    assert!((20..=23).contains(&held), "the limit is exceeded by at most an eighth: {held}");
     // Small advances of the compaction point are combined into a few compactions.
     assert!(rig.at(1).compactions.len() < 5, "{:?}", rig.at(1).compactions);
     assert_eq!(rig.at(1).sends.len(), 0);
@@ -291,16 +298,15 @@ fn a_window_below_the_snapshot_is_kept() {
         rig.propose(1, "x");
         rig.deliver_all();
     }
-    assert_eq!(
-        (rig.node(1).snapshot().unwrap().index().0, rig.at(1).compactions.clone()),
-        (6, vec![1, 4])
-    );
+    assert_eq!(rig.node(1).snapshot().unwrap().index().0, 6);
+    assert_eq!(rig.at(1).compactions, [1, 4]);
 
     // Boot from a snapshot for which some covered entries were retained.
     rig.crash(1, 0);
     rig.restart(1);
-    assert_eq!(rig.node(1).log_base(), at(1, 5), "whose own term is all that is known of it");
-    assert_eq!((rig.node(1).last(), rig.commit(1)), (at(1, 6), 6));
+    assert_eq!(rig.node(1).log_base(), at(1, 5), "the first retained entry becomes the base");
+    assert_eq!(rig.node(1).last(), at(1, 6));
+    assert_eq!(rig.commit(1), 6);
 }
 
 /// Tests a rule from §5 of the Raft thesis.
@@ -351,17 +357,22 @@ fn replication_resumes_after_a_snapshot() {
     // See §5 and §5.1 of the Raft thesis, and RaftedValue.
     let mut rig = one_behind();
     rig.run(100 * MS);
-    assert_eq!((rig.parcels.len(), rig.commit(3)), (1, 1));
+    assert_eq!(rig.parcels.len(), 1);
+    assert_eq!(rig.commit(3), 1);
     let send = rig.at(1).sends[0].clone();
-    assert_eq!((send.to, send.term.0, send.to_incarnation.0), (NodeId(3), 1, 103));
+    assert_eq!(send.to, NodeId(3));
+    assert_eq!(send.term.0, 1);
+    assert_eq!(send.to_incarnation.0, 103);
 
     rig.propose(1, "later");
     rig.slow_parcels = false;
     rig.deliver_all();
     assert_eq!(rig.at(3).installs[0], send.meta);
-    assert_eq!((rig.commit(3), rig.servers[2].machine), (10, rig.servers[0].machine));
+    assert_eq!(rig.commit(3), 10);
+    assert_eq!(rig.servers[2].machine, rig.servers[0].machine);
     let peer = rig.node(1).peers().find(|peer| peer.peer == NodeId(3)).unwrap();
-    assert_eq!((peer.state, peer.matched.0), (ProgressState::Replicate, 10));
+    assert_eq!(peer.state, ProgressState::Replicate);
+    assert_eq!(peer.matched, LogIndex(10));
     assert_eq!(rig.at(1).sends.len(), 1);
 }
 
@@ -382,11 +393,8 @@ fn heartbeats_continue_during_a_snapshot_transfer() {
 
     rig.crash(2, 0);
     rig.run(10 * rig.options.election_max_ns);
-    assert_eq!(
-        (rig.election_state(1).0, rig.node(3).term().0),
-        (Role::Leader, 1),
-        "n3's answers count"
-    );
+    assert_eq!(rig.node(1).role(), Role::Leader, "the replies of n3 count for check-quorum");
+    assert_eq!(rig.election_state(3).term, 1);
     let ids: Vec<_> = rig.at(1).sends.iter().map(|send| send.id).collect();
     assert!(ids.len() >= 2 && ids.iter().all(|id| *id == ids[0]), "{ids:?}");
 }
@@ -411,7 +419,7 @@ fn transfers_are_limited_in_number_and_retried_with_backoff() {
     let failure = SendFailure::Overloaded;
     rig.step(1, Input::SnapshotSendFailed { id: first, failure }).unwrap();
     rig.run(100 * MS);
-    assert_eq!(to(&mut rig), [4, 5], "the other one's turn");
+    assert_eq!(to(&mut rig), [4, 5], "n5 gets the free slot");
     let stale = rig.step(1, Input::SnapshotSendFailed { id: first, failure });
     assert_eq!(stale, Err(Rejected::StaleSnapshot));
 
@@ -421,13 +429,13 @@ fn transfers_are_limited_in_number_and_retried_with_backoff() {
     rig.run(500 * MS);
     assert_eq!(to(&mut rig), [4, 5]);
     rig.run(600 * MS);
-    assert_eq!(to(&mut rig)[2], 4, "a second later");
+    assert_eq!(to(&mut rig)[2], 4, "the transfer to n4 is retried after one second");
 
     let third = rig.at(1).sends[2].id;
     rig.step(1, Input::SnapshotSendFailed { id: third, failure: SendFailure::Failed }).unwrap();
     rig.run(1_500 * MS);
     let to_4 = rig.at(1).sends.iter().filter(|send| send.to.0 == 4).count();
-    assert_eq!(to_4, 2, "two seconds now");
+    assert_eq!(to_4, 2, "the backoff has doubled to two seconds");
 }
 
 #[test]
@@ -447,7 +455,8 @@ fn an_acknowledgement_ends_a_transfer_before_the_driver_reports_it() {
     rig.stage(3, parcel.image, 1, 1).unwrap();
     rig.run(100 * MS);
     let peer = rig.node(1).peers().find(|peer| peer.peer == NodeId(3)).unwrap();
-    assert_eq!((peer.state, peer.matched.0), (ProgressState::Replicate, 9));
+    assert_eq!(peer.state, ProgressState::Replicate);
+    assert_eq!(peer.matched, LogIndex(9));
     assert_eq!(rig.step(1, Input::SnapshotSent(parcel.send.id)), Err(Rejected::StaleSnapshot));
 }
 
@@ -461,14 +470,11 @@ fn a_full_term_table_accepts_no_new_terms_until_a_snapshot_frees_it() {
     // wait.
     let terms: Vec<u64> = (1..=1_026).collect();
     rig.forge(1, 3, 1_026, append((0, 0), &terms, 0, 1)).unwrap();
-    assert_eq!((&rig.log(3)[..], rig.at(3).halted), (&terms[..1_024], None));
+    assert_eq!(rig.log(3), terms[..1_024]);
+    assert_eq!(rig.at(3).halted, None);
     assert_eq!(rig.only_reply(3), matched(1_024, 1));
     rig.tick(3);
-    assert_eq!(
-        rig.election_state(3).0,
-        Role::Follower,
-        "it could not write the first entry of a term"
-    );
+    assert_eq!(rig.node(3).role(), Role::Follower, "n3 has no room for a term of its own");
 
     // Once some entries are committed, the follower takes a snapshot on its own, which frees space.
     rig.forge(1, 3, 1_026, append((1_024, 1_024), &terms[1_024..], 3, 2)).unwrap();
@@ -489,8 +495,8 @@ fn uncommitted_terms_do_not_exhaust_a_small_term_table() {
 
     rig.crash(1, 0);
     rig.run(3_000 * MS);
-    assert!(rig.commit(2) >= 7, "somebody was elected, and all is committed");
-    assert!(rig.node(2).log_base().index.0 >= 6, "and then a snapshot frees those terms");
+    assert!(rig.commit(2) >= 7, "a new leader has committed all entries");
+    assert!(rig.node(2).log_base().index.0 >= 6, "a snapshot has freed the old terms");
 }
 
 #[test]
@@ -571,8 +577,10 @@ fn a_blank_disk_asks_for_a_snapshot_and_confirms_nothing() {
     let blank = rig.add_blank();
     rig.forge(1, blank, 1, append((0, 0), &[1], 1, 5)).unwrap();
     let reply = as_reply(&rig.only_reply(blank));
-    assert_eq!((reply.result, reply.promise_ns), (AppendResult::NeedSnapshot, 0));
-    assert_eq!((rig.log(blank).len(), rig.commit(blank)), (0, 0));
+    assert_eq!(reply.result, AppendResult::NeedSnapshot);
+    assert_eq!(reply.promise_ns, 0);
+    assert_eq!(rig.log(blank).len(), 0);
+    assert_eq!(rig.commit(blank), 0);
 
     // Even from a voter, a `NeedSnapshot` reply does not confirm a read round.
     rig.at(2).up = false;
@@ -602,22 +610,16 @@ fn inspect_describes_a_disk_without_booting_a_node() {
 
     let boot = rig.at(2).disk.clone().boot(9, &rig.voters);
     let inspection = raft_core::inspect(&boot).unwrap();
-    assert_eq!(
-        (inspection.node, inspection.term.0, inspection.vote),
-        (NodeId(2), 1, Some(NodeId(1)))
-    );
-    assert_eq!(
-        (inspection.first.0, inspection.last, inspection.snapshot),
-        (6, at(1, 7), Some(at(1, 6)))
-    );
-    assert_eq!(
-        (inspection.configuration.clone(), inspection.configuration_index.0),
-        (rig.voters.clone(), 0)
-    );
-    assert_eq!(
-        (inspection.membership, inspection.lost_data),
-        (raft_core::Membership::Voter, false)
-    );
+    assert_eq!(inspection.node, NodeId(2));
+    assert_eq!(inspection.term.0, 1);
+    assert_eq!(inspection.vote, Some(NodeId(1)));
+    assert_eq!(inspection.first, LogIndex(6));
+    assert_eq!(inspection.last, at(1, 7));
+    assert_eq!(inspection.snapshot, Some(at(1, 6)));
+    assert_eq!(inspection.configuration, rig.voters);
+    assert_eq!(inspection.configuration_index, LogIndex(0));
+    assert_eq!(inspection.membership, raft_core::Membership::Voter);
+    assert!(!inspection.lost_data);
 
     // `inspect` predicts that a boot will detect lost data.
     let mut lost = boot;
@@ -638,7 +640,7 @@ fn a_durable_state_machine_resumes_at_its_applied_index() {
     settings.version = 3;
     settings.heartbeat_ns = 40 * MS;
     rig.forge(1, 3, 1, append((0, 0), &[1], 1, 1)).unwrap();
-    rig.forge(1, 3, 1, append_mark(1, EntryKind::SETTINGS, settings.encode(), 2)).unwrap();
+    rig.forge(1, 3, 1, append_entry(1, EntryKind::SETTINGS, settings.encode(), 2)).unwrap();
 
     let machine = rig.at(3).machine;
     let mut boot = rig.at(3).disk.clone().boot(77, &rig.voters);
@@ -662,7 +664,8 @@ fn nothing_is_applied_before_the_install_of_a_leaders_snapshot_is_reported() {
     rig.run(200 * MS);
     rig.propose(1, "x");
     rig.run(200 * MS);
-    assert_eq!((rig.at(3).installs.len(), rig.commit(3)), (1, 10));
+    assert_eq!(rig.at(3).installs.len(), 1);
+    assert_eq!(rig.commit(3), 10);
     assert_eq!(rig.applied(3), [(1, None)]);
 
     rig.step(3, Input::Applied(LogIndex(9))).unwrap();
