@@ -21,7 +21,7 @@ fn leased() -> Options {
 }
 
 /// Returns a three-node group with leases in which n1 leads and no messages are in flight.
-fn led() -> Rig {
+fn leased_group() -> Rig {
     let mut rig = Rig::with(3, leased());
     rig.elect(1);
     rig.run(60 * MS);
@@ -53,7 +53,7 @@ fn begin_round(rig: &mut Rig) -> (u64, Instant) {
 fn the_sole_remaining_voter_keeps_its_promise_to_the_outgoing_leader() {
     // Regression test: the sole remaining voter considered itself free to campaign, while the
     // outgoing leader held a lease based on that voter's promise alone.
-    let mut rig = led();
+    let mut rig = leased_group();
     let voters = vec![NodeId(2)];
     rig.begin_change(1, ConfigAction::ReplaceVoters { voters, explicit_leave: false });
     while rig.voters_at(1) != Voters::simple(&[2]) {
@@ -79,7 +79,7 @@ fn the_sole_remaining_voter_keeps_its_promise_to_the_outgoing_leader() {
 #[test]
 fn a_lease_ends_exactly_at_its_bound() {
     // Expiry is checked when the read arrives, not at the next tick.
-    let mut rig = led();
+    let mut rig = leased_group();
     let (round, began) = begin_round(&mut rig);
     rig.advance_clock(30 * MS);
     rig.forge(2, 1, 1, promised(1, round, 150 * MS)).unwrap();
@@ -104,7 +104,7 @@ fn a_lease_ends_exactly_at_its_bound() {
 #[test]
 fn a_late_reply_does_not_extend_a_lease() {
     // The lease is measured from when the heartbeat was sent, not from when the reply arrived.
-    let mut rig = led();
+    let mut rig = leased_group();
     let (round, began) = begin_round(&mut rig);
     rig.advance_clock(151 * MS);
     rig.forge(2, 1, 1, promised(1, round, 150 * MS)).unwrap();
@@ -113,7 +113,7 @@ fn a_late_reply_does_not_extend_a_lease() {
 
 #[test]
 fn a_reply_of_another_term_does_not_extend_a_lease() {
-    let mut rig = led();
+    let mut rig = leased_group();
     let (round, _) = begin_round(&mut rig);
     let before = lease(&rig, 1);
     assert_eq!(rig.forge(2, 1, 0, promised(1, round, 150 * MS)), Err(Rejected::Malformed));
@@ -185,9 +185,9 @@ fn the_quorums_shortest_promise_counts_and_clock_errors_shorten_it() {
     rig.forge(3, 1, 1, promised(1, round, 110 * MS)).unwrap();
     assert_eq!(lease(&rig, 1), Ok(began.plus(90 * MS)), "110 * 0.9 / 1.1");
     rig.forge(4, 1, 1, promised(1, round, 165 * MS)).unwrap();
-    assert_eq!(lease(&rig, 1), Ok(began.plus(135 * MS)), "the shorter one is not needed now");
+    assert_eq!(lease(&rig, 1), Ok(began.plus(135 * MS)), "the quorum no longer needs n3");
     rig.forge(5, 1, 1, promised(1, round, 0)).unwrap();
-    assert_eq!(lease(&rig, 1), Ok(began.plus(135 * MS)), "who promises nothing adds nothing");
+    assert_eq!(lease(&rig, 1), Ok(began.plus(135 * MS)), "a zero promise changes nothing");
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn while_joint_both_halves_must_have_promised() {
 
     for peer in [2, 3, 6] {
         rig.forge(peer, 1, 1, promised(1, round, 150 * MS)).unwrap();
-        assert!(lease(&rig, 1).is_err(), "nobody of the old half");
+        assert!(lease(&rig, 1).is_err(), "no outgoing peer has promised");
     }
     rig.forge(4, 1, 1, promised(1, round, 120 * MS)).unwrap();
     assert_eq!(lease(&rig, 1), Ok(began.plus(120 * MS)));
@@ -234,11 +234,11 @@ fn a_sole_voter_always_has_its_lease() {
 /// The scenario comes from another Raft implementation: RaftedValue.
 #[test]
 fn replies_of_empty_disks_count_neither_for_a_lease_nor_for_check_quorum() {
-    let mut rig = led();
+    let mut rig = leased_group();
     let start = rig.now;
 
     while rig.node(1).role() == Role::Leader {
-        assert!(rig.now.since(start) <= 400 * MS, "it steps down");
+        assert!(rig.now.since(start) <= 400 * MS, "n1 has not stepped down in time");
         rig.tick(1);
         let sent = rig.sent_by(1);
         let round = sent.iter().filter(|e| is_append(e)).map(|e| as_append(&e.message).round).max();
@@ -260,7 +260,7 @@ fn replies_of_empty_disks_count_neither_for_a_lease_nor_for_check_quorum() {
 /// The scenario comes from another Raft implementation: sofa-jraft #24, #26.
 #[test]
 fn a_clock_that_goes_back_voids_the_lease() {
-    let mut rig = led();
+    let mut rig = leased_group();
     rig.tick(1);
     rig.deliver_all();
     assert!(lease(&rig, 1).is_ok());
@@ -277,11 +277,11 @@ fn a_clock_that_goes_back_voids_the_lease() {
     rig.now = high;
     rig.deliver_all();
     assert_eq!(lease(&rig, 1), Err(NoLease::NotEarned));
-    assert_eq!(rig.at(1).ready.len(), 1, "an ordinary read does not mind");
+    assert_eq!(rig.at(1).ready.len(), 1, "a linearizable read does not depend on the clock");
 
     rig.tick(1);
     rig.deliver_all();
-    assert!(lease(&rig, 1).is_ok(), "and it is earned anew");
+    assert!(lease(&rig, 1).is_ok(), "the next round renews the lease");
     assert!(rig.node(1).status().clock_regressions > 0);
 }
 
@@ -289,7 +289,7 @@ fn a_clock_that_goes_back_voids_the_lease() {
 fn a_refused_input_of_an_older_time_leaves_the_lease_as_it_is() {
     // Two driver threads read the clock and then call `step` in the opposite order. The input with
     // the older time is invalid.
-    let mut rig = led();
+    let mut rig = leased_group();
     rig.tick(1);
     rig.deliver_all();
     let until = lease(&rig, 1).unwrap();
@@ -309,7 +309,7 @@ fn a_refused_input_of_an_older_time_leaves_the_lease_as_it_is() {
         assert_eq!(lease(&rig, 1), Ok(until));
         rig.step(1, Input::ReadWith(LEASE)).unwrap();
     }
-    assert_eq!(rig.node(1).status().clock_regressions, 4, "it is counted all the same");
+    assert_eq!(rig.node(1).status().clock_regressions, 4, "rejected inputs are counted too");
 
     // A lease read with the older time is rejected and does invalidate the lease, so a retry cannot
     // succeed until the lease is renewed.
@@ -323,7 +323,7 @@ fn a_refused_input_of_an_older_time_leaves_the_lease_as_it_is() {
 /// The scenario comes from other Raft implementations: openraft #1747, etcd #12704, raft-rs #141.
 #[test]
 fn there_is_no_lease_while_leadership_is_handed_over() {
-    let mut rig = led();
+    let mut rig = leased_group();
     rig.tick(1);
     rig.deliver_all();
     assert!(lease(&rig, 1).is_ok());
@@ -337,7 +337,7 @@ fn there_is_no_lease_while_leadership_is_handed_over() {
 /// Returns a group in which n1 has aborted a transfer to n2, and the undelivered `TimeoutNow`. n2
 /// knows nothing of the transfer.
 fn aborted_transfer() -> (Rig, Envelope) {
-    let mut rig = led();
+    let mut rig = leased_group();
     let request = TransferRequest { to: Some(NodeId(2)), replace: false };
     rig.step(1, Input::TransferLeader(request)).unwrap();
     let late = rig.take(|e| matches!(e.message, Message::TimeoutNow(_))).remove(0);
@@ -356,7 +356,7 @@ fn aborted_transfer() -> (Rig, Envelope) {
 fn an_aborted_transfer_suspends_the_lease_until_its_target_cannot_win() {
     let (mut rig, late) = aborted_transfer();
     let alive = Err(NoLease::TransferAlive { to: NodeId(2) });
-    assert_eq!(lease(&rig, 1), alive, "a majority would still elect it");
+    assert_eq!(lease(&rig, 1), alive, "a majority would still elect n2");
 
     // The leader commits an entry after the position in `TimeoutNow`, so a majority would reject
     // the target and the lease is safe again.
@@ -365,20 +365,27 @@ fn an_aborted_transfer_suspends_the_lease_until_its_target_cannot_win() {
         rig.deliver_among(&[1, 3]);
     }
     assert!(lease(&rig, 1).is_ok(), "{:?}", lease(&rig, 1));
-    rig.receive(late.clone()).unwrap();
+    rig.receive(late).unwrap();
     rig.deliver_among(&[2, 3]);
     assert_eq!(rig.node(2).role(), Role::Candidate, "n3 has a longer log");
+}
 
-    let (mut rig, late) = aborted_transfer();
+#[test]
+fn the_target_of_an_aborted_transfer_may_win_while_the_lease_is_suspended() {
     // If the late `TimeoutNow` arrives, the target wins despite n3's vote promise. That is safe,
     // because n1 serves no lease reads.
-    let mut other = aborted_transfer().0;
-    other.lose_all();
-    other.receive(late.clone()).unwrap();
-    other.deliver_among(&[2, 3]);
-    assert_eq!(other.node(2).role(), Role::Leader);
-    assert_eq!(other.node(1).role(), Role::Leader);
-    assert!(lease(&other, 1).is_err());
+    let (mut rig, late) = aborted_transfer();
+    rig.lose_all();
+    rig.receive(late).unwrap();
+    rig.deliver_among(&[2, 3]);
+    assert_eq!(rig.node(2).role(), Role::Leader);
+    assert_eq!(rig.node(1).role(), Role::Leader);
+    assert!(lease(&rig, 1).is_err());
+}
+
+#[test]
+fn the_lease_returns_when_the_target_learns_of_the_abort() {
+    let (mut rig, late) = aborted_transfer();
 
     // The target learns of the abort from the leader's next probe. The lease then returns, and the
     // late `TimeoutNow` has no effect.
@@ -413,7 +420,7 @@ fn a_restart_of_the_target_does_not_revive_an_aborted_transfer() {
 fn a_restart_of_the_target_does_not_revive_a_refused_transfer() {
     // A target also forgets on restart that it rejected a transfer, so the leader has no lease
     // until the log has grown.
-    let mut rig = led();
+    let mut rig = leased_group();
     rig.step(2, Input::SetEligibility { priority: 10, can_lead: false }).unwrap();
     let request = TransferRequest { to: Some(NodeId(2)), replace: false };
     rig.step(1, Input::TransferLeader(request)).unwrap();
@@ -466,14 +473,16 @@ fn a_promise_outlives_shorter_settings() {
 
     rig.forge(2, 1, 1, message).unwrap();
     assert_eq!(as_reply(&rig.only_reply(1)).promise_ns, 150 * MS);
-    assert_eq!(rig.node(1).options().election_min_ns, 20 * MS, "in force by commit");
+    assert_eq!(rig.node(1).options().election_min_ns, 20 * MS, "effective once committed");
 
     rig.advance_clock(149 * MS);
     assert_eq!(rig.forge(3, 1, 2, request_vote(1, 9)), Err(Rejected::LeaderAlive));
     rig.advance_clock(MS);
     rig.forge(3, 1, 2, request_vote(1, 9)).unwrap();
+}
 
-    // Without the new settings, a follower persists the original promise.
+#[test]
+fn a_follower_persists_its_promise() {
     let mut rig = Rig::with(3, leased());
     rig.forge(2, 1, 1, append((0, 0), &[], 0, 1)).unwrap();
     rig.lose_all();
@@ -500,7 +509,7 @@ fn disabling_leases_does_not_release_an_earlier_promise() {
     // was committed.
     let until = rig.now.plus(150 * MS);
     rig.forge(2, 1, 1, message).unwrap();
-    assert!(!rig.node(1).options().lease, "in force by commit");
+    assert!(!rig.node(1).options().lease, "effective once committed");
 
     // For later heartbeats the follower still withholds its vote, but it sends no promise, so no
     // lease depends on them.
@@ -534,7 +543,7 @@ fn a_promise_is_sent_only_once_it_is_durable() {
 #[test]
 fn a_restarted_voter_keeps_the_promise_it_may_have_given() {
     // The leaseholder is partitioned from n2, n3 restarts, and n2 campaigns (see cockroach #23105).
-    let mut rig = led();
+    let mut rig = leased_group();
     rig.tick(1);
     rig.deliver_all();
     let until = lease(&rig, 1).unwrap();
@@ -562,7 +571,7 @@ fn a_restarted_voter_keeps_the_promise_it_may_have_given() {
 fn a_voter_keeps_its_promise_in_a_higher_term() {
     // Any message with a higher term moves the voter into that term, in which it has not voted yet.
     // The promise must still hold.
-    let mut rig = led();
+    let mut rig = leased_group();
     rig.tick(1);
     rig.deliver_all();
     assert!(lease(&rig, 1).is_ok());
@@ -578,7 +587,7 @@ fn a_voter_keeps_its_promise_in_a_higher_term() {
 
 #[test]
 fn no_request_shortens_a_promise() {
-    let mut rig = led();
+    let mut rig = leased_group();
     rig.tick(1);
     rig.deliver_all();
 
@@ -594,21 +603,28 @@ fn no_request_shortens_a_promise() {
 
     rig.now = until;
     rig.step(3, Input::ForgetLeader).unwrap();
-    rig.step(3, request.clone()).unwrap();
+    rig.step(3, request).unwrap();
+}
 
+#[test]
+fn a_campaign_request_waits_for_a_persisted_promise() {
     // After a restart the node cannot know whether leases were enabled, so it honours the persisted
     // promise.
     let mut rig = Rig::with(3, Options::default());
     rig.at(3).disk.hard.promise_ns = 90 * MS;
     rig.restart(3);
+    let request = Input::Campaign { min_term: Term(0) };
     assert_eq!(rig.step(3, request.clone()), Err(Rejected::LeaseHeld));
     rig.advance_clock(90 * MS);
-    rig.step(3, request.clone()).unwrap();
+    rig.step(3, request).unwrap();
+}
 
+#[test]
+fn a_sole_voter_campaigns_despite_a_persisted_promise() {
     // A sole voter has no leader to which it could have made a promise.
     let mut rig = Rig::with(1, leased());
     rig.at(1).disk.hard.promise_ns = 90 * MS;
     rig.restart(1);
-    rig.step(1, request).unwrap();
+    rig.step(1, Input::Campaign { min_term: Term(0) }).unwrap();
     assert_eq!(rig.node(1).role(), Role::Leader);
 }

@@ -68,7 +68,7 @@ fn a_blank_node_neither_campaigns_nor_votes() {
 }
 
 #[test]
-fn each_error_of_a_bootstrap_can_be_reached() {
+fn an_invalid_bootstrap_request_is_rejected_with_the_reason() {
     // The scenario comes from toniq Raft.
     let mut rig = blanks(3);
     let refused = |rig: &mut Rig, change: &dyn Fn(&mut Bootstrap)| {
@@ -128,8 +128,11 @@ fn each_error_of_a_bootstrap_can_be_reached() {
         refused(&mut rig, &|b| b.configuration = witness.clone()),
         BootstrapError::SelfNotVoter
     );
+}
 
-    // Errors caused by the existing contents of the disk.
+#[test]
+fn a_bootstrap_is_rejected_unless_the_node_is_blank_and_enabled() {
+    let mut rig = blanks(3);
     let mut from_leader = envelope(2, 3, 4, append((0, 0), &[], 0, 1));
     from_leader.cluster = ClusterId(0);
     rig.receive(from_leader).unwrap();
@@ -155,13 +158,14 @@ fn a_sole_member_bootstraps_leads_and_commits() {
     let ticket = try_bootstrap(&mut rig, 1, bootstrap_request(&[1])).unwrap();
     assert_eq!(rig.at(1).operations, [(ticket, Ok(LogIndex(1)))]);
     assert_eq!(rig.election_state(1), follower_in_term(1), "no vote is recorded");
-    assert_eq!(rig.at(1).machine.applied, 1, "the machine stands at the position");
-    assert_eq!(rig.node(1).deadline(), Some(rig.now), "nobody else to wait for");
+    assert_eq!(rig.at(1).machine.applied, 1, "the state machine starts at the bootstrap position");
+    assert_eq!(rig.node(1).deadline(), Some(rig.now), "a sole voter campaigns immediately");
 
     rig.tick(1);
     assert_eq!(rig.election_state(1), leader_in_term(2).voted_for(1));
     rig.propose(1, "x");
-    assert_eq!((rig.commit(1), rig.at(1).machine.applied), (3, 3));
+    assert_eq!(rig.commit(1), 3);
+    assert_eq!(rig.at(1).machine.applied, 3);
 
     rig.crash(1, 0);
     rig.restart(1);
@@ -184,7 +188,7 @@ fn a_bootstrap_takes_effect_only_once_it_is_durable() {
     rig.crash(1, 0);
     rig.restart(1);
     assert_eq!(rig.node(1).membership(), Membership::Blank);
-    assert!(rig.at(1).operations.is_empty(), "{ticket} died with its boot");
+    assert!(rig.at(1).operations.is_empty(), "{ticket} does not survive the restart");
 
     try_bootstrap(&mut rig, 1, bootstrap_request(&[1])).unwrap();
     rig.crash(1, 1);
@@ -250,18 +254,21 @@ fn a_blank_node_adopts_the_cluster_and_epoch_of_its_first_leader() {
     from_leader.epoch = RecoveryEpoch { number: 2, plan_id: 5 };
     rig.at(1).slow_disk = true;
     rig.receive(from_leader.clone()).unwrap();
-    assert!(rig.net.is_empty(), "not before that is durable");
+    assert!(rig.net.is_empty(), "no reply until the cluster id and epoch are durable");
 
     rig.ack(1);
     let reply = &rig.sent_by(1)[0];
-    assert_eq!((reply.cluster, reply.epoch), (from_leader.cluster, from_leader.epoch));
+    assert_eq!(reply.cluster, from_leader.cluster);
+    assert_eq!(reply.epoch, from_leader.epoch);
     assert_eq!(as_reply(&reply.message).result, raft_core::AppendResult::NeedSnapshot);
     assert_eq!(rig.at(1).disk.hard.cluster, ClusterId(77));
 
     from_leader.cluster = ClusterId(78);
-    assert_eq!(rig.receive(from_leader), Err(Rejected::WrongCluster), "once");
+    assert_eq!(rig.receive(from_leader), Err(Rejected::WrongCluster));
+}
 
-    // A blank disk that was created with a cluster id rejects every other cluster.
+#[test]
+fn a_blank_disk_with_a_cluster_id_rejects_other_clusters() {
     let mut rig = Rig::with(0, basic_options());
     rig.add_blank();
     let mut foreign = envelope(2, 1, 4, append((3, 9), &[], 9, 1));
@@ -317,7 +324,7 @@ fn assert_inert(rig: &mut Rig, id: u64, refusal: Rejected) {
     let log = rig.log(id);
     rig.lose_all();
 
-    let term = state.1 + 5;
+    let term = state.term + 5;
     for message in [
         request_vote(term - 1, 99),
         pre_vote(1, 1, term, (term, 99)),
@@ -382,10 +389,11 @@ fn a_disabled_leader_steps_down_and_sends_nothing_more() {
     disable(&mut rig, 1, 1).unwrap();
     assert_eq!(rig.node(1).role(), Role::Follower);
     assert_eq!(rig.at(1).failed_reads.len(), 1, "{read}");
-    assert!(rig.at(1).lifecycles.is_empty(), "told once durable");
+    assert!(rig.at(1).lifecycles.is_empty(), "reported only once durable");
 
     rig.ack(1);
-    assert_eq!((rig.net.len(), rig.at(1).lifecycles.len()), (0, 1));
+    assert_eq!(rig.net.len(), 0);
+    assert_eq!(rig.at(1).lifecycles.len(), 1);
     rig.elect_among(2, &[2, 3]);
 }
 
@@ -397,7 +405,7 @@ fn a_node_stays_disabled_after_a_crash_only_if_the_write_survived() {
         rig.at(2).slow_disk = true;
         disable(&mut rig, 2, 7).unwrap();
         assert!(rig.at(2).operations.is_empty());
-        assert_eq!(rig.forge(1, 2, 9, request_vote(8, 99)), Err(Rejected::Disabled), "at once");
+        assert_eq!(rig.forge(1, 2, 9, request_vote(8, 99)), Err(Rejected::Disabled));
 
         rig.crash(2, written);
         rig.restart(2);
@@ -428,7 +436,10 @@ fn operations_that_wait_for_the_disk_are_bounded() {
             // The first `Busy` error leaves the node enabled, so later `enable` calls fail with
             // `AlreadyEnabled`.
             Err(LifecycleError::Busy) => assert_eq!(accepted, 16),
-            Err(error) => assert_eq!((error, accepted), (LifecycleError::AlreadyEnabled, 16)),
+            Err(error) => {
+                assert_eq!(error, LifecycleError::AlreadyEnabled);
+                assert_eq!(accepted, 16);
+            }
         }
     }
     assert_eq!(accepted, 16);
@@ -463,7 +474,8 @@ fn an_entry_that_is_not_understood_disables_durably_until_a_newer_version_runs()
     rig.forge(1, 2, 3, message.clone()).unwrap();
     let reason = DisableReason::UnsupportedEntry { index: LogIndex(3), kind: 5 };
     assert_eq!(rig.node(2).disabled(), Some(reason));
-    assert_eq!((rig.log(2), rig.net.len()), (vec![1, 1, 2], 0), "no acknowledgement either");
+    assert_eq!(rig.log(2), [1, 1, 2]);
+    assert_eq!(rig.net.len(), 0, "the append is not acknowledged");
 
     rig.crash(2, 0);
     rig.restart(2);
@@ -473,10 +485,11 @@ fn an_entry_that_is_not_understood_disables_durably_until_a_newer_version_runs()
 
     rig.options.level = 1;
     rig.restart(2);
-    assert_eq!(rig.node(2).lifecycle(), Lifecycle::Disabled, "not by itself");
+    assert_eq!(rig.node(2).lifecycle(), Lifecycle::Disabled, "an upgrade does not enable n2");
     enable(&mut rig, 2).unwrap();
     rig.forge(1, 2, 3, message).unwrap();
-    assert_eq!((rig.log(2), rig.node(2).lifecycle()), (vec![1, 1, 3], Lifecycle::Running));
+    assert_eq!(rig.log(2), [1, 1, 3]);
+    assert_eq!(rig.node(2).lifecycle(), Lifecycle::Running);
 }
 
 fn entry_at(term: u64, index: u64) -> raft_core::Entry {
@@ -535,7 +548,8 @@ fn a_configuration_of_a_newer_format_disables_too() {
 
     rig.forge(1, 2, 1, message).unwrap();
     let reason = DisableReason::UnsupportedEntry { index: LogIndex(2), kind: 2 };
-    assert_eq!((rig.node(2).disabled(), rig.log(2)), (Some(reason), vec![1]));
+    assert_eq!(rig.node(2).disabled(), Some(reason));
+    assert_eq!(rig.log(2), [1]);
 }
 
 /// The scenario comes from another Raft implementation: WARaft.

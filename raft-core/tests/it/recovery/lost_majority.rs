@@ -29,7 +29,8 @@ fn with_lost_majority() -> Rig {
     for id in [1, 2, 5] {
         rig.crash(id, 0);
     }
-    assert_eq!((rig.log(3).len(), rig.log(4).len()), (3, 2));
+    assert_eq!(rig.log(3).len(), 3);
+    assert_eq!(rig.log(4).len(), 2);
     rig
 }
 
@@ -69,21 +70,25 @@ fn two_of_five_nodes_recover_and_reject_the_lost_nodes() {
     rig.lose_all();
 
     let plan = plan(&mut rig, &[3, 4], 77);
-    assert_eq!((plan.keep, plan.last, plan.epoch.number), (NodeId(3), at(1, 3), 1));
+    assert_eq!(plan.keep, NodeId(3));
+    assert_eq!(plan.last, at(1, 3));
+    assert_eq!(plan.epoch.number, 1);
+
     let accepted = accept(&mut rig, 4, &plan).unwrap();
     assert_eq!(rig.at(4).operations, [(accepted, Ok(LogIndex(0)))]);
     let ticket = recover(&mut rig, 3, &plan).unwrap();
-    assert!(rig.at(3).operations.is_empty(), "not before it is committed");
+    assert!(rig.at(3).operations.is_empty(), "pending until the recovery entry commits");
 
     rig.elect_among(3, &[3, 4]);
     assert_eq!(rig.at(3).operations, [(ticket, Ok(LogIndex(4)))]);
     let term = plan.term.0;
     assert_eq!(rig.log(3), [1, 1, 1, term + 1, term + 2]);
-    assert_eq!(rig.log(4), rig.log(3), "the tail was kept and is everywhere");
+    assert_eq!(rig.log(4), rig.log(3), "the keeper's tail is replicated");
 
     rig.propose(3, "y");
     rig.deliver_all();
-    assert_eq!((rig.commit(3), rig.commit(4)), (6, 6));
+    assert_eq!(rig.commit(3), 6);
+    assert_eq!(rig.commit(4), 6);
     let status = rig.node(4).status();
     assert_eq!(status.configuration.voters(), [NodeId(3), NodeId(4)]);
     assert_eq!(status.configuration.parts().recoveries, [(plan.epoch, LogIndex(4))]);
@@ -112,7 +117,7 @@ fn two_of_five_nodes_recover_and_reject_the_lost_nodes() {
     rig.lose_all();
     rig.elect_among(4, &[3, 4]);
     assert_eq!(rig.node(4).epoch(), plan.epoch);
-    assert_eq!(rig.node(4).status().configuration.parts().recoveries.len(), 1, "for ever");
+    assert_eq!(rig.node(4).status().configuration.parts().recoveries.len(), 1);
 }
 
 #[test]
@@ -151,7 +156,7 @@ fn survivors_that_were_removed_can_recover() {
     let ticket = recover(&mut rig, 3, &plan).unwrap();
     rig.run(2_000 * MS);
     assert!(matches!(rig.operation_result(4, accepted), Some(Ok(_))));
-    assert!(matches!(rig.operation_result(3, ticket), Some(Ok(_))), "the survivors stand still");
+    assert!(matches!(rig.operation_result(3, ticket), Some(Ok(_))), "the recovery has stalled");
 
     for id in [3, 4] {
         assert_eq!(rig.node(id).membership(), Membership::Voter);
@@ -173,7 +178,7 @@ fn a_survivor_that_was_catching_up_votes_for_the_keeper() {
     accept(&mut rig, 4, &plan).unwrap();
     let ticket = recover(&mut rig, 3, &plan).unwrap();
     rig.run(2_000 * MS);
-    assert!(matches!(rig.operation_result(3, ticket), Some(Ok(_))), "the survivors stand still");
+    assert!(matches!(rig.operation_result(3, ticket), Some(Ok(_))), "the recovery has stalled");
 }
 
 #[test]
@@ -215,7 +220,8 @@ fn a_plan_whose_keeper_died_before_it_began_is_replaced_by_another() {
     rig.crash(3, 0);
     rig.restart(5);
     let second = plan(&mut rig, &[4, 5], 78);
-    assert_eq!((second.keep, second.epoch.number), (NodeId(4), 2), "above the one accepted");
+    assert_eq!(second.keep, NodeId(4));
+    assert_eq!(second.epoch.number, 2, "higher than the epoch that n4 has accepted");
     accept(&mut rig, 5, &second).unwrap();
     recover(&mut rig, 4, &second).unwrap();
     rig.elect_among(4, &[4, 5]);
@@ -235,7 +241,7 @@ fn a_survivor_does_not_campaign_without_the_recovery_entry() {
     let mut rig = Rig::new(3);
     rig.elect(1);
     let plan = plan(&mut rig, &[1, 2, 3], 1);
-    assert_eq!(plan.keep, NodeId(1), "of equals the lowest");
+    assert_eq!(plan.keep, NodeId(1), "the lowest id breaks a tie");
     for id in [2, 3] {
         accept(&mut rig, id, &plan).unwrap();
         assert_eq!(rig.election_state(id), follower_in_term(plan.term.0 + 1).voted_for(1));
@@ -245,7 +251,8 @@ fn a_survivor_does_not_campaign_without_the_recovery_entry() {
         rig.tick(2);
         rig.tick(3);
     }
-    assert_eq!((rig.net.len(), rig.node(2).role()), (0, Role::Follower));
+    assert_eq!(rig.net.len(), 0);
+    assert_eq!(rig.node(2).role(), Role::Follower);
 
     recover(&mut rig, 1, &plan).unwrap();
     rig.elect(1);
@@ -292,7 +299,7 @@ fn an_invalid_plan_is_rejected_and_changes_nothing() {
     let mut shorter = good.clone();
     shorter.keep = NodeId(4);
     shorter.last = at(1, 2);
-    assert_eq!(accept(&mut rig, 3, &shorter), Err(moved), "the keeper must hold most");
+    assert_eq!(accept(&mut rig, 3, &shorter), Err(moved), "the keeper must have the longest log");
 
     let blank = rig.add_blank();
     let mut all = good.clone();
@@ -318,7 +325,7 @@ fn competing_plans_do_not_mix_and_a_higher_epoch_supersedes_both() {
 
     rig.expire(3);
     rig.deliver_all();
-    assert_ne!(rig.node(3).role(), Role::Leader, "the two do not hear each other");
+    assert_ne!(rig.node(3).role(), Role::Leader, "n3 and n4 are in different epochs");
     let inspections = [inspect(&mut rig, 3), inspect(&mut rig, 4)];
     assert_eq!(RecoveryPlan::choose(&inspections, 3), Err(PlanError::MixedIdentity(NodeId(4))));
 
@@ -343,7 +350,7 @@ fn a_crash_in_the_middle_of_a_recovery_leaves_all_of_it_or_nothing() {
         let plan = plan(&mut rig, &[3, 4], 1);
         rig.at(3).slow_disk = true;
         recover(&mut rig, 3, &plan).unwrap();
-        assert!(rig.net.is_empty(), "nothing leaves in an epoch that is not durable");
+        assert!(rig.net.is_empty(), "no message is sent before the epoch is durable");
         for _ in 0..5 {
             rig.tick(3);
         }
@@ -355,7 +362,7 @@ fn a_crash_in_the_middle_of_a_recovery_leaves_all_of_it_or_nothing() {
         rig.restart(3);
         let recovered = rig.node(3).epoch() == plan.epoch;
         assert_eq!(recovered, written == 1);
-        assert_eq!(rig.log(3).len(), if recovered { 4 } else { 3 }, "both or neither");
+        assert_eq!(rig.log(3).len(), if recovered { 4 } else { 3 }, "epoch and entry are atomic");
 
         if !recovered {
             recover(&mut rig, 3, &plan).unwrap();
@@ -388,7 +395,7 @@ fn a_learner_can_be_the_only_survivor() {
 
         let plan = plan(&mut rig, survivors, 7);
         let keep = plan.keep.0;
-        assert_eq!(keep, survivors[0], "of equals the lowest");
+        assert_eq!(keep, survivors[0], "the lowest id breaks a tie");
         if keep != learner {
             accept(&mut rig, learner, &plan).unwrap();
         }
@@ -424,7 +431,7 @@ fn a_disk_with_an_unknown_incarnation_can_recover_alone() {
     }
 
     let mut inspection = inspect(&mut rig, 1);
-    assert!(inspection.lost_data, "it is not proposed");
+    assert!(inspection.lost_data, "an unknown incarnation counts as lost data");
     inspection.lost_data = false;
     let mut plan = RecoveryPlan::choose(&[inspection], 7).unwrap();
     plan.data_may_be_lost = true;
@@ -433,7 +440,8 @@ fn a_disk_with_an_unknown_incarnation_can_recover_alone() {
     let ticket = recover(&mut rig, 1, &plan).unwrap();
     rig.run(1_000 * MS);
     assert!(matches!(rig.operation_result(1, ticket), Some(Ok(_))));
-    assert_eq!((rig.node(1).role(), rig.node(1).lifecycle()), (Role::Leader, Lifecycle::Running));
+    assert_eq!(rig.node(1).role(), Role::Leader);
+    assert_eq!(rig.node(1).lifecycle(), Lifecycle::Running);
     assert_eq!(rig.node(1).configuration_in_force_ref().incarnation(NodeId(1)), Incarnation(999));
 }
 
@@ -456,14 +464,17 @@ fn a_plan_keeps_the_longest_log_and_rejects_inconsistent_survivors() {
     let mut rig = with_lost_majority();
     let three = inspect(&mut rig, 3);
     let four = inspect(&mut rig, 4);
-    assert_eq!((three.last, three.first, three.snapshot), (at(1, 3), LogIndex(1), None));
+    assert_eq!(three.last, at(1, 3));
+    assert_eq!(three.first, LogIndex(1));
+    assert_eq!(three.snapshot, None);
 
     assert_eq!(RecoveryPlan::choose(&[], 1), Err(PlanError::NoSurvivors));
     let twice = [three.clone(), three.clone()];
     assert_eq!(RecoveryPlan::choose(&twice, 1), Err(PlanError::Twice(NodeId(3))));
 
     let chosen = RecoveryPlan::choose(&[four.clone(), three.clone()], 1).unwrap();
-    assert_eq!((chosen.keep, chosen.data_may_be_lost), (NodeId(3), false));
+    assert_eq!(chosen.keep, NodeId(3));
+    assert!(!chosen.data_may_be_lost);
 
     let mut foreign = four.clone();
     foreign.group = GroupId(9);
@@ -494,9 +505,9 @@ fn a_fork_forms_a_new_group_that_rejects_the_old_one() {
     let to = Fork { group: GroupId(2), node: NodeId(3), incarnation: Incarnation(9), plan_id: 4 };
 
     let forked = fork(&options, copy.clone(), to).unwrap();
-    assert_eq!(fork(&options, copy.clone(), to).unwrap(), forked, "pure");
+    assert_eq!(fork(&options, copy.clone(), to).unwrap(), forked, "`fork` is deterministic");
     let (position, entry) = &forked.entry;
-    assert_eq!(position.index, LogIndex(4), "right behind the tail, which is kept");
+    assert_eq!(position.index, LogIndex(4), "the entry follows the retained tail");
     assert_eq!(entry.kind, raft_core::EntryKind::CONFIGURATION);
     assert_eq!(forked.boot.hard_state.term, position.term);
 
@@ -512,7 +523,8 @@ fn a_fork_forms_a_new_group_that_rejects_the_old_one() {
     rig.at(3).disk.log.push(forked.entry.clone());
     rig.restart(3);
     rig.expire(3);
-    assert_eq!((rig.node(3).role(), rig.commit(3)), (Role::Leader, 5));
+    assert_eq!(rig.node(3).role(), Role::Leader);
+    assert_eq!(rig.commit(3), 5);
     let status = rig.node(3).status();
     assert_eq!(status.group, GroupId(2));
     assert_eq!(status.configuration.voters(), [NodeId(3)]);
@@ -544,15 +556,16 @@ fn a_plan_that_only_its_keeper_carried_out_can_be_followed_by_another() {
     }
 
     let first = plan(&mut rig, &[3, 4], 77);
+    let other_survivor = |plan: &RecoveryPlan| if plan.keep == NodeId(3) { 4 } else { 3 };
     let keeper = first.keep.0;
-    let other = 7 - first.keep.0;
+    let other: u64 = other_survivor(&first);
     recover(&mut rig, keeper, &first).unwrap();
     rig.deliver(|e| (e.from.0, e.to.0) == (1, other));
     rig.lose_all();
     assert!(accept(&mut rig, other, &first).is_err(), "its log has grown since it was inspected");
 
     let second = plan(&mut rig, &[3, 4], 78);
-    accept(&mut rig, 7 - second.keep.0, &second).unwrap();
+    accept(&mut rig, other_survivor(&second), &second).unwrap();
     let ticket = recover(&mut rig, second.keep.0, &second).unwrap();
     rig.run(3_000 * MS);
     assert!(matches!(rig.operation_result(second.keep.0, ticket), Some(Ok(_))));

@@ -65,9 +65,9 @@ fn a_follower_replies_with_its_durable_index_and_again_when_it_advances() {
     assert_eq!(rig.only_reply(1), matched(1, 1));
 
     rig.forge(2, 1, 1, append((1, 1), &[1, 1], 0, 2)).unwrap();
-    assert_eq!(rig.only_reply(1), matched(1, 2), "the round at once");
+    assert_eq!(rig.only_reply(1), matched(1, 2), "a new round is acknowledged immediately");
     rig.forge(2, 1, 1, append((1, 1), &[1, 1], 0, 2)).unwrap();
-    assert!(rig.net.is_empty(), "no news, no reply");
+    assert!(rig.net.is_empty(), "a duplicate append gets no reply");
 
     rig.ack(1);
     assert_eq!(rig.only_reply(1), matched(3, 2));
@@ -96,7 +96,7 @@ fn an_unsent_vote_is_dropped_when_the_term_changes() {
     rig.forge(2, 1, 3, request_vote(0, 0)).unwrap();
     rig.forge(3, 1, 4, vote(false)).unwrap();
     rig.ack(1);
-    assert_eq!(rig.net.len(), 0, "the vote of term 3 is owed to nobody any more");
+    assert_eq!(rig.net.len(), 0, "the vote of term 3 is obsolete");
 }
 
 #[test]
@@ -109,10 +109,12 @@ fn a_write_is_durable_only_after_all_earlier_writes() {
 
     rig.ack_nth(1, 2).unwrap();
     rig.ack_nth(1, 1).unwrap();
-    assert_eq!((rig.node(1).durable().0, rig.net.len()), (0, 0));
+    assert_eq!(rig.node(1).durable().0, 0);
+    assert_eq!(rig.net.len(), 0);
 
     rig.ack_nth(1, 0).unwrap();
-    assert_eq!((rig.node(1).durable().0, rig.only_reply(1)), (3, matched(3, 1)));
+    assert_eq!(rig.node(1).durable().0, 3);
+    assert_eq!(rig.only_reply(1), matched(3, 1));
 }
 
 #[test]
@@ -167,7 +169,7 @@ fn a_failed_write_halts_for_this_boot() {
 
     rig.crash(1, 0);
     rig.restart(1);
-    assert_eq!(rig.log(1), [1, 2, 2], "the disk as it was");
+    assert_eq!(rig.log(1), [1, 2, 2], "the disk is unchanged");
 }
 
 #[test]
@@ -179,22 +181,27 @@ fn pending_writes_do_not_make_truncated_entries_durable() {
 
     rig.ack_nth(1, 0).unwrap();
     let status = rig.node(1).status();
-    assert_eq!((status.durable.0, status.verified.0), (2, 3), "entries 3 to 5 are gone");
+    assert_eq!(status.durable.0, 2, "the old entries 3 to 5 are truncated");
+    assert_eq!(status.verified.0, 3);
 
     rig.ack(1);
     assert_eq!(rig.node(1).durable().0, 3);
     assert_eq!(rig.at(1).disk.log.len(), 3);
 }
 
-#[test]
-fn a_leader_rejects_proposals_while_its_in_memory_log_is_full() {
-    let options = with(|o| {
+/// Returns options with an in-memory log of six entries and at most two writes in flight.
+fn small_in_memory_log() -> Options {
+    with(|o| {
         o.pre_vote = false;
         o.persist_inflight_max = 2;
         o.tail_entries_max = 6;
         o.append_entries_max = 6;
-    });
-    let mut rig = Rig::with(3, options.clone());
+    })
+}
+
+#[test]
+fn a_leader_rejects_proposals_while_its_in_memory_log_is_full() {
+    let mut rig = Rig::with(3, small_in_memory_log());
     rig.elect(1);
     rig.at(1).slow_disk = true;
 
@@ -207,18 +214,21 @@ fn a_leader_rejects_proposals_while_its_in_memory_log_is_full() {
         }
         rig.drain(1);
     }
-    assert_eq!((tickets, rig.at(1).disk.pending.len()), (6, 2));
+    assert_eq!(tickets, 6);
+    assert_eq!(rig.at(1).disk.pending.len(), 2);
 
     rig.ack(1);
     assert_eq!(rig.node(1).durable().0, 7);
     let refused = rig.at(1).node.propose(now, "x".into());
-    assert_eq!(refused, Err(ProposeError::CommitStalled), "what is not committed stays");
+    assert_eq!(refused, Err(ProposeError::CommitStalled), "uncommitted entries stay in memory");
 
     rig.deliver_all();
     rig.propose(1, "room again");
+}
 
-    // A follower accepts the prefix that fits into its in-memory log, and the rest later.
-    let mut rig = Rig::with(3, options);
+#[test]
+fn a_follower_accepts_the_prefix_that_fits_into_memory_and_the_rest_later() {
+    let mut rig = Rig::with(3, small_in_memory_log());
     rig.at(1).slow_disk = true;
     rig.forge(2, 1, 1, append((0, 0), &[1; 4], 0, 1)).unwrap();
     rig.forge(2, 1, 1, append((1, 4), &[1; 4], 0, 1)).unwrap();
@@ -259,7 +269,9 @@ fn every_queue_is_bounded_with_a_typed_refusal() {
 
     rig.deliver_all();
     let queues = rig.node(1).queues();
-    assert_eq!((queues.proposals, queues.reads, queues.applying), (0, 0, 0), "all is given back");
+    assert_eq!(queues.proposals, 0);
+    assert_eq!(queues.reads, 0);
+    assert_eq!(queues.applying, 0);
     rig.propose(1, "y");
     rig.read(1);
 }
@@ -286,7 +298,7 @@ fn a_proposal_can_be_applied_after_leadership_is_lost() {
 
     rig.advance_clock(9_000 * MS);
     rig.step(1, Input::Tick).unwrap();
-    assert_eq!(rig.at(1).ends, [], "once is enough");
+    assert_eq!(rig.at(1).ends, [], "an applied proposal does not also time out");
 }
 
 #[test]
@@ -295,7 +307,8 @@ fn a_proposal_is_superseded_by_a_commit_and_not_by_a_truncation() {
     // commit at that index does.
     let (mut rig, ticket) = with_deposed_leader();
     rig.forge(2, 1, 2, append((1, 1), &[2, 2], 1, 2)).unwrap();
-    assert_eq!((rig.log(1), rig.at(1).ends.len()), (vec![1, 2, 2], 0));
+    assert_eq!(rig.log(1), [1, 2, 2]);
+    assert_eq!(rig.at(1).ends, []);
 
     rig.forge(2, 1, 2, append((2, 3), &[], 2, 3)).unwrap();
     // No entry of term 1 can follow a committed entry of term 2, so both proposals end.
@@ -358,8 +371,11 @@ fn tickets_of_an_earlier_term_are_not_attached_to_new_entries() {
     rig.forge(2, 1, term, matched(last, 1)).unwrap();
 
     let ends = &rig.at(1).ends;
-    assert_eq!(ends.iter().map(|end| end.1).sum::<u64>(), 2, "{ends:?}");
-    assert!(ends.iter().all(|end| end.2 == Outcome::Superseded && end.0 >= old));
+    assert_eq!(ends.iter().map(|&(_, count, _)| count).sum::<u64>(), 2, "{ends:?}");
+    for (first, _, outcome) in ends {
+        assert_eq!(*outcome, Outcome::Superseded);
+        assert!(*first >= old);
+    }
     assert_eq!(rig.applied(1).last(), Some(&(last, Some(new.0))));
     assert_eq!(rig.applied(1).iter().filter(|(_, ticket)| ticket.is_some()).count(), 1);
 }
@@ -408,7 +424,8 @@ fn a_clock_that_goes_back_is_counted_and_loses_no_input() {
     rig.now = Instant(5);
     rig.propose(1, "x");
     rig.deliver_all();
-    assert_eq!((rig.commit(1), rig.node(1).deadline()), (2, deadline));
+    assert_eq!(rig.commit(1), 2);
+    assert_eq!(rig.node(1).deadline(), deadline);
     assert!(rig.node(1).status().clock_regressions > 0);
 }
 
@@ -452,12 +469,13 @@ fn status_answers_in_every_role_and_after_a_halt() {
     let mut rig = leader();
     rig.propose(1, "x");
     let status = rig.node(1).status();
-    assert_eq!(
-        (status.role, status.leader, status.last),
-        (Role::Leader, Some(NodeId(1)), at(1, 2))
-    );
-    assert_eq!((status.peers.len(), status.queues.proposals), (2, 1));
-    assert!(status.quorum_contact.is_some() && status.to_string().contains("Leader"));
+    assert_eq!(status.role, Role::Leader);
+    assert_eq!(status.leader, Some(NodeId(1)));
+    assert_eq!(status.last, at(1, 2));
+    assert_eq!(status.peers.len(), 2);
+    assert_eq!(status.queues.proposals, 1);
+    assert!(status.quorum_contact.is_some());
+    assert!(status.to_string().contains("Leader"));
     assert!(rig.node(2).status().peers.is_empty());
 
     rig.step(1, Input::Shutdown).unwrap();
@@ -474,10 +492,7 @@ fn impossible_disks_do_not_boot() {
 
     rig.at(1).disk.hard.term = Term(5);
     rig.options.heartbeat_ns = 0;
-    assert!(
-        matches!(rig.try_restart(1), Err(BootError::Options(_))),
-        "tunables are judged as a whole"
-    );
+    assert!(matches!(rig.try_restart(1), Err(BootError::Options(_))));
 }
 
 #[test]
@@ -505,12 +520,12 @@ fn the_digest_covers_pending_replies_but_not_counters() {
     let digest = |rig: &Rig| rig.node(1).semantic_digest(rig.now);
     let fresh = digest(&rig);
     rig.step(1, Input::Applied(LogIndex(9))).unwrap_err();
-    assert_eq!(digest(&rig), fresh, "a counter is no situation");
+    assert_eq!(digest(&rig), fresh, "the digest ignores counters");
 
     rig.forge(2, 1, 1, vote(false)).unwrap();
     let without_reply = digest(&rig);
     rig.forge(3, 1, 1, pre_vote(1, 1, 1, (0, 0))).unwrap();
-    assert_ne!(digest(&rig), without_reply, "an answer is owed");
+    assert_ne!(digest(&rig), without_reply, "a reply is pending");
 }
 
 #[test]
