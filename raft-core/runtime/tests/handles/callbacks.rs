@@ -32,12 +32,33 @@ enum Faulty {
     Inflate(usize),
     Text(String),
     Map(HashMap<u8, u8>),
-    /// The results are the following three variants, which cannot be sent as requests.
-    Produce(u8),
+    /// The result is one of the following three variants, which cannot be sent as requests.
+    Produce(Unsendable),
     Json(Value),
     PanicsWhenEncoded(#[serde(serialize_with = "panic_in_serialize")] ()),
     PanicsWhenDecoded(#[serde(deserialize_with = "panic_in_deserialize")] bool),
     PanicsWhenCloned(Unique),
+}
+
+/// Names a variant of [`Faulty`] that serde cannot carry.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+enum Unsendable {
+    Json,
+    PanicsWhenEncoded,
+    PanicsWhenDecoded,
+}
+
+impl Unsendable {
+    const ALL: [Self; 3] = [Self::Json, Self::PanicsWhenEncoded, Self::PanicsWhenDecoded];
+    const PANICKING: [Self; 2] = [Self::PanicsWhenEncoded, Self::PanicsWhenDecoded];
+
+    fn value(self) -> Faulty {
+        match self {
+            Self::Json => Faulty::Json(1.into()),
+            Self::PanicsWhenEncoded => Faulty::PanicsWhenEncoded(()),
+            Self::PanicsWhenDecoded => Faulty::PanicsWhenDecoded(true),
+        }
+    }
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -59,14 +80,6 @@ fn panic_in_deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::E
     Ok(must_panic)
 }
 
-fn unsendable(number: u8) -> Faulty {
-    match number {
-        0 => Faulty::Json(1.into()),
-        1 => Faulty::PanicsWhenEncoded(()),
-        _ => Faulty::PanicsWhenDecoded(true),
-    }
-}
-
 #[derive(Default, Serialize, Deserialize)]
 struct Mirror {
     applied: u64,
@@ -77,7 +90,7 @@ fn result_of(request: Faulty) -> Faulty {
     match request {
         Faulty::Echo(value) => *value,
         Faulty::Inflate(length) => Faulty::Text("x".repeat(length)),
-        Faulty::Produce(number) => unsendable(number),
+        Faulty::Produce(unsendable) => unsendable.value(),
         _ => Faulty::Fine,
     }
 }
@@ -146,14 +159,14 @@ fn a_request_that_cannot_be_cloned_is_rejected() {
 #[test]
 fn a_request_that_serde_cannot_carry_is_rejected() {
     on_every_handle(|handle| {
-        for request in [unsendable(1), unsendable(2)] {
+        for request in Unsendable::PANICKING.map(Unsendable::value) {
             assert_machine_failed(handle.read(request.clone()).wait(), "panicked");
             assert_machine_failed(handle.write(request).wait(), "panicked");
         }
 
-        let read = handle.read(unsendable(0)).wait();
+        let read = handle.read(Unsendable::Json.value()).wait();
         assert!(matches!(read, Err(Error::Rejected(Never::Unreadable))), "{read:?}");
-        let write = handle.write(unsendable(0)).wait();
+        let write = handle.write(Unsendable::Json.value()).wait();
         assert!(matches!(write, Err(Error::Refused(Refusal::Malformed))), "{write:?}");
     });
 }
@@ -164,11 +177,13 @@ fn a_result_that_cannot_be_delivered_fails_alike_on_every_handle() {
         let read = |query| handle.read(query).wait();
         let too_large = Faulty::Inflate(2 << 20);
         assert!(matches!(read(too_large.clone()), Err(Error::Rejected(Never::TooLarge { .. }))));
-        assert!(matches!(read(Faulty::Produce(0)), Err(Error::Rejected(Never::Unreadable))));
-        assert_machine_failed(read(Faulty::Produce(1)), "panicked");
-        assert_machine_failed(read(Faulty::Produce(2)), "panicked");
+        let json = read(Faulty::Produce(Unsendable::Json));
+        assert!(matches!(json, Err(Error::Rejected(Never::Unreadable))));
+        for unsendable in Unsendable::PANICKING {
+            assert_machine_failed(read(Faulty::Produce(unsendable)), "panicked");
+        }
 
-        for command in (0..3).map(Faulty::Produce).chain([too_large]) {
+        for command in Unsendable::ALL.into_iter().map(Faulty::Produce).chain([too_large]) {
             assert!(matches!(handle.write(command).wait(), Err(Error::ReplyLost)));
         }
     });
@@ -176,9 +191,9 @@ fn a_result_that_cannot_be_delivered_fails_alike_on_every_handle() {
 
 #[test]
 fn a_local_read_has_no_limit() {
-    let server = mirrors(1);
-    server.await_health(1, Health::Ready);
-    let read = server.server(1).read(Faulty::Inflate(2 << 20)).level(ReadLevel::Local);
+    let cluster = mirrors(1);
+    cluster.await_health(1, Health::Ready);
+    let read = cluster.server(1).read(Faulty::Inflate(2 << 20)).level(ReadLevel::Local);
     assert!(matches!(read.wait(), Ok(Faulty::Text(text)) if text.len() == 2 << 20));
 }
 
@@ -234,13 +249,13 @@ fn a_state_that_cannot_be_read_back_keeps_its_log_and_gives_no_backup() {
     run(&mut cluster);
     let server = cluster.server(1);
     for _ in 0..20 {
-        server.write(Faulty::Keep(Faulty::Produce(0).into())).wait().unwrap();
+        server.write(Faulty::Keep(Faulty::Produce(Unsendable::Json).into())).wait().unwrap();
     }
 
     let error = server.admin().backup_to(Vec::new()).wait().unwrap_err();
     assert!(error.to_string().contains("cannot be read back"), "{error}");
     cluster.stop(1).unwrap();
-    let backup = cluster.data(2);
+    let backup = cluster.path("backup");
     let error = Maintenance::new().backup(cluster.data(1), backup, Serde(Mirror::default()));
     assert!(error.unwrap_err().to_string().contains("cannot be read back"));
 

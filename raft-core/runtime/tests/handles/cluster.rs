@@ -114,8 +114,13 @@ impl<M: Replicated + Default> Cluster<M> {
         self.listeners[&id].local_addr().unwrap().to_string()
     }
 
+    /// Returns a path in the temporary directory that also holds the data directories.
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
     pub(crate) fn data(&self, id: u64) -> PathBuf {
-        self.directory.path().join(format!("n{id}"))
+        self.path(&format!("n{id}"))
     }
 
     /// Starts an initial member, or a later one that joins through node 1.

@@ -16,6 +16,10 @@ const STEP_MS: u64 = 10;
 const RAFT_FRAME: u8 = 2;
 const HEADER_BYTES: usize = 5;
 
+/// Values of `ServerSettings::crowded_above` with which a host of one group is crowded, or is not.
+const CROWDED: u64 = 0;
+const ORDINARY: u64 = 1;
+
 /// A host, and its id for one of its connections.
 type Endpoint = (u64, ConnectionId);
 
@@ -132,7 +136,7 @@ impl Hosts {
 
 #[test]
 fn a_crowded_leader_sends_fewer_heartbeats_and_keeps_its_followers() {
-    let [crowded, ordinary] = [0, 1].map(|crowded_above| {
+    let [crowded, ordinary] = [CROWDED, ORDINARY].map(|crowded_above| {
         let mut hosts = Hosts::start(crowded_above);
         let leader = hosts.leader();
         let before = hosts.sent_bytes;
@@ -146,14 +150,14 @@ fn a_crowded_leader_sends_fewer_heartbeats_and_keeps_its_followers() {
 }
 
 #[test]
-fn crowded_hosts_bear_with_silent_replicas_for_a_limited_time() {
-    for (crowded_above, is_kept) in [(0, true), (1, false)] {
+fn crowded_hosts_tolerate_silent_replicas_for_a_limited_time() {
+    for (crowded_above, keeps_leader) in [(CROWDED, true), (ORDINARY, false)] {
         let mut hosts = Hosts::start(crowded_above);
         let leader = hosts.leader();
 
         hosts.loses_messages = true;
         hosts.run(4_000);
-        assert_eq!(hosts.leader() == leader, is_kept);
+        assert_eq!(hosts.leader() == leader, keeps_leader);
 
         hosts.run(4_000);
         for (engine, _) in hosts.engines.values() {
@@ -164,7 +168,7 @@ fn crowded_hosts_bear_with_silent_replicas_for_a_limited_time() {
 
 #[test]
 fn the_loss_of_a_crowded_host_is_noticed_within_an_election_timeout() {
-    let mut hosts = Hosts::start(0);
+    let mut hosts = Hosts::start(CROWDED);
     let (NodeId(lost), term) = hosts.leader().unwrap();
 
     hosts.engines.remove(&lost);

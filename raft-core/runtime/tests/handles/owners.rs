@@ -30,7 +30,9 @@ impl Machine for Seats {
     type Answer = ();
 
     fn apply(&mut self, at: &Applying, request: Request) {
-        self.0.extend(at.session.filter(|_| matches!(request, Request::Reserve)));
+        if matches!(request, Request::Reserve) {
+            self.0.extend(at.session);
+        }
     }
 
     fn query(&self, (): ()) {}

@@ -21,6 +21,13 @@ pub(crate) fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
         .collect()
 }
 
+/// Flips a bit in the last byte of the first file in `dir`.
+fn corrupt_first_file(dir: &Path) {
+    let (name, mut bytes) = contents(dir).pop_first().unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(dir.join(name), bytes).unwrap();
+}
+
 /// Stops all servers of a cluster of three, after making sure that n3 has the total 7.
 fn stopped_cluster() -> Cluster<Ledger> {
     let mut cluster = Cluster::ledger(3);
@@ -78,7 +85,7 @@ fn a_survivor_becomes_a_cluster_that_stops_the_lost_members() {
 fn the_backup_of_a_directory_has_its_log_and_needs_equal_gaps() {
     let old = stopped_cluster();
     let dir = old.data(3);
-    let file = old.data(0);
+    let file = old.path("backup");
     let before = contents(&dir);
     let backup = Maintenance::new().backup(&dir, &file, machine()).unwrap();
     assert!(Maintenance::new().backup(&dir, dir.join("FORMAT"), machine()).is_err());
@@ -115,27 +122,31 @@ fn the_backup_of_a_directory_has_its_log_and_needs_equal_gaps() {
 #[test]
 fn a_corrupt_restored_copy_needs_a_majority_of_intact_ones() {
     let old = stopped_cluster();
-    let file = old.data(0);
+    let file = old.path("backup");
     Maintenance::new().backup(old.data(3), &file, machine()).unwrap();
-    let restore = |cluster: &Cluster<Ledger>, id, is_corrupt: bool| {
+    let restore = |cluster: &Cluster<Ledger>, id| {
         let _may_be_missing = fs::remove_dir_all(cluster.data(id));
         Maintenance::new().restore(&file, cluster.data(id)).unwrap();
-        let (name, mut bytes) = contents(&cluster.data(id)).pop_first().unwrap();
-        *bytes.last_mut().unwrap() ^= u8::from(is_corrupt);
-        fs::write(cluster.data(id).join(name), bytes).unwrap();
     };
 
     // First only n2 is restored, and then only n1 has an intact copy.
-    for copies in [&[(2, true)][..], &[(1, false), (2, true), (3, true)]] {
+    for (intact, corrupt) in [(None, vec![2]), (Some(1), vec![2, 3])] {
         let mut cluster = Cluster::<Ledger>::stopped(3, raft_runtime::start);
-        copies.iter().for_each(|(id, is_corrupt)| restore(&cluster, *id, *is_corrupt));
+        if let Some(id) = intact {
+            restore(&cluster, id);
+        }
+        for id in corrupt {
+            restore(&cluster, id);
+            corrupt_first_file(&cluster.data(id));
+        }
+
         (1..=3).for_each(|id| cluster.run(id));
         assert!(cluster.server(1).read(Query::Total).timeout(SHORT_TIMEOUT).wait().is_err());
         assert_eq!(cluster.server(1).health().wait().unwrap(), Health::NotMember);
 
-        for id in [1, 3].into_iter().filter(|id| !copies.contains(&(*id, false))) {
+        for id in [1, 3].into_iter().filter(|id| intact != Some(*id)) {
             cluster.stop(id).unwrap();
-            restore(&cluster, id, false);
+            restore(&cluster, id);
             cluster.run(id);
         }
         assert_eq!(cluster.server(2).read(Query::Total).wait().unwrap(), 7);
@@ -146,7 +157,7 @@ fn a_corrupt_restored_copy_needs_a_majority_of_intact_ones() {
 fn the_backup_of_a_directory_leaves_out_a_skipped_command() {
     let mut cluster = Cluster::ledger(1);
     let server = cluster.server(1);
-    let file = cluster.data(0);
+    let file = cluster.path("backup");
     server.write(Command::Add(5)).wait().unwrap();
     assert!(server.write(Command::Panic).timeout(SHORT_TIMEOUT).wait().is_err());
 

@@ -14,6 +14,9 @@ use raft_runtime::{Config, Handle, NodeId, connect};
 use crate::{TIMEOUT, metric, put, start, wait_for};
 
 const PREFACE: &[u8] = b"raft-kv1";
+const RAFT_FRAME: u8 = 2;
+const REQUEST_FRAME: u8 = 4;
+const UNKNOWN_FRAME: u8 = 99;
 
 fn single(config: Config) -> (Handle<Kv>, String) {
     let server = start(config.in_memory().listen("127.0.0.1:0"));
@@ -28,6 +31,11 @@ fn encode(frame: FrameOf<Kv>) -> Vec<u8> {
 fn handshake(cluster: &str, node: Option<NodeId>) -> Vec<u8> {
     let hello = Hello { cluster: cluster.into(), node, ..Hello::default() };
     [PREFACE, &encode(Frame::Hello(hello))].concat()
+}
+
+/// Returns the header of a frame, which need not match the bytes that follow it.
+fn header(kind: u8, body_bytes: u32) -> Vec<u8> {
+    [&[kind][..], &body_bytes.to_le_bytes()[..]].concat()
 }
 
 fn send(address: &str, bytes: &[u8]) -> TcpStream {
@@ -47,10 +55,10 @@ fn garbage_closes_its_connection_and_is_counted() {
     let after_handshake = |bytes: &[u8]| [&handshake("raft", None), bytes].concat();
     let garbage = [
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03".to_vec(), // The start of a TLS handshake.
-        [PREFACE, &[2, 0, 0, 0, 0]].concat(),
-        after_handshake(&[4, 255, 255, 255, 255]),
-        after_handshake(&[99, 0, 0, 0, 0]),
-        after_handshake(&[4, 3, 0, 0, 0, 1, 1, 200]),
+        [PREFACE, &header(RAFT_FRAME, 0)].concat(),               // The handshake is missing.
+        after_handshake(&header(REQUEST_FRAME, u32::MAX)),
+        after_handshake(&header(UNKNOWN_FRAME, 0)),
+        after_handshake(&[header(REQUEST_FRAME, 3), vec![1, 1, 200]].concat()), // Undecodable.
         after_handshake(&encode(Frame::Raft("only nodes may send this".into()))),
     ];
     garbage.iter().for_each(|bytes| await_close(send(&address, bytes)));
@@ -76,7 +84,8 @@ fn corrupt_messages_of_a_node_are_dropped_and_counted() {
 fn a_frame_that_stops_halfway_closes_its_connection() {
     let (server, address) = single(Config::new());
     // Each client announces a frame of 1 MiB and sends one byte of it.
-    let start_of_frame = [handshake("raft", None), vec![4, 0, 0, 16, 0, 1]].concat();
+    let start_of_frame =
+        [handshake("raft", None), header(REQUEST_FRAME, 1 << 20), vec![1]].concat();
     let stalled = [(); 100].map(|()| send(&address, &start_of_frame));
     put(&server, "a", "b");
     stalled.into_iter().for_each(await_close);
@@ -84,7 +93,7 @@ fn a_frame_that_stops_halfway_closes_its_connection() {
 }
 
 #[test]
-fn a_client_beyond_the_limit_is_told_why_and_the_others_continue() {
+fn a_client_beyond_the_limit_gets_the_reason_and_the_others_continue() {
     let (server, address) = single(Config::new().clients_max(3));
     put(&server, "a", "old");
     let clients = [(); 3].map(|()| connect::<Kv>([&address]).unwrap());

@@ -109,14 +109,15 @@ fn an_interrupted_snapshot_transfer_resumes_after_a_restart() {
     }
     // More entries than a leader keeps before a snapshot.
     (0..1_100).for_each(|_| put(&leader, "small", "x"));
-    let size = leader.admin().backup_to(std::io::sink()).wait().unwrap().1.size_bytes;
+    let (_, backup) = leader.admin().backup_to(std::io::sink()).wait().unwrap();
+    let size = backup.size_bytes;
 
     let newcomer = || {
         let config = Config::new().id(2).data(dir.path()).peers(peers.clone()).wait_until_added();
         start(config.listener(second.try_clone().unwrap()))
     };
 
-    relays.close_at.store(size / 2, SeqCst);
+    relays.interrupt_at(size / 2);
     let interrupted = newcomer();
     let admin = leader.admin();
     let adding = thread::spawn(move || admin.add(NodeId(2)).wait());
@@ -124,7 +125,7 @@ fn an_interrupted_snapshot_transfer_resumes_after_a_restart() {
     interrupted.shutdown().wait().unwrap();
 
     let _restarted = newcomer();
-    relays.close_at.store(0, SeqCst);
+    relays.end_interruption();
     adding.join().unwrap().unwrap();
 
     let carried = relays.carried.load(SeqCst);

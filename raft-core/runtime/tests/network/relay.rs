@@ -4,7 +4,7 @@ use std::{
     io::{Read, Write},
     net::{Shutdown, TcpStream},
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
     thread,
@@ -24,8 +24,8 @@ pub(crate) struct Relays {
     pub(crate) bytes_per_second: AtomicU64,
     /// The bytes that all connections have carried.
     pub(crate) carried: AtomicU64,
-    /// The value of `carried` from which on all connections are closed, or 0 for no limit.
-    pub(crate) close_at: AtomicU64,
+    /// The value of `carried` from which on all connections are closed.
+    close_at: Mutex<Option<u64>>,
 }
 
 impl Relays {
@@ -53,6 +53,20 @@ impl Relays {
         self.epoch.fetch_add(1, SeqCst);
     }
 
+    /// Closes every connection that has data to carry once `carried` has reached `bytes`.
+    pub(crate) fn interrupt_at(&self, bytes: u64) {
+        *self.close_at.lock().unwrap() = Some(bytes);
+    }
+
+    pub(crate) fn end_interruption(&self) {
+        *self.close_at.lock().unwrap() = None;
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.close_at.lock().unwrap().is_some_and(|bytes| self.carried.load(SeqCst) >= bytes)
+    }
+
+    /// Copies one direction of a connection. `epoch` is `None` if it was opened during an outage.
     fn carry(&self, mut from: TcpStream, mut to: TcpStream, epoch: Option<u64>) {
         let is_alive = || epoch == Some(self.epoch.load(SeqCst));
         let mut buffer = [0; 16 << 10];
@@ -63,9 +77,7 @@ impl Relays {
                 continue;
             }
 
-            let is_interrupted =
-                (1..=self.carried.load(SeqCst)).contains(&self.close_at.load(SeqCst));
-            if is_interrupted || to.write_all(&buffer[..read]).is_err() {
+            if self.is_interrupted() || to.write_all(&buffer[..read]).is_err() {
                 break;
             }
 

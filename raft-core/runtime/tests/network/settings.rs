@@ -137,18 +137,19 @@ fn a_leader_that_was_down_during_an_operators_change_adopts_a_later_configuratio
         let group = host.group("texts", Texts::default()).unwrap();
         (host, group)
     };
-    let [first, second, (third, group)] = [1, 2, 3].map(|id| start(id, 300));
+    let [(first_host, first_group), (second_host, _second_group), (third_host, group)] =
+        [1, 2, 3].map(|id| start(id, 300));
     wait_for("the first transfer", || group.admin().transfer_to(3).wait().is_ok());
-    third.shutdown().wait().unwrap();
-    first.1.admin().change(set_election_timeout(700)).wait().unwrap();
+    third_host.shutdown().wait().unwrap();
+    first_group.admin().change(set_election_timeout(700)).wait().unwrap();
 
-    let (_third, group) = start(3, 500);
+    let (_third_host, group) = start(3, 500);
     wait_for("the second transfer", || group.admin().transfer_to(3).wait().is_ok());
-    let _others = [(1, first), (2, second)].map(|(id, (host, _))| {
-        host.shutdown().wait().unwrap();
-        let restarted = start(id, 500);
-        restarted.1.write(store(1)).wait().unwrap();
-        restarted
+    let _others = [(1, first_host), (2, second_host)].map(|(id, old_host)| {
+        old_host.shutdown().wait().unwrap();
+        let (host, replica) = start(id, 500);
+        replica.write(store(1)).wait().unwrap();
+        (host, replica)
     });
     wait_for("the new timeout", || has_election_timeout(&group, 500));
 }

@@ -14,21 +14,35 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of entries between two checkpoints.
 pub(crate) const INTERVAL: u64 = 8;
 
+/// The resources of a server that outlive a restart.
+struct Slot {
+    /// The socket stays bound while the server is down, so that no other test gets its port.
+    listener: TcpListener,
+    disk: Disk,
+}
+
 pub(crate) struct Cluster {
+    /// The number of initial members.
     initial: u64,
-    /// The sockets stay bound while a server is down, so that no other test gets its port.
-    nodes: [(TcpListener, Disk); 3],
+    slots: [Slot; 3],
     directory: TempDir,
 }
 
 impl Cluster {
     pub(crate) fn new(initial: u64) -> Self {
-        let nodes = [(); 3].map(|()| (TcpListener::bind("127.0.0.1:0").unwrap(), Disk::default()));
-        Self { initial, nodes, directory: TempDir::new().unwrap() }
+        let slots = [(); 3].map(|()| Slot {
+            listener: TcpListener::bind("127.0.0.1:0").unwrap(),
+            disk: Disk::default(),
+        });
+        Self { initial, slots, directory: TempDir::new().unwrap() }
+    }
+
+    fn slot(&self, id: u64) -> &Slot {
+        &self.slots[id as usize - 1]
     }
 
     pub(crate) fn disk(&self, id: u64) -> &Disk {
-        &self.nodes[id as usize - 1].1
+        &self.slot(id).disk
     }
 
     pub(crate) fn path(&self, name: impl ToString) -> PathBuf {
@@ -41,7 +55,7 @@ impl Cluster {
     }
 
     pub(crate) fn config_without_directory(&self, id: u64) -> Config {
-        let listener = |id: u64| &self.nodes[id as usize - 1].0;
+        let listener = |id: u64| &self.slot(id).listener;
         let address = |id| listener(id).local_addr().unwrap().to_string();
         let config = Config::new()
             .id(id)
@@ -69,9 +83,9 @@ impl Cluster {
     /// Stops a server without another commit, as a crash would.
     pub(crate) fn crash(&self, server: Server) {
         let disk = self.disk(server.node().unwrap().0);
-        disk.lock().failing = "commit";
+        disk.fail("commit");
         let _may_report_a_failed_commit = server.shutdown().wait();
-        disk.lock().failing = "";
+        disk.stop_failing();
     }
 
     /// Starts node 1, and adds 1 to the total `count` times.

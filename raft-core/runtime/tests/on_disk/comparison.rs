@@ -67,15 +67,15 @@ fn a_changed_database_is_named_and_a_failed_export_stops_nothing() {
     assert!(!compare_all(&first).has_difference());
 
     for failing in ["export", "piece"] {
-        cluster.disk(2).lock().failing = failing;
+        cluster.disk(2).fail(failing);
         let failed = Err(NotCompared::Failed("export: the disk is broken".into()));
         until(&first, || compare(&first).replicas[1].digest == failed);
     }
-    cluster.disk(2).lock().failing = "";
+    cluster.disk(2).stop_failing();
     await_total(&second, second.write(1).wait().unwrap());
 
     third.shutdown().wait().unwrap();
-    cluster.disk(3).lock().committed.as_mut().unwrap().0 += 1;
+    cluster.disk(3).lock().committed.as_mut().unwrap().total += 1;
     let third = start(&cluster, 3);
     assert_eq!(compare_all(&first).diverged(), [NodeId(3)]);
     until(&first, || third.health().wait().unwrap() == Health::Diverged);

@@ -7,10 +7,10 @@ use raft_runtime::{DatabaseError, Error, FailedEntry, Never};
 use crate::cluster::{Cluster, INTERVAL, Server, until};
 
 /// Checks that the operation `failing`, which `cause` triggers, stops the server and loses nothing.
-fn check(failing: &'static str, cause: impl Fn(&Server)) {
+fn assert_stops_server(failing: &'static str, cause: impl Fn(&Server)) {
     let cluster = Cluster::new(1);
     let server = cluster.start_with(2);
-    cluster.disk(1).lock().failing = failing;
+    cluster.disk(1).fail(failing);
     cause(&server);
     let Err(Error::Database(DatabaseError::Failed(failure))) = server.stopped().wait() else {
         panic!("{failing} did not stop the server with an error of the database");
@@ -18,7 +18,7 @@ fn check(failing: &'static str, cause: impl Fn(&Server)) {
     assert!(failure.0.ends_with("the disk is broken"), "{failure}");
     assert_eq!(cluster.disk(1).lock().calls.last(), Some(&failing), "a call followed the failure");
 
-    cluster.disk(1).lock().failing = "";
+    cluster.disk(1).stop_failing();
     let server = cluster.start(1).unwrap();
     assert_eq!(server.read(()).wait().unwrap(), 2);
 }
@@ -27,7 +27,7 @@ fn check(failing: &'static str, cause: impl Fn(&Server)) {
 fn a_failed_query_goes_to_its_caller_once() {
     let cluster = Cluster::new(1);
     let server = cluster.start_with(2);
-    cluster.disk(1).lock().failing = "query";
+    cluster.disk(1).fail("query");
 
     let error = server.read(()).wait().unwrap_err();
     assert!(
@@ -35,7 +35,7 @@ fn a_failed_query_goes_to_its_caller_once() {
     );
     assert_eq!(cluster.disk(1).count("query"), 1);
 
-    cluster.disk(1).lock().failing = "";
+    cluster.disk(1).stop_failing();
     assert_eq!(server.read(()).wait().unwrap(), 2);
 }
 
@@ -50,13 +50,13 @@ fn failed_entry(server: &Server) -> FailedEntry {
 fn a_failed_command_is_applied_after_a_restart() {
     let cluster = Cluster::new(1);
     let server = cluster.start_with(2);
-    cluster.disk(1).lock().failing = "apply";
+    cluster.disk(1).fail("apply");
     assert!(server.write(5).timeout(Duration::from_secs(1)).wait().unwrap_err().is_unknown());
     failed_entry(&server);
     server.shutdown().wait().unwrap();
     assert_eq!(cluster.disk(1).lock().calls.last(), Some(&"apply"), "a call followed the failure");
 
-    cluster.disk(1).lock().failing = "";
+    cluster.disk(1).stop_failing();
     assert_eq!(cluster.start(1).unwrap().read(()).wait().unwrap(), 7);
 }
 
@@ -64,7 +64,7 @@ fn a_failed_command_is_applied_after_a_restart() {
 fn the_entry_of_a_failed_end_of_a_session_can_be_skipped() {
     let cluster = Cluster::new(1);
     let server = cluster.start_with(2);
-    cluster.disk(1).lock().failing = "session_ended";
+    cluster.disk(1).fail("session_ended");
     drop(server.session(Duration::from_secs(60)).wait());
 
     let entry = failed_entry(&server);
@@ -90,13 +90,17 @@ fn a_commit_that_drops_the_checkpoint_does_not_compact_the_log() {
 
 #[test]
 fn a_failed_commit_stops_the_server() {
-    check("commit", |server| (0..INTERVAL).for_each(|_| drop(server.write(0).wait())));
+    assert_stops_server("commit", |server| {
+        (0..INTERVAL).for_each(|_| drop(server.write(0).wait()))
+    });
 }
 
 #[test]
 fn a_failed_export_stops_the_server_and_gives_no_backup() {
     for failing in ["export", "piece"] {
-        check(failing, |server| assert!(server.admin().backup_to(Vec::new()).wait().is_err()));
+        assert_stops_server(failing, |server| {
+            assert!(server.admin().backup_to(Vec::new()).wait().is_err());
+        });
     }
 }
 
@@ -107,11 +111,11 @@ fn a_panic_in_an_export_fails_only_the_backup() {
     cluster.disk(1).lock().panics = true;
 
     for failing in ["export", "piece"] {
-        cluster.disk(1).lock().failing = failing;
+        cluster.disk(1).fail(failing);
         let error = server.admin().backup_to(Vec::new()).wait().unwrap_err();
         assert!(error.to_string().contains("its export has failed"), "{error}");
     }
-    cluster.disk(1).lock().failing = "";
+    cluster.disk(1).stop_failing();
     server.admin().backup_to(Vec::new()).wait().unwrap();
 }
 

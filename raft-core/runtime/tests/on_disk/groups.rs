@@ -19,12 +19,12 @@ fn a_failed_database_stops_only_its_group_which_reopens_from_its_checkpoint() {
     let other = host.group_on_disk("b", other_disk.open()).unwrap();
     add(&group, 3 * INTERVAL);
 
-    disk.lock().failing = "commit";
+    disk.fail("commit");
     group.admin().backup_to(Vec::new()).wait().unwrap_err();
     assert!(matches!(group.stopped().wait(), Err(Error::Database(DatabaseError::Failed(_)))));
     assert_eq!(other.write(5).wait().unwrap(), 5);
 
-    disk.lock().failing = "";
+    disk.stop_failing();
     let foreign = host.group_on_disk("c", disk.open()).unwrap().stopped().wait();
     assert!(matches!(foreign, Err(Error::Database(DatabaseError::Foreign { .. }))), "{foreign:?}");
 

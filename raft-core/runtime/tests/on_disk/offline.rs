@@ -93,9 +93,9 @@ fn a_server_starts_with_its_state_wherever_a_backup_has_failed() {
 /// Returns a stopped server whose database still has the commit of a backup.
 fn interrupted(count: u64) -> Cluster {
     let cluster = stopped(count);
-    cluster.disk(1).lock().failing = "import";
+    cluster.disk(1).fail("import");
     back_up(&cluster).unwrap_err();
-    cluster.disk(1).lock().failing = "";
+    cluster.disk(1).stop_failing();
     cluster
 }
 

@@ -28,7 +28,7 @@ fn copy(from: &Path, to: &Path) {
 fn a_restart_applies_only_the_entries_after_the_checkpoint() {
     let cluster = Cluster::new(1);
     cluster.crash(cluster.start_with(5 * INTERVAL));
-    let committed = cluster.disk(1).lock().committed.clone().unwrap().0;
+    let committed = cluster.disk(1).lock().committed.clone().unwrap().total;
     cluster.disk(1).lock().calls.clear();
 
     let server = cluster.start(1).unwrap();
@@ -47,7 +47,7 @@ fn a_database_that_is_empty_outdated_or_corrupt_is_rejected() {
     cluster.crash(cluster.start_with(3 * INTERVAL));
     let newest = cluster.disk(1).lock().committed.clone();
     let mut corrupt = newest.clone();
-    corrupt.as_mut().unwrap().1[20] ^= 1;
+    corrupt.as_mut().unwrap().checkpoint[20] ^= 1;
 
     let start_from = |committed| {
         cluster.disk(1).lock().committed = committed;
@@ -90,11 +90,11 @@ fn a_data_directory_that_is_older_than_the_database_is_rejected() {
 fn a_checkpoint_that_the_journal_has_not_recorded_is_used() {
     let cluster = Cluster::new(1);
     let server = cluster.start_with(2);
-    cluster.disk(1).lock().failing = "sync";
+    cluster.disk(1).fail("sync");
     while server.write(1).wait().is_ok() {}
     server.stopped().wait().unwrap_err();
-    let committed = cluster.disk(1).lock().committed.clone().unwrap().0;
-    cluster.disk(1).lock().failing = "";
+    let committed = cluster.disk(1).lock().committed.clone().unwrap().total;
+    cluster.disk(1).stop_failing();
     cluster.disk(1).lock().calls.clear();
 
     let server = cluster.start(1).unwrap();

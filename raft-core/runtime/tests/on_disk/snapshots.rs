@@ -34,12 +34,12 @@ fn a_new_member_gets_an_export_while_writes_continue() {
 fn an_import_that_was_not_committed_is_repeated_at_the_next_start() {
     let cluster = Cluster::new(1);
     let _first = cluster.start_with(3 * INTERVAL);
-    cluster.disk(2).lock().failing = "commit";
+    cluster.disk(2).fail("commit");
     let stopped = cluster.start(2).unwrap().stopped().wait();
     assert!(matches!(stopped, Err(Error::Database(DatabaseError::Failed(_)))), "{stopped:?}");
     assert_eq!(cluster.disk(2).count("import"), 1);
 
-    cluster.disk(2).lock().failing = "";
+    cluster.disk(2).stop_failing();
     let second = cluster.start(2).unwrap();
     assert!(cluster.disk(2).count("import") >= 2);
     await_total(&second, 3 * INTERVAL);

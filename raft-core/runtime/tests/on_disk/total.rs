@@ -7,13 +7,20 @@ use std::{
 
 use raft_runtime::{Applying, DiskMachine, DiskResult, SessionId};
 
+/// The durable state of the database.
+#[derive(Clone)]
+pub(crate) struct Commit {
+    pub(crate) total: u64,
+    pub(crate) checkpoint: Vec<u8>,
+}
+
 #[derive(Default)]
 pub(crate) struct Contents {
-    pub(crate) committed: Option<(u64, Vec<u8>)>,
+    pub(crate) committed: Option<Commit>,
     /// The name of each operation so far.
     pub(crate) calls: Vec<&'static str>,
     /// The name of an operation that fails.
-    pub(crate) failing: &'static str,
+    failing: Option<&'static str>,
     /// The position in `calls` of an operation that fails.
     pub(crate) failing_call: Option<usize>,
     /// Whether a commit stores an empty checkpoint instead of the given one.
@@ -36,18 +43,29 @@ impl Disk {
         self.0.lock().unwrap()
     }
 
+    /// Makes every call of `operation` fail, instead of the operation that has failed so far.
+    pub(crate) fn fail(&self, operation: &'static str) {
+        self.lock().failing = Some(operation);
+    }
+
+    /// Reverts [`Disk::fail`].
+    pub(crate) fn stop_failing(&self) {
+        self.lock().failing = None;
+    }
+
     pub(crate) fn count(&self, name: &str) -> usize {
         self.lock().calls.iter().filter(|call| **call == name).count()
     }
 
     pub(crate) fn open(&self) -> Total {
-        let total = self.lock().committed.as_ref().map_or(0, |(total, _)| *total);
+        let total = self.lock().committed.as_ref().map_or(0, |commit| commit.total);
         Total { total, disk: self.clone() }
     }
 
     fn call(&self, name: &'static str) -> DiskResult<()> {
         let mut contents = self.lock();
-        let fails = contents.failing == name || contents.failing_call == Some(contents.calls.len());
+        let fails =
+            contents.failing == Some(name) || contents.failing_call == Some(contents.calls.len());
         contents.calls.push(name);
         let panics = contents.panics;
         drop(contents);
@@ -83,13 +101,14 @@ impl DiskMachine for Total {
     fn commit(&mut self, checkpoint: &[u8]) -> DiskResult<()> {
         self.disk.call("commit")?;
         let checkpoint = if self.disk.lock().drops_checkpoints { &[] } else { checkpoint };
-        self.disk.lock().committed = Some((self.total, checkpoint.into()));
+        self.disk.lock().committed =
+            Some(Commit { total: self.total, checkpoint: checkpoint.into() });
         self.disk.call("sync")
     }
 
     fn checkpoint(&self) -> DiskResult<Option<Vec<u8>>> {
         self.disk.call("checkpoint")?;
-        Ok(self.disk.lock().committed.clone().map(|(_, checkpoint)| checkpoint))
+        Ok(self.disk.lock().committed.clone().map(|commit| commit.checkpoint))
     }
 
     fn export(&self, _: u32) -> DiskResult<Self::Export> {

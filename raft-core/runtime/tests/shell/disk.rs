@@ -21,18 +21,21 @@ pub(crate) struct Disk {
 impl Disk {
     /// Returns an empty directory on this disk.
     pub(crate) fn directory(self: &Arc<Self>) -> Arc<dyn Fs> {
-        Arc::new(Faulty(MemoryFs::new(), Arc::clone(self)))
+        Arc::new(Faulty { inner: MemoryFs::new(), disk: Arc::clone(self) })
     }
 }
 
 /// A directory or a file on a [`Disk`].
 #[derive(Debug)]
-struct Faulty<T>(T, Arc<Disk>);
+struct Faulty<T> {
+    inner: T,
+    disk: Arc<Disk>,
+}
 
 macro_rules! delegate {
     ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
         fn $name(&self, $($argument: $type),*) -> $result {
-            self.0.$name($($argument),*)
+            self.inner.$name($($argument),*)
         }
     )*};
 }
@@ -50,15 +53,15 @@ impl Fs for Faulty<MemoryFs> {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        Ok(if self.1.is_nearly_full.load(SeqCst) { 100 << 20 } else { 1 << 40 })
+        Ok(if self.disk.is_nearly_full.load(SeqCst) { 100 << 20 } else { 1 << 40 })
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
-        Ok(Box::new(Faulty(self.0.open(name)?, Arc::clone(&self.1))))
+        Ok(Box::new(Faulty { inner: self.inner.open(name)?, disk: Arc::clone(&self.disk) }))
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
-        Ok(Box::new(Faulty(self.0.create(name)?, Arc::clone(&self.1))))
+        Ok(Box::new(Faulty { inner: self.inner.create(name)?, disk: Arc::clone(&self.disk) }))
     }
 }
 
@@ -71,10 +74,10 @@ impl FsFile for Faulty<Box<dyn FsFile>> {
     }
 
     fn sync(&self) -> io::Result<()> {
-        drop(self.1.syncs.lock());
-        if self.1.is_slow.load(SeqCst) {
+        drop(self.disk.syncs.lock());
+        if self.disk.is_slow.load(SeqCst) {
             std::thread::sleep(std::time::Duration::from_millis(300));
         }
-        self.0.sync()
+        self.inner.sync()
     }
 }

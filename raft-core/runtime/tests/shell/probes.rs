@@ -12,14 +12,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Queue, disk::Disk, enqueue, sample, single, wait_until};
 
-/// Returns the status code and the whole response.
-fn get(server: &Handle<impl Replicated>, path: &str) -> (u16, String) {
+/// Returns the whole HTTP response, including its head.
+fn get(server: &Handle<impl Replicated>, path: &str) -> String {
     let mut stream = TcpStream::connect(server.address().unwrap()).unwrap();
     stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes()).unwrap();
 
     let mut page = String::new();
     stream.read_to_string(&mut page).unwrap();
-    (page[9..12].parse().unwrap(), page)
+    page
+}
+
+fn status_code(server: &Handle<impl Replicated>, path: &str) -> u16 {
+    get(server, path).split(' ').nth(1).unwrap().parse().unwrap()
 }
 
 #[test]
@@ -37,15 +41,14 @@ fn a_server_without_a_quorum_is_live_but_not_ready() {
         let mut servers: Vec<_> = (1..).zip(listeners).map(start).collect();
         wait_until("n1 leads", || servers[0].admin().transfer_to(1).wait().is_ok());
         let server = servers.remove(survivor - 1);
-        wait_until("it is ready", || get(&server, "/readyz").0 == 200);
+        wait_until("it is ready", || status_code(&server, "/readyz") == 200);
 
         servers[0].shutdown().wait().unwrap();
-        wait_until("it is not ready", || get(&server, "/readyz").0 == 503);
-        let codes = ["/livez", "/health", "/metrics", "/healthy"].map(|path| get(&server, path).0);
+        wait_until("it is not ready", || status_code(&server, "/readyz") == 503);
+        let codes =
+            ["/livez", "/health", "/metrics", "/healthy"].map(|path| status_code(&server, path));
         assert_eq!(codes, [200, 503, 200, 404]);
-        wait_until("it has no leader", || {
-            sample(&get(&server, "/").1, "raft_has_leader") == Some(0)
-        });
+        wait_until("it has no leader", || sample(&get(&server, "/"), "raft_has_leader") == Some(0));
     }
 }
 
@@ -53,9 +56,11 @@ static GATE: Mutex<()> = Mutex::new(());
 /// Held by the test that uses `GATE`.
 static GATE_OWNER: Mutex<()> = Mutex::new(());
 
-/// A state machine whose commands wait for `GATE` if its flag is set.
+/// A state machine that a test can stall by locking `GATE`.
 #[derive(Serialize, Deserialize)]
-struct Gated(bool);
+struct Gated {
+    waits_for_gate: bool,
+}
 
 impl Machine for Gated {
     type Command = ();
@@ -64,7 +69,9 @@ impl Machine for Gated {
     type Answer = ();
 
     fn apply(&mut self, _: &Applying, (): ()) {
-        drop(self.0.then(|| GATE.lock()));
+        if self.waits_for_gate {
+            drop(GATE.lock());
+        }
     }
 
     fn query(&self, (): ()) {}
@@ -73,12 +80,12 @@ impl Machine for Gated {
 #[test]
 fn a_stalled_state_machine_fails_both_probes_until_it_continues() {
     let _turn = GATE_OWNER.lock();
-    assert_stalls(single(), &GATE, true);
+    assert_stalls(single(), Gated { waits_for_gate: true }, &GATE);
 }
 
-fn assert_stalls(config: Config, gate: &Mutex<()>, is_gated: bool) {
-    let server =
-        start(config.election_timeout(Duration::from_millis(30)), Gated(is_gated)).unwrap();
+/// Checks that both probes fail while a write waits for `gate`, and that the server then recovers.
+fn assert_stalls(config: Config, machine: Gated, gate: &Mutex<()>) {
+    let server = start(config.election_timeout(Duration::from_millis(30)), machine).unwrap();
     server.write(()).wait().unwrap();
 
     let gate = gate.lock();
@@ -86,17 +93,18 @@ fn assert_stalls(config: Config, gate: &Mutex<()>, is_gated: bool) {
     let write =
         std::thread::spawn(move || writer.write(()).timeout(Duration::from_secs(60)).wait());
     wait_until("it has stalled", || server.health().wait().unwrap() == Health::Stalled);
-    assert_eq!(["/livez", "/readyz"].map(|path| get(&server, path).0), [503, 503]);
+    assert_eq!(["/livez", "/readyz"].map(|path| status_code(&server, path)), [503, 503]);
 
     drop(gate);
     write.join().unwrap().unwrap();
-    wait_until("it is ready", || get(&server, "/readyz").0 == 200);
+    wait_until("it is ready", || status_code(&server, "/readyz") == 200);
 }
 
 #[test]
 fn a_stalled_disk_fails_both_probes_until_it_continues() {
     let disk = Arc::<Disk>::default();
-    assert_stalls(Config::new().listen("127.0.0.1:0").fs(disk.directory()), &disk.syncs, false);
+    let config = Config::new().listen("127.0.0.1:0").fs(disk.directory());
+    assert_stalls(config, Gated { waits_for_gate: false }, &disk.syncs);
 }
 
 #[test]
@@ -109,7 +117,7 @@ fn the_metrics_have_conventional_names_and_keep_the_earlier_ones() {
     }
 
     let value = |page: &str, name: &str| sample(page, &format!("raft_{name}"));
-    wait_until("the data is measured", || value(&get(&server, "/").1, "data_size_bytes") > Some(0));
+    wait_until("the data is measured", || value(&get(&server, "/"), "data_size_bytes") > Some(0));
 
     let page = server.metrics().wait().unwrap();
     let mut counters = page.lines().filter_map(|line| line.strip_suffix(" counter"));
@@ -123,7 +131,7 @@ fn the_metrics_have_conventional_names_and_keep_the_earlier_ones() {
         assert!(count >= Some(10), "{page}");
         assert_eq!(value(&page, &format!("{stage}_duration_seconds_bucket{{le=\"+Inf\"}}")), count);
     }
-    assert!(value(&get(&server, "/metrics").1, "disk_microseconds").is_some());
+    assert!(value(&get(&server, "/metrics"), "disk_microseconds").is_some());
 }
 
 #[test]
@@ -132,7 +140,8 @@ fn a_follower_that_lags_by_one_entry_for_long_is_not_ready() {
     let network = raft_runtime::transport::InProcess::new();
     let [leader, follower] = [1, 2].map(|id| {
         let config = Config::new().in_memory().id(id).peers([(1, "n1"), (2, "n2")]);
-        start(config.transport(network.clone()).no_automatic_comparison(), Gated(id == 2)).unwrap()
+        let config = config.transport(network.clone()).no_automatic_comparison();
+        start(config, Gated { waits_for_gate: id == 2 }).unwrap()
     });
     let health = || follower.health().wait().unwrap();
     wait_until("n1 leads", || leader.admin().transfer_to(1).wait().is_ok());

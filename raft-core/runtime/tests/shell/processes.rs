@@ -93,7 +93,9 @@ impl Server {
 
     fn handles(&self, signal: Signal) -> bool {
         let caught = u64::from_str_radix(&self.status("SigCgt:").unwrap(), 16).unwrap();
-        caught >> (signal.as_raw() - 1) & 1 == 1
+        // Bit 0 of the mask is signal 1.
+        let bit = 1_u64 << (signal.as_raw() - 1);
+        (caught & bit) != 0
     }
 
     /// Returns a field of the process's status, on Linux.
@@ -159,19 +161,20 @@ fn every_application_has_the_maintenance_subcommands() {
         server.stop(Signal::TERM);
         waiting
     };
-    let run = |arguments: &str, is_success: bool, expected: &str| {
+    let run = |arguments: &str, expected: &str| {
         let mut command = Command::new(executable("queue"));
         let output = command.args(arguments.split(' ')).current_dir(&directory).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(output.status.success() == is_success && text.contains(expected), "{text}");
+        assert!(text.contains(expected), "{text}");
+        if output.status.success() { Ok(text) } else { Err(text) }
     };
 
     assert_eq!(serve("old"), 1);
-    run("backup saved --data old", true, "up to entry");
-    run("verify saved", true, "is intact");
-    run("verify old/FORMAT", false, "not a backup");
-    run("recover old", false, "majority");
-    run("--data new restore saved --gap 7", true, "a gap of 7");
+    run("backup saved --data old", "up to entry").unwrap();
+    run("verify saved", "is intact").unwrap();
+    run("verify old/FORMAT", "not a backup").unwrap_err();
+    run("recover old", "majority").unwrap_err();
+    run("--data new restore saved --gap 7", "a gap of 7").unwrap();
     assert_eq!(serve("new"), 2);
 }
 
@@ -187,12 +190,15 @@ fn greet(address: &str) -> TcpStream {
 
 /// Reads the server's handshake.
 fn expect_greeting(mut stream: &TcpStream) {
-    let mut head = [0; 13];
+    // A frame's header is its kind in one byte, and the length of its body in four.
+    let mut head = [0; PREFACE.len() + 5];
     stream.read_exact(&mut head).unwrap();
-    let mut body = vec![0; u32::from_le_bytes(head[9..].try_into().unwrap()) as usize];
+    let header = &head[PREFACE.len()..];
+    let body_bytes = u32::from_le_bytes(header[1..].try_into().unwrap());
+    let mut body = vec![0; body_bytes as usize];
     stream.read_exact(&mut body).unwrap();
 
-    let mut frame = BytesMut::from(&[&head[8..], &body].concat()[..]);
+    let mut frame = BytesMut::from(&[header, &body[..]].concat()[..]);
     let frame = Frame::<(), (), (), ()>::cut(&mut frame, usize::MAX);
     assert!(matches!(frame, Ok(Some(Frame::Hello(_)))), "{frame:?}");
 }

@@ -17,7 +17,7 @@ matrix!(
     an_oversized_command_is_rejected_and_later_writes_succeed,
     a_failed_query_or_callback_goes_to_its_caller,
     calls_fail_without_effect_after_a_shutdown,
-    the_leader_is_told_of_its_term_and_of_applied_commands,
+    the_leader_is_notified_of_its_term_and_of_applied_commands,
 );
 
 fn each_write_is_applied_once_while_leaders_change_and_restart<M: Form>(kind: Kind) {
@@ -130,7 +130,7 @@ fn calls_fail_without_effect_after_a_shutdown<M: Form>(kind: Kind) {
     assert_eq!(cluster.server(2).read(Query::Total).wait().unwrap(), 0);
 }
 
-fn the_leader_is_told_of_its_term_and_of_applied_commands<M: Form>(kind: Kind) {
+fn the_leader_is_notified_of_its_term_and_of_applied_commands<M: Form>(kind: Kind) {
     let mut cluster = Cluster::<M>::stopped(kind);
     cluster.snapshot_interval = NO_SNAPSHOTS;
     cluster.start(&ALL);
