@@ -17,7 +17,7 @@ use raft_runtime::Handle;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::{KV, TIMEOUT, result_of, wait_for};
+use crate::{Exit, KV, client_of, leader_of, result_of, run_kv, wait_for};
 
 struct Group {
     servers: Children,
@@ -42,22 +42,23 @@ impl Group {
     }
 
     fn client(&self) -> Handle<Kv> {
-        self.servers.connect(TIMEOUT).unwrap().1
+        client_of(&self.servers)
     }
 
     fn leader(&self) -> NodeId {
-        self.servers.connect(TIMEOUT).unwrap().0
+        leader_of(&self.servers)
     }
 
-    /// Runs a command. Returns its exit code and what it printed.
-    fn kv(&self, arguments: &[&str]) -> (i32, String) {
+    /// Waits for a leader, and then runs a command.
+    fn kv(&self, arguments: &[&str]) -> Exit {
         self.leader();
         let servers: Vec<String> = self.initial_members().into_values().collect();
-        crate::kv(&servers.join(","), arguments)
+        run_kv(&servers.join(","), arguments)
     }
 }
 
-fn value(answer: KvAnswer) -> Option<String> {
+fn get(client: &Handle<Kv>, key: &str) -> Option<String> {
+    let answer = client.read(KvQuery::get(key.to_owned())).wait().unwrap();
     let KvAnswer::Item(item) = answer else { panic!("one key was asked for") };
     item.map(|item| String::from_utf8(item.value.to_vec()).unwrap())
 }
@@ -67,51 +68,54 @@ fn every_command_works() {
     let group = Group::start(&[]);
     let kv = |arguments: &[&str]| group.kv(arguments);
 
-    assert_eq!(kv(&["put", "a", "one\u{1b}[2J"]), (0, "written, version 1\n".into()));
-    assert_eq!(kv(&["get", "a"]), (0, "one\u{1b}[2J\n".into()));
-    assert_eq!(kv(&["get", "a", "--raw"]), (0, "one\u{1b}[2J".into()));
+    assert_eq!(kv(&["put", "a", "one\u{1b}[2J"]), Exit::new(0, "written, version 1\n"));
+    assert_eq!(kv(&["get", "a"]), Exit::new(0, "one\u{1b}[2J\n"));
+    assert_eq!(kv(&["get", "a", "--raw"]), Exit::new(0, "one\u{1b}[2J"));
 
-    assert_eq!(kv(&["cas", "a", "two", "--absent"]).0, 1);
-    assert_eq!(kv(&["cas", "a", "two", "--version-is", "1"]), (0, "written, version 2\n".into()));
-    assert_eq!(kv(&["cas", "a", "three", "--value-is", "two"]).0, 0);
-    assert_eq!(kv(&["watch", "a", "--count", "1"]), (0, "3: three\n".into()));
+    assert_eq!(kv(&["cas", "a", "two", "--absent"]).code, 1);
+    assert_eq!(kv(&["cas", "a", "two", "--version-is", "1"]), Exit::new(0, "written, version 2\n"));
+    kv(&["cas", "a", "three", "--value-is", "two"]).assert_success();
+    assert_eq!(kv(&["watch", "a", "--count", "1"]), Exit::new(0, "3: three\n"));
 
-    assert_eq!(kv(&["delete", "a"]), (0, "removed\n".into()));
-    assert_eq!(kv(&["delete", "a"]), (1, "it was not there\n".into()));
-    assert_eq!(kv(&["get", "a"]).0, 1);
+    assert_eq!(kv(&["delete", "a"]), Exit::new(0, "removed\n"));
+    assert_eq!(kv(&["delete", "a"]), Exit::new(1, "it was not there\n"));
+    assert_eq!(kv(&["get", "a"]).code, 1);
 
-    let token = kv(&["lock", "door", "--", "sh", "-c", "echo $KV_LOCK_TOKEN; exit 7"]);
-    assert!(token.0 == 7 && token.1.trim().parse::<u64>().unwrap() > 1, "{token:?}");
-    assert_eq!(kv(&["get", "lock/door"]).0, 1, "the lock must be released");
+    let lock = kv(&["lock", "door", "--", "sh", "-c", "echo $KV_LOCK_TOKEN; exit 7"]);
+    assert_eq!(lock.code, 7, "{lock:?}");
+    assert!(lock.text.trim().parse::<u64>().unwrap() > 1, "{lock:?}");
+    assert_eq!(kv(&["get", "lock/door"]).code, 1, "the lock must be released");
 
-    assert_eq!(kv(&["raise-version"]).0, 0);
+    kv(&["raise-version"]).assert_success();
 
     let old = group.leader();
-    let (code, text) = kv(&["transfer"]);
-    assert!(code == 0 && !text.contains(&format!("{old} leads\n")), "{text}");
-    let (code, text) = kv(&["status"]);
-    assert!(code == 0 && text.matches("Follower").count() == 2, "{text}");
+    let transfer = kv(&["transfer"]);
+    transfer.assert_success();
+    assert!(!transfer.text.contains(&format!("{old} leads\n")), "{transfer:?}");
+
+    let status = kv(&["status"]);
+    status.assert_success();
+    assert_eq!(status.text.matches("Follower").count(), 2, "{status:?}");
 }
 
 #[test]
 fn compare_succeeds_only_if_every_member_agrees() {
     let mut group = Group::start(&[]);
     let agrees = |group: &Group| {
-        let (code, text) = group.kv(&["compare"]);
+        let Exit { code, text } = group.kv(&["compare"]);
         assert_ne!(code, 1, "{text}");
         code == 0 && text.contains("all replicas agree") && text.lines().count() == 4
     };
-    assert_eq!(group.kv(&["put", "a", &"large".repeat(2_000)]).0, 0);
-    assert_eq!(group.kv(&["lock", "door", "--", "true"]).0, 0);
+    group.kv(&["put", "a", &"large".repeat(2_000)]).assert_success();
+    group.kv(&["lock", "door", "--", "true"]).assert_success();
     wait_for("a complete comparison", || agrees(&group));
 
     // A backup takes a snapshot, from which the leader then starts, unlike the other members.
     let leader = group.leader();
     let backup = group.dir.path().join("backup");
-    assert_eq!(group.kv(&["backup", backup.to_str().unwrap()]).0, 0);
+    group.kv(&["backup", backup.to_str().unwrap()]).assert_success();
     group.servers.kill(leader).unwrap();
-    let (code, text) = group.kv(&["compare"]);
-    assert!(code == 2 && text.contains(&format!("{leader}: not compared")), "{text}");
+    group.kv(&["compare"]).assert_reports(2, &format!("{leader}: not compared"));
 
     group.servers.start(leader, &group.initial_members(), &[]).unwrap();
     wait_for("a complete comparison", || agrees(&group));
@@ -130,53 +134,53 @@ fn a_node_joins_by_a_snapshot_and_another_leaves() {
     }
 
     let backup = group.dir.path().join("backup");
-    let (code, text) = group.kv(&["backup", backup.to_str().unwrap()]);
-    assert_eq!(code, 0, "{text}");
+    group.kv(&["backup", backup.to_str().unwrap()]).assert_success();
 
     // The others learn the newcomer's address when it connects.
     let newcomer = NodeId(4);
     let book: Book = group.servers.book.clone().into_iter().take(4).collect();
-    group.servers.start(newcomer, &book, &["--join"]).unwrap();
-    let (code, text) = group.kv(&["member", "add", "4"]);
-    assert_eq!(code, 0, "{text}");
-    let (code, text) = group.kv(&["member", "promote", "4"]);
-    assert_eq!(code, 0, "{text}");
+    join_and_promote(&mut group, newcomer, &book);
 
-    let log = fs::read_dir(group.servers.data(newcomer)).unwrap();
-    let names = log.map(|file| file.unwrap().file_name().into_string().unwrap());
-    assert!(names.into_iter().any(|name| name.starts_with("snapshot-")), "n4 has no snapshot");
+    let files = fs::read_dir(group.servers.data(newcomer)).unwrap();
+    let mut names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+    assert!(names.any(|name| name.starts_with("snapshot-")), "n4 has no snapshot");
 
-    let (code, text) = group.kv(&["transfer", "4"]);
-    assert_eq!((code, text.as_str()), (0, "n4 leads\n"));
-    let (code, text) = group.kv(&["member", "remove", "1"]);
-    assert_eq!(code, 0, "{text}");
+    assert_eq!(group.kv(&["transfer", "4"]), Exit::new(0, "n4 leads\n"));
+    group.kv(&["member", "remove", "1"]).assert_success();
     group.servers.kill(NodeId(1)).unwrap();
     group.servers.kill(NodeId(2)).unwrap();
-    assert_eq!(value(client.read(KvQuery::get("99")).wait().unwrap()).unwrap(), "1499");
+    assert_eq!(get(&client, "99").unwrap(), "1499");
 
-    // The backup bootstraps another cluster with the same data.
-    let mut other = Children::new(KV.into(), &group.dir.path().join("other"), 3).unwrap();
-    let book = other.book.clone();
-    for id in book.keys() {
-        let data = other.data(*id);
-        let arguments = ["restore", backup.to_str().unwrap(), "--data", data.to_str().unwrap()];
-        assert_eq!(result_of(&Command::new(KV).args(arguments).output().unwrap()).0, 0);
-        other.start(*id, &book, &["--new"]).unwrap();
-    }
-    let client = other.connect(TIMEOUT).unwrap().1;
-    assert_eq!(value(client.read(KvQuery::get("99")).wait().unwrap()).unwrap(), "1499");
-    let kept = |id| other.data(id).join("founding").exists();
-    wait_for("removing the backup", || !book.keys().any(|id| kept(*id)));
+    let restored = bootstrap_from_backup(&backup, &group.dir.path().join("other"));
+    assert_eq!(get(&client_of(&restored), "99").unwrap(), "1499");
+    let keeps_backup = |id: &NodeId| restored.data(*id).join("founding").exists();
+    wait_for("removing the backup", || !restored.book.keys().any(keeps_backup));
 
     // A removed node may return under its id, with an empty disk.
     fs::remove_dir_all(group.servers.data(NodeId(1))).unwrap();
-    let book = group.servers.book.clone().into_iter().take(4).collect();
     group.servers.start(NodeId(2), &book, &[]).unwrap();
-    group.servers.start(NodeId(1), &book, &["--join"]).unwrap();
+    join_and_promote(&mut group, NodeId(1), &book);
+}
+
+/// Starts the server `id` with an empty directory, and makes it a voter.
+fn join_and_promote(group: &mut Group, id: NodeId, book: &Book) {
+    group.servers.start(id, book, &["--join"]).unwrap();
     for change in ["add", "promote"] {
-        let (code, text) = group.kv(&["member", change, "1"]);
-        assert_eq!(code, 0, "{text}");
+        group.kv(&["member", change, &id.0.to_string()]).assert_success();
     }
+}
+
+/// Starts a new cluster of three in `dir`, with the data of `backup`.
+fn bootstrap_from_backup(backup: &Path, dir: &Path) -> Children {
+    let mut servers = Children::new(KV.into(), dir, 3).unwrap();
+    let book = servers.book.clone();
+    for id in book.keys() {
+        let data = servers.data(*id);
+        let arguments = ["restore", backup.to_str().unwrap(), "--data", data.to_str().unwrap()];
+        result_of(&Command::new(KV).args(arguments).output().unwrap()).assert_success();
+        servers.start(*id, &book, &["--new"]).unwrap();
+    }
+    servers
 }
 
 /// All servers lose their unsynced writes at the same time, with both stores.
@@ -187,10 +191,7 @@ fn acknowledged_writes_survive_a_power_loss() {
         let mut written = 0;
         for _ in 0..3 {
             let client = group.client();
-            assert_eq!(
-                value(client.read(KvQuery::get("x")).wait().unwrap()).unwrap_or("0".into()),
-                format!("{written}")
-            );
+            assert_eq!(get(&client, "x").unwrap_or("0".into()), format!("{written}"));
 
             for _ in 0..50 {
                 written += 1;
@@ -205,10 +206,7 @@ fn acknowledged_writes_survive_a_power_loss() {
         }
 
         let client = group.client();
-        assert_eq!(
-            value(client.read(KvQuery::get("x")).wait().unwrap()).unwrap(),
-            format!("{written}")
-        );
+        assert_eq!(get(&client, "x").unwrap(), format!("{written}"));
     }
 }
 
@@ -236,24 +234,24 @@ fn a_nearly_full_disk_rejects_writes_and_a_failed_disk_stops_its_server() {
     let mut group = Group::start(&["--faults", "lossy"]);
     let directory = |id: &NodeId| group.servers.data(*id);
     let directories: Vec<_> = group.initial_members().keys().map(directory).collect();
-    assert_eq!(group.kv(&["put", "a", "1"]).0, 0);
+    group.kv(&["put", "a", "1"]).assert_success();
 
     directories.iter().for_each(|directory| fs::write(directory.join("disk-low"), "").unwrap());
-    wait_for("a refusal", || {
-        let (code, text) = group.kv(&["put", "a", "2", "--timeout", "1"]);
+    wait_for("a rejection", || {
+        let Exit { code, text } = group.kv(&["put", "a", "2", "--timeout", "1"]);
         code == 2 && text.contains("out of disk space")
     });
     wait_for("three full disks", || {
-        group.kv(&["status"]).1.matches("takes no writes: its disk is nearly full").count() == 3
+        group.kv(&["status"]).text.matches("takes no writes: its disk is nearly full").count() == 3
     });
-    assert_eq!(group.kv(&["get", "a"]).0, 0);
+    group.kv(&["get", "a"]).assert_success();
 
     directories.iter().for_each(|directory| fs::remove_file(directory.join("disk-low")).unwrap());
-    wait_for("a write", || group.kv(&["put", "a", "3"]).0 == 0);
+    wait_for("a write", || group.kv(&["put", "a", "3"]).code == 0);
 
     let leader = group.leader();
     fs::write(group.servers.data(leader).join("disk-full"), "").unwrap();
-    assert_eq!(group.kv(&["put", "a", "4"]).0, 0, "the other servers must accept writes");
+    assert_eq!(group.kv(&["put", "a", "4"]).code, 0, "the other servers must accept writes");
     let (_, child) = group.servers.running.iter_mut().find(|(id, _)| *id == leader).unwrap();
     wait_for("the exit", || {
         child.try_wait().unwrap().is_some_and(|status| status.code() == Some(2))
@@ -270,9 +268,7 @@ fn invalid_starts_are_rejected_with_a_reason() {
         let start = ["serve", "--id", "1", "--peers", &peers, "--data", data.to_str().unwrap()];
         result_of(&Command::new(KV).args(start).args(flags).output().unwrap())
     };
-    let assert_rejected = |(code, text): (i32, String), why: &str| {
-        assert!(code == 2 && text.contains(why), "{code}: {text}");
-    };
+    let assert_rejected = |exit: Exit, reason: &str| exit.assert_reports(2, reason);
 
     let free = "127.0.0.1:0";
     let empty = dir.path().join("empty");
@@ -314,11 +310,10 @@ fn data_of_the_first_format_is_read() {
         }
 
         servers.start(id, &book, &[]).unwrap();
-        let client = servers.connect(TIMEOUT).unwrap().1;
-        let get = |key: &str| value(client.read(KvQuery::get(key.to_owned())).wait().unwrap());
-        assert_eq!(get("old1").as_deref(), Some("value 1"));
-        assert_eq!(get("old3"), None);
-        assert_eq!(get("new").as_deref(), Some("behind the snapshot"));
+        let client = client_of(&servers);
+        assert_eq!(get(&client, "old1").as_deref(), Some("value 1"));
+        assert_eq!(get(&client, "old3"), None);
+        assert_eq!(get(&client, "new").as_deref(), Some("behind the snapshot"));
     }
 }
 

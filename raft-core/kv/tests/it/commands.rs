@@ -14,7 +14,7 @@ use raft_kv::children::Children;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::{KV, TIMEOUT, result_of, wait_for};
+use crate::{Exit, KV, TIMEOUT, result_of, wait_for};
 
 /// Running servers, a port for one more, and a working directory for commands.
 struct Group {
@@ -45,8 +45,7 @@ impl Group {
         command
     }
 
-    /// Runs a command. Returns its exit code and what it printed.
-    fn kv(&self, arguments: &[&str]) -> (i32, String) {
+    fn kv(&self, arguments: &[&str]) -> Exit {
         result_of(&self.command(arguments).output().unwrap())
     }
 
@@ -68,8 +67,8 @@ impl Group {
 }
 
 #[track_caller]
-fn check(result: (i32, String), expected: i32, words: &[&str]) {
-    let (code, text) = result;
+fn check(result: Exit, expected: i32, words: &[&str]) {
+    let Exit { code, text } = result;
     assert!(code == expected && words.iter().all(|word| text.contains(word)), "{code}: {text}");
 }
 
@@ -82,9 +81,9 @@ fn a_command_whose_lock_may_be_lost_is_ended() {
 
     group.signal(Signal::STOP);
     let stopped = Instant::now();
-    let (code, text) = result_of(&lock.wait_with_output().unwrap());
+    let exit = result_of(&lock.wait_with_output().unwrap());
     assert!(stopped.elapsed() < Duration::from_secs(15), "{:?}", stopped.elapsed());
-    check((code, text), 2, &["somebody else may get the lock"]);
+    check(exit, 2, &["somebody else may get the lock"]);
 
     let beat = group.read("beat");
     group.signal(Signal::CONT);
@@ -101,19 +100,19 @@ fn a_signal_is_forwarded_and_the_lock_is_held_until_the_command_ends() {
 
     kill_process(Pid::from_child(&lock), Signal::TERM).unwrap();
     wait_for("the signal", || group.read("tidying").is_some());
-    let held = group.kv(&["get", "lock/door"]).0;
-    assert!(held == 0 || group.read("tidy").is_some(), "the lock was released too early");
+    let is_held = group.kv(&["get", "lock/door"]).code == 0;
+    assert!(is_held || group.read("tidy").is_some(), "the lock was released too early");
 
     assert_eq!(lock.wait_with_output().unwrap().status.code(), Some(5));
     assert!(group.read("tidy").is_some(), "kv exited before its command");
-    assert_eq!(group.kv(&["get", "lock/door"]).0, 1);
+    assert_eq!(group.kv(&["get", "lock/door"]).code, 1);
 }
 
 #[test]
 fn a_command_that_does_not_start_keeps_no_lock() {
     let group = Group::start(1);
     check(group.kv(&["lock", "door", "--", "nosuch"]), 2, &["nosuch: No such file"]);
-    assert_eq!(group.kv(&["get", "lock/door"]).0, 1);
+    assert_eq!(group.kv(&["get", "lock/door"]).code, 1);
 }
 
 #[test]
@@ -168,20 +167,17 @@ fn member_commands_report_their_results() {
     let book = group.servers.book.clone();
     group.servers.start(newcomer, &book, &["--join"]).unwrap();
     wait_for("the newcomer", || {
-        group
-            .kv(&["status"])
-            .1
-            .split_once("no members:\n")
-            .is_some_and(|parts| parts.1.contains("n4 "))
+        let status = group.kv(&["status"]).text;
+        status.split_once("no members:\n").is_some_and(|(_, others)| others.contains("n4 "))
     });
     check(group.kv(&["member", "add", "4"]), 0, &["n4 listens"]);
     check(group.kv(&["member", "promote", "4", "--timeout", "30"]), 0, &["n4 votes"]);
-    let (_, status) = group.kv(&["status"]);
+    let status = group.kv(&["status"]).text;
     assert!(!status.contains("no members"), "{status}");
 
     check(group.kv(&["member", "remove", "4"]), 0, &["n4 is out"]);
     group.servers.kill(newcomer).unwrap();
-    let (_, status) = group.kv(&["status"]);
+    let status = group.kv(&["status"]).text;
     assert_eq!(status.lines().take_while(|line| line.starts_with("127.")).count(), 3, "{status}");
 }
 
@@ -206,7 +202,7 @@ fn a_timeout_names_its_likely_causes() {
 }
 
 #[test]
-fn a_client_without_a_certificate_is_told_to_pass_one() {
+fn a_client_without_a_certificate_is_advised_to_pass_one() {
     let dir = tempfile::tempdir().unwrap();
     let certs = dir.path().join("certs");
     let created = result_of(&Command::new(KV).arg("certs").arg(&certs).arg("1").output().unwrap());
@@ -222,7 +218,7 @@ fn a_client_without_a_certificate_is_told_to_pass_one() {
         result_of(&Command::new(KV).args(arguments).args(flags).output().unwrap())
     };
     let client = certs.join("client.pem");
-    wait_for("the server", || get(&["--certs", client.to_str().unwrap()]).0 == 1);
+    wait_for("the server", || get(&["--certs", client.to_str().unwrap()]).code == 1);
     check(get(&[]), 2, &["yours with --certs"]);
 }
 
@@ -288,12 +284,12 @@ fn a_waiter_catches_the_signals_that_would_leave_it_in_the_queue() {
     // A waiter can close its session only if it catches the signal. The tests may run under nohup.
     wait_for("the handler", || {
         let status = fs::read_to_string(format!("/proc/{}/status", waiter.id())).unwrap();
-        let masks = ["SigCgt:", "SigIgn:"].map(|name| {
+        let [caught, ignored] = ["SigCgt:", "SigIgn:"].map(|name| {
             let mask = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
             u128::from_str_radix(mask.trim(), 16).unwrap()
         });
-        let hangup_and_terminate = 1 | 1 << 14;
-        (masks[0] | masks[1]) & hangup_and_terminate == hangup_and_terminate
+        let bit = |signal: Signal| 1_u128 << (signal.as_raw() - 1);
+        [Signal::HUP, Signal::TERM].iter().all(|signal| ((caught | ignored) & bit(*signal)) != 0)
     });
 
     kill_process(Pid::from_child(&waiter), Signal::TERM).unwrap();
@@ -318,7 +314,7 @@ fn a_holder_and_a_watcher_follow_a_leader_that_joined_by_address() {
     let serve = ["serve", "--id", "2", "--data", "n2", "--listen", "127.0.0.1:0", "--join", seed];
     let newcomer = group.command(&serve).args(["--parent", &parent]).stderr(Stdio::null()).spawn();
     group.servers.running.push((NodeId(2), newcomer.unwrap()));
-    wait_for("the new leader", || group.kv(&["transfer", "2"]).0 == 0);
+    wait_for("the new leader", || group.kv(&["transfer", "2"]).code == 0);
     check(group.kv(&["member", "remove", "1"]), 0, &["n1 is out"]);
 
     check(group.kv(&["put", "a", "b"]), 0, &[]);

@@ -21,7 +21,7 @@ use raft_kv::{
     tls::{self, Identity},
 };
 
-use crate::{KV, TIMEOUT, kv, result_of, wait_for};
+use crate::{KV, TIMEOUT, result_of, run_kv, wait_for};
 
 const NODE: NodeId = NodeId(1);
 
@@ -69,7 +69,8 @@ fn clients_that_do_not_read_their_responses_take_bounded_memory() {
     wait_for("closing them", || metric(&address, "slow_connections") >= 10);
     client.write(KvCommand::put("a", "b")).wait().unwrap();
 
-    let status = fs::read_to_string(format!("/proc/{}/status", servers.running[0].1.id())).unwrap();
+    let (_, server) = &servers.running[0];
+    let status = fs::read_to_string(format!("/proc/{}/status", server.id())).unwrap();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     let kilobytes: u64 = peak.trim().trim_end_matches(" kB").parse().unwrap();
     assert!(kilobytes < 250 << 10, "{kilobytes} kB");
@@ -83,13 +84,15 @@ fn the_own_entry_in_peers_may_leave_the_port_open() {
 
     let address = || {
         let log = fs::read_to_string(servers.log(NODE)).unwrap();
-        Some(log.split_once("listens at ")?.1.split_once([' ', '\n'])?.0.to_owned())
+        let (_, rest) = log.split_once("listens at ")?;
+        let (address, _) = rest.split_once([' ', '\n'])?;
+        Some(address.to_owned())
     };
     wait_for("the listener", || address().is_some());
     let address = address().unwrap();
 
-    assert_eq!(kv(&address, &["put", "a", "b"]).0, 0);
-    assert!(kv(&address, &["status"]).1.starts_with(&address));
+    run_kv(&address, &["put", "a", "b"]).assert_success();
+    assert!(run_kv(&address, &["status"]).text.starts_with(&address));
 }
 
 #[test]
@@ -103,7 +106,7 @@ fn the_advertised_address_may_differ_from_the_one_to_listen_at() {
         .start(NODE, &peers, &["--new", "--listen", &listen, "--advertise", &advertise])
         .unwrap();
     servers.connect(TIMEOUT).unwrap();
-    assert!(kv(&listen, &["status"]).1.starts_with(&advertise));
+    assert!(run_kv(&listen, &["status"]).text.starts_with(&advertise));
 }
 
 #[test]
@@ -120,24 +123,23 @@ fn only_certificates_of_the_cluster_are_accepted() {
     let (_servers, address) =
         single(dir.path(), &["--certs", &path(&ours, "n1.pem")], Some(client));
 
-    let put = |certs: &str| kv(&address, &["put", "a", "b", "--certs", certs]).0;
+    let put = |certs: &str| run_kv(&address, &["put", "a", "b", "--certs", certs]).code;
     assert_eq!(put(&path(&ours, "client.pem")), 0);
     assert_eq!(put(&path(&theirs, "client.pem")), 2);
     assert_eq!(put(&path(&theirs, "n1.pem")), 2);
 
     let run = |name: &str, flags: &[&str]| {
-        kv(&address, &[flags, &["--certs", &path(&ours, name)]].concat())
+        run_kv(&address, &[flags, &["--certs", &path(&ours, name)]].concat())
     };
-    assert_eq!(run("admin.pem", &["quota", "1MB"]).0, 0);
-    let (code, text) = run("client.pem", &["quota", "2MB"]);
-    assert!(code == 2 && text.contains("may not administer"), "{text}");
-    assert!(run("client.pem", &["quota"]).1.contains("quota of 1000000 bytes"));
-    assert!(run("admin.pem", &["member", "remove", "1"]).1.contains("n1 is the only member"));
+    run("admin.pem", &["quota", "1MB"]).assert_success();
+    run("client.pem", &["quota", "2MB"]).assert_reports(2, "may not administer");
+    assert!(run("client.pem", &["quota"]).text.contains("quota of 1000000 bytes"));
+    assert!(run("admin.pem", &["member", "remove", "1"]).text.contains("n1 is the only member"));
 
     let serve = ["serve", "--id", "1", "--peers", "1=127.0.0.1:0", "--new", "--data"];
     let flags = [path(dir.path(), "wrong"), "--certs".into(), path(&ours, "n2.pem")];
-    let (code, text) = result_of(&Command::new(KV).args(serve).args(flags).output().unwrap());
-    assert!(code == 2 && text.contains("certificate is not that of n1"), "{text}");
+    let exit = result_of(&Command::new(KV).args(serve).args(flags).output().unwrap());
+    exit.assert_reports(2, "certificate is not that of n1");
 }
 
 #[test]
@@ -187,13 +189,14 @@ fn the_http_port_rejects_the_certificate_of_a_removed_node() {
         curl.arg(format!("https://{http}{target}"));
         curl
     };
-    let list = |identity| result_of(&curl(identity, "/v1/keys").output().unwrap()).1;
+    let list = |identity| result_of(&curl(identity, "/v1/keys").output().unwrap()).text;
 
     wait_for("the HTTP port", || list("n2.pem").contains("items"));
     let mut watcher = curl("n2.pem", "/v1/watch").stdout(Stdio::piped()).spawn().unwrap();
     watcher.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
 
-    assert_eq!(kv(&address, &["member", "remove", "2", "--certs", &path("admin.pem")]).0, 1);
+    let removal = run_kv(&address, &["member", "remove", "2", "--certs", &path("admin.pem")]);
+    assert_eq!(removal.code, 1, "n2 has a certificate, but has never been a member");
     wait_for("the end of the watch", || watcher.try_wait().unwrap().is_some());
     assert!(list("n2.pem").contains("has been removed"));
     assert!(list("client.pem").contains("items"));

@@ -4,12 +4,11 @@ use std::{fs, path::Path, time::Duration};
 
 use raft_core::{
     NodeId,
-    rsm::machines::{Kv, KvCommand, KvQuery},
+    rsm::machines::{KvCommand, KvQuery},
 };
 use raft_kv::children::Children;
-use raft_runtime::Handle;
 
-use crate::{KV, TIMEOUT, wait_for};
+use crate::{Exit, KV, client_of, run_kv, wait_for};
 
 const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -24,13 +23,18 @@ fn start(servers: &mut Children, id: NodeId, flags: &[&str]) {
     servers.start(id, &book, flags).unwrap();
 }
 
-fn client(servers: &Children) -> Handle<Kv> {
-    servers.connect(TIMEOUT).unwrap().1
+fn put(servers: &Children, value: &'static str) {
+    client_of(servers).write(KvCommand::put("a", value)).wait().unwrap();
 }
 
-fn kv(servers: &Children, arguments: &[&str]) -> (i32, String) {
+/// Returns the `Debug` text of the item that [`put`] writes.
+fn read(servers: &Children) -> String {
+    format!("{:?}", client_of(servers).read(KvQuery::get("a")).wait().unwrap())
+}
+
+fn kv(servers: &Children, arguments: &[&str]) -> Exit {
     let book: Vec<String> = servers.book.values().cloned().collect();
-    crate::kv(&book.join(","), arguments)
+    run_kv(&book.join(","), arguments)
 }
 
 /// Waits until the server's log contains `text`.
@@ -46,9 +50,9 @@ fn a_member_that_lost_its_disk_does_not_vote_until_it_is_added_again() {
     let [n1, n2, n3] = IDS;
     let dir = tempfile::tempdir().unwrap();
     let mut servers = start_cluster(dir.path());
-    client(&servers).write(KvCommand::put("a", "before")).wait().unwrap();
+    put(&servers, "before");
     servers.kill(n3).unwrap();
-    client(&servers).write(KvCommand::put("a", "acknowledged")).wait().unwrap();
+    put(&servers, "acknowledged");
 
     servers.kill(n2).unwrap();
     fs::remove_dir_all(servers.data(n2)).unwrap();
@@ -64,17 +68,16 @@ fn a_member_that_lost_its_disk_does_not_vote_until_it_is_added_again() {
     );
 
     start(&mut servers, n1, &["--new"]);
-    let answer = format!("{:?}", client(&servers).read(KvQuery::get("a")).wait().unwrap());
+    let answer = read(&servers);
     assert!(answer.contains("acknowledged"), "{answer}");
 
-    for arguments in [["member", "remove", "2"], ["member", "add", "2"], ["member", "promote", "2"]]
-    {
-        let (code, text) = kv(&servers, &arguments);
-        assert_eq!(code, 0, "{arguments:?}: {text}");
+    for change in ["remove", "add", "promote"] {
+        let Exit { code, text } = kv(&servers, &["member", change, "2"]);
+        assert_eq!(code, 0, "{change}: {text}");
     }
 
     servers.kill(n1).unwrap();
-    let answer = format!("{:?}", client(&servers).read(KvQuery::get("a")).wait().unwrap());
+    let answer = read(&servers);
     assert!(answer.contains("acknowledged"), "n2 must have caught up: {answer}");
 }
 
@@ -90,7 +93,7 @@ fn a_bootstrap_waits_for_all_initial_members_and_names_the_missing_one() {
     servers.kill(n3).unwrap();
     start(&mut servers, n3, &["--new"]);
     start(&mut servers, n2, &["--new"]);
-    client(&servers).write(KvCommand::put("a", "b")).wait().unwrap();
+    put(&servers, "b");
 }
 
 #[test]
@@ -102,12 +105,12 @@ fn files_of_an_interrupted_start_are_cleaned_up() {
     fs::write(data.join("FORMAT.new"), "raft-").unwrap();
 
     start(&mut servers, NodeId(1), &["--new"]);
-    client(&servers).write(KvCommand::put("a", "b")).wait().unwrap();
+    put(&servers, "b");
     servers.kill(NodeId(1)).unwrap();
 
     // An unfinished snapshot is deleted too.
     fs::write(data.join("snapshot-7"), "half").unwrap();
     start(&mut servers, NodeId(1), &[]);
-    client(&servers).write(KvCommand::put("a", "c")).wait().unwrap();
+    put(&servers, "c");
     assert!(!data.join("snapshot-7").exists());
 }

@@ -10,10 +10,18 @@ use raft_kv::children::{Children, free_addresses};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{KV, TIMEOUT, wait_for};
+use crate::{KV, TIMEOUT, client_of, leader_of, run_kv, wait_for};
+
+#[derive(Debug, PartialEq)]
+struct Response {
+    status: u16,
+    /// The parsed JSON, or a string if the body is other text.
+    body: Value,
+}
 
 struct Cluster {
     servers: Children,
+    /// The HTTP address of each server. Methods select a server by its position `at` in this list.
     http: Vec<String>,
     _dir: TempDir,
 }
@@ -45,15 +53,16 @@ impl Cluster {
         BufReader::new(socket)
     }
 
-    fn call(&self, at: usize, request: &str, headers: &str, body: &[u8]) -> (u16, Value) {
+    fn call(&self, at: usize, request: &str, headers: &str, body: &[u8]) -> Response {
         let mut response = String::new();
         self.send(at, request, headers, body).read_to_string(&mut response).unwrap();
-        let body = response.split_once("\r\n\r\n").unwrap().1;
-        (response[9..12].parse().unwrap(), serde_json::from_str(body).unwrap_or(body.into()))
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
+        Response { status, body: serde_json::from_str(body).unwrap_or(body.into()) }
     }
 
     fn ok(&self, at: usize, request: &str, body: &[u8]) -> Value {
-        let (status, body) = self.call(at, request, "", body);
+        let Response { status, body } = self.call(at, request, "", body);
         assert_eq!(status, 200, "{request}: {body}");
         body
     }
@@ -75,7 +84,10 @@ fn mistakes_get_an_error_with_a_code_and_change_nothing() {
     let long_key = format!("PUT /v1/keys/{}", "k".repeat(4_097));
     let value = vec![0; 512_001];
     let many = json!({ "then": vec![json!({ "op": "delete", "key": "a" }); 1_001] }).to_string();
-    assert_eq!(cluster.call(0, "PUT /v1/keys/big", "Idempotency-Key: 1\r\n", &value[1..]).0, 200);
+    assert_eq!(
+        cluster.call(0, "PUT /v1/keys/big", "Idempotency-Key: 1\r\n", &value[1..]).status,
+        200
+    );
 
     let cases: [(&str, &str, &[u8], u16, &str); 20] = [
         ("GET /v1/keys/a", "", b"", 404, "not_found"),
@@ -106,8 +118,9 @@ fn mistakes_get_an_error_with_a_code_and_change_nothing() {
         ("GET /v1/watch", "Last-Event-ID: x\r\n", b"", 400, "bad_request"),
     ];
     for (request, headers, body, status, code) in cases {
-        let (found, body) = cluster.call(0, request, headers, body);
-        assert_eq!((found, body["error"].as_str()), (status, Some(code)), "{request:.40}: {body}");
+        let Response { status: found, body } = cluster.call(0, request, headers, body);
+        assert_eq!(found, status, "{request:.40}: {body}");
+        assert_eq!(body["error"].as_str(), Some(code), "{request:.40}: {body}");
     }
 
     assert_eq!(cluster.ok(0, "DELETE /v1/keys/big", b"")["deleted"], true);
@@ -135,7 +148,7 @@ fn pages_of_large_values_cover_the_prefix() {
 #[test]
 fn a_watch_resumes_inside_a_transaction_after_its_leader_is_killed() {
     let cluster = &mut Cluster::start(3, &[]);
-    let leader = cluster.servers.connect(TIMEOUT).unwrap().0;
+    let leader = leader_of(&cluster.servers);
     let first = leader.0 as usize - 1;
     let other = leader.0 as usize % 3;
     let mut at_leader = cluster.watch(first, "prefix=a", "");
@@ -147,7 +160,7 @@ fn a_watch_resumes_inside_a_transaction_after_its_leader_is_killed() {
 
     cluster.servers.kill(leader).unwrap();
     wait_for("a write", || {
-        cluster.call(other, "PUT /v1/keys/a2?ttl=1", "Idempotency-Key: 1\r\n", b"").0 == 200
+        cluster.call(other, "PUT /v1/keys/a2?ttl=1", "Idempotency-Key: 1\r\n", b"").status == 200
     });
     cluster.start_server(first, &[]);
 
@@ -162,7 +175,7 @@ fn a_watch_resumes_inside_a_transaction_after_its_leader_is_killed() {
 }
 
 #[test]
-fn a_watcher_that_does_not_read_is_told_that_it_is_behind() {
+fn a_watcher_that_does_not_read_gets_the_error_too_far_behind() {
     let cluster = Cluster::start(1, &[]);
     let stalled = cluster.watch(0, "key=a", "");
     let mut idle = cluster.watch(0, "key=b", "");
@@ -182,7 +195,7 @@ fn a_watcher_that_does_not_read_is_told_that_it_is_behind() {
 #[test]
 fn watchers_and_connections_are_limited_and_the_probes_go_on() {
     let cluster = Cluster::start(1, &["--http-connections", "8"]);
-    let code = |request| cluster.call(0, request, "", b"").1["error"].clone();
+    let code = |request| cluster.call(0, request, "", b"").body["error"].clone();
     let watchers = [(); 6].map(|()| cluster.watch(0, "", ""));
     wait_for("the limit on watchers", || code("GET /v1/watch") == "too_many_watchers");
 
@@ -213,7 +226,11 @@ fn ambiguous_requests_are_rejected_and_usual_spellings_are_accepted() {
         ("DELETE /v1/keys/a", "", "version_is=3"),
     ];
     for (request, headers, body) in ambiguous {
-        assert_eq!(cluster.call(0, request, headers, body.as_bytes()).0, 400, "{headers}{body}");
+        assert_eq!(
+            cluster.call(0, request, headers, body.as_bytes()).status,
+            400,
+            "{headers}{body}"
+        );
     }
 
     for (chunks, status) in [("3\r\na=1\r\n", "400"), ("", "200")] {
@@ -236,18 +253,18 @@ fn a_repeated_request_gets_its_first_result_from_a_server_that_cannot_write() {
     let mut cluster = Cluster::start(2, &["--faults", "lossy", "--timeout", "3s"]);
     let repeat =
         |cluster: &Cluster| cluster.call(0, "PUT /v1/keys/a", "Idempotency-Key: 1\r\n", b"x");
-    wait_for("the first write", || repeat(&cluster).0 == 200);
+    wait_for("the first write", || repeat(&cluster).status == 200);
     let first = repeat(&cluster);
 
     for id in [NodeId(1), NodeId(2)] {
         std::fs::write(cluster.servers.data(id).join("disk-low"), "").unwrap();
     }
-    wait_for("full disks", || cluster.call(0, "PUT /v1/keys/b", "", b"x").0 == 507);
+    wait_for("full disks", || cluster.call(0, "PUT /v1/keys/b", "", b"x").status == 507);
     assert_eq!(repeat(&cluster), first);
-    wait_for("readiness", || cluster.call(0, "GET /readyz", "", b"").0 == 200);
+    wait_for("readiness", || cluster.call(0, "GET /readyz", "", b"").status == 200);
 
     cluster.servers.kill(NodeId(2)).unwrap();
-    wait_for("the outage", || cluster.call(0, "GET /readyz", "", b"").0 == 503);
+    wait_for("the outage", || cluster.call(0, "GET /readyz", "", b"").status == 503);
     assert_eq!(repeat(&cluster), first);
 }
 
@@ -260,7 +277,7 @@ fn a_watch_ends_on_a_removed_server_and_resumes_only_in_its_own_cluster() {
         assert_ne!(stream.read_line(&mut text).unwrap(), 0, "{text}");
     }
 
-    cluster.servers.connect(TIMEOUT).unwrap().1.admin().remove(2).wait().unwrap();
+    client_of(&cluster.servers).admin().remove(2).wait().unwrap();
     stream.take(1_000).read_to_string(&mut text).unwrap();
     assert!(text.contains("charset=utf-8") && text.contains("event: error"), "{text}");
 
@@ -276,5 +293,5 @@ fn a_watch_ends_on_a_removed_server_and_resumes_only_in_its_own_cluster() {
     }
     assert!(resume(&other).unwrap().unwrap().contains("410"));
     let watch = ["watch", "a", "--count", "1", "--after", id];
-    assert_eq!(crate::kv(&other.servers.addresses()[0], &watch).0, 2);
+    assert_eq!(run_kv(&other.servers.addresses()[0], &watch).code, 2);
 }

@@ -13,7 +13,7 @@ use raft_kv::children::Children;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::{KV, TIMEOUT, result_of, wait_for};
+use crate::{Exit, KV, TIMEOUT, result_of, wait_for};
 
 struct Server {
     servers: Children,
@@ -37,7 +37,7 @@ impl Server {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     }
 
-    fn kv(&self, line: impl AsRef<[u8]>) -> (i32, String) {
+    fn kv(&self, line: impl AsRef<[u8]>) -> Exit {
         result_of(&self.spawn(line).wait_with_output().unwrap())
     }
 }
@@ -56,10 +56,10 @@ fn any_bytes_pass_through_unchanged() {
     assert_eq!(printed(b"list k"), [&b"k\xfe\t"[..], value, b"\n"].concat());
     assert_eq!(printed(b"watch k\xfe --count 1"), [&b"1: "[..], value, b"\n"].concat());
     assert_eq!(printed(b"lock \xfd -- echo \xfc"), b"\xfc\n");
-    assert!(server.kv("list --json").1.starts_with(r#"{"key_base64":"a/4=","value_base64":"#));
+    assert!(server.kv("list --json").text.starts_with(r#"{"key_base64":"a/4=","value_base64":"#));
 
-    assert_eq!(server.kv("put empty").0, 2);
-    assert_eq!(server.kv("put empty --file -").0, 0);
+    assert_eq!(server.kv("put empty").code, 2);
+    server.kv("put empty --file -").assert_success();
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_paused_watcher_prints_every_change_after_a_restart_of_the_server() {
     assert_eq!(lines.next().unwrap(), "it is not there");
 
     kill_process(Pid::from_child(&watcher), Signal::STOP).unwrap();
-    let codes = ["put a 1", "delete a", "put a 2", "backup file"].map(|line| server.kv(line).0);
+    let codes = ["put a 1", "delete a", "put a 2", "backup file"].map(|line| server.kv(line).code);
     server.servers.kill(NodeId(1)).unwrap();
     kill_process(Pid::from_child(&watcher), Signal::CONT).unwrap();
     server.servers.start(NodeId(1), &server.servers.book.clone(), &[]).unwrap();
@@ -84,11 +84,10 @@ fn a_paused_watcher_prints_every_change_after_a_restart_of_the_server() {
 fn a_holder_ends_when_its_key_is_deleted() {
     let server = Server::start();
     let holder = server.spawn("lock door -- sleep 60");
-    wait_for("the lock", || server.kv("get lock/door").0 == 0);
+    wait_for("the lock", || server.kv("get lock/door").code == 0);
 
-    assert_eq!(server.kv("delete lock/door").0, 0);
-    let (code, text) = result_of(&holder.wait_with_output().unwrap());
-    assert!(code == 2 && text.contains("deleted"), "{code}: {text}");
+    server.kv("delete lock/door").assert_success();
+    result_of(&holder.wait_with_output().unwrap()).assert_reports(2, "deleted");
 }
 
 #[test]
@@ -103,9 +102,9 @@ fn settings_come_from_flags_then_the_environment_then_the_file() {
     };
 
     let other = format!("\u{feff}servers = [\"{address}\"]\r\ncluster = \"other\"\r\nid = 1\r\n");
-    assert_eq!(run(&other, None, &["get", "a"]).0, 2);
-    assert_eq!(run(&other, Some("kv"), &["get", "a"]).0, 1);
-    assert_eq!(run(&other, Some("third"), &["get", "a", "--cluster", "kv"]).0, 1);
+    assert_eq!(run(&other, None, &["get", "a"]).code, 2);
+    assert_eq!(run(&other, Some("kv"), &["get", "a"]).code, 1);
+    assert_eq!(run(&other, Some("third"), &["get", "a", "--cluster", "kv"]).code, 1);
 
     for (settings, words) in [
         ("lisen = 'x'", "kv.toml: `lisen` is not a setting"),
@@ -114,7 +113,6 @@ fn settings_come_from_flags_then_the_environment_then_the_file() {
         ("new = 'yes'", "must be true or false"),
         (&format!("id = 2\npeers = {{ 2 = '{address}' }}"), &format!("cannot listen at {address}")),
     ] {
-        let (code, text) = run(settings, None, &["serve"]);
-        assert!(code == 2 && text.contains(words), "{code}: {text}");
+        run(settings, None, &["serve"]).assert_reports(2, words);
     }
 }

@@ -26,6 +26,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use raft_core::{NodeId, rsm::machines::Kv};
+use raft_kv::children::Children;
+use raft_runtime::Handle;
+
 const KV: &str = env!("CARGO_BIN_EXE_kv");
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -39,13 +43,59 @@ fn wait_for(event: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Runs a command against these servers. Returns its exit code and what it printed.
-fn kv(servers: &str, arguments: &[&str]) -> (i32, String) {
+/// The result of a process that has ended.
+#[derive(Debug, PartialEq, Eq)]
+struct Exit {
+    /// The exit code, or -1 if a signal has killed the process.
+    code: i32,
+    /// The standard output, followed by the standard error.
+    text: String,
+}
+
+impl Exit {
+    fn new(code: i32, text: impl Into<String>) -> Self {
+        Self { code, text: text.into() }
+    }
+
+    #[track_caller]
+    fn assert_success(&self) {
+        assert_eq!(self.code, 0, "{}", self.text);
+    }
+
+    /// Checks that the process has exited with `code`, and that its output contains `part`.
+    #[track_caller]
+    fn assert_reports(&self, code: i32, part: &str) {
+        assert_eq!(self.code, code, "{}", self.text);
+        assert!(self.text.contains(part), "{part:?} is not in: {}", self.text);
+    }
+}
+
+fn result_of(output: &Output) -> Exit {
+    let text = [&output.stdout[..], &output.stderr[..]].concat();
+    Exit::new(output.status.code().unwrap_or(-1), String::from_utf8(text).unwrap())
+}
+
+/// Runs a command of `kv` against these servers.
+fn run_kv(servers: &str, arguments: &[&str]) -> Exit {
     result_of(&Command::new(KV).args(arguments).env("KV_SERVERS", servers).output().unwrap())
 }
 
-/// Returns the exit code and all output of a process.
-fn result_of(output: &Output) -> (i32, String) {
-    let text = [&output.stdout[..], &output.stderr[..]].concat();
-    (output.status.code().unwrap_or(-1), String::from_utf8(text).unwrap())
+/// Returns the result of [`run_kv`] in the form that the tests in `legacy` use.
+fn kv(servers: &str, arguments: &[&str]) -> (i32, String) {
+    let Exit { code, text } = run_kv(servers, arguments);
+    (code, text)
+}
+
+/// Waits for a leader, and returns a client.
+#[track_caller]
+fn client_of(servers: &Children) -> Handle<Kv> {
+    let (_, client) = servers.connect(TIMEOUT).unwrap();
+    client
+}
+
+/// Waits for a leader, and returns its id.
+#[track_caller]
+fn leader_of(servers: &Children) -> NodeId {
+    let (leader, _) = servers.connect(TIMEOUT).unwrap();
+    leader
 }

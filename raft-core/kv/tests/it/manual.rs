@@ -63,6 +63,6 @@ fn the_commands_of_the_manual_print_what_it_shows() {
         without_revisions(&printed),
         without_revisions(&expected),
         "{}",
-        result_of(&output).1
+        result_of(&output).text
     );
 }

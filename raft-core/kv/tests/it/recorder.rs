@@ -17,7 +17,7 @@ use raft_sim::{
 };
 use rustix::process::Signal;
 
-use crate::{KV, TIMEOUT};
+use crate::{KV, TIMEOUT, client_of};
 
 /// Runs three recording servers, kills them twice, and imports their recordings. While the servers
 /// are down, `tamper` is called with the number of the round and with each data directory.
@@ -32,7 +32,7 @@ fn recorded(tamper: impl Fn(u32, &Path)) -> Imported {
     }
 
     for round in 0..2 {
-        let client = servers.connect(TIMEOUT).unwrap().1;
+        let client = client_of(&servers);
         for number in 0..100 {
             client.write(KvCommand::put("x", format!("{round} {number}"))).wait().unwrap();
         }
@@ -47,7 +47,7 @@ fn recorded(tamper: impl Fn(u32, &Path)) -> Imported {
         }
     }
 
-    let client = servers.connect(TIMEOUT).unwrap().1;
+    let client = client_of(&servers);
     for number in 0..20 {
         client.write(KvCommand::put("y", format!("{number}"))).wait().unwrap();
     }
@@ -78,7 +78,8 @@ fn a_group_that_is_killed_replays_to_the_same_digests_and_keeps_every_rule() {
     let imported = recorded(|_, _| {});
     assert_eq!(imported.outcome.verdict, Verdict::Clean);
     for node in &imported.nodes {
-        assert_eq!((node.starts, &node.astray), (3, &None), "{node}");
+        assert_eq!(node.starts, 3, "{node}");
+        assert_eq!(node.astray, None, "{node}");
         assert!(node.digests > 0 && node.steps > 200, "{node}");
     }
 
@@ -127,7 +128,7 @@ fn a_commit_is_not_blamed_for_copies_that_a_kill_has_kept_out_of_the_recordings(
         servers.start(*id, &book, &["--record", recordings.to_str().unwrap(), "--new"]).unwrap();
     }
 
-    let client = servers.connect(TIMEOUT).unwrap().1;
+    let client = client_of(&servers);
     let write_and_copy = || -> BTreeMap<PathBuf, Vec<u8>> {
         client.write(KvCommand::put("x", "1")).wait().unwrap();
         await_recorders(&recordings);
@@ -160,7 +161,7 @@ fn any_part_replays_alone() {
     let record = ["--record", recordings.to_str().unwrap(), "--record-limit", "8", "--new"];
     servers.start(id, &book, &record).unwrap();
 
-    let client = servers.connect(TIMEOUT).unwrap().1;
+    let client = client_of(&servers);
     let files = || fs::read_dir(&recordings).unwrap().count();
     for number in 0..2_000 {
         client.write(KvCommand::put("x", vec![b'x'; 20_000 + number])).wait().unwrap();
@@ -169,7 +170,8 @@ fn any_part_replays_alone() {
         }
     }
     servers.signal(id, Signal::TERM).unwrap();
-    servers.running[0].1.wait().unwrap();
+    let (_, server) = &mut servers.running[0];
+    server.wait().unwrap();
 
     let parts: Vec<PathBuf> =
         fs::read_dir(&recordings).unwrap().map(|file| file.unwrap().path()).collect();
@@ -182,5 +184,6 @@ fn any_part_replays_alone() {
         assert_eq!(alone.nodes[0].astray, None, "{}", alone.nodes[0]);
     }
     let all = import(&[recordings], &[], OracleLevel::Safety).unwrap();
-    assert_eq!((&all.outcome.verdict, &all.nodes[0].astray), (&Verdict::Clean, &None));
+    assert_eq!(all.outcome.verdict, Verdict::Clean);
+    assert_eq!(all.nodes[0].astray, None);
 }

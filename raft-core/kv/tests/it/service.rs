@@ -9,7 +9,7 @@ use std::{
 use raft_kv::children::free_addresses;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{KV, TIMEOUT, kv, wait_for};
+use crate::{KV, TIMEOUT, run_kv, wait_for};
 
 /// Returns the body of a page if its status is 200.
 pub(crate) fn get(address: &str, path: &str) -> Option<String> {
@@ -55,6 +55,6 @@ fn a_server_follows_the_conventions_of_a_service() {
 
     kill_process(Pid::from_child(&server.0), Signal::HUP).unwrap();
     wait_for("the reload", || fs::read_to_string(&log).unwrap().contains("SIGHUP"));
-    wait_for("the quota", || kv(&address, &["quota"]).1.contains("8589934592"));
+    wait_for("the quota", || run_kv(&address, &["quota"]).text.contains("8589934592"));
     assert!(fs::read_to_string(&log).unwrap().contains("--http-connections has no effect"));
 }

@@ -23,7 +23,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{KV, TIMEOUT, result_of, service::get, wait_for};
+use crate::{Exit, KV, TIMEOUT, result_of, service::get, wait_for};
 
 const MANIFEST: &str = include_str!("../../deploy/statefulset.yaml");
 const ALERTS: &str = include_str!("../../deploy/alerts.yml");
@@ -133,12 +133,12 @@ impl StatefulSet {
         for pod in (replicas..self.pods.len()).rev() {
             self.stop(pod, Signal::TERM);
             let removal = ["member", "remove", &(pod + 1).to_string()];
-            wait_for("the removal", || matches!(self.kv(&removal).0, 0 | 1));
+            wait_for("the removal", || matches!(self.kv(&removal).code, 0 | 1));
         }
 
         self.await_readiness();
         let voters: String = (1..=replicas).map(|id| format!("n{id} voter\n")).collect();
-        assert_eq!(self.kv(&["members"]), (0, voters));
+        assert_eq!(self.kv(&["members"]), Exit::new(0, voters));
     }
 
     fn servers(&self) -> Vec<&str> {
@@ -152,7 +152,7 @@ impl StatefulSet {
         command
     }
 
-    fn kv(&self, arguments: &[&str]) -> (i32, String) {
+    fn kv(&self, arguments: &[&str]) -> Exit {
         result_of(&self.command(arguments).output().unwrap())
     }
 
@@ -220,49 +220,33 @@ fn no_step_in_the_life_of_the_stateful_set_loses_a_write_or_a_lock() {
     set.scale_to(3);
     let load = Load::start(set.connect());
     set.lock = Some(set.command(&["lock", "job", "--", "sleep", "600"]).spawn().unwrap());
-    wait_for("the lock", || set.kv(&["get", "lock/job"]).0 == 0);
-    wait_for("the first quota", || set.kv(&["quota"]).1.contains("536870912"));
-    assert_eq!(set.kv(&["quota", "1Gi"]).0, 0);
+    wait_for("the lock", || set.kv(&["get", "lock/job"]).code == 0);
+    wait_for("the first quota", || set.kv(&["quota"]).text.contains("536870912"));
+    set.kv(&["quota", "1Gi"]).assert_success();
 
-    let assert_service = |set: &mut StatefulSet| {
-        set.await_readiness();
-        load.await_progress();
-        assert_eq!(set.kv(&["get", "lock/job"]).0, 0);
-        assert!(set.lock.as_mut().unwrap().try_wait().unwrap().is_none(), "the lock is lost");
-    };
+    restart_in_turn(&mut set);
+    assert_service(&mut set, &load);
 
-    // A rolling restart, which only the probes pace.
-    for pod in (0..3).rev() {
-        set.stop(pod, Signal::TERM);
-        set.start(pod);
-        set.await_readiness();
-    }
-    assert_service(&mut set);
-
-    // The leader loses its volume.
-    wait_for("the transfer", || set.kv(&["transfer", "1"]).0 == 0);
-    set.stop(0, Signal::KILL);
-    fs::remove_dir_all(set.path("volume-0")).unwrap();
-    set.start(0);
-    assert_service(&mut set);
+    replace_volume_of_leader(&mut set);
+    assert_service(&mut set, &load);
 
     for replicas in [5, 3] {
         set.scale_to(replicas);
-        assert_service(&mut set);
+        assert_service(&mut set, &load);
     }
 
     // One pod returns with its old volume, and one without.
     fs::remove_dir_all(set.path("volume-4")).unwrap();
     (3..PODS).for_each(|pod| set.issue_certificate(pod));
     set.scale_to(5);
-    assert_service(&mut set);
+    assert_service(&mut set, &load);
 
-    // All pods get new addresses, first in turn and then at once.
+    // All pods get new addresses, first in turn and then together.
     for pod in 0..PODS {
         set.stop(pod, Signal::TERM);
         set.give_addresses(pod);
         set.start(pod);
-        assert_service(&mut set);
+        assert_service(&mut set, &load);
     }
     let acknowledged = load.finish();
     for pod in 0..PODS {
@@ -271,13 +255,43 @@ fn no_step_in_the_life_of_the_stateful_set_loses_a_write_or_a_lock() {
     }
     set.scale_to(5);
 
+    assert_each_key_is_written_once(&set, acknowledged);
+    assert!(set.kv(&["quota"]).text.contains("1073741824"));
+    assert_monitoring_works(&set);
+}
+
+/// Performs a rolling restart of three pods, which only the probes pace.
+fn restart_in_turn(set: &mut StatefulSet) {
+    for pod in (0..3).rev() {
+        set.stop(pod, Signal::TERM);
+        set.start(pod);
+        set.await_readiness();
+    }
+}
+
+/// Makes pod 0 the leader, kills it, and starts it again with an empty volume.
+fn replace_volume_of_leader(set: &mut StatefulSet) {
+    wait_for("the transfer", || set.kv(&["transfer", "1"]).code == 0);
+    set.stop(0, Signal::KILL);
+    fs::remove_dir_all(set.path("volume-0")).unwrap();
+    set.start(0);
+}
+
+/// Checks that all pods become ready, that writes continue, and that the lock is still held.
+#[track_caller]
+fn assert_service(set: &mut StatefulSet, load: &Load) {
+    set.await_readiness();
+    load.await_progress();
+    set.kv(&["get", "lock/job"]).assert_success();
+    assert!(set.lock.as_mut().unwrap().try_wait().unwrap().is_none(), "the lock is lost");
+}
+
+fn assert_each_key_is_written_once(set: &StatefulSet, keys: u64) {
     let kv = set.connect();
-    for key in 0..acknowledged {
+    for key in 0..keys {
         let found = kv.read(KvQuery::get(key.to_string())).wait().unwrap();
         assert!(matches!(found, KvAnswer::Item(Some(item)) if item.version == 1), "key {key}");
     }
-    assert!(set.kv(&["quota"]).1.contains("1073741824"));
-    assert_monitoring_works(&set);
 }
 
 fn assert_monitoring_works(set: &StatefulSet) {

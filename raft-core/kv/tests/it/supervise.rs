@@ -11,7 +11,7 @@ use raft_kv::children::Children;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::{KV, connections::single, kv, wait_for};
+use crate::{KV, connections::single, run_kv, wait_for};
 
 /// Starts a daemon in a session of its own, whose parent exits immediately.
 const DAEMON: &str = "(setsid sh -c 'echo $$ > daemon; exec sleep 100' &)
@@ -81,7 +81,7 @@ impl Fixture {
     fn assert_ends_first(&self) {
         let [command, daemon] = ["command", "daemon"].map(|file| self.read(file));
         let check = format!("[ ! -e /proc/{command} ] && [ ! -e /proc/{daemon} ]");
-        assert_eq!(kv(&self.address, &["lock", "door", "--", "sh", "-c", &check]).0, 0);
+        run_kv(&self.address, &["lock", "door", "--", "sh", "-c", &check]).assert_success();
     }
 }
 

@@ -12,13 +12,13 @@ use raft_core::NodeId;
 use raft_kv::children::Children;
 use rustix::process::Signal;
 
-use crate::{KV, TIMEOUT, result_of, wait_for};
+use crate::{Exit, KV, TIMEOUT, result_of, wait_for};
 
 /// The most writes of one client, so that the test ends even if it fails.
 const WRITES_MAX: u64 = 20_000;
 
 /// Runs the client `program` and returns its exit code and output.
-fn run(program: impl AsRef<OsStr>, servers: &str, arguments: &[&str]) -> (i32, String) {
+fn run(program: impl AsRef<OsStr>, servers: &str, arguments: &[&str]) -> Exit {
     let mut command = Command::new(program);
     command.args(["--servers", servers, "--timeout", "30"]).args(arguments);
     result_of(&command.output().unwrap())
@@ -38,7 +38,7 @@ impl Writer<'_> {
             let new = next.to_string();
             let expect: &[&str] = if next == 1 { &["--absent"] } else { &["--value-is", &old] };
             let result = run(self.program, servers, &[&["cas", self.key, &new], expect].concat());
-            assert_eq!(result, (0, format!("written, version {next}\n")), "{}", self.key);
+            assert_eq!(result, Exit::new(0, format!("written, version {next}\n")), "{}", self.key);
             self.written.store(next, SeqCst);
         }
     }
@@ -92,7 +92,7 @@ fn upgrade(old_kv: &OsStr, store: &str) {
         }
     };
     let lead = |id: NodeId| {
-        wait_for("a transfer", || kv(&["transfer", &id.0.to_string()]).0 == 0);
+        wait_for("a transfer", || kv(&["transfer", &id.0.to_string()]).code == 0);
         await_writes();
     };
 
@@ -106,11 +106,10 @@ fn upgrade(old_kv: &OsStr, store: &str) {
         for id in book.keys().copied() {
             // The backup makes the old server write a snapshot, which its successor must read.
             lead(id);
-            assert_eq!(kv(&backup).0, 0);
-            assert_eq!(kv(&["lock", "a", "--", "true"]).0, 0);
-            assert_eq!(kv(&["watch", "new client", "--count", "2"]).0, 0);
-            let (code, text) = kv(&["raise-version"]);
-            assert!(code == 2 && text.contains("older release"), "{code}: {text}");
+            kv(&backup).assert_success();
+            kv(&["lock", "a", "--", "true"]).assert_success();
+            kv(&["watch", "new client", "--count", "2"]).assert_success();
+            kv(&["raise-version"]).assert_reports(2, "older release");
 
             stop(&mut old, id);
             await_writes();
@@ -118,25 +117,24 @@ fn upgrade(old_kv: &OsStr, store: &str) {
             lead(id);
         }
 
-        let (code, text) = kv(&["put", "brief", "x", "--ttl", "5"]);
-        assert!(code == 2 && text.contains("kv raise-version"), "{code}: {text}");
-        let (code, text) = kv(&["raise-version"]);
-        assert_eq!(code, 0, "{text}");
-        assert_eq!(kv(&["put", "brief", "x", "--ttl", "5"]).0, 0);
+        let put_with_ttl = ["put", "brief", "x", "--ttl", "5"];
+        kv(&put_with_ttl).assert_reports(2, "kv raise-version");
+        kv(&["raise-version"]).assert_success();
+        kv(&put_with_ttl).assert_success();
 
         let nested =
             ["lock", "a", "--", KV, "--servers", &servers, "cas", "lock/a", "x", "--absent"];
-        assert_eq!(run(old_kv, &servers, &nested).0, 1);
+        assert_eq!(run(old_kv, &servers, &nested).code, 1);
         await_writes();
-        assert_eq!(run(old_kv, &servers, &backup).0, 0);
+        run(old_kv, &servers, &backup).assert_success();
     });
 
     book.keys().for_each(|id| new.kill(*id).unwrap());
     book.keys().for_each(|id| new.start(*id, &book, &[]).unwrap());
     for id in book.keys() {
-        wait_for("a transfer", || kv(&["transfer", &id.0.to_string()]).0 == 0);
+        wait_for("a transfer", || kv(&["transfer", &id.0.to_string()]).code == 0);
         for Writer { program, key, written } in &writers {
-            let expected = (0, format!("{}\n", written.load(SeqCst)));
+            let expected = Exit::new(0, format!("{}\n", written.load(SeqCst)));
             assert_eq!(run(program, &servers, &["get", key]), expected, "{key} at {id}");
         }
     }
