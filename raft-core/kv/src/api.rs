@@ -106,6 +106,15 @@ pub(crate) fn parse_ttl(text: &str) -> Result<u64, String> {
     }
 }
 
+/// The state in which [`Api::stored_outcome`] searches.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OutcomeSource {
+    /// The latest state, which needs a leader.
+    Leader,
+    /// The state of one replica, which may lag but needs no leader.
+    Local,
+}
+
 /// A connection to a cluster.
 #[derive(Clone)]
 pub(crate) struct Api {
@@ -223,8 +232,10 @@ impl Api {
         let repeatable = transaction.idempotency_key.is_some().then(|| transaction.clone());
         match (self.submit(transaction).await, repeatable) {
             (Err(Failure::Cluster(error)), Some(transaction)) => {
+                // Only this error shows that there is a leader to ask.
                 let has_leader = matches!(error, Error::Rejected(Never::OutOfSpace));
-                self.stored_outcome(transaction, has_leader).await?.ok_or_else(|| error.into())
+                let source = if has_leader { OutcomeSource::Leader } else { OutcomeSource::Local };
+                self.stored_outcome(transaction, source).await?.ok_or_else(|| error.into())
             }
             (result, _) => result,
         }
@@ -234,10 +245,10 @@ impl Api {
     pub(crate) async fn stored_outcome(
         &self,
         transaction: Transaction,
-        has_leader: bool,
+        source: OutcomeSource,
     ) -> Result<Option<Outcome>, Failure> {
         let mut read = self.handle.read(Added(Lookup::Outcome(transaction)));
-        if !has_leader {
+        if source == OutcomeSource::Local {
             // An outcome never changes, so any replica that has it will do.
             read = read.level(ReadLevel::Local).timeout(LOCAL_TIMEOUT);
         }
@@ -328,6 +339,7 @@ fn page(result: Answer) -> Result<Page, Failure> {
         Added(Found::Page(page)) => Ok(page),
         Base(KvAnswer::Items { items, more }) => {
             let next = match items.last() {
+                // The smallest key after `key` is `key` followed by a zero byte.
                 Some((key, _)) if more => Some([key, &[0][..]].concat().into()),
                 _ => None,
             };

@@ -335,8 +335,9 @@ impl Serve {
             .into());
         }
 
-        let named = Some(address.clone()).filter(|address| !address.ends_with(":0"));
-        let own = match peers.remove(&id) {
+        // With port 0, only the bound address has the real port.
+        let listening = if address.ends_with(":0") { bound.clone() } else { address.clone() };
+        let own_entry = match peers.remove(&id) {
             // The node's own entry may be only a place to listen at, such as 0.0.0.0:7001.
             Some(listed) if self.listen.is_none() && Tcp.check_address(&listed).is_err() => {
                 let derived = reachable_address(bound.parse()?, &peers).to_string();
@@ -344,10 +345,11 @@ impl Serve {
             }
             listed => listed,
         };
-        config =
-            config.advertise(self.advertise.clone().or(own.clone()).or(named).unwrap_or(bound));
-        if let Some(own) = own {
-            peers.insert(id, own);
+
+        let advertised = self.advertise.clone().or(own_entry.clone()).unwrap_or(listening);
+        config = config.advertise(advertised);
+        if let Some(own_entry) = own_entry {
+            peers.insert(id, own_entry);
         }
         Ok(config.listener(listener).peers(peers.into_iter().map(|(id, address)| (id.0, address))))
     }

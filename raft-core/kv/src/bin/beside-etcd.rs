@@ -27,6 +27,8 @@ use tokio::{
 };
 
 const CALLERS: [usize; 3] = [1, 16, 256];
+/// The numbers of callers that also appear in the table of used resources.
+const CALLERS_WITH_COSTS: [usize; 2] = [1, 256];
 const CALLERS_PER_CONNECTION: usize = 16;
 const VALUE_BYTES: usize = 256;
 const KEYS: u64 = 10_000;
@@ -60,6 +62,12 @@ struct Arguments {
     no_failovers: bool,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Operation {
+    Write,
+    Read,
+}
+
 /// A connection that several callers share.
 #[derive(Clone)]
 enum Connection {
@@ -86,7 +94,8 @@ impl Connection {
     }
 
     /// Writes or reads a key, and returns whether that succeeded.
-    async fn request(&self, is_write: bool, key: u64) -> bool {
+    async fn request(&self, operation: Operation, key: u64) -> bool {
+        let is_write = operation == Operation::Write;
         let key = format!("{key:08}");
         let value = Bytes::from_static(&[b'x'; VALUE_BYTES]);
 
@@ -97,9 +106,9 @@ impl Connection {
             Self::Kv(kv) => kv.read(KvQuery::get(key)).await.is_ok(),
             Self::Etcd(requests) => {
                 let mut message = BytesMut::new();
-                put_field(&mut message, 1, key.as_bytes());
+                put_field(&mut message, KEY_FIELD, key.as_bytes());
                 if is_write {
-                    put_field(&mut message, 2, &value);
+                    put_field(&mut message, VALUE_FIELD, &value);
                 }
                 let method = if is_write { "KV/Put" } else { "KV/Range" };
                 grpc(requests.clone(), method, &message).await.is_ok()
@@ -110,12 +119,16 @@ impl Connection {
 
 /// The protobuf wire type of bytes and nested messages.
 const LENGTH_DELIMITED: u8 = 2;
+/// The numbers of the fields in etcd's `PutRequest`. A `RangeRequest` has the same key field.
+const KEY_FIELD: u8 = 1;
+const VALUE_FIELD: u8 = 2;
 /// The size of the compression flag and the length that precede a gRPC message.
 const GRPC_HEADER_BYTES: usize = 5;
 
 /// Appends a protobuf field of bytes, which must be shorter than 16 KiB.
 fn put_field(out: &mut BytesMut, number: u8, bytes: &[u8]) {
-    out.put_u8(number << 3 | LENGTH_DELIMITED);
+    out.put_u8((number << 3) | LENGTH_DELIMITED);
+    // The length is a varint of two bytes, with its lower seven bits first.
     out.put_u8(bytes.len() as u8 | 0x80);
     out.put_u8((bytes.len() >> 7) as u8);
     out.put_slice(bytes);
@@ -189,7 +202,10 @@ impl Cluster {
     /// Returns the address of the leader.
     async fn leader(&self) -> Result<String, Trouble> {
         match self {
-            Self::Kv(servers, _) => Ok(servers.book[&servers.connect(TIMEOUT)?.0].clone()),
+            Self::Kv(servers, _) => {
+                let (leader, _) = servers.connect(TIMEOUT)?;
+                Ok(servers.book[&leader].clone())
+            }
             Self::Etcd(etcd, _) => etcd.leader().await,
         }
     }
@@ -208,7 +224,7 @@ impl Cluster {
                 servers.kill(id.ok_or("no server has the leader's address")?)?;
             }
             Self::Etcd(etcd, _) => {
-                for (_, mut child) in etcd.0.extract_if(.., |(at, _)| at == address) {
+                for (_, mut child) in etcd.members.extract_if(.., |(at, _)| at == address) {
                     child.kill()?;
                     child.wait()?;
                 }
@@ -223,7 +239,9 @@ impl Cluster {
             Self::Kv(servers, _) => {
                 servers.running.iter().map(|(id, child)| (child.id(), &*servers.book[id])).collect()
             }
-            Self::Etcd(etcd, _) => etcd.0.iter().map(|(at, child)| (child.id(), &**at)).collect(),
+            Self::Etcd(etcd, _) => {
+                etcd.members.iter().map(|(at, child)| (child.id(), &**at)).collect()
+            }
         }
     }
 
@@ -315,8 +333,11 @@ async fn read_metric(address: &str, name: &str) -> Result<f64, Trouble> {
     }
 }
 
-/// The processes of an etcd cluster, each with its client address.
-struct Etcd(Vec<(String, Child)>);
+/// A running etcd cluster.
+struct Etcd {
+    /// The client address and the process of each member.
+    members: Vec<(String, Child)>,
+}
 
 impl Etcd {
     fn start(program: &Path, dir: &Path, flags: &[&str]) -> Result<Self, Trouble> {
@@ -328,7 +349,7 @@ impl Etcd {
 
         let url = |at: usize| format!("http://{}", ports[at]);
         let cluster: Vec<String> = (0..3).map(|at| format!("e{at}={}", url(at + 3))).collect();
-        let mut etcd = Self(Vec::new());
+        let mut etcd = Self { members: Vec::new() };
         for (at, port) in ports.iter().take(3).enumerate() {
             let client = url(at);
             let peer = url(at + 3);
@@ -348,7 +369,7 @@ impl Etcd {
                 .stdout(log.try_clone()?)
                 .stderr(log)
                 .spawn()?;
-            etcd.0.push((port.clone(), child));
+            etcd.members.push((port.clone(), child));
         }
         Ok(etcd)
     }
@@ -356,15 +377,13 @@ impl Etcd {
     async fn leader(&self) -> Result<String, Trouble> {
         let until = Instant::now() + TIMEOUT;
         while Instant::now() < until {
-            for (address, _) in &self.0 {
+            for (address, _) in &self.members {
                 let Ok(Connection::Etcd(requests)) = Connection::to_etcd(address).await else {
                     continue;
                 };
                 let Ok(status) = grpc(requests, "Maintenance/Status", &[]).await else { continue };
 
-                // The response has the node's own id in its header, and the leader's id after that.
-                let (own, leader) = ids(status.get(GRPC_HEADER_BYTES..).unwrap_or_default());
-                if own.is_some() && own == leader {
+                if is_from_leader(status.get(GRPC_HEADER_BYTES..).unwrap_or_default()) {
                     return Ok(address.clone());
                 }
             }
@@ -376,15 +395,15 @@ impl Etcd {
 
 impl Drop for Etcd {
     fn drop(&mut self) {
-        for (_, child) in &mut self.0 {
+        for (_, child) in &mut self.members {
             let _may_have_exited = child.kill();
             let _status = child.wait();
         }
     }
 }
 
-/// Returns `header.member_id` and `leader` of a `StatusResponse`.
-fn ids(mut message: &[u8]) -> (Option<u64>, Option<u64>) {
+/// Returns whether `header.member_id` equals `leader` in a `StatusResponse`.
+fn is_from_leader(mut message: &[u8]) -> bool {
     const HEADER_FIELD: u64 = 1;
     const MEMBER_ID_FIELD: u64 = 2;
     const LEADER_FIELD: u64 = 4;
@@ -393,23 +412,31 @@ fn ids(mut message: &[u8]) -> (Option<u64>, Option<u64>) {
     let mut leader = None;
     while let Some(tag) = varint(&mut message) {
         let Some(value) = varint(&mut message) else { break };
-        if tag & 7 == u64::from(LENGTH_DELIMITED) {
+        let field = tag >> 3;
+        let wire_type = tag & 7;
+
+        if wire_type == u64::from(LENGTH_DELIMITED) {
             let (inside, rest) = message.split_at(message.len().min(value as usize));
-            if tag >> 3 == HEADER_FIELD {
-                let mut header = inside;
-                while let Some(tag) = varint(&mut header) {
-                    let value = varint(&mut header);
-                    if tag >> 3 == MEMBER_ID_FIELD {
-                        own = value;
-                    }
-                }
+            if field == HEADER_FIELD {
+                own = find_number(inside, MEMBER_ID_FIELD);
             }
             message = rest;
-        } else if tag >> 3 == LEADER_FIELD {
+        } else if field == LEADER_FIELD {
             leader = Some(value);
         }
     }
-    (own, leader)
+    own.is_some() && own == leader
+}
+
+/// Returns the value of `field` in a protobuf message whose fields are all varints.
+fn find_number(mut message: &[u8], field: u64) -> Option<u64> {
+    loop {
+        let tag = varint(&mut message)?;
+        let value = varint(&mut message)?;
+        if (tag >> 3) == field {
+            return Some(value);
+        }
+    }
 }
 
 fn varint(from: &mut &[u8]) -> Option<u64> {
@@ -435,7 +462,7 @@ struct Measurement {
 async fn measure(
     cluster: &Cluster,
     callers: usize,
-    is_write: bool,
+    operation: Operation,
     time: Duration,
 ) -> Result<Measurement, Trouble> {
     let leader = cluster.leader().await?;
@@ -453,9 +480,10 @@ async fn measure(
                 let mut latencies = Vec::new();
                 let mut key = caller as u64;
                 while began.elapsed() < time {
+                    // A linear congruential generator, so that each run uses the same keys.
                     key = (key * 6_364_136_223 + 1_442_695) % KEYS;
                     let sent_at = Instant::now();
-                    if connection.request(is_write, key).await {
+                    if connection.request(operation, key).await {
                         latencies.push(sent_at.elapsed());
                     }
                 }
@@ -493,7 +521,7 @@ async fn fail_over(cluster: &mut Cluster) -> Result<Duration, Trouble> {
     loop {
         let leader = cluster.leader().await?;
         if let Ok(connection) = cluster.connect(&leader).await
-            && connection.request(true, 0).await
+            && connection.request(Operation::Write, 0).await
         {
             return Ok(killed.elapsed());
         }
@@ -518,7 +546,9 @@ async fn compare_rates(arguments: &Arguments, columns: &Columns<'_>) -> Result<(
     print_header("a second (p50 / p99 in ms)", columns);
 
     let mut costs = Vec::new();
-    for (is_write, label) in [(true, "writes"), (false, "linearizable reads")] {
+    for (operation, label) in
+        [(Operation::Write, "writes"), (Operation::Read, "linearizable reads")]
+    {
         let clusters = columns.iter().map(|(_, system)| Cluster::start(*system, &[]));
         let clusters = clusters.collect::<Result<Vec<_>, _>>()?;
         for callers in CALLERS {
@@ -526,7 +556,7 @@ async fn compare_rates(arguments: &Arguments, columns: &Columns<'_>) -> Result<(
             // The clusters are measured in turn. An idle one uses almost no resources.
             for _ in 0..arguments.rounds.get() {
                 for (cluster, rounds) in clusters.iter().zip(&mut rounds) {
-                    rounds.push(measure(cluster, callers, is_write, time).await?);
+                    rounds.push(measure(cluster, callers, operation, time).await?);
                 }
             }
 
@@ -537,7 +567,7 @@ async fn compare_rates(arguments: &Arguments, columns: &Columns<'_>) -> Result<(
             let medians: Vec<_> = rounds.into_iter().map(median).collect();
             let title = format!("{label}, callers: {callers}");
             print_row(&title, medians.iter().map(|median| &median.summary));
-            if callers != 16 {
+            if CALLERS_WITH_COSTS.contains(&callers) {
                 costs.push((title, medians));
             }
         }

@@ -31,16 +31,20 @@ impl Run<'_> {
         check_key(keys.start())?;
 
         self.group.with_api(|api| {
-            let mut cursor = match (keys, after, block_on(api.try_activate())?) {
-                _ if remaining == 0 => return Ok(()),
-                (Keys::One(key), None, false) => {
+            let has_history = block_on(api.try_activate())?;
+            if remaining == 0 {
+                return Ok(());
+            }
+
+            let mut cursor = match (keys, after) {
+                (Keys::One(key), None) if !has_history => {
                     return self.watch_latest_value(api, key, remaining);
                 }
-                (_, _, false) => {
+                _ if !has_history => {
                     return Err(Failure::NeedsUpgrade("a watch with --prefix or --after").into());
                 }
-                (_, Some(after), true) => block_on(api.own_id(after))?,
-                (Keys::One(key), None, true) => {
+                (_, Some(after)) => block_on(api.own_id(after))?,
+                (Keys::One(key), None) => {
                     let page = block_on(api.get(key.clone()))?;
                     let start = page.revision.map(Position::end_of).ok_or_else(unexpected)?;
                     let start = block_on(api.own_id(start))?;
@@ -48,7 +52,7 @@ impl Run<'_> {
                     remaining -= 1;
                     start
                 }
-                (Keys::Prefix(_), None, true) => {
+                (Keys::Prefix(_), None) => {
                     let start = block_on(api.head())?;
                     let _only_a_hint =
                         writeln!(io::stderr(), "kv: watching after revision {start}");

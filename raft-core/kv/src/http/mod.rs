@@ -44,8 +44,8 @@ const SHUTDOWN_TIME: Duration = Duration::from_secs(1);
 const METRICS_TIME: Duration = Duration::from_millis(250);
 /// The number of seconds for which the server must be unready before watchers are notified.
 const STALL_SECONDS: u32 = 5;
-/// The number of seconds after which watches end on a server that is out of service.
-const OUT_OF_SERVICE_SECONDS: u32 = 3;
+/// The number of seconds after which watches end on a server that is disabled.
+const DISABLED_SECONDS: u32 = 3;
 /// The number of seconds after which watches end on any server that is not ready, because it may be
 /// the only one that is partitioned.
 const OUTAGE_SECONDS: u32 = 30;
@@ -76,7 +76,7 @@ struct Shared {
     seconds_unready: AtomicU32,
     /// The time for which this server has been unready for a reason other than having no leader or
     /// catching up, for example because it is removed, corrupt or stalled.
-    seconds_out_of_service: AtomicU32,
+    seconds_disabled: AtomicU32,
     is_closing: tokio::sync::watch::Sender<bool>,
 }
 
@@ -127,7 +127,7 @@ impl Port {
             request_bytes: permits(BUFFER_BYTES),
             response_bytes: permits(BUFFER_BYTES),
             seconds_unready: AtomicU32::new(0),
-            seconds_out_of_service: AtomicU32::new(0),
+            seconds_disabled: AtomicU32::new(0),
             is_closing: tokio::sync::watch::Sender::new(false),
         });
 
@@ -170,7 +170,7 @@ impl Shared {
             let may_recover = matches!(health, Health::NoLeader | Health::CatchingUp);
 
             count_while(&self.seconds_unready, !is_ready);
-            count_while(&self.seconds_out_of_service, !is_ready && !may_recover);
+            count_while(&self.seconds_disabled, !is_ready && !may_recover);
         }
     }
 
@@ -208,7 +208,7 @@ impl Shared {
 
     /// Fails if the local replica delivers no changes, although other servers may.
     async fn check_delivery(&self) -> Result<(), Problem> {
-        if self.seconds_out_of_service.load(Relaxed) < OUT_OF_SERVICE_SECONDS
+        if self.seconds_disabled.load(Relaxed) < DISABLED_SECONDS
             && self.seconds_unready.load(Relaxed) < OUTAGE_SECONDS
         {
             return Ok(());
@@ -236,10 +236,12 @@ impl Shared {
     }
 }
 
+/// Adds a second while a condition `holds`, and resets the count otherwise.
 fn count_while(seconds: &AtomicU32, holds: bool) {
     seconds.store(if holds { seconds.load(Relaxed).saturating_add(1) } else { 0 }, Relaxed);
 }
 
+/// The body of a response, which returns its share of the memory when it is dropped.
 struct Reserved {
     body: Bytes,
     _permit: OwnedSemaphorePermit,

@@ -27,7 +27,7 @@ use super::{
     watch::watch,
 };
 use crate::{
-    api::{Api, Failure, VALUE_BYTES_MAX, parse_ttl},
+    api::{Api, Failure, OutcomeSource, VALUE_BYTES_MAX, parse_ttl},
     json::{self, Conditions},
     machine::{Listing, Operation, Outcome, Transaction},
 };
@@ -85,7 +85,8 @@ impl Shared {
         if transaction.idempotency_key.is_none() {
             self.require_upgrade().await?;
         } else if self.is_unready()
-            && let Some(outcome) = self.api.stored_outcome(transaction.clone(), false).await?
+            && let Some(outcome) =
+                self.api.stored_outcome(transaction.clone(), OutcomeSource::Local).await?
         {
             return Ok(outcome);
         }

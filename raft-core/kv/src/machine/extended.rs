@@ -53,19 +53,22 @@ impl<'de, B: Deserialize<'de>, A: Deserialize<'de>> Visitor<'de> for ByTag<B, A>
         if tag == u32::from(ADDED_TAG) {
             return fields.newtype_variant().map(Extended::Added);
         }
-        B::deserialize(EnumAccessDeserializer::new(Variant(tag, fields))).map(Extended::Base)
+        B::deserialize(EnumAccessDeserializer::new(Variant { tag, fields })).map(Extended::Base)
     }
 }
 
 /// A variant whose number has already been read.
-struct Variant<V>(u32, V);
+struct Variant<V> {
+    tag: u32,
+    fields: V,
+}
 
 impl<'de, V: VariantAccess<'de>> EnumAccess<'de> for Variant<V> {
     type Error = V::Error;
     type Variant = V;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, V), V::Error> {
-        let tag = IntoDeserializer::<V::Error>::into_deserializer(self.0);
-        Ok((seed.deserialize(tag)?, self.1))
+        let tag = IntoDeserializer::<V::Error>::into_deserializer(self.tag);
+        Ok((seed.deserialize(tag)?, self.fields))
     }
 }

@@ -94,7 +94,8 @@ impl History {
         let distance = revision.saturating_sub(bounds.head.revision);
         if distance >= JUMP_MIN {
             // Only one gap is remembered, so no watch may start before the previous one.
-            bounds.floor = bounds.floor.max(Position::end_of(bounds.skipped.1));
+            let (_, previous_gap_end) = bounds.skipped;
+            bounds.floor = bounds.floor.max(Position::end_of(previous_gap_end));
             // The gap ends a little earlier, so that a watch may start just before this change.
             bounds.skipped = (bounds.head.revision, revision - JUMP_MIN / 2);
         }
@@ -133,8 +134,9 @@ impl History {
 
     /// Returns a page of the changes of `keys` after the position `after`.
     pub(super) fn changes(&self, keys: &Keys, after: Position) -> Result<Changes, Gap> {
-        let Bounds { floor, head, skipped } = self.bounds;
-        if after.revision > head.revision || (skipped.0 + 1..skipped.1).contains(&after.revision) {
+        let Bounds { floor, head, skipped: (gap_start, gap_end) } = self.bounds;
+        let is_skipped = gap_start < after.revision && after.revision < gap_end;
+        if after.revision > head.revision || is_skipped {
             return Err(Gap::UnknownPosition);
         }
         if after < floor {
@@ -146,7 +148,7 @@ impl History {
             Some(offsets) => Box::new(offsets.into_iter()),
             None => Box::new(first..self.events.len()),
         };
-        let candidates = offsets.map(|offset| &self.events[offset].1);
+        let candidates = offsets.map(|offset| self.event_at(offset));
 
         let mut events: Vec<Arc<Event>> = Vec::new();
         let mut bytes = 0;
@@ -162,6 +164,11 @@ impl History {
         Ok(Changes { events, until: head.max(after), has_more: false })
     }
 
+    fn event_at(&self, offset: usize) -> &Arc<Event> {
+        let (_, event) = &self.events[offset];
+        event
+    }
+
     /// Returns the offsets in `events` of the changes of `keys` from `first` on, in order. Returns
     /// `None` if a scan from `first` is cheaper.
     fn look_up(&self, keys: &Keys, first: usize) -> Option<Vec<usize>> {
@@ -174,7 +181,7 @@ impl History {
         let end = self.evicted + self.events.len() as u64;
         let offset_of = |serial: u64| (serial - self.evicted) as usize;
         for serial in index.end.max(self.evicted)..end {
-            index.by_key.insert((self.events[offset_of(serial)].1.key.clone(), serial));
+            index.by_key.insert((self.event_at(offset_of(serial)).key.clone(), serial));
         }
         index.end = end;
 

@@ -36,9 +36,9 @@ impl Waiters {
 
     fn pop(&mut self, key: &Bytes) -> Option<(SessionId, Bytes)> {
         let mut queue = self.queues.range((key.clone(), 0)..=(key.clone(), u64::MAX));
-        let first = queue.next()?.0.clone();
-        let (session, holder) = self.queues.remove(&first)?;
-        self.requests.remove(&(session, first.0));
+        let (&(_, index), _) = queue.next()?;
+        let (session, holder) = self.queues.remove(&(key.clone(), index))?;
+        self.requests.remove(&(session, key.clone()));
         Some((session, holder))
     }
 

@@ -97,7 +97,7 @@ impl Keyspace {
     }
 
     /// Prepares for a change of the state, and returns whether the cluster is at version 2.
-    fn begin(&mut self, at: &Applying) -> bool {
+    fn begin_change(&mut self, at: &Applying) -> bool {
         if at.version >= 2 {
             self.now_ns = at.now_ns;
             if self.history.is_none() {
@@ -163,8 +163,9 @@ impl Keyspace {
             };
             bytes += writes::footprint(key, &item.value, &item.meta);
 
-            if page.entries.len() as u64 == limit || bytes > PAGE_BYTES && !page.entries.is_empty()
-            {
+            // The first entry is included whatever its size, so that a listing always advances.
+            let is_too_large = bytes > PAGE_BYTES && !page.entries.is_empty();
+            if page.entries.len() as u64 == limit || is_too_large {
                 page.next = Some(key.clone());
                 break;
             }
@@ -183,18 +184,16 @@ impl Machine for Keyspace {
     const VERSION: u32 = 2;
 
     fn apply(&mut self, at: &Applying, command: Command) -> Reply {
-        let is_upgraded = self.begin(at);
-        match (is_upgraded, command) {
-            (false, Base(command)) => Base(self.kv.apply(at, command)),
-            (true, Base(command)) if self.exceeds_quota(self.branch(&command), &[]) => {
+        let is_upgraded = self.begin_change(at);
+        match command {
+            Base(command) if !is_upgraded => Base(self.kv.apply(at, command)),
+            Base(command) if self.exceeds_quota(self.branch(&command), &[]) => {
                 at.unchanged();
                 // A client of version 1 could not decode a more precise reason.
                 Base(KvReply::Refused(KvRefusal::TooLarge))
             }
-            (true, Base(command)) => Base(self.write(at, command, &[])),
-            (_, Added(request)) => {
-                Added(self.serve(at, request).unwrap_or_else(Response::Rejected))
-            }
+            Base(command) => Base(self.write(at, command, &[])),
+            Added(request) => Added(self.serve(at, request).unwrap_or_else(Response::Rejected)),
         }
     }
 
@@ -216,7 +215,7 @@ impl Machine for Keyspace {
     }
 
     fn session_ended(&mut self, at: &Applying, session: SessionId) {
-        self.begin(at);
+        self.begin_change(at);
         self.waiters.cancel(at, session);
 
         let owned: Vec<Bytes> = self.kv.keys_owned_by(session).cloned().collect();
@@ -235,7 +234,7 @@ impl Machine for Keyspace {
     }
 
     fn replicated_tick(&mut self, at: &Applying) {
-        self.begin(at);
+        self.begin_change(at);
         at.unchanged();
         self.outcomes.expire(at.now_ns);
         while let Some(key) = self.expiries.pop_due(at.now_ns) {

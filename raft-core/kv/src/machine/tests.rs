@@ -8,6 +8,16 @@ use raft_core::{
 
 use super::{format::encode, *};
 
+/// The session of the commands for which a test does not choose one.
+const ANY_SESSION: u64 = 0;
+
+/// The holder of the lock.
+#[derive(Debug, PartialEq, Eq)]
+struct Holder {
+    session: u64,
+    token: u64,
+}
+
 /// A replica that applies each step at the next index.
 #[derive(Default)]
 struct Replica {
@@ -42,7 +52,7 @@ impl Replica {
     }
 
     fn transact(&mut self, transaction: Transaction) -> Result<Outcome, Rejection> {
-        match self.apply(0, Added(Request::Transact(transaction))) {
+        match self.apply(ANY_SESSION, Added(Request::Transact(transaction))) {
             Added(Response::Transacted(outcome)) => Ok(outcome),
             Added(Response::Rejected(reason)) => Err(reason),
             other => panic!("{other:?}"),
@@ -65,14 +75,14 @@ impl Replica {
         self.apply(session, Added(Request::Lock { key: "lock/a".into(), holder: "x".into() }));
     }
 
-    fn end(&mut self, session: u64) {
+    fn end_session(&mut self, session: u64) {
         let at = self.next();
         self.state.session_ended(&at, SessionId(session));
     }
 
-    fn holder(&self) -> Option<(u64, u64)> {
+    fn holder(&self) -> Option<Holder> {
         let item = self.state.kv.get(&"lock/a".into())?;
-        Some((item.owner?.0, item.modified.0))
+        Some(Holder { session: item.owner?.0, token: item.modified.0 })
     }
 
     fn changes(&self, keys: Keys, after: Position) -> Result<Changes, Gap> {
@@ -108,7 +118,8 @@ fn version_1_has_the_encodings_and_the_snapshots_of_kv() {
     let pieces: Vec<Bytes> = old.capture().unwrap().collect();
     assert_eq!(new.capture_as(1).unwrap().collect::<Vec<_>>(), pieces);
     new.restore(1, pieces.concat().into()).unwrap();
-    assert_eq!((new.used_bytes(), new.revision()), (202, None));
+    assert_eq!(new.used_bytes(), 202);
+    assert_eq!(new.revision(), None);
     assert_eq!(old.query(usage_query()), KvAnswer::Items { items: Vec::new(), more: false });
 }
 
@@ -117,7 +128,7 @@ fn a_key_expires_unless_any_write_replaces_it() {
     let mut replica = Replica::default();
     replica.write(["a", "b", "c"].map(|key| put(key, "1", Some(5_000)))).unwrap();
     replica.wait(3);
-    replica.apply(0, Base(KvCommand::put("a", "2")));
+    replica.apply(ANY_SESSION, Base(KvCommand::put("a", "2")));
     replica.write([put("b", "2", Some(5_000))]).unwrap();
     replica.reload();
 
@@ -131,7 +142,8 @@ fn a_key_expires_unless_any_write_replaces_it() {
     assert!(matches!(&events[..], [event] if event.key == "c" && event.written.is_none()));
 
     replica.wait(3);
-    assert_eq!((replica.state.used_bytes(), replica.state.replicated_deadline_ns()), (202, None));
+    assert_eq!(replica.state.used_bytes(), 202);
+    assert_eq!(replica.state.replicated_deadline_ns(), None);
 }
 
 #[test]
@@ -164,7 +176,7 @@ fn an_idempotency_key_is_remembered_for_its_retention_time() {
 fn the_quota_rejects_only_growth() {
     let mut replica = Replica::default();
     replica.write([put("a", "1234", None), put("b", "1234", None)]).unwrap();
-    replica.apply(0, Added(Request::SetQuota(100)));
+    replica.apply(ANY_SESSION, Added(Request::SetQuota(100)));
 
     let full = Err(Rejection::QuotaExceeded { used_bytes: 410, quota_bytes: 100 });
     let delete = || Operation::Delete("a".into());
@@ -172,16 +184,14 @@ fn the_quota_rejects_only_growth() {
     assert_eq!(replica.write([put("a", "1234", Some(1))]), full);
     assert_eq!(replica.write([delete(), delete(), put("c", "12345", None)]), full);
     assert_eq!(
-        replica.apply(0, Base(KvCommand::put("c", ""))),
+        replica.apply(ANY_SESSION, Base(KvCommand::put("c", ""))),
         Base(KvReply::Refused(KvRefusal::TooLarge))
     );
 
     assert!(replica.write([put("b", "4321", None)]).is_ok());
     let deleted = replica.write([delete()]).unwrap().changed;
-    assert_eq!(
-        (deleted, replica.state.used_bytes()),
-        (vec![Changed::Deleted { previous: Some(1) }], 205)
-    );
+    assert_eq!(deleted, [Changed::Deleted { previous: Some(1) }]);
+    assert_eq!(replica.state.used_bytes(), 205);
 
     replica.lock(1);
     assert!(replica.holder().is_some());
@@ -196,20 +206,20 @@ fn a_lock_passes_on_in_order_in_the_entry_that_frees_it() {
         replica.lock(session);
     }
     replica.reload();
-    assert_eq!(replica.holder(), Some((9, 1)));
+    assert_eq!(replica.holder(), Some(Holder { session: 9, token: 1 }));
 
-    replica.end(9);
-    assert_eq!(replica.holder(), Some((5, replica.index)));
+    replica.end_session(9);
+    assert_eq!(replica.holder(), Some(Holder { session: 5, token: replica.index }));
     assert!(matches!(replica.apply(8, as_version_1()), Base(KvReply::Mismatch { .. })));
 
-    replica.end(3);
-    replica.apply(0, Base(KvCommand::delete("lock/a")));
-    assert_eq!(replica.holder(), Some((4, replica.index)));
+    replica.end_session(3);
+    replica.apply(ANY_SESSION, Base(KvCommand::delete("lock/a")));
+    assert_eq!(replica.holder(), Some(Holder { session: 4, token: replica.index }));
 
-    replica.end(5);
+    replica.end_session(5);
     assert_eq!(replica.state.lock_state(&"lock/a".into(), SessionId(2)), LockState::Waiting);
-    replica.end(4);
-    replica.end(2);
+    replica.end_session(4);
+    replica.end_session(2);
     assert_eq!(replica.state.used_bytes(), 0);
 }
 
@@ -260,6 +270,7 @@ fn a_snapshot_holds_a_large_current_value_once_and_keeps_the_earlier_ones() {
 #[test]
 fn the_history_is_bounded_and_reports_what_it_lacks() {
     let mut replica = Replica::default();
+    // With its key of 1 byte and its overhead of 160, each change has exactly 1 MiB.
     let value = Bytes::from(vec![0; (1 << 20) - 161]);
     let length = |replica: &Replica| replica.state.history.as_ref().unwrap().events.len() as u64;
 
@@ -304,17 +315,21 @@ fn a_subscriber_gets_only_its_keys_and_learns_of_missed_changes() {
     let subscribers = replica.state.subscribers();
     let [one, prefix] =
         [Keys::One("a".into()), Keys::Prefix("a".into())].map(|keys| subscribers.subscribe(keys));
+    let take = |watcher: &subscribers::Subscription| {
+        let (delivery, _head) = watcher.take();
+        delivery
+    };
 
     replica.write(["", "a", "ab", "b"].map(|key| put(key, "", None))).unwrap();
-    assert_eq!([&one, &prefix].map(|watcher| watcher.take().0.events.len()), [1, 2]);
+    assert_eq!([&one, &prefix].map(|watcher| take(watcher).events.len()), [1, 2]);
 
     for _ in 0..2 {
         replica.write(vec![put("ab", "", None); 600]).unwrap();
     }
-    assert_eq!([&one, &prefix].map(|watcher| watcher.take().0.has_missed), [false, true]);
+    assert_eq!([&one, &prefix].map(|watcher| take(watcher).has_missed), [false, true]);
 
     replica.reload();
-    assert!(one.take().0.has_missed);
+    assert!(take(&one).has_missed);
 }
 
 #[test]

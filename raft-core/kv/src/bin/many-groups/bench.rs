@@ -46,6 +46,13 @@ struct Hosts {
     directory: TempDir,
 }
 
+/// The state of the groups on the running hosts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Activity {
+    AllIdle,
+    SomeAwake,
+}
+
 /// The wall time of a step, and the processor time of the busiest host.
 struct Cost {
     wall: Duration,
@@ -137,14 +144,22 @@ impl Hosts {
         Ok(Cost { wall: began.elapsed(), processor: used.max().unwrap_or_default() })
     }
 
-    /// Waits until the result of "all groups on the running hosts are idle" is `expected`.
-    async fn until_idle(&self, expected: bool) -> Result<()> {
+    async fn until_idle(&self) -> Result<()> {
+        self.until(Activity::AllIdle).await
+    }
+
+    async fn until(&self, expected: Activity) -> Result<()> {
         let began = Instant::now();
         let total = self.tables.iter().sum();
         let running =
             || self.addresses.iter().zip(&self.children).filter(|(_, child)| child.is_some());
 
-        while running().all(|(address, _)| idle_groups(address) == Some(total)) != expected {
+        let activity = || {
+            let are_all_idle = running().all(|(address, _)| idle_groups(address) == Some(total));
+            if are_all_idle { Activity::AllIdle } else { Activity::SomeAwake }
+        };
+
+        while activity() != expected {
             if began.elapsed() > TIMEOUT {
                 let counts: Vec<_> = running().map(|(address, _)| idle_groups(address)).collect();
                 return Err(
@@ -194,18 +209,18 @@ pub async fn run(options: Options) -> Result<()> {
 async fn measure_idling(groups: u64, period: Duration) -> Result<()> {
     let mut empty = Hosts::new(&[])?;
     empty.start()?;
-    empty.until_idle(true).await?;
+    empty.until_idle().await?;
     let base_memory = empty.memory()?;
     drop(empty);
 
     println!("{groups} groups on each of three hosts");
     let mut hosts = Hosts::new(&[groups])?;
     hosts.start()?;
-    println!("  created and idle:                {}", hosts.measure(hosts.until_idle(true)).await?);
+    println!("  created and idle:                {}", hosts.measure(hosts.until_idle()).await?);
     let table = hosts.table(groups, IDLING_TTL)?;
     println!("  one write to each idle group:    {}", hosts.measure(write_to_all(&table)).await?);
 
-    hosts.until_idle(true).await?;
+    hosts.until_idle().await?;
     let Cost { wall, processor } = hosts
         .measure(async {
             sleep(period).await;
@@ -221,16 +236,16 @@ async fn measure_idling(groups: u64, period: Duration) -> Result<()> {
 
     hosts.kill_all();
     hosts.start()?;
-    println!("  all restarted, elected and idle: {}", hosts.measure(hosts.until_idle(true)).await?);
+    println!("  all restarted, elected and idle: {}", hosts.measure(hosts.until_idle()).await?);
 
     hosts.kill(0);
-    let elections = async { hosts.until_idle(false).await.and(hosts.until_idle(true).await) };
+    let elections = async { hosts.until(Activity::SomeAwake).await.and(hosts.until_idle().await) };
     println!("  one killed, elected and idle:    {}", hosts.measure(elections).await?);
 
     hosts.start()?;
-    hosts.until_idle(true).await?;
+    hosts.until_idle().await?;
     for_each(&table, groups, Table::rebalance).await?;
-    hosts.until_idle(true).await?;
+    hosts.until_idle().await?;
     hosts.kill(0);
     println!("  one killed, a write to each:     {}", hosts.measure(write_to_all(&table)).await?);
     Ok(())
@@ -251,7 +266,7 @@ async fn measure_throughput(writers: &[u64], period: Duration) -> Result<()> {
 
 /// Prints the figures of one load, and returns its writes per second.
 async fn measure_rate(hosts: &Hosts, groups: u64, writers: u64, period: Duration) -> Result<f64> {
-    hosts.until_idle(true).await?;
+    hosts.until_idle().await?;
     let table = hosts.table(groups, THROUGHPUT_TTL)?;
     write_to_all(&table).await?;
     write_for(&table, writers, period / 5).await?;
@@ -298,6 +313,7 @@ async fn write_until(table: Arc<Table>, writer: u64, until: Instant) -> Result<V
             return Ok(latencies);
         }
 
+        // The prime factor makes the writers start at scattered keys.
         let key = (writer * 7_919 + latencies.len() as u64) % 100_000;
         table.put(format!("key {key}"), "v".repeat(VALUE_BYTES)).await?;
         latencies.push(began.elapsed());

@@ -56,7 +56,8 @@ pub(super) fn run(
 
     let mut signals = Signals::catch()?;
     // With a terminal, the command must stay in the job's process group to be able to use it.
-    let tree = ProcessTree::spawn(&mut command, signals.terminal.is_none());
+    let has_own_group = signals.terminal.is_none();
+    let tree = ProcessTree::spawn(&mut command, has_own_group);
     let mut tree = tree.map_err(|error| format!("{}: {error}", program.display()))?;
     let mut watchdog = Watchdog::start(&mut tree);
 
@@ -174,7 +175,9 @@ pub(super) fn is_under_nohup() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let digits = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = digits.and_then(|digits| u128::from_str_radix(digits.trim(), 16).ok());
-    mask.is_some_and(|mask| mask >> (SIGHUP - 1) & 1 == 1)
+    // Bit 0 of the mask is signal 1.
+    let hangup_bit = 1_u128 << (SIGHUP - 1);
+    mask.is_some_and(|mask| (mask & hangup_bit) != 0)
 }
 
 /// Prints from another thread, because a blocked terminal must not delay the supervision.

@@ -77,25 +77,33 @@ pub(super) fn lock(api: &Api, mut rng: Rng, is_over: &AtomicBool) -> Vec<Grant> 
     grants
 }
 
+/// The state of the store when the writers have stopped.
+pub(super) struct End {
+    /// The last revision, which the watchers wait for. `None` if it could not be read.
+    pub(super) revision: Option<u64>,
+    pub(super) at: Instant,
+}
+
 /// A watcher of all keys.
 pub(super) struct Watcher<'a> {
     /// `None` after a gap, until the watch has started again.
     cursor: Option<Position>,
     mirror: Mirror,
-    /// The last revision to wait for (0 if it is unknown), and the time at which the writers had stopped.
-    end: &'a OnceLock<(u64, Instant)>,
+    /// Set once the writers have stopped.
+    end: &'a OnceLock<End>,
 }
 
 impl<'a> Watcher<'a> {
-    pub(super) fn new(start: Position, end: &'a OnceLock<(u64, Instant)>) -> Self {
+    pub(super) fn new(start: Position, end: &'a OnceLock<End>) -> Self {
         Self { cursor: Some(start), mirror: Mirror::default(), end }
     }
 
     fn is_finished(&self) -> Result<bool, String> {
-        let Some((revision, since)) = self.end.get() else { return Ok(false) };
-        let is_finished =
-            *revision == 0 || self.cursor.is_some_and(|cursor| cursor.revision >= *revision);
-        if !is_finished && since.elapsed() > PROGRESS_TIMEOUT {
+        let Some(end) = self.end.get() else { return Ok(false) };
+        let Some(revision) = end.revision else { return Ok(true) };
+
+        let is_finished = self.cursor.is_some_and(|cursor| cursor.revision >= revision);
+        if !is_finished && end.at.elapsed() > PROGRESS_TIMEOUT {
             return Err(format!("a watch has not reached the last revision, {revision}"));
         }
         Ok(is_finished)

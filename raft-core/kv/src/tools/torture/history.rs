@@ -51,12 +51,26 @@ pub enum Client {
 enum Operation {
     Read,
     Write(u64),
-    Cas(u64, u64),
+    Cas { from: u64, to: u64 },
 }
 
+impl Operation {
+    /// Returns the value that the operation writes if it succeeds.
+    const fn written(&self) -> Option<u64> {
+        match *self {
+            Self::Read => None,
+            Self::Write(value) | Self::Cas { to: value, .. } => Some(value),
+        }
+    }
+}
+
+/// The end of an operation, under the name that the history's format gives it.
 enum Outcome {
+    /// The operation has succeeded, and has read or written this value.
     Ok(Option<u64>),
+    /// The operation has had no effect.
     Fail,
+    /// The outcome is unknown.
     Info,
 }
 
@@ -87,7 +101,7 @@ impl History {
         let (f, value) = match operation {
             Operation::Read => ("read", number(result)),
             Operation::Write(value) => ("write", value.to_string()),
-            Operation::Cas(from, to) => ("cas", format!("[{from},{to}]")),
+            Operation::Cas { from, to } => ("cas", format!("[{from},{to}]")),
         };
 
         let mut out = self.out.lock().unwrap_or_else(PoisonError::into_inner);
@@ -104,14 +118,14 @@ impl History {
 
         while !self.over.load(Ordering::Relaxed) {
             let slot = rng.below(KEYS);
-            let key =
-                self.begun.fetch_add(1, Ordering::Relaxed) / OPERATIONS_PER_KEY_SET * KEYS + slot;
+            let key_set = self.begun.fetch_add(1, Ordering::Relaxed) / OPERATIONS_PER_KEY_SET;
+            let key = key_set * KEYS + slot;
             let value = self.values.fetch_add(1, Ordering::Relaxed);
             let last = &mut seen[slot as usize];
             let operation = match rng.below(10) {
                 0..4 => Operation::Read,
                 4..8 => Operation::Write(value),
-                _ => Operation::Cas(*last, value),
+                _ => Operation::Cas { from: *last, to: value },
             };
 
             match self.record(process, &mut client, key, &operation)? {
@@ -172,21 +186,28 @@ impl History {
 }
 
 fn operate_over_http(http: &mut HttpClient, key: u64, operation: &Operation) -> Outcome {
-    let (method, query, value) = match operation {
-        Operation::Read => ("GET", String::new(), None),
-        Operation::Write(value) => ("PUT", String::new(), Some(*value)),
-        Operation::Cas(from, to) => ("PUT", format!("?value_is={from}"), Some(*to)),
+    let written = operation.written();
+    let method = if written.is_some() { "PUT" } else { "GET" };
+    let path = match operation {
+        Operation::Cas { from, .. } => format!("/v1/keys/k{key}?value_is={from}"),
+        Operation::Read | Operation::Write(_) => format!("/v1/keys/k{key}"),
     };
-    let path = format!("/v1/keys/k{key}{query}");
-    let body = value.map(|value| value.to_string()).unwrap_or_default();
+    let body = written.map(|value| value.to_string()).unwrap_or_default();
 
     // Every written value is unique, so it also serves as the idempotency key.
-    match (http.call(method, &path, &body, &body, CALL_TIMEOUT), value) {
-        (Some((200, _)), Some(value)) => Outcome::Ok(Some(value)),
-        (Some((200 | 404, found)), None) => {
+    let response = http.call(method, &path, &body, &body, CALL_TIMEOUT);
+    if written.is_some() {
+        return match response {
+            Some((200, _)) => Outcome::Ok(written),
+            Some(_) => Outcome::Fail,
+            None => Outcome::Info,
+        };
+    }
+
+    match response {
+        Some((200 | 404, found)) => {
             Outcome::Ok(found["value"].as_str().and_then(|text| text.parse().ok()))
         }
-        (None, Some(_)) => Outcome::Info,
         _ => Outcome::Fail,
     }
 }
@@ -202,17 +223,14 @@ fn operate(kv: &Handle<Kv>, key: u64, operation: &Operation) -> Result<Outcome, 
             return Ok(Outcome::Ok(item.and_then(|item| number(&item.value))));
         }
         Operation::Write(value) => KvCommand::put(key, value.to_string()),
-        Operation::Cas(from, to) => {
+        Operation::Cas { from, to } => {
             let from = Expect::Value(from.to_string().into());
             KvCommand::cas(from, Change::put(key, to.to_string()))
         }
     };
 
     Ok(match kv.write(command).wait()? {
-        KvReply::Done(_) => Outcome::Ok(match operation {
-            Operation::Write(value) | Operation::Cas(_, value) => Some(*value),
-            Operation::Read => None,
-        }),
+        KvReply::Done(_) => Outcome::Ok(operation.written()),
         _ => Outcome::Fail,
     })
 }

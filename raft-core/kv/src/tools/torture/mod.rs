@@ -31,6 +31,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time before the first fault, in which the clients write something that could be lost.
 const QUIET: Duration = Duration::from_secs(2);
 
+/// The exit codes of a server after a graceful shutdown, and after a failure of its disk.
+const EXIT_SHUT_DOWN: i32 = 0;
+const EXIT_FAILED: i32 = 2;
+
 /// The flags of `kv torture`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Plan {
@@ -84,7 +88,7 @@ struct Tally {
     leaders_killed: u64,
     majorities_killed: u64,
     stops: u64,
-    cuts: u64,
+    partitions: u64,
     silent_drops: u64,
     disks: u64,
     shutdowns: u64,
@@ -168,12 +172,12 @@ impl Nemesis {
 
     fn print_tally(&self, plan: &Plan) -> Result<(), Trouble> {
         let Tally { seconds, kills, leaders_killed, majorities_killed, .. } = self.tally;
-        let Tally { stops, cuts, silent_drops, disks, shutdowns, .. } = self.tally;
+        let Tally { stops, partitions, silent_drops, disks, shutdowns, .. } = self.tally;
         Ok(print(format!(
             "{seconds} s, seed {}, store {}\n\
              {kills} kills: {leaders_killed} of the leader, {majorities_killed} of a majority at once\n\
-             {stops} stops, {cuts} cuts of the network, {disks} disks full or broken, {shutdowns} \
-             graceful shutdowns\n\
+             {stops} stops, {partitions} cuts of the network, {disks} disks full or broken, \
+             {shutdowns} graceful shutdowns\n\
              {silent_drops} of the cuts dropped packets silently",
             plan.seed,
             plan.store_name()
@@ -206,7 +210,7 @@ impl Nemesis {
             _ => {
                 self.tally.shutdowns += 1;
                 self.servers.signal(leader, Signal::TERM)?;
-                self.await_exit(leader, 0)?;
+                self.await_exit(leader, EXIT_SHUT_DOWN)?;
                 self.start(leader, &[])?;
             }
         }
@@ -218,9 +222,9 @@ impl Nemesis {
     /// Kills a majority, or all servers, starting with the one that follows `after`.
     fn kill_majority(&mut self, after: NodeId, leader: NodeId) -> Result<(), Trouble> {
         let count = self.servers.book.len();
-        let extra = self.rng.below(2) as usize * (count - 1) / 2;
+        let victims = if self.rng.below(2) == 0 { count / 2 + 1 } else { count };
         let ids = self.servers.book.keys().copied().cycle().skip(after.0 as usize);
-        let ids: Vec<NodeId> = ids.take(count / 2 + 1 + extra).collect();
+        let ids: Vec<NodeId> = ids.take(victims).collect();
 
         self.tally.majorities_killed += 1;
         self.kill(&ids, leader)
@@ -233,7 +237,7 @@ impl Nemesis {
         self.tally.disks += 1;
 
         fs::write(&fault, "")?;
-        self.await_exit(id, 2)?;
+        self.await_exit(id, EXIT_FAILED)?;
         fs::remove_file(fault)?;
         self.start(id, &[])
     }
@@ -259,21 +263,22 @@ impl Nemesis {
     /// Partitions a server, or the clients, from the others in one or both directions, and then
     /// heals the network.
     fn partition(&mut self, id: NodeId) {
-        self.tally.cuts += 1;
+        self.tally.partitions += 1;
         let links = [Link::Silent, Link::Closed, Link::Dropping, Link::Dropping];
         let link = links[self.rng.below(4) as usize];
         if link == Link::Dropping {
             self.tally.silent_drops += 1;
         }
 
-        // A server that keeps its clients can give them stale answers, so most cuts spare those.
+        // A server that keeps its clients can give them stale results, so most partitions spare them.
         let spares_clients = id != CLIENTS && self.rng.below(3) > 0;
         let direction = self.rng.below(3);
-        let cuts_outgoing = direction != 0;
-        let cuts_incoming = direction != 1;
+        let blocks_outgoing = direction != 0;
+        let blocks_incoming = direction != 1;
         self.proxy.set(link, |from, to| {
             let is_spared = spares_clients && [from, to].contains(&CLIENTS);
-            !is_spared && (cuts_outgoing && from == id || cuts_incoming && to == id)
+            let is_blocked = (blocks_outgoing && from == id) || (blocks_incoming && to == id);
+            is_blocked && !is_spared
         });
 
         thread::sleep(self.rng.time(100, 6_000));

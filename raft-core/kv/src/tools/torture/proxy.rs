@@ -41,6 +41,15 @@ pub enum Link {
     Dropping,
 }
 
+/// The protocol of the port behind a proxy.
+#[derive(Clone, Copy)]
+enum Protocol {
+    /// Nodes and clients connect, and the handshake identifies them.
+    Native,
+    /// Only clients connect.
+    Http,
+}
+
 #[derive(Clone)]
 struct Links(Arc<Mutex<BTreeMap<(NodeId, NodeId), Link>>>);
 
@@ -68,7 +77,7 @@ impl Proxy {
             Self { links: Links(Arc::new(Mutex::new(pairs.collect()))), book: Book::new(), taken };
 
         for (id, address) in servers {
-            let own = proxy.listen(*id, address.clone(), true)?;
+            let own = proxy.listen(*id, address.clone(), Protocol::Native)?;
             proxy.book.insert(*id, own);
         }
         Ok(proxy)
@@ -76,10 +85,10 @@ impl Proxy {
 
     /// Starts a proxy for the HTTP port of the server `id`, and returns the proxy's address.
     pub fn add_http(&self, id: NodeId, address: String) -> io::Result<String> {
-        self.listen(id, address, false)
+        self.listen(id, address, Protocol::Http)
     }
 
-    fn listen(&self, id: NodeId, address: String, is_native: bool) -> io::Result<String> {
+    fn listen(&self, id: NodeId, address: String, protocol: Protocol) -> io::Result<String> {
         let (listener, own) = loop {
             // The ports of the servers are free until the servers start.
             let listener = TcpListener::bind("127.0.0.1:0")?;
@@ -94,7 +103,7 @@ impl Proxy {
             for caller in listener.incoming().flatten() {
                 let address = address.clone();
                 let links = links.clone();
-                thread::spawn(move || relay(&caller, id, &address, is_native, &links));
+                thread::spawn(move || relay(&caller, id, &address, protocol, &links));
             }
         });
         Ok(own)
@@ -121,22 +130,19 @@ fn relay(
     caller: &TcpStream,
     id: NodeId,
     address: &str,
-    is_native: bool,
+    protocol: Protocol,
     links: &Links,
 ) -> io::Result<()> {
-    let (node, handshake) = if is_native { read_handshake(caller)? } else { (None, Vec::new()) };
+    let (node, handshake) = match protocol {
+        Protocol::Native => read_handshake(caller)?,
+        Protocol::Http => (None, Vec::new()),
+    };
     let node = node.unwrap_or(CLIENTS);
     let server = TcpStream::connect(address)?;
 
     let forward = |first: &[u8], from: &TcpStream, to: &TcpStream, link: &dyn Fn() -> Link| {
         if copy(first, from, to, link).is_ok_and(|link| link == Link::Dropping) {
-            let mut rest = from;
-            let until = Instant::now() + DROPPING_TIME;
-            while Instant::now() < until {
-                if !matches!(rest.read(&mut [0; 4_096]), Ok(1..)) {
-                    thread::sleep(Duration::from_millis(200));
-                }
-            }
+            discard_input(from);
         }
         let _may_be_closed = from.shutdown(Shutdown::Both);
         let _may_be_closed = to.shutdown(Shutdown::Both);
@@ -147,6 +153,17 @@ fn relay(
         forward(&handshake, caller, &server, &|| links.get(node, id));
     });
     Ok(())
+}
+
+/// Drops everything that arrives for [`DROPPING_TIME`]. It does not return early if the sender closes
+/// the connection, because the other side must not learn of that either.
+fn discard_input(mut from: &TcpStream) {
+    let until = Instant::now() + DROPPING_TIME;
+    while Instant::now() < until {
+        if !matches!(from.read(&mut [0; 4_096]), Ok(1..)) {
+            thread::sleep(Duration::from_millis(200));
+        }
+    }
 }
 
 /// Reads up to the end of the first frame. Returns the node that has sent it, and all bytes read.

@@ -11,7 +11,7 @@ use pollster::block_on;
 
 use super::{
     CALL_TIMEOUT, Nemesis, Plan, Rng, TIMEOUT,
-    actors::{self, Watcher},
+    actors::{self, End, Watcher},
     checks::{Grant, Mirror, check_count, check_grants, check_history},
     history::{Client, History},
 };
@@ -36,7 +36,7 @@ fn join<T>(client: ScopedJoinHandle<'_, T>) -> T {
 }
 
 /// Returns all entries, and the revision of the last page.
-fn list_all(api: &Api) -> Result<(Vec<Entry>, u64), Trouble> {
+fn list_all(api: &Api) -> Result<(Vec<Entry>, Option<u64>), Trouble> {
     let mut entries = Vec::new();
     let mut from = None;
     loop {
@@ -44,7 +44,7 @@ fn list_all(api: &Api) -> Result<(Vec<Entry>, u64), Trouble> {
         entries.extend(page.entries);
         from = page.next;
         if from.is_none() {
-            return Ok((entries, page.revision.unwrap_or(0)));
+            return Ok((entries, page.revision));
         }
     }
 }
@@ -76,7 +76,7 @@ fn run_clients(plan: &Plan, nemesis: &mut Nemesis) -> Result<(History, Observati
     let open = || client::open_as("kv", &seeds, None, CALL_TIMEOUT).map(Api::new);
     let addresses = nemesis.http_proxies.clone();
     let http = |first: u64| HttpClient::new(addresses.clone(), first as usize, HTTP_SILENCE);
-    let rng = |number: u64| Rng(plan.seed << 32 | number);
+    let rng = |number: u64| Rng((plan.seed << 32) | number);
 
     let mut clients = Vec::new();
     for number in 0..plan.clients {
@@ -122,7 +122,8 @@ fn run_clients(plan: &Plan, nemesis: &mut Nemesis) -> Result<(History, Observati
             history.finish(kv)?;
             list_all(&open()?)
         });
-        end.get_or_init(|| (last.as_ref().map_or(0, |(_, revision)| *revision), Instant::now()));
+        let revision = last.as_ref().ok().and_then(|(_, revision)| *revision);
+        end.get_or_init(|| End { revision, at: Instant::now() });
         let mirrors = watchers.map(join);
         let entries = last.map(|(entries, _)| entries);
         Observations { faults, recorded, grants, counts, mirrors, entries }
