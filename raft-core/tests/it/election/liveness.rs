@@ -43,12 +43,13 @@ fn a_stalled_leader_transfers_leadership_and_does_not_campaign_again() {
         let mut rig = steady(Options::default());
         hang(rig.at(1));
         work(&mut rig, 60);
-        let other = leader(&rig).expect("somebody leads");
+        let other = leader(&rig).expect("a leader is elected");
         assert_ne!(other, 1);
 
         let term = rig.node(other).term();
         work(&mut rig, 100);
-        assert_eq!((leader(&rig), rig.node(other).term()), (Some(other), term), "it stays there");
+        assert_eq!(leader(&rig), Some(other), "leadership is stable");
+        assert_eq!(rig.node(other).term(), term);
     }
 }
 
@@ -60,12 +61,13 @@ fn a_leader_that_cannot_apply_transfers_leadership_at_protocol_level_0() {
 
     rig.at(1).poison = Some("x");
     work(&mut rig, 100);
-    let other = leader(&rig).expect("somebody leads");
+    let other = leader(&rig).expect("a leader is elected");
     assert_ne!(other, 1);
 
     let term = rig.node(other).term();
     work(&mut rig, 100);
-    assert_eq!((leader(&rig), rig.node(other).term()), (Some(other), term), "it stays there");
+    assert_eq!(leader(&rig), Some(other), "leadership is stable");
+    assert_eq!(rig.node(other).term(), term);
 }
 
 #[test]
@@ -88,7 +90,8 @@ fn the_leader_stays_if_every_disk_stalls() {
         rig.at(id).slow_disk = true;
     }
     work(&mut rig, 100);
-    assert_eq!((leader(&rig), rig.node(1).term().0), (Some(1), 1));
+    assert_eq!(leader(&rig), Some(1));
+    assert_eq!(rig.node(1).term().0, 1);
 
     let now = rig.now;
     assert!(rig.at(1).node.propose(now, "more".into()).is_err(), "and takes nothing more");
@@ -107,7 +110,8 @@ fn an_outage_long_ago_does_not_hide_a_disk_that_hangs() {
         rig.ack(id);
     }
     rig.run(200_000 * MS);
-    assert_eq!((leader(&rig), rig.node(1).term().0), (Some(1), 1));
+    assert_eq!(leader(&rig), Some(1));
+    assert_eq!(rig.node(1).term().0, 1);
 
     rig.at(1).slow_disk = true;
     work(&mut rig, 60);
@@ -126,7 +130,7 @@ fn a_leader_transfers_leadership_if_only_its_state_machine_failed() {
     rig.advance_clock(500 * MS);
     rig.elect_among(2, &[2, 3]);
     rig.run(3_000 * MS);
-    assert_eq!(leader(&rig), Some(3), "n2 can serve nobody");
+    assert_eq!(leader(&rig), Some(3), "n2 cannot serve requests");
 }
 
 #[test]
@@ -141,7 +145,7 @@ fn a_node_of_priority_0_leads_only_until_another_has_caught_up() {
     rig.restart(2);
     rig.run(10_000 * MS);
 
-    assert_eq!(leader(&rig), Some(2), "level by now");
+    assert_eq!(leader(&rig), Some(2), "n2 has caught up");
     assert_eq!(rig.log(2), rig.log(3));
     assert!(rig.at(3).roles.iter().any(|(role, _)| *role == Role::Leader));
 }
@@ -187,7 +191,7 @@ fn a_node_of_priority_0_is_eventually_elected_if_no_other_is_left() {
 
     rig.crash(1, 0);
     rig.run(3_000 * MS);
-    assert_eq!(leader(&rig), None, "one of priority 1 might still stand");
+    assert_eq!(leader(&rig), None, "a node of priority 1 might still campaign");
 
     rig.run(3_000 * MS);
     assert!(matches!(leader(&rig), Some(2 | 3)));
@@ -278,7 +282,8 @@ fn shortening_the_timeouts_does_not_depose_the_leader() {
     let faster: Settings = Options::default().settings();
     rig.complete_change(1, ConfigAction::SetSettings(faster));
     rig.run(2_000 * MS);
-    assert_eq!((leader(&rig), rig.node(1).term().0), (Some(1), 1));
+    assert_eq!(leader(&rig), Some(1));
+    assert_eq!(rig.node(1).term().0, 1);
 }
 
 #[test]
@@ -337,7 +342,9 @@ fn pending_requests_end_immediately_when_the_state_machine_fails() {
 
     rig.step(1, Input::ApplyFailed(LogIndex(2))).unwrap();
     let queues = rig.node(1).queues();
-    assert_eq!((queues.proposals, queues.deferred, queues.reads), (0, 0, 0));
+    assert_eq!(queues.proposals, 0);
+    assert_eq!(queues.deferred, 0);
+    assert_eq!(queues.reads, 0);
 
     let unknown = Outcome::Unknown(UnknownReason::ApplyHalted);
     let ended = |(first, count, outcome): &(raft_core::Ticket, u64, Outcome)| {

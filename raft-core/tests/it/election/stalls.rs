@@ -48,7 +48,8 @@ fn one_outage_does_not_hide_the_next_leader_that_hangs() {
         let mut rig = steady(Options::default());
         outage(&mut rig, seconds);
         work(&mut rig, 100);
-        assert_eq!((leader(&rig), rig.node(1).term().0), (Some(1), 1), "it hung for all");
+        assert_eq!(leader(&rig), Some(1), "the stall affected all nodes");
+        assert_eq!(rig.node(1).term().0, 1);
 
         rig.at(1).slow_disk = true;
         let before = highest_applied(&rig);
@@ -170,7 +171,8 @@ fn a_stalled_node_campaigns_if_no_other_node_can_win() {
 fn the_status_reports_the_kind_and_age_of_a_stall() {
     let mut rig = steady(Options::default());
     let idle = rig.node(1).status();
-    assert_eq!((idle.stall, idle.work_ages_ns()), (None, [None; 3]));
+    assert_eq!(idle.stall, None);
+    assert_eq!(idle.work_ages_ns(), [None; 3]);
 
     for id in 1..=3 {
         rig.at(id).slow_disk = true;
@@ -180,7 +182,8 @@ fn the_status_reports_the_kind_and_age_of_a_stall() {
         let status = rig.node(id).status();
         let [write, apply, install] = status.work_ages_ns();
         assert!(write.unwrap() >= 9_000 * MS && apply.is_none() && install.is_none());
-        assert_eq!((status.stall, status.health().live), (Some(Stall::Disk), false), "n{id}");
+        assert_eq!(status.stall, Some(Stall::Disk), "n{id}");
+        assert!(!status.health().live, "n{id}");
     }
     let now = rig.now;
     assert_eq!(rig.at(1).node.propose(now, "x".into()), Err(ProposeError::DiskHangs));
@@ -193,7 +196,8 @@ fn the_status_reports_the_kind_and_age_of_a_stall() {
     work(&mut rig, 100);
     let status = rig.node(2).status();
     assert!(status.work_ages_ns()[1].unwrap() >= 9_000 * MS, "{status}");
-    assert_eq!((status.stall, status.health().live), (Some(Stall::Machine), false));
+    assert_eq!(status.stall, Some(Stall::Machine));
+    assert!(!status.health().live);
     let refused = rig.step(1, Input::Propose("x".into()));
     assert_eq!(refused, Err(Rejected::MachineHangs));
 
@@ -202,7 +206,8 @@ fn the_status_reports_the_kind_and_age_of_a_stall() {
     }
     rig.run(200 * MS);
     let status = rig.node(1).status();
-    assert_eq!((status.stall, status.health().live), (None, true));
+    assert_eq!(status.stall, None);
+    assert!(status.health().live);
 
     rig.step(1, Input::Capacity(Capacity::None)).unwrap();
     assert_eq!(rig.node(1).stall(), Some(Stall::Store));

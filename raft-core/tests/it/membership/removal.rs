@@ -26,12 +26,13 @@ fn a_removed_node_learns_it_from_its_own_log() {
     let mut rig = led();
     let removal = rig.complete_change(1, remove(3));
     assert_eq!(rig.node(3).membership(), Membership::Removed);
-    assert_eq!((rig.commit(3), rig.reported_configs(3).last()), (removal, Some(&(removal, true))));
+    assert_eq!(rig.commit(3), removal);
+    assert_eq!(rig.reported_configs(3).last(), Some(&(removal, true)));
 
     rig.run(200 * MS);
     rig.propose(1, "x");
     rig.run(100 * MS);
-    assert_eq!(rig.node(3).last().index.0, removal, "nothing is sent to it any more");
+    assert_eq!(rig.node(3).last().index.0, removal, "n3 receives no later entries");
 
     rig.advance_clock(5_000 * MS);
     rig.step(3, Input::Tick).unwrap();
@@ -162,11 +163,13 @@ fn a_node_believes_its_removal_only_on_evidence_newer_than_its_log() {
 
     let newest = 3;
     let stale = rig.forge(2, 4, 1, not_member(newest - 1, 0));
-    assert_eq!((stale, rig.node(4).membership()), (Err(Rejected::Stale), Membership::Voter));
+    assert_eq!(stale, Err(Rejected::Stale));
+    assert_eq!(rig.node(4).membership(), Membership::Voter);
     let nonsense = rig.forge(2, 4, 1, not_member(4, 5));
     assert_eq!(nonsense, Err(Rejected::Malformed));
     let leader = rig.forge(2, 1, 1, not_member(99, 99));
-    assert_eq!((leader, rig.node(1).role()), (Err(Rejected::Stale), Role::Leader));
+    assert_eq!(leader, Err(Rejected::Stale));
+    assert_eq!(rig.node(1).role(), Role::Leader);
 
     rig.forge(2, 4, 1, not_member(newest + 1, newest + 1)).unwrap();
     assert_eq!(rig.node(4).membership(), Membership::Removed);
@@ -281,10 +284,8 @@ fn a_replaced_leader_steps_down_and_its_successor_commits_writes() {
     rig.run(3_000 * MS);
 
     assert!(matches!(rig.operation_result(1, ticket), Some(Ok(_))));
-    assert_eq!(
-        (rig.node(1).role(), rig.node(1).membership()),
-        (Role::Follower, Membership::Removed)
-    );
+    assert_eq!(rig.node(1).role(), Role::Follower);
+    assert_eq!(rig.node(1).membership(), Membership::Removed);
 
     let leader = [2, 3].into_iter().find(|id| rig.node(*id).role() == Role::Leader).unwrap();
     let write = rig.propose(leader, "y");
@@ -293,7 +294,7 @@ fn a_replaced_leader_steps_down_and_its_successor_commits_writes() {
 
     let ends: Vec<_> = rig.at(1).ends.iter().map(|(first, ..)| *first).collect();
     let applied = rig.applied(1).iter().any(|(_, ticket)| *ticket == Some(lost.0));
-    assert!(applied || ends.contains(&lost), "no ticket is left open");
+    assert!(applied || ends.contains(&lost), "the proposal is still pending");
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn a_witness_stores_stubs_of_commands_but_complete_control_entries() {
 
     assert_eq!(rig.log(3), rig.log(1));
     assert_eq!(rig.node(3).membership(), Membership::Witness);
-    assert_eq!(rig.node(3).applied(), rig.node(3).commit(), "it has nothing to apply");
+    assert_eq!(rig.node(3).applied(), rig.node(3).commit(), "a witness has nothing to apply");
     assert!(rig.applied(3).iter().all(|(index, _)| *index == 1), "{:?}", rig.applied(3));
 }
 
@@ -110,7 +110,8 @@ fn witness_after_data_copy_withholds_entries_until_two_data_disks_have_them() {
     let before = rig.node(3).last().index;
     rig.propose(1, "x");
     rig.run(300 * MS);
-    assert_eq!((rig.node(3).last().index, rig.commit(1)), (before, before.0), "its trade");
+    assert_eq!(rig.node(3).last().index, before);
+    assert_eq!(rig.commit(1), before.0);
 
     rig.at(2).up = true;
     rig.run(200 * MS);
@@ -121,10 +122,8 @@ fn witness_after_data_copy_withholds_entries_until_two_data_disks_have_them() {
     rig.at(1).slow_disk = true;
     rig.propose(1, "x");
     rig.run(100 * MS);
-    assert_eq!(
-        (rig.node(2).last().index, rig.node(3).last().index),
-        (before.plus(2), before.next())
-    );
+    assert_eq!(rig.node(2).last().index, before.plus(2));
+    assert_eq!(rig.node(3).last().index, before.next());
 
     rig.at(1).slow_disk = false;
     rig.ack(1);
@@ -168,12 +167,9 @@ fn a_conversion_commits_only_when_the_remaining_data_voters_have_it() {
     let index = rig.node(1).last().index;
     rig.deliver(|e| e.to.0 == 3);
     rig.deliver(|e| e.to.0 == 1);
-    assert_eq!(
-        (rig.operation_result(1, ticket), rig.commit(1)),
-        (None, index.0 - 1),
-        "n1 and n3 hold it"
-    );
-    assert_eq!(rig.node(3).membership(), Membership::Witness, "in force");
+    assert_eq!(rig.operation_result(1, ticket), None, "only n1 and n3 have the entry");
+    assert_eq!(rig.commit(1), index.0 - 1);
+    assert_eq!(rig.node(3).membership(), Membership::Witness, "effective before commit");
 
     rig.deliver(|e| e.to.0 == 2);
     rig.deliver(|e| e.to.0 == 1);
@@ -218,11 +214,12 @@ fn a_future_witness_keeps_its_data_until_the_conversion_commits() {
     // n3 has the longest log, so it becomes leader to finish the change. The change cannot commit
     // until both remaining data voters have it.
     rig.run(1_000 * MS);
-    assert_eq!((rig.node(3).role(), rig.commit(3)), (Role::Leader, 2));
+    assert_eq!(rig.node(3).role(), Role::Leader);
+    assert_eq!(rig.commit(3), 2);
 
     rig.at(1).up = true;
     rig.run(3_000 * MS);
-    assert_eq!(rig.node(3).role(), Role::Follower, "decided: it stepped down");
+    assert_eq!(rig.node(3).role(), Role::Follower, "n3 steps down once the change commits");
     assert_eq!(rig.node(3).membership(), Membership::Witness);
     let leader = [1, 2].into_iter().find(|id| rig.node(*id).role() == Role::Leader).unwrap();
     assert_eq!(rig.commit(3), rig.commit(leader));
@@ -268,7 +265,8 @@ fn the_snapshot_of_a_restarted_witness_has_the_groups_settings() {
     rig.drain(3);
     rig.run(100 * MS);
     let stored = rig.node(3).snapshot().unwrap().settings;
-    assert_eq!((stored.version, stored.apply_queue_entries_max), (1, 7_000));
+    assert_eq!(stored.version, 1);
+    assert_eq!(stored.apply_queue_entries_max, 7_000);
 }
 
 #[test]
@@ -520,16 +518,14 @@ fn a_replaced_leader_stays_until_a_remaining_voter_has_the_data() {
     let Ok(Change::Begun(ticket)) = begun else { panic!("{begun:?}") };
     rig.run(2_000 * MS);
     assert_eq!(rig.voters_at(1).current, [2, 3, 4], "{}", rig.node(1).status());
-    assert_eq!(
-        (rig.node(1).role(), rig.operation_result(1, ticket)),
-        (Role::Leader, None),
-        "it goes on"
-    );
+    assert_eq!(rig.node(1).role(), Role::Leader);
+    assert_eq!(rig.operation_result(1, ticket), None);
 
     rig.at(4).up = true;
     rig.run(5_000 * MS);
     assert!(matches!(rig.operation_result(1, ticket), Some(Ok(_))), "{}", rig.node(1).status());
-    assert_eq!((rig.node(1).membership(), rig.node(4).role()), (Membership::Removed, Role::Leader));
+    assert_eq!(rig.node(1).membership(), Membership::Removed);
+    assert_eq!(rig.node(4).role(), Role::Leader);
 
     rig.propose(4, "after");
     rig.run(100 * MS);
@@ -575,7 +571,7 @@ fn a_former_witness_is_not_counted_before_it_has_data() {
     // the only voters.
     rig.complete_change(1, add_learner(3));
     rig.run(100 * MS);
-    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined, "it waits for a snapshot");
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined, "n3 waits for a snapshot");
     let refused = rig.change(1, promote(3));
     assert_eq!(refused, Err(ChangeError::WouldBreakQuorum { responsive: 1, needed: 2 }));
 }
@@ -629,7 +625,7 @@ fn witness_with_full_snapshot() -> (Rig, u64) {
     assert_eq!(rig.node(3).last().index.0, before);
     assert_eq!(rig.node(3).applied().0, before);
     assert_eq!(rig.node(3).membership(), Membership::Witness);
-    assert!(!rig.node(3).snapshot().unwrap().lacks_data(), "it was brought data");
+    assert!(!rig.node(3).snapshot().unwrap().lacks_data(), "n3 has received a full snapshot");
     (rig, before)
 }
 
@@ -715,7 +711,8 @@ fn a_former_witness_that_leads_sends_a_snapshot_where_its_log_has_stubs() {
 
     rig.at(4).up = true;
     rig.run(5_000 * MS);
-    assert_eq!((rig.node(3).halted(), rig.node(3).role()), (None, Role::Leader));
+    assert_eq!(rig.node(3).halted(), None);
+    assert_eq!(rig.node(3).role(), Role::Leader);
     assert_eq!(rig.node(4).applied(), rig.node(3).commit());
     assert!(!kinds(&mut rig, 4).iter().any(|kind| kind.is_stub()));
 }
@@ -741,7 +738,8 @@ fn entries_read_from_disk_for_a_witness_end_at_the_second_data_copy() {
     rig.at(2).slow_disk = true;
     rig.run(500 * MS);
 
-    assert_eq!((rig.node(1).role(), rig.node(2).durable()), (Role::Leader, safe));
+    assert_eq!(rig.node(1).role(), Role::Leader);
+    assert_eq!(rig.node(2).durable(), safe);
     assert_eq!(rig.node(3).last().index, safe);
 }
 
@@ -753,7 +751,7 @@ fn a_future_witness_receives_a_snapshot_with_data() {
     let ticket = rig.begin_change(1, to_witness(3));
     rig.run(1_000 * MS);
 
-    assert_eq!(rig.operation_result(1, ticket), None, "it may still be taken back");
+    assert_eq!(rig.operation_result(1, ticket), None, "the change may still be reverted");
     assert!(!rig.node(3).snapshot().unwrap().lacks_data());
     assert_eq!(rig.servers[2].machine, rig.servers[0].machine);
 }

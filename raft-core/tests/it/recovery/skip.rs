@@ -33,7 +33,8 @@ fn poisoned_under(options: Options) -> Rig {
 
     for id in rig.ids() {
         let at = rig.node(id).apply_halted().unwrap();
-        assert_eq!((at.index, rig.node(id).applied()), (LogIndex(3), LogIndex(2)), "n{id}");
+        assert_eq!(at.index, LogIndex(3), "n{id}");
+        assert_eq!(rig.node(id).applied(), LogIndex(2), "n{id}");
     }
     rig
 }
@@ -112,7 +113,7 @@ fn a_group_outlives_a_command_that_no_machine_can_apply() {
     rig.run(500 * MS);
     assert_eq!(rig.node(1).role(), Role::Leader);
     rig.elect_among(2, &[1, 2, 3]);
-    assert_eq!(rig.commit(2), 4, "the new reign's opening is committed, and not applied");
+    assert_eq!(rig.commit(2), 4, "the new leader's first entry is committed but not applied");
     assert_eq!(rig.at(2).machine.applied, 2);
 
     let digest = digest(&rig, 2, 3);
@@ -184,7 +185,8 @@ fn no_snapshot_is_requested_at_an_index_that_cannot_be_applied() {
     let mut rig = poisoned();
     rig.step(1, Input::TakeSnapshot).unwrap();
     rig.run(500 * MS);
-    assert_eq!((rig.node(1).role(), rig.node(1).applied()), (Role::Leader, LogIndex(2)));
+    assert_eq!(rig.node(1).role(), Role::Leader);
+    assert_eq!(rig.node(1).applied(), LogIndex(2));
     assert_eq!(rig.at(1).asked_takes, []);
 }
 
@@ -245,7 +247,7 @@ fn a_failure_is_accepted_once_and_only_for_an_emitted_entry() {
 
     let emitted = rig.at(1).applies.len();
     rig.run(300 * MS);
-    assert_eq!(rig.at(1).applies.len(), emitted, "nothing more is handed out");
+    assert_eq!(rig.at(1).applies.len(), emitted, "no more entries are emitted");
 }
 
 #[test]
@@ -267,7 +269,8 @@ fn an_entry_that_left_memory_is_read_back_for_its_digest() {
     assert_eq!(skip(&mut rig, 1, 2, 0), Err(SkipError::Busy), "it is being read");
 
     let request = *rig.at(1).fetches.last().unwrap();
-    assert_eq!((request.first, request.last), (LogIndex(2), LogIndex(2)));
+    assert_eq!(request.first, LogIndex(2));
+    assert_eq!(request.last, LogIndex(2));
     rig.complete_read(1, request);
     let digest = rig.node(1).apply_halted().unwrap().digest.unwrap();
     skip(&mut rig, 1, 2, digest).unwrap();
@@ -301,8 +304,9 @@ fn a_replica_does_not_apply_an_entry_while_its_skip_is_uncommitted() {
     };
 
     commit_to_three(3, 90, &mut rig);
-    assert_eq!((rig.at(3).machine.applied, rig.node(3).commit()), (2, LogIndex(3)));
-    assert_eq!(rig.node(3).apply_halted(), None, "the poison was not even handed out");
+    assert_eq!(rig.at(3).machine.applied, 2);
+    assert_eq!(rig.node(3).commit(), LogIndex(3));
+    assert_eq!(rig.node(3).apply_halted(), None, "the failing command was not emitted");
 
     commit_to_three(4, 91, &mut rig);
     assert_eq!(rig.at(3).machine.applied, 4);
@@ -324,7 +328,8 @@ fn an_entry_is_applied_if_its_skip_is_truncated() {
     assert_eq!(rig.log(3).len(), 4);
 
     rig.forge(2, 3, 9, append((1, 3), &[9], 4, 1)).unwrap();
-    assert_eq!((rig.at(3).machine.applied, rig.log(3)), (4, vec![1, 1, 1, 9]));
+    assert_eq!(rig.at(3).machine.applied, 4);
+    assert_eq!(rig.log(3), [1, 1, 1, 9]);
 }
 
 #[test]
@@ -334,7 +339,7 @@ fn a_node_that_can_apply_the_entry_becomes_leader_and_rejects_the_skip() {
     rig.restart(3);
     rig.at(3).poison = None;
     rig.run(1_000 * MS);
-    assert!(rig.at(3).machine.applied >= 3, "its machine had no trouble with it");
+    assert!(rig.at(3).machine.applied >= 3, "the state machine of n3 has applied the command");
     assert_eq!(rig.node(3).role(), Role::Leader, "the others can serve nobody");
 
     let digest = digest(&rig, 3, 3);
@@ -420,7 +425,8 @@ fn a_snapshot_between_an_entry_and_its_skip_disables_the_receiver() {
     let meta = SnapshotMeta::empty(at(1, 3), rig.voters.clone(), settings, 0);
     let image = Image { meta, machine: Machine { applied: 3, hash: 1 } };
     rig.stage(3, image, 2, 9).unwrap();
-    assert_eq!((rig.node(3).applied().0, rig.log(3).len()), (3, 4), "it holds the skip");
+    assert_eq!(rig.node(3).applied().0, 3);
+    assert_eq!(rig.log(3).len(), 4, "n3 has the skip entry");
 
     rig.forge(2, 3, 9, append((1, 4), &[], 4, 1)).unwrap();
     let reason = DisableReason::SkipAfterApply { index: LogIndex(3) };
@@ -447,7 +453,8 @@ fn a_node_halts_for_a_skip_only_after_the_pending_apply_ends() {
             rig.run(300 * MS);
             rebuild(&mut rig);
         }
-        assert_eq!((rig.node(3).halted(), rig.node(3).disabled()), (None, None), "it waits");
+        assert_eq!(rig.node(3).halted(), None);
+        assert_eq!(rig.node(3).disabled(), None);
 
         if fails {
             rig.step(3, Input::ApplyFailed(LogIndex(3))).unwrap();
@@ -584,7 +591,8 @@ fn a_lagging_follower_gets_a_snapshot_from_a_leader_that_failed_again() {
         rebuild(&mut rig);
     }
     let last = rig.node(1).last().index;
-    assert_eq!((rig.commit(1), rig.node(3).last().index), (last.0, last), "two of three are up");
+    assert_eq!(rig.commit(1), last.0, "two of three are up");
+    assert_eq!(rig.node(3).last().index, last);
 }
 
 #[test]

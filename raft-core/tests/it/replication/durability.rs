@@ -47,7 +47,8 @@ fn a_crash_between_write_and_answer_is_harmless() {
     rig.lose_all();
     rig.restart(1);
     rig.forge(2, 1, 1, append((0, 0), &[1], 0, 1)).unwrap();
-    assert_eq!((rig.only_reply(1), rig.log(1)), (matched(1, 1), vec![1]));
+    assert_eq!(rig.only_reply(1), matched(1, 1));
+    assert_eq!(rig.log(1), [1]);
 }
 
 /// Tests a rule from §3.8 of the Raft thesis. The scenario comes from other Raft implementations:
@@ -101,11 +102,12 @@ fn the_commit_index_recovers_after_all_nodes_restart() {
     for id in [1, 2, 3] {
         rig.crash(id, 0);
         rig.restart(id);
-        assert_eq!(rig.commit(id), 1, "the settings, as the disk says; the rest is found again");
+        assert_eq!(rig.commit(id), 1, "the disk records only the settings entry as committed");
     }
 
     rig.elect(2);
-    assert_eq!((rig.commit(2), rig.log(2)), (5, vec![1, 1, 1, 1, 2]));
+    assert_eq!(rig.commit(2), 5);
+    assert_eq!(rig.log(2), [1, 1, 1, 1, 2]);
 }
 
 /// Tests a rule from §3.8 of the Raft thesis. The scenario comes from another Raft implementation:
@@ -167,7 +169,8 @@ fn only_a_majority_makes_progress() {
     rig.elect_among(3, &[3, 4, 5]);
     rig.propose(3, "majority");
     rig.deliver_among(&[3, 4, 5]);
-    assert_eq!((rig.commit(3), rig.commit(1)), (3, 1));
+    assert_eq!(rig.commit(3), 3);
+    assert_eq!(rig.commit(1), 1);
 }
 
 /// Tests a rule from §8.1 of the Raft thesis.
@@ -180,7 +183,8 @@ fn a_sole_voter_commits_when_durable() {
     assert_eq!(rig.commit(1), 1);
 
     rig.ack(1);
-    assert_eq!((rig.commit(1), rig.net.len()), (2, 0));
+    assert_eq!(rig.commit(1), 2);
+    assert_eq!(rig.net.len(), 0);
     assert_eq!(rig.applied(1).last(), Some(&(2, Some(ticket.0))));
 }
 
@@ -210,14 +214,17 @@ fn an_entry_can_commit_before_the_leader_has_persisted_it() {
     rig.propose(1, "x");
     assert_eq!(rig.net.len(), 2, "sent before it is durable here");
     rig.deliver_all();
-    assert_eq!((rig.commit(1), rig.node(1).durable().0, rig.node(1).applied().0), (2, 1, 1));
+    assert_eq!(rig.commit(1), 2);
+    assert_eq!(rig.node(1).durable().0, 1);
+    assert_eq!(rig.node(1).applied().0, 1);
 
     rig.crash(1, 0);
     rig.elect_among(2, &[2, 3]);
     rig.at(1).slow_disk = false;
     rig.restart(1);
     rig.run(200 * MS);
-    assert_eq!((rig.log(1), rig.node(1).applied().0), (vec![1, 1, 2], 3));
+    assert_eq!(rig.log(1), [1, 1, 2]);
+    assert_eq!(rig.node(1).applied().0, 3);
 }
 
 /// Tests a rule from §10.2.2 of the Raft thesis.
@@ -230,10 +237,12 @@ fn a_batch_is_one_write_and_one_message() {
         assert_eq!(accepted.issued, raft_core::Issued::Proposal(Ticket(2 + n)));
     }
     rig.drain(1);
-    assert_eq!((rig.at(1).writes.len() - writes, rig.net.len()), (1, 2));
+    assert_eq!(rig.at(1).writes.len() - writes, 1);
+    assert_eq!(rig.net.len(), 2);
 
     rig.deliver_all();
-    assert_eq!((rig.commit(1), rig.at(2).writes.last().unwrap().entries.len()), (1_001, 1_000));
+    assert_eq!(rig.commit(1), 1_001);
+    assert_eq!(rig.at(2).writes.last().unwrap().entries.len(), 1_000);
 }
 
 #[test]
@@ -315,7 +324,8 @@ fn any_order_of_arrival_is_safe() {
             rig.receive(window[at].clone()).unwrap();
         }
         rig.deliver_all();
-        assert_eq!((rig.log(2), rig.commit(1)), (rig.log(1), 4), "{order:?}");
+        assert_eq!(rig.log(2), rig.log(1), "{order:?}");
+        assert_eq!(rig.commit(1), 4, "{order:?}");
     }
 }
 

@@ -225,7 +225,8 @@ fn an_append_that_contradicts_the_same_leader_is_rejected() {
         assert_eq!(rig.log(1)[..4], [1, 1, 5, 5]);
     }
 
-    assert_eq!((rig.log(1), rig.commit(1)), (vec![1, 1, 5, 5, 5], 1));
+    assert_eq!(rig.log(1), [1, 1, 5, 5, 5]);
+    assert_eq!(rig.commit(1), 1);
 }
 
 #[test]
@@ -259,7 +260,8 @@ fn a_committed_entry_is_never_removed() {
         second.forge(2, 1, 6, forged).unwrap();
         let reason = HaltReason::CommittedConflict { index: LogIndex(at) };
         assert_eq!(second.node(1).halted(), Some(reason));
-        assert_eq!((second.log(1), second.at(1).halted), (vec![1, 1, 5], Some(reason)));
+        assert_eq!(second.log(1), [1, 1, 5]);
+        assert_eq!(second.at(1).halted, Some(reason));
     }
 }
 
@@ -280,7 +282,7 @@ fn an_answer_that_claims_too_much_is_refused() {
     for lie in [matched(5, 1), matched(4, 99), refused(9, (1, 1), 1)] {
         assert_eq!(rig.forge(3, 1, 5, lie), Err(Rejected::Malformed));
     }
-    assert_eq!(rig.forge(3, 1, 5, stale_term()), Err(Rejected::Stale), "of an earlier reign");
+    assert_eq!(rig.forge(3, 1, 5, stale_term()), Err(Rejected::Stale), "reply to an earlier term");
     assert_eq!(rig.commit(1), commit);
     assert_eq!(rig.progress(1, 3).matched, 0);
 }
@@ -317,14 +319,16 @@ fn an_entry_of_an_unknown_kind_disables_instead_of_being_skipped() {
     });
     rig.forge(2, 1, 1, message).unwrap();
     let reason = raft_core::DisableReason::UnsupportedEntry { index: LogIndex(1), kind: 200 };
-    assert_eq!((rig.node(1).disabled(), rig.log(1).len()), (Some(reason), 0));
+    assert_eq!(rig.node(1).disabled(), Some(reason));
+    assert_eq!(rig.log(1).len(), 0);
 
     let mut rig = Rig::new(3);
     rig.at(1).disk.log = vec![unknown_entry(1)];
     rig.at(1).disk.hard.term = Term(1);
     rig.restart(1);
     rig.forge(2, 1, 1, append((1, 1), &[], 1, 1)).unwrap();
-    assert_eq!((rig.node(1).disabled(), rig.at(1).applies.len()), (Some(reason), 0));
+    assert_eq!(rig.node(1).disabled(), Some(reason));
+    assert_eq!(rig.at(1).applies.len(), 0);
 }
 
 #[test]
@@ -347,7 +351,8 @@ fn invalid_settings_disable_the_follower() {
     let mut rig = Rig::new(3);
     rig.forge(2, 1, 1, message).unwrap();
     let reason = raft_core::DisableReason::UnsupportedEntry { index: LogIndex(1), kind: kind.0 };
-    assert_eq!((rig.node(1).disabled(), rig.log(1).len()), (Some(reason), 0));
+    assert_eq!(rig.node(1).disabled(), Some(reason));
+    assert_eq!(rig.log(1).len(), 0);
 
     rig.restart(1);
     assert_eq!(rig.node(1).disabled(), Some(reason));

@@ -40,10 +40,12 @@ fn a_lagging_follower_catches_up() {
     let mut rig = led();
     rig.propose(1, "x");
     rig.deliver_among(&[1, 2]);
-    assert_eq!((rig.commit(1), rig.log(3).len()), (2, 1));
+    assert_eq!(rig.commit(1), 2);
+    assert_eq!(rig.log(3).len(), 1);
 
     rig.run(200 * MS);
-    assert_eq!((rig.log(3), rig.commit(3)), (vec![1, 1], 2));
+    assert_eq!(rig.log(3), [1, 1]);
+    assert_eq!(rig.commit(3), 2);
 }
 
 /// Tests a rule from §3.5 of the Raft thesis.
@@ -56,9 +58,11 @@ fn an_append_carries_the_previous_position() {
 
     rig.propose(1, "x");
     let first = rig.take(is_append).remove(0);
-    assert_eq!((first.from.0, first.term.0), (1, 4));
+    assert_eq!(first.from.0, 1);
+    assert_eq!(first.term.0, 4);
     let append = as_append(&first.message);
-    assert_eq!((append.previous, append.commit), (at(4, 5), LogIndex(5)));
+    assert_eq!(append.previous, at(4, 5));
+    assert_eq!(append.commit, LogIndex(5));
 
     let mut rig = Rig::new(3);
     rig.expire(1);
@@ -79,7 +83,8 @@ fn an_append_is_rejected_if_its_previous_entry_is_missing() {
         let reply = as_reply(&rig.only_reply(1));
         assert!(matches!(reply.result, AppendResult::Refused { previous: p, hint }
             if p.0 == previous.1 && hint.index.0 <= previous.1 && hint.term.0 <= previous.0));
-        assert_eq!((rig.log(1), rig.commit(1)), (log.to_vec(), 0));
+        assert_eq!(rig.log(1), log);
+        assert_eq!(rig.commit(1), 0);
 
         rig.forge(2, 1, 3, append((0, 0), &[], 0, 2)).unwrap();
         assert_eq!(rig.only_reply(1), matched(0, 2), "position 0 always matches");
@@ -270,10 +275,12 @@ fn heartbeats_carry_the_commit_index() {
     rig.elect(1);
     rig.propose(1, "x");
     rig.deliver_all();
-    assert_eq!((rig.commit(1), rig.commit(2)), (2, 1), "the notice waits for something to ride on");
+    assert_eq!(rig.commit(1), 2);
+    assert_eq!(rig.commit(2), 1, "the commit notice waits for the next append");
 
     rig.run(60 * MS);
-    assert_eq!((rig.commit(2), rig.commit(3)), (2, 2));
+    assert_eq!(rig.commit(2), 2);
+    assert_eq!(rig.commit(3), 2);
 }
 
 /// Tests a rule from §3.5 of the Raft thesis.
@@ -314,7 +321,8 @@ fn replication_works_with_one_entry_per_message() {
         rig.propose(1, "x");
     }
     rig.run(100 * MS);
-    assert_eq!((rig.log(2), rig.commit(3)), (rig.log(1), 11));
+    assert_eq!(rig.log(2), rig.log(1));
+    assert_eq!(rig.commit(3), 11);
 }
 
 /// Builds the state of thesis Fig. 3.7 (c): S1 leads term 4, and the entry of term 2 is on a
@@ -386,7 +394,8 @@ fn an_old_entry_on_a_majority_may_be_overwritten() {
 
     rig.restart(1);
     rig.run(200 * MS);
-    assert_eq!((rig.log(1), rig.commit(1)), (rig.log(5), rig.commit(5)));
+    assert_eq!(rig.log(1), rig.log(5));
+    assert_eq!(rig.commit(1), rig.commit(5));
 }
 
 /// Tests a rule from §3.6.2 of the Raft thesis.

@@ -18,20 +18,28 @@ fn the_status_reports_role_log_peers_and_counters() {
     rig.step(1, Input::Tick).unwrap();
 
     let status = rig.node(1).status();
-    assert_eq!((status.role, status.membership), (Role::Leader, Membership::Voter));
-    assert_eq!((status.lifecycle, status.node), (Lifecycle::Running, NodeId(1)));
-    assert_eq!((status.commit, status.last), (LogIndex(2), at(1, 2)));
-    assert_eq!((status.configuration_index, status.configuration_committed), (LogIndex(0), true));
+    assert_eq!(status.role, Role::Leader);
+    assert_eq!(status.membership, Membership::Voter);
+    assert_eq!(status.lifecycle, Lifecycle::Running);
+    assert_eq!(status.node, NodeId(1));
+    assert_eq!(status.commit, LogIndex(2));
+    assert_eq!(status.last, at(1, 2));
+    assert_eq!(status.configuration_index, LogIndex(0));
+    assert!(status.configuration_committed);
     assert_eq!(status.time_in_role_ns(), 3 * MS);
     assert_eq!(status.answer_age_ns(NodeId(2)), Some(3 * MS));
     assert_eq!(status.answer_age_ns(NodeId(9)), None);
 
     let peer = status.peers[0];
-    assert_eq!((peer.peer, peer.matched, peer.applied), (NodeId(2), LogIndex(2), LogIndex(1)));
+    assert_eq!(peer.peer, NodeId(2));
+    assert_eq!(peer.matched, LogIndex(2));
+    assert_eq!(peer.applied, LogIndex(1));
 
     let counters = status.counters;
-    assert_eq!((counters.elections_started, counters.elections_won), (1, 1));
-    assert_eq!((counters.entries_appended, counters.entries_committed), (2, 2));
+    assert_eq!(counters.elections_started, 1);
+    assert_eq!(counters.elections_won, 1);
+    assert_eq!(counters.entries_appended, 2);
+    assert_eq!(counters.entries_committed, 2);
     let kind = |name| raft_core::Message::NAMES.iter().position(|n| *n == name).unwrap();
     assert_eq!(counters.sent[kind("RequestVote")], 2);
     assert_eq!(counters.received[kind("VoteReply")], 1, "the other came too late");
@@ -77,7 +85,7 @@ fn health_distinguishes_live_lagging_and_stale() {
     options.lagging_entries = 2;
     options.stale_ns = 500 * MS;
     let mut rig = Rig::with(3, options);
-    assert!(rig.node(2).status().health().stale, "no leader was ever heard");
+    assert!(rig.node(2).status().health().stale, "n2 has had no contact with a leader");
 
     rig.elect(1);
     let health = |rig: &Rig, id| rig.node(id).status().health();
@@ -134,7 +142,8 @@ fn a_follower_measures_its_lag_against_the_leaders_commit_index() {
     rig.restart(3);
     rig.run(200 * MS);
     let status = rig.node(3).status();
-    assert_eq!((status.commit, status.known_commit), (LogIndex(1), LogIndex(9)));
+    assert_eq!(status.commit, LogIndex(1));
+    assert_eq!(status.known_commit, LogIndex(9));
     assert!(status.health().live && status.health().lagging, "{:?}", status.health());
 }
 
@@ -144,7 +153,9 @@ fn get_entry_returns_the_entry_or_its_location() {
     rig.propose(1, "x");
     let look = rig.node(1).get_entry(LogIndex(2));
     let Look::Entry { position, entry, committed } = look else { panic!("{look:?}") };
-    assert_eq!((position, committed, entry.payload.as_ref()), (at(1, 2), false, &b"x"[..]));
+    assert_eq!(position, at(1, 2));
+    assert!(!committed);
+    assert_eq!(entry.payload.as_ref(), &b"x"[..]);
 
     rig.deliver_all();
     let look = rig.node(1).get_entry(LogIndex(2));
@@ -186,8 +197,10 @@ fn a_node_that_halted_is_not_shown_as_a_leader_or_candidate() {
             && status.quorum_contact.is_none()
             && status.lease.is_err();
         assert!(has_no_role_details, "{status}");
-        assert_eq!((status.role, status.leader), (Role::Follower, None), "{status}");
-        assert_eq!((status.lifecycle, status.halted.is_some()), (Lifecycle::Halted, true));
+        assert_eq!(status.role, Role::Follower, "{status}");
+        assert_eq!(status.leader, None, "{status}");
+        assert_eq!(status.lifecycle, Lifecycle::Halted);
+        assert!(status.halted.is_some());
 
         let text = status.to_string();
         assert!(text.starts_with("n1 Voter HALTED term "), "{text}");
@@ -211,6 +224,6 @@ fn a_node_that_halted_is_not_shown_as_a_leader_or_candidate() {
         assert_shown_as_halted(&rig);
         rig.drain(1);
         assert_shown_as_halted(&rig);
-        assert_eq!(rig.node(1).role(), Role::Follower, "also for whoever asks the node itself");
+        assert_eq!(rig.node(1).role(), Role::Follower, "`Node::role` agrees with the status");
     }
 }
