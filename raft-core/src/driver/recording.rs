@@ -74,8 +74,12 @@ impl Checkpoint {
     pub fn encode(&self) -> Vec<u8> {
         let disk = without_commands(&self.disk);
         let Self { node, now, unix_ns, beginning, disk: _ } = self;
-        let appended = (node.options().unique_incarnations, node.options().revision);
-        encode_record(CHECKPOINT, &(FORMAT, (node, now, unix_ns, beginning, disk), appended))
+
+        // Postcard encodes a tuple like a struct with the same fields, so this decodes as `Self`
+        // without the node having to be cloned.
+        let checkpoint = (node, now, unix_ns, beginning, disk);
+        let newer_options = (node.options().unique_incarnations, node.options().revision);
+        encode_record(CHECKPOINT, &(FORMAT, checkpoint, newer_options))
     }
 }
 
@@ -193,9 +197,9 @@ impl Part {
 
         // These options follow the checkpoint, because older recordings do not have them.
         let options = checkpoint.node.restored_options();
-        let (is_unique, revision) = postcard::take_from_bytes(appended).unwrap_or_default();
-        options.unique_incarnations = is_unique;
-        options.revision = match revision {
+        let (unique_incarnations, rest) = postcard::take_from_bytes(appended).unwrap_or_default();
+        options.unique_incarnations = unique_incarnations;
+        options.revision = match rest {
             [] => Revision::First,
             stated => postcard::from_bytes(stated).map_err(|_| unknown)?,
         };
@@ -225,7 +229,7 @@ impl Part {
             |from: usize| rest.get(from..).unwrap_or_default().iter().all(|byte| *byte == 0);
 
         let end = match validate_record(tag, &rest) {
-            Ok((_, end)) => end,
+            Ok(valid) => valid.end,
             Err(RecordError::Short { .. } | RecordError::Checksum)
                 if has_corrupt_length(&rest, RECORD) =>
             {
@@ -249,8 +253,10 @@ impl Part {
 /// Returns the offset of the last byte of the record at the start of `bytes`, according to its
 /// header.
 fn last_byte(bytes: &[u8]) -> usize {
-    let length =
-        bytes.get(4..8).and_then(|length| length.try_into().ok()).map_or(0, u32::from_le_bytes);
+    let length = match bytes.first_chunk::<8>() {
+        Some(&[_tag, _format, _, _, length @ ..]) => u32::from_le_bytes(length),
+        None => 0,
+    };
     RECORD_HEADER_BYTES.saturating_add(length as usize).saturating_sub(1)
 }
 
@@ -317,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_alone_brings_a_node_to_the_same_state() {
+    fn replaying_a_part_reproduces_the_node() {
         let (bytes, original) = sample_recording();
         let (Checkpoint { mut node, .. }, mut part) = Part::open(bytes.into()).unwrap().unwrap();
 
@@ -339,39 +345,72 @@ mod tests {
             }
         }
 
-        assert_eq!((node, part.torn_bytes()), (original, 0));
+        assert_eq!(node, original);
+        assert_eq!(part.torn_bytes(), 0);
         assert!(digests > 3);
     }
 
+    /// The number of bytes at the end of a recording that the tests treat as its last write.
+    const TAIL_BYTES: usize = 60;
+
+    #[derive(Debug, PartialEq)]
+    struct Summary {
+        records: usize,
+        torn_bytes: usize,
+    }
+
+    fn read_all(bytes: Vec<u8>) -> Result<Option<Summary>, RecordingError> {
+        let Some((_, mut part)) = Part::open(bytes.into())? else { return Ok(None) };
+        let mut records = 0;
+        while part.next_record()?.is_some() {
+            records += 1;
+        }
+        Ok(Some(Summary { records, torn_bytes: part.torn_bytes() }))
+    }
+
     #[test]
-    fn a_torn_end_is_distinguished_from_corruption() {
+    fn a_truncated_end_is_a_torn_write() {
         let (whole, _) = sample_recording();
-        let read = |bytes: Vec<u8>| {
-            let Some((_, mut part)) = Part::open(bytes.into())? else { return Ok(None) };
-            let mut records = 0;
-            while part.next_record()?.is_some() {
-                records += 1;
-            }
-            Ok::<_, RecordingError>(Some((records, part.torn_bytes())))
-        };
-        let (records, _) = read(whole.clone()).unwrap().unwrap();
+        let intact = read_all(whole.clone()).unwrap().unwrap();
 
-        for lost in 1..60 {
-            let cut = whole.len() - lost;
-            let (left, torn) = read(whole[..cut].to_vec()).unwrap().unwrap();
-            assert!(left < records && torn < 60, "{lost} bytes short");
-            let mut blank = whole.clone();
-            blank[cut..].fill(0);
-            assert!(read(blank).unwrap().unwrap().0 < records, "{lost} bytes never written");
+        for lost in 1..TAIL_BYTES {
+            let torn = read_all(whole[..whole.len() - lost].to_vec()).unwrap().unwrap();
+            assert!(torn.records < intact.records, "{lost} bytes short");
+            assert!(torn.torn_bytes < TAIL_BYTES, "{lost} bytes short");
         }
+    }
 
-        for at in (0..whole.len() - 60).step_by(7) {
-            let mut damaged = whole.clone();
-            damaged[at] ^= 0x20;
-            assert!(read(damaged).is_err(), "{at}");
+    #[test]
+    fn a_zeroed_end_is_a_torn_write() {
+        let (whole, _) = sample_recording();
+        let intact = read_all(whole.clone()).unwrap().unwrap();
+
+        for lost in 1..TAIL_BYTES {
+            let mut bytes = whole.clone();
+            bytes[whole.len() - lost..].fill(0);
+            let torn = read_all(bytes).unwrap().unwrap();
+            assert!(torn.records < intact.records, "{lost} bytes never written");
         }
+    }
 
-        assert_eq!(read(b"hello".to_vec()), Err(RecordingError::NotOne));
-        assert_eq!(read(Vec::new()), Ok(None));
+    #[test]
+    fn a_flipped_bit_before_the_end_is_an_error() {
+        let (whole, _) = sample_recording();
+
+        for at in (0..whole.len() - TAIL_BYTES).step_by(7) {
+            let mut corrupt = whole.clone();
+            corrupt[at] ^= 0x20;
+            assert!(read_all(corrupt).is_err(), "byte {at}");
+        }
+    }
+
+    #[test]
+    fn a_file_of_another_type_is_rejected() {
+        assert_eq!(read_all(b"hello".to_vec()), Err(RecordingError::NotOne));
+    }
+
+    #[test]
+    fn an_empty_file_has_no_checkpoint() {
+        assert_eq!(read_all(Vec::new()), Ok(None));
     }
 }

@@ -199,8 +199,9 @@ struct Source {
 }
 
 impl Source {
-    /// Takes in a part of the file. Returns `false` if the file is unreadable or corrupt.
-    fn verify(&mut self, offset: u64, bytes: Option<&Bytes>) -> bool {
+    /// Adds the result of a read to the digest. Returns `false` if the read has failed, or if it
+    /// completes the file and the digest does not match.
+    fn update_digest(&mut self, offset: u64, bytes: Option<&Bytes>) -> bool {
         let Some(bytes) = bytes else { return false };
         if offset != self.digest.len_bytes() {
             return true; // a retransmission, or a transfer that resumed in the middle
@@ -330,7 +331,8 @@ impl Transfers {
             return; // The read belongs to an earlier transfer.
         }
 
-        if !source.verify(offset, bytes.as_ref()) {
+        let is_intact = source.update_digest(offset, bytes.as_ref());
+        if !is_intact {
             self.corrupt = source.file;
         }
 
@@ -368,7 +370,7 @@ impl Transfers {
     pub fn poll(
         &mut self,
         now: Instant,
-        (origin, term, commit): (Origin, Term, LogIndex),
+        (origin, term, snapshot_above): (Origin, Term, LogIndex),
         journal: &mut Journal,
     ) -> Option<TransferOutput> {
         for source in self.sources.iter_mut().filter(|source| source.file.is_none()) {
@@ -378,11 +380,11 @@ impl Transfers {
 
         // Refresh the receiver after a discard too, or it would keep reporting the discarded
         // snapshot as done.
-        let known = Some((origin, term, commit));
+        let known = Some((origin, term, snapshot_above));
         if self.known != known || self.discards != journal.discards() {
             self.known = known;
             self.discards = journal.discards();
-            self.receiver.step(now, ReceiverInput::Known { origin, term, commit });
+            self.receiver.step(now, ReceiverInput::Known { origin, term, commit: snapshot_above });
         }
 
         if let Some(output) = self.poll_receiver(now, journal) {

@@ -72,46 +72,68 @@ mod tests {
         0xa903_6487_1ba4_bdbe,
     ];
 
+    const HEAD: [u64; 2] = [5, 6];
+
+    fn sample() -> Vec<u8> {
+        (0..100_u8).map(|n| n.wrapping_mul(37)).collect()
+    }
+
     #[test]
-    fn corrupt_bytes_bit_pairs_lengths_and_swaps_are_detected() {
-        let bytes: Vec<u8> = (0..100_u8).map(|n| n.wrapping_mul(37)).collect();
-        let intact = checksum([5, 6], &bytes);
-        let mut corrupt = bytes.clone();
+    fn any_corrupt_byte_is_detected() {
+        let mut bytes = sample();
+        let intact = checksum(HEAD, &bytes);
 
         for at in 0..bytes.len() {
             for xor in 1..=255 {
-                corrupt[at] ^= xor;
-                assert_ne!(checksum([5, 6], &corrupt), intact, "byte {at} xor {xor}");
-                corrupt[at] ^= xor;
+                bytes[at] ^= xor;
+                assert_ne!(checksum(HEAD, &bytes), intact, "byte {at} xor {xor}");
+                bytes[at] ^= xor;
             }
-            assert_ne!(checksum([5, 6], &bytes[..at]), intact, "cut at {at}");
         }
+    }
+
+    #[test]
+    fn any_two_flipped_bits_are_detected() {
+        let bytes = sample();
+        let intact = checksum(HEAD, &bytes);
 
         for first in 0..bytes.len() * 8 {
             for second in 0..first {
-                for bit in [first, second] {
-                    corrupt[bit / 8] ^= 1 << (bit % 8);
-                }
-                assert_ne!(checksum([5, 6], &corrupt), intact, "bits {first} and {second}");
-                for bit in [first, second] {
-                    corrupt[bit / 8] ^= 1 << (bit % 8);
-                }
+                let mut corrupt = bytes.clone();
+                corrupt[first / 8] ^= 1 << (first % 8);
+                corrupt[second / 8] ^= 1 << (second % 8);
+                assert_ne!(checksum(HEAD, &corrupt), intact, "bits {first} and {second}");
             }
         }
+    }
 
-        for first in 0..12 {
+    #[test]
+    fn swapped_words_are_detected() {
+        let bytes = sample();
+        let intact = checksum(HEAD, &bytes);
+
+        for first in 0..bytes.len() / 8 {
             for second in 0..first {
+                let mut corrupt = bytes.clone();
                 for at in 0..8 {
                     corrupt.swap(first * 8 + at, second * 8 + at);
                 }
-                assert_ne!(checksum([5, 6], &corrupt), intact, "words {first} and {second}");
-                corrupt.clone_from(&bytes);
+                assert_ne!(checksum(HEAD, &corrupt), intact, "words {first} and {second}");
             }
         }
+        assert_ne!(checksum([6, 5], &bytes), intact, "the words of the header");
+    }
 
-        assert_ne!(checksum([6, 5], &bytes), intact);
-        let mut longer = bytes.clone();
-        longer.push(0);
-        assert_ne!(checksum([5, 6], &longer), intact, "padding is not content");
+    #[test]
+    fn a_different_length_is_detected() {
+        let mut bytes = sample();
+        let intact = checksum(HEAD, &bytes);
+
+        for len in 0..bytes.len() {
+            assert_ne!(checksum(HEAD, &bytes[..len]), intact, "truncated to {len} bytes");
+        }
+
+        bytes.push(0);
+        assert_ne!(checksum(HEAD, &bytes), intact, "an appended zero differs from padding");
     }
 }

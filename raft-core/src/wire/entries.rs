@@ -88,16 +88,22 @@ impl Part for Entries {
 
         let mut ahead = cursor.clone();
         ahead.skip(header_bytes);
-        let shared = ahead.take(payload_bytes)?;
+        let in_frame = ahead.take(payload_bytes)?;
+
+        // A slice keeps its whole buffer alive. The payloads therefore stay in the frame only if
+        // their mean size is at least a quarter of the frame, and are otherwise copied together.
         let shares_frame =
             payload_bytes.saturating_mul(SHARING_DIVISOR) >= cursor.whole().saturating_mul(count);
-        let shared = if shares_frame { shared } else { Bytes::copy_from_slice(&shared) };
-        // The size of the frame, or the mean size of a payload in the copy.
+        let payloads = if shares_frame { in_frame } else { Bytes::copy_from_slice(&in_frame) };
+
+        // The size of the frame, or the mean size of a payload in the copy. A much smaller payload
+        // gets its own allocation, so that it does not keep its large neighbours alive.
         let typical_bytes =
             if shares_frame { cursor.whole() } else { payload_bytes.div_ceil(count) };
+        let shared_min = typical_bytes / SHARING_DIVISOR;
 
         let outer = cursor.narrow(header_bytes)?;
-        let entries = read_entries(cursor, count, shared, typical_bytes / SHARING_DIVISOR)?;
+        let entries = read_entries(cursor, count, payloads, shared_min)?;
         cursor.widen(outer);
         cursor.skip(payload_bytes);
         Ok(entries)

@@ -155,7 +155,7 @@ impl Header {
 
     fn sum(&self, body: &[u8]) -> u64 {
         let head = self.head();
-        let chunks = head.as_chunks::<8>().0;
+        let (chunks, _) = head.as_chunks::<8>();
         let mut words = [0; 2];
         for (to, from) in words.iter_mut().zip(chunks) {
             *to = u64::from_le_bytes(*from);

@@ -213,7 +213,7 @@ impl JournalRecord {
         let record = rest.get(..length as usize).ok_or(broken)?;
         let tag = record.first().copied().unwrap_or_default();
         let format = match validate_record(tag, record) {
-            Ok((format, _)) => format,
+            Ok(valid) => valid.format,
             Err(RecordError::Short { .. } | RecordError::Checksum) => return Err(broken),
             Err(why) => return Err(FrameReadError::Unknown(why)),
         };

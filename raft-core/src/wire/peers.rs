@@ -114,7 +114,7 @@ impl Peers {
     #[must_use]
     pub fn versions(&self, peer: NodeId) -> Versions {
         let mut versions = Versions::new(self.own_max);
-        if let Ok(at) = self.known.binary_search_by_key(&peer, |known| known.peer)
+        if let Ok(at) = self.search(peer)
             && let Some(known) = self.known.get(at)
         {
             versions.learn(known.speaks);
@@ -122,10 +122,16 @@ impl Peers {
         versions
     }
 
-    /// Returns the version for the next frame to `peer`, and counts that frame as unanswered.
-    fn next_version(&mut self, peer: NodeId) -> u8 {
+    /// Returns the position of `peer` in `known`, or the position at which to insert it.
+    #[inline]
+    fn search(&self, peer: NodeId) -> Result<usize, usize> {
+        self.known.binary_search_by_key(&peer, |known| known.peer)
+    }
+
+    /// Counts a new frame to `peer` as unanswered, and returns the version to use for it.
+    fn begin_frame(&mut self, peer: NodeId) -> u8 {
         let shared = self.versions(peer).speak();
-        let found = self.known.binary_search_by_key(&peer, |known| known.peer);
+        let found = self.search(peer);
         let Some(known) = found.ok().and_then(|at| self.known.get_mut(at)) else { return shared };
         known.unanswered = known.unanswered.saturating_add(1);
 
@@ -145,7 +151,7 @@ impl Peers {
     /// connection identifies the sender.
     pub fn learn(&mut self, peer: NodeId, speaks: u8) {
         let advertised = PeerVersion { peer, speaks, unanswered: 0 };
-        match self.known.binary_search_by_key(&peer, |known| known.peer) {
+        match self.search(peer) {
             Ok(at) => {
                 if let Some(known) = self.known.get_mut(at) {
                     *known = advertised;
@@ -183,8 +189,9 @@ impl Peers {
         peer: NodeId,
         out: &'a mut Vec<u8>,
     ) -> Result<Batch<'a>, EncodeError> {
-        let batch = Batch::begin(self.next_version(peer), self.own_max, out)?;
-        let is_unknown = self.known.binary_search_by_key(&peer, |known| known.peer).is_err();
+        let version = self.begin_frame(peer);
+        let batch = Batch::begin(version, self.own_max, out)?;
+        let is_unknown = self.search(peer).is_err();
         Ok(batch.within(self.limits).adapting(is_unknown))
     }
 

@@ -232,9 +232,16 @@ fn put_record_in(format: u8, tag: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut 
     }
 }
 
-/// Validates the tag, length and checksum of the record at the start of `bytes`. Returns its format
-/// version and end offset.
-pub(crate) fn validate_record(tag: u8, bytes: &[u8]) -> Result<(u8, usize), RecordError> {
+/// A record whose tag, length and checksum are valid.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ValidRecord {
+    pub(crate) format: u8,
+    /// The offset after the record's last byte.
+    pub(crate) end: usize,
+}
+
+/// Validates the tag, length and checksum of the record at the start of `bytes`.
+pub(crate) fn validate_record(tag: u8, bytes: &[u8]) -> Result<ValidRecord, RecordError> {
     let found = bytes.len();
     if let Some(first) = bytes.first()
         && *first != tag
@@ -245,7 +252,8 @@ pub(crate) fn validate_record(tag: u8, bytes: &[u8]) -> Result<(u8, usize), Reco
     let short = RecordError::Short { needed: RECORD_HEADER_BYTES, found };
     let (head, rest) = bytes.split_first_chunk::<8>().ok_or(short)?;
     let (sum, rest) = rest.split_first_chunk::<8>().ok_or(short)?;
-    let [_, format, _, _, l0, l1, l2, l3] = *head;
+    let [_, format, r0, r1, l0, l1, l2, l3] = *head;
+    let reserved = [r0, r1];
     let len = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
     let needed = RECORD_HEADER_BYTES.saturating_add(len);
     let body = rest.get(..len).ok_or(RecordError::Short { needed, found })?;
@@ -256,13 +264,11 @@ pub(crate) fn validate_record(tag: u8, bytes: &[u8]) -> Result<(u8, usize), Reco
     if format == 0 || format > newest_format(tag) {
         return Err(RecordError::Format { found: format });
     }
-    match *head {
-        [_, _, 0, 0, ..] => Ok((format, needed)),
-        _ => {
-            let fault = CursorError::Value;
-            Err(RecordError::Field { part: "Record.reserved", at: 2, fault })
-        }
+    if reserved != [0, 0] {
+        let fault = CursorError::Value;
+        return Err(RecordError::Field { part: "Record.reserved", at: 2, fault });
     }
+    Ok(ValidRecord { format, end: needed })
 }
 
 /// Whether the record at the start of `bytes`, which looks like a torn write, is in fact complete
@@ -283,7 +289,7 @@ pub(crate) fn has_corrupt_length(bytes: &[u8], next: u8) -> bool {
     let Some((sum, rest)) = rest.split_first_chunk::<8>() else { return false };
     let length = u32::from_le_bytes(length);
     let checksum_matches = |len: usize| {
-        let head = u64::from(u32::from_le_bytes([h0, h1, h2, h3])) | (len as u64) << 32;
+        let head = u64::from(u32::from_le_bytes([h0, h1, h2, h3])) | ((len as u64) << 32);
         rest.get(..len).is_some_and(|body| checksum([head, 0], body) == u64::from_le_bytes(*sum))
     };
 
@@ -297,7 +303,10 @@ pub(crate) fn has_corrupt_length(bytes: &[u8], next: u8) -> bool {
         return true;
     }
 
-    let is_last = |at| validate_record(next, suffix(at)) == Ok((FORMAT, suffix(at).len()));
+    let is_last = |at: usize| {
+        let record = suffix(at);
+        validate_record(next, record) == Ok(ValidRecord { format: FORMAT, end: record.len() })
+    };
     let is_implausible = (length as usize).saturating_sub(rest.len()) > MISSING_BYTES_MAX;
     is_implausible && record_starts.rev().take(CANDIDATES_MAX).any(is_last)
 }
@@ -308,7 +317,7 @@ pub(crate) fn get_record<T: Fields>(
     name: &'static str,
     bytes: Bytes,
 ) -> Result<T, RecordError> {
-    let (format, end) = validate_record(tag, &bytes)?;
+    let ValidRecord { format, end } = validate_record(tag, &bytes)?;
     if end != bytes.len() {
         return Err(RecordError::Trailing { record: end, found: bytes.len() });
     }
@@ -431,7 +440,7 @@ pub fn encode_entry(position: LogPosition, entry: &Entry, out: &mut Vec<u8>) {
 /// what an interrupted write leaves. Any other [`RecordError`] means corruption or a newer format,
 /// and truncating the log there would drop acknowledged entries.
 pub fn decode_entry(log: &mut Bytes) -> Result<(LogPosition, Entry), RecordError> {
-    let (format, end) = validate_record(ENTRY, log).map_err(|error| match error {
+    let ValidRecord { format, end } = validate_record(ENTRY, log).map_err(|error| match error {
         RecordError::Tag { found: 0 } if log.iter().all(|byte| *byte == 0) => {
             RecordError::Short { needed: RECORD_HEADER_BYTES, found: 0 }
         }
