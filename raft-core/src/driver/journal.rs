@@ -417,7 +417,7 @@ impl Journal {
         meta: SnapshotMeta,
         taken: SnapshotTaken,
     ) -> Result<(), DriverError> {
-        let taken = taken.plain();
+        let taken = taken.normalized();
         let meta = SnapshotMeta { digest: taken.digest, size_bytes: taken.size_bytes, ..meta };
         let applied = meta.index();
         let snapshot = StoredSnapshot { stage: Some(stage), meta };

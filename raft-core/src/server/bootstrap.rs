@@ -18,9 +18,6 @@ use crate::{
 /// nanoseconds.
 const REPORT_INTERVAL_NS: u64 = 2_000_000_000;
 
-/// The incarnation that a greeting lists for a node whose disk its sender does not know.
-const UNKNOWN_DISK: Incarnation = Incarnation(0);
-
 /// A bootstrap that is waiting to learn the disk incarnation of every initial node.
 pub(super) struct PendingBootstrap {
     initial: Bootstrap,
@@ -60,7 +57,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         is_running: bool,
     ) {
         let me = self.node().id();
-        let disk = |node| disks.get(&node).copied().filter(|disk| *disk != UNKNOWN_DISK);
+        let disk = |node| disks.get(&node).copied().filter(|disk| *disk != Incarnation::NONE);
         let is_other_incarnation = disk(me).is_some_and(|known| known != self.disk_of(me));
         if is_other_incarnation {
             let remedy = "if that disk is lost, remove the node from the cluster and add it again";

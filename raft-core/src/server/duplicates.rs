@@ -40,13 +40,18 @@ impl ChangeResult {
     }
 }
 
+struct AnsweredTransfer {
+    /// The number of the operator's request.
+    number: u64,
+    response: Operated,
+}
+
 #[derive(Default)]
 pub(super) struct Duplicates {
     /// The changes that the request handler has not answered yet.
     pending: BTreeMap<CallId, ConfigChange>,
     changes: VecDeque<AnsweredChange>,
-    /// The responses to transfers, each with the number of its request.
-    transfers: VecDeque<(u64, Operated)>,
+    transfers: VecDeque<AnsweredTransfer>,
 }
 
 impl Duplicates {
@@ -57,8 +62,10 @@ impl Duplicates {
         call: CallId,
         change: &ConfigChange,
     ) -> Option<Answer<R, A>> {
-        if u32::try_from(call.0).is_ok() {
-            return None; // clients without a nonce all count from 1
+        // Clients without a nonce all count from 1, so a small id does not identify a request.
+        let is_random = call.0 > u64::from(u32::MAX);
+        if !is_random {
+            return None;
         }
 
         match self.changes.iter().find(|earlier| earlier.call == call && earlier.change == *change)
@@ -85,12 +92,13 @@ impl Duplicates {
 
     /// The response to an earlier copy of the transfer request with this number.
     pub(super) fn transfer(&self, number: u64) -> Option<Operated> {
-        self.transfers.iter().find(|(id, _)| *id == number).map(|(_, response)| response.clone())
+        let earlier = self.transfers.iter().find(|earlier| earlier.number == number)?;
+        Some(earlier.response.clone())
     }
 
     pub(super) fn on_transfer(&mut self, number: u64, response: &Operated) {
         if number & RANDOM_NUMBER != 0 {
-            remember(&mut self.transfers, (number, response.clone()));
+            remember(&mut self.transfers, AnsweredTransfer { number, response: response.clone() });
         }
     }
 }

@@ -89,7 +89,10 @@ impl<M: Format, C: Clone> Server<M, C> {
         let Some(mut exports) = self.exports.take() else { return false };
 
         let waiting = exports.sends.len();
-        exports.sends.retain(|send| !self.dispatch(now, send, exports.files.last()));
+        exports.sends.retain(|send| {
+            let is_dispatched = self.dispatch(now, send, exports.files.last());
+            !is_dispatched
+        });
         let has_dispatched = exports.sends.len() < waiting;
 
         for export in &mut exports.files {

@@ -353,7 +353,7 @@ impl<M: Format, C: Clone> Server<M, C> {
 
         loop {
             let term = self.node().term();
-            let position = (self.node().origin(), term, self.node().snapshot_above());
+            let node_state = (self.node().origin(), term, self.node().snapshot_above());
 
             if let Some(todo) = self.todo.pop_front() {
                 return Ok(Some(todo));
@@ -367,7 +367,7 @@ impl<M: Format, C: Clone> Server<M, C> {
                 }
             } else if let Some(((to, tag), answer)) = self.poll_answer() {
                 return Ok(Some(Todo::Answer(to, Frame::Answer(tag, Box::new(answer)))));
-            } else if let Some(output) = self.transfers.poll(now, position, &mut self.journal) {
+            } else if let Some(output) = self.transfers.poll(now, node_state, &mut self.journal) {
                 self.on_transfer_output(now, output);
             } else if self.discards != self.journal.discards() {
                 // A node that waits for a snapshot writes no batch, and may need the space now.
@@ -479,8 +479,11 @@ impl<M: Format, C: Clone> Server<M, C> {
                 Todo::File(FileTask::Save(self.new_file()?, save))
             }
             Event::Database(DatabaseEvent::Committed(id, meta)) => {
-                let (size_bytes, digest) = SnapshotMeta::CHECKPOINT;
-                let taken = SnapshotTaken { id, digest, size_bytes };
+                let taken = SnapshotTaken {
+                    id,
+                    digest: SnapshotMeta::CHECKPOINT_DIGEST,
+                    size_bytes: SnapshotMeta::CHECKPOINT_SIZE_BYTES,
+                };
                 // A checkpoint has no file, so nothing is stored under this id.
                 let stage = self.journal.new_stage()?;
                 return Ok(self.journal.snapshot_taken(stage, *meta, taken)?);

@@ -304,13 +304,15 @@ impl Catalogue {
         let mut deletable = Vec::new();
 
         self.kept.retain(|kept| {
-            let needed = !kept.damaged && intact_remaining <= keep;
+            let is_among_newest = !kept.damaged && intact_remaining <= keep;
             if !kept.damaged {
                 intact_remaining = intact_remaining.saturating_sub(1);
             }
 
-            let copied = kept.damaged || !matches!(kept.archive, Archive::Due | Archive::UnderWay);
-            let stays = needed || kept.holders > 0 || kept.name.is_some() || !copied;
+            let is_pinned = kept.holders > 0 || kept.name.is_some();
+            let awaits_archive =
+                !kept.damaged && matches!(kept.archive, Archive::Due | Archive::UnderWay);
+            let stays = is_among_newest || is_pinned || awaits_archive;
             if !stays {
                 deletable.push(kept.meta.clone());
             }
@@ -349,12 +351,21 @@ mod tests {
         SnapshotMeta::empty(position, voters, Options::default().settings(), 0)
     }
 
-    fn catalogue_of(keep: u32, archive: bool, indexes: &[u64]) -> Catalogue {
-        let mut catalogue = Catalogue::new(keep, archive).unwrap();
+    fn filled(mut catalogue: Catalogue, indexes: &[u64]) -> Catalogue {
         for index in indexes {
             catalogue.add(meta(*index)).unwrap();
         }
         catalogue
+    }
+
+    /// Returns a catalogue of `indexes` that keeps `keep` snapshots and archives none.
+    fn keeping(keep: u32, indexes: &[u64]) -> Catalogue {
+        filled(Catalogue::new(keep, false).unwrap(), indexes)
+    }
+
+    /// Returns a catalogue of `indexes` that keeps one snapshot and archives all.
+    fn archiving(indexes: &[u64]) -> Catalogue {
+        filled(Catalogue::new(1, true).unwrap(), indexes)
     }
 
     fn deletable(catalogue: &mut Catalogue) -> Vec<u64> {
@@ -362,21 +373,28 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_snapshots_are_kept_in_any_order_of_arrival() {
+    fn at_least_one_snapshot_must_be_kept() {
         assert_eq!(Catalogue::new(0, false), Err(CatalogueError::KeepsNone));
-        let mut catalogue = catalogue_of(2, false, &[9, 3, 6, 3]);
+    }
+
+    #[test]
+    fn the_newest_snapshots_are_kept_in_any_order_of_arrival() {
+        let mut catalogue = keeping(2, &[9, 3, 6, 3]);
         assert_eq!(deletable(&mut catalogue), [3]);
         assert!(deletable(&mut catalogue).is_empty());
         assert_eq!(catalogue.newest().unwrap().meta.index(), LogIndex(9));
+    }
 
-        let mut other = meta(9);
-        other.digest = 5;
+    #[test]
+    fn a_different_snapshot_at_the_same_index_is_rejected() {
+        let mut catalogue = keeping(2, &[6, 9]);
+        let other = SnapshotMeta { digest: 5, ..meta(9) };
         assert_eq!(catalogue.add(other), Err(CatalogueError::Conflict { index: LogIndex(9) }));
     }
 
     #[test]
     fn a_corrupt_snapshot_does_not_count_and_is_deleted() {
-        let mut catalogue = catalogue_of(1, true, &[3, 6, 9]);
+        let mut catalogue = archiving(&[3, 6, 9]);
         catalogue.mark_damaged(LogIndex(9)).unwrap();
         assert_eq!(catalogue.newest().unwrap().meta.index(), LogIndex(6));
         assert_eq!(deletable(&mut catalogue), [9], "6 is needed, 3 is not copied");
@@ -385,7 +403,7 @@ mod tests {
     #[test]
     fn a_new_snapshot_replaces_a_corrupt_one_at_the_same_index() {
         for digest in [0, 5] {
-            let mut catalogue = catalogue_of(1, false, &[3, 6]);
+            let mut catalogue = keeping(1, &[3, 6]);
             catalogue.mark_damaged(LogIndex(6)).unwrap();
 
             let again = SnapshotMeta { digest, ..meta(6) };
@@ -397,7 +415,7 @@ mod tests {
 
     #[test]
     fn the_replacement_of_a_corrupt_snapshot_is_archived() {
-        let mut catalogue = catalogue_of(1, true, &[3]);
+        let mut catalogue = archiving(&[3]);
         catalogue.begin_archive().unwrap();
         catalogue.archived(LogIndex(3)).unwrap();
         catalogue.add(meta(3)).unwrap();
@@ -411,19 +429,40 @@ mod tests {
     }
 
     #[test]
-    fn an_open_or_named_snapshot_is_kept() {
-        let mut catalogue = catalogue_of(1, false, &[3, 6, 9]);
+    fn a_name_belongs_to_one_snapshot() {
+        let mut catalogue = keeping(1, &[3, 6, 9]);
         catalogue.name(LogIndex(3), "before the move").unwrap();
+
         assert_eq!(
             catalogue.name(LogIndex(9), "before the move"),
             Err(CatalogueError::NameTaken { index: LogIndex(3) })
         );
+    }
 
-        // A new name cannot replace an existing one.
-        let taken = Err(CatalogueError::HasName { index: LogIndex(3) });
-        assert_eq!(catalogue.name(LogIndex(3), "nightly"), taken);
+    #[test]
+    fn a_name_can_be_repeated_but_not_replaced() {
+        let mut catalogue = keeping(1, &[3, 6, 9]);
+        catalogue.name(LogIndex(3), "before the move").unwrap();
+
+        let has_name = Err(CatalogueError::HasName { index: LogIndex(3) });
+        assert_eq!(catalogue.name(LogIndex(3), "nightly"), has_name);
         assert_eq!(catalogue.name(LogIndex(3), "before the move"), Ok(()));
+    }
 
+    #[test]
+    fn a_named_snapshot_is_kept_until_its_name_is_released() {
+        let mut catalogue = keeping(1, &[3, 6, 9]);
+        catalogue.name(LogIndex(3), "before the move").unwrap();
+        assert_eq!(deletable(&mut catalogue), [6]);
+
+        catalogue.release_name("before the move").unwrap();
+        assert_eq!(catalogue.release_name("before the move"), Err(CatalogueError::Unknown));
+        assert_eq!(deletable(&mut catalogue), [3]);
+    }
+
+    #[test]
+    fn an_open_snapshot_is_kept_until_its_last_user_closes_it() {
+        let mut catalogue = keeping(1, &[6, 9]);
         assert_eq!(catalogue.open(LogIndex(6)).unwrap().index(), LogIndex(6));
         catalogue.open(LogIndex(6)).unwrap();
         catalogue.close(LogIndex(6)).unwrap();
@@ -433,16 +472,12 @@ mod tests {
         assert_eq!(catalogue.close(LogIndex(6)), Err(CatalogueError::NotHeld));
         assert_eq!(deletable(&mut catalogue), [6]);
         assert_eq!(catalogue.open(LogIndex(6)), Err(CatalogueError::Unknown));
-
-        catalogue.release_name("before the move").unwrap();
-        assert_eq!(catalogue.release_name("before the move"), Err(CatalogueError::Unknown));
-        assert_eq!(deletable(&mut catalogue), [3]);
     }
 
     /// A failed copy is reported and retried, and delays only that snapshot's deletion.
     #[test]
     fn a_failing_copy_does_not_block_later_ones() {
-        let mut catalogue = catalogue_of(1, true, &[10, 20, 30]);
+        let mut catalogue = archiving(&[10, 20, 30]);
         let mut attempts = Vec::new();
         for _ in 0..4 {
             let index = catalogue.begin_archive().unwrap().index();
@@ -460,7 +495,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_deleted_only_after_it_is_archived() {
-        let mut catalogue = catalogue_of(1, true, &[3, 6, 9]);
+        let mut catalogue = archiving(&[3, 6, 9]);
         assert!(deletable(&mut catalogue).is_empty());
 
         assert_eq!(catalogue.begin_archive().unwrap().index(), LogIndex(3));

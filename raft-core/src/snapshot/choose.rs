@@ -103,31 +103,29 @@ pub fn choose_snapshot(
     last: LogIndex,
     term_at: impl Fn(LogIndex) -> Option<Term>,
 ) -> Result<ChosenSnapshot, ChooseError> {
-    let newest_of = |intact_only: bool| {
-        let candidates =
-            found.iter().enumerate().filter(move |(_, snapshot)| snapshot.sound || !intact_only);
-        candidates.max_by_key(|(_, snapshot)| snapshot.meta.index())
-    };
-    let damaged = newest_of(false)
-        .filter(|(_, snapshot)| !snapshot.sound)
-        .map(|(_, snapshot)| snapshot.meta.index());
-    let Some((at, newest)) = newest_of(true) else {
-        return match damaged {
-            _ if first > LogIndex(1) => Err(ChooseError::Gap { first, below: LogIndex::ZERO }),
-            // A log that starts at index 1 needs no snapshot, but must reach as far as the corrupt
-            // one did.
-            Some(newest) if newest > last => Err(ChooseError::Damaged { newest }),
-            _ => Ok(ChosenSnapshot { at: None, empty_log: false }),
-        };
-    };
+    // The newest snapshot is lost if it is corrupt and the log does not reach its index.
+    let lost = found
+        .iter()
+        .max_by_key(|snapshot| snapshot.meta.index())
+        .filter(|newest| !newest.sound && newest.meta.index() > last)
+        .map(|newest| newest.meta.index());
 
-    let position = newest.meta.position;
-    if first > position.index.next() {
-        return Err(ChooseError::Gap { first, below: position.index });
+    let intact = found.iter().enumerate().filter(|(_, snapshot)| snapshot.sound);
+    let chosen = intact.max_by_key(|(_, snapshot)| snapshot.meta.index());
+    let covered = chosen.map_or(LogIndex::ZERO, |(_, snapshot)| snapshot.meta.index());
+
+    if first > covered.next() {
+        return Err(ChooseError::Gap { first, below: covered });
     }
-    if let Some(newest) = damaged.filter(|newest| *newest > last) {
+    if let Some(newest) = lost {
         return Err(ChooseError::Damaged { newest });
     }
+    // A log that starts at index 1 needs no snapshot.
+    let Some((at, snapshot)) = chosen else {
+        return Ok(ChosenSnapshot { at: None, empty_log: false });
+    };
+
+    let position = snapshot.meta.position;
     let is_in_log = position.index >= first && position.index <= last;
     if is_in_log && term_at(position.index).is_some_and(|term| term != position.term) {
         return Err(ChooseError::Conflict { snapshot: position });
@@ -243,57 +241,58 @@ mod tests {
         SnapshotMeta::empty(position, voters, Options::default().settings(), 0)
     }
 
-    /// Checks every disk with up to three snapshots. Booting must succeed exactly if an intact
-    /// snapshot, or the empty state, together with the log covers the highest index found anywhere
-    /// on the disk. Guards against a bug seen in RaftedValue.
+    /// Checks the choice among `found` for a log from `first` to `last`. Booting must succeed
+    /// exactly if an intact snapshot, or the empty state, together with the log covers the highest
+    /// index found anywhere on the disk.
+    fn check_choice(found: &[FoundSnapshot<'_>], first: u64, last: u64) {
+        let index_of = |snapshot: &FoundSnapshot<'_>| snapshot.meta.index().0;
+        let newest_intact = found.iter().filter(|snapshot| snapshot.sound).map(index_of).max();
+        let highest = found.iter().map(index_of).fold(last, u64::max);
+
+        // The highest index that the newest intact snapshot and the log can restore.
+        let start = newest_intact.unwrap_or(0);
+        let reach = if first > start + 1 { None } else { Some(last.max(start)) };
+
+        let got = choose_snapshot(found, LogIndex(first), LogIndex(last), |_| Some(Term(1)));
+        let disk: Vec<_> =
+            found.iter().map(|snapshot| (index_of(snapshot), snapshot.sound)).collect();
+        let case = alloc::format!("{disk:?} {first}..={last}: {got:?}");
+
+        match got {
+            Ok(chosen) => {
+                assert_eq!(reach, Some(highest), "{case}");
+                assert_eq!(chosen.at.map(|at| index_of(&found[at])), newest_intact, "{case}");
+                assert_eq!(chosen.empty_log, last < start, "{case}");
+            }
+            Err(ChooseError::Gap { .. }) => assert_eq!(reach, None, "{case}"),
+            Err(ChooseError::Damaged { newest }) => {
+                assert!(reach.is_some_and(|reach| reach < highest), "{case}");
+                assert_eq!(newest.0, highest, "{case}");
+            }
+            Err(ChooseError::Conflict { .. }) => panic!("{case}"),
+        }
+    }
+
+    /// Checks every disk with up to three snapshots. Guards against a bug seen in RaftedValue.
     #[test]
     fn the_chosen_snapshot_loses_no_data_on_the_disk() {
-        let metas: Vec<_> = [3, 5, 8].iter().map(|index| meta(1, *index)).collect();
+        const ABSENT: u32 = 0;
+        const INTACT: u32 = 2;
+        let metas = [meta(1, 3), meta(1, 5), meta(1, 8)];
+
+        // Each base-3 digit of `code` makes one snapshot absent, corrupt or intact.
         for code in 0..27_u32 {
             let states = [code % 3, code / 3 % 3, code / 9];
             let found: Vec<_> = states
                 .iter()
                 .zip(&metas)
-                .filter(|(state, _)| **state > 0)
-                .map(|(state, meta)| FoundSnapshot { meta, sound: *state == 2 })
+                .filter(|(state, _)| **state != ABSENT)
+                .map(|(state, meta)| FoundSnapshot { meta, sound: *state == INTACT })
                 .collect();
 
             for first in 1..=10_u64 {
                 for last in first - 1..=10 {
-                    let log_first = LogIndex(first);
-                    let log_last = LogIndex(last);
-                    let got = choose_snapshot(&found, log_first, log_last, |_| Some(Term(1)));
-
-                    let sound = found
-                        .iter()
-                        .filter(|snapshot| snapshot.sound)
-                        .map(|snapshot| snapshot.meta.index().0)
-                        .max();
-                    let highest = found
-                        .iter()
-                        .map(|snapshot| snapshot.meta.index().0)
-                        .chain([last])
-                        .max()
-                        .unwrap();
-                    // The highest index that the newest intact snapshot and the log can restore.
-                    let start = sound.unwrap_or(0);
-                    let reach = if first > start + 1 { None } else { Some(last.max(start)) };
-                    let case = alloc::format!("{states:?} {first}..={last}: {got:?}");
-
-                    match got {
-                        Ok(chosen) => {
-                            assert_eq!(reach, Some(highest), "{case}");
-                            let index = chosen.at.map(|at| found[at].meta.index().0);
-                            assert_eq!(index, sound, "{case}");
-                            assert_eq!(chosen.empty_log, last < start, "{case}");
-                        }
-                        Err(ChooseError::Gap { .. }) => assert_eq!(reach, None, "{case}"),
-                        Err(ChooseError::Damaged { newest }) => {
-                            assert!(reach.is_some_and(|reach| reach < highest), "{case}");
-                            assert_eq!(newest.0, highest, "{case}");
-                        }
-                        Err(ChooseError::Conflict { .. }) => panic!("{case}"),
-                    }
+                    check_choice(&found, first, last);
                 }
             }
         }

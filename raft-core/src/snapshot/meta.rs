@@ -76,21 +76,23 @@ impl SnapshotMeta {
         self.size_bytes == 0 && self.digest == Self::WITHOUT_DATA
     }
 
-    /// The size and digest of a checkpoint. No snapshot of a replica is as short as this.
-    pub(crate) const CHECKPOINT: (u64, u64) = (1, u64::MAX - 1);
+    /// The placeholder for the size of a checkpoint. No snapshot of a replica is as short as this.
+    pub(crate) const CHECKPOINT_SIZE_BYTES: u64 = 1;
+
+    /// The placeholder for the digest of a checkpoint.
+    pub(crate) const CHECKPOINT_DIGEST: u64 = u64::MAX - 1;
 
     /// Returns whether this describes a checkpoint of a state machine on disk. The data of a
     /// checkpoint is in the state machine's database, and not in a snapshot file.
     #[must_use]
     pub const fn is_checkpoint(&self) -> bool {
-        matches!((self.size_bytes, self.digest), Self::CHECKPOINT)
+        self.size_bytes == Self::CHECKPOINT_SIZE_BYTES && self.digest == Self::CHECKPOINT_DIGEST
     }
 
     #[cfg(feature = "rsm")]
     pub(crate) fn into_checkpoint(mut self) -> Self {
-        let (size_bytes, digest) = Self::CHECKPOINT;
-        self.size_bytes = size_bytes;
-        self.digest = digest;
+        self.size_bytes = Self::CHECKPOINT_SIZE_BYTES;
+        self.digest = Self::CHECKPOINT_DIGEST;
         self
     }
 

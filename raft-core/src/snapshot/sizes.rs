@@ -56,14 +56,13 @@ impl Sizes {
     /// newest sample's index if there is none. Returns 0 if the whole log is within `max`, as far
     /// as is known.
     pub(crate) fn above(&self, total: u64, max: u64) -> LogIndex {
-        let fits = |sample: &&(LogIndex, u64)| total.saturating_sub(sample.1) <= max;
-        match self.0.front() {
-            Some(oldest) if !fits(&oldest) => {
-                let sample = self.0.iter().find(fits).or_else(|| self.0.back());
-                sample.map_or(LogIndex::ZERO, |(index, _)| *index)
-            }
-            _ => LogIndex::ZERO,
+        let fits = |(_, bytes): &(LogIndex, u64)| total.saturating_sub(*bytes) <= max;
+        if self.0.front().is_none_or(fits) {
+            return LogIndex::ZERO;
         }
+
+        let sample = self.0.iter().find(|sample| fits(sample)).or_else(|| self.0.back());
+        sample.map_or(LogIndex::ZERO, |(index, _)| *index)
     }
 
     /// Returns how many of the `total` bytes lie after `index`, measured from the nearest sample at

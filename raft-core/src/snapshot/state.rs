@@ -262,7 +262,7 @@ impl Snapshots {
         word(self.grown_bytes());
         word(self.handed_out.behind.as_ref().map_or(0, |behind| behind.later.len() as u64));
         word(self.taking.as_ref().map_or(u64::MAX, |taking| taking.index().0));
-        word(u64::from(self.wanted) | u64::from(self.founding) << 1);
+        word(u64::from(self.wanted) | (u64::from(self.founding) << 1));
         word(self.retry_at.map_or(u64::MAX, |at| at.since(now)));
         word(self.incoming().map_or(u64::MAX, |at| at.0));
         word(self.publishing.len() as u64);

@@ -35,7 +35,8 @@ pub struct SnapshotFile(pub StageId);
 
 impl fmt::Display for SnapshotFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{FILE_PREFIX}{}", self.0.0)
+        let Self(StageId(stage)) = self;
+        write!(f, "{FILE_PREFIX}{stage}")
     }
 }
 
@@ -108,11 +109,11 @@ impl SnapshotTaken {
     /// Creates the report for snapshot request `id`, computing the digest and size of `data`.
     #[must_use]
     pub fn of(id: SnapshotId, data: &[u8]) -> Self {
-        Self { id, digest: SnapshotDigest::of(data), size_bytes: data.len() as u64 }.plain()
+        Self { id, digest: SnapshotDigest::of(data), size_bytes: data.len() as u64 }.normalized()
     }
 
     /// Normalizes the digest of an empty snapshot to 0, as for a group bootstrapped without data.
-    pub(crate) const fn plain(self) -> Self {
+    pub(crate) const fn normalized(self) -> Self {
         let digest = if self.size_bytes == 0 { 0 } else { self.digest };
         Self { digest, ..self }
     }

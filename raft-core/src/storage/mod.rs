@@ -337,7 +337,7 @@ impl Boot {
             if boot.terms.last().is_none_or(|run| run.term != term) {
                 boot.terms.push(TermRun { first: index, term });
             }
-            if index > covered && entry.kind.is_mark() || entry.kind == EntryKind::SKIP {
+            if (index > covered && entry.kind.is_mark()) || entry.kind == EntryKind::SKIP {
                 boot.marks.push((position, entry.clone()));
             }
             if entry.kind.is_stub() {

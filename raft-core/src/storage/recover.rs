@@ -380,6 +380,9 @@ mod tests {
         types::{BootId, ClusterId, GroupId, NodeId},
     };
 
+    // The tests of impossible states guard against the bugs in braft #119 and #132.
+
+    /// Returns a valid state with entries 1 and 2 in term 1, and entries 3 to 5 in term 4.
     fn boot() -> Boot {
         let mut hard = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
         hard.term = Term(4);
@@ -393,55 +396,84 @@ mod tests {
         )
     }
 
-    /// Guards against the bugs in braft #119 and #132.
+    /// Validates the state of [`boot`] after `change`.
+    fn check_changed(change: fn(&mut Boot)) -> Result<(), BootError> {
+        let mut boot = boot();
+        change(&mut boot);
+        check_boot(&Options::default(), &boot)
+    }
+
     #[test]
-    fn every_impossible_state_has_its_own_error() {
-        let validate = |change: fn(&mut Boot)| {
-            let mut boot = boot();
-            change(&mut boot);
-            check_boot(&Options::default(), &boot)
-        };
+    fn a_consistent_state_is_accepted() {
+        assert_eq!(check_boot(&Options::default(), &boot()), Ok(()));
+        assert_eq!(check_boot(&Options::default(), &with_snapshot()), Ok(()));
+    }
 
-        assert_eq!(validate(|_| ()), Ok(()));
-        assert_eq!(
-            validate(|boot| boot.hard_state.incarnation.0 = 0),
-            Err(BootError::NoIncarnation)
-        );
-        assert_eq!(
-            validate(|boot| {
-                boot.hard_state.term.0 = 0;
-                boot.terms.clear();
-                boot.last.0 = 0;
-            }),
-            Err(BootError::VoteWithoutTerm)
-        );
+    #[test]
+    fn incarnation_zero_is_rejected() {
+        let result = check_changed(|boot| boot.hard_state.incarnation = Incarnation::NONE);
+        assert_eq!(result, Err(BootError::NoIncarnation));
+    }
 
-        assert_eq!(
-            validate(|boot| boot.first.0 = 2),
-            Err(BootError::MissingPrefix { first: LogIndex(2) })
-        );
-        assert_eq!(validate(|boot| boot.terms.clear()), Err(BootError::TermRuns { run: 0 }));
-        assert_eq!(validate(|boot| boot.last.0 = 0), Err(BootError::TermRuns { run: 0 }));
-        assert_eq!(validate(|boot| boot.last.0 = 2), Err(BootError::TermRuns { run: 1 }));
-        assert_eq!(validate(|boot| boot.terms[1].term.0 = 1), Err(BootError::TermRuns { run: 1 }));
-        assert_eq!(validate(|boot| boot.terms[0].first.0 = 2), Err(BootError::TermRuns { run: 0 }));
+    #[test]
+    fn a_vote_in_term_zero_is_rejected() {
+        let result = check_changed(|boot| {
+            boot.hard_state.term = Term::ZERO;
+            boot.terms.clear();
+            boot.last = LogIndex::ZERO;
+        });
+        assert_eq!(result, Err(BootError::VoteWithoutTerm));
+    }
 
+    #[test]
+    fn a_log_without_a_snapshot_must_start_at_index_one() {
+        let result = check_changed(|boot| boot.first = LogIndex(2));
+        assert_eq!(result, Err(BootError::MissingPrefix { first: LogIndex(2) }));
+    }
+
+    #[test]
+    fn the_terms_must_describe_the_whole_log() {
+        let invalid = |run| Err(BootError::TermRuns { run });
+
+        assert_eq!(check_changed(|boot| boot.terms.clear()), invalid(0));
+        assert_eq!(check_changed(|boot| boot.last = LogIndex::ZERO), invalid(0));
+        assert_eq!(check_changed(|boot| boot.last = LogIndex(2)), invalid(1));
+        assert_eq!(check_changed(|boot| boot.terms[1].term = Term(1)), invalid(1));
+        assert_eq!(check_changed(|boot| boot.terms[0].first = LogIndex(2)), invalid(0));
+    }
+
+    #[test]
+    fn a_hard_state_older_than_the_log_is_rejected() {
+        let regression = Err(BootError::TermRegression { hard_state: Term(3), log: Term(4) });
+
+        assert_eq!(check_changed(|boot| boot.hard_state.term = Term(3)), regression);
+        assert_eq!(check_with_snapshot(|boot| boot.hard_state.term = Term(3)), regression);
+    }
+
+    #[test]
+    fn an_applied_index_beyond_the_log_is_rejected() {
         assert_eq!(
-            validate(|boot| boot.hard_state.term.0 = 3),
-            Err(BootError::TermRegression { hard_state: Term(3), log: Term(4) })
-        );
-        assert_eq!(
-            validate(|boot| boot.applied.0 = 6),
+            check_changed(|boot| boot.applied = LogIndex(6)),
             Err(BootError::AppliedBeyondLog { applied: LogIndex(6), last: LogIndex(5) })
         );
-        let forgotten = validate(|boot| boot.configuration = Configuration::default());
-        assert_eq!(forgotten, Err(BootError::NoConfiguration));
-        assert_eq!(validate(|boot| boot.hard_state.term.0 = u64::MAX), Err(BootError::NumberRange));
-        assert_eq!(
-            validate(|boot| boot.hard_state.promise_ns = u64::MAX),
-            Err(BootError::NumberRange)
-        );
+    }
 
+    #[test]
+    fn a_log_without_a_configuration_is_rejected() {
+        let result = check_changed(|boot| boot.configuration = Configuration::default());
+        assert_eq!(result, Err(BootError::NoConfiguration));
+    }
+
+    #[test]
+    fn numbers_that_could_overflow_are_rejected() {
+        let out_of_range = Err(BootError::NumberRange);
+
+        assert_eq!(check_changed(|boot| boot.hard_state.term = Term(u64::MAX)), out_of_range);
+        assert_eq!(check_changed(|boot| boot.hard_state.promise_ns = u64::MAX), out_of_range);
+    }
+
+    #[test]
+    fn a_log_may_have_1024_terms_even_if_the_option_is_lower() {
         let options = Options { term_runs_max: 1, ..Options::default() };
         let of_terms = |runs: u64| {
             let mut boot = boot();
@@ -449,9 +481,13 @@ mod tests {
             let terms = (1..=runs).map(|n| TermRun { first: LogIndex(n), term: Term(n) });
             check_boot(&options, &boot.with_log(terms.collect(), LogIndex(runs), 0))
         };
+
         assert_eq!(of_terms(1_024), Ok(()));
         assert_eq!(of_terms(1_025), Err(BootError::TooManyTerms { runs: 1_025 }));
+    }
 
+    #[test]
+    fn invalid_options_are_rejected() {
         let options = Options { reads_max: 0, ..Options::default() };
         assert!(matches!(check_boot(&options, &boot()), Err(BootError::Options(_))));
     }
@@ -461,7 +497,7 @@ mod tests {
     fn with_snapshot() -> Boot {
         let before = boot();
         let mut meta = SnapshotMeta::empty(
-            LogPosition::new(Term(4), LogIndex(3)),
+            position(4, 3),
             before.configuration.clone(),
             Options::default().settings(),
             0,
@@ -470,92 +506,102 @@ mod tests {
         before.clone().with_snapshot(meta).with_log(before.terms, before.last, 0)
     }
 
-    /// Checks each way in which a snapshot and a log can be inconsistent.
+    /// Validates the state of [`with_snapshot`] after `change`.
+    fn check_with_snapshot(change: fn(&mut Boot)) -> Result<(), BootError> {
+        let mut boot = with_snapshot();
+        change(&mut boot);
+        check_boot(&Options::default(), &boot)
+    }
+
+    fn meta(boot: &mut Boot) -> &mut SnapshotMeta {
+        boot.snapshot.as_mut().unwrap()
+    }
+
+    fn position(term: u64, index: u64) -> LogPosition {
+        LogPosition::new(Term(term), LogIndex(index))
+    }
+
+    /// Returns the state of [`with_snapshot`] without the entries before `first`.
+    fn compacted(first: u64) -> Boot {
+        let mut boot = with_snapshot();
+        boot.first = LogIndex(first);
+        boot.terms = alloc::vec![TermRun { first: LogIndex(first), term: Term(4) }];
+        boot
+    }
+
     #[test]
-    fn a_snapshot_and_a_log_that_do_not_connect_are_refused() {
-        let validate = |change: fn(&mut Boot)| {
-            let mut boot = with_snapshot();
-            change(&mut boot);
-            check_boot(&Options::default(), &boot)
-        };
-        fn meta(boot: &mut Boot) -> &mut SnapshotMeta {
-            boot.snapshot.as_mut().unwrap()
-        }
-        let snapshot = LogPosition::new(Term(4), LogIndex(3));
-        let mismatch = Err(BootError::SnapshotMismatch { snapshot });
-        let bad = Err(BootError::SnapshotMeta { snapshot });
+    fn the_log_starts_at_most_one_index_after_the_snapshot() {
+        let check = |first| check_boot(&Options::default(), &compacted(first));
 
-        assert_eq!(validate(|_| ()), Ok(()));
+        assert_eq!(check(3), Ok(()));
+        assert_eq!(check(4), Ok(()));
+        assert_eq!(check(5), Err(BootError::MissingPrefix { first: LogIndex(5) }));
+    }
 
-        // The log may start at most one index after the snapshot.
-        let from = |first: u64| {
-            let mut boot = with_snapshot();
-            boot.first = LogIndex(first);
-            boot.terms = alloc::vec![TermRun { first: LogIndex(first), term: Term(4) }];
-            check_boot(&Options::default(), &boot)
-        };
-        assert_eq!((from(3), from(4)), (Ok(()), Ok(())));
-        assert_eq!(from(5), Err(BootError::MissingPrefix { first: LogIndex(5) }));
+    #[test]
+    fn a_log_that_ends_before_the_snapshot_is_rejected() {
+        let result = check_with_snapshot(|boot| boot.last = LogIndex(2));
+        assert_eq!(result, Err(BootError::TermRuns { run: 1 }));
 
-        assert_eq!(validate(|boot| boot.last.0 = 2), Err(BootError::TermRuns { run: 1 }));
-        let behind = |boot: &mut Boot| {
-            boot.last.0 = 2;
+        let result = check_with_snapshot(|boot| {
+            boot.last = LogIndex(2);
             boot.terms.truncate(1);
-        };
-        assert_eq!(validate(behind), mismatch, "the log ends below it");
-        assert_eq!(validate(|boot| boot.terms[1].term.0 = 3), mismatch, "another entry is there");
-        assert_eq!(
-            validate(|boot| meta(boot).position.index.0 = 0),
-            Err(BootError::SnapshotMeta { snapshot: LogPosition::new(Term(4), LogIndex(0)) })
-        );
+        });
+        assert_eq!(result, Err(BootError::SnapshotMismatch { snapshot: position(4, 3) }));
+    }
 
-        assert_eq!(validate(|boot| boot.applied.0 = 2), Ok(()), "a crash came before the install");
-        assert_eq!(
-            validate(|boot| meta(boot).machine_id = 6),
-            Err(BootError::WrongMachine { found: 6 })
-        );
-        assert_eq!(validate(|boot| meta(boot).configuration = Configuration::default()), bad);
-        assert_eq!(validate(|boot| meta(boot).configuration_index.0 = 4), bad);
-        assert_eq!(validate(|boot| meta(boot).settings.heartbeat_ns = 0), bad);
+    #[test]
+    fn a_log_with_another_term_at_the_snapshot_is_rejected() {
+        let result = check_with_snapshot(|boot| boot.terms[1].term = Term(3));
+        assert_eq!(result, Err(BootError::SnapshotMismatch { snapshot: position(4, 3) }));
+    }
+
+    /// A crash between publishing and installing a snapshot leaves this state.
+    #[test]
+    fn the_state_machine_may_be_behind_the_snapshot() {
+        assert_eq!(check_with_snapshot(|boot| boot.applied = LogIndex(2)), Ok(()));
+    }
+
+    #[test]
+    fn a_snapshot_of_another_state_machine_is_rejected() {
+        let result = check_with_snapshot(|boot| meta(boot).machine_id = 6);
+        assert_eq!(result, Err(BootError::WrongMachine { found: 6 }));
+    }
+
+    #[test]
+    fn inconsistent_snapshot_metadata_is_rejected() {
+        let result = check_with_snapshot(|boot| meta(boot).position.index = LogIndex::ZERO);
+        assert_eq!(result, Err(BootError::SnapshotMeta { snapshot: position(4, 0) }));
+
+        let check = check_with_snapshot;
+        let invalid = Err(BootError::SnapshotMeta { snapshot: position(4, 3) });
+        assert_eq!(check(|boot| meta(boot).configuration = Configuration::default()), invalid);
+        assert_eq!(check(|boot| meta(boot).configuration_index = LogIndex(4)), invalid);
+        assert_eq!(check(|boot| meta(boot).settings.heartbeat_ns = 0), invalid);
         // Metadata straight from `TakeSnapshot` has no real size, so it could not be sent to a
         // follower correctly.
-        assert_eq!(validate(|boot| meta(boot).size_bytes = SnapshotMeta::SIZE_UNKNOWN), bad);
-        assert_eq!(
-            validate(|boot| boot.hard_state.term.0 = 3),
-            Err(BootError::TermRegression { hard_state: Term(3), log: Term(4) })
-        );
+        assert_eq!(check(|boot| meta(boot).size_bytes = SnapshotMeta::SIZE_UNKNOWN), invalid);
+    }
+
+    fn is_lost(mut boot: Boot, watermark: LogPosition) -> bool {
+        boot.hard_state.mark = watermark;
+        has_lost_entries(&boot)
     }
 
     #[test]
     fn entries_are_lost_if_the_log_contradicts_the_watermark() {
-        let lost = |mark: (u64, u64), change: fn(&mut Boot)| {
-            let mut boot = with_snapshot();
-            boot.hard_state.mark = LogPosition::new(Term(mark.0), LogIndex(mark.1));
-            change(&mut boot);
-            has_lost_entries(&boot)
-        };
-
-        for (mark, want) in [
-            ((0, 0), false),
-            ((1, 2), false),
-            ((4, 3), false),
-            ((4, 5), false),
-            ((4, 6), true),
-            ((3, 5), true),
-            ((2, 3), true),
-            ((2, 2), true),
-        ] {
-            assert_eq!(lost(mark, |_| ()), want, "{mark:?}");
+        for watermark in [position(0, 0), position(1, 2), position(4, 3), position(4, 5)] {
+            assert!(!is_lost(with_snapshot(), watermark), "{watermark}");
         }
+        for watermark in [position(4, 6), position(3, 5), position(2, 3), position(2, 2)] {
+            assert!(is_lost(with_snapshot(), watermark), "{watermark}");
+        }
+    }
 
-        // Once the entries below the snapshot are compacted, an old watermark cannot be
-        // contradicted.
-        let compacted = |boot: &mut Boot| {
-            boot.first.0 = 4;
-            boot.terms = alloc::vec![TermRun { first: LogIndex(4), term: Term(4) }];
-        };
-        assert!(!lost((2, 2), compacted));
-        assert!(lost((2, 3), compacted), "the snapshot contradicts the watermark");
+    #[test]
+    fn compacted_entries_cannot_contradict_the_watermark() {
+        assert!(!is_lost(compacted(4), position(2, 2)));
+        assert!(is_lost(compacted(4), position(2, 3)), "the snapshot contradicts the watermark");
     }
 
     #[test]
@@ -563,7 +609,7 @@ mod tests {
         let mark = |term, index| {
             let payload = boot().configuration.encode();
             let entry = Entry { kind: EntryKind::CONFIGURATION, payload, ..Entry::default() };
-            (LogPosition::new(Term(term), LogIndex(index)), entry)
+            (position(term, index), entry)
         };
         let validate = |marks: &[(u64, u64)]| {
             let marks = marks.iter().map(|(term, index)| mark(*term, *index)).collect();

@@ -10,7 +10,7 @@
 //! committed entries are the same in every log and the snapshot covers them. Any prefix that a
 //! crash leaves is then either the old log or the new one.
 
-use alloc::{boxed::Box, vec::Vec};
+use alloc::boxed::Box;
 use core::ops::Deref;
 
 use crate::{
@@ -197,29 +197,29 @@ impl WriteQueue {
     pub(crate) fn fold(&self, hard: &TrackedHardState, mut word: impl FnMut(u64)) {
         let durable = self.durable_hard(hard);
         let issued = self.issued_hard(hard);
-        let mut states = Vec::new();
-        let mut newest = &durable;
-        for write in self.open.iter() {
-            newest = write.hard.as_deref().unwrap_or(newest);
-            states.push((write.last, newest, write.acknowledged));
-        }
-        states.push((self.emitted, &issued, false));
-        states.push((self.durable, &durable, true));
-
-        for (last, hard, acknowledged) in states {
+        let mut fold_state = |last: LogIndex, hard: &HardFields, is_acknowledged: bool| {
             word(last.0);
             word(hard.term.0);
-            word(hard.vote.map_or(0, |_| 1));
+            word(u64::from(hard.vote.is_some()));
             word(hard.vote.map_or(0, |vote| vote.0));
             word(hard.promise_ns);
             word(hard.disabled.map_or(0, DisableReason::word));
-            let epoch = hard.epoch;
-            let newcomer = u64::from(hard.newcomer);
-            for number in [epoch.number, epoch.plan_id, hard.cluster.0, newcomer, hard.removed.0] {
-                word(number);
-            }
-            word(u64::from(acknowledged));
+            word(hard.epoch.number);
+            word(hard.epoch.plan_id);
+            word(hard.cluster.0);
+            word(u64::from(hard.newcomer));
+            word(hard.removed.0);
+            word(u64::from(is_acknowledged));
+        };
+
+        // The state after each pending write, the emitted state, and the acknowledged state.
+        let mut newest = &durable;
+        for write in self.open.iter() {
+            newest = write.hard.as_deref().unwrap_or(newest);
+            fold_state(write.last, newest, write.acknowledged);
         }
+        fold_state(self.emitted, &issued, false);
+        fold_state(self.durable, &durable, true);
 
         word(self.open.len() as u64);
         word(self.truncate_from.map_or(0, |from| from.0));
@@ -460,15 +460,20 @@ mod tests {
     #[test]
     fn a_shorter_pending_promise_counts_until_a_longer_one_is_durable() {
         let (mut queue, mut hard) = empty_queue();
-        for (promise_ns, shortest) in [(174, 0), (94, 94), (145, 94)] {
-            hard.change(&mut queue).promise_ns = promise_ns;
-            let ack = queue.issue(&hard, LogIndex(0)).ack;
-            assert_eq!(queue.promise_ns(&hard), shortest);
-            if promise_ns == 174 {
-                queue.on_persisted(&hard, ack);
-                assert_eq!(queue.promise_ns(&hard), 174);
-            }
-        }
+
+        hard.change(&mut queue).promise_ns = 174;
+        let ack = queue.issue(&hard, LogIndex(0)).ack;
+        assert_eq!(queue.promise_ns(&hard), 0);
+        queue.on_persisted(&hard, ack);
+        assert_eq!(queue.promise_ns(&hard), 174);
+
+        hard.change(&mut queue).promise_ns = 94;
+        queue.issue(&hard, LogIndex(0));
+        assert_eq!(queue.promise_ns(&hard), 94);
+
+        hard.change(&mut queue).promise_ns = 145;
+        queue.issue(&hard, LogIndex(0));
+        assert_eq!(queue.promise_ns(&hard), 94);
     }
 
     #[test]
@@ -481,26 +486,26 @@ mod tests {
         assert!(changes_hard_state);
 
         assert_eq!(queue.on_persisted(&hard, second), AckVerdict::Counted);
-        assert_eq!((queue.durable(), queue.durable_hard(&hard).vote), (LogIndex(0), None));
+        assert_eq!(queue.durable(), LogIndex(0));
+        assert_eq!(queue.durable_hard(&hard).vote, None);
         assert_eq!(queue.on_persisted(&hard, second), AckVerdict::Duplicate);
 
         assert_eq!(queue.on_persisted(&hard, first), AckVerdict::Counted);
-        assert_eq!(
-            (queue.durable(), queue.durable_hard(&hard).vote),
-            (LogIndex(5), Some(NodeId(2)))
-        );
+        assert_eq!(queue.durable(), LogIndex(5));
+        assert_eq!(queue.durable_hard(&hard).vote, Some(NodeId(2)));
         assert_eq!(queue.on_persisted(&hard, first), AckVerdict::Duplicate);
         assert_eq!(queue.open(), 0);
     }
 
     #[test]
-    fn truncation_lowers_open_writes_and_what_is_durable() {
+    fn truncation_lowers_pending_writes_and_the_durable_index() {
         let (mut queue, hard) = empty_queue();
         let first = queue.issue(&hard, LogIndex(5)).ack;
         queue.on_truncate(LogIndex(4));
         assert!(queue.dirty(&hard, LogIndex(3)));
         let second = queue.issue(&hard, LogIndex(6));
-        assert_eq!((second.truncate_from, second.after), (Some(LogIndex(4)), LogIndex(3)));
+        assert_eq!(second.truncate_from, Some(LogIndex(4)));
+        assert_eq!(second.after, LogIndex(3));
 
         queue.on_persisted(&hard, first);
         assert_eq!(queue.durable(), LogIndex(3), "entries 4 and 5 of the first write are gone");
@@ -518,18 +523,22 @@ mod tests {
         queue.on_reset(LogIndex(2), LogIndex(9));
         assert!(queue.dirty(&hard, LogIndex(9)));
         queue.on_persisted(&hard, first);
-        assert_eq!((queue.durable(), queue.published()), (LogIndex(2), None));
+        assert_eq!(queue.durable(), LogIndex(2));
+        assert_eq!(queue.published(), None);
 
         // Entries that arrive before the write is built follow the snapshot in the same write.
         let second = queue.issue(&hard, LogIndex(11));
-        assert_eq!((second.truncate_from, second.after), (None, LogIndex(9)));
+        assert_eq!(second.truncate_from, None);
+        assert_eq!(second.after, LogIndex(9));
+
         queue.on_truncate(LogIndex(11));
         queue.on_persisted(&hard, second.ack);
-        assert_eq!((queue.durable(), queue.published()), (LogIndex(10), Some(LogIndex(9))));
+        assert_eq!(queue.durable(), LogIndex(10));
+        assert_eq!(queue.published(), Some(LogIndex(9)));
     }
 
     #[test]
-    fn an_acknowledged_publication_above_a_hole_promises_nothing() {
+    fn a_snapshot_is_not_published_before_earlier_writes_are_acknowledged() {
         let (mut queue, hard) = empty_queue();
         let first = queue.issue(&hard, LogIndex(6)).ack;
         queue.on_truncate(LogIndex(4));
@@ -538,14 +547,16 @@ mod tests {
         assert_eq!(second.truncate_from, None, "the reset makes the truncation needless");
 
         queue.on_persisted(&hard, second.ack);
-        assert_eq!((queue.durable(), queue.published()), (LogIndex(0), None));
+        assert_eq!(queue.durable(), LogIndex(0));
+        assert_eq!(queue.published(), None);
 
         queue.on_persisted(&hard, first);
-        assert_eq!((queue.durable(), queue.published()), (LogIndex(9), Some(LogIndex(9))));
+        assert_eq!(queue.durable(), LogIndex(9));
+        assert_eq!(queue.published(), Some(LogIndex(9)));
     }
 
     #[test]
-    fn foreign_and_never_issued_acknowledgements_are_told_apart() {
+    fn foreign_and_never_issued_acknowledgements_are_distinguished() {
         let (mut queue, hard) = empty_queue();
         let ack = queue.issue(&hard, LogIndex(1)).ack;
         let other = WriteQueue::recovered(&hard, BootId(2), LogIndex(0));

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_depends_on_every_bit_but_not_on_the_split() {
+    fn the_digest_does_not_depend_on_the_split() {
         let bytes: Vec<u8> = (0..41_u8).collect();
         let whole = SnapshotDigest::of(&bytes);
         for first in 0..=bytes.len() {
@@ -120,20 +120,35 @@ mod tests {
                 digest.update(&bytes[..first]);
                 digest.update(&bytes[first..second]);
                 digest.update(&bytes[second..]);
-                assert_eq!((digest.finish(), digest.len_bytes()), (whole, 41), "{first} {second}");
+                assert_eq!(digest.finish(), whole, "split at {first} and {second}");
+                assert_eq!(digest.len_bytes(), 41, "split at {first} and {second}");
             }
         }
+    }
 
+    #[test]
+    fn the_digest_depends_on_every_bit() {
+        let bytes: Vec<u8> = (0..41_u8).collect();
+        let whole = SnapshotDigest::of(&bytes);
         for at in 0..bytes.len() * 8 {
-            let mut damaged = bytes.clone();
-            damaged[at / 8] ^= 1 << (at % 8);
-            assert_ne!(SnapshotDigest::of(&damaged), whole, "bit {at}");
+            let mut corrupt = bytes.clone();
+            corrupt[at / 8] ^= 1 << (at % 8);
+            assert_ne!(SnapshotDigest::of(&corrupt), whole, "bit {at}");
         }
-        for cut in 0..bytes.len() {
-            assert_ne!(SnapshotDigest::of(&bytes[..cut]), whole, "cut at {cut}");
-        }
+    }
 
+    #[test]
+    fn the_digest_depends_on_the_length() {
+        let bytes: Vec<u8> = (0..41_u8).collect();
+        let whole = SnapshotDigest::of(&bytes);
+        for len in 0..bytes.len() {
+            assert_ne!(SnapshotDigest::of(&bytes[..len]), whole, "truncated to {len} bytes");
+        }
         assert_ne!(SnapshotDigest::of(&[0]), SnapshotDigest::of(&[0, 0]));
+    }
+
+    #[test]
+    fn the_checksum_of_a_chunk_depends_on_its_offset() {
         assert_ne!(SnapshotDigest::of_chunk(0, b"x"), SnapshotDigest::of_chunk(1, b"x"));
     }
 }

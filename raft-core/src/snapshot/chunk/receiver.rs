@@ -272,15 +272,14 @@ impl ChunkReceiver {
             self.discard_partial();
         }
 
-        let Some(session) = &self.open else { return };
-        if session.stream.position.index <= self.commit && !session.finishing {
-            let stream = session.stream;
+        // A transfer that is being made durable runs to its end.
+        let Some(session) = self.open.as_ref().filter(|session| !session.finishing) else { return };
+        let stream = session.stream;
+        if stream.position.index <= self.commit {
             self.send_reply(stream, ChunkMessage::Done { stream });
             self.suspend_transfer();
             self.discard_partial();
-        } else if (session.stream.term < self.term || self.is_foreign(session.stream))
-            && !session.finishing
-        {
+        } else if stream.term < self.term || self.is_foreign(stream) {
             // Keep the partial data, because the next leader may offer the same snapshot.
             self.suspend_transfer();
         }
@@ -406,6 +405,7 @@ impl ChunkReceiver {
 
         let len = bytes.len() as u64;
         let end = offset.saturating_add(len);
+        // The limit of two windows bounds the memory of the chunks that are not written yet.
         let is_valid = len > 0
             && len <= u64::from(self.options.chunk_bytes)
             && end <= session.part.meta.size_bytes
@@ -474,9 +474,10 @@ impl ChunkReceiver {
         if session.finishing || session.written < session.part.meta.size_bytes {
             return;
         }
-        if session.part.digest.finish() != session.part.meta.digest
-            && session.part.meta.size_bytes > 0
-        {
+
+        // The metadata of a snapshot without data has a placeholder instead of a digest.
+        let has_data = session.part.meta.size_bytes > 0;
+        if has_data && session.part.digest.finish() != session.part.meta.digest {
             self.discard_transfer();
             return;
         }
