@@ -202,7 +202,7 @@ where
             may_own_resources: false,
             unreachable: BTreeSet::new(),
             unsendable: None,
-            operation: RANDOM_NUMBER | salt >> 2,
+            operation: RANDOM_NUMBER | (salt >> 2),
             timeout_ns,
             seen: LogIndex::ZERO,
             result: None,
@@ -260,7 +260,8 @@ where
         self.session.write((), command, Some(self.deadline()));
         let result = self.await_result();
 
-        self.may_own_resources |= binds && result.as_ref().err().is_none_or(NoAnswer::is_unknown);
+        let may_have_run = result.as_ref().err().is_none_or(NoAnswer::is_unknown);
+        self.may_own_resources |= binds && may_have_run;
         match result? {
             Answer::Written(Response::Reply(reply) | Response::Replayed(reply)) => Ok(reply),
             Answer::Written(Response::Refused(refusal)) => Err(NoAnswer::Refused(refusal)),

@@ -167,20 +167,17 @@ impl<E> GroupCreator<E> {
     /// server is now in the desired state, even if it already was or something else put it there.
     pub fn done(&mut self, result: Result<(), E>) {
         let Some((node, step)) = self.in_flight else { return };
-        if step == CreateStep::Look {
-            return;
-        }
-        self.in_flight = None;
 
         match (step, result) {
+            (CreateStep::Look, _) => return,
             (CreateStep::Start, Ok(())) => self.set_state(node, State::Started),
             (CreateStep::Remove, Ok(())) => self.set_state(node, State::Nothing),
-            (CreateStep::Look | CreateStep::Bootstrap | CreateStep::Join, Ok(())) => {
+            (CreateStep::Bootstrap | CreateStep::Join, Ok(())) => {
                 self.set_state(node, State::Member);
             }
             (CreateStep::Start, Err(error)) => self.roll_back(node, error),
             (CreateStep::Remove, Err(_)) => self.left.push(node),
-            (CreateStep::Look | CreateStep::Bootstrap, Err(error)) => {
+            (CreateStep::Bootstrap, Err(error)) => {
                 self.created = Some(Created::NotFounded(error));
             }
             (CreateStep::Join, Err(error)) => {
@@ -188,6 +185,7 @@ impl<E> GroupCreator<E> {
             }
         }
 
+        self.in_flight = None;
         if self.queued_steps.is_empty() && self.created.is_none() {
             self.start_next_phase();
         }

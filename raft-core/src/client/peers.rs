@@ -309,7 +309,10 @@ mod tests {
         peers.failure(now, NodeId(9), Trouble::Silent);
         peers.reset();
         assert_eq!(peers.target(now), Target::Use(NodeId(1)), "a reset clears the backoffs");
+    }
 
+    #[test]
+    fn an_empty_list_of_servers_is_rejected() {
         assert_eq!(Peers::new([], ELECTION_NS), Err(NoPeers));
     }
 
@@ -362,7 +365,8 @@ mod tests {
             }
         }
 
-        assert!(steps > 3_000_000 && waits > 100_000, "{steps} {waits}");
+        assert!(steps > 3_000_000, "{steps} steps");
+        assert!(waits > 100_000, "{waits} waits");
     }
 
     /// Timing out on several unresponsive servers takes longer than the backoff of any one of them.

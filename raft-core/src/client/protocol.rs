@@ -312,7 +312,9 @@ mod codec {
                         // Append defaults for the fields that older releases omit.
                         frame.extend_from_slice(&[0, 0]);
                     }
-                    nesting::take_from_bytes(&frame, DEPTH_MAX).map_err(|_| Garbage::Meaningless)?.0
+                    let decoded = nesting::take_from_bytes(&frame, DEPTH_MAX);
+                    let (decoded, _newer_fields) = decoded.map_err(|_| Garbage::Meaningless)?;
+                    decoded
                 }
             }))
         }

@@ -36,6 +36,14 @@ const UNWATCH_CALLS_MAX: usize = 64;
 const CANCELLED_MAX: usize = 65_536;
 /// The number of retries after which a write without a caller may no longer block the window.
 const BLOCKER_RETRIES_MAX: u32 = 2;
+/// The number of keep-alives that an idle session sends within its time to live.
+const KEEP_ALIVES_PER_TTL: u64 = 3;
+/// A keep-alive is retried after the time to live divided by this number, so that a lost one is
+/// retried twice before the session expires.
+const KEEP_ALIVE_TIMEOUT_DIVISOR: u64 = 4;
+/// A session expires at its client early, by the time to live divided by this number. This is a
+/// margin for clock drift and for the application to stop its work.
+const EXPIRY_MARGIN_DIVISOR: u64 = 16;
 
 /// The purpose of a pending request: maintaining the session itself, or serving a caller.
 enum Purpose<K> {
@@ -501,7 +509,7 @@ where
     /// Returns the interval between keep-alives and between watch checks, in nanoseconds. It is
     /// never 0, because the next request would then always be due immediately.
     fn keep_alive_interval_ns(&self) -> u64 {
-        (self.ttl_ns / 3).max(1)
+        (self.ttl_ns / KEEP_ALIVES_PER_TTL).max(1)
     }
 
     /// Returns the time until which the group is guaranteed not to expire the session, or `None` if
@@ -519,9 +527,8 @@ where
     }
 
     const fn expires_at(&self) -> Instant {
-        // One sixteenth of the time to live is a margin for clock drift and for the application to
-        // stop its work.
-        self.renewed_at.plus(self.ttl_ns.saturating_sub(self.ttl_ns / 16))
+        let margin_ns = self.ttl_ns / EXPIRY_MARGIN_DIVISOR;
+        self.renewed_at.plus(self.ttl_ns.saturating_sub(margin_ns))
     }
 
     fn start_internal(
@@ -530,9 +537,10 @@ where
         request: Request<M::Command, M::Query>,
         deadline: Option<Instant>,
     ) -> CallId {
-        // A lost keep-alive must be retried twice before the session expires.
-        let is_urgent = matches!(purpose, Purpose::KeepAlive);
-        let timeout_max_ns = if is_urgent { self.ttl_ns / 4 } else { NOT_URGENT };
+        let timeout_max_ns = match purpose {
+            Purpose::KeepAlive => self.ttl_ns / KEEP_ALIVE_TIMEOUT_DIVISOR,
+            _ => NOT_URGENT,
+        };
         let call = self.calls.start_internal(request, deadline, timeout_max_ns);
         self.purposes.insert(call, purpose);
         call

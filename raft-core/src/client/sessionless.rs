@@ -385,6 +385,9 @@ where
         // For any attempt but the latest, the time of the first is a safe bound.
         self.answered_since = if is_latest { call.last_sent_at } else { call.first_sent_at };
         let latency_ns = now.since(overdue.map_or(self.answered_since, |overdue| overdue.sent_at));
+
+        // A response that outlasted its attempt shows that the timeout is too short, so it replaces
+        // the estimate. A timely response can only lower the estimate, by half of the difference.
         self.latency_ns = if from.is_none() {
             latency_ns
         } else {

@@ -34,7 +34,7 @@ impl<M: Format> State<M> {
         };
         let start = first.position.index;
         let clock = self.clock.max(first.entry.stamp);
-        if self.effects.watched || self.is_due(clock) {
+        if self.effects.watched || self.has_expired_session(clock) {
             return Ok(false);
         }
 

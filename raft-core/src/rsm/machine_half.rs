@@ -531,7 +531,12 @@ impl<M: Format> MachineHalf<M> {
             }
         };
         // A command whose decoding panics is left out, and the next call continues after it.
-        while self.state.encoder.boundary.call(&mut emit).is_none() {}
+        loop {
+            let has_panicked = self.state.encoder.boundary.call(&mut emit).is_none();
+            if !has_panicked {
+                return;
+            }
+        }
     }
 
     fn set_leader_term(&mut self, term: Option<Term>) {
@@ -738,7 +743,8 @@ impl<M: Format> MachineHalf<M> {
     fn request_snapshot(&mut self, meta: Box<SnapshotMeta>) {
         // No data needs loading for a witness, or for a group bootstrapped without data, which
         // starts from the initial state machine.
-        if meta.lacks_data() || meta.size_bytes == 0 && self.state.index == LogIndex::ZERO {
+        let is_initial_state = meta.size_bytes == 0 && self.state.index == LogIndex::ZERO;
+        if meta.lacks_data() || is_initial_state {
             self.state.begin_at(&meta);
             return;
         }

@@ -80,8 +80,9 @@ impl<M: Format> Replay<M> {
 
     fn from_state(state: State<M>, meta: SnapshotMeta, boot: &Boot) -> Self {
         let skips = boot.marks.iter().filter(|(_, entry)| entry.kind == EntryKind::SKIP);
-        let skipped = skips.filter_map(|(_, entry)| Some(decode_skip(entry.payload.clone())?.0));
-        Self { state, meta, skipped: skipped.collect(), owner: Owner::of(&boot.hard_state) }
+        let skips = skips.filter_map(|(_, entry)| decode_skip(entry.payload.clone()));
+        let skipped = skips.map(|(index, _digest)| index).collect();
+        Self { state, meta, skipped, owner: Owner::of(&boot.hard_state) }
     }
 
     /// Returns the index of the last applied entry.
@@ -358,7 +359,10 @@ mod tests {
             );
             assert_eq!(renumbering.digest().finish(), SnapshotDigest::of(&new));
         }
+    }
 
+    #[test]
+    fn renumbering_rejects_data_that_is_not_a_snapshot() {
         assert!(Renumbering::new(40, LogIndex(1)).convert([0; 40].to_vec().into()).is_err());
     }
 }

@@ -74,7 +74,8 @@ impl<K: Ord + Clone, V: Clone> Pages<K, V> {
     /// Returns the value of `key`.
     pub fn get(&self, key: &K) -> Option<&V> {
         let (page, slot) = self.find(key);
-        self.pages.get(page)?.1.get(slot.ok()?).map(|(_, value)| value)
+        let (_, entries) = self.pages.get(page)?;
+        entries.get(slot.ok()?).map(|(_, value)| value)
     }
 
     /// Returns the value of `key` for modification, first copying its page if that is shared.

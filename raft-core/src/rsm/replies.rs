@@ -187,7 +187,8 @@ impl Replies {
         let has_moved = M::ENCODING.has_moved_at(version);
         let cached = if has_moved { CachedReply::MovedReply } else { CachedReply::Reply };
 
-        if boundary.call(|| M::write_reply_at(version, reply, scratch)) != Some(Ok(())) {
+        let encoded = boundary.call(|| M::write_reply_at(version, reply, scratch));
+        if encoded != Some(Ok(())) {
             self.insert(serial, CachedReply::Lost(0), &[]);
         } else if used.saturating_add(scratch.len()) as u64 > bytes_max {
             self.insert(serial, CachedReply::Lost(SnapshotDigest::of(scratch)), &[]);
@@ -215,9 +216,11 @@ impl Replies {
 
 impl Codec for Replies {
     fn write(&self, out: &mut Vec<u8>) {
-        (self.acknowledged, self.cached.len() as u64).write(out);
+        self.acknowledged.write(out);
+        (self.cached.len() as u64).write(out);
         for (serial, cached, bytes) in self.iter() {
-            (serial, cached).write(out);
+            serial.write(out);
+            cached.write(out);
             out.extend_from_slice(bytes);
         }
     }

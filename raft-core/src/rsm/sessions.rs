@@ -39,7 +39,7 @@ const DERIVED_SHIFT: u32 = 62;
 pub(crate) const fn numbering_base(nonce: u128) -> u64 {
     let folded = (nonce as u64) ^ ((nonce >> 64) as u64).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let hash = folded.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (COUNTER_BITS + 2);
-    DERIVED << DERIVED_SHIFT | hash << COUNTER_BITS
+    (DERIVED << DERIVED_SHIFT) | (hash << COUNTER_BITS)
 }
 
 #[derive(Clone, Debug)]
@@ -57,8 +57,8 @@ impl Session {
     /// session's. Clients that count from 1 cannot be checked.
     #[inline]
     pub(super) const fn is_foreign(&self, number: u64) -> bool {
-        number >> DERIVED_SHIFT == DERIVED
-            && (number ^ numbering_base(self.nonce)) >> COUNTER_BITS != 0
+        let is_derived = (number >> DERIVED_SHIFT) == DERIVED;
+        is_derived && ((number ^ numbering_base(self.nonce)) >> COUNTER_BITS) != 0
     }
 
     /// Checks the numbers of a write, which may be new or a retry, without changing any state.

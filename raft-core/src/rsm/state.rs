@@ -124,8 +124,8 @@ impl<M: Format> State<M> {
             ..Applying::default()
         };
 
-        let expires = self.is_due(self.clock);
-        if expires {
+        let has_expired_session = self.has_expired_session(self.clock);
+        if has_expired_session {
             if skipped {
                 self.expire_at_skipped_entry(entry.entry, previous_clock);
             } else {
@@ -133,7 +133,8 @@ impl<M: Format> State<M> {
             }
         }
         if let Some(deadline) = self.due_tick(self.clock) {
-            self.tick(&at, deadline, !expires && !calls_machine(entry.entry), skipped);
+            let is_alone = !has_expired_session && !calls_machine(entry.entry);
+            self.tick(&at, deadline, is_alone, skipped);
         }
 
         let mut response = None;
@@ -159,7 +160,7 @@ impl<M: Format> State<M> {
     }
 
     /// Returns whether any session has expired at replicated time `clock`.
-    pub(super) fn is_due(&self, clock: u64) -> bool {
+    pub(super) fn has_expired_session(&self, clock: u64) -> bool {
         self.sessions.next_deadline().is_some_and(|deadline| deadline <= clock)
     }
 
@@ -167,7 +168,7 @@ impl<M: Format> State<M> {
     /// skipped entry deferred them, and only one is ended per entry.
     #[inline(never)]
     fn expire(&mut self, at: &Applying, previous_clock: u64) {
-        let has_backlog = self.is_due(previous_clock);
+        let has_backlog = self.has_expired_session(previous_clock);
         while let Some(session) = self.sessions.expire(self.clock) {
             self.session_ended(at, session, Ended::Expired);
             if has_backlog {
@@ -187,8 +188,8 @@ impl<M: Format> State<M> {
     fn expire_at_skipped_entry(&mut self, entry: &Entry, previous_clock: u64) {
         let is_tick_due =
             self.timer.suspension == Suspension::None && self.due_tick(self.clock).is_some();
-        let is_only_session =
-            self.is_due(previous_clock) || self.sessions.count_expired(self.clock) == 1;
+        let is_only_session = self.has_expired_session(previous_clock)
+            || self.sessions.count_expired(self.clock) == 1;
 
         if !calls_machine(entry)
             && !is_tick_due
@@ -229,7 +230,7 @@ impl<M: Format> State<M> {
             // machine panic. Close it without notifying the state machine.
             Write::Close { session }
                 if skipped
-                    && !self.is_due(self.clock)
+                    && !self.has_expired_session(self.clock)
                     && self.timer.suspension != Suspension::Suspected =>
             {
                 if self.sessions.close(session) {

@@ -347,19 +347,23 @@ fn split_number(bytes: &[u8]) -> Option<(u64, &[u8])> {
     const CONTINUATION_BITS: u64 = 0x8080_8080_8080_8080;
     let word = match bytes {
         [byte @ ..0x80, rest @ ..] => return Some(((*byte).into(), rest)),
-        _ if bytes.len() < 8 => bytes.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)),
+        _ if bytes.len() < 8 => bytes.iter().rfold(0, |word, byte| (word << 8) | u64::from(*byte)),
         _ => u64::from_le_bytes(*bytes.first_chunk()?),
     };
 
     // Keep the bytes up to the first one without a continuation bit, and pack their 7-bit groups.
     let ends = !word & CONTINUATION_BITS;
     let groups = word & !CONTINUATION_BITS & (ends ^ ends.wrapping_sub(1));
-    let pairs = groups & 0x007f_007f_007f_007f | (groups & 0x7f00_7f00_7f00_7f00) >> 1;
-    let halves = pairs & 0x0000_3fff_0000_3fff | (pairs & 0x3fff_0000_3fff_0000) >> 2;
-    let low = halves & 0x0fff_ffff | halves >> 32 << 28;
+    let pairs = (groups & 0x007f_007f_007f_007f) | ((groups & 0x7f00_7f00_7f00_7f00) >> 1);
+    let halves = (pairs & 0x0000_3fff_0000_3fff) | ((pairs & 0x3fff_0000_3fff_0000) >> 2);
+    let low = (halves & 0x0fff_ffff) | ((halves >> 32) << 28);
 
-    match (ends, bytes.get(ends.trailing_zeros() as usize / 8..)?) {
-        (0, [ninth @ 0x80..=0xff, 1, rest @ ..]) => Some((low | u64::from(*ninth) << 56, rest)),
+    // This starts at the varint's last byte, or at its ninth if it does not end within the word.
+    let tail = bytes.get(ends.trailing_zeros() as usize / 8..)?;
+    match (ends, tail) {
+        // The tenth byte can only be 1. The ninth byte's continuation bit supplies that top bit.
+        (0, [ninth @ 0x80..=0xff, 1, rest @ ..]) => Some((low | (u64::from(*ninth) << 56), rest)),
+        // A last byte of 0 would not be canonical.
         (1.., [1..=0x7f, rest @ ..]) => Some((low, rest)),
         _ => None,
     }

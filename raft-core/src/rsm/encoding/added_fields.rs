@@ -33,8 +33,10 @@ fn extends(original: &Value, copy: &Value) -> bool {
             let mut common =
                 original.iter().filter_map(|(key, entry)| Some((entry, copy.get(key)?)));
 
-            // A key can be a struct too.
-            lost.is_empty() && !added.is_empty()
+            let has_only_gained = lost.is_empty() && !added.is_empty();
+
+            // A key can be a struct too. If it has gained a field, it appears as lost and added.
+            has_only_gained
                 || lost.iter().zip(&added).any(|(a, b)| extends(a, b))
                 || common.any(|((_, a), (_, b))| extends(a, b))
         }

@@ -66,7 +66,7 @@ impl Census {
 
     fn push_to_head(&mut self, byte: u8) {
         if let Some(left) = self.argument_bytes_left.checked_sub(1) {
-            self.argument = self.argument << 8 | u64::from(byte);
+            self.argument = (self.argument << 8) | u64::from(byte);
             self.argument_bytes_left = left;
         } else {
             self.begin_head(byte);
@@ -135,7 +135,7 @@ impl Census {
             self.content_bytes_left = self.argument;
         } else if is_map || major == ARRAY {
             let items = self.argument.saturating_mul(if is_map { 2 } else { 1 });
-            let length = (self.initial & INFORMATION_MASK != INDEFINITE).then_some(items);
+            let length = ((self.initial & INFORMATION_MASK) != INDEFINITE).then_some(items);
             self.containers.push(Container { is_map, begun: 0, length });
         }
     }

@@ -127,13 +127,20 @@ codec!(enum LockReply {
     4 NeedsSession {},
 });
 
+/// What a session does if another session holds the lock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfTaken {
+    Wait,
+    GiveUp,
+}
+
 impl Locks {
     fn acquire(
         &mut self,
         at: &Applying,
         name: Bytes,
         session: SessionId,
-        may_wait: bool,
+        if_taken: IfTaken,
     ) -> LockReply {
         let Some(lock) = self.locks.get_mut(&name) else {
             at.wrote(&name);
@@ -153,8 +160,9 @@ impl Locks {
         let key = (session, name);
         let before = match self.wanted.get(&key) {
             Some(number) => lock.waiting.rank(number) as u64,
-            None if may_wait => {
-                at.wrote(&key.1); // a query returns the queue too
+            None if if_taken == IfTaken::Wait => {
+                let (_, name) = &key;
+                at.wrote(name); // a query returns the queue too
                 let before = lock.waiting.len();
                 self.wanted.insert(key, lock.enqueue(session));
                 before
@@ -202,9 +210,11 @@ impl Machine for Locks {
     fn apply(&mut self, at: &Applying, command: LockCommand) -> LockReply {
         let reply = match (command, at.session) {
             (_, None) => LockReply::NeedsSession,
-            (LockCommand::Acquire(name), Some(session)) => self.acquire(at, name, session, true),
+            (LockCommand::Acquire(name), Some(session)) => {
+                self.acquire(at, name, session, IfTaken::Wait)
+            }
             (LockCommand::TryAcquire(name), Some(session)) => {
-                self.acquire(at, name, session, false)
+                self.acquire(at, name, session, IfTaken::GiveUp)
             }
             (LockCommand::Release(name), Some(session)) => {
                 LockReply::Released { had: self.release(at, &name, session) }
