@@ -57,8 +57,8 @@ pub(crate) fn of_input<P: Process>(n: u64, now: u64, input: &Input<P>) -> Option
         Input::StepDown => (Topic::Transfer, "is asked to step down".to_owned()),
         Input::Found { .. } => bootstrapped(),
         Input::Recover(_) => recovered(),
-        Input::SnapshotTaken { .. } => snapshot_taken(true),
-        Input::SnapshotFailed { .. } => snapshot_taken(false),
+        Input::SnapshotTaken { .. } => snapshot_taken(),
+        Input::SnapshotFailed { .. } => snapshot_failed(),
         Input::SnapshotSent { id } => snapshot_sent(*id, "succeeded"),
         Input::SnapshotSendFailed { id, overloaded: true } => snapshot_sent(*id, OVERLOADED),
         Input::SnapshotSendFailed { id, .. } => snapshot_sent(*id, "failed"),
@@ -82,8 +82,8 @@ pub(crate) fn of_core_input(n: u64, input: &CoreInput) -> Option<Evidence> {
         CoreInput::EntriesReadFailed { .. } => read_failed(),
         CoreInput::Bootstrap(_) => bootstrapped(),
         CoreInput::UnsafeRecover(_) | CoreInput::AcceptRecovery(_) => recovered(),
-        CoreInput::SnapshotTaken(_) => snapshot_taken(true),
-        CoreInput::SnapshotFailed(_) => snapshot_taken(false),
+        CoreInput::SnapshotTaken(_) => snapshot_taken(),
+        CoreInput::SnapshotFailed(_) => snapshot_failed(),
         CoreInput::SnapshotSent(id) => snapshot_sent(id.number(), "succeeded"),
         CoreInput::SnapshotSendFailed { id, .. } => snapshot_sent(id.number(), "failed"),
         CoreInput::SnapshotReceived(received) => snapshot_received(&received.meta, received.from),
@@ -206,9 +206,12 @@ fn recovered() -> Described {
     (Topic::Lifecycle, "receives the plan for an unsafe recovery".to_owned())
 }
 
-fn snapshot_taken(is_taken: bool) -> Described {
-    let result = if is_taken { "has taken" } else { "has failed to take" };
-    (Topic::Snapshot, format!("is told that its driver {result} the snapshot"))
+fn snapshot_taken() -> Described {
+    (Topic::Snapshot, "is told that its driver has taken the snapshot".to_owned())
+}
+
+fn snapshot_failed() -> Described {
+    (Topic::Snapshot, "is told that its driver has failed to take the snapshot".to_owned())
 }
 
 fn snapshot_sent(id: u64, result: &str) -> Described {

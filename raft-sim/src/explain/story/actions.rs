@@ -5,6 +5,7 @@ mod event;
 use std::{
     borrow::Cow,
     collections::{BTreeMap, VecDeque},
+    ops::RangeInclusive,
 };
 
 use serde_json::Value;
@@ -112,8 +113,8 @@ pub(super) struct Action {
     pub(super) topic: Topic,
     /// The name of the mistake, if Raft does not allow the action.
     pub(super) flaw: Option<&'static str>,
-    /// The first and last log index involved, or zeros for none.
-    pub(super) entries: (u64, u64),
+    /// The log indexes involved, if any. The range is never empty.
+    pub(super) entries: Option<RangeInclusive<u64>>,
     /// The term involved, or 0 for none.
     pub(super) term: u64,
     /// The client operation involved, if any.
@@ -135,7 +136,7 @@ impl Action {
             tag: Tag::Plain,
             topic,
             flaw: None,
-            entries: (0, 0),
+            entries: None,
             term: 0,
             operation: None,
             text,
@@ -146,6 +147,13 @@ impl Action {
     pub(super) fn flawed(self, flaw: Option<Flaw>) -> Self {
         let Some(Flaw { name, clause }) = flaw else { return self };
         Self { flaw: Some(name), text: self.text + &clause, ..self }
+    }
+
+    /// Makes the action involve entries `first` to `last`. A trace writes index 0 for "no entry",
+    /// so a range that starts at 0 involves none.
+    pub(super) fn with_entries(self, first: u64, last: u64) -> Self {
+        let has_entries = 0 < first && first <= last;
+        Self { entries: has_entries.then_some(first..=last), ..self }
     }
 
     pub(super) const fn has_node(&self) -> bool {

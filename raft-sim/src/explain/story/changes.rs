@@ -62,11 +62,11 @@ fn vote(step: &Step<'_>) -> Option<Action> {
 fn role(step: &Step<'_>, received: Option<(u64, &Message)>) -> Option<Action> {
     let Step { before, now, .. } = *step;
     let term = now.term;
-    if (&now.role, term, now.leader) == (&before.role, before.term, before.leader) {
+    let is_new = now.role != before.role || term != before.term;
+    if !is_new && now.leader == before.leader {
         return None;
     }
 
-    let is_new = (&now.role, term) != (&before.role, before.term);
     let mut flaw = None;
     let (kind, text) = match now.role.as_str() {
         "Leader" if is_new => {
@@ -111,7 +111,7 @@ fn log(step: &Step<'_>, is_snapshot: bool) -> Vec<Action> {
         }
         let flaw = if is_snapshot { None } else { step.truncation(shared + 1) };
         let action = Action::new(Kind::Truncate, Topic::Replication, text).flawed(flaw);
-        actions.push(Action { entries: (shared + 1, old), ..action });
+        actions.push(action.with_entries(shared + 1, old));
     }
 
     if shared < new {
@@ -127,7 +127,8 @@ fn log(step: &Step<'_>, is_snapshot: bool) -> Vec<Action> {
             Action::new(Kind::Store, Topic::Replication, format!("stores {entries} in its log"))
                 .flawed(flaw)
         };
-        actions.push(Action { entries: (shared + 1, new), term: logs::end(&now.log).0, ..action });
+        let term = logs::term_at(&now.log, new);
+        actions.push(Action { term, ..action.with_entries(shared + 1, new) });
     }
     actions
 }
@@ -147,46 +148,92 @@ fn contents(step: &Step<'_>, first: u64, last: u64) -> (Topic, String) {
     (topic, if clauses.is_empty() { String::new() } else { format!(" ({})", clauses.join("; ")) })
 }
 
+/// Describes the changes of the durable index, the commit index and the applied index.
 fn progress(step: &Step<'_>) -> Vec<Action> {
-    let Step { before, now, .. } = *step;
-    let is_intact = logs::common(&before.log, &now.log) == before.log.len();
-    let numbers = [
-        (Kind::Disk, Topic::Disk, before.durable, now.durable, "persisted"),
-        (Kind::Commit, Topic::Replication, before.commit, now.commit, "committed"),
-        (Kind::Apply, Topic::Machine, before.applied, now.applied, "applied"),
-    ];
+    let changes = [durable_change(step), commit_change(step), applied_change(step)];
+    changes.into_iter().flatten().map(|action| Action { term: step.now.term, ..action }).collect()
+}
 
-    let mut actions = Vec::new();
-    for (kind, topic, old, new, verb) in numbers {
-        let first = old.min(new) + 1;
-        let last = old.max(new);
-        let entries = words::entries(first, last);
-        let (text, flaw) = match kind {
-            _ if new == old || new < old && !is_intact => continue,
-            // The log is unchanged, so the entries are being rewritten rather than lost.
-            Kind::Disk if new < old => (format!("rewrites {entries} on its disk"), None),
-            _ if new < old => {
-                let name =
-                    if kind == Kind::Commit { "commit-decreases" } else { "applied-decreases" };
-                let clause = format!(", but now only up to index {new}");
-                (format!("had {verb} entries up to index {old}"), Some(Flaw { name, clause }))
-            }
-            Kind::Commit => {
-                let entries = logs::describe(&now.log, first, last);
-                if now.role == "Leader" || (before.role == "Leader" && before.term == now.term) {
-                    let (evidence, flaw) = step.leader_commit();
-                    (format!("commits {entries}{evidence}"), flaw)
-                } else {
-                    (
-                        format!("has committed {entries}"),
-                        step.agreement(new, "commit-after-mismatch"),
-                    )
-                }
-            }
-            _ => (format!("has {verb} {entries}"), None),
-        };
-        let action = Action::new(kind, topic, text).flawed(flaw);
-        actions.push(Action { entries: (first, last), term: now.term, ..action });
+fn durable_change(step: &Step<'_>) -> Option<Action> {
+    let change = IndexChange::of(step, step.before.durable, step.now.durable)?;
+    let entries = words::entries(change.first(), change.last());
+
+    let text = if change.is_decrease() {
+        // The log is intact, so the entries are being rewritten rather than lost.
+        format!("rewrites {entries} on its disk")
+    } else {
+        format!("has persisted {entries}")
+    };
+    Some(change.action(Kind::Disk, Topic::Disk, text))
+}
+
+fn commit_change(step: &Step<'_>) -> Option<Action> {
+    let Step { before, now, .. } = *step;
+    let change = IndexChange::of(step, before.commit, now.commit)?;
+    let action = |text: String| change.action(Kind::Commit, Topic::Replication, text);
+
+    if change.is_decrease() {
+        let text = format!("had committed entries up to index {}", change.old);
+        return Some(action(text).flawed(Some(change.decrease_flaw("commit-decreases"))));
     }
-    actions
+
+    let entries = logs::describe(&now.log, change.first(), change.last());
+    let has_led_this_term = before.role == "Leader" && before.term == now.term;
+    if now.role == "Leader" || has_led_this_term {
+        let (evidence, flaw) = step.leader_commit();
+        Some(action(format!("commits {entries}{evidence}")).flawed(flaw))
+    } else {
+        let flaw = step.agreement(change.new, "commit-after-mismatch");
+        Some(action(format!("has committed {entries}")).flawed(flaw))
+    }
+}
+
+fn applied_change(step: &Step<'_>) -> Option<Action> {
+    let change = IndexChange::of(step, step.before.applied, step.now.applied)?;
+    let action = |text: String| change.action(Kind::Apply, Topic::Machine, text);
+
+    if change.is_decrease() {
+        let text = format!("had applied entries up to index {}", change.old);
+        return Some(action(text).flawed(Some(change.decrease_flaw("applied-decreases"))));
+    }
+    Some(action(format!("has applied {}", words::entries(change.first(), change.last()))))
+}
+
+/// A change of one of a node's log indexes, in either direction.
+#[derive(Clone, Copy)]
+struct IndexChange {
+    old: u64,
+    new: u64,
+}
+
+impl IndexChange {
+    /// Returns `None` if the index is unchanged, or if it has decreased in a `step` that truncates
+    /// the log, because the truncation has its own action.
+    fn of(step: &Step<'_>, old: u64, new: u64) -> Option<Self> {
+        let is_log_intact = logs::common(&step.before.log, &step.now.log) == step.before.log.len();
+        let is_notable = new > old || (new < old && is_log_intact);
+        is_notable.then_some(Self { old, new })
+    }
+
+    const fn is_decrease(self) -> bool {
+        self.new < self.old
+    }
+
+    /// Returns the first entry over which the index has moved.
+    fn first(self) -> u64 {
+        self.old.min(self.new) + 1
+    }
+
+    /// Returns the last entry over which the index has moved.
+    fn last(self) -> u64 {
+        self.old.max(self.new)
+    }
+
+    fn action(self, kind: Kind, topic: Topic, text: String) -> Action {
+        Action::new(kind, topic, text).with_entries(self.first(), self.last())
+    }
+
+    fn decrease_flaw(self, name: &'static str) -> Flaw {
+        Flaw { name, clause: format!(", but now only up to index {}", self.new) }
+    }
 }

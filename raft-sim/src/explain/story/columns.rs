@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::{
-    cluster::Cluster,
+    cluster::{Cluster, NodeNow},
     obstacles::{Conditions, Timeline},
 };
 use crate::{outcome::Line, units::Ns};
@@ -68,17 +68,8 @@ impl Columns {
             let conditions = Conditions(
                 timeline.after_event(position, line).map(|span| span.obstacle).collect(),
             );
-            let symbol = |node: &u64| {
-                let now = cluster.node(*node);
-                let cut = if is_partitioned(&conditions, *node, &nodes) { "┆" } else { "" };
-                match now.role.as_str() {
-                    _ if !now.up => "x".to_owned(),
-                    "Leader" => format!("L{}{cut}", now.term),
-                    "Candidate" | "PreCandidate" => format!("?{cut}"),
-                    _ if cut.is_empty() => "│".to_owned(),
-                    _ => cut.to_owned(),
-                }
-            };
+            let symbol =
+                |n: &u64| node_symbol(&cluster.node(*n), is_partitioned(&conditions, *n, &nodes));
             let sender = line.rest.get("from").and_then(Value::as_u64).and_then(column);
             let arrow = if line.ev == "deliver" { sender.zip(column(line.n)) } else { None };
             rows.insert(
@@ -100,13 +91,15 @@ impl Columns {
         self.cells(&names)
     }
 
-    /// Returns the row for the event at trace index `position`, optionally with its message arrow.
-    pub(super) fn row(&self, position: usize, with_arrow: bool) -> String {
+    /// Returns the row for the event at trace index `position`.
+    pub(super) fn row(&self, position: usize) -> String {
+        self.rows.get(&position).map_or_else(|| self.gap(), |row| self.cells(&row.symbols))
+    }
+
+    /// Returns the row like [`Self::row`], with an arrow if the event delivers a message.
+    pub(super) fn row_with_arrow(&self, position: usize) -> String {
         let Some(row) = self.rows.get(&position) else { return self.gap() };
         let plain = self.cells(&row.symbols);
-        if !with_arrow {
-            return plain;
-        }
         let Some((from, to)) = row.arrow else { return plain };
 
         let mut letters: Vec<char> = plain.chars().collect();
@@ -146,6 +139,21 @@ impl Columns {
         };
         let all = SYMBOLS.iter().filter(|(symbol, _)| occurs(*symbol)).map(|(_, words)| *words);
         all.collect::<Vec<_>>().join("   ")
+    }
+}
+
+/// Returns the cell that shows the state of `node`, as listed in [`SYMBOLS`].
+fn node_symbol(node: &NodeNow, is_partitioned: bool) -> String {
+    if !node.up {
+        return "x".to_owned();
+    }
+
+    let partition = if is_partitioned { "┆" } else { "" };
+    match node.role.as_str() {
+        "Leader" => format!("L{}{partition}", node.term),
+        "Candidate" | "PreCandidate" => format!("?{partition}"),
+        _ if is_partitioned => partition.to_owned(),
+        _ => "│".to_owned(),
     }
 }
 

@@ -73,8 +73,16 @@ pub(super) fn received(peer: u64, message: &Message, is_copy: bool, delay: Optio
     let term = if message.term > 0 { format!(" (term {})", message.term) } else { String::new() };
     let kind = if is_copy || delay.is_some() { Kind::Delayed } else { Kind::Cause };
     let text = format!("receives from n{peer}{term}: {}{copy}{age}", message.text);
-    let action = Action::new(kind, topic_of(message), text);
-    Action { peer, term: message.term, entries: message.entries.unwrap_or_default(), ..action }
+    message_action(kind, peer, message, text)
+}
+
+/// Creates the action in which a node sends `message` to `peer`, or receives it from `peer`.
+fn message_action(kind: Kind, peer: u64, message: &Message, text: String) -> Action {
+    let action = Action { peer, term: message.term, ..Action::new(kind, topic_of(message), text) };
+    match message.entries {
+        Some((first, last)) => action.with_entries(first, last),
+        None => action,
+    }
 }
 
 /// The properties that the changes of status in one action share. Actions are sorted by them.
@@ -161,9 +169,7 @@ pub(super) fn other(
         Evidence::Sent { n, peer, message } => {
             let flaw = flaws::claim(cluster, known, *n, *peer, message);
             let text = format!("sends to n{peer}: {}", message.text);
-            let action = Action::new(Kind::Send, topic_of(message), text).flawed(flaw);
-            let entries = message.entries.unwrap_or_default();
-            (n, Action { peer: *peer, term: message.term, entries, ..action })
+            (n, message_action(Kind::Send, *peer, message, text).flawed(flaw))
         }
         Evidence::Request { n, what } => {
             let text = format!("is asked to {}", words::operation(what));
@@ -213,7 +219,8 @@ pub(super) fn crash(n: u64, cluster: &Cluster, known: &Knowledge) -> Option<Acti
     if kept < last {
         lost.push(logs::describe(&node.log, kept + 1, last));
     }
-    if node.disk.0 < node.term {
+    let (durable_term, _) = node.disk;
+    if durable_term < node.term {
         lost.push(format!("its term {}", node.term));
     }
     if node.vote > 0 && node.disk != (node.term, node.vote) {
@@ -224,8 +231,8 @@ pub(super) fn crash(n: u64, cluster: &Cluster, known: &Knowledge) -> Option<Acti
     }
 
     let text = format!("{STOPS} {}", words::listed(&lost));
-    let entries = if kept < last { (kept + 1, last) } else { (0, 0) };
-    Some(Action { node: n, entries, ..Action::new(Kind::Loss, Topic::Disk, text) })
+    let action = Action::new(Kind::Loss, Topic::Disk, text).with_entries(kept + 1, last);
+    Some(Action { node: n, ..action })
 }
 
 fn topic_of_request(operation: &Operation) -> Topic {

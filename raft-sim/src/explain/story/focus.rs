@@ -18,6 +18,9 @@ use crate::{
     oracle::{OracleId, Subject},
 };
 
+/// The words that precede a log index in the text of an output.
+const INDEX_WORDS: &[&str] = &["index", "since", "changed at"];
+
 /// What a failure is about.
 #[derive(Debug, Default)]
 pub(super) struct Focus {
@@ -94,7 +97,7 @@ impl Focus {
         }
 
         let writes = actions.iter().filter(|action| {
-            action.kind == Kind::Write || action.kind == Kind::Commit && action.led
+            action.kind == Kind::Write || (action.kind == Kind::Commit && action.led)
         });
         let terms: Vec<u64> =
             writes.filter(|action| self.has_entry(action)).map(|action| action.term).collect();
@@ -133,15 +136,13 @@ impl Focus {
 
     /// Returns whether `action` involves one of the entries.
     pub(super) fn has_entry(&self, action: &Action) -> bool {
-        let (first, last) = action.entries;
-        if first == 0 || last < first {
-            let named = ["index", "since", "changed at"]
-                .iter()
-                .flat_map(|word| numbers_after(&action.text, word));
-            return action.kind == Kind::Output
-                && named.into_iter().any(|index| self.entries.contains(&index));
+        if let Some(range) = &action.entries {
+            return self.entries.range(range.clone()).next().is_some();
         }
-        self.entries.range(first..=last).next().is_some()
+
+        // An output has its indexes only in its text, as in "releases a read at index 7".
+        let mut named = INDEX_WORDS.iter().flat_map(|word| numbers_after(&action.text, word));
+        action.kind == Kind::Output && named.any(|index| self.entries.contains(&index))
     }
 
     /// Returns whether `action` is part of one of the operations.
@@ -159,6 +160,6 @@ impl Focus {
         };
         tokens_in(&action.text).any(|token| self.tokens.contains(token))
             || has("session", &self.sessions)
-            || action.kind == Kind::Client && has("key", &self.keys)
+            || (action.kind == Kind::Client && has("key", &self.keys))
     }
 }

@@ -77,6 +77,7 @@ impl State {
         }
     }
 
+    /// Returns the term and index of the last entry, which order logs by how up to date they are.
     pub(super) const fn log_end(self) -> (u64, u64) {
         (self.last_term, self.last)
     }
@@ -150,9 +151,9 @@ impl<'a> History<'a> {
         for (position, line) in lines.iter().enumerate().take(count) {
             let facts = super::actions::timed(line);
             history.actions.extend(history.narrator.next_with(line, &facts));
-            history.traffic.take(position, &facts);
-            history.take_states(position, line, &facts);
-            history.take_facts(position, facts);
+            history.traffic.record(position, &facts);
+            history.record_states(position, line, &facts);
+            history.record_facts(position, facts);
         }
 
         history.commits.sort_unstable();
@@ -176,7 +177,8 @@ impl<'a> History<'a> {
             let Some(crashed) = later.next() else { continue };
             let Some(restarted) = later.find(|state| state.role != Role::Down) else { continue };
 
-            let has_entries = (1..=restarted.last).contains(&loss.entries.0);
+            let has_entries =
+                loss.entries.as_ref().is_some_and(|lost| *lost.start() <= restarted.last);
             let has_term = !crashed.is_vote_durable && restarted.term == crashed.term;
             if has_entries || has_term {
                 loss.text = format!("{STOPS_UNCONFIRMED}{}", loss.text.trim_start_matches(STOPS));
@@ -184,7 +186,7 @@ impl<'a> History<'a> {
         }
     }
 
-    fn take_states(&mut self, position: usize, line: &Line, facts: &[(Ns, Evidence)]) {
+    fn record_states(&mut self, position: usize, line: &Line, facts: &[(Ns, Evidence)]) {
         for (id, node) in self.narrator.cluster.nodes.iter().filter(|(id, _)| **id > 0) {
             let states = self.states.entry(*id).or_default();
             let before = states.last().map(|state| state.value).unwrap_or_default();
@@ -206,7 +208,7 @@ impl<'a> History<'a> {
         }
     }
 
-    fn take_facts(&mut self, position: usize, facts: Vec<(Ns, Evidence)>) {
+    fn record_facts(&mut self, position: usize, facts: Vec<(Ns, Evidence)>) {
         for (at, fact) in facts {
             match fact {
                 Evidence::Answer { n, op } => {

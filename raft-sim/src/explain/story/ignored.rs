@@ -65,20 +65,29 @@ mod tests {
     use super::{History, inputs};
     use crate::{
         outcome::{Line, RunOptions},
-        schedule::swarm,
+        schedule::{Schedule, swarm},
     };
 
-    #[test]
-    fn only_an_input_that_never_has_an_effect_is_ignored() {
+    fn calm_run() -> (Schedule, Vec<Line>) {
         let core = crate::systems()[0];
         let schedule = swarm::schedule(swarm::plan("calm", 1).unwrap(), 1, core.name);
         let options = RunOptions { trace: true, ..RunOptions::default() };
-        let mut lines = core.run(&schedule, &options).trace;
+        let lines = core.run(&schedule, &options).trace;
+        (schedule, lines)
+    }
 
+    #[test]
+    fn heartbeats_of_a_healthy_run_are_not_reported() {
+        let (schedule, lines) = calm_run();
         let healthy = History::read(&schedule, &lines);
+
         let ignored: Vec<_> = healthy.nodes().flat_map(|n| inputs(&healthy, n, 0)).collect();
         assert!(ignored.iter().all(|line| !line.contains("heartbeat")), "{ignored:?}");
+    }
 
+    #[test]
+    fn a_repeated_timer_without_an_effect_is_reported() {
+        let (schedule, mut lines) = calm_run();
         let last = lines.last().unwrap().clone();
         let since = last.t + 1;
         let timer = Line { t: since, n: 1, ev: "timer".to_owned(), rest: Map::new(), ..last };

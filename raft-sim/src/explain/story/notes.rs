@@ -115,8 +115,7 @@ pub(super) fn apply(
     };
 
     let text = format!("sends {} to its state machine", words::entries(first, last));
-    let action = Action::new(Kind::ApplyRequest, Topic::Machine, text).flawed(mistake);
-    Action { entries: (first, last), ..action }
+    Action::new(Kind::ApplyRequest, Topic::Machine, text).flawed(mistake).with_entries(first, last)
 }
 
 /// Records and describes a `step` of the client operation `op` at node `n`.
@@ -126,7 +125,10 @@ fn operation(
     n: u64,
     clients: &mut Clients<'_>,
 ) -> Option<Action> {
-    let mut entries = (0, 0);
+    let returned_index = match step {
+        OperationStep::Returned { index, .. } => Some(index),
+        _ => None,
+    };
     let result = match step {
         OperationStep::Begun { client } => {
             clients.begin(client, op);
@@ -136,7 +138,6 @@ fn operation(
             let reply = words::reply(reply);
             let staleness = clients.complete(op, index);
             let server = clients.served_by(op);
-            entries = (index, index);
             format!(": completed{server} at log index {index}{reply}{staleness}")
         }
         OperationStep::Rejected => {
@@ -168,7 +169,11 @@ fn operation(
     };
 
     let text = format!("{}{result}", clients.describe_operation(op));
-    Some(Action { operation: Some(op), entries, ..Action::new(Kind::Client, Topic::Client, text) })
+    let action = Action { operation: Some(op), ..Action::new(Kind::Client, Topic::Client, text) };
+    Some(match returned_index {
+        Some(index) => action.with_entries(index, index),
+        None => action,
+    })
 }
 
 /// Describes an operator request issued after healing. The trace records it in its `Debug` form.

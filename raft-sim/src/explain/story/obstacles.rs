@@ -128,6 +128,16 @@ pub(super) fn planned(fault: &Fault) -> Obstacles {
     }
 }
 
+/// Returns the obstacle that cannot exist any more, given that the event of `line` has occurred.
+fn disproved_by(line: &Line) -> Option<Obstacle> {
+    match line.ev.as_str() {
+        "write-done" => Some(Obstacle::DiskHangs(line.n)),
+        "apply-done" => Some(Obstacle::MachineHangs(line.n)),
+        "deliver" | "timer" | "boot" => Some(Obstacle::Paused(line.n)),
+        _ => None,
+    }
+}
+
 /// A change that a line reports.
 enum Change {
     Recorded(Obstacles),
@@ -173,6 +183,8 @@ struct Reader {
 
 impl Reader {
     fn take(&mut self, position: usize, line: &Line) {
+        // Update before each change too, so that an obstacle that has expired by then gets its own
+        // span even if the change starts the same obstacle again.
         self.update(line.t, position, line.t);
         if line.ev == "boot" {
             self.down.remove(&line.n);
@@ -219,14 +231,12 @@ impl Reader {
         }
     }
 
-    /// Starts the obstacles of the fault in `line`, and ends those that its event disproves.
+    /// Infers the obstacles from `line`, for a trace that does not record them.
     fn infer(&mut self, line: &Line) {
-        match line.ev.as_str() {
-            "write-done" => self.injected.remove(&Obstacle::DiskHangs(line.n)),
-            "apply-done" => self.injected.remove(&Obstacle::MachineHangs(line.n)),
-            "deliver" | "timer" | "boot" => self.injected.remove(&Obstacle::Paused(line.n)),
-            _ => None,
-        };
+        if let Some(obstacle) = disproved_by(line) {
+            self.injected.remove(&obstacle);
+        }
+
         if line.n != NO_NODE
             && let Some(view) = line.rest.get("view")
         {
@@ -235,6 +245,7 @@ impl Reader {
         }
 
         let Some(mut fault) = fault_in(line) else { return };
+        // A partition without links isolates the leader of the highest term.
         if let Fault::Cut { links, .. } = &mut fault
             && links.is_empty()
             && let Some((&leader, Some(_))) = self.terms_led.iter().max_by_key(|(_, term)| **term)

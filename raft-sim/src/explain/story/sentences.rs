@@ -71,33 +71,48 @@ pub(super) fn compose(actions: &[Action], chosen: &[usize], end: Option<Ns>) -> 
 
 /// Appends `sentences`, next to the diagram if there is one.
 pub(super) fn write(text: &mut String, sentences: &[Sentence], columns: Option<&Columns>) {
-    if let Some(columns) = columns {
-        add(text, format!("{:TIME_WIDTH$}{}", "", columns.head()).trim_end());
-    }
+    let Some(columns) = columns else {
+        for sentence in sentences {
+            add(text, &with_time(sentence));
+        }
+        return;
+    };
 
-    let mut last_event = None;
+    add(text, format!("{:TIME_WIDTH$}{}", "", columns.head()).trim_end());
+    let mut previous_event = None;
     for sentence in sentences {
-        // For merged events, show the state after the last one.
-        let position = sentence.events.last().copied();
-        // Draw the message arrow only next to the first sentence of its event.
-        let is_new = position != last_event;
-        last_event = position;
-
-        let is_event = |columns: &Columns, at| columns.time(at) == sentence.at;
-        let rows = columns.map(|columns| match position {
-            Some(at) => (
-                columns.row(at, is_new && is_event(columns, at) && sentence.events.len() == 1),
-                columns.row(at, false),
-            ),
-            None => (columns.gap(), columns.gap()),
-        });
-
-        let time = sentence.at.map_or("…".to_owned(), words::time);
-        add(text, &with_columns(rows, &format!("{time:>11}  {}", sentence.text), columns));
+        let rows = DiagramRows::of(sentence, previous_event, columns);
+        add(text, &with_diagram(&with_time(sentence), &rows, columns.line_width));
+        previous_event = sentence.events.last().copied();
     }
+    add(text, &format!("\n{:TIME_WIDTH$}{}", "", columns.legend()));
+}
 
-    if let Some(columns) = columns {
-        add(text, &format!("\n{:TIME_WIDTH$}{}", "", columns.legend()));
+fn with_time(sentence: &Sentence) -> String {
+    let time = sentence.at.map_or("…".to_owned(), words::time);
+    format!("{time:>11}  {}", sentence.text)
+}
+
+/// The rows of the diagram next to one sentence.
+struct DiagramRows {
+    first: String,
+    continuation: String,
+}
+
+impl DiagramRows {
+    /// `previous_event` is the trace index of the last event of the preceding sentence.
+    fn of(sentence: &Sentence, previous_event: Option<usize>, columns: &Columns) -> Self {
+        // For merged events, show the state after the last one.
+        let Some(&event) = sentence.events.last() else {
+            return Self { first: columns.gap(), continuation: columns.gap() };
+        };
+
+        // Draw the message arrow only next to the first sentence of its event.
+        let has_arrow = previous_event != Some(event)
+            && columns.time(event) == sentence.at
+            && sentence.events.len() == 1;
+        let first = if has_arrow { columns.row_with_arrow(event) } else { columns.row(event) };
+        Self { first, continuation: columns.row(event) }
     }
 }
 
@@ -154,14 +169,10 @@ fn plural(text: &str) -> String {
     format!("{verb} {rest}").trim_end().to_owned()
 }
 
-/// Inserts the diagram between a sentence's timestamp and its text, and wraps the text. `rows`
-/// holds the diagram row for the first line and the one for continuation lines.
-fn with_columns(
-    rows: Option<(String, String)>,
-    sentence: &str,
-    columns: Option<&Columns>,
-) -> String {
-    let Some(((first, next), columns)) = rows.zip(columns) else { return sentence.to_owned() };
+/// Inserts the diagram between a sentence's timestamp and its text, and wraps the text to
+/// `line_width` characters.
+fn with_diagram(sentence: &str, rows: &DiagramRows, line_width: usize) -> String {
+    let DiagramRows { first, continuation } = rows;
     let text_start = sentence.char_indices().nth(TIME_WIDTH).map_or(0, |(at, _)| at);
     let (time, words) = sentence.split_at(text_start);
     let head = TIME_WIDTH + first.chars().count();
@@ -170,9 +181,9 @@ fn with_columns(
     let mut line = head;
     for word in words.split_inclusive(' ') {
         let length = word.trim_end().chars().count();
-        if line > head && line + length > columns.line_width {
+        if line > head && line + length > line_width {
             text.truncate(text.trim_end().len());
-            text.push_str(&format!("\n{:TIME_WIDTH$}{next}  ", ""));
+            text.push_str(&format!("\n{:TIME_WIDTH$}{continuation}  ", ""));
             line = head + 2;
         }
         text.push_str(word);
@@ -217,7 +228,8 @@ fn gap(actions: &[Action], between: Range<usize>, until: Ns) -> Option<Sentence>
 /// Returns the highest index that `actions` commit, or 0 if they commit nothing.
 fn highest_commit(actions: &[Action]) -> u64 {
     let commits = actions.iter().filter(|action| action.kind == Kind::Commit);
-    commits.map(|action| action.entries.1).max().unwrap_or(0)
+    let committed = commits.filter_map(|action| action.entries.as_ref());
+    committed.map(|entries| *entries.end()).max().unwrap_or(0)
 }
 
 #[cfg(test)]

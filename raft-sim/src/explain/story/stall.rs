@@ -41,9 +41,10 @@ impl Excused {
             let is_linked = |peer: &u64| conditions.connects(*n, *peer);
             let linked: Vec<u64> = history.nodes().filter(is_linked).collect();
             let voters = history.voters(*n, end);
-            let lacks_quorum =
-                !is_majority(&voters, &linked) || voters.is_empty() && linked.len() == 1;
-            !conditions.runs(*n) || lacks_quorum && linked.len() < history.nodes().count()
+            let is_alone_without_voters = voters.is_empty() && linked.len() == 1;
+            let lacks_quorum = !is_majority(&voters, &linked) || is_alone_without_voters;
+            let has_broken_link = linked.len() < history.nodes().count();
+            !conditions.runs(*n) || (lacks_quorum && has_broken_link)
         };
         let hangs = |n: &u64| {
             conditions.has(Obstacle::DiskHangs(*n)) || conditions.has(Obstacle::MachineHangs(*n))
@@ -97,7 +98,7 @@ impl Stall {
 
         let Diagnosis { nodes, expected, traits } = match leader {
             None => leaderless(narrator, excused)?,
-            Some((n, leader)) => behind(narrator, *n, leader, recent, excused)
+            Some((n, leader)) => stuck_under_leader(narrator, *n, leader, recent, excused)
                 .unwrap_or_else(|| unanswered(*n, &calls)),
         };
 
@@ -107,7 +108,7 @@ impl Stall {
 
     /// Lists what the nodes kept doing from `since` on, with the last example of each action.
     pub(super) fn loops(&self, actions: &[Action], since: Ns) -> Vec<String> {
-        let mut seen: BTreeMap<(usize, u64, String), (u64, &Action)> = BTreeMap::new();
+        let mut seen: BTreeMap<LoopKey, Repetitions<'_>> = BTreeMap::new();
         for action in actions.iter().filter(|action| action.at >= since) {
             if !self.is_relevant(action) {
                 continue;
@@ -115,20 +116,14 @@ impl Stall {
 
             let rank = self.nodes.iter().position(|n| *n == action.node).unwrap_or(usize::MAX);
             let peer = if self.nodes.len() == 2 { action.peer } else { NO_NODE };
-            let (count, last) = seen.entry((rank, peer, action.shape())).or_insert((0, action));
-            *count += 1;
-            *last = action;
+            let key = LoopKey { rank, peer, shape: action.shape() };
+            let repetitions = seen.entry(key).or_insert(Repetitions { count: 0, last: action });
+            repetitions.count += 1;
+            repetitions.last = action;
         }
 
-        let describe = |(count, action): &(u64, &Action)| {
-            let times = if *count == 1 {
-                "once".to_owned()
-            } else {
-                format!("{count} times, most recently")
-            };
-            format!("{times}: {}", with_subject(action, &[action.node]))
-        };
-        let mut lines: Vec<String> = seen.values().take(LOOPS_MAX).map(describe).collect();
+        let mut lines: Vec<String> =
+            seen.values().take(LOOPS_MAX).map(Repetitions::describe).collect();
 
         let sends = |n: u64| {
             actions
@@ -169,6 +164,30 @@ impl Stall {
             | Kind::Truncate
             | Kind::Delayed => is_own,
             _ => false,
+        }
+    }
+}
+
+/// The properties that the repetitions of an action share. Loops are listed in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct LoopKey {
+    /// The position of the acting node in [`Stall::nodes`].
+    rank: usize,
+    peer: u64,
+    shape: String,
+}
+
+struct Repetitions<'a> {
+    count: u64,
+    last: &'a Action,
+}
+
+impl Repetitions<'_> {
+    fn describe(&self) -> String {
+        let sentence = with_subject(self.last, &[self.last.node]);
+        match self.count {
+            1 => format!("once: {sentence}"),
+            count => format!("{count} times, most recently: {sentence}"),
         }
     }
 }
@@ -215,69 +234,114 @@ fn unusual(narrator: &Narrator<'_>, n: u64) -> Vec<String> {
         .collect()
 }
 
-/// Finds the node that is stuck under leader `n`, which may be the leader itself. A node that
-/// advances in the `recent` actions is not stuck, even if it is behind at the moment.
-fn behind(
-    narrator: &Narrator<'_>,
+/// A running member of the leader's configuration.
+struct Peer<'a> {
+    id: u64,
+    state: &'a NodeNow,
+    /// The length of the prefix that the peer's log shares with that of the leader.
+    shared: u64,
+    /// The leader's match index for the peer, if the system exposes it.
+    matched: Option<u64>,
+}
+
+/// Returns the peers of leader `n` that are not `excused`, the most likely to be stuck first.
+fn peers_by_lag<'a>(
+    narrator: &'a Narrator<'_>,
     n: u64,
     leader: &NodeNow,
-    recent: &[Action],
     excused: &Excused,
-) -> Option<Diagnosis> {
-    let is_stuck =
-        |n: u64, kind: Kind| !recent.iter().any(|action| action.node == n && action.kind == kind);
+) -> Vec<Peer<'a>> {
     let known = &narrator.known;
     let tracked = known.status(n).filter(|(name, _)| name.starts_with("match index"));
     let mut members: Vec<u64> = tracked.flat_map(|(name, _)| nodes_in(name)).collect();
     if members.is_empty() {
         members = known.voters(n).concat();
     }
-    let mut peers: Vec<(u64, &NodeNow)> = (narrator.cluster.nodes.iter())
-        .filter(|(peer, node)| node.up && **peer != n && members.contains(peer))
-        .filter(|(peer, _)| !excused.cut_off.contains(peer) && !excused.hanging.contains(peer))
-        .map(|(peer, node)| (*peer, node))
-        .collect();
 
-    let shared = |node: &NodeNow| logs::common(&node.log, &leader.log) as u64;
-    let matched =
-        |peer: u64| known.meaning(n, Field::MatchIndex(peer)).number().unwrap_or(u64::MAX);
-    // A node whose disk or state machine hangs is expected to lag, so look at the others first.
-    let is_stalled = |peer: u64| !known.field(peer, Field::Stall).is_empty();
-    peers.sort_by_key(|(peer, node)| {
-        (is_stalled(*peer), shared(node).min(matched(*peer)), node.applied)
+    let mut peers = Vec::new();
+    for (&id, state) in &narrator.cluster.nodes {
+        let is_excused = excused.cut_off.contains(&id) || excused.hanging.contains(&id);
+        if state.up && id != n && members.contains(&id) && !is_excused {
+            let shared = logs::common(&state.log, &leader.log) as u64;
+            let matched = known.meaning(n, Field::MatchIndex(id)).number();
+            peers.push(Peer { id, state, shared, matched });
+        }
+    }
+
+    peers.sort_by_key(|peer| {
+        // A node whose disk or state machine hangs is expected to lag, so look at the others first.
+        let is_stalled = !known.field(peer.id, Field::Stall).is_empty();
+        let replicated = peer.matched.map_or(peer.shared, |matched| matched.min(peer.shared));
+        (is_stalled, replicated, peer.state.applied)
     });
+    peers
+}
 
+/// A step that is missing at `node`.
+struct MissingStep {
+    node: u64,
+    expected: String,
+}
+
+/// Finds the first missing step under leader `n`: replication, then applying, then committing. A
+/// node that advances in the `recent` actions is not stuck, even if it is behind at the moment.
+fn missing_step(
+    n: u64,
+    leader: &NodeNow,
+    peers: &[Peer<'_>],
+    recent: &[Action],
+) -> Option<MissingStep> {
+    let is_stuck =
+        |n: u64, kind: Kind| !recent.iter().any(|action| action.node == n && action.kind == kind);
     let last = leader.log.len() as u64;
-    let lagging =
-        peers.iter().filter(|(peer, _)| is_stuck(*peer, Kind::Store)).find_map(|(peer, node)| {
-            let text = if shared(node) < last {
-                format!("to replicate {} to n{peer}", words::entries(shared(node) + 1, last))
-            } else if matched(*peer) < last {
-                format!("to learn that n{peer} has the entries up to {last}")
-            } else {
-                return None;
-            };
-            Some((*peer, format!("leader n{n} had {text}")))
-        });
-    let unapplied = || {
-        let mut all = peers.iter().copied().chain([(n, leader)]);
-        let (peer, node) =
-            all.find(|(peer, node)| node.applied < leader.commit && is_stuck(*peer, Kind::Apply))?;
-        Some((
-            peer,
-            format!("n{peer} had to apply {}", words::entries(node.applied + 1, leader.commit)),
-        ))
-    };
-    let uncommitted = || {
-        let text = format!("leader n{n} had to commit {}", words::entries(leader.commit + 1, last));
-        (leader.commit < last && is_stuck(n, Kind::Commit)).then_some((n, text))
-    };
 
-    let (peer, expected) = lagging.or_else(unapplied).or_else(uncommitted)?;
-    let mode = known.field(n, Field::Replication(peer)).split(',').next().unwrap_or("");
-    let mut traits = unusual(narrator, peer);
+    for peer in peers.iter().filter(|peer| is_stuck(peer.id, Kind::Store)) {
+        let node = peer.id;
+        if peer.shared < last {
+            let entries = words::entries(peer.shared + 1, last);
+            let expected = format!("leader n{n} had to replicate {entries} to n{node}");
+            return Some(MissingStep { node, expected });
+        }
+        if peer.matched.is_some_and(|matched| matched < last) {
+            let expected =
+                format!("leader n{n} had to learn that n{node} has the entries up to {last}");
+            return Some(MissingStep { node, expected });
+        }
+    }
+
+    let followers = peers.iter().map(|peer| (peer.id, peer.state));
+    for (node, state) in followers.chain([(n, leader)]) {
+        if state.applied < leader.commit && is_stuck(node, Kind::Apply) {
+            let entries = words::entries(state.applied + 1, leader.commit);
+            return Some(MissingStep { node, expected: format!("n{node} had to apply {entries}") });
+        }
+    }
+
+    if leader.commit < last && is_stuck(n, Kind::Commit) {
+        let entries = words::entries(leader.commit + 1, last);
+        let expected = format!("leader n{n} had to commit {entries}");
+        return Some(MissingStep { node: n, expected });
+    }
+    None
+}
+
+/// Diagnoses the node that is stuck under leader `n`, which may be the leader itself.
+fn stuck_under_leader(
+    narrator: &Narrator<'_>,
+    n: u64,
+    leader: &NodeNow,
+    recent: &[Action],
+    excused: &Excused,
+) -> Option<Diagnosis> {
+    let peers = peers_by_lag(narrator, n, leader, excused);
+    let MissingStep { node, expected } = missing_step(n, leader, &peers, recent)?;
+
+    // Of a value such as "in snapshot mode, marked as silent", only the mode identifies the stall.
+    let mode = narrator.known.field(n, Field::Replication(node)).split(',').next().unwrap_or("");
+    let mut traits = unusual(narrator, node);
     traits.push(mode.to_owned());
-    let nodes = if peer == n { vec![n] } else { vec![n, peer] };
+
+    let nodes = if node == n { vec![n] } else { vec![n, node] };
     Some(Diagnosis { nodes, expected, traits })
 }
 

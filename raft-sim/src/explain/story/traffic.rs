@@ -57,7 +57,9 @@ pub(super) struct Traffic(BTreeMap<(u64, u64), Link>);
 
 impl Traffic {
     /// Records the messages among the `facts` of the event with the trace index `position`.
-    pub(super) fn take(&mut self, position: usize, facts: &[(Ns, Evidence)]) {
+    pub(super) fn record(&mut self, position: usize, facts: &[(Ns, Evidence)]) {
+        // A rejection refers to the node's latest input. This is the link of that input, if the
+        // input is a message.
         let mut delivery = None;
         for (at, fact) in facts {
             let transit = |message: &Message| Transit {

@@ -21,9 +21,12 @@ const START_TIMEOUTS: u64 = 4;
 /// The number of election timeouts that a commit may take while its leader has a quorum.
 const COMMIT_TIMEOUTS: u64 = 2;
 
+/// How well the cluster can serve writes, from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Service {
+    /// No leader accepts writes and reaches a quorum.
     Unavailable,
+    /// A leader reaches a quorum, but has uncommitted entries of its term.
     Committing,
     Ready,
 }
@@ -44,10 +47,13 @@ pub(super) fn outages(history: &History<'_>) -> Vec<Period> {
         if (is_over || at == end)
             && let Some(from) = began
         {
-            let shortest = match worst {
-                _ if is_over && times.first() == Some(&from) => history.timeouts(START_TIMEOUTS),
-                Service::Unavailable => history.election_ns / 2,
-                _ => history.timeouts(COMMIT_TIMEOUTS),
+            let is_first_election = is_over && times.first() == Some(&from);
+            let shortest = if is_first_election {
+                history.timeouts(START_TIMEOUTS)
+            } else if worst == Service::Unavailable {
+                history.election_ns / 2
+            } else {
+                history.timeouts(COMMIT_TIMEOUTS)
             };
             if at - from >= shortest {
                 outages.push(Period { from, until: at, is_over });

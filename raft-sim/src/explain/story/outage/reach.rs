@@ -37,6 +37,8 @@ pub(super) fn describe(history: &History<'_>, phase: Period) -> String {
     lines.join("\n")
 }
 
+/// Describes each clean side of a partition in one line, and the links of every other node
+/// separately. A side is clean if its nodes reach each other both ways and reach no other node.
 fn links(conditions: &Conditions, nodes: &[u64]) -> Vec<String> {
     let side_of = |n: u64| -> Vec<u64> {
         let is_linked = |peer: &u64| conditions.carries(n, *peer) || conditions.carries(*peer, n);
@@ -46,14 +48,14 @@ fn links(conditions: &Conditions, nodes: &[u64]) -> Vec<String> {
     let mut lines = Vec::new();
     for &n in nodes {
         let side = side_of(n);
-        let is_closed = side.iter().all(|member| {
+        let is_clean = side.iter().all(|member| {
             side_of(*member) == side
                 && side.iter().all(|other| conditions.connects(*member, *other))
         });
 
         if side.len() <= 1 {
             lines.push(format!("n{n} is cut off from all running nodes"));
-        } else if !is_closed {
+        } else if !is_clean {
             lines.push(links_of(conditions, n, &side));
         } else if side[0] == n {
             lines.push(format!("{} reach only each other", words::nodes(&side)));
@@ -63,22 +65,30 @@ fn links(conditions: &Conditions, nodes: &[u64]) -> Vec<String> {
 }
 
 fn links_of(conditions: &Conditions, n: u64, peers: &[u64]) -> String {
-    let clause = |verb: &str, sends: bool, receives: bool| {
-        let fits = |peer: &u64| {
-            *peer != n
-                && conditions.carries(n, *peer) == sends
-                && conditions.carries(*peer, n) == receives
-        };
-        let peers: Vec<u64> = peers.iter().copied().filter(fits).collect();
-        (!peers.is_empty()).then(|| format!("{verb} {}", words::nodes(&peers)))
-    };
+    let mut both_ways = Vec::new();
+    let mut outbound_only = Vec::new();
+    let mut inbound_only = Vec::new();
+    for &peer in peers.iter().filter(|peer| **peer != n) {
+        if conditions.connects(n, peer) {
+            both_ways.push(peer);
+        } else if conditions.carries(n, peer) {
+            outbound_only.push(peer);
+        } else if conditions.carries(peer, n) {
+            inbound_only.push(peer);
+        }
+    }
 
-    let clauses = [
-        clause("exchanges messages with", true, true),
-        clause("can send to, but not receive from,", true, false),
-        clause("can receive from, but not send to,", false, true),
-    ];
-    format!("n{n} {}", clauses.into_iter().flatten().collect::<Vec<_>>().join("; it "))
+    let mut clauses = Vec::new();
+    for (verb, peers) in [
+        ("exchanges messages with", both_ways),
+        ("can send to, but not receive from,", outbound_only),
+        ("can receive from, but not send to,", inbound_only),
+    ] {
+        if !peers.is_empty() {
+            clauses.push(format!("{verb} {}", words::nodes(&peers)));
+        }
+    }
+    format!("n{n} {}", clauses.join("; it "))
 }
 
 /// Returns the obstacle that keeps a message of `from` from arriving at `to` at the time `at`.
