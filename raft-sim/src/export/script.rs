@@ -8,7 +8,10 @@
 
 mod syntax;
 
-use std::{collections::BTreeMap, fmt::Write};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write,
+};
 
 use serde_json::Value;
 
@@ -56,7 +59,7 @@ pub(super) fn script(run: &Run<'_>) -> Result<String, Refused> {
         block: Vec::new(),
         now: 0,
         cuts: Vec::new(),
-        up: (1..=u64::from(run.schedule.plan.nodes())).map(|node| (node, true)).collect(),
+        running: (1..=u64::from(run.schedule.plan.nodes())).collect(),
         cluster: Cluster::default(),
         requests: story::client_requests(run.schedule, lines),
     };
@@ -108,7 +111,8 @@ struct Script<'a> {
     /// The simulated time that the script has reached.
     now: Ns,
     cuts: Vec<Cut>,
-    up: BTreeMap<u64, bool>,
+    /// The nodes that are running at this point of the script.
+    running: BTreeSet<u64>,
     cluster: Cluster,
     requests: BTreeMap<usize, &'a ClientOp>,
 }
@@ -179,7 +183,7 @@ impl Script<'_> {
         let n = line.n;
         let before = self.cluster.node(n);
         let leaders = self.cluster.nodes.iter().filter(|(_, node)| node.role == "Leader");
-        let leader = leaders.max_by_key(|(_, node)| node.term).map_or(0, |(node, _)| *node);
+        let leader = leaders.max_by_key(|(_, node)| node.term).map(|(node, _)| *node);
         self.cluster.take(place, line);
         let now = self.cluster.node(n);
 
@@ -187,8 +191,8 @@ impl Script<'_> {
             .any(|note| matches!(note, Note::Operation { step: OperationStep::Accepted, .. }));
         match line.ev.as_str() {
             "boot" if before.boots > 0 => {
-                let was_up = self.up.insert(n, true) == Some(true);
-                if was_up {
+                let was_down = self.running.insert(n);
+                if !was_down {
                     self.command(line, format!("power-loss n{n} keep=all"));
                 }
                 self.command(line, format!("restart n{n}"));
@@ -210,7 +214,7 @@ impl Script<'_> {
 
         for note in Note::all_in(line) {
             if let Note::Down { node, has_lost_writes } = note {
-                let was_up = self.up.insert(node, false) == Some(true);
+                let was_up = self.running.remove(&node);
                 if was_up {
                     let keep = if has_lost_writes { "0" } else { "all" };
                     self.command(line, format!("power-loss n{node} keep={keep}"));
@@ -225,8 +229,8 @@ impl Script<'_> {
         }
     }
 
-    /// Exports the fault of `line`. `leader` is 0 if no node leads.
-    fn fault(&mut self, line: &Line, leader: u64) {
+    /// Exports the fault of `line`. `leader` is the node that led before the fault.
+    fn fault(&mut self, line: &Line, leader: Option<u64>) {
         let value = line.rest.get("fault").unwrap_or(&Value::Null);
         let Ok(fault) = Fault::deserialize(value) else {
             self.comment(&format!("omitted because scripts cannot express it: {value}"));
@@ -236,21 +240,25 @@ impl Script<'_> {
         self.comment(&words::fault(value));
         match &fault {
             Fault::Operate { node, what } => {
-                let target = if *node == 0 { leader } else { *node };
+                let target = if *node == Fault::TO_LEADER { leader } else { Some(*node) };
+                let Some(target) = target.filter(|target| self.running.contains(target)) else {
+                    self.comment("omitted because the target node is down or there is no leader");
+                    return;
+                };
+
                 let term = self.cluster.node(target).term;
                 match syntax::operation(target, what, term) {
-                    _ if self.up.get(&target) != Some(&true) => self
-                        .comment("omitted because the target node is down or there is no leader"),
                     Some(command) => self.command(line, command),
                     None => self.comment("omitted because scripts cannot express it"),
                 }
             }
             Fault::Cut { links, for_ns, .. } => {
                 let until = line.t.saturating_add(*for_ns);
-                let alone = [(leader, leader)];
-                let links = if links.is_empty() && leader > 0 { &alone[..] } else { links };
-                for &(from, to) in links {
-                    let cut = Cut { from, to, until };
+                let cuts: Vec<Cut> = match leader {
+                    Some(leader) if links.is_empty() => vec![Cut::isolating(leader, until)],
+                    _ => links.iter().map(|&(from, to)| Cut { from, to, until }).collect(),
+                };
+                for cut in cuts {
                     self.command(line, cut.command());
                     self.cuts.push(cut);
                 }
@@ -271,6 +279,10 @@ struct Cut {
 }
 
 impl Cut {
+    const fn isolating(node: u64, until: Ns) -> Self {
+        Self { from: node, to: node, until }
+    }
+
     fn command(&self) -> String {
         let Self { from, to, .. } = self;
         if from == to { format!("isolate n{from}") } else { format!("cut n{from}->n{to}") }

@@ -7,6 +7,7 @@ use core::fmt::Write;
 
 use super::account::{self, Account};
 use crate::{
+    exit::Exit,
     fuzz::{
         Campaign, CampaignResult, finding::Finding, kin::Group, known::Muted, summary::Summary,
         trial::Cause,
@@ -74,9 +75,9 @@ pub fn of(account: &Account<'_>) -> String {
     failures(&mut text, account);
     statistics(&mut text, account);
 
-    let detail = match (exit.code(), result.findings.muted_runs()) {
-        (0, 0) => ": no rule was broken",
-        (0, _) => ": only known findings occurred",
+    let detail = match exit {
+        Exit::Clean if result.findings.muted_runs() == 0 => ": no rule was broken",
+        Exit::Clean => ": only known findings occurred",
         _ => "",
     };
     let ending = account.ending();

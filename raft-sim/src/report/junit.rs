@@ -35,6 +35,30 @@ struct Case {
     outcome: Outcome,
 }
 
+/// The element inside a test case that has not passed.
+struct Child<'a> {
+    tag: &'static str,
+    /// The value of the `type` attribute.
+    kind: Option<&'static str>,
+    message: &'a str,
+    text: &'a str,
+}
+
+impl<'a> Child<'a> {
+    fn of(outcome: &'a Outcome) -> Option<Self> {
+        Some(match outcome {
+            Outcome::Passed => return None,
+            Outcome::Skipped(why) => Self { tag: "skipped", kind: None, message: why, text: "" },
+            Outcome::Failed { kind, message, details } => {
+                Self { tag: "failure", kind: Some(*kind), message, text: details }
+            }
+            Outcome::Error(why) => {
+                Self { tag: "error", kind: Some("insufficient coverage"), message: why, text: "" }
+            }
+        })
+    }
+}
+
 /// Returns the JUnit XML document for `account`.
 ///
 /// # Errors
@@ -75,18 +99,16 @@ fn write(xml: &mut Writer<Vec<u8>>, suite: &str, case: &Case) -> io::Result<()> 
     let element = xml.create_element("testcase").with_attribute(("classname", suite));
     let element = element.with_attribute(("name", &*name));
 
-    let (part, kind, message, text) = match &case.outcome {
-        Outcome::Passed => return element.write_empty().map(drop),
-        Outcome::Skipped(why) => ("skipped", "", why, ""),
-        Outcome::Failed { kind, message, details } => ("failure", *kind, message, &**details),
-        Outcome::Error(why) => ("error", "insufficient coverage", why, ""),
-    };
-    let message = xml_safe(message);
-    let text = xml_safe(text);
+    let Some(child) = Child::of(&case.outcome) else { return element.write_empty().map(drop) };
+    let message = xml_safe(child.message);
+    let text = xml_safe(child.text);
 
     let content = element.write_inner_content(|xml| {
-        let part = xml.create_element(part).with_attribute(("message", &*message));
-        let part = if kind.is_empty() { part } else { part.with_attribute(("type", kind)) };
+        let part = xml.create_element(child.tag).with_attribute(("message", &*message));
+        let part = match child.kind {
+            Some(kind) => part.with_attribute(("type", kind)),
+            None => part,
+        };
         if text.is_empty() {
             part.write_empty().map(drop)
         } else {

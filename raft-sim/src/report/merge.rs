@@ -106,10 +106,10 @@ pub fn merge(mut parts: Vec<Part>) -> Result<Option<Whole>, Apart> {
         subject,
     };
     for part in &counted {
-        join(&mut merged.result, &part.report.result, true);
+        join(&mut merged.result, &part.report.result, Runs::Counted);
     }
     for part in &redundant {
-        join(&mut merged.result, &part.report.result, false);
+        join(&mut merged.result, &part.report.result, Runs::Redundant);
     }
     finish(&mut merged, &counted);
     Ok(Some(merged))
@@ -131,7 +131,8 @@ fn redundant_indexes(parts: &[Part]) -> Vec<usize> {
     let sum: u64 = parts.iter().map(|part| seeds(part).count()).sum();
     let mut redundant: Vec<usize> =
         (0..parts.len()).filter(|&at| seeds(&parts[at]).count() == 0).collect();
-    if sum == union(parts.iter()).count() {
+    let are_disjoint = sum == union(parts.iter()).count();
+    if are_disjoint {
         return redundant;
     }
 
@@ -172,6 +173,7 @@ fn check_disjoint(counted: &[&Part]) -> Result<(), Apart> {
     Ok(())
 }
 
+/// Returns the runs that the reports were asked for, taken together.
 fn asked(counted: &[&Part], redundant: &[&Part]) -> Asked {
     let mut asked = Asked { gate: true, ..Asked::default() };
     let mut shard_counts = Vec::new();
@@ -200,7 +202,16 @@ fn asked(counted: &[&Part], redundant: &[&Part]) -> Asked {
     asked
 }
 
-fn join(merged: &mut CampaignResult, part: &CampaignResult, counted: bool) {
+/// Whether the runs of a report add to the totals.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Runs {
+    Counted,
+    /// Other reports cover the same seeds, so only findings and divergences are taken.
+    Redundant,
+}
+
+fn join(merged: &mut CampaignResult, part: &CampaignResult, runs: Runs) {
+    let counted = runs == Runs::Counted;
     merged.findings.join(&part.findings, counted);
     if counted {
         merged.summary.join(&part.summary);

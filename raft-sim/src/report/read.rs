@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use super::{
     account::{Asked, Parts, Subject},
     json::{FORMAT, NS_PER_S, VERSION},
+    schema::CoverageCount,
 };
 use crate::{
     exit::Exit,
@@ -339,17 +340,21 @@ fn read_coverage(root: &Field<'_>, summary: &mut Summary) -> Result<(), String> 
     let names = marks.object()?;
     let is_listed = |point: &&Point| point.mark().is_some() || names.contains_key(point.name());
     let listed = Point::ALL.iter().take_while(is_listed).count();
-    let mut marks = marks.named(&Point::ALL[..listed], Point::name, |mark| {
-        Ok([mark.at("armed")?.count()?, mark.at("runs")?.count()?, mark.at("hits")?.count()?])
+    let mut counts = marks.named(&Point::ALL[..listed], Point::name, |mark| {
+        Ok(CoverageCount {
+            armed: mark.at("armed")?.count()?,
+            runs: mark.at("runs")?.count()?,
+            hits: mark.at("hits")?.count()?,
+        })
     })?;
-    marks.resize(Point::ALL.len(), [0; 3]);
+    counts.resize_with(Point::ALL.len(), CoverageCount::default);
 
     summary.marks = Tally {
         runs: summary.per_run.events.total(),
-        armed: marks.iter().map(|[armed, ..]| *armed).collect(),
-        hit: marks.iter().map(|[_, runs, _]| *runs).collect(),
+        armed: counts.iter().map(|count| count.armed).collect(),
+        hit: counts.iter().map(|count| count.runs).collect(),
     };
-    summary.mark_hits = marks.iter().map(|[.., hits]| *hits).collect();
+    summary.mark_hits = counts.iter().map(|count| count.hits).collect();
     Ok(())
 }
 

@@ -99,7 +99,7 @@ pub(super) struct OracleCount {
     pub(super) checks: u64,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub(super) struct CoverageCount {
     pub(super) armed: u64,
     pub(super) runs: u64,

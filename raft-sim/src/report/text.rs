@@ -108,24 +108,52 @@ fn percentiles(text: &mut String, summary: &Summary) {
     }
 }
 
+/// Whether the runs have hit a coverage point, in the order of the table.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Reach {
+    Missed,
+    Hit,
+    Unreachable,
+}
+
+struct CoverageRow {
+    point: Point,
+    /// The number of runs that hit the point.
+    hit: u64,
+    /// The number of runs in which the point was reachable.
+    armed: u64,
+}
+
+impl CoverageRow {
+    const fn reach(&self) -> Reach {
+        if self.armed == 0 {
+            Reach::Unreachable
+        } else if self.hit == 0 {
+            Reach::Missed
+        } else {
+            Reach::Hit
+        }
+    }
+}
+
 fn coverage(text: &mut String, summary: &Summary) {
     line!(text, "\nCoverage point{:>30} {:>12}", "runs hit", "reachable in");
     let at = |list: &[u64], i: usize| list.get(i).copied().unwrap_or(0);
-    let mut rows: Vec<(u64, u64, &Point)> = Point::ALL
-        .iter()
-        .enumerate()
-        .map(|(i, point)| (at(&summary.marks.hit, i), at(&summary.marks.armed, i), point))
-        .collect();
-    // List missed points first and unreachable ones last, and otherwise keep the declaration order.
-    rows.sort_by_key(|&(hit, armed, _)| (hit > 0 || armed == 0, armed == 0));
+    let mut rows = Vec::new();
+    for (i, &point) in Point::ALL.iter().enumerate() {
+        let hit = at(&summary.marks.hit, i);
+        let armed = at(&summary.marks.armed, i);
+        rows.push(CoverageRow { point, hit, armed });
+    }
+    rows.sort_by_key(CoverageRow::reach);
 
-    for (hit, armed, point) in rows {
-        let note = match (hit, armed) {
-            (_, 0) => "  (unreachable)",
-            (0, _) if point.purpose() == Purpose::Coverage => "  NOT HIT",
-            _ => "",
+    for row in rows {
+        let note = match row.reach() {
+            Reach::Unreachable => "  (unreachable)",
+            Reach::Missed if row.point.purpose() == Purpose::Coverage => "  NOT HIT",
+            Reach::Missed | Reach::Hit => "",
         };
-        line!(text, "  {:<34} {hit:>7} {armed:>12}{note}", point.name());
+        line!(text, "  {:<34} {:>7} {:>12}{note}", row.point.name(), row.hit, row.armed);
     }
 }
 

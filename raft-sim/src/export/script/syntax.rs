@@ -31,26 +31,24 @@ pub(super) fn options(plan: &Plan) -> String {
         }
     }
 
-    let numbers = [
-        (
-            "inflight-messages-max",
-            own.inflight_messages_max.into(),
-            defaults.inflight_messages_max.into(),
-        ),
-        ("append-entries-max", own.append_entries_max, defaults.append_entries_max),
-        (
-            "persist-inflight-max",
-            own.persist_inflight_max.into(),
-            defaults.persist_inflight_max.into(),
-        ),
-        ("snapshot-entries", own.snapshot_entries, defaults.snapshot_entries),
-        ("snapshot-keep-entries", own.snapshot_keep_entries, defaults.snapshot_keep_entries),
-    ];
-    for (name, value, default) in numbers as [(&str, u64, u64); 5] {
+    let mut number = |name: &str, value: u64, default: u64| {
         if value != default {
             text.push_str(&format!(" {name}={value}"));
         }
-    }
+    };
+    number(
+        "inflight-messages-max",
+        own.inflight_messages_max.into(),
+        defaults.inflight_messages_max.into(),
+    );
+    number("append-entries-max", own.append_entries_max, defaults.append_entries_max);
+    number(
+        "persist-inflight-max",
+        own.persist_inflight_max.into(),
+        defaults.persist_inflight_max.into(),
+    );
+    number("snapshot-entries", own.snapshot_entries, defaults.snapshot_entries);
+    number("snapshot-keep-entries", own.snapshot_keep_entries, defaults.snapshot_keep_entries);
     text
 }
 
@@ -89,7 +87,8 @@ pub(super) fn operation(node: u64, request: &Operation, term: u64) -> Option<Str
         Operation::LeaveJoint => format!("change n{node} leave-joint"),
         Operation::Refresh => format!("change n{node} refresh"),
         Operation::Transfer { to, replace } => {
-            let to = if *to == 0 { String::new() } else { format!(" to=n{to}") };
+            let to =
+                if *to == Operation::ANY_TARGET { String::new() } else { format!(" to=n{to}") };
             let replace = if *replace { " replace" } else { "" };
             format!("transfer n{node}{to}{replace}")
         }
