@@ -37,10 +37,14 @@ pub const fn comes_true(word: u32, chance: Chance) -> bool {
 #[must_use]
 #[inline]
 pub const fn exponential(word: u64, mean: u64) -> u64 {
+    // The sample is `-ln(1 - u) * mean`, where `u` is `word / 2^64`. The top byte of `word` selects
+    // a cell of the table, and the next 32 bits interpolate within that cell.
     let mut rest = word;
     let mut q32 = 0_u64;
 
-    // Iterate at most seven times, because after that fewer than 8 bits would be left.
+    // The last cell has no upper end to interpolate to. The distribution is memoryless, so add the
+    // start of that cell and sample again from the remaining bits. Iterate at most seven times,
+    // because after that fewer than 8 bits would be left.
     let mut cells = 0;
     while rest >> 56 == 255 && cells < 7 {
         q32 += NEG_LN[255];
@@ -157,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn uniform_stays_in_range() {
+    fn uniform_samples_stay_in_range() {
         for word in words() {
             assert!(below(word, 7) < 7);
             assert!((3..=9).contains(&between(word, 3, 9)));
@@ -165,7 +169,10 @@ mod tests {
         assert_eq!(below(u64::MAX, 0), 0);
         assert_eq!(between(5, 9, 3), 9);
         assert_eq!(between(u64::MAX, 0, u64::MAX), u64::MAX);
+    }
 
+    #[test]
+    fn uniform_samples_are_spread_evenly() {
         let mut counts = [0_u32; 7];
         words().for_each(|word| counts[below(word, 7) as usize] += 1);
         assert!(counts.iter().all(|count| (13_700..14_900).contains(count)), "{counts:?}");
@@ -181,7 +188,11 @@ mod tests {
         // One sample in 256 exceeds `ln(256)` times the mean.
         let far = all.iter().filter(|x| **x >= 5_545_177).count();
         assert!((330..450).contains(&far), "{far}");
+    }
 
+    #[test]
+    fn exponential_is_bounded_for_extreme_arguments() {
+        let mean = 1_000_000;
         assert_eq!(exponential(0, mean), 0);
         assert!(exponential(u64::MAX, mean) < 45 * mean);
         assert_eq!(exponential(u64::MAX, u64::MAX), u64::MAX);
@@ -206,7 +217,10 @@ mod tests {
             doublings[x.ilog2() as usize - 10] += 1;
         }
         assert!(doublings.iter().all(|count| (9_500..10_500).contains(count)), "{doublings:?}");
+    }
 
+    #[test]
+    fn log_uniform_stays_in_range_for_extreme_arguments() {
         assert_eq!(log_uniform(u64::MAX, 10, 1000), 1000);
         assert_eq!(log_uniform(0, 10, 1000), 10);
         assert_eq!(log_uniform(1 << 63, 0, 1), 1);

@@ -292,7 +292,10 @@ mod tests {
             assert_eq!(axis.name().parse(), Ok(*axis));
             assert_eq!(AxisId::from(*axis).as_axis(), Some(*axis));
         }
+    }
 
+    #[test]
+    fn an_unknown_name_is_rejected_with_the_known_ones() {
         let error = "losss".parse::<Axis>().unwrap_err().to_string();
         assert!(
             error.starts_with("unknown axis \"losss\"; use one of: loss, duplicate"),
@@ -301,19 +304,25 @@ mod tests {
     }
 
     #[test]
-    fn only_forces_on_and_without_forces_off() {
+    fn without_takes_precedence_over_only() {
         for seed in 0..200 {
             let only =
                 AxisChoice { only: vec![Axis::Loss, Axis::Crash], without: vec![Axis::Crash] };
             let alone = plan_with("default", seed, &only).unwrap();
             assert_eq!(alone.axes, ["loss"]);
-            assert!(alone.net.loss.0 > 0 && alone.timed.crash_gap_ns == 0);
+            assert!(alone.net.loss.0 > 0);
+            assert_eq!(alone.timed.crash_gap_ns, 0);
+        }
+    }
 
+    #[test]
+    fn generating_without_an_axis_equals_switching_it_off_afterwards() {
+        for seed in 0..200 {
             let without = AxisChoice { only: vec![], without: vec![Axis::Partition] };
             let reduced = plan_with("default", seed, &without).unwrap();
             let mut full = plan("default", seed).unwrap();
             full.without(&[Axis::Partition]);
-            assert_eq!(reduced, full, "the same as switching it off afterwards");
+            assert_eq!(reduced, full, "seed {seed}");
         }
     }
 
@@ -325,10 +334,9 @@ mod tests {
             reduced.without(&[Axis::Loss]);
 
             assert_eq!(reduced.net.delay_mean_ns, full.net.delay_mean_ns);
-            assert_eq!(
-                (&reduced.timed, &reduced.work, &reduced.knobs),
-                (&full.timed, &full.work, &full.knobs)
-            );
+            assert_eq!(reduced.timed, full.timed);
+            assert_eq!(reduced.work, full.work);
+            assert_eq!(reduced.knobs, full.knobs);
         }
     }
 }

@@ -48,6 +48,11 @@ pub const DRIFT_MAX_PPB: i64 = 500_000_000;
 /// zero.
 pub(crate) const CLOCK_ERROR_MAX_PPM: u64 = 499_999;
 
+/// The longest election timeout, which leaves room for deadlines of many election timeouts.
+const ELECTION_MAX_NS: Ns = TIME_MAX_NS >> 16;
+/// The maximum number of duplicates of one message.
+const DUPLICATES_MAX: u64 = 3;
+
 type CheckResult = Result<(), Impossible>;
 
 /// The path of a field in a list element. It is formatted only if the field is invalid.
@@ -122,8 +127,8 @@ impl Plan {
         add(u64::from(self.voters), 1, u64::from(VOTERS_MAX), "voters");
         add(u64::from(self.operate.spares), 0, u64::from(VOTERS_MAX), "operate.spares");
         add(self.events_max, 1, u64::MAX, "events_max");
-        add(knobs.election_ns, ELECTION_MIN_NS, TIME_MAX_NS >> 16, "knobs.election_ns");
-        add(knobs.election_jitter_ns, 0, TIME_MAX_NS >> 16, "knobs.election_jitter_ns");
+        add(knobs.election_ns, ELECTION_MIN_NS, ELECTION_MAX_NS, "knobs.election_ns");
+        add(knobs.election_jitter_ns, 0, ELECTION_MAX_NS, "knobs.election_jitter_ns");
         add(knobs.heartbeat_ns, 1, knobs.election_ns, "knobs.heartbeat_ns");
         add(u64::from(knobs.clock_error_ppm), 0, CLOCK_ERROR_MAX_PPM, "knobs.clock_error_ppm");
         for (value, field) in [
@@ -138,7 +143,7 @@ impl Plan {
             add(value, 1, 1 << 40, field);
         }
 
-        add(u64::from(self.net.duplicate_max), 0, 3, "net.duplicate_max");
+        add(u64::from(self.net.duplicate_max), 0, DUPLICATES_MAX, "net.duplicate_max");
         add(self.disk.slow_node, 0, u64::from(self.voters), "disk.slow_node");
         add(u64::from(self.disk.slow_factor), 0, 1_000_000, "disk.slow_factor");
         for (value, field) in self.durations() {
@@ -323,7 +328,7 @@ impl Schedule {
 
             match exception {
                 Exception::Message { delay_ns, copies_ns, .. } => {
-                    in_range(copies_ns.len() as u64, 0, 3, field("copies_ns"))?;
+                    in_range(copies_ns.len() as u64, 0, DUPLICATES_MAX, field("copies_ns"))?;
                     for copy in delay_ns.iter().chain(copies_ns) {
                         time(*copy, field("delay_ns"))?;
                     }
@@ -444,8 +449,8 @@ mod tests {
         for seed in 0..40 {
             let choice = AxisChoice { only: Axis::ALL.to_vec(), without: Vec::new() };
             let mut plan = swarm::plan_with("smoke", seed, &choice).unwrap();
-            let huge = [1, TIME_MAX_NS];
-            let pick = |n: u64| huge[(seed >> n & 1) as usize];
+            // Each bit of the seed selects an extreme for one duration, so all combinations occur.
+            let pick = |bit: u64| if (seed >> bit) & 1 == 0 { 1 } else { TIME_MAX_NS };
             plan.chaos_ns = if seed % 3 == 0 { TIME_MAX_NS } else { plan.chaos_ns };
             plan.timed.clog_gap_ns = TIME_MAX_NS >> 12;
             plan.timed.clog_mean_ns = pick(0);

@@ -22,6 +22,7 @@ const DEPTH_MAX: usize = 8;
 /// Returns the fault of `fault KIND FIELD=VALUE…`.
 pub(crate) fn fault(kind: &str, fields: &Fields) -> Result<Fault, String> {
     read(json!({ "kind": kind }), fields, |mut written| {
+        // A single downtime applies to all nodes.
         if let Some(nodes) = written["nodes"].as_array().map(Vec::len)
             && let Some(down) = written.get_mut("down_ns").filter(|down| down.is_number())
         {
@@ -97,6 +98,7 @@ fn path_of(name: &str, text: &str) -> String {
     if is_duration && !path.ends_with("_ns") { path + "_ns" } else { path }
 }
 
+/// Returns the field at the dotted `path`, and creates any missing objects on the way.
 fn field<'a>(root: &'a mut Value, path: &str) -> &'a mut Value {
     path.splitn(DEPTH_MAX, '.').fold(root, |parent, name| {
         if !parent.is_object() {
@@ -106,6 +108,8 @@ fn field<'a>(root: &'a mut Value, path: &str) -> &'a mut Value {
     })
 }
 
+/// Converts an argument to JSON. For example, `n1->n2` becomes `[1, 2]`, `1ms` becomes `1000000`
+/// and `on` becomes `true`.
 fn value_of(text: &str) -> Value {
     if text.contains("->") {
         return text.split("->").map(value_of).collect();

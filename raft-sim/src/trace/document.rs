@@ -323,9 +323,12 @@ mod tests {
         assert!(schedule.exceptions.iter().any(|e| matches!(e, Exception::Unknown(_))));
         let notes = EXAMPLE.matches("\"note\"").count();
         assert!(notes >= 4, "the example shows notes in all places");
+    }
 
-        // Removing one fault must preserve the notes of the others.
-        let mut edited = schedule.clone();
+    #[test]
+    fn removing_a_fault_preserves_the_other_notes() {
+        let notes = EXAMPLE.matches("\"note\"").count();
+        let mut edited = read_schedule(EXAMPLE.as_bytes()).unwrap();
         edited.faults.remove(0);
         let text = write_schedule(&edited);
         assert_eq!(text.matches("\"note\"").count(), notes - 1);
@@ -368,53 +371,82 @@ mod tests {
         assert!(write_plan(&again).contains("\"note\": \"mine\""));
     }
 
-    #[test]
-    fn errors_name_the_problem_and_its_position() {
-        let good = write_schedule(&generated());
-        let error = |text: &str| read_schedule(text.as_bytes()).unwrap_err().to_string();
+    fn read_error(text: &str) -> String {
+        read_schedule(text.as_bytes()).unwrap_err().to_string()
+    }
 
-        assert_eq!(error(""), "invalid schedule: line 1, byte 0: the file is empty");
-        assert!(
-            error("hello")
-                .contains("line 1, byte 0: no raft-sim header; the file begins with \"hello\"")
+    #[track_caller]
+    fn assert_rejected(text: &str, expected: &str) {
+        let error = read_error(text);
+        assert!(error.contains(expected), "expected {expected:?} in {error:?}");
+    }
+
+    /// Returns the text of a valid schedule with the first `from` replaced by `to`.
+    fn replaced(from: &str, to: &str) -> String {
+        write_schedule(&generated()).replacen(from, to, 1)
+    }
+
+    #[test]
+    fn a_file_that_is_no_schedule_is_rejected() {
+        assert_eq!(read_error(""), "invalid schedule: line 1, byte 0: the file is empty");
+        assert_rejected(
+            "hello",
+            "line 1, byte 0: no raft-sim header; the file begins with \"hello\"",
         );
-        assert!(error("{}").contains("no raft-sim header"));
+        assert_rejected("{}", "no raft-sim header");
 
         let plan =
             write_plan(&PlanFile { plan: swarm::plan("smoke", 1).unwrap(), kept: Kept::default() });
-        assert!(error(&plan).contains("this is a \"raft-sim-plan\", not a \"raft-sim-schedule\""));
+        assert_rejected(&plan, "this is a \"raft-sim-plan\", not a \"raft-sim-schedule\"");
+    }
 
-        let newer = good.replacen("\"version\": 1", "\"version\": 2", 1);
-        assert!(
-            error(&newer).contains("format version 2, but this release reads version 1"),
-            "{}",
-            error(&newer)
-        );
+    #[test]
+    fn a_newer_format_version_is_rejected() {
+        let newer = replaced("\"version\": 1", "\"version\": 2");
+        assert_rejected(&newer, "format version 2, but this release reads version 1");
+    }
 
-        let cut = &good[..good.len() / 2];
-        let lines = cut.lines().count();
-        assert!(error(cut).contains(&format!("line {lines}, byte")), "{}", error(cut));
-        assert!(error(cut).contains("the file is truncated"), "{}", error(cut));
+    #[test]
+    fn truncation_is_reported_at_the_last_line() {
+        let good = write_schedule(&generated());
+        let truncated = &good[..good.len() / 2];
 
-        let comment = good.replacen("\"system\"", "// no comments\n  \"system\"", 1);
-        assert!(error(&comment).contains("line 4, byte"), "{}", error(&comment));
+        assert_rejected(truncated, &format!("line {}, byte", truncated.lines().count()));
+        assert_rejected(truncated, "the file is truncated");
+    }
 
-        let twice = good.replacen("\"system\"", "\"heal_at_ns\": 5,\n  \"system\"", 1);
-        assert!(error(&twice).contains("duplicate field `heal_at_ns`"), "{}", error(&twice));
+    #[test]
+    fn a_syntax_error_is_reported_at_its_line() {
+        let comment = replaced("\"system\"", "// no comments\n  \"system\"");
+        assert_rejected(&comment, "line 4, byte");
+    }
 
-        let negative = good.replacen("\"voters\": ", "\"voters\": -", 1);
-        assert!(error(&negative).contains("invalid value"), "{}", error(&negative));
+    #[test]
+    fn a_duplicate_field_is_rejected() {
+        let twice = replaced("\"system\"", "\"heal_at_ns\": 5,\n  \"system\"");
+        assert_rejected(&twice, "duplicate field `heal_at_ns`");
+    }
 
-        let float = good.replacen("\"heal_at_ns\": ", "\"heal_at_ns\": 0.5", 1);
-        assert!(error(&float).contains("floating point"), "{}", error(&float));
+    #[test]
+    fn a_value_that_does_not_fit_its_type_is_rejected() {
+        let negative = replaced("\"voters\": ", "\"voters\": -");
+        assert_rejected(&negative, "invalid value");
 
-        let key = good.replacen("\"key\": \"", "\"key\": \"x", 1);
-        assert!(error(&key).contains("is not 32 lower-case hex digits"), "{}", error(&key));
+        let float = replaced("\"heal_at_ns\": ", "\"heal_at_ns\": 0.5");
+        assert_rejected(&float, "floating point");
 
-        let client = good.replacen("{\"client\":0,", "{\"client\":99,", 1);
+        let key = replaced("\"key\": \"", "\"key\": \"x");
+        assert_rejected(&key, "is not 32 lower-case hex digits");
+    }
+
+    #[test]
+    fn an_unknown_client_is_reported_at_the_line_of_its_operation() {
+        let good = write_schedule(&generated());
         let line = 1 + good.lines().position(|line| line.contains("{\"client\":0,")).unwrap();
-        assert!(error(&client).contains(&format!("line {line}, byte")), "{}", error(&client));
-        assert!(error(&client).contains("ops[0].client: client 99"), "{}", error(&client));
+        let bad = good.replacen("{\"client\":0,", "{\"client\":99,", 1);
+
+        assert_rejected(&bad, &format!("line {line}, byte"));
+        assert_rejected(&bad, "ops[0].client: client 99");
     }
 
     #[test]

@@ -87,6 +87,15 @@ fn node() -> Trace {
     trace
 }
 
+/// Removes the checksum from each line of a trace.
+fn without_checksums(text: &str) -> String {
+    let strip = |line: &str| {
+        let (body, _checksum) = line.rsplit_once(",\"c\":").unwrap();
+        format!("{body}}}\n")
+    };
+    text.lines().map(strip).collect()
+}
+
 fn read_error(text: &[u8]) -> String {
     read_trace(text).unwrap_err().to_string()
 }
@@ -121,11 +130,7 @@ fn unknown_kinds_and_fields_are_kept() {
 
 #[test]
 fn a_line_of_another_writer_needs_no_checksum() {
-    let text = write_trace(&cluster(3));
-    let plain: String = text
-        .lines()
-        .map(|line| line.rsplit_once(",\"c\":").unwrap().0.to_owned() + "}\n")
-        .collect();
+    let plain = without_checksums(&write_trace(&cluster(3)));
     assert_eq!(read_trace(plain.as_bytes()).unwrap(), cluster(3));
 }
 
@@ -159,8 +164,11 @@ fn every_truncation_is_detected() {
         let error = read_trace(&text[..end]).unwrap_err();
         assert!(error.byte <= end as u64, "{end}: {error}");
     }
+}
 
-    let text = String::from_utf8(text).unwrap();
+#[test]
+fn a_missing_footer_is_reported_as_truncation() {
+    let text = write_trace(&cluster(5));
     let (body, _) = text.trim_end().rsplit_once('\n').unwrap();
     let body = format!("{body}\n");
     assert_eq!(
@@ -170,7 +178,11 @@ fn every_truncation_is_detected() {
             body.len()
         )
     );
+}
 
+#[test]
+fn a_missing_line_contradicts_the_footer() {
+    let text = write_trace(&cluster(5));
     let without_one: String =
         text.lines().enumerate().filter(|(i, _)| *i != 5).map(|(_, l)| format!("{l}\n")).collect();
     assert!(
@@ -180,7 +192,7 @@ fn every_truncation_is_detected() {
 }
 
 #[test]
-fn foreign_and_newer_files_are_named() {
+fn a_file_that_is_no_trace_is_rejected() {
     assert_eq!(read_error(b""), "invalid trace: line 1, byte 0: the file is empty");
     assert!(read_error(b"PK\x03\x04").contains("no raft-sim header; the file begins with \"PK"));
     assert!(read_error(b"{\"hello\":1}\n").contains("no raft-sim header"));
@@ -188,13 +200,20 @@ fn foreign_and_newer_files_are_named() {
         read_error(b"{\"format\":\"raft-sim-schedule\",\"version\":1}\n")
             .contains("this is a \"raft-sim-schedule\", not a \"raft-sim-trace\"")
     );
+}
 
+#[test]
+fn a_newer_format_version_is_rejected() {
     let text = write_trace(&cluster(2));
     let newer = text.replacen("\"version\":1", "\"version\":2", 1);
     assert!(
         read_error(newer.as_bytes()).contains("format version 2, but this release reads version 1")
     );
+}
 
+#[test]
+fn a_line_after_the_footer_is_rejected() {
+    let text = write_trace(&cluster(2));
     let twice = format!("{text}{}", text.lines().last().unwrap());
     assert!(read_error(twice.as_bytes()).contains("the footer is not the last line"));
 }
@@ -202,10 +221,7 @@ fn foreign_and_newer_files_are_named() {
 #[test]
 fn a_schedule_that_was_swapped_is_noticed() {
     // Even without line checksums, the schedule hash detects the change.
-    let text: String = write_trace(&cluster(2))
-        .lines()
-        .map(|line| line.rsplit_once(",\"c\":").unwrap().0.to_owned() + "}\n")
-        .collect();
+    let text = without_checksums(&write_trace(&cluster(2)));
     let swapped = text.replacen("\"heal_at_ns\":", "\"heal_at_ns\":1", 1);
     assert!(read_error(swapped.as_bytes()).contains("schedule_hash: the schedule's hash is"));
 }
@@ -265,11 +281,8 @@ fn a_materialised_schedule_replays_to_the_same_digest() {
         // Pass the schedule through its file format, as a user would.
         let schedule = read_schedule(write_schedule(&schedule).as_bytes()).unwrap();
         let replayed = naive().run(&schedule, &options);
-        assert_eq!(
-            (replayed.digest, replayed.checkpoints),
-            (first.digest, first.checkpoints),
-            "seed {seed}"
-        );
+        assert_eq!(replayed.digest, first.digest, "seed {seed}");
+        assert_eq!(replayed.checkpoints, first.checkpoints, "seed {seed}");
         assert_eq!(replayed.materialised.unwrap().exceptions, schedule.exceptions, "seed {seed}");
     }
     assert!(listed > 1000, "{listed} exceptions in all");

@@ -35,14 +35,23 @@ pub struct Command {
     pub call: Call,
 }
 
-/// The byte that identifies the kind of `call` in an encoded [`Command`].
+// The bytes that identify the kind of call in an encoded `Command`.
+const GET: u8 = 1;
+const PUT: u8 = 2;
+const DELETE: u8 = 3;
+const CAS: u8 = 4;
+const APPEND: u8 = 5;
+
+/// The byte with which a command is padded.
+const FILLER: u8 = 0x5a;
+
 const fn call_code(call: &Call) -> u8 {
     match call {
-        Call::Get { .. } => 1,
-        Call::Put { .. } => 2,
-        Call::Delete { .. } => 3,
-        Call::Cas { .. } => 4,
-        Call::Append { .. } => 5,
+        Call::Get { .. } => GET,
+        Call::Put { .. } => PUT,
+        Call::Delete { .. } => DELETE,
+        Call::Cas { .. } => CAS,
+        Call::Append { .. } => APPEND,
     }
 }
 
@@ -58,7 +67,7 @@ impl Command {
         out.push(call_code(&self.call));
         out.extend_from_slice(&padding.to_le_bytes());
         out.extend_from_slice(&self.op.to_le_bytes());
-        out.resize(out.len() + usize::from(padding), 0x5a);
+        out.resize(out.len() + usize::from(padding), FILLER);
 
         out.extend_from_slice(&self.call.key().to_le_bytes());
         match &self.call {
@@ -90,15 +99,15 @@ impl Command {
 
         let key = u32::from_le_bytes(cursor.take()?);
         let call = match code {
-            1 => Call::Get { key },
-            2 => Call::Put { key, value: cursor.word()? },
-            3 => Call::Delete { key },
-            4 => {
+            GET => Call::Get { key },
+            PUT => Call::Put { key, value: cursor.word()? },
+            DELETE => Call::Delete { key },
+            CAS => {
                 let [has_old] = cursor.take::<1>()?;
                 let old = cursor.word()?;
                 Call::Cas { key, old: (has_old == 1).then_some(old), new: cursor.word()? }
             }
-            5 => Call::Append { key, value: cursor.word()? },
+            APPEND => Call::Append { key, value: cursor.word()? },
             _ => return None,
         };
 
@@ -154,7 +163,13 @@ impl Machine {
     /// Returns the simulated size of a snapshot of this state, in bytes.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
-        self.keys.iter().fold(64, |sum, (_, values)| sum + 16 + 8 * values.len() as u64)
+        const HEADER_BYTES: u64 = 64;
+        const KEY_BYTES: u64 = 16;
+        const VALUE_BYTES: u64 = 8;
+
+        let keys =
+            self.keys.iter().map(|(_, values)| KEY_BYTES + VALUE_BYTES * values.len() as u64);
+        HEADER_BYTES + keys.sum::<u64>()
     }
 
     /// Serializes the state for a chunked snapshot transfer. Equal states produce equal bytes.
@@ -284,18 +299,21 @@ mod tests {
     }
 
     #[test]
-    fn commands_read_back_and_nothing_else_does() {
+    fn a_command_decodes_only_from_its_whole_encoding() {
         for (op, call) in calls().into_iter().enumerate() {
             for padding in [0, 1, 300] {
                 let command = Command { op: op as u64, call: call.clone() };
                 let bytes = command.encode(padding);
                 assert_eq!(Command::decode(&bytes), Some(command));
-                for cut in 0..bytes.len() {
-                    assert_eq!(Command::decode(&bytes[..cut]), None, "cut at {cut}");
+                for end in 0..bytes.len() {
+                    assert_eq!(Command::decode(&bytes[..end]), None, "truncated to {end} bytes");
                 }
             }
         }
+    }
 
+    #[test]
+    fn a_get_has_the_documented_encoding() {
         let bytes = Command { op: 1, call: Call::Get { key: 1 } }.encode(0);
         assert_eq!(bytes.as_ref(), [1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0]);
     }
@@ -306,7 +324,9 @@ mod tests {
         let mut index = LogIndex::ZERO;
         let mut run = |machine: &mut Machine, call: Call| {
             index = index.next();
-            machine.apply(index, &Command { op: index.0, call }.encode(0)).unwrap().1
+            let payload = Command { op: index.0, call }.encode(0);
+            let (_op, reply) = machine.apply(index, &payload).unwrap();
+            reply
         };
         let machine = &mut machine;
 

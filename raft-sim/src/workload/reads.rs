@@ -113,15 +113,22 @@ mod tests {
     }
 
     #[test]
-    fn only_a_local_answer_can_be_too_old() {
-        let mut how = ReadHow { level: Level::Local, age_max_ns: 7, ..ReadHow::default() };
-        assert!(!how.is_too_old(Some(7)) && how.is_too_old(Some(8)));
-        assert!(how.is_too_old(None), "an unknown age is no bound");
+    fn a_local_read_is_too_old_unless_its_staleness_is_within_the_limit() {
+        let how = ReadHow { level: Level::Local, age_max_ns: 7, ..ReadHow::default() };
+        assert!(!how.is_too_old(Some(7)));
+        assert!(how.is_too_old(Some(8)));
+        assert!(how.is_too_old(None), "an unknown staleness violates any limit");
+    }
 
-        how.age_max_ns = 0;
-        assert!(!how.is_too_old(None), "no bound was asked for");
+    #[test]
+    fn a_local_read_without_a_limit_is_never_too_old() {
+        let how = ReadHow { level: Level::Local, ..ReadHow::default() };
+        assert!(!how.is_too_old(None));
+    }
 
-        let lease = ReadHow { level: Level::Lease, age_max_ns: 7, ..how };
-        assert!(!lease.is_too_old(None));
+    #[test]
+    fn a_lease_read_ignores_the_limit() {
+        let how = ReadHow { level: Level::Lease, age_max_ns: 7, ..ReadHow::default() };
+        assert!(!how.is_too_old(None));
     }
 }
