@@ -63,7 +63,7 @@ fn a_leader_may_be_recorded_as_the_vote() {
         elect_n1_against_n3(kit)?;
         vote_again(kit, 3)
     });
-    assert_eq!(other.unwrap_err().oracle, OracleId::OneVotePerTerm, "n3 leads nothing");
+    assert_eq!(other.unwrap_err().oracle, OracleId::OneVotePerTerm, "n3 is not the leader");
 
     let early = run_with(three_voters(), liberties, |kit| {
         kit.vote(3, 4, 2)?;
@@ -136,7 +136,11 @@ fn a_vote_request_may_be_sent_after_its_term_has_a_leader() {
         candidate(kit)?;
         kit.send(1, 3, Claim::Candidacy(LogPosition::new(Term(1), LogIndex(3))))
     });
-    assert_eq!(undecided.unwrap_err().oracle, OracleId::PersistBeforeSend, "nobody has won yet");
+    assert_eq!(
+        undecided.unwrap_err().oracle,
+        OracleId::PersistBeforeSend,
+        "term 2 has no leader yet"
+    );
 }
 
 #[test]
@@ -182,7 +186,7 @@ fn an_unpersisted_vote_may_count_if_the_voter_has_persisted_a_later_term() {
     let mut liberties = Liberties::default();
     declare(&mut liberties);
     let undecided = run_with(three_voters(), liberties, |kit| elected(kit, 4));
-    let undecided = undecided.expect_err("after a crash it may vote for another in this very term");
+    let undecided = undecided.expect_err("after a crash, n2 could vote again in term 4");
     assert_eq!(undecided.oracle, OracleId::LeaderHoldsDurableQuorum);
 }
 
@@ -234,7 +238,7 @@ fn only_a_joint_change_that_keeps_the_newest_voters_may_precede_a_commit() {
 }
 
 #[test]
-fn a_resumed_leader_may_replace_only_an_entry_that_nobody_has() {
+fn a_resumed_leader_may_replace_only_an_entry_that_no_other_node_has() {
     let liberties = Liberties { resumes_term: true, ..Liberties::default() };
     let replace = |was_sent: bool| {
         run_with(Kit::settled(1), liberties, |kit| {

@@ -167,7 +167,7 @@ mod tests {
     use raft_core::{Role, Term};
 
     use super::*;
-    use crate::oracle::testkit::{Kit, entry};
+    use crate::oracle::testkit::{Kit, Outcome, entry};
     use crate::oracle::{Observation, OracleId::LaneOrder as ID, Rule};
 
     #[test]
@@ -193,32 +193,41 @@ mod tests {
     }
 
     #[test]
-    fn truncation_stays_within_the_log_and_above_the_commit() {
+    fn a_truncation_beyond_the_end_of_the_log_is_detected() {
         let mut kit = Kit::settled(3);
         let outcome = kit.emit_write(2, None, Some(5), &[]);
         kit.assert_violation(outcome, ID, 2, "truncates from 5, but its log ends at 3");
+    }
 
+    #[test]
+    fn a_truncation_from_index_zero_is_detected() {
         let mut kit = Kit::settled(3);
         let outcome = kit.emit_write(2, None, Some(0), &[]);
         kit.assert_violation(outcome, ID, 2, "truncates from 0");
+    }
 
+    #[test]
+    fn a_truncation_of_a_committed_entry_is_detected() {
         let mut kit = Kit::settled(3);
         let outcome = kit.emit_write(2, None, Some(3), &[]);
         kit.assert_violation(outcome, ID, 2, "truncates from 3, at or below its commit index 3");
+    }
 
+    #[test]
+    fn uncommitted_entries_may_be_replaced() {
         let mut kit = Kit::settled(3);
         kit.emit_write(2, None, None, &[entry(1, 4), entry(1, 5)]).unwrap();
         kit.emit_write(2, None, Some(4), &[entry(2, 4)]).unwrap();
         kit.emit_write(2, None, None, &[entry(2, 5)]).unwrap();
     }
 
-    #[test]
-    fn roles_are_announced_in_the_order_they_were_taken() {
-        let mut kit = Kit::new(3);
-        let announce = |kit: &mut Kit, role, term| {
-            kit.observe(Observation::RoleChanged { node: NodeId(1), role, term: Term(term) })
-        };
+    fn announce(kit: &mut Kit, role: Role, term: u64) -> Outcome {
+        kit.observe(Observation::RoleChanged { node: NodeId(1), role, term: Term(term) })
+    }
 
+    #[test]
+    fn a_role_change_of_an_earlier_term_is_detected() {
+        let mut kit = Kit::new(3);
         announce(&mut kit, Role::Candidate, 2).unwrap();
         announce(&mut kit, Role::Leader, 2).unwrap();
         announce(&mut kit, Role::Follower, 2).unwrap();
@@ -227,7 +236,10 @@ mod tests {
         let outcome = announce(&mut kit, Role::Follower, 2);
         assert_eq!(outcome.as_ref().unwrap_err().rule(), Rule::RoleOrder);
         kit.assert_violation(outcome, ID, 1, "change to Follower: n1 reports term 2 after term 3");
+    }
 
+    #[test]
+    fn becoming_leader_twice_in_a_term_is_detected() {
         let mut kit = Kit::new(3);
         announce(&mut kit, Role::Leader, 2).unwrap();
         let outcome = announce(&mut kit, Role::Leader, 2);

@@ -108,21 +108,26 @@ fn work_that_the_host_cannot_execute_is_reported_under_its_own_rule() {
 }
 
 #[test]
-fn a_disabled_node_is_silent_and_a_full_store_takes_no_write() {
+fn a_disabled_node_sends_no_message() {
     let mut rig = Rig::new(&[]);
     let label = MessageLabel::plain(MessageKind::HEARTBEAT, Term(1));
     rig.observe(Fact::Sending(&label)).unwrap();
-    rig.observe(Fact::WriteAccepted).unwrap();
 
     rig.node().faults.disabled = true;
     assert_violation(rig.observe(Fact::Sending(&label)), Rule::DriverObeyed, "n1 is disabled");
+}
+
+#[test]
+fn a_node_with_a_full_store_accepts_no_write() {
+    let mut rig = Rig::new(&[]);
+    rig.observe(Fact::WriteAccepted).unwrap();
 
     rig.node().faults.store_full = true;
     assert_violation(rig.observe(Fact::WriteAccepted), Rule::DriverObeyed, "full store");
 }
 
 #[test]
-fn a_proposal_completes_in_time_and_before_a_halt() {
+fn a_proposal_completes_before_a_halt() {
     let mut rig = Rig::new(&[]);
     rig.node().proposals.push(PendingRequest { ticket: 7, since: 0, local_read_at: None });
     rig.observe(Fact::Halted { applying: 1 }).unwrap();
@@ -131,6 +136,12 @@ fn a_proposal_completes_in_time_and_before_a_halt() {
         Rule::RequestCompletion,
         "1 proposals",
     );
+}
+
+#[test]
+fn a_proposal_completes_before_its_deadline() {
+    let mut rig = Rig::new(&[]);
+    rig.node().proposals.push(PendingRequest { ticket: 7, since: 0, local_read_at: None });
 
     rig.wait(100);
     rig.observe(Fact::Sampled).unwrap();
@@ -194,7 +205,7 @@ fn a_witness_is_not_sent_entries_that_no_disk_holds() {
 }
 
 #[test]
-fn a_harmful_membership_change_may_only_be_rejected() {
+fn a_change_that_loses_the_quorum_must_be_rejected() {
     // The fake's followers never reply, so the leader is the only voter that is known to work.
     let mut rig = Rig::new(&[Demand::Reasons]);
     let remove = Operation::Remove { member: 1 };
@@ -204,25 +215,33 @@ fn a_harmful_membership_change_may_only_be_rejected() {
     rig.observe(Fact::OperationRequested(&remove)).unwrap();
     let accepted = rig.observe(Fact::OperationAnswered { what: &remove, accepted: true });
     assert_violation(accepted, Rule::UnsafeChangeRejected, "2 of the 2 remaining voters");
+}
 
+#[test]
+fn a_change_with_a_false_precondition_must_not_start() {
+    let mut rig = Rig::new(&[Demand::Reasons]);
     let conditional = Operation::Conditional {
         expect: Expectation::OtherIndex,
         force: false,
-        what: Box::new(remove),
+        what: Box::new(Operation::Remove { member: 1 }),
     };
     let started = rig.observe(Fact::OperationStarted(&conditional));
     assert_violation(started, Rule::UnsafeChangeRejected, "OtherIndex");
 }
 
 #[test]
-fn entries_are_sent_once_and_never_after_a_skip() {
+fn entries_may_be_resent_once_the_peer_was_unreachable() {
     let mut rig = Rig::new(&[Demand::Portions]);
     rig.send_append(1, 4).unwrap();
     assert_violation(rig.send_append(2, 4), Rule::NoRedundantRetransmit, "entries 2 to 4 to n2");
 
     rig.observe(Fact::PeerUnreachable { peer: 1 }).unwrap();
     rig.send_append(2, 4).unwrap();
+}
 
+#[test]
+fn a_skipped_entry_is_not_sent() {
+    let mut rig = Rig::new(&[Demand::Portions]);
     rig.cluster.poisoned.push(LogIndex(5));
     rig.node().machine.skip_to(LogIndex(6));
     assert_violation(rig.send_append(5, 6), Rule::SkipSafety, "skipped entry 5");
@@ -282,16 +301,20 @@ fn a_node_reports_the_lag_that_it_knows_of() {
 }
 
 #[test]
-fn a_snapshot_transfer_neither_stalls_nor_starts_over() {
+fn a_snapshot_transfer_does_not_stall() {
     let mut rig = Rig::new(&[Demand::Supply]);
-    let meta = snapshot(7);
     let chunk = |confirmed| Fact::ChunkSent { id: 1, to: NodeId(2), confirmed };
     rig.observe(Fact::ChunkingStarted { id: 1 }).unwrap();
     rig.wait(49);
     rig.observe(chunk(64)).unwrap();
     rig.wait(49);
     assert_violation(rig.observe(chunk(64)), Rule::SnapshotSupply, "beyond byte 64");
+}
 
+#[test]
+fn a_receiver_does_not_restart_a_snapshot_that_it_has_discarded() {
+    let mut rig = Rig::new(&[Demand::Supply]);
+    let meta = snapshot(7);
     rig.observe(Fact::ReceiveDiscarded(Some((&meta, 64)))).unwrap();
     rig.observe(Fact::ReceiveStarted(&snapshot(8))).unwrap();
     rig.observe(Fact::ReceiveDiscarded(Some((&meta, 64)))).unwrap();

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_skipped_entry_is_detected() {
+    fn a_gap_in_the_emitted_entries_is_detected() {
         let mut kit = Kit::settled(3);
         let outcome = emit(&mut kit, 2, 2, 3);
         kit.assert_violation(
@@ -280,7 +280,10 @@ mod tests {
             2,
             "emits entry 2 for apply, but the previous entry was 0",
         );
+    }
 
+    #[test]
+    fn a_gap_in_the_applied_entries_is_detected() {
         let mut kit = Kit::settled(3);
         let outcome = kit.applied(2, entry(1, 2), 0);
         kit.assert_violation(
@@ -305,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_after_a_restart_is_fine_and_must_give_the_same() {
+    fn a_replay_after_a_restart_must_produce_the_same_state() {
         let mut kit = Kit::settled(3);
         kit.apply(2, 3).unwrap();
         kit.crash(2).unwrap();
@@ -352,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_not_yet_durable_at_the_node_waits() {
+    fn an_entry_must_be_durable_before_apply_only_if_the_system_guarantees_it() {
         let emit_before_durable = |promises| {
             let mut kit = Kit::with(3, promises, &[]);
             kit.elect(1, 1, &[2, 3]).unwrap();
@@ -367,7 +370,9 @@ mod tests {
 
         let (kit, outcome) = emit_before_durable(ALL);
         kit.assert_violation(outcome, ApplyOnceInOrder, 1, "its disk is durable only up to 0");
-        emit_before_durable(Promises { persist_before_send: false, ..ALL }).1.unwrap();
+
+        let (_, outcome) = emit_before_durable(Promises { persist_before_send: false, ..ALL });
+        outcome.unwrap();
     }
 
     #[test]

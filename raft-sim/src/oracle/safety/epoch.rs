@@ -228,29 +228,32 @@ mod tests {
         kit.assert_violation(outcome, OracleId::LeaderCompleteness, 3, reason);
     }
 
+    /// Returns a cluster in which n2 and n3 have restarted after a recovery that keeps the log of n2.
+    /// That log ends with the uncommitted entry 4, and the log of n3 ends at 2.
+    fn recovered_with_an_uncommitted_entry() -> Kit {
+        let mut kit = settled(2);
+        kit.replicate(1, 1, 1).unwrap();
+        kit.replicate(2, 1, 1).unwrap();
+        recover(&mut kit, 2, &[2, 3]).unwrap();
+        kit.boot(2).unwrap();
+        kit.boot(3).unwrap();
+        kit
+    }
+
+    #[test]
+    fn the_node_with_the_kept_log_may_lead() {
+        recovered_with_an_uncommitted_entry().elect(2, 2, &[3]).unwrap();
+    }
+
     #[test]
     fn a_leader_without_the_kept_log_is_detected() {
-        for (node, lacks) in [(2, false), (3, true)] {
-            let mut kit = settled(2);
-            // The recovery also keeps an uncommitted entry.
-            kit.replicate(1, 1, 1).unwrap();
-            kit.replicate(2, 1, 1).unwrap();
-            recover(&mut kit, 2, &[2, 3]).unwrap();
-            kit.boot(2).unwrap();
-            kit.boot(3).unwrap();
-            if lacks {
-                // n3 has all committed entries, but not the last entry of the kept log.
-                kit.replicate(3, 1, 1).unwrap();
-            }
+        let mut kit = recovered_with_an_uncommitted_entry();
+        // n3 gets all committed entries, but not the last entry of the kept log.
+        kit.replicate(3, 1, 1).unwrap();
 
-            let outcome = kit.elect(node, 2, &[5 - node]);
-            if lacks {
-                let reason = "without the log that the recovery kept, which ended at 4";
-                kit.assert_violation(outcome, OracleId::LeaderCompleteness, 3, reason);
-            } else {
-                outcome.unwrap();
-            }
-        }
+        let outcome = kit.elect(3, 2, &[2]);
+        let reason = "without the log that the recovery kept, which ended at 4";
+        kit.assert_violation(outcome, OracleId::LeaderCompleteness, 3, reason);
     }
 
     #[test]
@@ -264,6 +267,6 @@ mod tests {
         kit.elect(3, 2, &[]).unwrap();
 
         let outcome = kit.vote(3, 2, 1);
-        assert_eq!(outcome.unwrap_err().oracle, OracleId::OneVotePerTerm, "new votes bind");
+        assert_eq!(outcome.unwrap_err().oracle, OracleId::OneVotePerTerm, "n3 voted twice");
     }
 }

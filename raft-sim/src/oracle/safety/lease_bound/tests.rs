@@ -187,7 +187,7 @@ impl Scenario {
 
     #[track_caller]
     fn assert_violation(outcome: Result<(), Violation>, reason: &str) {
-        let violation = outcome.expect_err("the oracle objects");
+        let violation = outcome.expect_err("expected a violation of `lease-bound`");
         assert_eq!(violation.oracle, LeaseBound, "{}", violation.reason);
         assert!(violation.reason.contains(reason), "{}", violation.reason);
     }
@@ -226,12 +226,15 @@ fn a_promise_is_measured_from_the_round_that_was_answered() {
 }
 
 #[test]
-fn too_few_promises_are_no_lease() {
+fn a_lease_read_without_a_quorum_of_promises_is_detected() {
     let mut scenario = Scenario::new();
     scenario.send_heartbeat(LEASE_START, Heartbeat { peer: 2, round: 7 });
     scenario.reply_with_promise(2_000, Heartbeat { peer: 2, round: 7 }).unwrap();
     Scenario::assert_violation(scenario.lease_read(3_000), "only n1, n2 gave a promise");
+}
 
+#[test]
+fn a_lease_read_on_a_follower_is_detected() {
     let mut scenario = Scenario::leased();
     scenario.kit.view(1, |view| view.role = Role::Follower).unwrap();
     Scenario::assert_violation(
@@ -248,10 +251,20 @@ fn a_vote_for_another_before_the_promise_is_over_is_detected() {
         outcome,
         "n2 votes for n4 in term 2, 100 ns before its vote promise to n1",
     );
+}
 
+#[test]
+fn a_voter_is_free_once_its_promise_has_expired() {
     Scenario::leased().cast_vote(LEASE_END, Vote { voter: 2, candidate: 4, term: 2 }).unwrap();
-    // A node that made no promise may vote freely, and any node may vote for the leader itself.
+}
+
+#[test]
+fn a_node_that_made_no_promise_may_vote_for_any_candidate() {
     Scenario::leased().cast_vote(2_000, Vote { voter: 5, candidate: 4, term: 2 }).unwrap();
+}
+
+#[test]
+fn a_promise_allows_a_vote_for_the_leader_itself() {
     Scenario::leased().cast_vote(2_000, Vote { voter: 2, candidate: 1, term: 2 }).unwrap();
 }
 
@@ -289,7 +302,7 @@ fn a_transfer_frees_voters_for_its_target() {
     let mut scenario = Scenario::transferring();
     scenario.campaign_as_n4(Some(Term(1))).unwrap();
     scenario.cast_vote(4_000, Vote { voter: 2, candidate: 4, term: 2 }).unwrap();
-    assert!(scenario.lease_read(4_500).is_err(), "a promise was given up");
+    assert!(scenario.lease_read(4_500).is_err(), "the vote of n2 has ended the lease");
 }
 
 #[test]
@@ -365,7 +378,7 @@ fn a_lease_is_over_once_a_later_term_has_a_leader() {
 }
 
 #[test]
-fn a_promise_is_on_disk_before_it_is_stated_and_never_shortened() {
+fn a_promise_that_is_sent_before_it_is_durable_is_detected() {
     let mut kit = Kit::new(3);
     kit.elect(1, 1, &[2]).unwrap();
     let mut scenario = Scenario { kit };
@@ -374,7 +387,10 @@ fn a_promise_is_on_disk_before_it_is_stated_and_never_shortened() {
         scenario.reply_with_promise(2_000, Heartbeat { peer: 2, round: 7 }),
         "sends a vote promise of 1.0 ms to n1",
     );
+}
 
+#[test]
+fn shortening_an_active_promise_on_disk_is_detected() {
     let mut scenario = Scenario::new();
     scenario.send_heartbeat(LEASE_START, Heartbeat { peer: 2, round: 7 });
     scenario.reply_with_promise(2_000, Heartbeat { peer: 2, round: 7 }).unwrap();

@@ -37,7 +37,10 @@ fn votes_that_never_arrived_do_not_count() {
     let mut kit = voted();
     let outcome = kit.lead_without_votes(1);
     kit.assert_violation(outcome, OnlyVotersCount, 1, "of 3 voters only n1 voted for it");
+}
 
+#[test]
+fn a_delivered_vote_counts() {
     let mut kit = voted();
     kit.deliver_reply(3, 1, Claim::Vote(NodeId(1))).unwrap();
     kit.lead_without_votes(1).unwrap();
@@ -45,7 +48,7 @@ fn votes_that_never_arrived_do_not_count() {
 }
 
 #[test]
-fn a_vote_of_an_earlier_term_or_boot_does_not_count() {
+fn a_vote_of_an_earlier_term_does_not_count() {
     let mut kit = voted();
     kit.deliver_reply(2, 1, Claim::Vote(NodeId(1))).unwrap();
     for voter in [1, 2, 3] {
@@ -53,7 +56,10 @@ fn a_vote_of_an_earlier_term_or_boot_does_not_count() {
     }
     let outcome = kit.lead_without_votes(1);
     kit.assert_violation(outcome, OnlyVotersCount, 1, "leads term 2, but");
+}
 
+#[test]
+fn a_vote_that_arrived_before_a_restart_does_not_count() {
     let mut kit = voted();
     kit.deliver_reply(2, 1, Claim::Vote(NodeId(1))).unwrap();
     kit.crash(1).unwrap();
@@ -72,7 +78,7 @@ fn the_vote_of_a_non_voter_does_not_count() {
     })
     .unwrap();
     for voter in [1, 3] {
-        assert!(kit.node(voter).view.term == Term(1), "n{voter} voted, and could be asked");
+        assert_eq!(kit.node(voter).view.term, Term(1), "the term of n{voter}");
     }
 
     let outcome = kit.lead_without_votes(1);
@@ -124,7 +130,10 @@ fn stored_but_unacknowledged_entries_do_not_commit() {
         1,
         "of 3 voters only n1 acknowledged that index",
     );
+}
 
+#[test]
+fn one_acknowledgement_of_the_index_completes_a_majority_of_three() {
     let mut kit = stored();
     kit.deliver_reply(2, 1, Claim::Match(LogIndex(1))).unwrap();
     kit.deliver_reply(3, 1, Claim::Match(LogIndex(2))).unwrap();
@@ -132,7 +141,7 @@ fn stored_but_unacknowledged_entries_do_not_commit() {
 }
 
 #[test]
-fn an_answer_of_an_earlier_term_commits_nothing() {
+fn an_acknowledgement_of_an_earlier_term_commits_nothing() {
     let mut kit = stored();
     let label = MessageLabel {
         claim: Claim::Match(LogIndex(2)),
@@ -146,7 +155,7 @@ fn an_answer_of_an_earlier_term_commits_nothing() {
 }
 
 #[test]
-fn a_follower_commits_only_after_a_leader() {
+fn a_follower_that_commits_before_any_leader_is_detected() {
     let mut kit = stored();
     let outcome = kit.commit_without_acks(2, 2);
     kit.assert_violation(
@@ -155,12 +164,17 @@ fn a_follower_commits_only_after_a_leader() {
         2,
         "as a Follower, but no leader has committed beyond 0",
     );
+}
 
+#[test]
+fn a_follower_may_commit_after_its_leader() {
     let mut kit = stored();
     kit.commit(1, 2).unwrap();
     kit.commit_without_acks(2, 2).unwrap();
+}
 
-    // A leader that steps down in the same step in which it commits is still checked as a leader.
+#[test]
+fn a_leader_may_commit_and_step_down_in_one_step() {
     let mut kit = stored();
     kit.deliver_reply(2, 1, Claim::Match(LogIndex(2))).unwrap();
     kit.view(1, |view| {
@@ -201,30 +215,36 @@ fn an_acknowledgement_of_another_incarnation_does_not_count() {
     kit.commit_without_acks(1, 2).unwrap();
 }
 
-#[test]
-fn the_newest_configuration_of_the_own_log_decides() {
-    let written = |kit: &mut Kit, voters: &[u64]| {
-        let voters: Vec<NodeId> = voters.iter().copied().map(NodeId).collect();
-        let entry = crate::oracle::testkit::entry(1, 2);
-        let written =
-            Observation::ConfigurationWritten { entry, voters: &voters, outgoing: &[], lives: &[] };
-        kit.observe(written).unwrap();
-    };
+/// Returns the cluster of [`stored`], in which entry 2 is a configuration with these `voters`.
+fn stored_configuration(voters: &[u64]) -> Kit {
+    let voters: Vec<NodeId> = voters.iter().copied().map(NodeId).collect();
+    let entry = crate::oracle::testkit::entry(1, 2);
+    let written =
+        Observation::ConfigurationWritten { entry, voters: &voters, outgoing: &[], lives: &[] };
 
     let mut kit = stored();
-    written(&mut kit, &[1, 2]);
+    kit.observe(written).unwrap();
+    kit
+}
+
+#[test]
+fn a_leader_that_ignores_the_newest_configuration_in_its_log_is_detected() {
+    let mut kit = stored_configuration(&[1, 2]);
     kit.deliver_reply(2, 1, Claim::Match(LogIndex(2))).unwrap();
     let outcome = kit.commit_without_acks(1, 2);
     let reason = "n1 uses the voters n1, n2, n3, but the newest configuration in its log, at 1/2, has n1, n2";
     kit.assert_violation(outcome, OnlyVotersCount, 1, reason);
+}
 
-    let mut kit = stored();
-    written(&mut kit, &[1, 2, 3]);
+#[test]
+fn a_leader_may_commit_with_the_newest_configuration_in_its_log() {
+    let mut kit = stored_configuration(&[1, 2, 3]);
     kit.commit(1, 2).unwrap();
+}
 
-    // A configuration that is appended but not yet emitted for writing cannot be compared.
-    let mut kit = stored();
-    written(&mut kit, &[1, 2]);
+#[test]
+fn a_configuration_that_is_not_yet_emitted_for_writing_is_not_compared() {
+    let mut kit = stored_configuration(&[1, 2]);
     kit.view(1, |view| view.configuration = LogIndex(3)).unwrap();
     kit.commit(1, 2).unwrap();
 }
