@@ -35,6 +35,11 @@ use crate::{
 /// The number of oracles.
 const ORACLES: usize = OracleId::ALL.len();
 
+/// Returns the bit of `id` in a set of oracles.
+const fn bit(id: OracleId) -> u32 {
+    1 << (id as u32)
+}
+
 /// The parameters of a run that the oracles need.
 #[derive(Clone, Copy, Debug)]
 pub struct OracleSetup<'a> {
@@ -70,7 +75,7 @@ impl OracleSetup<'_> {
             };
 
             if is_in_level && is_guaranteed && !self.without.contains(id) {
-                enabled |= 1 << *id as u32;
+                enabled |= bit(*id);
             }
         }
         enabled
@@ -168,7 +173,7 @@ impl Oracles {
     #[must_use]
     pub fn with_liberties(mut self, liberties: Liberties) -> Self {
         if liberties.no_leases {
-            self.enabled &= !(1 << OracleId::LeaseBound as u32);
+            self.enabled &= !bit(OracleId::LeaseBound);
         }
 
         self.vote.liberties = liberties;
@@ -196,7 +201,7 @@ impl Oracles {
     /// that oracle, so that an id means the same in the API, on the command line and in a trace.
     pub(crate) fn ignoring(mut self, rules: RuleSet) -> Self {
         for rule in rules.iter().filter(|rule| rule.is_oracle()) {
-            self.enabled &= !(1 << rule.oracle() as u32);
+            self.enabled &= !bit(rule.oracle());
         }
         self.ignored = rules;
         self
@@ -327,7 +332,7 @@ impl Oracles {
     /// Returns whether the oracle `id` is enabled in this run.
     #[must_use]
     pub const fn is_on(&self, id: OracleId) -> bool {
-        self.enabled >> id as u32 & 1 == 1
+        (self.enabled & bit(id)) != 0
     }
 
     /// Returns the number of distinct client commands that some node has applied.
@@ -419,16 +424,12 @@ mod tests {
 
     #[test]
     fn levels_switch_oracles_off() {
-        for (level, safe, late) in [
-            (OracleLevel::None, false, false),
-            (OracleLevel::Safety, true, false),
-            (OracleLevel::All, true, true),
-        ] {
+        for level in [OracleLevel::None, OracleLevel::Safety, OracleLevel::All] {
             let panel = panel(level, &[]);
-            assert_eq!(panel.is_on(OracleId::ElectionSafety), safe);
-            assert_eq!(panel.is_on(OracleId::Pure), safe);
-            assert_eq!(panel.is_on(OracleId::Live), late);
-            assert_eq!(panel.is_on(OracleId::Linearizable), late);
+            assert_eq!(panel.is_on(OracleId::ElectionSafety), level != OracleLevel::None);
+            assert_eq!(panel.is_on(OracleId::Pure), level != OracleLevel::None);
+            assert_eq!(panel.is_on(OracleId::Live), level == OracleLevel::All);
+            assert_eq!(panel.is_on(OracleId::Linearizable), level == OracleLevel::All);
         }
     }
 
@@ -464,7 +465,6 @@ mod tests {
 
     #[test]
     fn counts_are_the_same_whatever_is_checked() {
-        let mut counts = Vec::new();
         for level in [OracleLevel::None, OracleLevel::Safety, OracleLevel::All] {
             let mut kit = Kit::new(3);
             kit.oracles = panel(level, &[]);
@@ -483,18 +483,14 @@ mod tests {
             }
 
             let oracles = &kit.oracles;
-            counts.push((
-                oracles.commits(),
-                oracles.terms(),
-                oracles.committed(),
-                oracles.leader_now(),
-            ));
+            assert_eq!(oracles.commits(), 2);
+            assert_eq!(oracles.terms(), 1);
+            assert_eq!(oracles.committed(), LogIndex(3));
+            assert_eq!(oracles.leader_now(), Some(NodeId(1)));
             assert_eq!(oracles.checks().iter().any(|n| *n > 0), level != OracleLevel::None);
             kit.crash(1).unwrap();
             assert_eq!(kit.oracles.leader_now(), None);
         }
-
-        assert_eq!(counts, [(2, 1, LogIndex(3), Some(NodeId(1))); 3]);
     }
 
     #[test]

@@ -47,7 +47,7 @@ impl Strictness {
                 Fault::Strict { also } => {
                     strict.on = true;
                     for demand in also {
-                        strict.demands |= 1 << *demand as u32;
+                        strict.demands |= bit(*demand);
                     }
                 }
                 _ => {}
@@ -58,7 +58,7 @@ impl Strictness {
 
     /// Returns whether the optional check `demand` is enabled in this run.
     pub(crate) const fn demands(&self, demand: Demand) -> bool {
-        self.demands >> demand as u32 & 1 == 1
+        (self.demands & bit(demand)) != 0
     }
 
     /// The longest election timeout plus one slow write and one round trip between regions: the
@@ -66,6 +66,11 @@ impl Strictness {
     pub(crate) const fn round(&self) -> Ns {
         self.longest_election.saturating_add(self.write_ns).saturating_add(2 * self.healed_link_ns)
     }
+}
+
+/// Returns the bit of `demand` in a set of optional checks.
+const fn bit(demand: Demand) -> u32 {
+    1 << (demand as u32)
 }
 
 /// Returns the longest election timeout that the schedule can have given any node up to time

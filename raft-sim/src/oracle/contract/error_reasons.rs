@@ -19,16 +19,19 @@ pub(crate) fn on_write_rejected(cluster: &impl Cluster, n: usize, why: &str) -> 
 
     let node = cluster.node(n);
     let NodeState { id, view, .. } = node;
-    let count = view.last.index.since(view.applied) + view.loads.deferred.0;
+    let (deferred, _) = view.loads.deferred;
+    let (deferred_bytes, _) = view.loads.deferred_bytes;
+    let count = view.last.index.since(view.applied) + deferred;
+
     let unapplied = view.applied.next()..=view.durable;
-    let written =
+    let written_entries =
         node.disk.entries.iter().filter(|entry| unapplied.contains(&entry.position.index));
-    let written: usize = written.map(|entry| entry.payload.len()).sum();
+    let written_bytes: usize = written_entries.map(|entry| entry.payload.len()).sum();
     // Assume the maximum size for the unwritten entries, the rejected proposal, and one entry that
     // is still counted after being applied.
-    let others =
+    let assumed_bytes =
         (view.last.index.since(view.durable) + 2).saturating_mul(cluster.command_bytes_max());
-    let bytes = written as u64 + others + view.loads.deferred_bytes.0 + COUNTED_LATE;
+    let bytes = written_bytes as u64 + assumed_bytes + deferred_bytes + COUNTED_LATE;
 
     let limits = &node.plan.admission;
     let count_max = limits.deferred.min(limits.proposals);

@@ -4,24 +4,34 @@ use raft_core::{NodeId, Role, Term};
 
 use crate::oracle::{About, Check, Defect, mirrors::NODES_MAX};
 
-/// For each node, the last role that it reported.
+#[derive(Clone, Copy, Debug, Default)]
+struct ReportedRole {
+    term: Term,
+    role: Role,
+}
+
 #[derive(Clone, Debug)]
-pub(crate) struct RoleOrder(Vec<(Term, Role)>);
+pub(crate) struct RoleOrder {
+    /// For each node, the last role that it reported.
+    reported: Vec<ReportedRole>,
+}
 
 impl Default for RoleOrder {
     fn default() -> Self {
-        Self(vec![Default::default(); NODES_MAX])
+        Self { reported: vec![ReportedRole::default(); NODES_MAX] }
     }
 }
 
 impl RoleOrder {
     pub(crate) fn on_boot(&mut self, slot: usize, term: Term) {
-        self.0[slot] = (term, Role::Follower);
+        self.reported[slot] = ReportedRole { term, role: Role::Follower };
     }
 
     /// Checks a reported role change against the node's previous role and term.
     pub(crate) fn on_role(&mut self, slot: usize, node: NodeId, role: Role, term: Term) -> Check {
-        let (old_term, old_role) = core::mem::replace(&mut self.0[slot], (term, role));
+        let ReportedRole { term: old_term, role: old_role } = self.reported[slot];
+        self.reported[slot] = ReportedRole { term, role };
+
         if term < old_term {
             let details = format!("{node} reports term {term} after term {old_term}")
                 .about(&[&node, &term, &old_term]);

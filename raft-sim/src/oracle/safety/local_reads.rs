@@ -8,21 +8,34 @@ use crate::{
     units::{Ns, time},
 };
 
-/// For each node, the commit indexes that it has learned since it started, and when.
+/// The allowance for rounding in the conversions between clocks.
+const ROUNDING_NS: Ns = 64;
+
+/// A commit index of a node, and the time at which the node learned it.
+#[derive(Clone, Copy, Debug)]
+struct KnownCommit {
+    since: Ns,
+    index: LogIndex,
+}
+
 #[derive(Debug)]
-pub(crate) struct StalenessBound(Vec<Vec<(Ns, LogIndex)>>);
+pub(crate) struct StalenessBound {
+    /// For each node, the commit indexes that it has learned since it started, oldest first.
+    commits: Vec<Vec<KnownCommit>>,
+}
 
 impl StalenessBound {
     pub(crate) fn new(nodes: usize) -> Self {
-        Self(vec![Vec::new(); nodes])
+        Self { commits: vec![Vec::new(); nodes] }
     }
 
     pub(crate) fn on_start(&mut self, n: usize) {
-        self.0[n].clear();
+        self.commits[n].clear();
     }
 
     pub(crate) fn on_commit(&mut self, cluster: &impl Cluster, n: usize) {
-        self.0[n].push((cluster.now(), cluster.node(n).view.commit));
+        let index = cluster.node(n).view.commit;
+        self.commits[n].push(KnownCommit { since: cluster.now(), index });
     }
 
     /// Checks the `staleness` that node `n` reports for a local read: the node must have applied
@@ -34,21 +47,23 @@ impl StalenessBound {
         }
 
         // Allow for the node's clock running slow by twice the maximum drift.
-        let drift = u64::from(cluster.schedule().plan.timed.drift_ppb).div_ceil(500);
-        let slack = staleness.div_ceil(1_000_000) * drift + 64;
+        let drift_ppb = u64::from(cluster.schedule().plan.timed.drift_ppb);
+        let slow_ppm = (2 * drift_ppb).div_ceil(1_000);
+        let slack = staleness.div_ceil(1_000_000) * slow_ppm + ROUNDING_NS;
         let fresh_at = cluster.now().saturating_sub(staleness.saturating_add(slack));
 
         let id = cluster.node(n).id;
         let applied = cluster.node(n).machine.applied();
-        match self.0[n].iter().rev().find(|(at, _)| *at <= fresh_at) {
-            Some((_, commit)) if *commit > applied => Defect::StaleLocalRead.at(
+        let known = self.commits[n].iter().rev().find(|commit| commit.since <= fresh_at);
+        match known.map(|commit| commit.index) {
+            Some(commit) if commit > applied => Defect::StaleLocalRead.at(
                 id,
                 format!(
                     "{id} reported a staleness of at most {}, but it has applied only index \
                      {applied} and knew at that time that {commit} was committed",
                     time(staleness)
                 )
-                .about(&[&id, &applied, commit]),
+                .about(&[&id, &applied, &commit]),
             ),
             _ => Ok(()),
         }

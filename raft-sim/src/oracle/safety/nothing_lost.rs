@@ -14,8 +14,14 @@ use crate::oracle::{About, Check, Details, Op, OracleId, broken, ops::Ops};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NothingLost {
     pub(crate) checks: u64,
-    /// The index and operation of the acknowledged write with the highest index.
-    highest: Option<(LogIndex, u64)>,
+    /// The acknowledged write with the highest index.
+    highest: Option<AcknowledgedWrite>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct AcknowledgedWrite {
+    op: u64,
+    index: LogIndex,
 }
 
 fn violation(node: Option<NodeId>, details: Details) -> Check {
@@ -121,8 +127,8 @@ impl NothingLost {
             );
         }
 
-        if self.highest.is_none_or(|(highest, _)| highest < index) {
-            self.highest = Some((index, op));
+        if self.highest.is_none_or(|highest| highest.index < index) {
+            self.highest = Some(AcknowledgedWrite { op, index });
         }
         Ok(())
     }
@@ -149,7 +155,7 @@ impl NothingLost {
     pub(crate) fn begin_epoch(&mut self, ops: &Ops, kept: LogIndex) {
         let acknowledged = |index: u64| {
             let op = ops.at(LogIndex(index))?;
-            ops.get(op)?.returned.map(|index| (index, op))
+            ops.get(op)?.returned.map(|index| AcknowledgedWrite { op, index })
         };
         self.highest = (1..=kept.0).rev().find_map(acknowledged);
     }
@@ -161,7 +167,7 @@ impl NothingLost {
         applied: LogIndex,
         committed: LogIndex,
     ) -> Check {
-        let Some((index, op)) = self.highest else { return Ok(()) };
+        let Some(AcknowledgedWrite { op, index }) = self.highest else { return Ok(()) };
         self.checks += 1;
         if index > applied || index > committed {
             return violation(
@@ -235,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_yet_applied_is_detected_in_either_order() {
+    fn an_apply_after_the_client_saw_a_rejection_is_detected() {
         let mut kit = Kit::settled(5);
         kit.observe(Observation::OpRefused { op: 9 }).unwrap();
         let outcome = applied(&mut kit, 9, 2);
@@ -245,7 +251,10 @@ mod tests {
             None,
             "operation 9 was rejected as having no effect, and then applied at index 2",
         );
+    }
 
+    #[test]
+    fn a_rejection_that_reaches_the_client_after_the_apply_is_detected() {
         let mut kit = Kit::settled(5);
         applied(&mut kit, 9, 2).unwrap();
         let outcome = kit.observe(Observation::OpRefused { op: 9 });
@@ -281,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgement_without_effect_is_detected() {
+    fn an_acknowledgement_without_an_apply_is_detected() {
         let mut kit = Kit::settled(5);
         let outcome = returned(&mut kit, 9, 2);
         kit.assert_violation(
@@ -290,7 +299,10 @@ mod tests {
             None,
             "acknowledged at index 2, but no node has applied it",
         );
+    }
 
+    #[test]
+    fn an_acknowledgement_of_the_wrong_index_is_detected() {
         let mut kit = Kit::settled(5);
         applied(&mut kit, 9, 3).unwrap();
         let outcome = returned(&mut kit, 9, 2);

@@ -23,15 +23,14 @@ pub(crate) fn compare(
         }
     };
 
-    let mut pairs = running.iter().zip(restarted);
-    let Some(((name, before), (_, after))) =
-        pairs.find(|(before, after)| before != after && !omitted.contains(&before.0))
-    else {
-        return Ok(());
-    };
-
-    let reason = Details::quote(format!(
-        "{node}: a restart would change its {name}: {before} before, {after} after"
-    ));
-    broken(OracleId::SameAfterRestart, node, reason)
+    for ((name, before), (restarted_name, after)) in running.iter().zip(restarted) {
+        let differs = name != restarted_name || before != after;
+        if differs && !omitted.contains(name) {
+            let reason = Details::quote(format!(
+                "{node}: a restart would change its {name}: {before} before, {after} after"
+            ));
+            return broken(OracleId::SameAfterRestart, node, reason);
+        }
+    }
+    Ok(())
 }

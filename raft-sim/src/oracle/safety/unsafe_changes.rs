@@ -44,27 +44,25 @@ fn keeps_quorum(cluster: &impl Cluster, n: usize, operation: &Operation) -> Chec
 
     let peers = cluster.peers(n);
     let now = cluster.local_time(n);
-    let replied = |node: NodeId, within: Ns| {
+    let status_if_replied = |node: NodeId, within: Ns| {
         let recently = |peer: &&PeerStatus| {
             peer.answered_at.is_some_and(|at| now.saturating_sub(at.0) <= within)
         };
         peers.iter().filter(recently).find(|peer| peer.peer == node)
     };
+
     let silence_limit = cluster.strictness().longest_election.saturating_mul(SILENT_TIMEOUTS);
-    let unavailable = |node: &&NodeId| {
-        let is_silent = **node != id && replied(**node, silence_limit).is_none();
-        is_silent
-            || cluster
-                .position(**node)
-                .is_some_and(|at| is_catching_up(cluster, at, view.configuration))
+    let is_silent = |node: NodeId| node != id && status_if_replied(node, silence_limit).is_none();
+    let is_joining = |node: NodeId| {
+        cluster.position(node).is_some_and(|at| is_catching_up(cluster, at, view.configuration))
     };
+    let others = view.voters.iter().copied().filter(|voter| *voter != member);
+    let lost = others.clone().filter(|voter| is_silent(*voter) || is_joining(*voter)).count();
+    let remaining = others.count();
 
     let caught_up = |peer: &PeerStatus| peer.matched > view.configuration;
-    let responsive =
-        member == id || replied(member, cluster.election_timeout() / 4).is_some_and(caught_up);
-    let others = view.voters.iter().filter(|voter| **voter != member);
-    let lost = others.clone().filter(unavailable).count();
-    let remaining = others.count();
+    let responsive = member == id
+        || status_if_replied(member, cluster.election_timeout() / 4).is_some_and(caught_up);
     if !responsive || lost == 0 || 2 * lost < remaining {
         return Ok(());
     }
