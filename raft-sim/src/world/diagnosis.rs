@@ -10,13 +10,15 @@ const RECENT_TIMEOUTS: u64 = 10;
 
 /// The last time at which any node requested votes or pre-votes.
 #[derive(Debug, Default)]
-pub(super) struct LastCampaign(Ns);
+pub(super) struct LastCampaign {
+    at: Ns,
+}
 
 impl LastCampaign {
     /// Records that a message of `kind` is sent at `now`.
     pub(super) fn note(&mut self, kind: MessageKind, now: Ns) {
         if matches!(kind, MessageKind::PRE_VOTE | MessageKind::REQUEST_VOTE) {
-            self.0 = now;
+            self.at = now;
         }
     }
 }
@@ -27,7 +29,7 @@ impl World<'_> {
         let alive = self.healed_nodes().filter(|host| host.process.is_some());
         let leaders = alive.filter(|host| host.view.role == Role::Leader);
         let Some(leader) = leaders.max_by_key(|host| host.view.term) else {
-            let since = self.watch.now.saturating_sub(self.campaigns.0);
+            let since = self.watch.now.saturating_sub(self.campaigns.at);
             return if since > self.election().saturating_mul(RECENT_TIMEOUTS) {
                 Stall::NoCandidate
             } else {

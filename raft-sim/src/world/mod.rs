@@ -54,7 +54,10 @@ use crate::{
     },
     units::Ns,
     world::{
-        clients::{client::Client, history::History},
+        clients::{
+            client::Client,
+            history::{Epochs, History},
+        },
         net::{Net, wide::WideArea},
     },
 };
@@ -151,6 +154,7 @@ struct World<'s> {
     /// The host indexes of the nodes to which clients send requests.
     targets: Vec<u8>,
     history: History,
+    /// The next unused number under which a client appears in the history.
     next_process: u64,
     unknown_ops: u64,
     /// The number of snapshots that nodes have taken.
@@ -212,7 +216,7 @@ impl<'s> World<'s> {
         let operable = kind.promises.operable;
         let has_spares = operable || kind.liberties.members_only;
         let nodes = if has_spares { plan.nodes() } else { plan.voters } as usize;
-        let mixed = operable && plan.versions != VersionPlan::default();
+        let mixes_versions = operable && plan.versions != VersionPlan::default();
         let voters: Vec<NodeId> = (1..=u64::from(plan.voters)).map(NodeId).collect();
         let fates = Fates::new(schedule, options.materialise);
         let oracles = oracles_of(schedule, options, &kind, &voters, ignored);
@@ -225,7 +229,7 @@ impl<'s> World<'s> {
         let hosts =
             (0..nodes).map(|n| host_of(schedule, family, &kind, n, is_shadowed(n))).collect();
 
-        let old_messages = schedule.faults.iter().any(|timed| {
+        let replays_old_messages = schedule.faults.iter().any(|timed| {
             matches!(timed.fault, Fault::AtMoment { strike: Strike::OldMessages, .. })
         });
         let extension = schedule.plan_extension().unwrap_or_default();
@@ -255,12 +259,12 @@ impl<'s> World<'s> {
             unknown_ops: 0,
             snapshots_taken: 0,
             operation_accepted: false,
-            versions: faults::versions::Versions::new(mixed),
+            versions: faults::versions::Versions::new(mixes_versions),
             last_pause_end: 0,
             poison: faults::poison::Poison::default(),
             replacement: operator::replace_disk::DiskReplacement::default(),
             recovery: operator::recover::RecoveryState::default(),
-            triggers: faults::triggered::Triggers::new(nodes, old_messages),
+            triggers: faults::triggered::Triggers::new(nodes, replays_old_messages),
             manual: faults::manual::Control::new(nodes),
             chunks: node::chunks::sizes(schedule),
             monitors: RefCell::new(Monitors::new(nodes)),
@@ -304,7 +308,7 @@ impl<'s> World<'s> {
     fn count_axes(&mut self, mut axes: u32) {
         while axes != 0 {
             let at = axes.trailing_zeros() as usize;
-            axes &= axes - 1;
+            axes &= !(1 << at);
             if let Some(count) = self.axes.get_mut(at) {
                 count.injected += 1;
             }
@@ -425,7 +429,8 @@ impl<'s> World<'s> {
 
         let mut checks = self.watch.oracles.checks().to_vec();
         let ops = self.history.len();
-        let (mut history, before) = core::mem::take(&mut self.history).into_epochs();
+        let Epochs { previous, last: mut history } =
+            core::mem::take(&mut self.history).into_epochs();
         let mut verdict = self.take_verdict(out_of_events);
 
         let mut method = LinHow::Skipped;
@@ -434,7 +439,7 @@ impl<'s> World<'s> {
             && self.watch.oracles.is_on(OracleId::Linearizable);
         if checks_history && !matches!(verdict, Verdict::Violation(_)) {
             checks[OracleId::Linearizable as usize] += 1;
-            method = self.check_epochs(before, &mut history, &mut verdict);
+            method = self.check_epochs(previous, &mut history, &mut verdict);
         }
         if verdict == Verdict::Clean
             && let Some(why) = &self.script.failure

@@ -23,14 +23,14 @@ fn run_core(schedule: &Schedule) -> RunOutcome {
     System::of::<crate::process::core::Core>().run(schedule, &RunOptions::default())
 }
 
-fn drawn(profile: &str, seed: u64) -> Schedule {
+fn generate(profile: &str, seed: u64) -> Schedule {
     let plan = swarm::plan(profile, seed).unwrap();
     swarm::schedule(plan, seed, "naive")
 }
 
 /// Returns a schedule without any faults.
 fn calm(seed: u64) -> Schedule {
-    let mut schedule = drawn("smoke", seed);
+    let mut schedule = generate("smoke", seed);
     schedule.faults.clear();
     schedule.drawn = false;
     schedule.plan.axes.clear();
@@ -40,7 +40,7 @@ fn calm(seed: u64) -> Schedule {
 }
 
 #[test]
-fn a_schedule_that_cannot_be_run_is_refused() {
+fn a_schedule_without_voters_is_rejected() {
     let mut schedule = calm(1);
     schedule.plan.voters = 0;
     let outcome = naive().run(&schedule, &RunOptions::default());
@@ -67,7 +67,7 @@ fn calm_runs_are_clean() {
 #[test]
 fn faulty_runs_are_clean() {
     for seed in 0..200 {
-        let schedule = drawn("default", seed);
+        let schedule = generate("default", seed);
         let outcome = naive().run(&schedule, &RunOptions::default());
         assert_clean(seed, &outcome);
     }
@@ -195,8 +195,8 @@ fn every_field_of_a_view_changes_the_digest() {
         let mut edited = base.clone();
         edit(&mut edited);
         let changed = differ(&base, &edited);
-        assert_ne!(changed, Changed::default(), "edit {at} is seen");
-        assert_ne!(digest(&edited, changed), digest(&base, changed), "edit {at} counts");
+        assert_ne!(changed, Changed::default(), "edit {at} was not detected");
+        assert_ne!(digest(&edited, changed), digest(&base, changed), "edit {at} kept the digest");
     }
 }
 
@@ -230,13 +230,14 @@ fn a_panic_of_the_system_is_a_verdict() {
         panic!("{:?}", outcome.verdict)
     };
     assert!(message.contains("planted"), "{message}");
-    assert!(node > 0 && event > 0);
+    assert!(node > 0);
+    assert!(event > 0);
 }
 
 #[test]
 fn a_run_is_a_function_of_its_schedule() {
     for seed in 0..10 {
-        let schedule = drawn("default", seed);
+        let schedule = generate("default", seed);
         let options = RunOptions { materialise: true, ..RunOptions::default() };
         let first = naive().run(&schedule, &options);
         let second = naive().run(&schedule, &RunOptions::default());
@@ -278,7 +279,7 @@ fn coverage(axes: &[Axis], seeds: core::ops::Range<u64>) -> Vec<u64> {
 #[track_caller]
 fn assert_covered(coverage: &[u64], marks: &[Mark]) {
     for mark in marks {
-        assert!(coverage[*mark as usize] > 0, "{} was never met", mark.name());
+        assert!(coverage[*mark as usize] > 0, "{} was never hit", mark.name());
     }
 }
 
@@ -392,7 +393,7 @@ fn faults_that_need_an_operator_are_skipped_on_the_naive_system() {
 /// In generated runs without faults, every operation must complete with a known outcome, and the
 /// leader must never change.
 #[test]
-fn drawn_calm_runs_leave_nothing_unknown() {
+fn generated_calm_runs_have_one_leader_and_no_unknown_outcome() {
     let mut calm = 0;
     for seed in 0..400 {
         let plan = swarm::plan("default", seed).unwrap();
@@ -405,7 +406,7 @@ fn drawn_calm_runs_leave_nothing_unknown() {
         let outcome = run_core(&schedule);
         assert_clean(seed, &outcome);
         assert_eq!(outcome.stats.unknown_ops, 0, "seed {seed}");
-        assert_eq!(outcome.stats.terms, 1, "seed {seed}: nothing unseats a leader");
+        assert_eq!(outcome.stats.terms, 1, "seed {seed}: the leader changed");
     }
 
     assert!(calm >= 10, "{calm} calm runs of 400");

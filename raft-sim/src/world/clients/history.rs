@@ -82,6 +82,7 @@ pub(crate) struct History {
     /// The operations that are excluded from the linearizability check: those that definitely had
     /// no effect, and local reads.
     excluded: Vec<u64>,
+    /// The counter that orders invocations and completions.
     now: u64,
     /// The client history from before the cluster was forcibly recovered from the loss of a
     /// majority, if it was.
@@ -94,9 +95,19 @@ struct Epoch {
     operations: Vec<Operation>,
     /// The operations from before the recovery that are excluded from the linearizability check.
     excluded: Vec<u64>,
+    /// The value of the history's counter at the recovery.
     ended: u64,
     /// The last log index that the recovery kept. Writes at later indexes are lost.
     kept: u64,
+}
+
+/// The operations of a run, split at its unsafe recovery. Each list is in invocation order, omits
+/// excluded operations, and must be linearizable on its own.
+#[derive(Debug)]
+pub(crate) struct Epochs {
+    /// The operations up to the recovery, if there was one.
+    pub(crate) previous: Option<Vec<Operation>>,
+    pub(crate) last: Vec<Operation>,
 }
 
 impl History {
@@ -166,10 +177,8 @@ impl History {
         }
     }
 
-    /// Returns the history of the last epoch and, after an unsafe recovery, the history of the
-    /// previous epoch. Each is in invocation order, omits excluded operations, and must be
-    /// linearizable on its own.
-    pub(crate) fn into_epochs(mut self) -> (Vec<Operation>, Option<Vec<Operation>>) {
+    /// Returns the operations that the linearizability check needs.
+    pub(crate) fn into_epochs(mut self) -> Epochs {
         let among = |mut excluded: Vec<u64>| {
             excluded.sort_unstable();
             move |operation: &Operation| excluded.binary_search(&operation.op).is_ok()
@@ -177,12 +186,12 @@ impl History {
         let excluded = among(self.excluded);
         self.operations.retain(|operation| !excluded(operation));
 
-        let Some(Epoch { operations: mut before, excluded: earlier, ended, kept }) = self.before
+        let Some(Epoch { operations: mut previous, excluded: earlier, ended, kept }) = self.before
         else {
-            return (self.operations, None);
+            return Epochs { previous: None, last: self.operations };
         };
         let excluded_before = among(earlier);
-        before.retain(|operation| !excluded(operation) && !excluded_before(operation));
+        previous.retain(|operation| !excluded(operation) && !excluded_before(operation));
 
         // A survivor's log may contain a write that the lost nodes had overwritten and reported as
         // failed.
@@ -196,7 +205,7 @@ impl History {
             operation.returned.is_none_or(|returned| returned > ended)
                 || (!operation.call.is_read() && operation.index.is_none_or(|index| index <= kept))
         });
-        (self.operations, Some(before))
+        Epochs { previous: Some(previous), last: self.operations }
     }
 
     /// Records that the entry of `op` was applied at `index`, which helps the checker to order
@@ -213,43 +222,52 @@ mod tests {
     use super::*;
     use crate::lin;
 
+    fn value(token: u64) -> Reply {
+        Reply::Value { value: Some(vec![token]) }
+    }
+
+    fn is_linearizable(operations: &[Operation]) -> bool {
+        let report = lin::check(operations, &lin::Budget::default()).unwrap();
+        matches!(report.verdict, lin::Verdict::Ok { .. })
+    }
+
     /// Builds a history in which 1 and 2 are written at indexes 1 and 2, and 2 is read. A new epoch
-    /// then keeps the log up to `kept`, and a read returns `read`. Returns whether each epoch is
-    /// linearizable.
-    fn epochs(kept: u64, read: u64) -> [bool; 2] {
+    /// then keeps the log up to `kept`, and a read returns `read`. Asserts that the old epoch is
+    /// linearizable, and returns whether the new one is.
+    fn may_read_after_recovery(kept: LogIndex, read: Reply) -> bool {
         let mut history = History::default();
         let mut done = |call: Call, reply: Reply, index: u64| {
             let op = history.invoke(0, call);
             history.complete(op, reply, LogIndex(index));
         };
-        let value = |token: u64| Reply::Value { value: Some(vec![token]) };
         done(Call::Put { key: 0, value: 1 }, Reply::Done, 1);
         done(Call::Put { key: 0, value: 2 }, Reply::Done, 2);
         done(Call::Get { key: 0 }, value(2), 2);
 
-        history.begin_epoch(LogIndex(kept));
+        history.begin_epoch(kept);
         let op = history.invoke(0, Call::Get { key: 0 });
-        history.complete(op, value(read), LogIndex(kept));
+        history.complete(op, read, kept);
 
-        let (now, before) = history.into_epochs();
-        [before.unwrap(), now].map(|operations| {
-            let report = lin::check(&operations, &lin::Budget::default()).unwrap();
-            matches!(report.verdict, lin::Verdict::Ok { .. })
-        })
+        let epochs = history.into_epochs();
+        assert!(is_linearizable(&epochs.previous.unwrap()));
+        is_linearizable(&epochs.last)
     }
 
     #[test]
-    fn a_new_epoch_contains_exactly_the_writes_that_the_recovery_kept() {
-        assert_eq!(epochs(2, 2), [true, true]);
-        assert_eq!(epochs(1, 1), [true, true], "an acknowledged write may be lost between them");
-        assert_eq!(epochs(2, 1), [true, false], "but not one that was kept");
-        assert_eq!(epochs(1, 2), [true, false], "and what was lost does not come back");
+    fn a_write_that_the_recovery_kept_stays_visible() {
+        assert!(may_read_after_recovery(LogIndex(2), value(2)));
+        assert!(!may_read_after_recovery(LogIndex(2), value(1)));
+    }
+
+    #[test]
+    fn an_acknowledged_write_that_the_recovery_discarded_is_not_visible() {
+        assert!(may_read_after_recovery(LogIndex(1), value(1)));
+        assert!(!may_read_after_recovery(LogIndex(1), value(2)));
     }
 
     #[test]
     fn a_new_epoch_may_apply_a_write_that_the_old_epoch_rejected() {
-        let value = |token: u64| Reply::Value { value: Some(vec![token]) };
-        for (applied, is_linearizable) in [(true, true), (false, false)] {
+        for applied in [true, false] {
             let mut history = History::default();
             let op = history.invoke(0, Call::Put { key: 0, value: 1 });
             history.exclude(op);
@@ -261,10 +279,9 @@ mod tests {
             let op = history.invoke(0, Call::Get { key: 0 });
             history.complete(op, value(1), LogIndex(1));
 
-            let (now, before) = history.into_epochs();
-            assert_eq!(before.unwrap(), [], "no effect in the old one");
-            let report = lin::check(&now, &lin::Budget::default()).unwrap();
-            assert_eq!(matches!(report.verdict, lin::Verdict::Ok { .. }), is_linearizable);
+            let epochs = history.into_epochs();
+            assert_eq!(epochs.previous.unwrap(), [], "the write had no effect in the old epoch");
+            assert_eq!(is_linearizable(&epochs.last), applied);
         }
     }
 }

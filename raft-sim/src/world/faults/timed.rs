@@ -204,7 +204,7 @@ impl World<'_> {
         let is_unavailable = |member: &u64| {
             let at = self.node_at(*member);
             at.is_some_and(|at| {
-                self.hosts[at].is_lost() || omits_incarnations && self.replacement.is_of(at)
+                self.hosts[at].is_lost() || (omits_incarnations && self.replacement.is_of(at))
             })
         };
         if self.hosts[n].paused_until > self.watch.now
@@ -252,9 +252,9 @@ impl World<'_> {
     /// Passes the operator request `operation` to node `n`. Returns whether the request was
     /// accepted.
     pub(crate) fn submit_operation(&mut self, n: usize, operation: &Operation) -> bool {
-        let before = self.hosts[n].operations.last().copied();
+        let newest_before = self.hosts[n].operations.last().copied();
         self.operation_accepted = false;
-        let transfer = self.hosts[n].transfer.take();
+        let earlier_transfer = self.hosts[n].transfer.take();
 
         self.report(n, Fact::OperationRequested(operation));
         self.step(n, Input::Operate(operation.clone()), None);
@@ -262,8 +262,8 @@ impl World<'_> {
         self.report(n, Fact::OperationAnswered { what: operation, accepted });
 
         let host = &mut self.hosts[n];
-        let still_pending = transfer.filter(|ticket| host.operations.contains(ticket));
-        let displaced = transfer.is_some() && still_pending.is_none();
+        let still_pending = earlier_transfer.filter(|ticket| host.operations.contains(ticket));
+        let displaced = earlier_transfer.is_some() && still_pending.is_none();
         host.transfer = match operation {
             Operation::Transfer { .. } if accepted => host.operations.last().copied(),
             _ => still_pending,
@@ -279,7 +279,8 @@ impl World<'_> {
         // A triggered fault may have crashed the node in this step, which cancels the operation.
         if accepted && self.hosts[n].process.is_some() {
             let newest = self.hosts[n].operations.last().copied();
-            let started = newest.is_some_and(|newest| before.is_none_or(|before| newest > before));
+            let started =
+                newest.is_some_and(|newest| newest_before.is_none_or(|before| newest > before));
             self.on_operation_accepted(n, operation, started);
         }
         accepted

@@ -53,11 +53,17 @@ mod tests {
         let mut links = Links::new(3);
         let mut cuts = Cuts::default();
         let number = cuts.begin(&mut links, all_links_of(1, 3), 0);
-        assert!(links.is_cut(0, 1) && links.is_cut(1, 2) && !links.is_cut(0, 2));
+        assert!(links.is_cut(0, 1));
+        assert!(links.is_cut(1, 2));
+        assert!(!links.is_cut(0, 2));
 
         cuts.end(&mut links, number);
         cuts.end(&mut links, number);
         assert!(!links.is_cut(0, 1));
-        cuts.end(&mut links, 99);
+    }
+
+    #[test]
+    fn healing_an_unknown_partition_does_not_panic() {
+        Cuts::default().end(&mut Links::new(3), 99);
     }
 }

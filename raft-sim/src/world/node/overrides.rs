@@ -14,6 +14,8 @@ use crate::{
 
 /// The storage overhead of an entry in addition to its payload, in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 32;
+/// The capacity level of a store that accepts no writes.
+const FULL: u8 = 0;
 
 /// The settings in which one member differs from the plan. They do not change during a run.
 #[derive(Debug, Default)]
@@ -24,8 +26,8 @@ pub(crate) struct NodeOverrides {
     pub(crate) durable_machine: bool,
     /// Whether the node's store ignores requests to compact the log.
     pub(crate) keeps_all: bool,
-    /// The log size in bytes above which the store is full, or 0 for no limit.
-    store_bytes: u64,
+    /// The log size in bytes above which the store is full, if it has a limit.
+    store_bytes: Option<u64>,
     /// Whether the first attempt to install each snapshot fails.
     pub(crate) fails_installs: bool,
     /// Whether the driver omits the label of the last entry at boot.
@@ -69,7 +71,7 @@ impl NodeOverrides {
                 Oddity::LogBytes(limits) => overrides.log_bytes = Some(*limits),
                 Oddity::DurableMachine => overrides.durable_machine = true,
                 Oddity::KeepsAll => overrides.keeps_all = true,
-                Oddity::SmallStore { bytes } => overrides.store_bytes = (*bytes).max(1),
+                Oddity::SmallStore { bytes } => overrides.store_bytes = Some((*bytes).max(1)),
                 Oddity::TellsNoLabel => overrides.no_label = true,
                 Oddity::ForgetsMarks => overrides.no_marks = true,
                 Oddity::Tuned(tuning) => overrides.tuning = *tuning,
@@ -134,8 +136,8 @@ impl World<'_> {
     /// space again.
     pub(crate) fn measure_store(&mut self, n: usize) {
         let host = &self.hosts[n];
-        let limit = host.overrides.store_bytes;
-        if limit == 0 || host.process.is_none() {
+        let Some(limit) = host.overrides.store_bytes else { return };
+        if host.process.is_none() {
             return;
         }
 
@@ -146,7 +148,7 @@ impl World<'_> {
             .iter()
             .map(|entry| entry.payload.len() + ENTRY_OVERHEAD_BYTES)
             .sum();
-        let level = if bytes as u64 > limit { 0 } else { ROOMY };
+        let level = if bytes as u64 > limit { FULL } else { ROOMY };
         if level != host.capacity {
             self.hosts[n].capacity = level;
             self.step(n, Input::Operate(Operation::Capacity { level }), None);

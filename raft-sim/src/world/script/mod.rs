@@ -175,7 +175,7 @@ impl World<'_> {
         };
 
         let mut player = Player::new(self, scenario);
-        let finished = scenario.commands.iter().all(|command| player.play(command));
+        let finished = player.play_commands();
         if finished && !continues && !player.world.triggers.is_idle() {
             let why = "the moment of a fault never occurred".to_owned();
             player.world.script.failure.get_or_insert(why);
@@ -184,7 +184,8 @@ impl World<'_> {
 
         let converges = scenario.extensions().any(|extension| *extension == Extension::Converge);
         let last_line = scenario.commands.last().map_or(0, |command| command.line);
-        let can_continue = followed && (continues || converges) && player.announce_end(last_line);
+        let should_continue = followed && (continues || converges);
+        let can_continue = if should_continue { player.announce_end(last_line) } else { false };
 
         core::mem::swap(&mut player.fates, &mut player.world.fates);
         player.world.script.playing = false;
@@ -241,6 +242,12 @@ impl<'w, 's> Player<'w, 's> {
             written: BTreeMap::new(),
             winners: Vec::new(),
         }
+    }
+
+    /// Performs the commands in order, and returns whether the script has reached its end.
+    fn play_commands(&mut self) -> bool {
+        let scenario = self.scenario;
+        scenario.commands.iter().all(|command| self.play(command))
     }
 
     /// Performs one command, and returns whether the next one can follow.
@@ -364,7 +371,9 @@ impl<'w, 's> Player<'w, 's> {
         match step {
             Step::Start => self.ids().into_iter().try_for_each(|id| self.start(host_index(id))),
             Step::Drive { nodes, auto_disk } => {
-                nodes.iter().for_each(|id| self.servers[host_index(*id)].auto_disk = *auto_disk);
+                for id in nodes {
+                    self.servers[host_index(*id)].auto_disk = *auto_disk;
+                }
                 Ok(())
             }
             Step::Boot { node, term, vote, log } => {

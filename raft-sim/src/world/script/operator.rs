@@ -39,7 +39,12 @@ impl Player<'_, '_> {
         }
 
         self.end_event()?;
-        self.servers[n].has_halted = operation == Operation::Shutdown && self.cancel_restart(n);
+        if operation == Operation::Shutdown {
+            let was_restarting = self.cancel_restart(n);
+            self.servers[n].has_halted = was_restarting;
+        } else {
+            self.servers[n].has_halted = false;
+        }
         self.finish_work(n, last_old_write)
     }
 

@@ -117,6 +117,8 @@ fn check_names(
     }
 }
 
+/// Returns whether the run reaches the operator's upkeep, which follows only the convergence of a
+/// strict run.
 fn reaches_upkeep(scenario: &Scenario) -> bool {
     scenario.extensions().any(|extension| *extension == Extension::Converge)
         && scenario
@@ -197,7 +199,7 @@ fn check_step(step: &Step, setup: &Setup, is_core: bool, kind: &Kind) -> Result<
                     | Operation::Remove { .. }
                     | Operation::ReplaceVoters { explicit_leave: false, .. }
             );
-            if operable || liberties.members_only && changes_voters {
+            if operable || (liberties.members_only && changes_voters) {
                 Ok(())
             } else if liberties.members_only {
                 lacks("requests other than a plain add-voter, remove or replace-voters")

@@ -1,7 +1,7 @@
 //! The commands that move the clock and tick nodes.
 
 use raft_cluster::script::Timeout;
-use raft_core::{LogIndex, NodeId, Role};
+use raft_core::{LogIndex, NodeId, Role, Term};
 
 use super::{Halt, PlayResult, Player, host_index, messages::Losses};
 use crate::{
@@ -10,15 +10,25 @@ use crate::{
     world::{Event, World, clock::origin, event::Flight},
 };
 
-/// The largest number of ticks for which `expire` waits for a timeout of `raft-core`. Other systems
-/// get 32 times as many.
-const TICKS_MAX: usize = 200;
+/// The largest number of ticks for which `expire` waits for a timeout of `raft-core`.
+const CORE_TICKS_MAX: usize = 200;
+/// The limit for other systems, which may count their timeouts in short ticks.
+const FOREIGN_TICKS_MAX: usize = 32 * CORE_TICKS_MAX;
 /// The number of elections that `elect` attempts.
 const ELECTIONS_MAX: usize = 4;
 /// The number of heartbeats for which `replicate` waits.
 const HEARTBEATS_MAX: usize = 32;
 /// How many milliseconds a leader that consists of tasks gets to finish its work.
 const SETTLING_MS: usize = 4;
+const MILLISECOND: Ns = 1_000_000;
+
+/// The values of a node of which at least one changes when its election timeout fires.
+#[derive(PartialEq, Eq)]
+struct ElectionState {
+    role: Role,
+    term: Term,
+    pre_vote_rounds: u64,
+}
 
 impl Player<'_, '_> {
     /// Returns the time at which node `n` needs its next tick, which may be in the past.
@@ -52,25 +62,26 @@ impl Player<'_, '_> {
         if self.world.wake(n) { self.tick(n) } else { Ok(()) }
     }
 
+    fn election_state(&self, n: usize) -> ElectionState {
+        let view = &self.world.hosts[n].view;
+        let pre_vote_rounds = self.servers[n].pre_vote_rounds;
+        ElectionState { role: view.role, term: view.term, pre_vote_rounds }
+    }
+
     /// Ticks only the node `id` at its deadlines, until `timeout` has fired.
     pub(super) fn expire(&mut self, id: u64, timeout: Timeout) -> PlayResult {
         self.require_awake(id)?;
         let n = host_index(id);
-        let election = |player: &Self| {
-            let view = &player.world.hosts[n].view;
-            (view.role, view.term, player.servers[n].pre_vote_rounds)
-        };
-        let before = election(self);
-        let appends = self.servers[n].append_rounds;
+        let election_before = self.election_state(n);
+        let append_rounds_before = self.servers[n].append_rounds;
 
-        // Other systems may count their timeouts in short ticks.
-        let ticks = if self.world.family.is_core { TICKS_MAX } else { 32 * TICKS_MAX };
+        let ticks = if self.world.family.is_core { CORE_TICKS_MAX } else { FOREIGN_TICKS_MAX };
         for _ in 0..ticks {
             let due = self.due(n).ok_or(Halt::Failed(format!("n{id} has no deadline")))?;
             self.tick_at(n, due)?;
             let fired = match timeout {
-                Timeout::Election => election(self) != before,
-                Timeout::Heartbeat => self.servers[n].append_rounds > appends,
+                Timeout::Election => self.election_state(n) != election_before,
+                Timeout::Heartbeat => self.servers[n].append_rounds > append_rounds_before,
                 Timeout::Next => true,
             };
             if fired {
@@ -109,7 +120,7 @@ impl Player<'_, '_> {
         }
 
         for _ in 0..SETTLING_MS {
-            let due = self.world.watch.now.saturating_add(1_000_000);
+            let due = self.world.watch.now.saturating_add(MILLISECOND);
             for n in nodes.iter().copied().map(host_index) {
                 if self.is_up(n) && self.world.hosts[n].view.role == Role::Leader {
                     self.tick_at(n, due)?;
@@ -153,7 +164,8 @@ impl Player<'_, '_> {
             self.stabilize(nodes, |_, _| false)?;
 
             let timers = nodes.iter().filter_map(|id| self.due(host_index(*id)));
-            let writes = nodes.iter().filter_map(|id| Some(self.next_write(host_index(*id))?.0));
+            let writes =
+                nodes.iter().filter_map(|id| self.next_write(host_index(*id))).map(|(due, _)| due);
             let message = self.next_message(nodes).map(|(due, _)| due);
             let due = timers.chain(writes).chain(message).chain(self.agenda.next_at()).min();
             let Some(due) = due.filter(|due| *due <= end) else {
@@ -178,6 +190,7 @@ impl Player<'_, '_> {
         }
 
         for attempt in 1..=ELECTIONS_MAX {
+            // Timing out the followers changes their state, so try elections without that first.
             if attempt == ELECTIONS_MAX - 1 && !self.world.family.is_core {
                 self.time_out_followers(&side)?;
             }
@@ -195,8 +208,8 @@ impl Player<'_, '_> {
         Err(Halt::Failed(format!("n{id} did not become leader in {ELECTIONS_MAX} elections")))
     }
 
-    /// Lets those of `voters` time out that still follow a leader, because some systems ignore all
-    /// candidates until then. Drops their own requests for votes.
+    /// Times out each of `voters` that still follows a leader, because some systems ignore all
+    /// candidates until then. Drops the vote requests that these followers send.
     fn time_out_followers(&mut self, voters: &[u64]) -> PlayResult {
         for &id in voters {
             let view = &self.world.hosts[host_index(id)].view;
