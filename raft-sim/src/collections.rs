@@ -34,11 +34,11 @@ impl Hasher for FixedHash {
         // word.
         let (words, rest) = bytes.as_chunks();
         for word in words {
-            self.mix(u64::from_le_bytes(*word) ^ 8 << 56);
+            self.mix(u64::from_le_bytes(*word) ^ (8 << 56));
         }
         if !rest.is_empty() {
-            let word = rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte));
-            self.mix(word ^ (rest.len() as u64) << 56);
+            let word = rest.iter().rev().fold(0, |word, byte| (word << 8) | u64::from(*byte));
+            self.mix(word ^ ((rest.len() as u64) << 56));
         }
     }
 

@@ -28,7 +28,7 @@ impl Digest {
     /// Adds one 64-bit word to the digest.
     #[inline]
     pub const fn word(&mut self, word: u64) {
-        let product = ((self.0 ^ K1) as u128).wrapping_mul((word ^ K2) as u128 | 1 << 64);
+        let product = ((self.0 ^ K1) as u128).wrapping_mul((word ^ K2) as u128 | (1 << 64));
         self.0 = (product as u64) ^ ((product >> 64) as u64) ^ word;
     }
 
@@ -43,7 +43,7 @@ impl Digest {
             self.word(u64::from_le_bytes(*word));
         }
         if !rest.is_empty() {
-            self.word(rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)));
+            self.word(rest.iter().rev().fold(0, |word, byte| (word << 8) | u64::from(*byte)));
         }
     }
 

@@ -229,8 +229,10 @@ impl Corpus {
         pool::in_order_watched(campaign.jobs, Some(stored.len() as u64), Arc::new(work), &mut take);
 
         // Keep the schedules that were not replayed, and never evict them.
-        for ((file, _), _) in stored.iter().zip(pending).filter(|(_, pending)| *pending) {
-            self.add(file.clone(), Vec::new(), false);
+        for ((file, _), is_pending) in stored.iter().zip(pending) {
+            if is_pending {
+                self.add(CorpusEntry { file: file.clone(), hit: Vec::new(), generated: false });
+            }
         }
         error.map_or(Ok(()), Err)
     }
@@ -252,12 +254,12 @@ impl Corpus {
 
         self.score.replayed += 1;
         let generated = recorded.is_some() && file.to_string_lossy().ends_with(SUFFIX);
-        self.add(file.to_path_buf(), hit, generated);
+        self.add(CorpusEntry { file: file.to_path_buf(), hit, generated });
     }
 
-    fn add(&mut self, file: PathBuf, hit: Vec<usize>, generated: bool) {
-        pairs(&hit).for_each(|pair| self.pairs[pair] += 1);
-        self.entries.push(CorpusEntry { file, hit, generated });
+    fn add(&mut self, entry: CorpusEntry) {
+        pairs(&entry.hit).for_each(|pair| self.pairs[pair] += 1);
+        self.entries.push(entry);
     }
 
     /// Saves a run's schedule in the corpus if there is room and the run reached a pair of coverage
@@ -284,7 +286,7 @@ impl Corpus {
         self.writer.write(write);
         if self.writer.error().is_none() {
             self.score.added += 1;
-            self.add(file, hit, true);
+            self.add(CorpusEntry { file, hit, generated: true });
         }
     }
 
@@ -351,9 +353,9 @@ mod tests {
         };
 
         assert_eq!(added(1, &[3, 5]), 1);
-        assert_eq!(added(2, &[3]), 1, "was reached");
+        assert_eq!(added(2, &[3]), 1, "point 3 is already covered");
         assert_eq!(added(3, &[7]), 2);
-        assert_eq!(added(4, &[5, 7]), 3, "never met in one run");
+        assert_eq!(added(4, &[5, 7]), 3, "no earlier run reached both points");
         assert_eq!(added(5, &[]), 3);
 
         let again = Corpus::open(&directory.path().join("new")).unwrap();
@@ -407,7 +409,7 @@ mod tests {
             let hit = [20 + seed as usize % 30, 51];
             corpus.offer(&marks(&hit), &|| Some(schedule(seed)));
         }
-        assert_eq!(corpus.score().schedules, full, "nothing was useless");
+        assert_eq!(corpus.score().schedules, full, "no schedule is redundant");
 
         let everything: Vec<usize> = (0..POINTS).collect();
         // A schedule that reaches everything is still rejected, because redundancy is evaluated

@@ -109,7 +109,7 @@ mod tests {
         let excused = |excused| judge(&Summary { excused, ..campaign(1_000) });
         assert_eq!(excused(20), []);
         assert_eq!(excused(21), [Vacuous::Excused { excused: 21, runs: 1_000 }]);
-        assert_eq!(judge(&Summary { excused: 199, ..campaign(199) }), [], "too small to judge");
+        assert_eq!(judge(&Summary { excused: 199, ..campaign(199) }), [], "too few runs to check");
     }
 
     #[test]
@@ -123,7 +123,7 @@ mod tests {
 
         low.marks.hit[0] = 0;
         low.marks.armed[0] = 199;
-        assert_eq!(judge(&low), [], "too few could have met it");
+        assert_eq!(judge(&low), [], "too few runs could reach the point");
     }
 
     #[test]

@@ -53,9 +53,16 @@ impl Crash {
     }
 }
 
+/// The place in the source at which a panic occurred.
+#[derive(Debug)]
+struct Location {
+    file: PathBuf,
+    line: u32,
+}
+
 thread_local! {
     static GUARDED: Cell<bool> = const { Cell::new(false) };
-    static LOCATION: RefCell<(PathBuf, u32)> = RefCell::default();
+    static LOCATION: RefCell<Option<Location>> = const { RefCell::new(None) };
     /// The first panic on this thread since [`first_panic`] was last called.
     static FIRST_PANIC: RefCell<Option<CaughtPanic>> = const { RefCell::new(None) };
 }
@@ -94,7 +101,7 @@ fn install_hook() {
             let _ = FIRST_PANIC.try_with(|first| _ = first.borrow_mut().get_or_insert_with(caught));
 
             if GUARDED.get() {
-                LOCATION.with_borrow_mut(|location| *location = location_of(info));
+                LOCATION.set(location_of(info));
             } else {
                 previous_hook(info);
             }
@@ -105,7 +112,7 @@ fn install_hook() {
 /// A panic that was caught, either by the system under test or by `first_panic`.
 #[derive(Debug)]
 pub struct CaughtPanic {
-    location: (PathBuf, u32),
+    location: Option<Location>,
     message: String,
 }
 
@@ -125,7 +132,7 @@ pub fn first_panic(work: impl FnOnce()) -> Option<CaughtPanic> {
 
     FIRST_PANIC.take().or_else(|| {
         escaped.map(|payload| CaughtPanic {
-            location: take_location(),
+            location: Some(take_location()),
             message: panic_text(&*payload),
         })
     })
@@ -134,7 +141,7 @@ pub fn first_panic(work: impl FnOnce()) -> Option<CaughtPanic> {
 /// Calls `work` and catches its panic silently. The error reads `panics at FILE:LINE: MESSAGE`.
 pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     guarded(|| panic::catch_unwind(panic::AssertUnwindSafe(work))).map_err(|payload| {
-        let (file, line) = take_location();
+        let Location { file, line } = take_location();
         let message = panic_text(payload.as_ref());
         format!("panics at {}:{line}: {message}", file.display())
     })
@@ -153,21 +160,19 @@ pub fn judge(outcome: Box<RunOutcome>) -> Result<Box<RunOutcome>, Crash> {
 /// [`guarded`].
 pub(super) fn crash_of(outcome: &RunOutcome) -> Option<Crash> {
     let Verdict::Panic { message, node, event, at } = &outcome.verdict else { return None };
-    let (file, line) = take_location();
+    let Location { file, line } = take_location();
     Some(Crash { file, line, message: message.clone(), node: *node, event: *event, at_ns: *at })
 }
 
 /// Returns the file and line of the latest panic. The line is never 0, which would mean a hang.
-fn take_location() -> (PathBuf, u32) {
-    match LOCATION.take() {
-        // The hook has seen nothing if the system has replaced it.
-        (_, 0) => (PathBuf::from("an unknown file"), 1),
-        location => location,
-    }
+fn take_location() -> Location {
+    // The hook has seen nothing if the system has replaced it.
+    LOCATION.take().unwrap_or_else(|| Location { file: "an unknown file".into(), line: 1 })
 }
 
-fn location_of(info: &PanicHookInfo<'_>) -> (PathBuf, u32) {
-    info.location().map_or_else(Default::default, |l| (PathBuf::from(l.file()), l.line()))
+fn location_of(info: &PanicHookInfo<'_>) -> Option<Location> {
+    let location = info.location()?;
+    Some(Location { file: location.file().into(), line: location.line() })
 }
 
 #[cfg(test)]

@@ -67,8 +67,8 @@ pub(super) fn related_fingerprints(
     let mut without_rule = options.clone();
     without_rule.without.push(oracle);
     let reduced = with_one_item_removed(schedule)
-        .flat_map(|reduced| [(reduced.clone(), true), (reduced, false)]);
-    let changed = core::iter::once((schedule.clone(), false)).chain(reduced);
+        .flat_map(|reduced| [(reduced.clone(), options), (reduced, &without_rule)]);
+    let variations = core::iter::once((schedule.clone(), &without_rule)).chain(reduced);
 
     let mut fingerprints = BTreeSet::new();
     if let Some(outcome) = watched::traced(system, schedule, options)
@@ -78,11 +78,10 @@ pub(super) fn related_fingerprints(
     }
 
     let mut events = 0;
-    for (variation, checks_rule) in changed.take(RUNS_MAX) {
+    for (variation, options) in variations.take(RUNS_MAX) {
         if stop() {
             break;
         }
-        let options = if checks_rule { options } else { &without_rule };
         if let Some((_, fingerprint)) = failure_of(system, options, &variation, &mut events) {
             fingerprints.insert(fingerprint);
         }
@@ -233,10 +232,11 @@ pub(super) fn groups<'a>(
         // If the fingerprint comes from the event, matching messages indicate one cause. If it
         // comes from the message, different fingerprints already mean different causes.
         let by_event = matches!(a.cause, Cause::Oracle(id) if fingerprint::is_named_by_event(id));
-        let same_words = by_event && reason_prefix(a) == reason_prefix(b);
+        let both_probed = was_probed(a) && was_probed(b);
+        let same_words = by_event && both_probed && reason_prefix(a) == reason_prefix(b);
         // A stall must not stand for a violation of safety, even if they have one cause.
         let would_hide = b.is_stall() != a.is_stall();
-        !would_hide && (linked || same_words && was_probed(a) && was_probed(b))
+        !would_hide && (linked || same_words)
     };
 
     // Each finding starts in its own group. A merged group takes the index of its earliest finding.

@@ -214,8 +214,9 @@ impl CampaignResult {
         raise_if(self.unconfirmed > 0 && summary.diverged == 0, Exit::Internal);
         raise_if(summary.diverged > 0, Exit::Nondeterminism);
         raise_if(self.shortfalls().next().is_some(), Exit::Vacuous);
+
         if let Some(Stop::Signal(signal)) = self.stopped {
-            raise_if(true, signal);
+            exit = exit.worse(signal);
         }
         exit
     }
@@ -300,9 +301,12 @@ struct Runner<'a> {
     watch: &'a mut dyn Watch,
 }
 
-/// The result of one seed, and the names of the kinds of fault and notable settings that its run
-/// enabled.
-type Run = (Trial, Vec<String>);
+/// The result of one seed.
+struct Run {
+    trial: Trial,
+    /// The names of the kinds of fault and notable settings that the run enabled.
+    traits: Vec<String>,
+}
 
 impl Runner<'_> {
     /// Replays the corpus, if there is one.
@@ -320,7 +324,7 @@ impl Runner<'_> {
                     }
                     hung |= failure.cause.hangs();
                 }
-                self.next_step(error.is_some())
+                self.next_step(error.as_ref())
             })?;
         }
 
@@ -341,25 +345,26 @@ impl Runner<'_> {
             let recheck =
                 check_determinism && trial::is_rechecked(number.saturating_add(skipped), seed);
             let trial = trial::run(&recipe, &options, seed, recheck, check_determinism);
-            (trial, traits(&recipe, seed))
+            Run { trial, traits: traits(&recipe, seed) }
         };
 
         let mut error = None;
         let mut hung = false;
         let mut take = |status: RunStatus<Run>| {
-            let (trial, traits) = match status {
+            let Run { trial, traits } = match status {
                 RunStatus::Done(_, run) => run,
                 RunStatus::Hung(number, crash) => {
                     hung = true;
                     let seed = first.saturating_add(number);
-                    (trial::hung(&campaign.recipe, seed, crash), traits(&campaign.recipe, seed))
+                    let trial = trial::hung(&campaign.recipe, seed, crash);
+                    Run { trial, traits: traits(&campaign.recipe, seed) }
                 }
-                RunStatus::Pending => return self.next_step(false),
+                RunStatus::Pending => return self.next_step(None),
             };
             if let Err(why) = self.record_trial(&trial, &traits) {
                 error.get_or_insert(why);
             }
-            self.next_step(error.is_some())
+            self.next_step(error.as_ref())
         };
         // A range without an end stops where the seeds do.
         let count = campaign.count.unwrap_or(u64::MAX - first);
@@ -377,14 +382,14 @@ impl Runner<'_> {
         }
     }
 
-    /// Decides whether to continue. `has_error` forces a stop after an error.
-    fn next_step(&mut self, has_error: bool) -> ControlFlow<StopReason> {
+    /// Decides whether to continue. Any `error` forces a stop.
+    fn next_step(&mut self, error: Option<&CliError>) -> ControlFlow<StopReason> {
         let enough = self.result.findings.groups().len() as u64 >= self.campaign.max_findings;
         let stopped = if enough { Some(Stop::Findings) } else { self.watch.stop() };
         self.result.stopped = self.result.stopped.or(stopped);
 
         match self.result.stopped {
-            _ if has_error => ControlFlow::Break(StopReason::Enough),
+            _ if error.is_some() => ControlFlow::Break(StopReason::Enough),
             Some(Stop::Findings) => ControlFlow::Break(StopReason::Enough),
             Some(Stop::Time | Stop::Signal(_)) => ControlFlow::Break(StopReason::Interrupted),
             None => ControlFlow::Continue(()),

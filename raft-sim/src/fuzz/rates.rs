@@ -3,7 +3,7 @@
 //! An axis or setting of a run is called a *trait*. Only counts are stored, so the statistics of
 //! shards can be added. A correlation is reported only if it is statistically significant.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use super::fingerprint::Fingerprint;
 use crate::schedule::plan::{Axis, AxisId, Plan};
@@ -29,39 +29,72 @@ pub fn traits(plan: &Plan) -> Vec<String> {
         .collect();
     traits.push(format!("{VOTERS}{}", plan.voters));
 
-    let knobs = &plan.knobs;
-    let is_extreme = [
-        !knobs.pre_vote,
-        !knobs.check_quorum,
-        knobs.lease,
-        knobs.inflight_messages == 1,
-        knobs.append_entries == 1,
-        knobs.persist_inflight == 1,
-        knobs.apply_inflight == 1,
-    ];
-    let named = KNOBS.iter().zip(is_extreme).filter(|(_, holds)| *holds);
-    traits.extend(named.map(|((name, ..), _)| (*name).to_owned()));
+    let extreme = EXTREME_SETTINGS.iter().filter(|setting| (setting.holds)(plan));
+    traits.extend(extreme.map(|setting| setting.name.to_owned()));
     traits
 }
 
 const VOTERS: &str = "voters=";
 
-/// The extreme settings, in the order in which [`traits`] tests them. Each has its name, its
-/// description and the description of its opposite.
-const KNOBS: [(&str, &str, &str); 7] = [
-    ("knobs.pre_vote=false", "Pre-Vote off", "Pre-Vote on"),
-    ("knobs.check_quorum=false", "check-quorum off", "check-quorum on"),
-    ("knobs.lease=true", "leases on", "leases off"),
-    ("knobs.inflight_messages=1", "one append in flight", "several appends in flight"),
-    ("knobs.append_entries=1", "one entry per append", "several entries per append"),
-    ("knobs.persist_inflight=1", "one disk write in flight", "several disk writes in flight"),
-    ("knobs.apply_inflight=1", "one entry applied at a time", "several entries applied at a time"),
+/// A setting with an extreme value, which counts as a trait.
+struct ExtremeSetting {
+    name: &'static str,
+    holds: fn(&Plan) -> bool,
+    /// The description of a run that has this setting.
+    present: &'static str,
+    /// The description of any other run.
+    absent: &'static str,
+}
+
+const EXTREME_SETTINGS: &[ExtremeSetting] = &[
+    ExtremeSetting {
+        name: "knobs.pre_vote=false",
+        holds: |plan| !plan.knobs.pre_vote,
+        present: "Pre-Vote off",
+        absent: "Pre-Vote on",
+    },
+    ExtremeSetting {
+        name: "knobs.check_quorum=false",
+        holds: |plan| !plan.knobs.check_quorum,
+        present: "check-quorum off",
+        absent: "check-quorum on",
+    },
+    ExtremeSetting {
+        name: "knobs.lease=true",
+        holds: |plan| plan.knobs.lease,
+        present: "leases on",
+        absent: "leases off",
+    },
+    ExtremeSetting {
+        name: "knobs.inflight_messages=1",
+        holds: |plan| plan.knobs.inflight_messages == 1,
+        present: "one append in flight",
+        absent: "several appends in flight",
+    },
+    ExtremeSetting {
+        name: "knobs.append_entries=1",
+        holds: |plan| plan.knobs.append_entries == 1,
+        present: "one entry per append",
+        absent: "several entries per append",
+    },
+    ExtremeSetting {
+        name: "knobs.persist_inflight=1",
+        holds: |plan| plan.knobs.persist_inflight == 1,
+        present: "one disk write in flight",
+        absent: "several disk writes in flight",
+    },
+    ExtremeSetting {
+        name: "knobs.apply_inflight=1",
+        holds: |plan| plan.knobs.apply_inflight == 1,
+        present: "one entry applied at a time",
+        absent: "several entries applied at a time",
+    },
 ];
 
 /// Describes the presence or absence of a trait, for example `with crashes`.
 fn trait_phrase(name: &str, is_present: bool) -> String {
-    if let Some((_, present, absent)) = KNOBS.iter().find(|(knob, ..)| *knob == name) {
-        return format!("with {}", if is_present { present } else { absent });
+    if let Some(setting) = EXTREME_SETTINGS.iter().find(|setting| setting.name == name) {
+        return format!("with {}", if is_present { setting.present } else { setting.absent });
     }
 
     let with = if is_present { "with" } else { "without" };
@@ -220,23 +253,24 @@ struct Sample {
     runs: u64,
 }
 
-/// A correlation between a trait and a finding. The last field is its chi-square statistic.
+/// A correlation between a trait and a finding. `weight` is its chi-square statistic, and `times` is
+/// the ratio of the two failure rates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Correlation {
-    OnlyWith(u128),
-    OnlyWithout(u128),
-    OftenWith(u64, u128),
-    OftenWithout(u64, u128),
+    OnlyWith { weight: u128 },
+    OnlyWithout { weight: u128 },
+    OftenWith { times: u64, weight: u128 },
+    OftenWithout { times: u64, weight: u128 },
 }
 
 impl Correlation {
     fn between(with: Sample, without: Sample) -> Option<Self> {
         let weight = chi_square(with, without);
         if without.failed == 0 && is_significant(with, without) {
-            return Some(Self::OnlyWith(weight));
+            return Some(Self::OnlyWith { weight });
         }
         if with.failed == 0 && is_significant(without, with) {
-            return Some(Self::OnlyWithout(weight));
+            return Some(Self::OnlyWithout { weight });
         }
 
         let often = |more: Sample, less: Sample| {
@@ -247,29 +281,31 @@ impl Correlation {
             (times >= 2 && more.failed >= RUNS_MIN && weight >= CHI_SQUARE_MIN).then_some(times)
         };
         often(with, without)
-            .map(|times| Self::OftenWith(times, weight))
-            .or_else(|| often(without, with).map(|times| Self::OftenWithout(times, weight)))
+            .map(|times| Self::OftenWith { times, weight })
+            .or_else(|| often(without, with).map(|times| Self::OftenWithout { times, weight }))
     }
 
     const fn is_with(self) -> bool {
-        matches!(self, Self::OnlyWith(_) | Self::OftenWith(..))
+        matches!(self, Self::OnlyWith { .. } | Self::OftenWith { .. })
     }
 
     /// Returns a sort key that puts "only" correlations first, and stronger ones before weaker
     /// ones.
-    const fn rank(self) -> (u8, u128) {
+    const fn rank(self) -> (u8, Reverse<u128>) {
         match self {
-            Self::OnlyWith(weight) => (0, u128::MAX - weight),
-            Self::OnlyWithout(weight) => (1, u128::MAX - weight),
-            Self::OftenWith(_, weight) | Self::OftenWithout(_, weight) => (2, u128::MAX - weight),
+            Self::OnlyWith { weight } => (0, Reverse(weight)),
+            Self::OnlyWithout { weight } => (1, Reverse(weight)),
+            Self::OftenWith { weight, .. } | Self::OftenWithout { weight, .. } => {
+                (2, Reverse(weight))
+            }
         }
     }
 
     fn describe(self, name: &str) -> String {
         let words = trait_phrase(name, self.is_with());
         match self {
-            Self::OnlyWith(_) | Self::OnlyWithout(_) => format!("only {words}"),
-            Self::OftenWith(times, _) | Self::OftenWithout(times, _) => {
+            Self::OnlyWith { .. } | Self::OnlyWithout { .. } => format!("only {words}"),
+            Self::OftenWith { times, .. } | Self::OftenWithout { times, .. } => {
                 format!("{times} times as often {words}")
             }
         }
@@ -284,6 +320,7 @@ fn is_significant(all: Sample, none: Sample) -> bool {
         return false;
     }
 
+    // Probabilities are fixed-point numbers in units of 2^-32.
     let share = (u128::from(all.runs) << 32) / runs;
     let mut chance: u128 = 1 << 32;
     for _ in 0..all.failed {
@@ -328,7 +365,7 @@ mod tests {
         // The chance that all 17 failures fall in one half of the runs is 1 in 131,072.
         assert!(matches!(
             Correlation::between(sample(17, 500), sample(0, 500)),
-            Some(Correlation::OnlyWith(_))
+            Some(Correlation::OnlyWith { .. })
         ));
         assert_eq!(Correlation::between(sample(16, 500), sample(0, 500)), None);
 
@@ -336,20 +373,20 @@ mod tests {
         // for a trait in nearly all runs.
         assert!(matches!(
             Correlation::between(sample(6, 100), sample(0, 900)),
-            Some(Correlation::OnlyWith(_))
+            Some(Correlation::OnlyWith { .. })
         ));
         assert_eq!(Correlation::between(sample(100, 950), sample(0, 50)), None);
 
         assert!(matches!(
             Correlation::between(sample(0, 500), sample(40, 500)),
-            Some(Correlation::OnlyWithout(_))
+            Some(Correlation::OnlyWithout { .. })
         ));
     }
 
     #[test]
     fn a_ratio_below_two_is_not_reported() {
         let times = |with, without| match Correlation::between(with, without) {
-            Some(Correlation::OftenWith(times, _)) => Some(times),
+            Some(Correlation::OftenWith { times, .. }) => Some(times),
             other => {
                 assert_eq!(other, None);
                 None

@@ -121,7 +121,7 @@ mod tests {
     fn sets_are_joined_and_compared_like_lists() {
         let set = |bits: u16| {
             let mut set = SeedSet::default();
-            (0..8).filter(|seed| bits >> seed & 1 == 1).for_each(|seed| set.add(seed));
+            (0..8).filter(|seed| (bits >> seed) & 1 == 1).for_each(|seed| set.add(seed));
             set
         };
 
@@ -133,8 +133,9 @@ mod tests {
                 both.join(&b);
                 assert_eq!(both, set(left | right), "{a} and {b}");
                 assert_eq!(both.count(), u64::from((left | right).count_ones()));
-                assert_eq!(a.covers(&b), left & right == right, "{a} and {b}");
-                let common = (left & right > 0).then(|| u64::from((left & right).trailing_zeros()));
+                assert_eq!(a.covers(&b), (left & right) == right, "{a} and {b}");
+                let common =
+                    ((left & right) > 0).then(|| u64::from((left & right).trailing_zeros()));
                 assert_eq!(a.first_common(&b), common, "{a} and {b}");
             }
         }

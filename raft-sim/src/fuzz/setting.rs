@@ -250,7 +250,7 @@ fn adjust_dependent_fields(plan: &mut Plan, is_set: &dyn Fn(&str) -> bool) {
     }
 
     // Even with the worst clock drift, a heartbeat must arrive before the fastest follower's
-    // election timeout.
+    // election timeout. The limit is `3/5 * election * (1 - drift) / (1 + drift)`.
     let drift_ppm = u64::from(plan.timed.drift_ppb / 1_000).min(999_999);
     let heartbeat_max =
         plan.knobs.election_ns / 5 * 3 / (1_000_000 + drift_ppm) * (1_000_000 - drift_ppm);
@@ -268,10 +268,11 @@ fn adjust_dependent_fields(plan: &mut Plan, is_set: &dyn Fn(&str) -> bool) {
     }
     if plan.disk.slow_node > u64::from(plan.voters) {
         // The slow node is not one of this plan's voters.
-        match (is_set("disk.slow_node"), is_set("voters")) {
-            (true, true) => {}
-            (true, false) => plan.disk.slow_node = 0,
-            (false, _) => plan.disk.slow_node = u64::from(plan.voters),
+        if !is_set("disk.slow_node") {
+            plan.disk.slow_node = u64::from(plan.voters);
+        } else if !is_set("voters") {
+            // The seed has chosen too few voters for the user's slow node, so no node is slow.
+            plan.disk.slow_node = 0;
         }
     }
 

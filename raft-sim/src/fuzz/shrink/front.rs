@@ -1,6 +1,10 @@
 //! The shrinking pass that removes the start of a run, so that the failure happens earlier.
 
-use super::{Search, search::Rng};
+use super::{
+    Search,
+    lists::{self, Rank},
+    search::Rng,
+};
 use crate::{error::CliError, schedule::Schedule, units::Ns};
 
 /// The number of candidates for each length. The cluster is in another state when the remaining
@@ -47,8 +51,12 @@ fn last_part(best: &Schedule, ended: Ns, share: u64, mut rng: Rng) -> Schedule {
     // Operations have no start times, and most are interchangeable, so half of the candidates keep
     // them all.
     if rng.below(2) == 0 {
-        let ops = super::lists::ranks(best);
-        let mut kept = ops.iter().map(|(rank, total)| (total - rank - 1) * share < *total);
+        let is_in_last_part = |rank: &Rank| {
+            let later = rank.total - rank.earlier - 1;
+            later * share < rank.total
+        };
+        let ranks = lists::ranks(best);
+        let mut kept = ranks.iter().map(is_in_last_part);
         smaller.ops.retain(|_| kept.next().unwrap_or(true));
     }
     smaller

@@ -54,14 +54,23 @@ fn without_operations(best: &Schedule, part: Range<usize>) -> Schedule {
     smaller
 }
 
-/// Returns for each operation how many operations its client runs before it, and in total.
-pub(super) fn ranks(schedule: &Schedule) -> Vec<(u64, u64)> {
+/// The position of an operation among those of its client.
+pub(super) struct Rank {
+    /// The number of operations that the client runs earlier.
+    pub(super) earlier: u64,
+    /// The number of operations that the client runs in total.
+    pub(super) total: u64,
+}
+
+/// Returns the rank of each operation of `schedule`.
+pub(super) fn ranks(schedule: &Schedule) -> Vec<Rank> {
     let mut numbers: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     schedule.ops.iter().for_each(|op| numbers.entry(op.client).or_default().push(op.number));
     numbers.values_mut().for_each(|numbers| numbers.sort_unstable());
 
-    let rank = |all: &[u32], number| {
-        (all.partition_point(|other| *other < number) as u64, all.len() as u64)
+    let rank = |all: &[u32], number| Rank {
+        earlier: all.partition_point(|other| *other < number) as u64,
+        total: all.len() as u64,
     };
     schedule.ops.iter().map(|op| rank(&numbers[&op.client], op.number)).collect()
 }
@@ -69,13 +78,14 @@ pub(super) fn ranks(schedule: &Schedule) -> Vec<(u64, u64)> {
 /// Keeps only the first 0, 1, 2, 4 and so on operations of each client, and one late operation.
 pub(super) fn later_operations(search: &mut Search<'_>) -> Result<(), CliError> {
     let ranks = ranks(&search.best);
-    let counts = 1 + ranks.iter().map(|(_, total)| total.ilog2() as usize + 1).max().unwrap_or(0);
+    let counts = 1 + ranks.iter().map(|rank| rank.total.ilog2() as usize + 1).max().unwrap_or(0);
     search.try_candidates(counts, &|best, at| {
         let mut smaller = best.clone();
-        let mut kept = ranks.iter().map(|(rank, _)| *rank < (1 << at) / 2);
+        let mut kept = ranks.iter().map(|rank| rank.earlier < (1 << at) / 2);
         let removed: Vec<_> = smaller.ops.extract_if(.., |_| kept.next() == Some(false)).collect();
 
         // Faults are healed as soon as all clients have finished, so let one client wait.
+        // That keeps one operation, so the candidate is smaller only if two were removed.
         let [_, .., last] = &removed[..] else { return None };
         smaller.ops.push(crate::schedule::ClientOp { think_ns: best.heal_at_ns, ..last.clone() });
         Some(smaller)
@@ -138,6 +148,8 @@ pub(super) fn at_random(search: &mut Search<'_>) -> Result<(), CliError> {
             let mut smaller = best.clone();
             let mut rng = rng_for(at);
             smaller.key.k0 = rng.word();
+
+            // Remove a half or a quarter of one of the three lists.
             let one_in = 2 << rng.below(2);
             match rng.below(3) {
                 0 => smaller.faults.retain(|_| rng.below(one_in) > 0),

@@ -17,8 +17,11 @@ pub(super) fn remove(search: &mut Search<'_>) -> Result<(), CliError> {
     let keys = if search.best.is_manual() { 1 } else { KEYS };
     while let nodes @ 2.. = search.best.plan.nodes() as usize {
         let fewer = |best: &Schedule, at: usize| {
-            let mut smaller = without(best, (nodes - at % nodes) as u64)?;
-            smaller.key.k0 ^= (at / nodes) as u64;
+            // Try every node, from the highest id down, before changing the run key.
+            let removed = (nodes - at % nodes) as u64;
+            let key_number = (at / nodes) as u64;
+            let mut smaller = without(best, removed)?;
+            smaller.key.k0 ^= key_number;
             Some(smaller)
         };
         if search.try_candidates(nodes * keys, &fewer)?.is_none() {
@@ -53,7 +56,7 @@ fn without(best: &Schedule, removed: u64) -> Option<Schedule> {
 }
 
 /// A renumbering of nodes after a removal. Each method updates an item and returns whether to keep
-/// it.
+/// it. The results are combined with `&`, because `&&` would skip the second update.
 #[derive(Clone, Copy)]
 struct Renumbering {
     removed: u64,

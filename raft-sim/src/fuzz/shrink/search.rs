@@ -93,12 +93,12 @@ impl Grain {
     pub(super) fn sizes(self, len: usize) -> impl Iterator<Item = usize> {
         let halved = |size: &usize| (*size > 1).then(|| size.div_ceil(2));
         let all = core::iter::successors((len > 0).then_some(len), halved);
-        let (larger, count) = match self {
-            Self::Coarse => (0, 3),
-            Self::Medium => (3, 3),
-            Self::Fine => (6, usize::MAX),
+        let halvings = match self {
+            Self::Coarse => 0..3,
+            Self::Medium => 3..6,
+            Self::Fine => 6..usize::MAX,
         };
-        all.skip(larger).take(count)
+        all.take(halvings.end).skip(halvings.start)
     }
 }
 
@@ -118,13 +118,19 @@ impl Rng {
     }
 }
 
+/// The best schedule and its run from before [`Search::list_steps`].
+struct Fallback {
+    schedule: Schedule,
+    run: Option<Run>,
+}
+
 pub(super) struct Search<'a> {
     /// The schedule that the passes reduce.
     pub(super) best: Schedule,
     /// The run of `best`, if the target describes its runs.
     pub(super) run: Option<Run>,
     /// A schedule without explicit steps and its run, for as long as `best` is no improvement on it.
-    fallback: Option<(Schedule, Option<Run>)>,
+    fallback: Option<Fallback>,
     target: &'a dyn Target,
     limits: Limits,
     keeper: &'a mut dyn Keeper,
@@ -215,8 +221,10 @@ impl<'a> Search<'a> {
             let unknown = self.best.materialised(Vec::new()).exceptions;
             listed.exceptions.extend(unknown);
             prune(&mut listed, &mut run);
-            let best = core::mem::replace(&mut self.best, listed);
-            self.fallback = Some((best, core::mem::replace(&mut self.run, run)));
+            self.fallback = Some(Fallback {
+                schedule: core::mem::replace(&mut self.best, listed),
+                run: core::mem::replace(&mut self.run, run),
+            });
         }
         fails
     }
@@ -230,7 +238,7 @@ impl<'a> Search<'a> {
 
     /// Undoes [`Search::list_steps`] if the steps brought no improvement. Returns whether they stay.
     pub(super) fn return_to_smallest(&mut self) -> bool {
-        let Some((schedule, run)) = self.fallback.take() else { return true };
+        let Some(Fallback { schedule, run }) = self.fallback.take() else { return true };
         self.best = schedule;
         self.run = run;
         false
@@ -269,7 +277,7 @@ impl<'a> Search<'a> {
     /// Returns the random numbers for each index of a candidate. They differ after each replay.
     pub(super) fn rngs(&self) -> impl Fn(usize) -> Rng + Sync + use<> {
         let replays = self.stats.replays;
-        move |at| Rng(replays << 32 | at as u64)
+        move |at| Rng((replays << 32) | at as u64)
     }
 
     /// Like [`Search::try_candidates`], for candidates that must fail within about `events` events.
@@ -344,7 +352,7 @@ impl<'a> Search<'a> {
         self.reductions += 1;
 
         let new_weight = self.weight();
-        if let Some((schedule, run)) = &self.fallback
+        if let Some(Fallback { schedule, run }) = &self.fallback
             && new_weight < weight(schedule, run.as_ref())
         {
             self.fallback = None;
@@ -389,10 +397,17 @@ fn prune(schedule: &mut Schedule, run: &mut Option<Run>) {
     *schedule = schedule.materialised(listed.exceptions);
 }
 
+/// Estimates the effort of reading `schedule` and its `run`, in units of one event.
 fn weight(schedule: &Schedule, run: Option<&Run>) -> u64 {
+    const PER_FAULT_OR_OPERATION: usize = 10;
+    /// An election timeout also counts once as a listed outcome.
+    const EXTRA_PER_TIMEOUT: usize = 3;
+
     let Size { faults, operations, fates, .. } = Size::of(schedule);
-    let timeouts =
-        schedule.exceptions.iter().filter(|step| matches!(step, Exception::Timeout { .. }));
-    run.map_or(0, |run| run.events)
-        + (10 * (faults + operations) + fates + 3 * timeouts.count()) as u64
+    let is_timeout = |step: &&Exception| matches!(step, Exception::Timeout { .. });
+    let timeouts = schedule.exceptions.iter().filter(is_timeout).count();
+
+    let items =
+        PER_FAULT_OR_OPERATION * (faults + operations) + fates + EXTRA_PER_TIMEOUT * timeouts;
+    run.map_or(0, |run| run.events) + items as u64
 }

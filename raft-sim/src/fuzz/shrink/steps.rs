@@ -35,7 +35,8 @@ fn without(best: &Schedule, mut is_gone: impl FnMut(usize, &Exception) -> bool) 
     smaller
 }
 
-/// Removes the faults whose effect the steps already describe.
+/// Removes the faults whose effect the steps already describe: first partitions and clogs, and then
+/// pauses too.
 pub(super) fn network_faults(search: &mut Search<'_>) -> Result<(), CliError> {
     search.try_each(2, &|best, at| {
         let mut smaller = without(best, |_, _| false);
@@ -163,6 +164,8 @@ pub(super) fn at_random(search: &mut Search<'_>) -> Result<(), CliError> {
     }
 }
 
+/// Removes a random block of up to three elections or up to 32 steps. In half of the cases, only the
+/// steps of one node are removed from that block.
 fn removal(best: &Schedule, rng: &mut Rng) -> Schedule {
     let len = best.exceptions.len();
     let starts = timeouts(best);
