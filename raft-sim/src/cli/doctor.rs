@@ -78,7 +78,8 @@ pub(super) fn run(systems: &[System], args: &DoctorArgs) -> Result<Exit, CliErro
         for line in &differing {
             text.push_str(&format!("\n  {line}"));
         }
-        if !differing.is_empty() && recipe.system.flag().0 == "--command" {
+        let (system_flag, _) = recipe.system.flag();
+        if !differing.is_empty() && system_flag == "--command" {
             text.push_str(NONDETERMINISM_HINT);
         }
         print::human(&text, args.output.json)?;

@@ -80,7 +80,7 @@ pub(super) fn run(systems: &[System], args: &ReplayArgs) -> Result<Exit, CliErro
     let mut exit = Exit::Clean;
     for path in &args.files {
         let before = files.len();
-        collect(path, true, &mut files)?;
+        collect(path, &mut files)?;
         if files.len() == before {
             print::note(&format!(
                 "nothing to replay: found no schedule.json or trace.jsonl in `{}`",
@@ -135,7 +135,7 @@ fn print_result(
         print::note(&format!("raft-sim: {}", replayed.message));
         return Ok(());
     }
-    if args.output.json || args.output.quiet && replayed.exit == Exit::Clean {
+    if args.output.json || (args.output.quiet && replayed.exit == Exit::Clean) {
         return Ok(());
     }
 
@@ -165,30 +165,37 @@ fn to_json(replayed: &ReplayResult) -> Value {
     })
 }
 
-/// Adds `path` to `files`, or all schedules and traces below it if it is a directory. They are in
-/// name order, except that the unshrunk schedule is last in its directory.
-fn collect(path: &Path, named: bool, files: &mut Vec<PathBuf>) -> Result<(), CliError> {
-    let unreadable = |error: std::io::Error| CliError::Unreadable {
-        path: path.to_path_buf(),
-        why: error.to_string(),
-    };
-    if named {
-        fs::metadata(path).map_err(unreadable)?;
+/// Adds `path` to `files`, or all schedules and traces below it if it is a directory.
+fn collect(path: &Path, files: &mut Vec<PathBuf>) -> Result<(), CliError> {
+    let metadata = fs::metadata(path).map_err(|error| unreadable(path, &error))?;
+    if metadata.is_dir() {
+        return collect_directory(path, files);
     }
-    if !path.is_dir() {
-        if named || is_replayable(path) {
-            files.push(path.to_path_buf());
-        }
-        return Ok(());
-    }
+    files.push(path.to_path_buf());
+    Ok(())
+}
 
+/// Adds all schedules and traces below `directory` to `files`, in name order. A finding's unshrunk
+/// schedule is last in its directory, because it takes longest to replay.
+fn collect_directory(directory: &Path, files: &mut Vec<PathBuf>) -> Result<(), CliError> {
     let mut entries = Vec::new();
-    for entry in fs::read_dir(path).map_err(unreadable)? {
-        entries.push(entry.map_err(unreadable)?.path());
+    for entry in fs::read_dir(directory).map_err(|error| unreadable(directory, &error))? {
+        entries.push(entry.map_err(|error| unreadable(directory, &error))?.path());
     }
-    // Replay a finding's unshrunk schedule last, because it takes longest.
     entries.sort_by_key(|entry| (entry.ends_with(UNSHRUNK_FILE), entry.clone()));
-    entries.iter().try_for_each(|entry| collect(entry, false, files))
+
+    for entry in entries {
+        if entry.is_dir() {
+            collect_directory(&entry, files)?;
+        } else if is_replayable(&entry) {
+            files.push(entry);
+        }
+    }
+    Ok(())
+}
+
+fn unreadable(path: &Path, error: &std::io::Error) -> CliError {
+    CliError::Unreadable { path: path.to_path_buf(), why: error.to_string() }
 }
 
 /// Returns whether `path` is a schedule or trace, rather than a report, history or explanation.

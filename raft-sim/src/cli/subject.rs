@@ -186,9 +186,9 @@ pub(super) fn stored(
     without: Vec<OracleId>,
 ) -> Result<Subject, CliError> {
     let path = if path.is_dir() { only_run_in(path)? } else { path.to_path_buf() };
-    let (schedule, options, rules) = load(&path, without)?;
-    let system =
-        resolve::system(systems, Some(system.unwrap_or(&schedule.system)))?.without_rules(&rules);
+    let StoredRun { schedule, options, disabled } = load(&path, without)?;
+    let system = resolve::system(systems, Some(system.unwrap_or(&schedule.system)))?
+        .without_rules(&disabled);
     Ok(Subject { system, schedule, options, name: path.display().to_string() })
 }
 
@@ -240,24 +240,30 @@ fn describe_finding(run: &Path) -> String {
     words::printable(&format!("\n  {}{broken}", run.display()))
 }
 
-fn load(
-    path: &Path,
-    without: Vec<OracleId>,
-) -> Result<(Schedule, RunOptions, Vec<Rule>), CliError> {
+/// A schedule from a file, with the settings that repeat its run.
+struct StoredRun {
+    schedule: Schedule,
+    options: RunOptions,
+    /// The rules to disable individually.
+    disabled: Vec<Rule>,
+}
+
+fn load(path: &Path, without: Vec<OracleId>) -> Result<StoredRun, CliError> {
     match read(path)? {
         RunFile::Schedule(schedule, _) => {
             warn_of_misspellings(path, &schedule);
-            Ok((*schedule, RunOptions { without, ..RunOptions::default() }, Vec::new()))
+            let options = RunOptions { without, ..RunOptions::default() };
+            Ok(StoredRun { schedule: *schedule, options, disabled: Vec::new() })
         }
         RunFile::Trace(trace) => {
             let mut options = flags(&trace);
             options.without.extend(without);
-            let rules = disabled_rules(&trace);
+            let disabled = disabled_rules(&trace);
             let schedule = trace.header.schedule.ok_or_else(|| CliError::Malformed {
                 path: path.to_path_buf(),
                 why: ReplayError::NoSchedule.to_string(),
             })?;
-            Ok((schedule, options, rules))
+            Ok(StoredRun { schedule, options, disabled })
         }
     }
 }

@@ -116,8 +116,8 @@ pub(crate) fn unprinted(scenario: &Scenario, performed: &[Performed<'_>]) -> Vec
     let looks_portable = |line: &str| {
         let mut words = line.split(' ').skip(1).peekable();
         let is_log = words.peek() == Some(&"log");
-        is_log
-            || line.contains('=') && words.all(|word| word.contains('=')) && !is_like_an_event(line)
+        let has_only_fields = line.contains('=') && words.all(|word| word.contains('='));
+        is_log || (has_only_fields && !is_like_an_event(line))
     };
 
     let mut differences = Vec::new();

@@ -93,6 +93,13 @@ pub(super) struct Found {
     pub(super) skipped: Vec<(PathBuf, &'static str)>,
 }
 
+/// A directory that has yet to be searched for histories.
+struct Unvisited {
+    directory: PathBuf,
+    /// Whether the directory is inside the output of a run.
+    is_in_run: bool,
+}
+
 impl Found {
     /// Adds the histories below `given` if it is a directory. Any other path is added as it is,
     /// including `-` and a path that does not exist.
@@ -105,12 +112,12 @@ impl Found {
             return Ok(());
         }
 
-        // Each directory comes with whether it is inside the output of a run. Links are visited
-        // last, so that Jepsen's `latest` link finds its run already visited.
-        let mut directories = vec![(given.to_path_buf(), false)];
+        // Links are visited last, so that Jepsen's `latest` link finds its run already visited.
+        let mut directories = vec![Unvisited { directory: given.to_path_buf(), is_in_run: false }];
         let mut links = Vec::new();
         let mut visited = BTreeSet::new();
-        while let Some((directory, is_in_run)) = directories.pop().or_else(|| links.pop()) {
+        while let Some(next) = directories.pop().or_else(|| links.pop()) {
+            let Unvisited { directory, is_in_run } = next;
             let fail = |error: io::Error| unreadable(&directory, &error);
             if !visited.insert(directory.canonicalize().map_err(fail)?) {
                 continue;
@@ -146,8 +153,10 @@ impl Found {
                 match &uncompressed_name(&path)[..] {
                     "independent" if jepsen.is_some() => self.skipped.push((path, REPEATED)),
                     ".git" | "lost+found" => self.skipped.push((path, NO_HISTORY)),
-                    _ if path.is_symlink() => links.push((path, true)),
-                    _ => directories.push((path, is_in_run)),
+                    _ if path.is_symlink() => {
+                        links.push(Unvisited { directory: path, is_in_run: true })
+                    }
+                    _ => directories.push(Unvisited { directory: path, is_in_run }),
                 }
             }
         }

@@ -106,8 +106,8 @@ mod tests {
         };
 
         assert_eq!(claimed(&report(1, true)), "report.json");
-        assert_eq!(claimed(&report(1, false)), "report.json", "the same once more");
-        assert_eq!(claimed(&report(2, false)), "report-2.json", "the first is not over");
+        assert_eq!(claimed(&report(1, false)), "report.json", "a rerun reuses its file");
+        assert_eq!(claimed(&report(2, false)), "report-2.json", "the first is still running");
         assert_eq!(claimed(&report(2, true)), "report-2.json");
         assert_eq!(claimed(&report(1, true)), "report.json");
         assert_eq!(claimed(&report(3, true)), "report.json");

@@ -183,14 +183,14 @@ fn fuzz(
         .output()
         .map_err(|error| failed(error.to_string()))?;
 
-    match output.status.code() {
-        Some(0 | 3) => return Ok(None),
-        // A bug also counts as found if it makes the run nondeterministic or breaks its replay.
-        Some(1 | 5 | 6) => {}
-        code => {
-            let stderr = String::from_utf8_lossy(&output.stderr);
-            return Err(failed(format!("it exited with {code:?}: {stderr}")));
-        }
+    let exited_with = |exit: Exit| output.status.code() == Some(i32::from(exit.code()));
+    if exited_with(Exit::Clean) || exited_with(Exit::Inconclusive) {
+        return Ok(None);
+    }
+    // A bug also counts as found if it makes the run nondeterministic or breaks its replay.
+    if ![Exit::Violation, Exit::Nondeterminism, Exit::Internal].into_iter().any(exited_with) {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(failed(format!("it exited with {:?}: {stderr}", output.status.code())));
     }
 
     let report: Value = serde_json::from_slice(&output.stdout)
