@@ -32,6 +32,8 @@ use crate::{
     world::observe::Watch,
 };
 
+/// The number that represents a fault in digests.
+const FAULT_EVENT_CODE: u64 = 9;
 /// The maximum assumed clock skew between hosts, in nanoseconds.
 const CLOCK_SKEW_MAX_NS: Ns = 100_000_000;
 /// The oracles that are disabled if the recordings start in the middle of the group's history.
@@ -104,7 +106,9 @@ pub(super) fn join(
 
     // A violation ends a replay, so only a replay without checks sees every snapshot.
     let (_, gaps) = join_all(find(paths)?, without, OracleLevel::None, LogIndex::ZERO)?;
-    Ok(join_all(find(paths)?, without.with(&NEED_ALL_VOTERS), level, gaps.entries)?.0)
+    let (imported, _) =
+        join_all(find(paths)?, without.with(&NEED_ALL_VOTERS), level, gaps.entries)?;
+    Ok(imported)
 }
 
 /// Replays `recordings` without comparing the entries up to `unrecorded`.
@@ -180,7 +184,7 @@ impl Cluster {
             }
 
             match self.replays[n].take() {
-                Some(NextStep::Turn(now, input, polls)) => {
+                Some(NextStep::Turn { now, input, polls }) => {
                     let step = self.replays[n].step(now, input, polls);
                     self.report(n, unix, &step);
                 }
@@ -213,7 +217,7 @@ impl Cluster {
     /// Returns whether node `n` is about to receive a heartbeat that its leader could send now.
     /// `raft-runtime` adds such heartbeats to those of the node, so no recording shows them as sent.
     fn awaits_extra_heartbeat(&self, n: usize) -> bool {
-        let Some((_, NextStep::Turn(_, Some(Input::Receive(envelope)), _))) =
+        let Some((_, NextStep::Turn { input: Some(Input::Receive(envelope)), .. })) =
             self.replays[n].peek()
         else {
             return false;
@@ -233,7 +237,8 @@ impl Cluster {
     /// yet.
     fn is_early(&self, at: u64, n: usize) -> bool {
         let replay = &self.replays[n];
-        let Some((_, NextStep::Turn(_, Some(Input::Receive(message)), _))) = replay.peek() else {
+        let Some((_, NextStep::Turn { input: Some(Input::Receive(message)), .. })) = replay.peek()
+        else {
             return false;
         };
 
@@ -242,7 +247,7 @@ impl Cluster {
         let next = sender.and_then(ReplayNode::peek);
         !self.in_flight.contains_key(&key)
             && next.is_some_and(|(then, next)| {
-                then < at.saturating_add(CLOCK_SKEW_MAX_NS) && matches!(next, NextStep::Turn(..))
+                then < at.saturating_add(CLOCK_SKEW_MAX_NS) && matches!(next, NextStep::Turn { .. })
             })
     }
 
@@ -265,7 +270,7 @@ impl Cluster {
         let fault = Fault::Kill { node: node.0, down_ns: down, again_after_ns: 0 };
 
         self.advance_time(ended);
-        self.watch.begin(9, "fault", node.0);
+        self.watch.begin(FAULT_EVENT_CODE, "fault", node.0);
         self.watch.field("fault", || serde_json::to_value(&fault).unwrap_or_default());
         self.watch.note(|| format!("{node} is down; 0 writes lost"));
         self.kills.push(TimedFault { id: self.kills.len() as u64, at_ns: self.watch.now, fault });
@@ -303,21 +308,17 @@ impl Cluster {
             self.unrecorded = node.log_base().index;
         }
 
-        if let Some((from, label)) = &step.received
-            && !self.in_flight.contains_key(&message_key(*from, node.id(), label))
-            && self.has_ended(*from)
-        {
-            let index = if let Claim::Match(index) = label.claim { index } else { label.last };
-            self.unrecorded_messages = self.unrecorded_messages.max(Some(index));
-        }
-
-        if let Some((from, label)) = &step.received
-            && let Entry::Occupied(mut count) =
-                self.in_flight.entry(message_key(*from, node.id(), label))
-        {
-            *count.get_mut() -= 1;
-            if *count.get() == 0 {
-                count.remove();
+        if let Some((from, label)) = &step.received {
+            let key = message_key(*from, node.id(), label);
+            if let Entry::Occupied(mut count) = self.in_flight.entry(key) {
+                *count.get_mut() -= 1;
+                if *count.get() == 0 {
+                    count.remove();
+                }
+            } else if self.has_ended(*from) {
+                // The message was sent after the last step in the sender's recording.
+                let index = if let Claim::Match(index) = label.claim { index } else { label.last };
+                self.unrecorded_messages = self.unrecorded_messages.max(Some(index));
             }
         }
 
@@ -335,7 +336,7 @@ impl Cluster {
     /// Returns whether the recording of the latest process of `node` has no further steps.
     fn has_ended(&self, node: NodeId) -> bool {
         let replay = self.replays.iter().find(|replay| replay.id() == node);
-        replay.is_some_and(|replay| !matches!(replay.peek(), Some((_, NextStep::Turn(..)))))
+        replay.is_some_and(|replay| !matches!(replay.peek(), Some((_, NextStep::Turn { .. }))))
     }
 
     fn uncheckable_rule(&self) -> Option<Rule> {

@@ -25,9 +25,8 @@ const INDEX_MAX: LogIndex = LogIndex(u32::MAX as u64);
 /// The next item in a recording.
 #[derive(Debug)]
 pub(super) enum NextStep {
-    /// At the given local time, the node receives an optional input and is then polled the given
-    /// number of times.
-    Turn(Instant, Option<Input>, u64),
+    /// At the local time `now`, the node receives `input`, if any, and is then polled `polls` times.
+    Turn { now: Instant, input: Option<Input>, polls: u64 },
     /// The process has ended. The checkpoint is the state of its next start.
     End(Box<Checkpoint>),
     /// The process starts from this checkpoint.
@@ -87,7 +86,7 @@ impl ReplayNode {
         loop {
             replay.read_next()?;
             match replay.take() {
-                Some(NextStep::Turn(now, input, polls)) => _ = replay.step(now, input, polls),
+                Some(NextStep::Turn { now, input, polls }) => _ = replay.step(now, input, polls),
                 Some(NextStep::End(checkpoint)) => replay.await_start(checkpoint),
                 Some(NextStep::Start(checkpoint)) => {
                     replay.replica.node = checkpoint.node;
@@ -109,7 +108,7 @@ impl ReplayNode {
         replay.advance()?;
         while replay.peek().is_some_and(|(at, _)| at < from) {
             match replay.take() {
-                Some(NextStep::Turn(now, input, polls)) => {
+                Some(NextStep::Turn { now, input, polls }) => {
                     let step = replay.step(now, input, polls);
                     // The exact completion times no longer matter by the time the run starts.
                     replay.replica.persist_unreported(&step);
@@ -143,7 +142,7 @@ impl ReplayNode {
     pub(super) fn peek(&self) -> Option<(u64, &NextStep)> {
         let next = self.next.as_ref()?;
         let at = match next {
-            NextStep::Turn(now, ..) => self.unix(*now),
+            NextStep::Turn { now, .. } => self.unix(*now),
             NextStep::End(_) => self.unix(self.latest),
             NextStep::Start(checkpoint) => checkpoint.unix_ns,
         };
@@ -158,7 +157,7 @@ impl ReplayNode {
     pub(super) fn take(&mut self) -> Option<NextStep> {
         let next = self.next.take()?;
         match &next {
-            NextStep::Turn(now, ..) => self.latest = self.latest.max(*now),
+            NextStep::Turn { now, .. } => self.latest = self.latest.max(*now),
             NextStep::End(_) => {}
             NextStep::Start(checkpoint) => {
                 self.epoch_unix_ns = i128::from(checkpoint.unix_ns) - i128::from(checkpoint.now.0);
@@ -177,16 +176,18 @@ impl ReplayNode {
     /// recorded digests are compared with the node's current state.
     pub(super) fn advance(&mut self) -> Result<(), CliError> {
         self.read_next()?;
-        self.check_index(match &self.next {
-            Some(NextStep::Turn(_, Some(Input::Bootstrap(bootstrap)), _)) => {
+
+        let index = match &self.next {
+            Some(NextStep::Turn { input: Some(Input::Bootstrap(bootstrap)), .. }) => {
                 bootstrap.position.index
             }
-            Some(NextStep::Turn(_, Some(Input::SnapshotReceived(snapshot)), _)) => {
+            Some(NextStep::Turn { input: Some(Input::SnapshotReceived(snapshot)), .. }) => {
                 snapshot.meta.index()
             }
             Some(NextStep::End(checkpoint)) => checkpoint.disk.last().index,
-            _ => LogIndex::ZERO,
-        })
+            _ => return Ok(()),
+        };
+        self.check_index(index)
     }
 
     fn check_index(&self, index: LogIndex) -> Result<(), CliError> {
@@ -212,10 +213,10 @@ impl ReplayNode {
                     if polls > 0 {
                         self.buffered.pop_front();
                     }
-                    self.next = Some(NextStep::Turn(now, Some(input), polls));
+                    self.next = Some(NextStep::Turn { now, input: Some(input), polls });
                 }
-                Some(Happened::Polls(count)) => {
-                    self.next = Some(NextStep::Turn(self.latest, None, count));
+                Some(Happened::Polls(polls)) => {
+                    self.next = Some(NextStep::Turn { now: self.latest, input: None, polls });
                 }
                 None => {
                     let has_more = self.read_record()?;

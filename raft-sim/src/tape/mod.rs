@@ -16,7 +16,7 @@ use raft_core::{
 use serde_json::json;
 
 pub(crate) use self::replica::{Disk, Replica, Step, unknown};
-use self::replica::{SnapshotWrite, TIMER_EVENT, Work, Write, id_of, unknown_at};
+use self::replica::{EventKind, SnapshotWrite, Work, Write, id_of, unknown_at};
 use crate::{
     explain::evidence::{Evidence, messages, steps},
     oracle::{Observation, Published},
@@ -30,6 +30,9 @@ use crate::{
         observe::{Watch, differ},
     },
 };
+
+/// The number that represents the start of a node in digests.
+const BOOT_EVENT_CODE: u64 = 7;
 
 /// Translates the steps of all replicas of one group into observations.
 #[derive(Debug)]
@@ -50,7 +53,7 @@ impl Reporter {
     /// Reports the start of `replica` from its disk, as one event.
     pub(crate) fn boot(&mut self, watch: &mut Watch, replica: &mut Replica) {
         let node = replica.node.id();
-        watch.begin(7, "boot", node.0);
+        watch.begin(BOOT_EVENT_CODE, "boot", node.0);
         self.record_inherited(watch, replica);
 
         replica.view = self.view(replica);
@@ -95,18 +98,18 @@ impl Reporter {
             watch.see(Observation::Founded { ids: &unknown(index), machine: 0 });
         }
 
-        let (code, name) = step.event;
         let view = self.view(replica);
         let changed = differ(&replica.view, &view);
-        let is_idle =
-            step.event == TIMER_EVENT && step.outputs.is_empty() && step.changed_from.is_none();
+        let is_idle = step.event == EventKind::TIMER
+            && step.outputs.is_empty()
+            && step.changed_from.is_none();
         if is_idle && changed == Changed::default() {
             self.spare_view = view;
             return;
         }
 
         watch.now = watch.now.max(at);
-        watch.begin(code, name, replica.node.id().0);
+        watch.begin(step.event.code, step.event.name, replica.node.id().0);
         self.record_inherited(watch, replica);
         self.report_input(watch, replica, step);
 

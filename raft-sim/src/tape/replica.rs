@@ -15,8 +15,38 @@ use crate::{
     },
 };
 
-/// The event code and name of a tick, or of polls without an input.
-pub(super) const TIMER_EVENT: (u64, &str) = (2, "timer");
+/// The kind of event that a step is reported as.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct EventKind {
+    /// The number that represents this kind in digests.
+    pub(super) code: u64,
+    /// The name that represents this kind in traces.
+    pub(super) name: &'static str,
+}
+
+impl EventKind {
+    /// A tick, or polls without an input.
+    pub(super) const TIMER: Self = Self { code: 2, name: "timer" };
+
+    /// Returns the kind that the simulator's traces use for `input`.
+    const fn of(input: Option<&Input>) -> Self {
+        let Some(input) = input else { return Self::TIMER };
+        match input {
+            Input::Receive(_) => Self { code: 1, name: "deliver" },
+            Input::Tick => Self::TIMER,
+            Input::Persisted(_) | Input::PersistFailed(_) => Self { code: 3, name: "write-done" },
+            Input::EntriesRead { .. } | Input::EntriesReadFailed { .. } => {
+                Self { code: 5, name: "read-done" }
+            }
+            Input::Applied(_) | Input::ApplyFailed(_) => Self { code: 6, name: "apply-done" },
+            Input::SnapshotReceived(_) => Self { code: 16, name: "snapshot-arrives" },
+            Input::SnapshotTaken(_) | Input::SnapshotFailed(_) => {
+                Self { code: 18, name: "snapshot-done" }
+            }
+            _ => Self { code: 19, name: "operator" },
+        }
+    }
+}
 
 /// A disk write that is in flight.
 #[derive(Debug)]
@@ -89,8 +119,7 @@ impl Disk {
 /// One input of a node, and the results of the polls that followed it.
 #[derive(Debug, Default)]
 pub(crate) struct Step {
-    /// The code and name of the event in digests and traces.
-    pub(super) event: (u64, &'static str),
+    pub(super) event: EventKind,
     pub(crate) received: Option<(NodeId, MessageLabel)>,
     /// Whether the message is from another cluster, such as a deleted group of the same name.
     pub(super) is_foreign: bool,
@@ -137,7 +166,7 @@ impl Replica {
 
     /// Repeats one input and its polls.
     pub(crate) fn step(&mut self, now: Instant, input: Option<Input>, polls: u64) -> Step {
-        let mut step = Step { event: event_of(input.as_ref()), ..Step::default() };
+        let mut step = Step { event: EventKind::of(input.as_ref()), ..Step::default() };
         if let Some(input) = &input {
             self.note_input(input, &mut step);
         }
@@ -183,7 +212,7 @@ impl Replica {
         })
     }
 
-    /// Makes the writes of `step` durable at once, for a step that the oracles do not see.
+    /// Makes the writes of `step` durable immediately, for a step that the oracles do not see.
     pub(crate) fn persist_unreported(&mut self, step: &Step) {
         for output in &step.outputs {
             if let Output::Persist(write) = output {
@@ -248,20 +277,6 @@ impl Replica {
 
 pub(super) fn id_of(position: LogPosition, entry: &raft_core::Entry) -> EntryId {
     entry_of(position, entry).id()
-}
-
-/// Returns the event code and name that the simulator's traces use for `input`.
-const fn event_of(input: Option<&Input>) -> (u64, &'static str) {
-    match input {
-        Some(Input::Receive(_)) => (1, "deliver"),
-        None | Some(Input::Tick) => TIMER_EVENT,
-        Some(Input::Persisted(_) | Input::PersistFailed(_)) => (3, "write-done"),
-        Some(Input::EntriesRead { .. } | Input::EntriesReadFailed { .. }) => (5, "read-done"),
-        Some(Input::Applied(_) | Input::ApplyFailed(_)) => (6, "apply-done"),
-        Some(Input::SnapshotReceived(_)) => (16, "snapshot-arrives"),
-        Some(Input::SnapshotTaken(_) | Input::SnapshotFailed(_)) => (18, "snapshot-done"),
-        Some(_) => (19, "operator"),
-    }
 }
 
 /// Returns the placeholder id of an entry whose contents were not recorded. It is the same on all
