@@ -237,8 +237,13 @@ fn a_weaker_level_can_be_asked_for() {
         ran.out.contains("NOT READ-YOUR-WRITES: these 2 operations together violate"),
         "{ran:?}"
     );
+}
 
-    let ran = run(dir.path(), "check own.edn --level perfect");
+#[test]
+fn a_level_that_is_unknown_or_does_not_fit_the_history_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), "stale.edn", STALE);
+    let ran = run(dir.path(), "check stale.edn --level perfect");
     assert!(ran.code == Some(2) && ran.err.contains("monotonic-reads"), "{ran:?}");
 
     write(dir.path(), "queue.jsonl", sample("queue.jsonl"));

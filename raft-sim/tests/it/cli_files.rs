@@ -37,9 +37,14 @@ fn a_quiet_run_still_prints_its_violation() {
         ran.out.starts_with("seed 5: VIOLATION of ") && ran.out.lines().count() == 1,
         "{ran:?}"
     );
+}
 
-    let fine = run(dir.path(), "run --seed 1 --system naive --profile smoke --quiet");
-    assert_eq!((fine.code, &*fine.out), (Some(0), ""), "{fine:?}");
+#[test]
+fn a_quiet_run_that_passes_prints_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let ran = run(dir.path(), "run --seed 1 --system naive --profile smoke --quiet");
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert_eq!(ran.out, "");
 }
 
 #[test]

@@ -182,7 +182,8 @@ fn a_hang_is_reported_together_with_the_failures_of_other_runs() {
             .map(|worker| worker.join().unwrap())
     });
     assert_eq!(serial, parallel);
-    assert_eq!([serial[0].1.len(), serial[1].1.len()], [1, 3]);
+    let seed_counts: Vec<usize> = serial.iter().take(2).map(|(_, seeds, _)| seeds.len()).collect();
+    assert_eq!(seed_counts, [1, 3], "the first seed hangs, and the other three panic");
 }
 
 #[test]

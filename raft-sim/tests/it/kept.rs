@@ -150,7 +150,7 @@ fn a_corpus_grows_replays_and_reports_its_coverage() {
     assert_eq!(at(&second, "/corpus/replayed"), added);
     assert_eq!(at(&second, "/corpus/added"), 0, "the same seeds reach nothing new");
     assert_eq!(at(&second, "/corpus/reached"), at(&second, "/corpus/kept_for"));
-    assert_eq!(at(&second, "/runs"), 15, "they are no seeds of this campaign");
+    assert_eq!(at(&second, "/runs"), 15, "replays of the corpus do not count as runs");
 
     // A variant that can never elect a new leader reaches fewer coverage points and fails.
     let worse = fuzz.replace("naive", "naive+sticky-for-ever");

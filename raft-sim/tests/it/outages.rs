@@ -109,10 +109,13 @@ fn time_without_events_is_an_outage_only_if_no_quorum_works() {
 }
 
 #[test]
-fn leaders_that_depose_each_other_are_reported() {
+fn a_vote_that_is_granted_but_never_arrives_is_reported() {
     let (_, output) = play(&format!("{THREE_VOTERS}; cut n1->n2; cut n2->n3; cut n3->n1; run 3s"));
     assert_mentions(&output, &["grants the request, but the response does not arrive"]);
+}
 
+#[test]
+fn leaders_that_depose_each_other_are_reported() {
     let duel = "; run 100ms; elect n2; run 100ms; elect n1".repeat(3);
     let (_, output) = play(&format!("{THREE_VOTERS}{duel}"));
     assert_mentions(&output, &["UNSTABLE: 7 elections", "steps down 3 times"]);

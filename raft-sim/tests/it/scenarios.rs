@@ -41,6 +41,11 @@ fn every_shipped_scenario_passes_on_the_correct_systems() {
         let ran = run(dir.path(), &format!("scenarios --system {system}"));
         assert_ends(&ran, 0, &format!("{count} of the {count} supported scenarios passed"));
     }
+}
+
+#[test]
+fn scenarios_reject_an_unknown_option_and_a_system_without_scripts() {
+    let dir = tempfile::tempdir().unwrap();
     assert_ends(&run(dir.path(), "scenarios --set pre-vot=off"), 2, "unknown option");
     assert_ends(&run(dir.path(), "scenarios --system runtime"), 2, "bare Raft nodes");
 }
@@ -158,7 +163,10 @@ fn mistakes_are_rejected_with_their_line_before_anything_runs() {
         assert_ends(&ran, 2, why);
         assert_eq!(ran.out, "");
     }
+}
 
+#[test]
+fn an_invalid_cluster_command_is_rejected_with_its_line() {
     for (cluster, flags, why) in [
         ("elect n1", "", "must be `cluster`"),
         ("cluster nodes=(1,3)", "--system naive", "without gaps"),
@@ -197,8 +205,10 @@ fn a_step_that_does_nothing_and_output_that_differs_fail_the_run() {
             "expected nothing, but got `n2 log 1`",
         );
     }
+}
 
-    // Only the core's own lines are compared in full.
+#[test]
+fn the_output_is_compared_in_full_only_for_the_core() {
     let text = format!("{START}\n----\nn1 persist term=9\n");
     assert_ends(&play(&text, ""), 1, "expected `n1 persist term=9`, but got nothing");
     assert_ends(&play(&text, "--system naive"), 0, "`show`; the script expects 1 lines");

@@ -135,21 +135,11 @@ fn a_merged_finding_without_its_files_is_shown_by_its_seed() {
 fn incompatible_reports_are_rejected_by_name() {
     let dir = tempfile::tempdir().unwrap();
     let fuzz = "fuzz --profile smoke --quiet --system naive";
-    let campaigns = [
-        ("a", "--seeds 0..4"),
-        ("system", "--seeds 4..6 --system naive+commit-regress"),
-        ("plan", "--seeds 4..6 --only loss"),
-        ("overlap", "--seeds 2..6"),
-    ];
-    for (name, more) in campaigns {
-        // A repeated flag is rejected, so pass `--system` only once.
-        let fuzz = if more.contains("--system") {
-            fuzz.replace(" --system naive", "")
-        } else {
-            fuzz.into()
-        };
-        run(dir.path(), &format!("{fuzz} {more} --out {name}"));
-    }
+    run(dir.path(), &format!("{fuzz} --seeds 0..4 --out a"));
+    run(dir.path(), &format!("{fuzz} --seeds 4..6 --only loss --out plan"));
+    run(dir.path(), &format!("{fuzz} --seeds 2..6 --out overlap"));
+    let other_system = fuzz.replace("naive", "naive+commit-regress");
+    run(dir.path(), &format!("{other_system} --seeds 4..6 --out system"));
 
     fs::create_dir(dir.path().join("empty")).unwrap();
     fs::write(dir.path().join("cut.json"), "{\"format\": \"raft-sim-report\"").unwrap();

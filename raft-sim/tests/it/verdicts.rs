@@ -192,7 +192,15 @@ fn a_name_that_matches_nothing_is_reported() {
     let fuzz = "fuzz --system naive --profile smoke --runs 1 --quiet";
     expect(root.path(), &format!("{fuzz} --out out"), 0, "0123abcd matched no");
     expect(root.path(), "merge out", 0, "0123abcd matched no");
+    expect(root.path(), "selftest vote-without-log nonsense", 4, "`nonsense`");
+}
+
+#[test]
+fn a_kind_of_fault_that_cannot_occur_is_reported() {
+    let root = directory(&[]);
+    let fuzz = "fuzz --system naive --profile smoke --runs 1 --quiet";
     expect(root.path(), &format!("{fuzz} --only loss,corruption"), 0, "has no effect");
+
     let unsupported = "fuzz --system naive --runs 5 --only membership";
     expect(root.path(), unsupported, 0, "the runs had no faults");
     let prevented = format!("{fuzz} --only crash --set timed.crash_gap_ns=0");
@@ -201,7 +209,6 @@ fn a_name_that_matches_nothing_is_reported() {
     for idle in ["corruption", "poison", "loss --without loss", "loss --set axis.loss=0"] {
         expect(root.path(), &format!("{fuzz} --only {idle}"), 2, "has no effect");
     }
-    expect(root.path(), "selftest vote-without-log nonsense", 4, "`nonsense`");
 }
 
 #[test]
