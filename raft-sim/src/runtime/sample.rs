@@ -14,6 +14,9 @@ use crate::{schedule::ClientOp, workload::kv::Call};
 
 const LOCK_NAMES: [Bytes; 2] = [Bytes::from_static(b"a"), Bytes::from_static(b"b")];
 
+/// The exclusive limit on the replicated time after which a key expires.
+const EXPIRY_MAX_NS: u64 = 1_000_000_000;
+
 /// The maximum number of filler bytes in a rare command, which may exceed a segment or a frame.
 const OVERSIZED_BYTES: u32 = 12_000;
 
@@ -172,6 +175,23 @@ impl<const VERSION: u32> Machine for State<VERSION> {
     }
 }
 
+impl Sample {
+    /// Returns the command that corresponds to `call`. The random `word` sizes the filler of a `Put`.
+    fn scheduled_command(&self, call: &Call, word: u64) -> Command {
+        match *call {
+            Call::Put { key, value } => {
+                let is_oversized = (word >> 58) == 0; // One in 64.
+                let bytes_max = if is_oversized { OVERSIZED_BYTES } else { self.padding };
+                let len = (word >> 16) % (u64::from(bytes_max) + 1);
+                Command::Put { key, value, filler: vec![0x5a; len as usize].into() }
+            }
+            Call::Append { key, value } => Command::Append { key, value },
+            Call::Cas { key, old, new } => Command::Swap { key, old, new },
+            Call::Delete { key } | Call::Get { key } => Command::Delete { key },
+        }
+    }
+}
+
 impl Application for Sample {
     type Machine = Serde<State<2>>;
     type OldMachine = Serde<State<1>>;
@@ -186,21 +206,13 @@ impl Application for Sample {
 
     fn command(&self, op: &ClientOp, word: u64) -> Command {
         let name = LOCK_NAMES[(word >> 8) as usize % LOCK_NAMES.len()].clone();
-        match (word % 16, op.call.clone()) {
-            (0 | 1, _) => Command::Lock(LockCommand::Acquire(name)),
-            (2, _) => Command::Lock(LockCommand::TryAcquire(name)),
-            (3, _) => Command::Lock(LockCommand::Release(name)),
-            (4, call) => {
-                Command::Expire { key: call.key(), after_ns: (word >> 16) % 1_000_000_000 }
-            }
-            (_, Call::Put { key, value }) => {
-                let bytes_max = if word >> 58 == 0 { OVERSIZED_BYTES } else { self.padding };
-                let filler = vec![0x5a; ((word >> 16) % (u64::from(bytes_max) + 1)) as usize];
-                Command::Put { key, value, filler: filler.into() }
-            }
-            (_, Call::Append { key, value }) => Command::Append { key, value },
-            (_, Call::Cas { key, old, new }) => Command::Swap { key, old, new },
-            (_, Call::Delete { key } | Call::Get { key }) => Command::Delete { key },
+        // A schedule has no locks or expiries, so they replace five in sixteen of its writes.
+        match word % 16 {
+            0 | 1 => Command::Lock(LockCommand::Acquire(name)),
+            2 => Command::Lock(LockCommand::TryAcquire(name)),
+            3 => Command::Lock(LockCommand::Release(name)),
+            4 => Command::Expire { key: op.call.key(), after_ns: (word >> 16) % EXPIRY_MAX_NS },
+            _ => self.scheduled_command(&op.call, word),
         }
     }
 

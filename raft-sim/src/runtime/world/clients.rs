@@ -39,6 +39,21 @@ const WINDOW: u64 = 64;
 /// The most watches that a process has at a time.
 const WATCHES_MAX: usize = 2;
 
+/// The independent random numbers of one operation. Renumbering them changes the run of every seed.
+#[derive(Clone, Copy)]
+pub(super) enum Choice {
+    /// Sessions, watches and concurrency, or the level of a final read.
+    Manner = 0,
+    /// The command or the query.
+    Request = 1,
+    WatchedQuery = 2,
+    Burst = 3,
+    /// The timeout, and whether the caller drops the call.
+    Timeout = 4,
+    /// The pause before a sporadic call to a named group, and the kind of that call.
+    Sporadic = 7,
+}
+
 pub(super) type Machine<A> = Probe<<A as Application>::Machine>;
 /// The operations that a client has not started. They survive a restart of its process.
 pub(super) type Script<'a> = Rc<RefCell<VecDeque<&'a ClientOp>>>;
@@ -144,9 +159,14 @@ impl<'a, A: Application> Caller<'a, A> {
         self.handle.sleep(Duration::from_nanos(ns)).await
     }
 
-    /// Returns the `nth` random number of `op`.
-    pub(super) fn word(&self, op: &ClientOp, nth: u64) -> u64 {
-        self.random.hash([OPERATION_DOMAIN, u64::from(op.client), u64::from(op.number), nth])
+    /// Returns the random number that decides `choice` for `op`.
+    pub(super) fn word(&self, op: &ClientOp, choice: Choice) -> u64 {
+        self.random.hash([
+            OPERATION_DOMAIN,
+            u64::from(op.client),
+            u64::from(op.number),
+            choice as u64,
+        ])
     }
 
     /// Runs the operations of `script`, some of them concurrently and some in a session.
@@ -157,7 +177,7 @@ impl<'a, A: Application> Caller<'a, A> {
             self.sleep(think_ns.ok_or(Error::Stopped)?).await?;
             let op = script.borrow_mut().pop_front().ok_or(Error::Stopped)?;
 
-            let choice = self.word(op, 0);
+            let choice = self.word(op, Choice::Manner);
             match choice % 16 {
                 0 => session = None,
                 1..=3 if session.is_none() => session = self.open_session().await.map(Rc::new),
@@ -170,7 +190,8 @@ impl<'a, A: Application> Caller<'a, A> {
                 _ => {}
             }
 
-            let session = if choice & 16 == 0 { session.clone() } else { None };
+            let uses_session = choice & 16 == 0;
+            let session = if uses_session { session.clone() } else { None };
             for _ in 0..self.burst(op) {
                 let repetition = Rc::clone(&self).perform(op, session.clone());
                 self.tasks.spawn(Duty::Calls, repetition);
@@ -185,7 +206,7 @@ impl<'a, A: Application> Caller<'a, A> {
 
     /// Returns how many more calls like `op` start together with it.
     fn burst(&self, op: &ClientOp) -> u64 {
-        let word = self.word(op, 3);
+        let word = self.word(op, Choice::Burst);
         match word % 512 {
             _ if self.sizes.write_ns > 0 => 0,
             0 if !self.sizes.is_calm => WINDOW + 2,
@@ -200,7 +221,7 @@ impl<'a, A: Application> Caller<'a, A> {
         session: Option<Rc<HeldSession<A>>>,
     ) {
         let Sizes { round_ns, session_ttl_ns, .. } = self.sizes;
-        let word = self.word(op, 4);
+        let word = self.word(op, Choice::Timeout);
         let timeout_ns = match word % 16 {
             _ if self.sizes.is_calm => None,
             0 => Some((word >> 8) % round_ns),
@@ -225,7 +246,7 @@ impl<'a, A: Application> Caller<'a, A> {
         session: Option<&HeldSession<A>>,
         timeout_ns: Option<Ns>,
     ) -> (CallId, Call<ReplyOf<A>>) {
-        let command = self.application.command(op, self.word(op, 1));
+        let command = self.application.command(op, self.word(op, Choice::Request));
         let id = self.begin(&Purpose::Write(&encode(&command)), timeout_ns);
 
         let mut call = match session {
@@ -262,7 +283,8 @@ impl<'a, A: Application> Caller<'a, A> {
             Level::ThroughLog => ReadLevel::ThroughLog,
             Level::Local => ReadLevel::Local,
         };
-        Some(self.read(self.application.query(op, self.word(op, 1))?, level).await)
+        let query = self.application.query(op, self.word(op, Choice::Request))?;
+        Some(self.read(query, level).await)
     }
 
     pub(super) async fn read(&self, query: QueryOf<A>, level: ReadLevel) -> Result<Vec<u8>> {
@@ -320,7 +342,9 @@ impl<'a, A: Application> Caller<'a, A> {
     }
 
     fn start_watch(self: &Rc<Self>, op: &ClientOp) {
-        let Some(query) = self.application.query(op, self.word(op, 2)) else { return };
+        let Some(query) = self.application.query(op, self.word(op, Choice::WatchedQuery)) else {
+            return;
+        };
         let id = self.begin_within(&Purpose::Watch(&encode(&query)), Ns::MAX);
         self.watches.borrow_mut().push((id, query.clone()));
 

@@ -13,6 +13,12 @@ use crate::{
     schedule::{Theme, plan::AxisId},
 };
 
+/// One in this many corruptions is injected although the cluster cannot tolerate the loss of the disk.
+/// That is rare, because the run then shows little more.
+const RISK_RUNNING_ONE_IN: u64 = 256;
+/// Like [`RISK_RUNNING_ONE_IN`], for a server that has shut down.
+const RISK_STOPPED_ONE_IN: u64 = 64;
+
 /// A possible loss of the newest durable writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rollback {
@@ -59,8 +65,9 @@ impl Server {
     /// damage. An earlier request of the operator may have promoted it since.
     pub(super) fn has_its_role(&self, configuration: &Configuration) -> bool {
         self.role.is_none_or(|MemberRole { is_voter, is_witness }| {
-            [0, self.incarnation.unwrap_or_default().0]
-                .contains(&configuration.incarnation(self.id).0)
+            let listed = configuration.incarnation(self.id);
+            let lists_any_disk = listed.0 == 0;
+            (lists_any_disk || self.incarnation == Some(listed))
                 && configuration.is_member(self.id)
                 && (configuration.is_voter(self.id) || !is_voter)
                 && configuration.is_witness(self.id) == is_witness
@@ -69,11 +76,18 @@ impl Server {
 }
 
 impl<A: Application> World<'_, A> {
-    /// Corrupts a file on `host`. If the cluster cannot tolerate the loss of that disk, this happens
-    /// only rarely, because the run then shows little more. It is less rare if the server `has_shut_down`.
-    pub(super) fn corrupt(&mut self, host: usize, word: u64, has_shut_down: bool) -> bool {
+    /// May corrupt a file on `host` without stopping its server. Returns whether it has done so.
+    pub(super) fn corrupt_running(&mut self, host: usize, word: u64) -> bool {
+        self.corrupt(host, word, RISK_RUNNING_ONE_IN)
+    }
+
+    /// May corrupt a file on `host`, whose server has shut down.
+    pub(super) fn corrupt_stopped(&mut self, host: usize, word: u64) {
+        self.corrupt(host, word, RISK_STOPPED_ONE_IN);
+    }
+
+    fn corrupt(&mut self, host: usize, word: u64, risked_one_in: u64) -> bool {
         let is_tolerated = self.tolerates_loss_of(host);
-        let risked_one_in = if has_shut_down { 64 } else { 256 };
         // Damage to a server that is being repaired takes no further copy away.
         let is_repeated = self.servers[host].is_being_repaired;
         let is_risked = !self.groups.spares_hosts && (word >> 40).is_multiple_of(risked_one_in);

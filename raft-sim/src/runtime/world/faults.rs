@@ -16,6 +16,9 @@ use crate::{
     world::net::partition::all_links_of,
 };
 
+/// The code of a fault's event in the digest.
+const FAULT_EVENT_CODE: u64 = 9;
+
 /// A fault that waits for its moment.
 #[derive(Clone, Copy)]
 pub(super) struct Trigger {
@@ -94,7 +97,7 @@ impl<A: Application> World<'_, A> {
             return;
         }
 
-        self.watch.begin(9, "fault", 0);
+        self.watch.begin(FAULT_EVENT_CODE, "fault", 0);
         let aimed = timed.fault.aimed_at(self.leader().map(|host| host as u64 + 1));
         self.watch.field("fault", || serde_json::json!(aimed.as_ref().unwrap_or(&timed.fault)));
         self.watch.end();
@@ -138,11 +141,11 @@ impl<A: Application> World<'_, A> {
                     let delay_ns = down_ns.saturating_add(again_after_ns);
                     self.push_after(delay_ns, Event::KillAgain { host, down_ns });
                 }
-                (AxisId::Crash, self.crash(host, false, down_ns))
+                (AxisId::Crash, self.kill(host, down_ns))
             }
             Fault::PowerLoss { ref nodes, ref down_ns } => {
                 for (node, down_ns) in nodes.iter().zip(down_ns) {
-                    self.crash(host_of(*node), true, *down_ns);
+                    self.power_off(host_of(*node), *down_ns);
                 }
                 let is_total = nodes.len() == self.servers.len() && nodes.len() > 1;
                 (if is_total { AxisId::ClusterPowerLoss } else { AxisId::PowerLoss }, true)
@@ -241,11 +244,14 @@ impl<A: Application> World<'_, A> {
             Incident::KillClient | Incident::IsolateClient => {
                 let Some(client) = client else { return false };
                 self.watch.note(|| format!("runtime: this hits {}", self.hosts[client].name));
+                let is_graceful = (word >> 33) & 1 == 0;
+                let is_power_loss = (word >> 32) & 1 == 0;
                 return match incident {
-                    Incident::KillClient if word >> 33 & 1 == 0 => {
+                    Incident::KillClient if is_graceful => {
                         self.spawn(client, Duty::Background, |caller| caller.shutdown())
                     }
-                    Incident::KillClient => self.crash(client, word >> 32 & 1 == 0, for_ns),
+                    Incident::KillClient if is_power_loss => self.power_off(client, for_ns),
+                    Incident::KillClient => self.kill(client, for_ns),
                     _ => self.cut(self.links_of(client, self.hosts.len()), for_ns),
                 };
             }
@@ -258,7 +264,7 @@ impl<A: Application> World<'_, A> {
             Incident::Backup => return self.back_up(),
             Incident::Restore => return self.restore(word),
             Incident::RaiseVersion => return self.raise_version(),
-            Incident::Corrupt => return self.corrupt(host, word, false),
+            Incident::Corrupt => return self.corrupt_running(host, word),
             Incident::CorruptStopped => return self.shut_down(host, for_ns, Some(word)),
             Incident::RollBack => return self.copy_directory(host, for_ns),
             Incident::LoseVolume => return self.lose_volume(host),
@@ -289,10 +295,13 @@ impl<A: Application> World<'_, A> {
     fn break_connections(&mut self, host: usize, incident: Incident, word: u64) {
         let now = self.now();
         let host = host as u64;
-        let is_hit = |other: &u64| word & 1 == 0 || word >> (2 + other % 60) & 1 == 0;
+        // Bit 0 selects all hosts, bit 1 the direction, and each higher bit one host.
+        let hits_all = word & 1 == 0;
+        let is_outgoing = word & 2 == 0;
+        let is_hit = |other: &u64| hits_all || (word >> (2 + other % 60)) & 1 == 0;
 
         for other in (0..self.hosts.len() as u64).filter(is_hit) {
-            let (from, to) = if word & 2 == 0 { (host, other) } else { (other, host) };
+            let (from, to) = if is_outgoing { (host, other) } else { (other, host) };
             match incident {
                 Incident::Reset => self.net.reset(now, from, to),
                 Incident::Silence => self.net.silence(from, to),
@@ -316,8 +325,9 @@ impl<A: Application> World<'_, A> {
 
         let extra_ns = self.sizes.session_ttl_ns.saturating_mul(2) >> ((word >> 32) % 6);
         let for_ns = self.sizes.link_timeout_ns.saturating_add(extra_ns);
+        let hits_leader = (word >> 48) & 1 == 0;
         let receiver = match self.leader() {
-            Some(leader) if word >> 48 & 1 == 0 => leader,
+            Some(leader) if hits_leader => leader,
             _ => host,
         };
         let senders = (0..self.servers.len()).filter(|server| *server != receiver);
@@ -435,7 +445,7 @@ impl<A: Application> World<'_, A> {
                 let trigger = self.triggers.remove(index);
                 self.strike(host, trigger);
             }
-            None => _ = self.crash(host, false, 0),
+            None => _ = self.kill(host, 0),
         }
         true
     }
@@ -446,13 +456,17 @@ impl<A: Application> World<'_, A> {
         self.watch.note(|| format!("{strike:?} strikes {node} at the moment {moment:?}"));
 
         let axis = match strike {
-            Strike::Kill | Strike::PowerLoss => {
-                self.crash(host, strike == Strike::PowerLoss, for_ns);
-                if strike == Strike::Kill { AxisId::Crash } else { AxisId::PowerLoss }
+            Strike::Kill => {
+                self.kill(host, for_ns);
+                AxisId::Crash
+            }
+            Strike::PowerLoss => {
+                self.power_off(host, for_ns);
+                AxisId::PowerLoss
             }
             Strike::PowerLossOfAll => {
                 for host in 0..self.servers.len() {
-                    self.crash(host, true, for_ns);
+                    self.power_off(host, for_ns);
                 }
                 AxisId::ClusterPowerLoss
             }

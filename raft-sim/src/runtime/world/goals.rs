@@ -5,7 +5,7 @@ use core::time::Duration;
 use raft_core::{NodeId, ReadLevel};
 use raft_runtime::{Error, Health, Result, ServerStatus};
 
-use super::clients::{Caller, extra_operation};
+use super::clients::{Caller, Choice, extra_operation};
 use crate::{runtime::Application, workload::kv};
 
 /// The levels of the reads that need a leader.
@@ -31,7 +31,8 @@ impl<A: Application> Caller<'_, A> {
 
     /// Writes until the cluster has processed a command, and then reads at one of the levels.
     pub(super) async fn write_and_read(&self) -> Result<()> {
-        let call = kv::Call::Append { key: 0, value: (self.process as u64) << 32 | 1 << 62 };
+        let value = (1 << 62) | ((self.process as u64) << 32);
+        let call = kv::Call::Append { key: 0, value };
         self.repeat(async |attempt| {
             let op = extra_operation(self.process, attempt, call.clone());
             let result = self.write(&op, None, None).await;
@@ -40,8 +41,10 @@ impl<A: Application> Caller<'_, A> {
         .await?;
 
         let op = extra_operation(self.process, 0, kv::Call::Get { key: 0 });
-        let Some(query) = self.application.query(&op, self.word(&op, 1)) else { return Ok(()) };
-        let level = READ_LEVELS[self.word(&op, 0) as usize % READ_LEVELS.len()];
+        let Some(query) = self.application.query(&op, self.word(&op, Choice::Request)) else {
+            return Ok(());
+        };
+        let level = READ_LEVELS[self.word(&op, Choice::Manner) as usize % READ_LEVELS.len()];
         self.repeat(async |_| is_final(&self.read(query.clone(), level).await)).await
     }
 
@@ -73,7 +76,7 @@ impl<A: Application> Caller<'_, A> {
                 let answer = self.read(query.clone(), ReadLevel::Linearizable).await;
                 let is_dropped = self.watches.borrow().iter().all(|(other, _)| *other != id);
                 let is_current = |answer: &Vec<u8>| self.ledger.lock().watch_has(id, answer);
-                is_dropped || is_final(&answer) && answer.iter().all(is_current)
+                is_dropped || (is_final(&answer) && answer.iter().all(is_current))
             })
             .await?;
         }
@@ -89,7 +92,9 @@ impl<A: Application> Caller<'_, A> {
         }
 
         let op = extra_operation(self.process, 0, kv::Call::Get { key: 0 });
-        let Some(query) = self.application.query(&op, self.word(&op, 1)) else { return Ok(()) };
+        let Some(query) = self.application.query(&op, self.word(&op, Choice::Request)) else {
+            return Ok(());
+        };
         self.repeat(async |_| is_final(&self.read(query.clone(), ReadLevel::Local).await)).await
     }
 

@@ -90,7 +90,7 @@ impl<A: Application> World<'_, A> {
             let id = self.servers[host].id;
             self.begin_event("operator", host);
             self.note(|| format!("{id} is killed and started with other settings"));
-            self.crash(host, false, 0);
+            self.kill(host, 0);
         }
         self.servers[host].misconfiguration = mistake;
     }
@@ -118,7 +118,7 @@ impl<A: Application> World<'_, A> {
         }
 
         // The network numbers its connections from 0, and ignores the actions for any other.
-        let connection = ConnectionId::Accepted(word | 1 << 63);
+        let connection = ConnectionId::Accepted(word | (1 << 63));
         let from = "a stray program".to_owned();
         self.hosts[host].handle(
             now,

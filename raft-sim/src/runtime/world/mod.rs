@@ -60,6 +60,9 @@ use crate::{
     },
 };
 
+/// The code in the digest of an event that is not a step of a node.
+const WORLD_EVENT_CODE: u64 = 26;
+
 /// The key domains of the world's random choices.
 mod choose {
     pub(super) const HOME: u64 = 0x42;
@@ -386,7 +389,7 @@ impl<'a, A: Application> World<'a, A> {
             Event::Start { host } => self.start(host),
             Event::KillAgain { host, down_ns } if self.phase == Some(Phase::Chaos) => {
                 self.begin_event("kill-again", host);
-                self.crash(host, false, down_ns);
+                self.kill(host, down_ns);
             }
             Event::KillAgain { .. } => {}
             Event::Fault(index) => self.on_fault(&self.schedule.faults[index]),
@@ -409,7 +412,11 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Adds an event to the trace that is not a step of a node. Later notes belong to it.
     fn begin_event(&mut self, name: &'static str, host: usize) {
-        self.watch.begin(26, name, self.servers.get(host).map_or(0, |server| server.id.0));
+        self.watch.begin(
+            WORLD_EVENT_CODE,
+            name,
+            self.servers.get(host).map_or(0, |server| server.id.0),
+        );
         self.watch.end();
     }
 
@@ -484,11 +491,14 @@ impl<'a, A: Application> World<'a, A> {
         self.collect_counts();
 
         let events_max = self.schedule.plan.events_max;
-        let verdict = match (self.watch.violation.take(), self.excused.take(), self.phase) {
-            (Some(violation), ..) => Verdict::Violation(violation),
-            (None, Some(reason), _) => Verdict::Excused(reason),
-            (None, None, None) => Verdict::Clean,
-            _ => Verdict::Inconclusive(format!("the run did not end within {events_max} events")),
+        let verdict = if let Some(violation) = self.watch.violation.take() {
+            Verdict::Violation(violation)
+        } else if let Some(reason) = self.excused.take() {
+            Verdict::Excused(reason)
+        } else if self.phase.is_none() {
+            Verdict::Clean
+        } else {
+            Verdict::Inconclusive(format!("the run did not end within {events_max} events"))
         };
         let stats = self.take_stats();
 

@@ -286,7 +286,7 @@ impl<'a, A: Application> World<'a, A> {
         }
 
         for host in 0..self.hosts.len() {
-            self.crash(host, true, self.sizes.round_ns / 8);
+            self.power_off(host, self.sizes.round_ns / 8);
             self.configure_addresses(host);
         }
         self.end_processes();
@@ -319,13 +319,14 @@ impl<'a, A: Application> World<'a, A> {
     fn new_disk(&self, host: usize) -> Disk {
         let id = self.servers[host].id;
         let boots = self.hosts[host].boots;
-        blank_disk(self.schedule, id, self.fates.choose(choose::DISK, boots << 8 | id.0, u64::MAX))
+        let key = (boots << 8) | id.0;
+        blank_disk(self.schedule, id, self.fates.choose(choose::DISK, key, u64::MAX))
     }
 
     pub(super) fn lose_disk(&mut self, host: usize) -> bool {
         let is_tolerated = self.tolerates_loss_of(host);
         if is_tolerated {
-            self.crash(host, true, 0);
+            self.power_off(host, 0);
             self.replace_disk(host);
         }
         is_tolerated
@@ -354,16 +355,16 @@ impl<'a, A: Application> World<'a, A> {
     /// Gives a server that has been removed an empty disk.
     pub(super) fn wipe_removed(&mut self, host: usize) -> bool {
         let is_removed = self.settled_configuration().is_some_and(|configuration| {
-            let knows =
+            let lists_server =
                 |node: &Node| node.configuration_in_force_ref().is_member(self.servers[host].id);
             let mut members = configuration.members().into_iter();
-            !members.any(|id| self.servers[id.0 as usize - 1].node().is_none_or(knows))
+            !members.any(|id| self.servers[id.0 as usize - 1].node().is_none_or(lists_server))
         });
         if !is_removed || self.is_operator_busy() || self.servers[host].start == Start::Join {
             return false;
         }
 
-        self.crash(host, true, 0);
+        self.power_off(host, 0);
         self.replace_disk(host);
         true
     }

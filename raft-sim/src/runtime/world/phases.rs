@@ -145,12 +145,15 @@ impl<A: Application> World<'_, A> {
         let waiting: Vec<_> =
             self.hosts.iter().filter(is_waiting).map(|host| &host.name[..]).collect();
 
-        let mut text = match (self.leader(), self.has_converged()) {
-            (None, _) => "there is no leader",
-            (_, false) => "the members differ from the leader",
-            _ => "the members agree",
-        }
-        .to_owned();
+        let summary = if self.leader().is_none() {
+            "there is no leader"
+        } else if self.has_converged() {
+            "the members agree"
+        } else {
+            "the members differ from the leader"
+        };
+
+        let mut text = summary.to_owned();
         if !waiting.is_empty() {
             let _infallible = write!(text, "; waiting: {}", waiting.join(", "));
         }
@@ -211,7 +214,7 @@ impl<A: Application> World<'_, A> {
         let operator = self.operator();
         self.spawn_client(operator, Duty::Calls, async |client| client.use_session().await);
 
-        let takes_backup = self.schedule.key.k0 >> 12 & 1 == 0;
+        let takes_backup = (self.schedule.key.k0 >> 12) & 1 == 0;
         if takes_backup {
             self.spawn_client(operator, Duty::Calls, async |client| client.complete_backup().await);
         } else {

@@ -16,10 +16,11 @@ use crate::{
 const ONE_IN: u64 = 12;
 
 impl<A: Application> World<'_, A> {
-    /// Decides whether to copy the disk on `host` during its job number `job`.
+    /// May arrange a copy of the disk on `host` during its job number `job`. Returns the random number
+    /// for [`World::rehearse`] if it has done so.
     pub(super) fn prepare_rehearsal(&self, host: usize, job: u64) -> Option<u64> {
         let server = self.servers.get(host).filter(|server| server.damage.is_none())?;
-        let key = job << 24 | self.hosts[host].boots << 8 | host as u64;
+        let key = (job << 24) | (self.hosts[host].boots << 8) | host as u64;
         let word = self.fates.choose(choose::REHEARSAL, key, u64::MAX);
         if !word.is_multiple_of(ONE_IN) {
             return None;

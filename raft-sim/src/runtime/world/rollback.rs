@@ -92,7 +92,7 @@ impl<A: Application> World<'_, A> {
 
         self.begin_event("operator", host);
         self.note(|| format!("an old copy of the directory of {id} is put back by mistake"));
-        self.crash(host, false, 0);
+        self.kill(host, 0);
         self.servers[host].disk = copy.disk;
         self.servers[host].damage = Some(Damage::hidden_rollback());
     }

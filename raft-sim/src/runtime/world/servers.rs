@@ -12,7 +12,7 @@ use raft_runtime::{
 use super::{
     Event, World, choose,
     damage::{Damage, MemberRole},
-    faults::Trigger,
+    faults::{Trigger, is_moment, moment_of_input},
     groups::FIRST_GROUP,
     mistakes::Misconfiguration,
     process::Started,
@@ -76,6 +76,16 @@ pub(super) struct Server {
     pub(super) suspect: Option<Suspect>,
     tape: Tape,
     pub(super) group_tapes: GroupTapes,
+}
+
+/// The way in which a process has gone down.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outage {
+    /// Only the process has ended, so the page cache survives.
+    ProcessEnded,
+    PowerLoss {
+        has_lost_writes: bool,
+    },
 }
 
 /// The restart that follows a graceful shutdown.
@@ -242,8 +252,9 @@ impl<A: Application> World<'_, A> {
 
         settings.start = server.start;
         settings.options = self.sizes.node(self.schedule, server.id.0);
-        settings.apply_inline = self.schedule.key.k0 >> 8 & 3 == 0;
-        settings.crowded_above = [0, 1, 64, 64][self.schedule.key.k0 as usize >> 20 & 3];
+        let word = self.schedule.key.k0;
+        settings.apply_inline = (word >> 8).is_multiple_of(4);
+        settings.crowded_above = [0, 1, 64, 64][((word >> 20) % 4) as usize];
         settings.observer = Some(Box::new(tape.clone()));
         settings.group_observers = Some(server.group_tapes.observers());
         if server.misconfiguration == Some(Misconfiguration::OneClient) {
@@ -391,7 +402,7 @@ impl<A: Application> World<'_, A> {
             }
 
             let replica = self.servers[host].replica.as_mut()?;
-            let cause = recorded.input.as_ref().and_then(super::faults::moment_of_input);
+            let cause = recorded.input.as_ref().and_then(moment_of_input);
             let step = recorded.repeat_on(replica);
             let now = self.watch.now;
             self.reporter.step(&mut self.watch, replica, now, &step);
@@ -407,11 +418,8 @@ impl<A: Application> World<'_, A> {
 
             if trigger.is_none() && !self.triggers.is_empty() {
                 let occurs = |moment| {
-                    cause == Some(moment) && !step.outputs.is_empty()
-                        || step
-                            .outputs
-                            .iter()
-                            .any(|output| super::faults::is_moment(moment, id, output))
+                    let acts_on_input = cause == Some(moment) && !step.outputs.is_empty();
+                    acts_on_input || step.outputs.iter().any(|output| is_moment(moment, id, output))
                 };
                 trigger = self.take_trigger(host, occurs);
             }
@@ -429,13 +437,24 @@ impl<A: Application> World<'_, A> {
         });
 
         self.begin_event("stopped", host);
-        self.report_down(host, false, false);
+        self.report_down(host, Outage::ProcessEnded);
         self.on_damage_noticed(host, || format!("{id} waits for its repair"));
     }
 
     /// Kills the process on `host`, possibly in the middle of its disk work, and starts another
     /// after `down_ns`. Returns whether a process was running.
-    pub(super) fn crash(&mut self, host: usize, is_power_loss: bool, down_ns: Ns) -> bool {
+    pub(super) fn kill(&mut self, host: usize, down_ns: Ns) -> bool {
+        let is_power_loss = false;
+        self.crash(host, is_power_loss, down_ns)
+    }
+
+    /// Like [`World::kill`], but unsynced writes may be lost, and the peers are not notified.
+    pub(super) fn power_off(&mut self, host: usize, down_ns: Ns) -> bool {
+        let is_power_loss = true;
+        self.crash(host, is_power_loss, down_ns)
+    }
+
+    fn crash(&mut self, host: usize, is_power_loss: bool, down_ns: Ns) -> bool {
         let was_running = self.hosts[host].process.is_some();
         if host < self.servers.len() {
             self.crash_server(host, is_power_loss, was_running);
@@ -460,7 +479,7 @@ impl<A: Application> World<'_, A> {
             damage.on_power_loss();
         }
 
-        let key = (host as u64) << 32 | self.hosts[host].boots;
+        let key = ((host as u64) << 32) | self.hosts[host].boots;
         let word = self.fates.choose(choose::CRASH, key, u64::MAX);
         let queue = [WorkQueue::Log, WorkQueue::Log, WorkQueue::Files][(word % 3) as usize];
         let jobs =
@@ -477,16 +496,20 @@ impl<A: Application> World<'_, A> {
         self.watch.record_evidence(|| unsynced);
 
         let server = &self.servers[host];
-        let has_lost = is_power_loss && server.disk.power_loss(word);
+        let outage = if is_power_loss {
+            Outage::PowerLoss { has_lost_writes: server.disk.power_loss(word) }
+        } else {
+            Outage::ProcessEnded
+        };
         server.disk.crash();
         if was_running {
-            self.report_down(host, is_power_loss, has_lost);
+            self.report_down(host, outage);
         }
     }
 
-    /// Tells the oracles that a server is down. Until its next start shows what its disk holds, they
+    /// Notifies the oracles that a server is down. Until its next start shows what its disk holds, they
     /// count only on the writes that it had reported as durable.
-    fn report_down(&mut self, host: usize, power_loss: bool, has_lost_writes: bool) {
+    fn report_down(&mut self, host: usize, outage: Outage) {
         let Server { id, replica, is_up, suspect, .. } = &mut self.servers[host];
         *suspect = None;
         self.ledger.lock().forget_subscription(*id);
@@ -496,7 +519,8 @@ impl<A: Application> World<'_, A> {
         let Some(replica) = replica.as_ref() else { return };
         *is_up = false;
 
-        let writes_lost = u64::from(has_lost_writes);
+        let power_loss = outage != Outage::ProcessEnded;
+        let writes_lost = u64::from(outage == Outage::PowerLoss { has_lost_writes: true });
         self.watch.note(|| format!("{id} is down; {writes_lost} writes lost"));
         self.watch.see(replica.crashed(power_loss, writes_lost));
     }
@@ -505,7 +529,7 @@ impl<A: Application> World<'_, A> {
     pub(super) fn on_server_stopped(&mut self, host: usize, result: Result<()>) {
         self.begin_event("stopped", host);
         self.servers[host].disk.crash();
-        self.report_down(host, false, false);
+        self.report_down(host, Outage::ProcessEnded);
         self.after_stop(host, result);
     }
 
@@ -545,7 +569,7 @@ impl<A: Application> World<'_, A> {
         let Restart { down_ns, corruption } =
             restart.unwrap_or(Restart { down_ns: self.sizes.round_ns / 2, corruption: None });
         if let Some(word) = corruption {
-            self.corrupt(host, word, true);
+            self.corrupt_stopped(host, word);
         }
         self.push_after(down_ns, Event::Start { host });
     }

@@ -20,6 +20,18 @@ const ENTRY_BYTES: u64 = 64;
 /// The key domain of the random sizes and timeouts.
 const CHOOSE_SETTING: u64 = 0x40;
 
+/// The key of each random choice in that domain. Renumbering them changes the run of every seed.
+#[derive(Clone, Copy)]
+enum Setting {
+    CacheBytes = 0,
+    SegmentBytes = 1,
+    FrameBytes = 2,
+    LinkTimeout = 3,
+    SessionTtl = 4,
+    Splitting = 5,
+    Authentication = 6,
+}
+
 /// The sizes and times of one run.
 #[derive(Clone, Copy)]
 pub(super) struct Sizes {
@@ -42,8 +54,8 @@ pub(super) struct Sizes {
 impl Sizes {
     pub(super) fn of(schedule: &Schedule, fates: &Fates) -> Self {
         let plan = &schedule.plan;
-        let pick = |setting: u64, values: [u64; 4]| {
-            values[fates.choose(CHOOSE_SETTING, setting, values.len() as u64) as usize]
+        let pick = |setting: Setting, values: [u64; 4]| {
+            values[fates.choose(CHOOSE_SETTING, setting as u64, values.len() as u64) as usize]
         };
 
         let slow = schedule.faults.iter().filter_map(|timed| match timed.fault {
@@ -65,12 +77,12 @@ impl Sizes {
 
         let mut storage = StorageOptions::default();
         storage.may_create = true;
-        storage.cache_bytes = pick(0, [1, 256, 2 << 10, 1 << 20]);
-        storage.segment_bytes = pick(1, [1 << 10, 2 << 10, 4 << 10, 32 << 10]);
+        storage.cache_bytes = pick(Setting::CacheBytes, [1, 256, 2 << 10, 1 << 20]);
+        storage.segment_bytes = pick(Setting::SegmentBytes, [1 << 10, 2 << 10, 4 << 10, 32 << 10]);
         storage.reserve_bytes = 64 << 10;
 
         let delay_max_ns = plan.net.delay_min_ns.saturating_add(plan.net.delay_mean_ns);
-        let frame_bytes = pick(2, [8 << 10, 8 << 10, 64 << 10, 1 << 20]) as u32;
+        let frame_bytes = pick(Setting::FrameBytes, [8 << 10, 8 << 10, 64 << 10, 1 << 20]) as u32;
         Self {
             round_ns,
             write_ns,
@@ -78,15 +90,17 @@ impl Sizes {
                 .work
                 .timeout_ns
                 .saturating_add(step_ns.saturating_mul(12 * appends)),
-            link_timeout_ns: round_ns.saturating_mul(pick(3, [3, 6, 6, 12])),
-            session_ttl_ns: round_ns.saturating_mul(pick(4, [6, 8, 12, 20])).max(SECOND_NS),
+            link_timeout_ns: round_ns.saturating_mul(pick(Setting::LinkTimeout, [3, 6, 6, 12])),
+            session_ttl_ns: round_ns
+                .saturating_mul(pick(Setting::SessionTtl, [6, 8, 12, 20]))
+                .max(SECOND_NS),
             frame_bytes_max: frame_bytes.max(plan.work.padding * 4),
             storage,
-            is_authenticated: pick(6, [0, 0, 1, 1]) == 1,
+            is_authenticated: pick(Setting::Authentication, [0, 0, 1, 1]) == 1,
             is_calm: is_calm(schedule),
             link: Link {
                 latency_ns: (plan.net.delay_min_ns, delay_max_ns),
-                split_one_in: pick(5, [0, 0, 16, 4]) as _,
+                split_one_in: pick(Setting::Splitting, [0, 0, 16, 4]) as _,
                 ..Link::default()
             },
         }
@@ -106,7 +120,8 @@ impl Sizes {
     pub(super) fn node(&self, schedule: &Schedule, id: u64) -> Options {
         let mut options = options(&schedule.plan, u64::from(self.frame_bytes_max / 2));
         // A leader pipelines its appends only while its cache has room for the largest entry.
-        if self.write_ns > 0 || schedule.key.k0 >> 16 & 3 != 0 {
+        let pipelines = self.write_ns > 0 || !(schedule.key.k0 >> 16).is_multiple_of(4);
+        if pipelines {
             options.tail_bytes_max = options.entry_bytes_max + schedule.plan.knobs.tail_bytes;
         }
 

@@ -62,7 +62,7 @@ fn a_server_that_starts_from_an_older_directory_has_lost_durable_writes() {
     let older = world.servers[0].disk.fork();
     world.run_until(10 * election_ns);
 
-    world.crash(0, false, 0);
+    world.kill(0, 0);
     world.servers[0].disk = older;
     world.run_until(11 * election_ns);
 
@@ -113,13 +113,16 @@ fn violation_after(tamper: impl FnOnce(&mut World<'_, Sample>, usize)) -> String
 }
 
 #[test]
-fn a_false_match_index_and_a_false_leadership_are_reported() {
+fn a_false_match_index_is_reported() {
     let reason = violation_after(|world, leader| {
         world.servers[(leader + 1) % 3].replica.as_mut().unwrap().disk.ids.clear();
         world.check_match_indexes(leader);
     });
     assert!(Defect::MatchBeyondLog.describes(&reason), "{reason}");
+}
 
+#[test]
+fn a_false_leadership_is_reported() {
     for held in [None, Some(Term(1))] {
         let reason = violation_after(|world, leader| {
             world.caller(leader).unwrap().leadership.set(held);

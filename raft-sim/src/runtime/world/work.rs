@@ -49,12 +49,12 @@ impl<A: Application> World<'_, A> {
             WorkQueue::Machine(_) => (DiskOpId::APPLY, 0),
         };
         let id = DiskOpId { node: host as u64 + 1, boot, kind, first: 0, last: 0, nth };
-        let latency_ns = if is_quick { 0 } else { self.draw_latency(&id) };
+        let latency_ns = if is_quick { 0 } else { self.sample_latency(&id) };
         self.push_after(latency_ns.max(floor_ns), Event::WorkDone { host, boot, queue });
     }
 
     /// Returns the latency of a job, and counts the faults that affect it.
-    fn draw_latency(&mut self, id: &DiskOpId) -> Ns {
+    fn sample_latency(&mut self, id: &DiskOpId) -> Ns {
         let (latency_ns, axis_mask) = self.fates.disk_with_axes(id);
         for axis in [AxisId::DiskLatency, AxisId::SlowNode] {
             if axis_mask & (1 << axis as u32) != 0 {

@@ -225,7 +225,7 @@ impl<A: Application> World<'_, A> {
     fn recreate(&mut self, index: usize) {
         let group = &mut self.groups.all[index];
         group.clusters.push(None);
-        let key = (group.generation() << 8 | index) as u64;
+        let key = ((group.generation() << 8) | index) as u64;
         let word = self.fates.choose(CHOOSE_LAYOUT, key, u64::MAX);
 
         group.layout = Layout::new(&group.name, &self.groups.pool, true, word);

@@ -7,16 +7,15 @@ use core::{
 };
 use std::rc::Rc;
 
-use raft_core::Node;
 use raft_runtime::{DatabaseError, Error, GroupConfig, Handle, Result, Runtime};
 
 use super::{
     super::{
         World,
-        clients::{Caller, Machine, extra_operation},
+        clients::{Caller, Choice, Machine, extra_operation},
         tasks::Duty,
     },
-    Group,
+    Group, RunningReplica,
     changes::{Deletion, Stage},
 };
 use crate::{
@@ -70,7 +69,7 @@ impl<A: Application> Caller<'_, A> {
     ) -> Result<()> {
         for number in 0.. {
             let mut op = extra_operation(client, number, kv::Call::Get { key: 0 });
-            let word = self.word(&op, 7);
+            let word = self.word(&op, Choice::Sporadic);
             let quarters = [0, 1, 8, 24, 60, 100, 160, 160][word as usize % 8];
             self.sleep(self.sizes.round_ns / 4 * quarters + (word >> 32) % self.sizes.round_ns)
                 .await?;
@@ -111,14 +110,16 @@ impl<'a, A: Application> World<'a, A> {
         Some(self.opened(group, host)?.opening)
     }
 
-    /// Returns the running replica of any generation on `host`, and whether it is idle.
-    pub(super) fn any_replica(&self, group: usize, host: usize) -> Option<(&Node, bool)> {
-        self.hosts[host].process.as_ref()?.engine.group_node(&self.groups.all[group].name)
+    /// Returns the running replica of any generation on `host`.
+    pub(super) fn any_replica(&self, group: usize, host: usize) -> Option<RunningReplica<'_>> {
+        let engine = &self.hosts[host].process.as_ref()?.engine;
+        let (node, is_idle) = engine.group_node(&self.groups.all[group].name)?;
+        Some(RunningReplica { node, is_idle })
     }
 
     /// Returns whether the replica on `host` is empty, or `None` if none is running.
     pub(super) fn is_replica_blank(&self, group: usize, host: usize) -> Option<bool> {
-        Some(self.any_replica(group, host)?.0.configuration_in_force_ref().is_blank())
+        Some(self.any_replica(group, host)?.node.configuration_in_force_ref().is_blank())
     }
 
     /// Returns whether the open replica on `host` is empty, or may become so by loading or by a repair.
@@ -209,7 +210,7 @@ impl<'a, A: Application> World<'a, A> {
         // With many clients, a group would hardly ever be without a session.
         let is_first = self.groups.all[group].layout.voters.first() == Some(&host);
         if is_first || host == self.operator() || matches!(opening, Opening::Leftover(_)) {
-            let client = (self.hosts[host].boots as usize) << 16 | host << 8 | group;
+            let client = ((self.hosts[host].boots as usize) << 16) | (host << 8) | group;
             let calls =
                 Rc::clone(caller).call_sporadically(client, Rc::clone(&self.groups.has_healed));
             caller.tasks.spawn(Duty::Background, async move { drop(calls.await) });
@@ -262,7 +263,10 @@ impl<'a, A: Application> World<'a, A> {
 
     fn must_close(&self, group: usize, host: usize) -> bool {
         // A state machine stops at an error of its database, until it is opened again.
-        if self.any_replica(group, host).is_some_and(|(node, _)| node.apply_halted().is_some()) {
+        if self
+            .any_replica(group, host)
+            .is_some_and(|replica| replica.node.apply_halted().is_some())
+        {
             return true;
         }
 

@@ -3,7 +3,7 @@
 
 use raft_core::{ClusterId, Incarnation, Node, NodeId};
 
-use super::super::World;
+use super::{super::World, RunningReplica};
 use crate::{oracle::groups, runtime::Application};
 
 /// The replica that a host has stored.
@@ -30,7 +30,7 @@ impl<A: Application> World<'_, A> {
     pub(super) fn observe_history(&mut self, group: usize, host: usize) {
         let Some(opening) = self.opening(group, host) else { return };
         let Some(generation) = opening.generation() else { return };
-        let Some((node, _)) = self.any_replica(group, host) else { return };
+        let Some(RunningReplica { node, .. }) = self.any_replica(group, host) else { return };
 
         let id = node.id();
         let cluster = node.origin().cluster;
@@ -70,7 +70,7 @@ impl<A: Application> World<'_, A> {
     /// Compares the replica that `host` has just opened with the one that it had before. Returns
     /// `false` if an undetectable rollback of the disk has ended the run.
     fn check_opened_replica(&mut self, index: usize, host: usize) -> bool {
-        let Some((node, _)) = self.replica(index, host) else { return true };
+        let Some(node) = self.replica_node(index, host) else { return true };
         let id = node.id();
         let opened = KnownReplica::of(node);
         let group = &mut self.groups.all[index];
@@ -95,7 +95,7 @@ impl<A: Application> World<'_, A> {
 
     fn observe_progress(&mut self, group: usize, host: usize) {
         let Some(known) = self.groups.all[group].places[host].replica else { return };
-        let Some((node, _)) = self.replica(group, host) else { return };
+        let Some(node) = self.replica_node(group, host) else { return };
 
         let replica = KnownReplica::with_incarnation(node, known.incarnation);
         self.groups.all[group].places[host].replica = Some(replica);
@@ -103,7 +103,7 @@ impl<A: Application> World<'_, A> {
 
     /// Records the configuration of the replica on `host` if it is the newest committed one.
     fn observe_configuration(&mut self, index: usize, host: usize) {
-        let Some((node, _)) = self.replica(index, host) else { return };
+        let Some(node) = self.replica_node(index, host) else { return };
         let group = &self.groups.all[index];
         let at = node.configuration_index();
         let configuration = node.configuration_in_force_ref();

@@ -2,7 +2,7 @@
 
 use raft_core::{LogPosition, Node, Role};
 
-use super::{super::World, changes::Stage};
+use super::{super::World, RunningReplica, changes::Stage};
 use crate::{oracle::groups, runtime::Application, units::Ns};
 
 /// A replica as of its host's last turn.
@@ -19,7 +19,7 @@ impl<A: Application> World<'_, A> {
     /// Checks the replica on `host` if it leads and has just gone idle.
     pub(super) fn observe_idling(&mut self, group: usize, host: usize) {
         let now = self.now();
-        let Some((node, is_idle)) = self.replica(group, host) else {
+        let Some(RunningReplica { node, is_idle }) = self.replica(group, host) else {
             self.groups.all[group].places[host].observed = None;
             return;
         };
@@ -30,7 +30,8 @@ impl<A: Application> World<'_, A> {
         let earlier = self.groups.all[group].places[host].observed;
         if let Some(earlier) = earlier {
             observed.running_since = earlier.running_since;
-            if earlier.last == last && (is_idle || !earlier.is_idle) {
+            let has_woken = earlier.is_idle && !is_idle;
+            if earlier.last == last && !has_woken {
                 observed.active_at = earlier.active_at;
             }
         }
@@ -43,7 +44,7 @@ impl<A: Application> World<'_, A> {
 
     fn check_idle_leader(&mut self, index: usize, host: usize, leader: Observed) {
         let Some(process) = &self.hosts[host].process else { return };
-        let Some((node, _)) = self.replica(index, host) else { return };
+        let Some(node) = self.replica_node(index, host) else { return };
         let id = node.id();
         let group = &self.groups.all[index];
 
@@ -56,7 +57,7 @@ impl<A: Application> World<'_, A> {
                     .is_some_and(|observed| observed.running_since < leader.active_at)
         };
         let live = group.layout.members().into_iter().filter_map(|other| {
-            let (member, _) = self.replica(index, other)?;
+            let member = self.replica_node(index, other)?;
             is_live(other, member).then_some(member)
         });
         let checked = groups::check_idling(&group.name, node, live);
@@ -74,7 +75,7 @@ impl<A: Application> World<'_, A> {
             let configuration = leader.configuration_in_force_ref();
             let members = group.layout.members();
             let is_at_rest = |host: &usize| {
-                self.replica(index, *host).is_some_and(|(node, is_idle)| {
+                self.replica(index, *host).is_some_and(|RunningReplica { node, is_idle }| {
                     is_idle
                         && node.applied() == leader.last().index
                         && configuration.incarnation(node.id()) == node.status().incarnation
@@ -97,8 +98,10 @@ impl<A: Application> World<'_, A> {
             let is_deleted = group.places[host].leftover.is_some();
             let deleted = if is_deleted { ", in a deleted generation" } else { "" };
             match self.any_replica(index, host) {
-                Some((node, true)) => Some(format!("{}, idle{deleted}", node.status())),
-                Some((node, false)) => Some(format!("{}, awake{deleted}", node.status())),
+                Some(RunningReplica { node, is_idle }) => {
+                    let activity = if is_idle { "idle" } else { "awake" };
+                    Some(format!("{}, {activity}{deleted}", node.status()))
+                }
                 None if is_deleted || group.layout.has_member(host) => {
                     Some(format!("{id} has no running replica{deleted}"))
                 }

@@ -52,7 +52,9 @@ impl Layout {
         let voters: Vec<usize> = positions.map(|at| pool.hosts[at as usize]).collect();
         let ids = voters.iter().map(|host| *host as u64 + 1);
 
-        let config = if size == hosts && pool.is_complete && word >> 32 & 1 == 0 {
+        let is_on_all_hosts = size == hosts && pool.is_complete;
+        let omits_members = is_on_all_hosts && (word >> 32) & 1 == 0;
+        let config = if omits_members {
             GroupConfig::new(name)
         } else {
             GroupConfig::new(name).members(ids)

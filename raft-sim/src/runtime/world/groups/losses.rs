@@ -32,7 +32,7 @@ impl<A: Application> World<'_, A> {
         let Some((_, leader)) = self.group_leader(index) else { return false };
         let configuration = leader.configuration_in_force_ref();
         let is_intact = |other: &usize| {
-            self.replica(index, *other).is_some_and(|(node, _)| {
+            self.replica_node(index, *other).is_some_and(|node| {
                 let incarnation = node.status().incarnation;
                 node.configuration_index() == leader.configuration_index()
                     && node.configuration_index() <= node.commit()
@@ -61,7 +61,7 @@ impl<A: Application> World<'_, A> {
             return group.has_lost_replica || group.places.iter().any(|place| place.is_broken);
         };
 
-        let nodes = (0..self.servers.len()).filter_map(|host| Some(self.replica(index, host)?.0));
+        let nodes = (0..self.servers.len()).filter_map(|host| self.replica_node(index, host));
         let newer = nodes.filter(|node| node.configuration_index() > *oldest);
         let mut configurations =
             newer.map(|node| node.configuration_in_force_ref()).chain([committed]);
@@ -70,7 +70,7 @@ impl<A: Application> World<'_, A> {
 
     fn has_intact_quorum(&self, index: usize, configuration: &Configuration) -> bool {
         let group = &self.groups.all[index];
-        let node_of = |id: NodeId| self.replica(index, id.0 as usize - 1).map(|(node, _)| node);
+        let node_of = |id: NodeId| self.replica_node(index, id.0 as usize - 1);
         let is_intact = |id: &&NodeId| {
             let place = &group.places[id.0 as usize - 1];
             let listed = configuration.incarnation(**id);

@@ -136,6 +136,13 @@ struct Place {
     discarded_databases: u32,
 }
 
+/// A replica in a running process.
+#[derive(Clone, Copy)]
+struct RunningReplica<'a> {
+    node: &'a Node,
+    is_idle: bool,
+}
+
 impl Place {
     /// Records that the host has deleted its replica, which makes any database useless.
     const fn clear(&mut self) {
@@ -175,7 +182,7 @@ impl Groups {
         let word = schedule.key.k1 >> 32;
         let is_forbidden =
             schedule.plan_extension().is_ok_and(|extension| extension.without_catalogue);
-        let has_catalogue = !is_forbidden && (has_corruption || word & 7 != 0);
+        let has_catalogue = !is_forbidden && (has_corruption || !word.is_multiple_of(8));
 
         let pool = Pool::new(plan.voters as usize);
         let group = |number: u64| {
@@ -203,8 +210,8 @@ impl Groups {
             all: (0..GROUPS).map(group).collect(),
             pool,
             has_catalogue,
-            may_lose_quorums: has_catalogue && word >> 8 & 3 != 0,
-            spares_hosts: word >> 12 & 7 != 0,
+            may_lose_quorums: has_catalogue && !(word >> 8).is_multiple_of(4),
+            spares_hosts: !(word >> 12).is_multiple_of(8),
             ..Self::default()
         }
     }
@@ -233,8 +240,14 @@ impl Groups {
             }
         };
 
+        if self.is_empty() {
+            return true;
+        }
         let has_replicas = self.all.iter().flat_map(|group| group.layout.members()).any(is_removed);
-        self.is_empty() || !has_replicas && self.pool.remove(is_removed)
+        if has_replicas {
+            return false;
+        }
+        self.pool.remove(is_removed)
     }
 
     /// Releases the process on `host` from the deadlines of its calls.
@@ -261,8 +274,8 @@ impl<'a, A: Application> World<'a, A> {
         if self.groups.has_catalogue { &self.groups.all[0].ledger } else { &self.ledger }
     }
 
-    /// Returns the running replica of the group's last generation on `host`, and whether it is idle.
-    fn replica(&self, group: usize, host: usize) -> Option<(&Node, bool)> {
+    /// Returns the running replica of the group's last generation on `host`.
+    fn replica(&self, group: usize, host: usize) -> Option<RunningReplica<'_>> {
         let current = Opening::Member(self.groups.all[group].generation());
         if self.opening(group, host) != Some(current) {
             return None;
@@ -270,10 +283,15 @@ impl<'a, A: Application> World<'a, A> {
         self.any_replica(group, host)
     }
 
+    /// Returns the node of [`World::replica`].
+    fn replica_node(&self, group: usize, host: usize) -> Option<&Node> {
+        Some(self.replica(group, host)?.node)
+    }
+
     /// Returns the host and the node of the group's leader with the highest term.
     fn group_leader(&self, group: usize) -> Option<(usize, &Node)> {
         let hosts = 0..self.servers.len();
-        let nodes = hosts.filter_map(|host| Some((host, self.replica(group, host)?.0)));
+        let nodes = hosts.filter_map(|host| Some((host, self.replica_node(group, host)?)));
         nodes.filter(|(_, node)| node.role() == Role::Leader).max_by_key(|(_, node)| node.term())
     }
 
@@ -387,7 +405,7 @@ impl<'a, A: Application> World<'a, A> {
         let Some(caller) = self.group_caller(index, host) else { return };
         let Some(clients) = self.group_clients(host) else { return };
 
-        let incarnation = self.replica(index, host).map(|(node, _)| node.status().incarnation);
+        let incarnation = self.replica_node(index, host).map(|node| node.status().incarnation);
         let id = self.servers[host].id;
         let (action, call) = match ((word >> 16) % 3, incarnation) {
             (0, Some(incarnation))
@@ -415,13 +433,15 @@ impl<'a, A: Application> World<'a, A> {
         let id = self.servers[host].id;
         let budget = self.sizes.storage.cache_bytes;
         let replicas = (0..self.groups.all.len()).filter_map(|group| self.replica(group, host));
-        let idle = replicas.filter_map(|(node, is_idle)| is_idle.then_some(node));
+        let idle = replicas.filter(|replica| replica.is_idle).map(|replica| replica.node);
         self.record(servers::check_caches(id, idle, budget));
     }
 
     /// Returns the number of log entries that the named groups keep on `host`.
     pub(super) fn group_entries(&self, host: usize) -> u64 {
         let replicas = (0..self.groups.all.len()).filter_map(|group| self.any_replica(group, host));
-        replicas.map(|(node, _)| node.last().index.since(node.log_base().index)).sum()
+        replicas
+            .map(|RunningReplica { node, .. }| node.last().index.since(node.log_base().index))
+            .sum()
     }
 }

@@ -1,4 +1,4 @@
-//! Tells the trace of a stalled run which named group is stuck, and what that group lacks.
+//! Finds the named group that is stuck in a stalled run, and the goal that it has missed.
 
 use super::{super::World, changes::Stage};
 use crate::{explain::evidence::Overdue, oracle::Phase, runtime::Application};
@@ -8,7 +8,7 @@ impl<A: Application> World<'_, A> {
     pub(in crate::runtime::world) fn overdue_group(&self, phase: Phase) -> Option<Overdue> {
         // The earlier phases wait only for the clients, which use the first group.
         let is_last = phase == Phase::Quiesce;
-        if self.groups.is_empty() || !is_last && !self.groups.has_catalogue {
+        if self.groups.is_empty() || (!is_last && !self.groups.has_catalogue) {
             return None;
         }
         let awaited = if is_last { self.groups.all.len() } else { 1 };
@@ -40,18 +40,18 @@ impl<A: Application> World<'_, A> {
         self.servers.iter().enumerate().find_map(|(host, server)| {
             let id = server.id;
             let must_vote = wanted.layout.voters.contains(&host);
-            let step = match self.replica(group, host) {
+            let step = match self.replica_node(group, host) {
                 _ if wanted.places[host].leftover.is_some() => "delete its outdated replica",
                 _ if !wanted.layout.has_member(host) => {
                     configuration.is_member(id).then_some("be removed from the configuration")?
                 }
                 None => "run a replica of the group",
-                Some((node, _)) if configuration.incarnation(id) != node.status().incarnation => {
+                Some(node) if configuration.incarnation(id) != node.status().incarnation => {
                     "be listed in the configuration with its current incarnation"
                 }
                 Some(_) if must_vote && !configuration.is_voter(id) => "become a voter",
                 Some(_) if !must_vote && configuration.is_voter(id) => "become a learner",
-                Some((node, _)) if node.applied() < leader.last().index => "apply the whole log",
+                Some(node) if node.applied() < leader.last().index => "apply the whole log",
                 Some(_) => return None,
             };
             Some(Overdue::of(id.0, step))
@@ -65,7 +65,7 @@ impl<A: Application> World<'_, A> {
         }
 
         let mut replicas = (0..self.servers.len()).filter_map(|host| self.replica(group, host));
-        let (awake, _) = replicas.find(|(_, is_idle)| !is_idle)?;
+        let awake = replicas.find(|replica| !replica.is_idle)?.node;
         Some(Overdue::of(awake.id().0, "go idle"))
     }
 }

@@ -161,7 +161,7 @@ impl<A: Application> World<'_, A> {
     fn on_unnoticed_group_rollback(&mut self, group_index: usize, host: usize, supported: NodeId) {
         let followed = self.followed_mut(group_index, host).take();
         let Some(suspect) = followed.and_then(|followed| followed.suspect) else { return };
-        let supported = self.replica(group_index, host_of(supported)).map(|(node, _)| node.clone());
+        let supported = self.replica_node(group_index, host_of(supported)).cloned();
         self.on_unnoticed_rollback(&suspect, supported.as_ref());
     }
 
@@ -171,7 +171,7 @@ impl<A: Application> World<'_, A> {
 
         let Checker { watch, replicas, .. } = self.checker(group_index, generation);
         if let Some((_, replica)) = &replicas[host] {
-            // The fate of the writes in flight is only known at the next boot, which checks it.
+            // Only the next boot shows which writes in flight have survived, and checks them.
             let power_loss = false;
             let writes_lost = 0;
             watch.see(replica.crashed(power_loss, writes_lost));

@@ -39,6 +39,28 @@ pub(super) struct Experiment {
     has_written: bool,
 }
 
+/// The fault that the experiment injects on the host of the idle leader.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LeaderFault {
+    None,
+    Kill,
+    PowerLoss,
+    Partition,
+}
+
+impl LeaderFault {
+    const ALL: [Self; 4] = [Self::None, Self::Kill, Self::PowerLoss, Self::Partition];
+
+    const fn phrase(self) -> &'static str {
+        match self {
+            Self::None => "stays up",
+            Self::Kill => "is killed",
+            Self::PowerLoss => "loses power",
+            Self::Partition => "is partitioned",
+        }
+    }
+}
+
 impl Groups {
     /// Returns the group of the experiment, while that runs.
     pub(in crate::runtime::world) const fn in_experiment(&self) -> Option<usize> {
@@ -99,21 +121,27 @@ impl<A: Application> World<'_, A> {
         let term = leader.term();
         let name = self.groups.all[group].name.clone();
 
-        let kind = if self.groups.all[group].layout.voters.len() < 3 { 0 } else { (word >> 8) % 4 };
+        let tolerates_fault = self.groups.all[group].layout.voters.len() >= 3;
+        let fault = if tolerates_fault {
+            LeaderFault::ALL[(word >> 8) as usize % LeaderFault::ALL.len()]
+        } else {
+            LeaderFault::None
+        };
+
         self.begin_event("operator", host);
-        let failure = ["stays up", "is killed", "loses power", "is partitioned"][kind as usize];
-        self.note(|| format!("{id}, which leads the idle group {name}, {failure}"));
-        match kind {
-            0 => {}
-            1 | 2 => _ = self.crash(host, kind == 2, Ns::MAX),
-            _ => _ = self.cut(self.links_of(host, self.hosts.len()), Ns::MAX),
+        self.note(|| format!("{id}, which leads the idle group {name}, {}", fault.phrase()));
+        match fault {
+            LeaderFault::None => {}
+            LeaderFault::Kill => _ = self.kill(host, Ns::MAX),
+            LeaderFault::PowerLoss => _ = self.power_off(host, Ns::MAX),
+            LeaderFault::Partition => _ = self.cut(self.links_of(host, self.hosts.len()), Ns::MAX),
         }
 
         Some(Experiment {
             group,
             leader: host,
             term,
-            has_failed: kind > 0,
+            has_failed: fault != LeaderFault::None,
             began_at: self.now(),
             write_at: self.now() + (word >> 16) % (3 * self.sizes.round_ns),
             has_written: false,
@@ -128,7 +156,7 @@ impl<A: Application> World<'_, A> {
         let is_disturbed = (0..self.servers.len()).any(|host| {
             let server = &self.servers[host];
             server.is_being_repaired
-                || host != leader && server.damage.is_some() && self.node(host).is_none()
+                || (host != leader && server.damage.is_some() && self.node(host).is_none())
         });
         // Neither is the group to blame if its client knows only the address of the failed host.
         if is_disturbed || self.is_stranded(self.operator()) {
@@ -172,7 +200,7 @@ impl<A: Application> World<'_, A> {
         Awakening {
             leader: self.servers[leader].id,
             term,
-            other_voters: others.filter_map(|host| Some(self.replica(group, *host)?.0)).collect(),
+            other_voters: others.filter_map(|host| self.replica_node(group, *host)).collect(),
             silence_ns: has_failed.then(|| self.now() - began_at),
             waited_ns: is_pending.then(|| self.now() - write_at),
             disk_write_ns: self.sizes.write_ns,

@@ -35,14 +35,18 @@ impl<A: Application> World<'_, A> {
     pub(in crate::runtime::world) fn is_stranded(&self, host: usize) -> bool {
         let Some(process) = &self.hosts[host].process else { return false };
         let duties = [Duty::Calls, Duty::Progress, Duty::Watch, Duty::Repair];
-        let has_calls = duties.into_iter().any(|duty| process.caller.tasks.has(duty))
-            || host == self.operator() && self.groups.is_any_changing();
+        let changes_group = host == self.operator() && self.groups.is_any_changing();
+        let has_calls =
+            changes_group || duties.into_iter().any(|duty| process.caller.tasks.has(duty));
         let is_joining = self.servers.get(host).is_some_and(|server| {
             let is_blank =
                 server.node().is_some_and(|node| node.configuration_in_force_ref().is_blank());
-            server.must_join || server.is_being_repaired || server.start == Start::Join && is_blank
+            server.must_join
+                || server.is_being_repaired
+                || (server.start == Start::Join && is_blank)
         });
-        if !has_calls && !is_joining || self.isolated.contains(&host) {
+        let needs_cluster = has_calls || is_joining;
+        if !needs_cluster || self.isolated.contains(&host) {
             return false;
         }
 
@@ -60,7 +64,7 @@ impl<A: Application> World<'_, A> {
         self.begin_event("operator", host);
         self.watch.note(|| format!("runtime: {} gets new addresses", self.hosts[host].name));
 
-        self.crash(host, false, 0);
+        self.kill(host, 0);
         self.configure_addresses(host);
         self.start(host);
 

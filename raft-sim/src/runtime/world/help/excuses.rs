@@ -35,7 +35,7 @@ impl<A: Application> World<'_, A> {
                 let intact = voters.iter().filter(|voter| self.is_intact(configuration, **voter));
                 let has_data = intact.clone().any(|voter| !self.is_blank(*voter));
                 let count = intact.count();
-                count == voters.len() || 2 * count > voters.len() && has_data
+                count == voters.len() || (2 * count > voters.len() && has_data)
             };
 
             has_majority(configuration.voters())
@@ -62,9 +62,9 @@ impl<A: Application> World<'_, A> {
             let newest = |nodes: &[&Node]| nodes.iter().map(|node| node.last()).max();
             let needs_two = data.iter().any(|node| node.options().witness_after_data_copy);
             let data_min = if needs_two { 2 } else { 1 };
-            witnesses.is_empty()
-                || witnesses.len() + data.len() == voters.len()
-                || newest(&data) >= newest(&witnesses) && data.len() >= data_min
+            let are_all_intact = witnesses.len() + data.len() == voters.len();
+            let can_witnesses_help = newest(&data) >= newest(&witnesses) && data.len() >= data_min;
+            witnesses.is_empty() || are_all_intact || can_witnesses_help
         })
     }
 }

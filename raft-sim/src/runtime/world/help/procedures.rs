@@ -81,7 +81,7 @@ impl<A: Application> World<'_, A> {
                 server.is_lost |= is_rejected;
             } else if server.is_lost && server.start != Start::Join {
                 self.begin_event("operator", host);
-                self.crash(host, false, 0);
+                self.kill(host, 0);
                 self.replace_disk(host);
             } else if server.is_lost {
                 server.is_lost = false;
@@ -194,9 +194,10 @@ impl<A: Application> World<'_, A> {
         let Server { disk, damage, .. } = &self.servers[host];
         let is_corrupt = damage.as_ref().is_some_and(|damage| damage.has_damaged_members);
         let names = disk.fork().mount().list().unwrap_or_default();
-        !names.iter().any(|name| name.starts_with("journal") || name == "MEMBERS" && !is_corrupt)
-            && self.settled_configuration().is_some()
-            && self.is_recoverable()
+        let has_log = names.iter().any(|name| name.starts_with("journal"));
+        let has_members = !is_corrupt && names.iter().any(|name| name == "MEMBERS");
+
+        !has_log && !has_members && self.settled_configuration().is_some() && self.is_recoverable()
     }
 
     /// Returns whether corruption has left the directory on `host` without a log and a format, and
