@@ -10,12 +10,18 @@ use std::{
 
 use raft_core::rsm::{Applying, DatabaseError, Format, HostFailure, Scope, SessionId};
 use raft_runtime::{DiskMachine, DiskResult, Error, OnDisk, Replicated, Result, store::Fs};
+use serde::{Deserialize, Serialize};
 
 /// The size of the pieces of an export.
 const PIECE_BYTES: usize = 1 << 10;
 
-/// A checkpoint, and the serialized state. All versions must use the same format for the state.
-type Commit = (Vec<u8>, Vec<u8>);
+/// The contents of the file.
+#[derive(Serialize, Deserialize)]
+struct Commit {
+    checkpoint: Vec<u8>,
+    /// The serialized state, for which all versions must use the same format.
+    state: Vec<u8>,
+}
 
 pub(super) struct Stored<M> {
     machine: M,
@@ -28,7 +34,9 @@ impl<M: Format + Replicated + Send> Stored<M> {
     pub(super) fn open(machine: M, fs: Arc<dyn Fs>, file: &str) -> Result<OnDisk<Self>> {
         let mut stored = Self { machine, file: file.into(), fs };
         let failed = |reason: String| Error::Database(DatabaseError::Failed(HostFailure(reason)));
-        if let Some((_, state)) = stored.latest().map_err(|error| failed(error.to_string()))? {
+        if let Some(Commit { state, .. }) =
+            stored.latest().map_err(|error| failed(error.to_string()))?
+        {
             stored
                 .machine
                 .restore(M::VERSION, state.into())
@@ -68,8 +76,8 @@ impl<M: Format + Replicated + Send> DiskMachine for Stored<M> {
 
     fn commit(&mut self, checkpoint: &[u8]) -> DiskResult<()> {
         let state = self.machine.capture()?.collect::<Vec<_>>().concat();
-        let bytes =
-            postcard::to_allocvec(&(checkpoint, state)).map_err(|error| error.to_string())?;
+        let commit = Commit { checkpoint: checkpoint.to_vec(), state };
+        let bytes = postcard::to_allocvec(&commit).map_err(|error| error.to_string())?;
 
         let next = format!("{}.new", self.file);
         let file = self.fs.create(&next)?;
@@ -81,11 +89,11 @@ impl<M: Format + Replicated + Send> DiskMachine for Stored<M> {
     }
 
     fn checkpoint(&self) -> DiskResult<Option<Vec<u8>>> {
-        Ok(self.latest()?.map(|(checkpoint, _)| checkpoint))
+        Ok(self.latest()?.map(|commit| commit.checkpoint))
     }
 
     fn export(&self, _: u32) -> DiskResult<Self::Export> {
-        let (_, state) = self.latest()?.ok_or("nothing has been committed")?;
+        let Commit { state, .. } = self.latest()?.ok_or("nothing has been committed")?;
         let pieces: Vec<_> = state.chunks(PIECE_BYTES).map(|piece| Ok(piece.to_vec())).collect();
         Ok(pieces.into_iter())
     }

@@ -27,6 +27,9 @@ const STEPS_PER_ELECTION: u64 = 32;
 /// The resolution of tokio's timers.
 const STEP_MIN_NS: Ns = 1_000_000;
 
+/// The ticket of a membership change, whose result is never reported. Real tickets start at 1.
+const NO_TICKET: u64 = 0;
+
 pub(crate) struct RunningNode {
     executor: Executor,
     pub(crate) shared: Shared,
@@ -156,7 +159,7 @@ impl RunningNode {
             {
                 let current = self.shared.lock().log.configuration().configuration.clone();
                 self.spawn(Job::Reconfigure(operation.voters_after(current.voters())?));
-                return Some(Answer::Accepted(0));
+                return Some(Answer::Accepted(NO_TICKET));
             }
             Input::Persisted(write) => {
                 // Tasks that are woken from outside would each run to the end of their consequences, so

@@ -173,22 +173,43 @@ fn a_seed_determines_the_whole_run() {
     assert_ne!(run(1), run(2));
 }
 
+fn cluster_with_short_time_limit() -> Cluster<Queue> {
+    ClusterBuilder::new(3).time_limit(3 * SECOND).start(Queue::default)
+}
+
 #[test]
-fn nothing_waits_forever() {
-    let cluster = ClusterBuilder::new(3).time_limit(3 * SECOND).start(Queue::default);
+fn a_blocking_wait_fails_and_points_to_run() {
+    let cluster = cluster_with_short_time_limit();
     let queue = cluster.handle();
     let error = queue.read(()).wait().unwrap_err().to_string();
     assert!(error.contains("Cluster::run"), "{error}");
+}
+
+#[test]
+fn a_future_that_never_completes_panics_at_the_time_limit() {
+    let cluster = cluster_with_short_time_limit();
+    let queue = cluster.handle();
 
     let text = panic_of(|| cluster.run(std::future::pending::<()>()));
     assert!(text.contains("has not completed within 3"), "{text}");
     let text = panic_of(|| cluster.run(async { while queue.sleep(SECOND).await.is_ok() {} }));
     assert!(text.contains("has not completed within 3"), "{text}");
+}
 
+#[test]
+fn a_wait_for_a_leader_without_a_majority_describes_the_faults() {
+    let cluster = cluster_with_short_time_limit();
     cluster.crash(NodeId(1));
     cluster.partition([NodeId(2)]);
+
     let text = panic_of(|| cluster.leader());
-    assert!(text.contains("n1 is down") && text.contains("partitioned from n1, n3"), "{text}");
+    assert!(text.contains("n1 is down"), "{text}");
+    assert!(text.contains("partitioned from n1, n3"), "{text}");
+}
+
+#[test]
+fn an_unknown_node_panics_with_the_valid_ids() {
+    let cluster = Cluster::new(3, Queue::default);
     assert!(panic_of(|| cluster.crash(NodeId(4))).contains("the ids are 1 to 3"));
 }
 

@@ -127,7 +127,8 @@ fn iterating_over_a_hash_map_in_the_state_is_explained() {
     let simulation = Simulation::new(Jobs::default).commands(any::<u64>());
     let text = panic_of(|| simulation.check(0..4));
     assert_has(&text, &["not deterministic", "their replies differ", "`HashMap`", "`BTreeMap`"]);
-    assert!(text.contains(" 2. at ") && !text.contains(" 3. at "), "{text}");
+    assert_has(&text, &[" 2. at "]);
+    assert!(!text.contains(" 3. at "), "the failure should shrink to two steps: {text}");
     assert_has(&panic_of(|| simulation.replay(file_in(&text))), &["`HashMap`"]);
 }
 
@@ -202,11 +203,14 @@ machine!(Sum, |sum, _, more| {
 });
 
 #[test]
-fn a_violated_invariant_and_a_panic_are_shrunk_to_one_command() {
+fn a_violated_invariant_is_shrunk_to_one_command() {
     let simulation = Simulation::new(Sum::default).commands(0..99_u64).invariant(|sum| sum.0 < 1);
     let text = panic_of(|| simulation.check(0..4));
     assert_has(&text, &["writes 1 Then the invariant at", "simulation.rs"]);
+}
 
+#[test]
+fn a_panic_is_shrunk_to_one_command() {
     let simulation = Simulation::new(Sum::default).commands(990..1_001_u64);
     assert_has(&panic_of(|| simulation.check(0..4)), &["1. at", "writes 1000 Then", "too much"]);
 }

@@ -35,6 +35,13 @@ impl Corruption {
     ];
 }
 
+/// A byte of a named file.
+struct Place {
+    name: String,
+    inode: Inode,
+    offset: usize,
+}
+
 impl Disk {
     /// Starts to keep a sample of the data that is overwritten.
     pub(crate) fn keep_history(&self) {
@@ -53,11 +60,11 @@ fn overwrite(data: &mut [u8], offset: usize, bytes: &[u8]) {
 
 impl State {
     fn corrupt(&mut self, kind: Corruption, random: &mut Stream) -> Option<String> {
-        let (name, inode, at) = self.choose_place(random)?;
-        let (source, source_inode, source_at) = self.choose_place(random)?;
+        let Place { name, inode, offset: at } = self.choose_place(random)?;
+        let source = self.choose_place(random)?;
         let sector = at - at % SECTOR;
-        let from = source_at - source_at % SECTOR;
-        let stray = padded(&self.files.get(&source_inode)?.cache, from..from + SECTOR);
+        let from = source.offset - source.offset % SECTOR;
+        let stray = padded(&self.files.get(&source.inode)?.cache, from..from + SECTOR);
 
         let file = self.files.get_mut(&inode)?;
         let old_cache = file.cache.clone();
@@ -84,6 +91,7 @@ impl State {
             }
             Corruption::MisdirectedWrite => {
                 file.alter(|data| overwrite(data, sector, &stray));
+                let source = source.name;
                 format!("the sector at byte {from} of {source} lands at byte {sector} of {name}")
             }
             Corruption::Truncate => {
@@ -108,7 +116,7 @@ impl State {
     }
 
     /// Chooses a file and an offset, mostly before the zeros with which a file may be preallocated.
-    fn choose_place(&self, random: &mut Stream) -> Option<(String, Inode, usize)> {
+    fn choose_place(&self, random: &mut Stream) -> Option<Place> {
         // Files that a repair has set aside are never read again.
         let is_spared =
             |name: &str| name.starts_with("damaged.") || name.starts_with(DATABASE_PREFIX);
@@ -120,7 +128,8 @@ impl State {
             Some(last) if random.one_in(7, 8) => last + 1,
             _ => data.len(),
         };
-        Some((name.clone(), *inode, random.below(len as u64) as usize))
+        let offset = random.below(len as u64) as usize;
+        Some(Place { name: name.clone(), inode: *inode, offset })
     }
 
     pub(super) fn remember_write(&mut self, inode: Inode, offset: usize, len: usize) {

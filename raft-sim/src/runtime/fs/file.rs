@@ -114,7 +114,8 @@ impl File {
     /// Marks the dirty pages as clean after writing only some of them, as Linux does.
     pub(super) fn fail_sync(&mut self, random: &mut Stream) {
         self.has_dropped_pages |= !self.unsynced.is_empty();
-        self.write_back_partly(random, true);
+        let keeps_resizes = true;
+        self.write_back_partly(random, keeps_resizes);
     }
 
     /// Reads the pages that are not dirty from the disk again.
@@ -128,7 +129,8 @@ impl File {
 
     /// Returns whether the contents have changed.
     pub(super) fn lose_power(&mut self, random: &mut Stream) -> bool {
-        self.write_back_partly(random, false);
+        let keeps_resizes = false;
+        self.write_back_partly(random, keeps_resizes);
         self.has_dropped_pages = false;
 
         let has_changed = self.cache != self.durable;

@@ -85,7 +85,8 @@ fn a_crash_strikes_between_operations_and_releases_the_lock() {
     disk.crash_after(1);
     fs.create("b").unwrap();
     assert!(!disk.has_crashed());
-    assert!(fs.remove("a").is_err() && disk.has_crashed());
+    assert!(fs.remove("a").is_err());
+    assert!(disk.has_crashed());
 
     disk.crash();
     assert!(fs.remove("a").is_err());
@@ -101,7 +102,8 @@ fn a_full_disk_writes_a_prefix_and_a_removal_makes_room() {
     let file = fs.create("b").unwrap();
 
     assert_eq!(file.write_at(0, &[2; 1000]).unwrap_err().kind(), ErrorKind::StorageFull);
-    assert_eq!((file.size().unwrap(), disk.take_errors()), (512, 1));
+    assert_eq!(file.size().unwrap(), 512);
+    assert_eq!(disk.take_errors(), 1);
 
     fs.remove("a").unwrap();
     file.write_at(0, &[2; 1000]).unwrap();

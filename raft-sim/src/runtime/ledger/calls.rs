@@ -23,6 +23,13 @@ pub(in crate::runtime) enum Purpose<'a> {
     Other(&'a dyn Fn() -> String),
 }
 
+/// An encoded answer to a query.
+pub(super) struct Answer {
+    /// The number of steps that the state machine had taken.
+    pub(super) steps: usize,
+    pub(super) bytes: Vec<u8>,
+}
+
 pub(super) struct Call {
     pub(super) process: usize,
     began: Ns,
@@ -34,8 +41,8 @@ pub(super) struct Call {
     pub(super) step: Option<usize>,
     /// The error that promised the caller that the command has no effect.
     rejection: Option<String>,
-    /// Each answer that a state machine has given to the call's query, with its number of steps.
-    pub(super) answers: Vec<(usize, Vec<u8>)>,
+    /// Each answer that a state machine has given to the call's query.
+    pub(super) answers: Vec<Answer>,
     /// The answers that other generations of a named group have given.
     pub(super) foreign_answers: Vec<Vec<u8>>,
     /// The answer that a watch has returned last.
@@ -238,15 +245,20 @@ impl Ledger {
         self.check(Defect::WrongResult, None, problem);
     }
 
-    /// Finds the earliest state that gave `answer` to a call and is recent enough. Returns its number
-    /// of steps, or the defect and its details.
-    fn source_of(&mut self, id: CallId, answer: &[u8]) -> Result<usize, (Defect, Details)> {
+    /// Adds to the trace that the call `id` returns `answer`.
+    fn note_answer(&mut self, id: CallId, answer: &[u8]) {
         let print = self.printers.answer;
         self.note(|_| format!("call {id} operation {id} returns {}", print(answer)));
+    }
+
+    /// Finds the earliest state that gave `answer` to a call and is recent enough. Returns its number
+    /// of steps, or the defect and its details.
+    fn source_of(&self, id: CallId, answer: &[u8]) -> Result<usize, (Defect, Details)> {
+        let print = self.printers.answer;
 
         let call = &self.calls[id];
         let sources =
-            call.answers.iter().filter(|(_, given)| given == answer).map(|(steps, _)| *steps);
+            call.answers.iter().filter(|given| given.bytes == answer).map(|given| given.steps);
         if let Some(steps) = sources.clone().filter(|steps| *steps >= call.min_steps).min() {
             return Ok(steps);
         }
@@ -283,6 +295,7 @@ impl Ledger {
             return;
         }
 
+        self.note_answer(id, answer);
         match self.source_of(id, answer) {
             Ok(steps) => {
                 if is_ordered {
@@ -300,6 +313,7 @@ impl Ledger {
             return;
         }
 
+        self.note_answer(id, &answer);
         let problem = match self.source_of(id, &answer) {
             Err((_, details)) => Some(details),
             Ok(steps) => {

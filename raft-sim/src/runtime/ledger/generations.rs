@@ -63,6 +63,6 @@ impl Ledger {
     pub(super) fn is_foreign_answer(&self, id: CallId, answer: &[u8]) -> bool {
         let call = &self.calls[id];
         call.foreign_answers.iter().any(|given| given == answer)
-            && call.answers.iter().all(|(_, given)| given != answer)
+            && call.answers.iter().all(|given| given.bytes != answer)
     }
 }

@@ -18,10 +18,12 @@ enum MemberRole {
 
 impl MemberRole {
     fn of(node: NodeId, configuration: &Configuration) -> Self {
-        match (configuration.is_voter(node), configuration.is_member(node)) {
-            (true, _) => Self::Voter,
-            (_, true) => Self::Learner,
-            _ => Self::Outside,
+        if configuration.is_voter(node) {
+            Self::Voter
+        } else if configuration.is_member(node) {
+            Self::Learner
+        } else {
+            Self::Outside
         }
     }
 }

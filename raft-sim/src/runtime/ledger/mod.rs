@@ -26,7 +26,12 @@ use raft_core::{
 use raft_runtime::{Message, Replicated};
 use serde::Serialize;
 
-use self::{calls::Call, leaders::Unreported, members::Members, time::ReplicatedTime};
+use self::{
+    calls::{Answer, Call},
+    leaders::Unreported,
+    members::Members,
+    time::ReplicatedTime,
+};
 pub(super) use self::{
     calls::{CallId, Purpose},
     replay::Mismatch,
@@ -101,6 +106,13 @@ pub(super) struct Origin {
     pub(super) at: Ns,
 }
 
+struct RecordedSample {
+    /// The number of steps that the state machine had taken.
+    steps: usize,
+    origin: Origin,
+    sample: Sample,
+}
+
 struct Step {
     context: Applying,
     input: Input,
@@ -144,8 +156,7 @@ pub(super) struct Ledger {
     pub(super) evidence: Vec<Evidence>,
     printers: Printers,
     steps: Vec<Step>,
-    /// Each sample, with the number of steps before it.
-    samples: Vec<(usize, Origin, Sample)>,
+    samples: Vec<RecordedSample>,
     calls: Vec<Call>,
     /// The generation of a named group that has taken the steps.
     generation: usize,
@@ -479,9 +490,9 @@ impl Ledger {
         if let Sample::Query { call, answer, .. } = &sample
             && let Some(call) = self.calls.get_mut(*call)
         {
-            call.answers.push((steps, answer.clone()));
+            call.answers.push(Answer { steps, bytes: answer.clone() });
         }
-        self.samples.push((steps, self.origin(node), sample));
+        self.samples.push(RecordedSample { steps, origin: self.origin(node), sample });
     }
 
     /// Forgets everything after `index`, because the cluster restarts from a backup.

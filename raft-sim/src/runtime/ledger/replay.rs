@@ -4,7 +4,7 @@
 
 use raft_core::rsm::{Format, Machine};
 
-use super::{Input, Ledger, Origin, Sample, Step, encode, operation};
+use super::{Input, Ledger, Origin, RecordedSample, Sample, Step, encode, operation};
 use crate::{
     oracle::{About, Defect, Details},
     runtime::{Application, probe::digest_of},
@@ -29,11 +29,13 @@ impl Ledger {
     ) -> Result<(), Mismatch> {
         let mut machine = application.machine();
         let mut samples: Vec<_> = self.samples.iter().collect();
-        samples.sort_by_key(|(steps, ..)| *steps);
+        samples.sort_by_key(|recorded| recorded.steps);
         let mut samples = samples.into_iter().peekable();
 
         for done in 0..=self.steps.len() {
-            while let Some((_, origin, sample)) = samples.next_if(|(steps, ..)| *steps == done) {
+            while let Some(RecordedSample { origin, sample, .. }) =
+                samples.next_if(|recorded| recorded.steps == done)
+            {
                 if let Some((defect, difference)) = self.compare::<A>(&machine, sample) {
                     let node = origin.node;
                     let index = self.index_after(done);

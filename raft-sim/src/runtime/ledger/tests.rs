@@ -148,32 +148,44 @@ fn a_correct_history_passes() {
 }
 
 #[test]
-fn a_write_is_applied_as_its_result_says() {
+fn an_acknowledged_write_must_have_been_applied() {
     let lost = defect_of(|history| {
         let id = history.begin(&Purpose::Write(&[1]));
         history.ledger.lock().end_write(id, &Ok(vec![1]));
     });
     assert_eq!(lost, Some(Defect::WriteNotApplied));
+}
 
+#[test]
+fn a_write_must_not_be_applied_twice() {
     let twice = defect_of(|history| {
         let (id, _) = history.write(2, 1);
         history.apply(0, 3, (id, 1));
     });
     assert_eq!(twice, Some(Defect::WriteAppliedTwice));
+}
 
+#[test]
+fn an_applied_write_must_not_be_rejected() {
     let before = defect_of(|history| {
         let (id, _) = history.write(2, 1);
         history.ledger.lock().end_write(id, &Err(Error::Overloaded));
     });
     assert_eq!(before, Some(Defect::FailedWriteApplied));
+}
 
+#[test]
+fn a_rejected_write_must_not_be_applied_later() {
     let after = defect_of(|history| {
         let id = history.begin(&Purpose::Write(&[1]));
         history.ledger.lock().end_write(id, &Err(Error::TimedOut(String::new())));
         history.apply(0, 2, (id, 1));
     });
     assert_eq!(after, Some(Defect::FailedWriteApplied));
+}
 
+#[test]
+fn a_write_must_return_the_reply_of_the_state_machine() {
     let wrong = defect_of(|history| {
         let (id, _) = history.write(2, 1);
         history.ledger.lock().end_write(id, &Ok(vec![7]));
@@ -182,20 +194,26 @@ fn a_write_is_applied_as_its_result_says() {
 }
 
 #[test]
-fn a_read_reflects_what_completed_writes_and_reads_have_seen() {
+fn a_read_must_reflect_a_completed_write() {
     let after_write = defect_of(|history| {
         history.acknowledged_write(2, 1);
         history.read(1, &Purpose::Read(&[]));
     });
     assert_eq!(after_write, Some(Defect::StaleRead));
+}
 
+#[test]
+fn a_read_must_not_be_older_than_a_completed_read() {
     let after_read = defect_of(|history| {
         history.write(2, 1);
         history.read(0, &Purpose::Read(&[]));
         history.read(1, &Purpose::Read(&[]));
     });
     assert_eq!(after_read, Some(Defect::StaleRead));
+}
 
+#[test]
+fn a_read_must_return_the_answer_of_a_state_machine() {
     let invented = defect_of(|history| {
         let id = history.begin(&Purpose::Read(&[]));
         history.ledger.lock().end_read(id, &Ok(vec![0]), true);
@@ -217,23 +235,36 @@ fn a_watch_neither_repeats_nor_goes_back() {
 }
 
 #[test]
-fn state_machines_agree_with_each_other_and_with_a_replay() {
+fn state_machines_must_apply_the_same_commands() {
     let other_command = defect_of(|history| {
         let (id, _) = history.write(2, 1);
         history.apply(1, 2, (id + 1, 1));
     });
     assert_eq!(other_command, Some(Defect::ReplicasDiffer));
+}
 
+#[test]
+fn state_machines_must_give_the_same_replies() {
     let mut other_reply = History::starting_at([0, 1]);
     let (id, _) = other_reply.write(2, 1);
     other_reply.apply(1, 2, (id, 1));
     assert_eq!(other_reply.defect(), Some(Defect::ReplicasDiffer));
+}
 
+#[test]
+fn an_answer_must_match_a_replay() {
     let other_answer = History::starting_at([0, 1]);
     other_answer.read(1, &Purpose::Read(&[]));
     assert_eq!(other_answer.defect(), Some(Defect::ReplicasDiffer));
+}
 
+#[test]
+fn a_final_state_must_match_a_replay() {
     assert_eq!(History::starting_at([0, 1]).defect(), Some(Defect::SnapshotsDiffer));
+}
+
+#[test]
+fn a_replay_checks_the_invariant() {
     assert_eq!(defect_of(|history| _ = history.write(2, 100)), Some(Defect::InvariantBroken));
 }
 
@@ -248,19 +279,25 @@ fn a_panic_of_the_application_is_reported() {
 }
 
 #[test]
-fn a_session_ends_once_and_after_its_holder_knows() {
+fn a_session_must_not_end_while_its_holder_relies_on_it() {
     let early = defect_of(|history| {
         history.ledger.lock().trust(0, SESSION);
         history.end_session(2);
     });
     assert_eq!(early, Some(Defect::SessionEndedEarly));
+}
 
+#[test]
+fn an_ended_session_must_not_run_a_command() {
     let used = defect_of(|history| {
         history.end_session(2);
         history.write(3, 1);
     });
     assert_eq!(used, Some(Defect::EndedSessionUsed));
+}
 
+#[test]
+fn a_session_must_not_end_twice() {
     let again = defect_of(|history| (2..4).for_each(|index| history.end_session(index)));
     assert_eq!(again, Some(Defect::EndedSessionUsed));
 }
@@ -271,7 +308,9 @@ fn a_call_ends_by_its_timeout_unless_its_process_was_paused() {
         let defect = defect_of(|history| {
             history.begin(&Purpose::Read(&[]));
             let mut ledger = history.ledger.lock();
-            ledger.excuse(usize::from(!is_paused));
+            // The call belongs to process 0.
+            let paused_process = if is_paused { 0 } else { 1 };
+            ledger.excuse(paused_process);
             ledger.now = TIMEOUT_NS + 1;
             ledger.check_pending();
         });
@@ -312,7 +351,7 @@ fn a_server_reports_each_new_command_once_and_in_order() {
 }
 
 #[test]
-fn a_membership_change_takes_effect_as_its_result_says() {
+fn a_membership_change_must_take_effect_as_its_result_reports() {
     let timed_out = Error::TimedOut(String::new());
     let unknown = Error::Unknown(String::new());
 
@@ -340,12 +379,15 @@ fn a_membership_change_takes_effect_as_its_result_says() {
 }
 
 #[test]
-fn a_closed_session_has_ended_and_a_calm_run_has_no_timeouts() {
+fn a_closed_session_must_have_ended() {
     assert_eq!(
         defect_of(|history| history.ledger.lock().on_closed(SESSION)),
         Some(Defect::FalseStatus)
     );
+}
 
+#[test]
+fn a_call_must_not_time_out_in_a_calm_run() {
     let defect = defect_of(|history| {
         history.ledger.lock().is_calm = true;
         let id = history.begin(&Purpose::Read(&[]));
@@ -355,12 +397,15 @@ fn a_closed_session_has_ended_and_a_calm_run_has_no_timeouts() {
 }
 
 #[test]
-fn a_handle_reports_true_leadership_and_commands() {
+fn two_handles_must_not_report_leadership_in_one_term() {
     let shared_term = defect_of(|history| {
         (1..3).for_each(|node| history.ledger.lock().on_leadership(NodeId(node), Term(2)));
     });
     assert_eq!(shared_term, Some(Defect::FalseStatus));
+}
 
+#[test]
+fn a_handle_must_report_a_command_at_its_index() {
     for (index, expected) in [(2, None), (3, Some(Defect::FalseStatus))] {
         let defect = defect_of(|history| {
             let (id, reply) = history.write(2, 1);

@@ -170,7 +170,7 @@ impl Run<'_> {
         if let Some(part) = difference::part(&observation, &commit.observation)
             && let Some((found, expected)) = part.of(&observation).zip(part.of(&commit.observation))
         {
-            let subject = format!("the {}", part.name(self.script(), false));
+            let subject = format!("the {}", part.name(self.script()));
             return Err(cause.shown_by(changed(&subject, found, expected)));
         }
         if let Some((found, expected)) = exported.as_ref().zip(commit.export.as_ref()) {

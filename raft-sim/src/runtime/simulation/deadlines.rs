@@ -38,10 +38,12 @@ impl Versions {
     /// Appends steps to `log` in which its deadlines pass, and commands that follow them. Does
     /// nothing for a state machine that never has a deadline.
     pub(super) fn pass_deadlines(&self, log: &mut Script, is_thorough: bool) {
-        let ticks = match (self.new.is_on_disk, is_thorough) {
-            (true, _) => DISK_TICKS,
-            (false, true) => THOROUGH_TICKS,
-            (false, false) => TICKS,
+        let ticks = if self.new.is_on_disk {
+            DISK_TICKS
+        } else if is_thorough {
+            THOROUGH_TICKS
+        } else {
+            TICKS
         };
 
         let mut continuation =

@@ -28,15 +28,21 @@ impl Part {
         }
     }
 
-    pub(super) fn name(self, script: &Script, is_plural: bool) -> String {
-        let ending = if is_plural { "s" } else { "" };
+    pub(super) fn name(self, script: &Script) -> String {
         match self {
-            Self::Reply => if is_plural { "replies" } else { "reply" }.to_owned(),
-            Self::Answer(at) => {
-                format!("answer{ending} to {}", shortened(&script.queries[at].json))
-            }
-            Self::Deadline => format!("deadline{ending}"),
-            Self::State => format!("state{ending}"),
+            Self::Reply => "reply".to_owned(),
+            Self::Answer(at) => format!("answer to {}", shortened(&script.queries[at].json)),
+            Self::Deadline => "deadline".to_owned(),
+            Self::State => "state".to_owned(),
+        }
+    }
+
+    pub(super) fn plural_name(self, script: &Script) -> String {
+        match self {
+            Self::Reply => "replies".to_owned(),
+            Self::Answer(at) => format!("answers to {}", shortened(&script.queries[at].json)),
+            Self::Deadline => "deadlines".to_owned(),
+            Self::State => "states".to_owned(),
         }
     }
 }

@@ -14,12 +14,18 @@ pub(super) struct Exchange {
     pub(super) new: Types,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    OldToNew,
+    NewToOld,
+}
+
 impl Exchange {
     /// Returns a command or a query of the new code as the old code reads it. Also verifies the
     /// opposite direction, because old clients and old log entries use the old form.
     pub(super) fn request_to_old(&self, role: Role, request: &Encoded) -> Checked<Encoded> {
-        let old = self.send(role, request, false)?;
-        self.send(role, &old, true)?;
+        let old = self.send(role, request, Direction::NewToOld)?;
+        self.send(role, &old, Direction::OldToNew)?;
         Ok(old)
     }
 
@@ -43,7 +49,7 @@ impl Exchange {
 
         // Bytes that are read as a reply may have unknown fields.
         match (self.old.get(role).read)(Role::Reply, &request.payload, wire) {
-            Ok(Ok(old)) => self.send(role, &old, true).map(drop),
+            Ok(Ok(old)) => self.send(role, &old, Direction::OldToNew).map(drop),
             _ => Ok(()),
         }
     }
@@ -52,10 +58,10 @@ impl Exchange {
     /// an old client sees.
     pub(super) fn common(&self, role: Role, result: Encoded, is_old: bool) -> Checked<Encoded> {
         if is_old {
-            self.send(role, &result, true)?;
+            self.send(role, &result, Direction::OldToNew)?;
             return Ok(result);
         }
-        Ok(self.send(role, &result, false).unwrap_or(result))
+        Ok(self.send(role, &result, Direction::NewToOld).unwrap_or(result))
     }
 
     /// Compares the shapes of the types, as servers and clients do when they connect.
@@ -75,7 +81,8 @@ impl Exchange {
     }
 
     /// Returns `value` as the other version reads it, before the group's version is raised.
-    fn send(&self, role: Role, value: &Encoded, is_from_old: bool) -> Checked<Encoded> {
+    fn send(&self, role: Role, value: &Encoded, direction: Direction) -> Checked<Encoded> {
+        let is_from_old = direction == Direction::OldToNew;
         let writer = if is_from_old { &self.old } else { &self.new };
         let reader = if is_from_old { &self.new } else { &self.old };
         let subject = if is_from_old { "the new code" } else { "the old code" };

@@ -103,7 +103,7 @@ impl Finding {
 
         let path = pointer.trim_start_matches('/').replace('/', ".");
         let place = if path.is_empty() { path } else { format!(" at `{path}`") };
-        let _ = writeln!(text, "Then their {} differ{place}:", part.name(&self.script, true));
+        let _ = writeln!(text, "Then their {} differ{place}:", part.plural_name(&self.script));
         let _ = writeln!(text, "   A:  {}\n   B:  {}", shortened(a), shortened(b));
         pointer
     }

@@ -50,7 +50,7 @@ use self::{
     in_memory::InMemory,
     input::{FromClosure, FromStrategy, Generator},
     instance::{Code, Inspection, Versions},
-    runner::{Report, Runner},
+    runner::{Report, Runner, SeedsOutcome},
     saved::Saved,
     value::Types,
     wire::Wire,
@@ -232,8 +232,8 @@ where
 
         let runs = words::count(seeds.end.saturating_sub(seeds.start), "run");
         let totals = match self.runner().check(seeds, commands, self.queries.as_deref()) {
-            Ok(Ok(totals)) => totals,
-            Ok(Err((seed, report))) => panic!("{}", save::<M>(seed, report)),
+            Ok(SeedsOutcome::Passed(totals)) => totals,
+            Ok(SeedsOutcome::Failed { seed, report }) => panic!("{}", save::<M>(seed, *report)),
             Err(error) => panic!("cannot generate the workload: {error}"),
         };
         assert!(

@@ -62,6 +62,16 @@ pub(super) struct Report {
     pub(super) saved: Saved,
 }
 
+/// The result of running a range of seeds.
+pub(super) enum SeedsOutcome {
+    Passed(Totals),
+    /// `seed` is the lowest one that fails.
+    Failed {
+        seed: u64,
+        report: Box<Report>,
+    },
+}
+
 /// The input and the results of one simulated cluster.
 struct ClusterRun {
     schedule: Schedule,
@@ -141,13 +151,13 @@ impl Runner {
         Ok(())
     }
 
-    /// Runs `seeds`, and returns the lowest one that fails with its report.
+    /// Runs `seeds` until one fails. Returns an error if no usable workload can be generated.
     pub(super) fn check(
         &self,
         seeds: Range<u64>,
         commands: &dyn Generator,
         queries: Option<&dyn Generator>,
-    ) -> Result<Result<Totals, (u64, Report)>, String> {
+    ) -> Result<SeedsOutcome, String> {
         let totals = Mutex::new(Totals::default());
         let mut next = seeds.start;
         while next < seeds.end {
@@ -172,10 +182,11 @@ impl Runner {
 
             next = batch.end;
             if let Some((seed, suspect)) = first {
-                return Ok(Err((seed, self.report(suspect, Generators { commands, queries }))));
+                let report = self.report(suspect, Generators { commands, queries });
+                return Ok(SeedsOutcome::Failed { seed, report: Box::new(report) });
             }
         }
-        Ok(Ok(totals.into_inner().unwrap_or_default()))
+        Ok(SeedsOutcome::Passed(totals.into_inner().unwrap_or_default()))
     }
 
     /// Returns whether an old node has stopped at a snapshot in the new format. That is the documented
@@ -193,7 +204,8 @@ impl Runner {
     }
 
     fn is_suspect(&self, run: &ClusterRun, is_thorough: bool) -> bool {
-        has_failed(&run.outcome) && !self.has_rejected_snapshot(run)
+        let cluster_fails = has_failed(&run.outcome) && !self.has_rejected_snapshot(run);
+        cluster_fails
             || run.log.as_ref().is_some_and(|log| self.versions.is_suspect(log, is_thorough))
     }
 

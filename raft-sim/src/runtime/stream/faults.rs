@@ -1,6 +1,6 @@
 //! The faults of hosts, links and connections.
 
-use super::{ACCEPTOR, DIALER, HostId, Link, Net, Packet, Phase, Side};
+use super::{ACCEPTOR, DIALER, HostId, Link, Net, Packet, Phase, Side, Transmission};
 
 impl Net {
     /// Sets the quality of all links that have none of their own.
@@ -137,7 +137,7 @@ impl Net {
             let at = self.now + self.random.between(min, max.max(min));
             self.schedule(side, at);
             if self.end(side).is_some_and(|end| end.phase == Phase::Open) {
-                self.transmit(side, false);
+                self.transmit(side, Transmission::Normal);
             }
         }
     }

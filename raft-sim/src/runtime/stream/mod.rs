@@ -131,6 +131,15 @@ impl Connections {
     }
 }
 
+/// The reason why unsent bytes move into a connection's buffer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Transmission {
+    /// The buffer takes as many bytes as it has room for, and the sender is notified.
+    Normal,
+    /// The sender is closing, so the buffer takes all bytes and the sender is not notified.
+    Flush,
+}
+
 /// The hosts and their connections.
 pub(crate) struct Net {
     random: Stream,
@@ -209,7 +218,7 @@ impl Net {
                 let side = *self.sides.get(&(host, connection))?;
                 self.bytes_sent += bytes.len() as u64;
                 self.end(side)?.pipe.unsent.push_back(bytes);
-                self.transmit(side, false);
+                self.transmit(side, Transmission::Normal);
             }
             Action::Pause { connection, is_paused } => {
                 let side = *self.sides.get(&(host, connection))?;
@@ -218,7 +227,7 @@ impl Net {
             Action::Close { connection, flush } => {
                 let side = *self.sides.get(&(host, connection))?;
                 if flush {
-                    self.transmit(side, true);
+                    self.transmit(side, Transmission::Flush);
                 }
                 self.close(side, Some(Packet::End));
             }
@@ -239,7 +248,10 @@ impl Net {
     pub(crate) fn poll(&mut self, now: u64) -> Option<(HostId, Event)> {
         self.now = now;
         while self.events.is_empty() {
-            let Reverse((_, side)) = *self.arrivals.peek().filter(|next| next.0.0 <= now)?;
+            let Reverse((at, side)) = *self.arrivals.peek()?;
+            if at > now {
+                return None;
+            }
             self.arrivals.pop();
             self.arrive(side);
         }
@@ -273,11 +285,9 @@ impl Net {
         let link = *self.links.get(&hosts).unwrap_or(&self.link);
         let regional = self.regions.get(&hosts).copied().unwrap_or_default();
         let limit = Some(regional.bytes_per_second).filter(|limit| *limit > 0);
+        let (min_ns, max_ns) = link.latency_ns;
         Link {
-            latency_ns: (
-                link.latency_ns.0 + regional.latency_ns,
-                link.latency_ns.1 + regional.latency_ns,
-            ),
+            latency_ns: (min_ns + regional.latency_ns, max_ns + regional.latency_ns),
             bytes_per_second: link.bytes_per_second.into_iter().chain(limit).min(),
             ..link
         }
@@ -312,15 +322,14 @@ impl Net {
         }
     }
 
-    /// Moves unsent bytes into the buffer, and reports them. A flush ignores the buffer's size and
-    /// reports nothing.
-    fn transmit(&mut self, side: Side, is_flush: bool) {
+    /// Moves unsent bytes into the buffer.
+    fn transmit(&mut self, side: Side, transmission: Transmission) {
         if self.end(side).is_none_or(|end| end.pipe.unsent.is_empty()) {
             return;
         }
 
         let mut link = self.link_of(side);
-        if is_flush {
+        if transmission == Transmission::Flush {
             link.buffer_bytes = usize::MAX;
         }
         let Some(connection) = self.connections.get_mut(side.connection) else { return };
@@ -330,7 +339,7 @@ impl Net {
         }
 
         let bytes = end.pipe.fill(self.now, &link, &mut self.random);
-        if bytes > 0 && !is_flush {
+        if bytes > 0 && transmission == Transmission::Normal {
             self.events.push_back((end.host, Event::Sent { connection: end.id, bytes }));
         }
         self.schedule(side, self.now);
@@ -388,7 +397,7 @@ impl Net {
         if let Some(packet) = pipe.pop(self.now) {
             self.receive(side.peer(), from, packet);
         }
-        self.transmit(side, false);
+        self.transmit(side, Transmission::Normal);
         self.schedule(side, self.now);
         Some(())
     }
