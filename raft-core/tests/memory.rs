@@ -249,8 +249,8 @@ fn peak(
         accepted = world.accepted - before;
     });
 
-    assert!(accepted > 0, "nothing was taken, so nothing was shown");
-    assert_eq!(info.bytes_current, 0, "all of it is given back");
+    assert!(accepted > 0, "the node accepted no input, so the scenario proves nothing");
+    assert_eq!(info.bytes_current, 0, "memory was leaked");
     info.bytes_max
 }
 
@@ -261,7 +261,7 @@ fn assert_bounded(start: fn(&Options) -> World, play_round: fn(&mut World)) {
     let long = peak(&options, 4 * ROUNDS, start, play_round);
 
     let bound = bound(&options);
-    assert!(long <= bound, "{long} bytes held, {bound} stated");
+    assert!(long <= bound, "the peak is {long} bytes, expected at most {bound}");
     // Allow for one last capacity doubling of some collection.
     assert!(long <= short + short / 8 + 4_096, "{short} bytes at first, {long} in the long run");
 }
@@ -565,6 +565,7 @@ fn a_receiver_of_chunks_holds_a_window_and_no_more() {
 
     let short = run(2_000);
     let long = run(20_000);
-    assert!(long <= bound && long <= short + 1_024, "{short} then {long} bytes, {bound} stated");
+    assert!(long <= bound, "the peak is {long} bytes, expected at most {bound}");
+    assert!(long <= short + 1_024, "the peak grew from {short} to {long} bytes");
     assert!(long > 4 * 1_024, "{long}: the window was never full");
 }

@@ -31,7 +31,7 @@ fn every_caller_gets_one_response_and_acknowledged_writes_persist() {
         assert!(world.hosts.iter().all(|host| host.machine == *machine), "seed {seed}");
         for command in &world.replies.written {
             let times = machine.iter().filter(|applied| *applied == command).count();
-            assert_eq!(times, 1, "seed {seed}: command {command} was answered");
+            assert_eq!(times, 1, "seed {seed}: acknowledged command {command}");
         }
         for host in &world.hosts {
             // At most three snapshots are kept: the newest, one that may still be sent to a peer,
@@ -60,8 +60,10 @@ fn every_caller_gets_one_response_and_acknowledged_writes_persist() {
     for end in ["readable", "unreadable", "not applied", "gone"] {
         assert!(ends.get(end).is_some_and(|times| *times > 5), "{end}: {ends:?}");
     }
-    let seen = (crashes, torn, installed, written);
-    assert!(crashes > 50 && torn > 10 && installed > 10 && written > 500, "{seen:?}");
+    assert!(crashes > 50, "only {crashes} crashes");
+    assert!(torn > 10, "only {torn} torn writes");
+    assert!(installed > 10, "only {installed} snapshots were installed");
+    assert!(written > 500, "only {written} writes were acknowledged");
 }
 
 #[test]
@@ -84,7 +86,8 @@ fn a_duplicate_ticket_or_one_beyond_the_limit_is_rejected() {
     let rejected = callers.wait(Ticket(next), "Bob").unwrap_err();
     assert_eq!((rejected.caller, rejected.taken), ("Bob", false));
     assert_eq!(callers.len(), 4 + 255);
-    assert_eq!((callers.take(Ticket(1)), callers.take(Ticket(1))), (Some("Ann"), None));
+    assert_eq!(callers.take(Ticket(1)), Some("Ann"));
+    assert_eq!(callers.take(Ticket(1)), None);
 }
 
 /// Returns an apply batch of three commands at indexes 5 to 7, proposed locally with tickets 7 to
@@ -148,14 +151,15 @@ fn each_output_ends_exactly_the_callers_that_it_names() {
 #[test]
 fn a_deferred_caller_is_tracked_by_its_new_ticket() {
     let mut callers = Callers::new(&Options::default());
-    let deferred = Ticket(1 << 63 | 1);
+    // The tickets of deferred proposals have the highest bit set.
+    let deferred = Ticket((1 << 63) | 1);
     callers.wait(deferred, "Ann").unwrap();
-    callers.wait(Ticket(1 << 63 | 2), "Bob").unwrap();
+    callers.wait(Ticket(deferred.0 + 1), "Bob").unwrap();
 
     let admitted = Output::Admitted { deferred, ticket: Ticket(8), index: LogIndex(6) };
     assert_eq!(callers.ended(&admitted), []);
     let outcome = Outcome::Refused(DeferredRefusal::Halted);
-    let refused = Output::Outcome { first: Ticket(1 << 63 | 1), count: 2, outcome };
+    let refused = Output::Outcome { first: deferred, count: 2, outcome };
     assert_eq!(callers.ended(&refused), [("Bob", End::NotApplied(outcome))]);
 
     let ended: Vec<_> = callers.applied(&apply(false)).filter_map(|(_, caller)| caller).collect();

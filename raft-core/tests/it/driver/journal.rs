@@ -39,7 +39,7 @@ fn log_of(file: &[u8]) -> MemoryLog {
 /// truncations and snapshots. Segments must be deleted once compaction makes them obsolete.
 #[test]
 fn a_journal_in_segments_loses_nothing_and_stays_small() {
-    let mut files = 0;
+    let mut most_segments = 0;
     let mut detected = 0;
     for seed in 0..12 {
         let mut world = World::in_segments(seed, 300 + 100 * (seed % 5));
@@ -67,16 +67,15 @@ fn a_journal_in_segments_loses_nothing_and_stays_small() {
             let live: usize = host.journal.log().runs().map(|run| 100 * run.len() as usize).sum();
             let size = host.files.whole().len();
             assert!(size < 4_000 + 10 * live, "seed {seed}: {size} bytes for {live}");
-            files = files.max(host.files.older.len());
+            most_segments = most_segments.max(host.files.older.len());
 
             // A missing or truncated segment must be detected if its contents are needed.
-            for (at, (file, _)) in host.files.older.iter().enumerate() {
-                for kept in [0, file.len() / 16 * 8, file.len() - 8] {
-                    let mut older = host.files.older.clone();
-                    older[at].0.truncate(kept);
-                    let older = older.into_iter().flat_map(|(file, _)| file);
-                    let truncated: Vec<u8> = older.chain(host.files.journal.clone()).collect();
-                    match Journal::open(&truncated) {
+            for (at, segment) in host.files.older.iter().enumerate() {
+                let len = segment.bytes.len();
+                for kept in [0, len / 16 * 8, len - 8] {
+                    let mut truncated = host.files.clone();
+                    truncated.older[at].bytes.truncate(kept);
+                    match Journal::open(&truncated.whole()) {
                         Ok(journal) if journal.log().first() > covered.next() => detected += 1,
                         Ok(journal) => {
                             let found = above(journal.log());
@@ -89,14 +88,15 @@ fn a_journal_in_segments_loses_nothing_and_stays_small() {
         }
     }
 
-    assert!(files > 1 && detected > 20, "{files} files, {detected} damaged");
+    assert!(most_segments > 1, "no journal had more than {most_segments} older segments");
+    assert!(detected > 20, "only {detected} truncated segments were detected");
 }
 
 /// Truncates the file at every byte of a batch. Recovery must return everything that was durable
 /// before the batch, plus at most a prefix of the batch's writes, and the node must boot.
 #[test]
 fn a_crash_at_every_byte_loses_nothing_that_was_durable() {
-    let mut cuts = 0;
+    let mut crashes = 0;
     let mut torn = 0;
     for seed in 0..4 {
         let (world, batches) = batches(seed);
@@ -106,8 +106,8 @@ fn a_crash_at_every_byte_loses_nothing_that_was_durable() {
             let whole = [&before[..], &new].concat();
             let mut last = old.clone();
 
-            for cut in 0..=new.len() {
-                let file = &whole[..before.len() + cut];
+            for written in 0..=new.len() {
+                let file = &whole[..before.len() + written];
                 let mut journal = Journal::open(file).unwrap();
                 if *journal.log() != last {
                     // The recovered log changed, so one more write of the batch is complete.
@@ -120,13 +120,14 @@ fn a_crash_at_every_byte_loses_nothing_that_was_durable() {
                 journal.synced(first).unwrap();
                 let boot = journal.boot().unwrap();
                 Node::boot(Options::default(), boot, world.now).unwrap();
-                cuts += 1;
+                crashes += 1;
             }
             assert_eq!(last, log_of(&whole));
         }
     }
 
-    assert!(cuts > 5_000 && torn > 4_000, "{cuts} {torn}");
+    assert!(crashes > 5_000, "only {crashes} crashes were tested");
+    assert!(torn > 4_000, "only {torn} crashes tore a write");
 }
 
 /// Whichever sectors of the last batch are missing, recovery must treat the batch as a torn write
@@ -360,9 +361,9 @@ fn a_payload_that_looks_like_a_journal_does_not_pass_for_one() {
     solo.propose([noise(300), other.file].concat());
     solo.settle();
 
-    for cut in before.len()..solo.file.len() - 8 {
-        let journal = Journal::open(&solo.file[..cut]).unwrap();
-        assert_eq!(journal.torn_bytes(), (cut - before.len()) as u64);
+    for len in before.len()..solo.file.len() - 8 {
+        let journal = Journal::open(&solo.file[..len]).unwrap();
+        assert_eq!(journal.torn_bytes(), (len - before.len()) as u64);
     }
 }
 
@@ -405,9 +406,9 @@ fn a_payload_of_frames_does_not_end_the_search_for_damage() {
         solo.settle();
 
         let whole = solo.file.len();
-        let mut cut = solo.file.clone();
-        cut[before..(before / SECTOR + 1) * SECTOR].fill(0);
-        assert!(Journal::open(&cut).unwrap().torn_bytes() > 0);
+        let mut torn = solo.file.clone();
+        torn[before..(before / SECTOR + 1) * SECTOR].fill(0);
+        assert!(Journal::open(&torn).unwrap().torn_bytes() > 0);
 
         solo.propose(noise(9));
         solo.settle();
@@ -471,14 +472,15 @@ fn a_write_of_many_records_is_atomic() {
 
     let batch = solo.journal.next_batch().unwrap();
     let pieces: Vec<_> = batch.pieces().collect();
-    assert!(pieces.len() == 3 && pieces.iter().all(|piece| piece.len() < 4_000_000));
-    assert_eq!(solo.journal.next_batch(), None, "one after the other");
+    assert_eq!(pieces.len(), 3);
+    assert!(pieces.iter().all(|piece| piece.len() < 4_000_000));
+    assert_eq!(solo.journal.next_batch(), None, "only one batch is in flight at a time");
 
     solo.file.extend(pieces.concat());
-    for cut in (before..solo.file.len()).step_by(99_991).chain([solo.file.len() - 8]) {
-        let journal = Journal::open(&solo.file[..cut]).unwrap();
+    for len in (before..solo.file.len()).step_by(99_991).chain([solo.file.len() - 8]) {
+        let journal = Journal::open(&solo.file[..len]).unwrap();
         assert_eq!(journal.log().last(), last);
-        assert_eq!(journal.torn_bytes(), (cut - before) as u64);
+        assert_eq!(journal.torn_bytes(), (len - before) as u64);
     }
     assert_eq!(Journal::open(&solo.file).unwrap().log(), solo.journal.log());
 }
@@ -651,7 +653,7 @@ fn a_snapshot_taken_again_after_a_crash_is_another_file() {
     let live = solo.journal.snapshot().unwrap().stage.unwrap();
     assert_ne!(SnapshotFile(live), orphan);
     solo.journal.discard(live);
-    assert_eq!(solo.journal.take_garbage(), [], "the journal names it");
+    assert_eq!(solo.journal.take_garbage(), [], "the journal still refers to the snapshot");
 }
 
 /// A copy of a disk can be forked into an independent single-node group that keeps all of the old
@@ -679,10 +681,9 @@ fn a_copy_is_forked_into_a_group_of_one() {
 
     let forked = Solo::on(copy.fork(&Options::default(), to).unwrap(), 0);
     let after = Journal::open(&forked.file).unwrap().log().inspect().unwrap();
-    assert_eq!(
-        (after.node, after.group, after.incarnation),
-        (NodeId(4), GroupId(9), to.incarnation)
-    );
+    assert_eq!(after.node, to.node);
+    assert_eq!(after.group, to.group);
+    assert_eq!(after.incarnation, to.incarnation);
     assert_eq!(after.configuration.voters(), [NodeId(4)]);
     assert_eq!(forked.node.role(), Role::Leader);
     // The two extra entries are the fork's configuration entry and the new leader's first entry.

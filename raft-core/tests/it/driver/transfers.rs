@@ -247,10 +247,11 @@ fn a_newcomer_gets_a_snapshot_through_losses_and_a_restart() {
         }
     }
 
-    let newest = hosts[1].journal.snapshot().expect("it got one");
+    let newest = hosts[1].journal.snapshot().expect("n2 has received a snapshot");
     assert_eq!(hosts[1].files[&newest.file().unwrap()], MACHINE);
     assert_eq!(written + hosts[1].written, MACHINE.len() as u64, "nothing was written twice");
-    assert!(restarted && hosts[0].transfers.deadline().is_none(), "and all is over");
+    assert!(restarted);
+    assert_eq!(hosts[0].transfers.deadline(), None, "the sender has finished");
 }
 
 #[test]
@@ -262,7 +263,7 @@ fn a_discarded_snapshot_is_sent_again() {
         advance(&mut hosts, &mut now, &mut sent);
         !caught_up(&hosts)
     });
-    assert!(steps.count() < 20_000, "it waits for a snapshot that it is said to have");
+    assert!(steps.count() < 20_000, "n2 never caught up");
     assert_eq!(hosts[1].written, 3 * MACHINE.len() as u64);
 }
 

@@ -25,23 +25,31 @@ pub(crate) struct Files {
     pub(crate) snapshots: BTreeMap<SnapshotFile, Vec<u8>>,
     /// The size in bytes at which a new segment is started, or 0 if the journal is a single file.
     pub(crate) segment_bytes: u64,
-    /// The older segments that are still needed, each with the log index after which it starts.
-    pub(crate) older: Vec<(Vec<u8>, LogIndex)>,
+    /// The older segments that are still needed, oldest first.
+    pub(crate) older: Vec<Segment>,
     /// The log index after which the newest segment starts.
+    above: LogIndex,
+}
+
+/// A journal file that is no longer appended to.
+#[derive(Clone)]
+pub(crate) struct Segment {
+    pub(crate) bytes: Vec<u8>,
+    /// The log index after which the segment starts.
     above: LogIndex,
 }
 
 impl Files {
     /// Returns the concatenation of all journal segments, oldest first.
     pub(crate) fn whole(&self) -> Vec<u8> {
-        let older = self.older.iter().flat_map(|(file, _)| file);
+        let older = self.older.iter().flat_map(|segment| &segment.bytes);
         older.chain(&self.journal).copied().collect()
     }
 
     /// Writes `batch` to the current segment or to a new one, and deletes obsolete segments.
     fn write(&mut self, batch: &Batch) {
         if batch.is_new_file() {
-            let before = (std::mem::take(&mut self.journal), self.above);
+            let before = Segment { bytes: std::mem::take(&mut self.journal), above: self.above };
             match batch.goes_on_above() {
                 Some(above) => {
                     self.older.push(before);
@@ -55,8 +63,9 @@ impl Files {
         }
         self.journal.extend(bytes_of(batch));
 
-        let next = |older: &[(Vec<u8>, LogIndex)]| older.get(1).map_or(self.above, |next| next.1);
-        while !self.older.is_empty() && next(&self.older) <= batch.log_begins_above() {
+        // The oldest segment is obsolete once the log starts in a later one.
+        let second_start = |older: &[Segment]| older.get(1).map_or(self.above, |next| next.above);
+        while !self.older.is_empty() && second_start(&self.older) <= batch.log_begins_above() {
             self.older.remove(0);
         }
     }
@@ -80,7 +89,7 @@ pub(crate) struct Host {
 /// A message or snapshot in flight.
 enum Packet {
     Message(Envelope),
-    Snapshot(NodeId, Box<SendSnapshot>, Vec<u8>),
+    Snapshot { from: NodeId, send: Box<SendSnapshot>, data: Vec<u8> },
 }
 
 /// The responses that callers have received.
@@ -173,7 +182,7 @@ impl Host {
 
     /// Asserts that the journal's log equals that of the reference disk, which received the same
     /// writes.
-    fn compare(&mut self, voters: &Configuration) {
+    fn assert_matches_reference(&self, voters: &Configuration) {
         let log = self.journal.log();
         assert_eq!(*log.hard_state(), self.reference.hard);
         let boot = log.clone().boot(raft_core::BootId(1), 1);
@@ -237,7 +246,7 @@ impl World {
             if let Some(report) = self.execute(at, output) {
                 let _refused = self.hosts[at].node.step(self.now, report);
             }
-            self.hosts[at].compare(&self.voters);
+            self.hosts[at].assert_matches_reference(&self.voters);
         }
     }
 
@@ -247,7 +256,7 @@ impl World {
             End::Readable { .. } => {
                 let seen = self.hosts[at].machine.len();
                 let known = self.reads[&caller];
-                assert!(seen >= known, "a read sees {seen} commands, {known} were answered");
+                assert!(seen >= known, "a read sees {seen} commands, expected at least {known}");
                 "readable"
             }
             End::Unreadable(_) => "unreadable",
@@ -276,7 +285,7 @@ impl World {
                     let number = decode(&command.entry.payload)[0];
                     host.machine.push(number);
                     if let Some(caller) = caller {
-                        assert_eq!(caller, number, "everybody gets his own answer");
+                        assert_eq!(caller, number, "a caller got the result of another command");
                         self.replies.written.push(number);
                         *self.replies.times.entry(caller).or_default() += 1;
                     }
@@ -301,12 +310,11 @@ impl World {
                 None
             }
             Output::SendSnapshot(send) => {
-                let data = match host.journal.snapshot_of(&send.meta) {
-                    Some(snapshot) => encode(&load(&host.files, snapshot)),
-                    None => panic!("the newest is there"),
-                };
+                let snapshot =
+                    host.journal.snapshot_of(&send.meta).expect("the snapshot is stored");
+                let data = encode(&load(&host.files, snapshot));
                 let id = send.id;
-                self.net.push(Packet::Snapshot(host.node.id(), send, data));
+                self.net.push(Packet::Snapshot { from: host.node.id(), send, data });
                 Some(Input::SnapshotSent(id))
             }
             Output::InstallSnapshot(meta) => {
@@ -328,7 +336,7 @@ impl World {
     fn receive(&mut self, packet: Packet) {
         let to = match &packet {
             Packet::Message(envelope) => envelope.to,
-            Packet::Snapshot(_, send, _) => send.to,
+            Packet::Snapshot { send, .. } => send.to,
         };
         let at = to.0 as usize - 1;
         let host = &mut self.hosts[at];
@@ -338,7 +346,7 @@ impl World {
 
         let input = match packet {
             Packet::Message(envelope) => Input::Receive(Box::new(envelope)),
-            Packet::Snapshot(from, send, data) => {
+            Packet::Snapshot { from, send, data } => {
                 let stage = host.journal.new_stage().unwrap();
                 host.files.snapshots.insert(SnapshotFile(stage), data);
                 let snapshot = send.received(from, stage);
@@ -471,7 +479,7 @@ impl World {
                 return;
             }
         }
-        panic!("the group does not come to rest");
+        panic!("the nodes did not catch up with a leader");
     }
 
     /// Makes all pending writes of all servers durable.

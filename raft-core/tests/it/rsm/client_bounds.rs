@@ -60,7 +60,7 @@ fn a_write_that_is_rejected_after_a_lost_attempt_ends_as_unknown_and_frees_the_w
     }
 
     (3..11).for_each(|caller| client.write(caller, 1, None));
-    assert_eq!(poll(&mut client, now).sent.len(), 8, "the whole window is there for others");
+    assert_eq!(poll(&mut client, now).sent.len(), 8, "the whole window is free again");
 }
 
 #[test]
@@ -76,7 +76,8 @@ fn an_outage_of_an_hour_leaves_one_keep_alive() {
     client.read(2, ReadRequest::default(), (), now.plus(SECOND));
     let recovered_at = now.plus(600 * MS);
     let Actions { sent, results, .. } = poll(&mut client, recovered_at);
-    assert_eq!((sent.len(), results.len()), (3, 0), "{sent:?} {results:?}");
+    assert_eq!(sent.len(), 3, "expected a keep-alive, a write and a read: {sent:?}");
+    assert!(results.is_empty(), "{results:?}");
 }
 
 #[test]
@@ -89,7 +90,8 @@ fn a_session_opens_and_closes_while_reads_fill_the_request_limit() {
     client.write(5_000, 5, None);
 
     let Actions { sent, results, .. } = poll(&mut client, now);
-    assert_eq!((sent.len(), results.len()), (1_025, 0));
+    assert_eq!(sent.len(), 1_025);
+    assert!(results.is_empty(), "{results:?}");
     let (open, request) = sent.last().unwrap();
     assert!(matches!(request, Request::Write(Write::Open { .. })), "{request:?}");
 
@@ -98,8 +100,9 @@ fn a_session_opens_and_closes_while_reads_fill_the_request_limit() {
     client.answer(now, *open, Answer::Written(opened));
 
     // The write is not rejected. It waits until a read completes.
-    let Actions { sent: none, results, .. } = poll(&mut client, now);
-    assert_eq!((none.len(), results.len()), (0, 0));
+    let while_full = poll(&mut client, now);
+    assert!(while_full.sent.is_empty());
+    assert!(while_full.results.is_empty());
 
     client.answer(now, sent[0].0, Answer::Read { answer: 0, index: LogIndex(3) });
     let write = poll(&mut client, now).sent;
@@ -108,7 +111,7 @@ fn a_session_opens_and_closes_while_reads_fill_the_request_limit() {
     client.close();
     let Actions { sent, ended, .. } = poll(&mut client, now);
     let [(close, Request::Write(Write::Close { .. }))] = sent[..] else { panic!("{sent:?}") };
-    assert_eq!(ended, [], "the group is to know first");
+    assert_eq!(ended, [], "the session ends only when the group confirms the close");
 
     client.answer(now, close, Answer::Written(Response::Closed { was_live: true }));
     assert_eq!(poll(&mut client, now).ended, [SessionEnd::Closed]);
@@ -147,7 +150,9 @@ fn a_read_with_an_unreachable_minimum_index_does_not_delay_other_requests() {
         (0, tag),
         Request::Read(read_from(1 << 50), ()),
     );
-    let Some((_, Answer::NotLeader(Some((to, _))))) = host.desk.poll() else { panic!("it knows") };
+    let Some((_, Answer::NotLeader(Some((to, _))))) = host.desk.poll() else {
+        panic!("no redirect")
+    };
     assert_eq!(to, NodeId(leader as u64 + 1));
 }
 
@@ -180,7 +185,7 @@ fn a_command_that_waits_for_the_window_ends_with_its_session() {
     for (tag, _) in &sent[1..] {
         client.answer(now, *tag, Answer::Written(Response::Refused(refusal)));
     }
-    assert_eq!(poll(&mut client, now).sent.len(), 0, "the first is under way");
+    assert_eq!(poll(&mut client, now).sent.len(), 0, "the first write is still in flight");
 
     client.answer(now, sent[0].0, Answer::Written(Response::Reply(1)));
     let retried = poll(&mut client, now).sent;

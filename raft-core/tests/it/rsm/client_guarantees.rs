@@ -80,11 +80,14 @@ fn is_keep_alive((_, request): &(Tag, Request<KvCommand, KvQuery>)) -> bool {
 
 #[test]
 fn a_late_response_to_an_earlier_session_is_ignored() {
-    let [(old, _), (own, mut client)] = [1, 2].map(|nonce| {
-        let mut client = opened(nonce, 9 * SECOND);
+    let send_write = |client: &mut Client| {
         client.write(1, put(), None);
-        (poll(&mut client, START).sent[0].0, client)
-    });
+        let (tag, _) = poll(client, START).sent[0];
+        tag
+    };
+    let old = send_write(&mut opened(1, 9 * SECOND));
+    let mut client = opened(2, 9 * SECOND);
+    let own = send_write(&mut client);
 
     client.answer(START, old, REPLY);
     assert_eq!(poll(&mut client, START).done, []);
@@ -95,11 +98,14 @@ fn a_late_response_to_an_earlier_session_is_ignored() {
 #[test]
 fn a_late_response_to_an_earlier_client_without_a_session_is_ignored() {
     let later = Instant(SECOND);
-    let [(old, _), (own, mut client)] = [START, later].map(|now| {
-        let mut client = LightSession::<Kv>::new(peers(), SECOND);
+    let send_write = |client: &mut LightSession<Kv>, now: Instant| {
         client.ask(Request::Write(Write::Run(put())), Repeat::Unsafe, None);
-        (poll_light(&mut client, now).sent[0].0, client)
-    });
+        let (tag, _) = poll_light(client, now).sent[0];
+        tag
+    };
+    let old = send_write(&mut LightSession::<Kv>::new(peers(), SECOND), START);
+    let mut client = LightSession::<Kv>::new(peers(), SECOND);
+    let own = send_write(&mut client, later);
 
     client.answer(later, old, REPLY);
     assert_eq!(poll_light(&mut client, later).done, []);
@@ -175,7 +181,8 @@ fn closing_during_an_outage_ends_every_call() {
     assert_eq!(poll(&mut client, Instant(15 * SECOND - 1)).ended, None);
     let actions = poll(&mut client, Instant(15 * SECOND));
     assert_eq!(actions.done, [Err(Failure::Unknown)]);
-    assert_eq!((actions.ended, client.deadline()), (Some(SessionEnd::Expired), None));
+    assert_eq!(actions.ended, Some(SessionEnd::Expired));
+    assert_eq!(client.deadline(), None);
 }
 
 #[test]
@@ -197,7 +204,8 @@ fn a_write_that_never_left_times_out_without_effect_and_frees_the_window() {
 
     (0..3).for_each(|caller| client.write(caller, put(), None));
     let sent = poll(&mut client, Instant(SECOND)).sent;
-    assert!(sent.len() == 2 && sent.iter().all(|(other, _)| other.call != tag.call));
+    assert_eq!(sent.len(), 2);
+    assert!(sent.iter().all(|(other, _)| other.call != tag.call));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use raft_core::{
         Action, Answer, CreateStep, Created, Failure, Found, GroupCreator, LightSession, Peers,
         Repeat, Request, SessionAction, SessionClient, SessionEnd, Tag, Trouble,
     },
-    rsm::{Fired, Format, Plain, Refusal, Response, SessionId, Write},
+    rsm::{Fired, Format, Machine, Plain, Refusal, Response, SessionId, Write},
 };
 
 use crate::{
@@ -19,10 +19,16 @@ use crate::{
 
 const SECOND: u64 = 1_000 * MS;
 
-type RequestOf<M> =
-    Request<<M as raft_core::rsm::Machine>::Command, <M as raft_core::rsm::Machine>::Query>;
-type AnswerOf<M> =
-    Answer<<M as raft_core::rsm::Machine>::Reply, <M as raft_core::rsm::Machine>::Answer>;
+type RequestOf<M> = Request<<M as Machine>::Command, <M as Machine>::Query>;
+type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
+
+/// A watch that has fired at a client.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Firing {
+    pub(crate) client: usize,
+    pub(crate) watch: u64,
+    pub(crate) event: Fired,
+}
 
 /// A test cluster with session clients and the requests in flight between the clients and the
 /// servers.
@@ -36,8 +42,7 @@ pub(crate) struct Service<M: Format> {
     /// The results that callers have received, in order, with the client and the caller id.
     pub(crate) results: Vec<(usize, u64, Result<AnswerOf<M>, Failure>)>,
     pub(crate) ended: Vec<(usize, SessionEnd)>,
-    /// The watches that have fired, each with its client and its watch number.
-    pub(crate) fired: Vec<(usize, u64, Fired)>,
+    pub(crate) fired: Vec<Firing>,
     requests: Vec<(usize, NodeId, Tag, RequestOf<M>)>,
     /// The percentage of requests and responses that are lost.
     pub(crate) loss: u64,
@@ -107,7 +112,7 @@ where
                     }
                     SessionAction::Ended(reason) => self.ended.push((client, reason)),
                     SessionAction::Fired { watch, fired } => {
-                        self.fired.push((client, watch, fired))
+                        self.fired.push(Firing { client, watch, event: fired });
                     }
                     SessionAction::Opened(_) => {}
                 }
@@ -223,7 +228,8 @@ fn a_write_whose_response_is_lost_is_executed_once() {
         service.world.turn();
     }
     service.turn();
-    assert_eq!((service.lost, service.results.len()), (1, 0));
+    assert_eq!(service.lost, 1);
+    assert!(service.results.is_empty());
 
     let leader = service.world.leader();
     service.world.restart(leader).unwrap();
@@ -263,7 +269,7 @@ fn many_callers_of_many_clients_each_write_once_through_loss_and_restarts() {
     service.run_until_results(submitted as usize);
     let mut callers: Vec<u64> = service.results.iter().map(|(_, caller, _)| *caller).collect();
     callers.sort_unstable();
-    assert!(callers.into_iter().eq(0..submitted), "each is told once");
+    assert!(callers.into_iter().eq(0..submitted), "each caller gets one result");
     assert!(service.results.iter().all(|(_, _, result)| result.is_ok()));
     assert!(service.lost > 100, "{}", service.lost);
 
@@ -298,7 +304,7 @@ fn a_write_that_times_out_ends_as_unknown_and_blocks_no_other_write() {
     assert_eq!(service.results[1].1, 2);
 
     service.wait(SECOND);
-    assert_eq!(service.results.len(), 2, "the third has gone");
+    assert_eq!(service.results.len(), 2, "the forgotten caller gets no result");
     assert_eq!(service.world.read(|| ()), 3, "all three ran, each once");
 }
 
@@ -344,7 +350,7 @@ fn a_pending_write_ends_as_unknown_when_its_session_expires() {
     service.join();
     service.clients[1].write(3, 1, None);
     service.run_until_results(3);
-    assert!(service.results[2].2.is_ok(), "another session begins anew");
+    assert!(service.results[2].2.is_ok(), "a new session can write");
 }
 
 #[test]
@@ -450,7 +456,7 @@ fn a_write_that_is_rejected_for_an_ended_session_ends_as_unknown() {
 
     client.answer(now, tag, Answer::Written(Response::Refused(Refusal::SessionEnded)));
     let Some(SessionAction::Done { caller: 1, result }) = client.poll(now) else {
-        panic!("it ends")
+        panic!("the write did not complete")
     };
     assert_eq!(result, Err(Failure::Unknown));
 }
@@ -469,7 +475,7 @@ fn a_write_that_is_overtaken_by_the_close_is_not_reported_as_failed() {
     client.answer(now, close, Answer::Written(Response::Closed { was_live: true }));
     client.answer(now, write, Answer::Written(Response::Reply(5)));
     let Some(SessionAction::Done { caller: 1, result }) = client.poll(now) else {
-        panic!("it ends")
+        panic!("the write did not complete")
     };
     assert_ne!(result, Err(Failure::SessionOver));
 }
@@ -498,7 +504,7 @@ fn a_watch_that_a_former_leader_armed_fires_with_a_leader_change() {
     let (_, tag) = sent_to(&mut client, now);
     client.answer(now, tag, Answer::Written(Response::Reply(5)));
     let Some(SessionAction::Fired { watch: lost, fired }) = client.poll(now) else {
-        panic!("lost")
+        panic!("the watch did not fire")
     };
     assert_eq!((lost, fired), (watch, Fired::LeaderChanged));
 }
@@ -520,7 +526,7 @@ fn a_client_remembers_which_server_armed_a_watch() {
     for other in (1..=3).filter(|id| *id != holder) {
         client.disconnected(NodeId(other));
     }
-    assert!(fired(&mut client, now).is_empty(), "its keeper is there");
+    assert!(fired(&mut client, now).is_empty(), "the watch's server is still connected");
 
     client.disconnected(NodeId(holder));
     assert_eq!(fired(&mut client, now), [(watch, Fired::LeaderChanged)]);
@@ -556,7 +562,7 @@ fn a_request_on_a_broken_connection_is_retried_on_another_server() {
     let (first, _) = sent_to(&mut client, now);
 
     client.hung_up(now, NodeId(first % 3 + 1));
-    assert!(client.poll(now).is_none(), "nothing was asked there");
+    assert!(client.poll(now).is_none(), "no request was pending on that connection");
 
     client.hung_up(now, NodeId(first));
     assert_ne!(sent_to(&mut client, now).0, first);
@@ -648,7 +654,9 @@ fn the_error_lists_each_servers_failure_when_all_servers_fail() {
     client.ask(Request::Write(Write::Run(1)), Repeat::Unsafe, deadline);
 
     for _ in 0..2 {
-        let Some(Action::Send { to, tag, .. }) = client.poll(Instant(5)) else { panic!("it asks") };
+        let Some(Action::Send { to, tag, .. }) = client.poll(Instant(5)) else {
+            panic!("no request")
+        };
         match to.0 {
             1 => client.unreachable(Instant(5), tag),
             _ => client.answer(Instant(5), tag, Answer::OutOfService),
@@ -658,7 +666,7 @@ fn the_error_lists_each_servers_failure_when_all_servers_fail() {
     let Some(Action::Done { result: Err(Failure::AllFailed(failures)), .. }) =
         client.poll(Instant(5))
     else {
-        panic!("nobody is left")
+        panic!("the call did not fail with AllFailed")
     };
     assert_eq!(failures, [(NodeId(1), Trouble::Unreachable), (NodeId(2), Trouble::OutOfService)]);
 }
@@ -700,7 +708,7 @@ fn create(
             creator.done(result);
         }
     }
-    creator.created().cloned().expect("it ends")
+    creator.created().cloned().expect("the creation has finished")
 }
 
 #[test]
@@ -773,11 +781,11 @@ fn a_client_learns_who_the_members_are() {
             Some(Action::Send { to, tag, request }) => {
                 let host = &mut world.hosts[to.0 as usize - 1];
                 host.desk.ask(world.now, &mut host.replica, (0, tag), request);
-                let (_, answer) = host.desk.poll().expect("at once");
+                let (_, answer) = host.desk.poll().expect("the response is immediate");
                 client.answer(world.now, tag, answer);
             }
             Some(Action::Done { result: Ok(Answer::Members(members)), .. }) => break members,
-            _ => panic!("it is answered"),
+            _ => panic!("the client did not receive the members"),
         }
     };
 

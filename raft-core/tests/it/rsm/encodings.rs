@@ -309,8 +309,12 @@ fn a_state_is_captured_only_if_it_can_be_read_back() {
     assert_eq!(capture((0..50).collect::<HashSet<u32>>()), Ok(()));
 }
 
-/// Returns whether a replica with the command type `T` stops at an entry with `command`. Earlier
-/// releases wrote the `marker` 1, and a leader that has decoded the command writes 0.
+/// The marker that earlier releases wrote before every command.
+const UNCHECKED: u8 = 1;
+/// The marker of a command that the leader has decoded.
+const CHECKED: u8 = 0;
+
+/// Returns whether a replica with the command type `T` stops at an entry with `command`.
 fn stops<T: Serialize + DeserializeOwned>(marker: u8, command: &impl Serialize) -> bool {
     let payload = postcard::to_extend(command, vec![1, marker]).unwrap().into();
     let entry = Entry { kind: EntryKind::COMMAND, payload, ..Entry::default() };
@@ -325,14 +329,14 @@ fn stops<T: Serialize + DeserializeOwned>(marker: u8, command: &impl Serialize) 
 #[test]
 fn an_undecodable_command_is_passed_only_if_its_own_types_can_have_written_it() {
     let sparse = Sparse { note: None, amount: 5 };
-    assert!(!stops::<Untagged>(1, &Untagged::Number(1)));
-    assert!(!stops::<Sparse>(1, &sparse));
-    assert!(!stops::<std::num::NonZeroU8>(1, &0_u8));
+    assert!(!stops::<Untagged>(UNCHECKED, &Untagged::Number(1)));
+    assert!(!stops::<Sparse>(UNCHECKED, &sparse));
+    assert!(!stops::<std::num::NonZeroU8>(UNCHECKED, &0_u8));
 
-    assert!(stops::<Sparse>(0, &sparse), "the leader could decode it");
-    assert!(stops::<(u64, Option<String>)>(1, &5_u64), "a field was added");
-    assert!(stops::<u64>(1, &(5_u64, 6_u64)), "a field was removed");
-    assert!(stops::<Result<u8, u8>>(1, &(2_u8, 0_u8)), "the variant is from newer code");
+    assert!(stops::<Sparse>(CHECKED, &sparse), "the leader could decode it");
+    assert!(stops::<(u64, Option<String>)>(UNCHECKED, &5_u64), "a field was added");
+    assert!(stops::<u64>(UNCHECKED, &(5_u64, 6_u64)), "a field was removed");
+    assert!(stops::<Result<u8, u8>>(UNCHECKED, &(2_u8, 0_u8)), "the variant is from newer code");
 }
 
 #[test]

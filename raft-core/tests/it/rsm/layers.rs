@@ -33,11 +33,10 @@ fn keys_sessions_and_watches_work_in_a_group_of_one() {
 
     service.clients[0].close();
     service.wait(SECOND);
-    let event = service.fired.iter().find(|(client, ..)| *client == 1);
-    let Some((_, number, Fired::Changed { key: Some((_, cause)), .. })) = event else {
-        panic!("{:?}", service.fired)
-    };
-    assert_eq!((*number, *cause), (watch, Cause::OwnerEnded));
+    let firing = service.fired.iter().find(|firing| firing.client == 1).unwrap();
+    assert_eq!(firing.watch, watch);
+    let Fired::Changed { key: Some((_, cause)), .. } = &firing.event else { panic!("{firing:?}") };
+    assert_eq!(*cause, Cause::OwnerEnded);
 
     service.restart(0);
     assert!(matches!(service.call(1, KvCommand::delete("a")), KvReply::Done(_)));

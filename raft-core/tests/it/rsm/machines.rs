@@ -182,7 +182,8 @@ fn the_key_value_store_matches_a_model_with_ephemeral_keys() {
         let found = items.into_iter().map(|(key, item)| (key, item.value, item.owner));
         assert!(found.eq(expected.into_iter().take(50)), "step {step}");
     }
-    assert!(ended > 2_000 && restored > 300, "{ended} {restored}");
+    assert!(ended > 2_000, "only {ended} keys were deleted with their session");
+    assert!(restored > 300, "only {restored} snapshots were restored");
 }
 
 #[test]
@@ -215,7 +216,7 @@ fn an_ephemeral_key_outlives_leaders_and_snapshots_and_not_its_session() {
     assert_eq!(owner(&mut world), Some(session));
 
     world.wait(11_000 * MS);
-    assert_eq!(owner(&mut world), None, "and nobody wrote anything meanwhile");
+    assert_eq!(owner(&mut world), None, "the session expires in an idle group");
 
     world.hosts[leader].up = true;
     world.assert_equal();
@@ -245,7 +246,8 @@ fn a_queue_gives_each_item_once_and_in_order() {
     world.write(&push(7));
     let state = world.assert_equal();
     world.restart(0).unwrap();
-    assert!(!state.is_empty() && world.read(|| QueueQuery::Len) == QueueAnswer::Len(1));
+    assert!(!state.is_empty());
+    assert_eq!(world.read(|| QueueQuery::Len), QueueAnswer::Len(1));
 }
 
 #[test]

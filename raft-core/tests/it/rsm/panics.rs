@@ -253,7 +253,7 @@ fn a_poisonous_command_stops_the_machine_and_is_skipped_by_agreement() {
     driver.turn();
 
     let Some(Stop::Panicked { index }) = driver.replica.stopped().cloned() else {
-        panic!("it stops")
+        panic!("expected a panic, got {:?}", driver.replica.stopped())
     };
     let failed = driver.replica.node().apply_halted().unwrap();
     assert_eq!(failed.index, index);
@@ -272,7 +272,7 @@ fn a_poisonous_command_stops_the_machine_and_is_skipped_by_agreement() {
     while driver.boots == 1 || driver.replica.applied() < index.next() {
         driver.turn();
     }
-    assert_eq!(driver.machine().count, 2, "5 and 6 ran, each once, and nothing half");
+    assert_eq!(driver.machine().count, 2, "only 5 and 6 were applied, once each");
     assert_eq!(driver.replica.stopped(), None);
 
     // A retry of the skipped command gets the response `Skipped` and is not executed.
@@ -282,7 +282,8 @@ fn a_poisonous_command_stops_the_machine_and_is_skipped_by_agreement() {
     driver.turn();
     let last_event = driver.events.last().unwrap();
     assert!(last_event.ends_with("Skipped)"), "{last_event}");
-    assert_eq!((driver.machine().count, driver.replica.stopped()), (2, None));
+    assert_eq!(driver.machine().count, 2);
+    assert_eq!(driver.replica.stopped(), None);
 }
 
 /// A session expiry has no client command that could be removed, and would recur at later entries,
@@ -294,7 +295,8 @@ fn a_session_whose_expiry_panics_ends_after_one_skip() {
     driver.in_session(session, POISON_AT_END);
 
     assert_eq!(driver.skip_for(9 * SECOND), 1);
-    assert_eq!((driver.replica.stopped(), driver.machine().ended.len()), (None, 0));
+    assert_eq!(driver.replica.stopped(), None);
+    assert!(driver.machine().ended.is_empty());
 
     driver.write(&Write::Close { session });
     assert!(driver.events.last().unwrap().ends_with("Closed { was_live: false })"));
@@ -340,14 +342,12 @@ fn a_session_that_expires_at_a_skipped_command_ends_at_a_later_entry() {
 
     driver.now = driver.replica.deadline().unwrap();
     driver.write(&Write::Run(POISON));
-    assert_eq!(
-        (driver.machine().count, &driver.machine().ended[..]),
-        (1, &[session][..]),
-        "both here"
-    );
+    assert_eq!(driver.machine().count, 1);
+    assert_eq!(driver.machine().ended, [session], "the session expires at the failing entry");
 
     assert_eq!(driver.skip_for(SECOND), 1);
-    assert_eq!((driver.machine().count, &driver.machine().ended[..]), (0, &[session][..]));
+    assert_eq!(driver.machine().count, 0);
+    assert_eq!(driver.machine().ended, [session]);
 }
 
 #[test]
@@ -401,47 +401,49 @@ fn a_tick_that_panics_is_skipped_once_and_stays_off_after_a_snapshot() {
 
     driver.write(&Write::Run(1));
     driver.replica.take_snapshot(driver.now).unwrap();
-    assert_eq!((driver.skip_for(SECOND), driver.saved), (0, 1));
+    assert_eq!(driver.skip_for(SECOND), 0);
+    assert_eq!(driver.saved, 1);
 
     driver.restart();
     driver.run_until_leader();
     assert_eq!(driver.skip_for(SECOND), 0);
     let last = driver.replica.node().last();
-    assert_eq!(
-        (driver.skip_for(5 * SECOND), driver.replica.node().last()),
-        (0, last),
-        "it is idle"
-    );
+    assert_eq!(driver.skip_for(5 * SECOND), 0);
+    assert_eq!(driver.replica.node().last(), last, "no entry is appended for the tick");
 
     driver.write(&Write::RaiseVersion(1));
     assert_eq!(driver.skip_for(5 * SECOND), 1, "raising the version tries the tick again");
     driver.write(&Write::Run(TICK));
-    assert_eq!(
-        (driver.skip_for(5 * SECOND), driver.machine().count),
-        (0, 103),
-        "a new deadline works"
-    );
+    assert_eq!(driver.skip_for(5 * SECOND), 0);
+    assert_eq!(driver.machine().count, 103, "the tick of a new deadline runs");
+}
+
+/// The number of skips that a run needed, and the final count of the state machine.
+#[derive(Debug, PartialEq)]
+struct Totals {
+    skips: u32,
+    count: u64,
 }
 
 /// Commits `commands` together, so that the tick that the first one asks for falls on the second.
-/// Returns the number of skips and the final count.
-fn tick_among(commands: [u64; 4]) -> (u32, u64) {
+fn tick_among(commands: [u64; 4]) -> Totals {
     let mut driver = SingleNode::new(Options::default());
     for command in commands {
         driver.replica.propose(driver.now, command).unwrap();
     }
     driver.drain();
-    (driver.skip_for(5 * SECOND), driver.machine().count)
+    let skips = driver.skip_for(5 * SECOND);
+    Totals { skips, count: driver.machine().count }
 }
 
 #[test]
 fn a_tick_that_panics_costs_at_most_one_command() {
-    assert_eq!(tick_among([POISON_AT_TICK, 1, 2, 3]), (2, 3));
+    assert_eq!(tick_among([POISON_AT_TICK, 1, 2, 3]), Totals { skips: 2, count: 3 });
 }
 
 #[test]
 fn an_innocent_tick_runs_although_its_entry_is_skipped() {
-    assert_eq!(tick_among([TICK, POISON, POISON, 3]), (2, 102));
+    assert_eq!(tick_among([TICK, POISON, POISON, 3]), Totals { skips: 2, count: 102 });
 }
 
 #[test]

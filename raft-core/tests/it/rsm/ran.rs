@@ -59,8 +59,11 @@ fn a_new_leader_repeats_recent_reports_but_none_from_before_its_restart() {
     };
     let old = reported_by(&world, first);
     let new = reported_by(&world, second);
-    assert_eq!((old.len(), new.len()), (5, 4));
-    assert_eq!((&new[..3], new[3].1), (&old[2..], 6));
+    assert_eq!(old.len(), 5);
+    assert_eq!(new.len(), 4);
+    assert_eq!(new[..3], old[2..], "the last three reports are repeated");
+    let (_, latest_reply) = new[3];
+    assert_eq!(latest_reply, 6);
 
     world.hosts[first].up = true;
     world.assert_equal();
@@ -68,7 +71,7 @@ fn a_new_leader_repeats_recent_reports_but_none_from_before_its_restart() {
     (0..3).for_each(|at| world.restart(at).unwrap());
     world.wait(2 * SECOND);
     assert_eq!(world.read(|| ()), 6);
-    assert_eq!(world.ran.len(), before, "what a restart runs again is not told");
+    assert_eq!(world.ran.len(), before, "commands replayed after a restart are not reported");
 
     world.write(&Write::Run(1));
     assert_eq!(world.ran.len(), before + 1);
@@ -104,9 +107,10 @@ fn each_command_is_reported_at_least_once_and_at_most_once_per_term() {
     world.assert_equal();
     let distinct: BTreeSet<_> =
         world.ran.iter().map(|(at, boot, ran)| (*at, *boot, ran.term, ran.index)).collect();
-    assert_eq!(distinct.len(), world.ran.len(), "the same term told of an entry twice");
+    assert_eq!(distinct.len(), world.ran.len(), "an entry was reported twice in one term");
 
     let replies: BTreeSet<u64> = world.ran.iter().map(|(.., ran)| ran.reply).collect();
-    assert!(replies.into_iter().eq(1..=200), "each command is told");
-    assert!(world.ran.len() > 220 && highest > LogIndex(200), "{}", world.ran.len());
+    assert!(replies.into_iter().eq(1..=200), "each command is reported");
+    assert!(world.ran.len() > 220, "only {} reports, so few were repeated", world.ran.len());
+    assert!(highest > LogIndex(200), "{highest}");
 }

@@ -70,7 +70,7 @@ fn a_stack_on_three_nodes_survives_restarts_and_snapshots() {
     world.hosts[behind].up = true;
     assert_eq!(world.write(&Write::Run(StackCommand::Pop)), Response::Reply(Some("19".into())));
     world.assert_equal();
-    assert!(world.loaded > 0, "the one that was away was sent a snapshot");
+    assert!(world.loaded > 0, "the lagging node received a snapshot");
 
     for at in 0..3 {
         world.restart(at).unwrap();
@@ -98,7 +98,7 @@ fn a_write_has_the_label_and_the_deadline_that_it_was_given() {
     assert_eq!(world.read(|| ()), 2);
     world.assert_equal();
     for host in &world.hosts {
-        assert_eq!(host.replica.node().status().label, Some(7), "the next one carries it on");
+        assert_eq!(host.replica.node().status().label, Some(7), "later entries inherit the label");
     }
 }
 
@@ -127,7 +127,11 @@ fn booting_fails_if_the_snapshot_data_is_missing_or_wrong() {
         damaged[at] ^= 4;
         let refused = StartError::Image(ImageError::Damaged);
         assert_eq!(start(options(), &boot, Some(damaged.into())), Some(refused.clone()));
-        assert_eq!(start(options(), &boot, Some(image.slice(..at))), Some(refused), "cut at {at}");
+        assert_eq!(
+            start(options(), &boot, Some(image.slice(..at))),
+            Some(refused),
+            "only {at} bytes"
+        );
     }
 
     let other = with(|o| o.machine_id = 7);
@@ -363,7 +367,7 @@ fn eligibility_that_is_set_while_the_state_machine_is_stopped_survives_recovery(
         }
 
         set_eligibility(&mut world, can_lead);
-        assert!(!is_eligible(&world), "its machine stands still");
+        assert!(!is_eligible(&world), "the state machine is still stopped");
 
         world.hosts[behind].up = false;
         for _ in 0..20 {
@@ -467,15 +471,15 @@ fn old_code_stops_at_a_newer_version_and_new_code_goes_on_from_its_disk() {
     let mut old = Replica::boot(Options::default(), boot, machine, None, world.now).unwrap();
     for _ in 0..20 {
         let now = old.deadline().unwrap();
-        let _eligible_no_more = old.step(now, Input::Tick);
+        let _may_be_rejected = old.step(now, Input::Tick);
         while let Some(event) = old.poll() {
             serve(&mut old, &mut log, now, event);
         }
     }
 
     assert_eq!(old.stopped(), Some(&Stop::NewerVersion { version: 2, known: 1 }));
-    assert_eq!(old.machine().0.sum, 5, "nothing was guessed");
-    assert!(!old.node().options().can_lead, "it hands over as soon as another voter is ready");
+    assert_eq!(old.machine().0.sum, 5, "no command of version 2 was applied");
+    assert!(!old.node().options().can_lead, "a stopped replica is ineligible");
 
     for _ in 0..9 {
         world.write(&Write::Run(TallyCommand::Add(1)));

@@ -255,7 +255,7 @@ fn clients_that_count_their_calls_from_one_are_not_taken_for_duplicates() {
 #[test]
 fn a_duplicate_of_a_rejected_transfer_is_not_carried_out() {
     let mut cluster = Cluster::<Machine>::new();
-    let number = CALL | 1 << 63;
+    let number = CALL | (1 << 63);
     let transfer = || Operate::Transfer(Some(NodeId(2)));
     let first = cluster.operate(number, transfer());
     assert!(matches!(first, Some(Operated::Refused(_))), "{first:?}");

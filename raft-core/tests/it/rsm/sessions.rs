@@ -123,7 +123,10 @@ fn a_retry_after_ten_thousand_other_commands_a_snapshot_and_a_new_leader_is_repl
     assert_eq!(world.write(&add(session, 1, 0)), Response::Replayed(1));
 
     world.hosts[first].up = true;
-    assert!(world.hosts.iter().all(|host| host.disk.log.first().0 > 5_000), "logs were cut");
+    assert!(
+        world.hosts.iter().all(|host| host.disk.log.first().0 > 5_000),
+        "the logs are compacted"
+    );
     for at in 0..3 {
         world.restart(at).unwrap();
     }

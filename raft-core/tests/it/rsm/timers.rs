@@ -8,7 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     rig::{MS, with},
-    rsm::{clients::Service, world::World},
+    rsm::{
+        clients::{Firing, Service},
+        world::World,
+    },
 };
 
 const SECOND: u64 = 1_000 * MS;
@@ -18,20 +21,39 @@ struct Alarm {
     deadline: Option<u64>,
     /// The amount that a tick adds to the deadline, or `None` if a tick clears the deadline.
     period: Option<u64>,
-    /// The deadline and the time of each tick.
-    ticks: Vec<(u64, u64)>,
+    ticks: Vec<Tick>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Tick {
+    deadline: u64,
+    now: u64,
+}
+
+/// The command that sets an [`Alarm`].
+#[derive(Clone, Serialize, Deserialize)]
+struct SetAlarm {
+    delay: u64,
+    period: Option<u64>,
+}
+
+fn once_after(delay: u64) -> SetAlarm {
+    SetAlarm { delay, period: None }
+}
+
+fn every(period: u64) -> SetAlarm {
+    SetAlarm { delay: 0, period: Some(period) }
 }
 
 impl Machine for Alarm {
-    /// The delay and the period.
-    type Command = (u64, Option<u64>);
+    type Command = SetAlarm;
     type Reply = ();
     type Query = ();
     type Answer = usize;
 
-    fn apply(&mut self, at: &Applying, (delay, period): Self::Command) {
-        self.deadline = Some(at.now_ns + delay);
-        self.period = period;
+    fn apply(&mut self, at: &Applying, command: SetAlarm) {
+        self.deadline = Some(at.now_ns + command.delay);
+        self.period = command.period;
     }
 
     fn query(&self, (): ()) -> usize {
@@ -44,7 +66,7 @@ impl Machine for Alarm {
 
     fn replicated_tick(&mut self, at: &Applying) {
         let deadline = self.deadline.unwrap();
-        self.ticks.push((deadline, at.now_ns));
+        self.ticks.push(Tick { deadline, now: at.now_ns });
         self.deadline = self.period.map(|period| deadline + period);
     }
 }
@@ -55,7 +77,7 @@ fn alarm() -> Serde<Alarm> {
 
 /// Sets the alarm in an idle group of three and waits. Returns the ticks and the number of entries
 /// that were appended meanwhile.
-fn idle(command: (u64, Option<u64>), wait_ns: u64) -> (Vec<(u64, u64)>, u64) {
+fn idle(command: SetAlarm, wait_ns: u64) -> (Vec<Tick>, u64) {
     let mut world = World::new(3, Options::default(), alarm);
     world.write(&Write::Run(command));
 
@@ -69,8 +91,8 @@ fn idle(command: (u64, Option<u64>), wait_ns: u64) -> (Vec<(u64, u64)>, u64) {
 #[test]
 fn a_timer_fires_on_time_in_an_idle_group_with_one_entry() {
     for delay in [0, 2 * SECOND] {
-        let (ticks, entries) = idle((delay, None), 10 * SECOND);
-        let [(deadline, now)] = ticks[..] else { panic!("{ticks:?}") };
+        let (ticks, entries) = idle(once_after(delay), 10 * SECOND);
+        let [Tick { deadline, now }] = ticks[..] else { panic!("{ticks:?}") };
         assert!((deadline..=deadline + MS).contains(&now), "{deadline} {now}");
         assert_eq!(entries, 1);
     }
@@ -78,15 +100,16 @@ fn a_timer_fires_on_time_in_an_idle_group_with_one_entry() {
 
 #[test]
 fn a_tick_that_keeps_its_deadline_costs_one_entry_per_second() {
-    let (ticks, entries) = idle((0, Some(0)), 9_500 * MS);
-    assert_eq!((ticks.len(), entries), (10, 10));
+    let (ticks, entries) = idle(every(0), 9_500 * MS);
+    assert_eq!(ticks.len(), 10);
+    assert_eq!(entries, 10);
 }
 
 #[test]
 fn a_tiny_period_is_bounded_in_entries_and_in_ticks_per_entry() {
-    let (ticks, entries) = idle((0, Some(1)), 20 * MS);
+    let (ticks, entries) = idle(every(1), 20 * MS);
     assert!((10..=21).contains(&entries), "{entries}");
-    assert_eq!(ticks.iter().filter(|(_, now)| *now == ticks[0].1).count(), 1_024);
+    assert_eq!(ticks.iter().filter(|tick| tick.now == ticks[0].now).count(), 1_024);
 }
 
 #[test]
@@ -96,7 +119,7 @@ fn a_timer_survives_snapshots_restarts_and_a_new_leader() {
         o.snapshot_keep_entries = 0;
     });
     let mut world = World::new(3, options, alarm);
-    world.write(&Write::Run((60 * SECOND, None)));
+    world.write(&Write::Run(once_after(60 * SECOND)));
     for _ in 0..40 {
         world.write(&Write::RaiseVersion(1));
     }
@@ -116,12 +139,17 @@ fn a_timer_survives_snapshots_restarts_and_a_new_leader() {
 fn a_tick_fires_watches() {
     let mut service = Service::new(Options::default(), 1, alarm);
     service.open();
-    service.call(0, (2 * SECOND, None));
-    assert_eq!(service.watch(0, ()).1, 0);
+    service.call(0, once_after(2 * SECOND));
+    let (_, ticks) = service.watch(0, ());
+    assert_eq!(ticks, 0);
 
     service.wait(SECOND);
     assert_eq!(service.fired, []);
 
     service.wait(2 * SECOND);
-    assert!(matches!(service.fired[..], [(0, _, Fired::Changed { .. })]), "{:?}", service.fired);
+    assert!(
+        matches!(service.fired[..], [Firing { client: 0, event: Fired::Changed { .. }, .. }]),
+        "{:?}",
+        service.fired
+    );
 }

@@ -13,7 +13,9 @@ use raft_core::{
 };
 
 use crate::{
-    recovery::lifecycle::bootstrap_request, rig::hard_state, rsm::clients::Service,
+    recovery::lifecycle::bootstrap_request,
+    rig::hard_state,
+    rsm::clients::{Firing, Service},
     rsm::world::World,
 };
 
@@ -107,14 +109,17 @@ fn a_watch_sees_an_ephemeral_key_appear_and_disappear() {
     assert_eq!(answer, KvAnswer::Item(None));
 
     service.call(1, KvCommand::Set(Change::put_ephemeral("1", "2")));
-    assert!(matches!(service.fired[..], [(0, watch, Fired::Changed { .. })] if watch == first));
+    let [Firing { client: 0, watch, event: Fired::Changed { .. } }] = service.fired[..] else {
+        panic!("{:?}", service.fired)
+    };
+    assert_eq!(watch, first);
 
     let (second, answer) = service.watch(0, KvQuery::get("1"));
     assert!(matches!(answer, KvAnswer::Item(Some(_))));
 
     service.clients[1].close();
     service.wait(1_000_000_000);
-    let firings = service.fired.iter().filter(|(client, ..)| *client == 0);
-    assert_eq!(firings.map(|(_, watch, _)| *watch).collect::<Vec<_>>(), [first, second]);
+    let firings = service.fired.iter().filter(|firing| firing.client == 0);
+    assert_eq!(firings.map(|firing| firing.watch).collect::<Vec<_>>(), [first, second]);
     assert_eq!(service.world.read(|| KvQuery::get("1")), KvAnswer::Item(None));
 }

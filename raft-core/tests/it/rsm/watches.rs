@@ -9,7 +9,11 @@ use raft_core::{
     },
 };
 
-use crate::{rig::MS, rsm::clients::Service, rsm::world::World};
+use crate::{
+    rig::MS,
+    rsm::clients::{Firing, Service},
+    rsm::world::World,
+};
 
 const SECOND: u64 = 1_000 * MS;
 
@@ -47,15 +51,17 @@ fn a_watch_fires_once_at_the_first_change_that_affects_its_query() {
 
     service.call(1, put("d"));
     assert_eq!(service.fired.len(), 1);
-    assert_eq!(changed(&service.fired[0].2), Some((&b"d"[..], Cause::Written)));
-    assert_eq!((service.fired[0].0, service.fired[0].1), (1, on_count));
+    let firing = &service.fired[0];
+    assert_eq!(firing.client, 1);
+    assert_eq!(firing.watch, on_count);
+    assert_eq!(changed(&firing.event), Some((&b"d"[..], Cause::Written)));
 
     service.call(1, put("a"));
     service.call(1, put("a"));
     service.call(1, put("c"));
     service.call(1, KvCommand::delete("c"));
     let fired: Vec<_> =
-        service.fired[1..].iter().map(|(_, watch, fired)| (*watch, changed(fired))).collect();
+        service.fired[1..].iter().map(|firing| (firing.watch, changed(&firing.event))).collect();
     let written = |key| Some((key, Cause::Written));
     assert_eq!(fired, [(on_key, written(&b"a"[..])), (on_range, written(&b"c"[..]))]);
 
@@ -178,14 +184,16 @@ fn closing_a_session_fires_its_own_watches_and_those_on_its_ephemeral_keys() {
     service.wait(2 * SECOND);
     assert_eq!(service.ended, [(0, SessionEnd::Closed)]);
 
-    let fired_at =
-        |client| service.fired.iter().filter(move |(at, ..)| *at == client).collect::<Vec<_>>();
-    assert_eq!(fired_at(0), [&(0, own, Fired::SessionEnded(Ended::Closed))]);
-    assert_eq!(fired_at(1).len(), 1);
-    assert_eq!(
-        (fired_at(1)[0].1, changed(&fired_at(1)[0].2)),
-        (other_clients, Some((&b"here"[..], Cause::OwnerEnded)))
-    );
+    let fired_at = |client: usize| {
+        service.fired.iter().filter(move |firing| firing.client == client).collect::<Vec<_>>()
+    };
+    let event = Fired::SessionEnded(Ended::Closed);
+    assert_eq!(fired_at(0), [&Firing { client: 0, watch: own, event }]);
+
+    let at_other = fired_at(1);
+    assert_eq!(at_other.len(), 1);
+    assert_eq!(at_other[0].watch, other_clients);
+    assert_eq!(changed(&at_other[0].event), Some((&b"here"[..], Cause::OwnerEnded)));
 }
 
 #[test]
@@ -199,17 +207,20 @@ fn a_leader_that_hands_over_or_fails_ends_its_watches() {
     service.world.hosts[leader].replica.transfer(now, request).unwrap();
     service.world.drain(leader);
     service.wait(SECOND);
-    assert_eq!(service.fired, [(0, first, Fired::LeaderChanged)]);
+    assert_eq!(service.fired, [Firing { client: 0, watch: first, event: Fired::LeaderChanged }]);
 
     let (second, _) = service.watch(0, KvQuery::get("a"));
     let leader = service.world.leader();
     service.restart(leader);
     service.wait(5 * SECOND);
-    assert_eq!(service.fired[1..], [(0, second, Fired::LeaderChanged)]);
+    assert_eq!(
+        service.fired[1..],
+        [Firing { client: 0, watch: second, event: Fired::LeaderChanged }]
+    );
 
     service.call(0, put("a"));
     service.wait(SECOND);
-    assert_eq!(service.fired.len(), 2, "the old ones are silent");
+    assert_eq!(service.fired.len(), 2, "ended watches do not fire again");
 }
 
 /// With message loss, restarts and leader changes, no watch fires twice, and every watch has fired
@@ -241,18 +252,20 @@ fn every_watch_fires_exactly_once_by_the_end_of_its_session() {
     service.wait(30 * SECOND);
 
     let mut fired: Vec<_> =
-        service.fired.iter().map(|(client, watch, _)| (*client, *watch)).collect();
+        service.fired.iter().map(|firing| (firing.client, firing.watch)).collect();
     fired.sort_unstable();
     watches.sort_unstable();
     assert_eq!(fired, watches);
 
     let count_fired = |reason: fn(&Fired) -> bool| {
-        service.fired.iter().filter(|firing| reason(&firing.2)).count()
+        service.fired.iter().filter(|firing| reason(&firing.event)).count()
     };
     let changed = count_fired(|fired| matches!(fired, Fired::Changed { .. }));
     let moved = count_fired(|fired| matches!(fired, Fired::LeaderChanged));
     let ended = count_fired(|fired| matches!(fired, Fired::SessionEnded(_)));
-    assert!(changed > 30 && moved > 5 && ended > 0, "{changed} {moved} {ended}");
+    assert!(changed > 30, "only {changed} watches fired for a change");
+    assert!(moved > 5, "only {moved} watches fired for a new leader");
+    assert!(ended > 0, "no watch fired for the end of its session");
     assert!(service.world.hosts[0].replica.applied() > LogIndex(100));
 }
 
@@ -270,15 +283,13 @@ fn a_watch_whose_event_is_lost_still_fires() {
     assert_eq!(service.fired, []);
 
     service.wait(60 * SECOND);
-    assert_eq!(service.fired, [(0, lost, Fired::LeaderChanged)]);
+    assert_eq!(service.fired, [Firing { client: 0, watch: lost, event: Fired::LeaderChanged }]);
 
     service.call(1, put("b"));
     service.wait(100 * MS);
     assert_eq!(service.fired.len(), 2);
-    assert_eq!(
-        (service.fired[1].1, changed(&service.fired[1].2)),
-        (kept, Some((&b"b"[..], Cause::Written)))
-    );
+    assert_eq!(service.fired[1].watch, kept);
+    assert_eq!(changed(&service.fired[1].event), Some((&b"b"[..], Cause::Written)));
 }
 
 /// A duplicate request re-arms the watch after it has fired. The client must not mistake the new
@@ -302,7 +313,7 @@ fn a_rearmed_watch_is_distinguished_from_the_original() {
     let watch_request = || Request::Watch(watch, KvQuery::get("a"));
     let answered_at = |responses: Vec<Answer<KvReply, KvAnswer>>| match responses[..] {
         [Answer::Read { index, .. }] => index,
-        _ => panic!("it is answered"),
+        _ => panic!("expected one read response, got {responses:?}"),
     };
 
     let first = answered_at(ask(watch_request()));
@@ -328,9 +339,12 @@ fn forgetting_a_caller_cancels_its_watches() {
     let session = service.clients[0].session().expect("it is open");
     let leader = service.world.leader();
     let replica = &mut service.world.hosts[leader].replica;
-    assert!(!replica.cancel_watch(WatchId { session, number: forgotten }), "the leader knows");
+    assert!(!replica.cancel_watch(WatchId { session, number: forgotten }), "already cancelled");
 
     service.call(1, put("a"));
     service.wait(SECOND);
-    assert!(matches!(service.fired[..], [(0, watch, Fired::Changed { .. })] if watch == kept));
+    let [Firing { client: 0, watch, event: Fired::Changed { .. } }] = service.fired[..] else {
+        panic!("{:?}", service.fired)
+    };
+    assert_eq!(watch, kept);
 }

@@ -71,14 +71,14 @@ impl<M: Format> Host<M> {
 
 enum Packet {
     Message(Envelope),
-    Snapshot(NodeId, Box<SendSnapshot>, Bytes),
+    Snapshot { from: NodeId, send: Box<SendSnapshot>, data: Bytes },
 }
 
 impl Packet {
     const fn to(&self) -> NodeId {
         match self {
             Self::Message(envelope) => envelope.to,
-            Self::Snapshot(_, send, _) => send.to,
+            Self::Snapshot { send, .. } => send.to,
         }
     }
 }
@@ -222,7 +222,7 @@ impl<M: Format> World<M> {
                 }
                 Event::Load(meta) => {
                     self.loaded += 1;
-                    let data = host.disk.image(&meta).expect("it was published");
+                    let data = host.disk.image(&meta).expect("the snapshot is on disk");
                     if self.holds_loads {
                         self.held_load = Some((*meta, data));
                     } else {
@@ -260,7 +260,8 @@ impl<M: Format> World<M> {
             Output::SendSnapshot(send) => {
                 let id = send.id;
                 let data = host.disk.image(&send.meta).unwrap_or_default();
-                self.in_flight.push(Packet::Snapshot(host.replica.node().id(), send, data));
+                let from = host.replica.node().id();
+                self.in_flight.push(Packet::Snapshot { from, send, data });
                 Input::SnapshotSent(id)
             }
             Output::Outcome { first, count, outcome } => {
@@ -304,7 +305,7 @@ impl<M: Format> World<M> {
 
             let input = match packet {
                 Packet::Message(envelope) => Input::Receive(Box::new(envelope)),
-                Packet::Snapshot(from, send, data) => {
+                Packet::Snapshot { from, send, data } => {
                     let stage = StageId(self.now.0 + from.0);
                     self.hosts[at].disk.stages.insert(stage.0, data);
                     Input::SnapshotReceived(Box::new(send.received(from, stage)))

@@ -148,8 +148,9 @@ impl Soak {
     }
 
     fn partition(&mut self) {
+        // One bit for each server selects its side.
         let sides = self.random.below(1 << self.cluster.servers.len());
-        let side = |node: NodeId| sides >> (node.0 - 1) & 1;
+        let side = |node: NodeId| (sides >> (node.0 - 1)) & 1;
         self.cluster.net.retain(|envelope| side(envelope.from) == side(envelope.to));
     }
 

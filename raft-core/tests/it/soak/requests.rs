@@ -98,8 +98,9 @@ impl Soak {
             ChangeKind::ToWitness => ConfigAction::ToWitness { node },
             ChangeKind::ReplaceVoters | ChangeKind::EnterJoint => {
                 let ids = self.cluster.ids();
+                // A non-empty set of servers, with one bit for each.
                 let set = 1 + self.random.below((1 << ids.len()) - 1);
-                let voters = ids.into_iter().filter(|id| set >> (id - 1) & 1 == 1).map(NodeId);
+                let voters = ids.into_iter().filter(|id| (set >> (id - 1)) & 1 == 1).map(NodeId);
                 let explicit_leave = matches!(kind, ChangeKind::EnterJoint);
                 ConfigAction::ReplaceVoters { voters: voters.collect(), explicit_leave }
             }

@@ -9,7 +9,10 @@ use raft_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{rig::MS, rsm::clients::Service};
+use crate::{
+    rig::MS,
+    rsm::clients::{Firing, Service},
+};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Devices(BTreeMap<String, Device>);
@@ -97,7 +100,10 @@ fn the_lock_passes_to_the_next_worker_with_a_higher_fencing_token() {
     service.paused.insert(0);
     service.fired.clear();
     service.wait(11_000 * MS);
-    assert!(matches!(&service.fired[..], [(1, watch, Fired::Changed { .. })] if *watch == armed));
+    let [Firing { client: 1, watch, event: Fired::Changed { .. } }] = service.fired[..] else {
+        panic!("{:?}", service.fired)
+    };
+    assert_eq!(watch, armed);
 
     // The next holder gets a higher fencing token, so the printer would reject requests from the
     // old holder.
