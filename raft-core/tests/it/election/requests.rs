@@ -10,8 +10,8 @@ use raft_core::{
 use crate::rig::*;
 
 /// Returns a three-node group with default options in which n1 leads term 1 and all followers have
-/// replied.
-fn led() -> Rig {
+/// replied. No message is in flight.
+fn idle_group() -> Rig {
     let mut rig = Rig::with(3, Options::default());
     rig.elect(1);
     rig.run(60 * MS);
@@ -32,17 +32,17 @@ fn set_eligibility(rig: &mut Rig, id: u64, priority: u8, can_lead: bool) {
 
 #[test]
 fn an_ineligible_leader_transfers_leadership() {
-    let mut rig = led();
+    let mut rig = idle_group();
     set_eligibility(&mut rig, 1, 10, false);
     rig.deliver_all();
     assert_eq!(rig.node(1).role(), Role::Follower);
     assert_eq!(rig.node(2).role(), Role::Leader);
-    assert_eq!(rig.at(1).operations, [], "nobody asked");
+    assert_eq!(rig.at(1).operations, [], "an automatic transfer reports no result");
 }
 
 #[test]
 fn an_ineligible_leader_tries_the_next_target_if_the_first_declines() {
-    let mut rig = led();
+    let mut rig = idle_group();
     set_eligibility(&mut rig, 2, 10, false);
     set_eligibility(&mut rig, 1, 10, false);
     rig.deliver_all();
@@ -52,7 +52,7 @@ fn an_ineligible_leader_tries_the_next_target_if_the_first_declines() {
 
 #[test]
 fn an_ineligible_leader_without_a_successor_leads_until_it_loses_its_quorum() {
-    let mut rig = led();
+    let mut rig = idle_group();
     rig.crash(2, 0);
     rig.crash(3, 0);
     rig.run(250 * MS);
@@ -64,11 +64,13 @@ fn an_ineligible_leader_without_a_successor_leads_until_it_loses_its_quorum() {
 
     rig.run(100 * MS);
     assert_eq!(rig.node(1).role(), Role::Follower);
+}
 
-    assert_eq!(
-        rig.step(1, Input::SetEligibility { priority: 11, can_lead: true }),
-        Err(Rejected::Malformed)
-    );
+#[test]
+fn a_priority_above_10_is_rejected() {
+    let mut rig = idle_group();
+    let input = Input::SetEligibility { priority: 11, can_lead: true };
+    assert_eq!(rig.step(1, input), Err(Rejected::Malformed));
 }
 
 #[test]
@@ -101,7 +103,7 @@ fn an_ineligible_node_votes_but_never_campaigns() {
 }
 
 #[test]
-fn a_candidacy_ends_when_its_node_may_not_lead() {
+fn a_pre_candidate_that_becomes_ineligible_stops_campaigning() {
     let mut rig = Rig::with(3, Options::default());
     rig.expire(1);
     assert_eq!(rig.node(1).role(), Role::PreCandidate);
@@ -110,7 +112,10 @@ fn a_candidacy_ends_when_its_node_may_not_lead() {
     assert_eq!(rig.node(1).role(), Role::Follower);
     rig.deliver_all();
     assert_eq!(rig.election_state(1), follower_in_term(0), "late pre-votes are ignored");
+}
 
+#[test]
+fn a_candidate_that_becomes_ineligible_stops_campaigning() {
     let mut rig = Rig::new(3);
     rig.expire(1);
     set_eligibility(&mut rig, 1, 10, false);
@@ -120,16 +125,21 @@ fn a_candidacy_ends_when_its_node_may_not_lead() {
 
 #[test]
 fn a_low_priority_waits_longer() {
-    let mut shortest = [u64::MAX; 2];
-    for (at, priority) in [(0, 10), (1, 2)] {
+    let shortest_timeout = |priority: u8| {
         let mut rig = Rig::with(3, with(|o| o.priority = priority));
+        let mut shortest = u64::MAX;
         for _ in 0..50 {
             rig.restart(1);
-            let wait = rig.node(1).deadline().unwrap().since(rig.now);
-            shortest[at] = shortest[at].min(wait);
+            let timeout = rig.node(1).deadline().unwrap().since(rig.now);
+            shortest = shortest.min(timeout);
         }
-    }
-    assert!(shortest[0] < 200 * MS && shortest[1] >= 750 * MS, "{shortest:?}");
+        shortest
+    };
+
+    let high = shortest_timeout(10);
+    assert!(high < 200 * MS, "priority 10 waits at least {high} ns");
+    let low = shortest_timeout(2);
+    assert!(low >= 750 * MS, "priority 2 waits only {low} ns");
 }
 
 #[test]
@@ -192,7 +202,7 @@ fn a_requested_campaign_uses_the_minimum_term_or_is_rejected() {
 
 #[test]
 fn a_node_that_forgets_its_leader_votes_for_another() {
-    let mut rig = led();
+    let mut rig = idle_group();
     rig.tick(1);
     rig.deliver_all();
     assert_eq!(rig.forge(2, 3, 2, request_vote(1, 1)), Err(Rejected::LeaderAlive));
@@ -206,9 +216,11 @@ fn a_node_that_forgets_its_leader_votes_for_another() {
     let role = Role::Leader;
     let leader = &mut rig.at(1).node;
     assert_eq!(leader.forget_leader(now), Err(CampaignError::WrongRole { role }));
+}
 
-    // The next heartbeat makes n3 follow the forgotten leader again.
-    let mut rig = led();
+#[test]
+fn a_heartbeat_restores_a_forgotten_leader() {
+    let mut rig = idle_group();
     rig.step(3, Input::ForgetLeader).unwrap();
     rig.tick(1);
     rig.deliver_all();
@@ -223,7 +235,8 @@ fn a_hint_never_names_a_node_outside_the_configuration() {
     rig.restart(1);
 
     rig.forge(3, 1, 1, append((0, 0), &[], 0, 1)).unwrap();
-    assert_eq!((rig.node(1).leader_hint(), rig.node(1).status().leader), (None, None));
+    assert_eq!(rig.node(1).leader_hint(), None);
+    assert_eq!(rig.node(1).status().leader, None);
     let now = rig.now;
     let none = Err(ProposeError::NotLeader { hint: None });
     assert_eq!(rig.at(1).node.propose(now, "x".into()), none);

@@ -133,14 +133,11 @@ fn crash_leaders(options: &Options, groups: u64) -> Tally {
         let mut group = Group::new(options, seed, NODES);
         // Make n1 the first leader, so that only the election after the crash is random.
         group.step(1, Input::Campaign { min_term: Term::ZERO });
-        let first = group.run_until_elected(options.election_min_ns).expect("nobody is against it");
+        let first = group.run_until_elected(options.election_min_ns).expect("n1 is unopposed");
         let until = group.now().plus(400 * MS + Random::new(seed).below(options.heartbeat_ns));
         while group.run_next_event(until) {}
-        assert_eq!(
-            (group.cluster.leader(), group.term()),
-            (Some(first), 1),
-            "who leads goes on leading"
-        );
+        assert_eq!(group.cluster.leader(), Some(first), "the leader is stable without faults");
+        assert_eq!(group.term(), 1);
 
         group.cluster.server_mut(first).unwrap().up = false;
         let crash = group.now();
@@ -171,11 +168,8 @@ fn between(min: u64, max: u64) -> Options {
 fn a_group_is_without_a_leader_for_as_long_as_the_thesis_predicts() {
     let options = between(150, 300);
     let tally = crash_leaders(&options, 1_000);
-    assert_eq!(
-        (tally.downtimes.len(), tally.leaderless),
-        (1_000, 0),
-        "everybody finds a new leader"
-    );
+    assert_eq!(tally.leaderless, 0, "every group elects a new leader");
+    assert_eq!(tally.downtimes.len(), 1_000);
 
     // The expected downtime is the delay of the last heartbeat, plus the earliest of the four
     // followers' timeouts (`T + T / (s + 1)`), plus two round trips (Pre-Vote and vote) and one
@@ -200,25 +194,24 @@ fn a_group_is_without_a_leader_for_as_long_as_the_thesis_predicts() {
 #[test]
 fn a_wider_timeout_range_makes_split_votes_rarer() {
     const GROUPS: u64 = 300;
-    let splits = |min, max| {
-        let tally = crash_leaders(&between(min, max), GROUPS);
-        (tally.splits, tally.leaderless)
-    };
 
-    let (usual, stuck) = splits(150, 300);
-    assert_eq!(stuck, 0);
-    assert!(usual * 3 <= GROUPS, "{usual} split votes in {GROUPS} elections");
+    let usual = crash_leaders(&between(150, 300), GROUPS);
+    assert_eq!(usual.leaderless, 0);
+    assert!(usual.splits * 3 <= GROUPS, "{} split votes in {GROUPS} elections", usual.splits);
 
-    let (wide, stuck) = splits(150, 750);
-    assert!(stuck == 0 && wide * 10 <= GROUPS, "{wide} split votes in {GROUPS} elections");
+    let wide = crash_leaders(&between(150, 750), GROUPS);
+    assert_eq!(wide.leaderless, 0);
+    assert!(wide.splits * 10 <= GROUPS, "{} split votes in {GROUPS} elections", wide.splits);
+    assert!(wide.splits < usual.splits, "{} against {}", wide.splits, usual.splits);
 
-    let (narrow, _) = splits(150, 160);
-    assert!(narrow >= GROUPS, "{narrow} split votes in {GROUPS} elections");
+    let narrow = crash_leaders(&between(150, 160), GROUPS);
+    assert!(narrow.splits >= GROUPS, "{} split votes in {GROUPS} elections", narrow.splits);
+    assert!(narrow.splits > usual.splits, "{} against {}", narrow.splits, usual.splits);
 
     // Equal timeouts always split the first vote. Only a repeated candidacy is randomized.
-    let (equal, stuck) = splits(150, 150);
-    assert!(stuck == 0 && equal >= GROUPS, "{equal} split votes, {stuck} groups without a leader");
-    assert!(wide < usual && usual < narrow, "{wide} {usual} {narrow}");
+    let equal = crash_leaders(&between(150, 150), GROUPS);
+    assert_eq!(equal.leaderless, 0);
+    assert!(equal.splits >= GROUPS, "{} split votes in {GROUPS} elections", equal.splits);
 }
 
 /// Tests a rule from §9.1 of the Raft thesis.
@@ -234,6 +227,9 @@ fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
         assert!(above <= width, "never above the longest");
         ((above * BUCKETS as u64 / (width + 1)) as usize, above)
     };
+    // Two timeouts fall into one of 4 x 4 cells, by the quarter of the range that each is in.
+    let quarter = |bucket: usize| bucket * 4 / BUCKETS;
+    let cell = |first, second| quarter(first) * 4 + quarter(second);
     let first_wait = |node: &Node| bucket(node.deadline().unwrap().since(Instant(0)));
 
     let assert_uniform = |counts: &[u64], samples: u64, label: &str| {
@@ -255,7 +251,7 @@ fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
         let (first, first_offset) = first_wait(&servers[0].node);
         let (second, second_offset) = first_wait(&servers[1].node);
         counts[first] += 1;
-        pairs[first * 4 / BUCKETS * 4 + second * 4 / BUCKETS] += 1;
+        pairs[cell(first, second)] += 1;
         close += u64::from(first_offset.abs_diff(second_offset) < DELAY);
     }
     assert_uniform(&counts, SAMPLES, "over boots");
@@ -278,7 +274,7 @@ fn timeouts_are_spread_evenly_over_their_range_and_over_nodes() {
         let (wait, _) = bucket(cluster.servers[0].node.deadline().unwrap().since(cluster.now));
         counts[wait] += 1;
         if let Some(before) = before {
-            pairs[before * 4 / BUCKETS * 4 + wait * 4 / BUCKETS] += 1;
+            pairs[cell(before, wait)] += 1;
         }
         before = Some(wait);
     }

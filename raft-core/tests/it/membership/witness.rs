@@ -3,9 +3,9 @@
 //! Unless a test states otherwise, n1 and n2 store data and n3 is a witness.
 
 use raft_core::{
-    AppendReply, AppendResult, Change, ChangeError, ConfigAction, EntryKind, Incarnation, Input,
-    Lifecycle, Membership, Message, NodeId, Options, ProgressState, ReadError, ReadLevel,
-    ReadRequest, Rejected, Role,
+    AppendReply, AppendResult, Change, ChangeError, ConfigAction, EntryKind, Envelope, HaltReason,
+    Incarnation, Input, Lifecycle, LogIndex, Membership, Message, NodeId, Options, ProgressState,
+    ReadError, ReadLevel, ReadRequest, Rejected, Role, Term, Ticket,
 };
 
 use crate::{membership::changes::*, membership::joint::replace, rig::*};
@@ -34,6 +34,29 @@ fn kinds(rig: &mut Rig, id: u64) -> Vec<EntryKind> {
     rig.at(id).disk.log.iter().map(|(_, entry)| entry.kind).collect()
 }
 
+/// Returns whether node `id` has emitted the proposal `ticket` for apply.
+fn has_applied(rig: &mut Rig, id: u64, ticket: Ticket) -> bool {
+    rig.applied(id).iter().any(|(_, applied)| *applied == Some(ticket.0))
+}
+
+fn take_snapshot(rig: &mut Rig, id: u64) {
+    let now = rig.now;
+    rig.at(id).node.take_snapshot(now).unwrap();
+    rig.drain(id);
+}
+
+/// Builds the reply with which a follower that has applied up to `applied` requests a snapshot.
+fn need_snapshot(applied: LogIndex) -> Message {
+    let result = AppendResult::NeedSnapshot;
+    Message::AppendReply(AppendReply { result, applied, ..AppendReply::default() })
+}
+
+#[track_caller]
+fn assert_same_data(rig: &mut Rig, id: u64, other: u64) {
+    let expected = rig.at(other).machine;
+    assert_eq!(rig.at(id).machine, expected, "the state machines of n{id} and n{other} differ");
+}
+
 #[test]
 fn a_witness_stores_stubs_of_commands_but_complete_control_entries() {
     let mut rig = with_witness(basic_options());
@@ -44,17 +67,11 @@ fn a_witness_stores_stubs_of_commands_but_complete_control_entries() {
     let settings = EntryKind::SETTINGS;
     let configuration = EntryKind::CONFIGURATION;
     assert_eq!(kinds(&mut rig, 3), [settings, stub, configuration, configuration, stub]);
-    assert_eq!(kinds(&mut rig, 2)[1], EntryKind::COMMAND, "data voters share the leader's runs");
+    assert_eq!(kinds(&mut rig, 2)[1], EntryKind::COMMAND, "a data voter stores the command");
 
-    let payloads: Vec<usize> = rig
-        .at(3)
-        .disk
-        .log
-        .iter()
-        .filter(|(_, e)| e.kind == stub)
-        .map(|(_, e)| e.payload.len())
-        .collect();
-    assert_eq!(payloads, [8, 8]);
+    let stubs = rig.at(3).disk.log.iter().filter(|(_, entry)| entry.kind == stub);
+    let stub_sizes: Vec<usize> = stubs.map(|(_, entry)| entry.payload.len()).collect();
+    assert_eq!(stub_sizes, [8, 8]);
 
     assert_eq!(rig.log(3), rig.log(1));
     assert_eq!(rig.node(3).membership(), Membership::Witness);
@@ -68,15 +85,16 @@ fn a_witness_votes_and_acknowledges_and_never_leads() {
     rig.at(2).up = false;
     let write = rig.propose(1, "x");
     rig.run(100 * MS);
-    assert!(rig.applied(1).iter().any(|(_, t)| *t == Some(write.0)), "with its copy alone");
+    assert!(has_applied(&mut rig, 1, write), "n1 and the witness are a quorum");
 
     rig.lose_all();
     rig.at(1).up = false;
     rig.advance_clock(5_000 * MS);
     rig.step(3, Input::Tick).unwrap();
     assert_eq!(rig.node(3).role(), Role::Follower);
-    let is_pre_vote = |e: &raft_core::Envelope| matches!(e.message, Message::PreVote(_));
-    assert!(rig.sent_by(3).iter().all(is_pre_vote), "whether it is still a member, and no more");
+    // The witness sends Pre-Vote requests only to find out whether it is still a member.
+    let is_pre_vote = |e: &Envelope| matches!(e.message, Message::PreVote(_));
+    assert!(rig.sent_by(3).iter().all(is_pre_vote));
     rig.lose_all();
 
     // The witness's log is longer than n2's, so without n1 no node can be elected and the write
@@ -93,7 +111,7 @@ fn a_witness_votes_and_acknowledges_and_never_leads() {
 
     // The witness votes for a data node whose log is up to date.
     let leader = if rig.node(1).role() == Role::Leader { 1 } else { 2 };
-    let other = 3 - leader;
+    let other = if leader == 1 { 2 } else { 1 };
     rig.crash(leader, 0);
     rig.lose_all();
     rig.elect_among(other, &[other, 3]);
@@ -136,7 +154,7 @@ fn witness_after_data_copy_withholds_entries_until_two_data_disks_have_them() {
         for _ in 0..round {
             rig.deliver(|_| true);
         }
-        let committed = rig.applied(1).iter().any(|(_, t)| *t == Some(write.0));
+        let committed = has_applied(&mut rig, 1, write);
         let index = rig.node(1).last().index;
         if committed {
             assert!(rig.node(2).durable() >= index, "round {round}");
@@ -177,7 +195,9 @@ fn a_conversion_commits_only_when_the_remaining_data_voters_have_it() {
 
     rig.propose(1, "y");
     rig.run(100 * MS);
-    assert!(kinds(&mut rig, 3)[3].is_stub() && !kinds(&mut rig, 3)[1].is_stub());
+    let stored = kinds(&mut rig, 3);
+    assert!(!stored[1].is_stub(), "x precedes the conversion");
+    assert!(stored[3].is_stub(), "y follows the conversion");
     assert!(rig.applied(3).iter().all(|(at, _)| *at <= index.0));
     assert_eq!(rig.node(3).applied().0, rig.commit(3));
 
@@ -188,7 +208,7 @@ fn a_conversion_commits_only_when_the_remaining_data_voters_have_it() {
 }
 
 #[test]
-fn to_witness_is_refused_if_the_data_voters_left_do_not_answer() {
+fn a_conversion_is_rejected_if_a_remaining_data_voter_is_unresponsive() {
     let mut rig = led();
     rig.at(2).up = false;
     rig.run(1_000 * MS);
@@ -226,7 +246,7 @@ fn a_future_witness_keeps_its_data_until_the_conversion_commits() {
 }
 
 #[test]
-fn a_witness_restarts_as_one() {
+fn a_witness_is_still_a_witness_after_a_restart() {
     let mut rig = with_witness(basic_options());
     for _ in 0..3 {
         rig.propose(1, "x");
@@ -240,7 +260,7 @@ fn a_witness_restarts_as_one() {
     rig.at(2).up = false;
     let write = rig.propose(1, "y");
     rig.run(200 * MS);
-    assert!(rig.applied(1).iter().any(|(_, t)| *t == Some(write.0)));
+    assert!(has_applied(&mut rig, 1, write));
     assert_eq!(rig.node(3).applied(), rig.node(3).commit());
 
     rig.advance_clock(5_000 * MS);
@@ -260,9 +280,7 @@ fn the_snapshot_of_a_restarted_witness_has_the_groups_settings() {
     rig.restart(3);
     rig.run(100 * MS);
 
-    let now = rig.now;
-    rig.at(3).node.take_snapshot(now).unwrap();
-    rig.drain(3);
+    take_snapshot(&mut rig, 3);
     rig.run(100 * MS);
     let stored = rig.node(3).snapshot().unwrap().settings;
     assert_eq!(stored.version, 1);
@@ -291,7 +309,7 @@ fn a_former_witness_is_quarantined_until_it_has_a_full_snapshot() {
         }
 
         let at_leader = rig.node(1).peers().find(|p| p.peer.0 == 3).unwrap();
-        assert_eq!(at_leader.state, ProgressState::Snapshot, "it asked");
+        assert_eq!(at_leader.state, ProgressState::Snapshot, "n3 has requested a snapshot");
         assert!(at_leader.matched < rig.node(1).last().index);
 
         rig.at(1).slow_takes = false;
@@ -299,7 +317,7 @@ fn a_former_witness_is_quarantined_until_it_has_a_full_snapshot() {
         rig.run(10_000 * MS);
         assert_eq!(rig.node(3).lifecycle(), Lifecycle::Running, "reboots: {reboots}");
         assert_eq!(rig.node(3).applied(), rig.node(1).applied());
-        assert_eq!(rig.servers[2].machine, rig.servers[0].machine, "the same data");
+        assert_same_data(&mut rig, 3, 1);
         rig.complete_change(1, promote(3));
     }
 }
@@ -324,19 +342,18 @@ fn a_former_witness_votes_before_it_has_data() {
     rig.at(1).up = false;
     rig.run(30_000 * MS);
     let leader = (2..=3).find(|id| rig.node(*id).role() == Role::Leader);
-    let leader = leader.expect("two of three and the vote of n4 elect one");
+    let leader = leader.expect("n2 or n3 is elected with the vote of n4");
 
     let before = rig.commit(leader);
     rig.propose(leader, "y");
     rig.run(10_000 * MS);
     assert!(rig.commit(leader) > before);
     assert_eq!(rig.node(4).lifecycle(), Lifecycle::Running);
-    let at = usize::try_from(leader - 1).unwrap();
-    assert_eq!(rig.servers[3].machine, rig.servers[at].machine, "the same data");
+    assert_same_data(&mut rig, 4, leader);
 }
 
 #[test]
-fn a_former_witness_answers_no_read_before_its_machine_has_data() {
+fn a_former_witness_serves_no_read_before_its_state_machine_has_data() {
     let mut rig = with_witness(basic_options());
     rig.propose(1, "x");
     rig.run(100 * MS);
@@ -357,21 +374,18 @@ fn a_former_witness_answers_no_read_before_its_machine_has_data() {
         }
     }
     assert!(rig.at(3).node.read_with(now, local).is_ok());
-    assert_eq!(rig.servers[2].machine, rig.servers[0].machine);
+    assert_same_data(&mut rig, 3, 1);
 }
 
 #[test]
 fn a_witness_behind_the_leaders_log_gets_a_snapshot_without_data() {
-    let mut rig = Rig::with_spares(
-        2,
-        1,
-        with(|o| {
-            o.snapshot_entries = 10;
-            o.snapshot_keep_entries = 0;
-            o.retained_entries_max = 0;
-            o.commit_notice_ns = 0;
-        }),
-    );
+    let options = with(|o| {
+        o.snapshot_entries = 10;
+        o.snapshot_keep_entries = 0;
+        o.retained_entries_max = 0;
+        o.commit_notice_ns = 0;
+    });
+    let mut rig = Rig::with_spares(2, 1, options);
     rig.elect_among(1, &[1, 2]);
     for _ in 0..40 {
         rig.propose(1, "x");
@@ -381,14 +395,12 @@ fn a_witness_behind_the_leaders_log_gets_a_snapshot_without_data() {
 
     let ticket = rig.begin_change(1, add_witness(3));
     rig.run(5_000 * MS);
-    assert!(
-        matches!(rig.operation_result(1, ticket), Some(Ok(_))),
-        "{:?}",
-        rig.operation_result(1, ticket)
-    );
+    let result = rig.operation_result(1, ticket);
+    assert!(matches!(result, Some(Ok(_))), "{result:?}");
     assert!(rig.at(3).sends.is_empty() && rig.at(1).sends.is_empty(), "no data was sent");
     let meta = rig.node(3).snapshot().unwrap().clone();
-    assert!(meta.lacks_data() && meta.size_bytes == 0);
+    assert!(meta.lacks_data());
+    assert_eq!(meta.size_bytes, 0);
     assert_eq!(rig.node(3).membership(), Membership::Witness);
 
     // When the same disk is added as a data member, the node asks for data, even after a restart.
@@ -402,10 +414,10 @@ fn a_witness_behind_the_leaders_log_gets_a_snapshot_without_data() {
         rig.advance_clock(10 * MS);
         was_quarantined |= rig.node(3).lifecycle() == Lifecycle::Quarantined;
     }
-    assert!(was_quarantined, "stubs are no data");
+    assert!(was_quarantined, "n3 must be quarantined until it has data");
 
     rig.run(5_000 * MS);
-    assert_eq!(rig.servers[2].machine, rig.servers[0].machine, "by way of a full snapshot");
+    assert_same_data(&mut rig, 3, 1);
     assert_eq!(rig.node(3).lifecycle(), Lifecycle::Running);
 }
 
@@ -425,26 +437,19 @@ fn an_idle_leader_appends_an_entry_to_take_a_newer_snapshot() {
     let last = rig.node(1).last().index;
     assert_eq!(rig.commit(1), last.0);
 
-    let need_snapshot = |applied| {
-        let result = AppendResult::NeedSnapshot;
-        Message::AppendReply(AppendReply { result, applied, ..AppendReply::default() })
-    };
     let term = rig.node(1).term().0;
-    assert_eq!(
-        rig.forge(3, 1, term, need_snapshot(last.next())),
-        Err(Rejected::Malformed),
-        "not its log"
-    );
+    let beyond_leaders_log = need_snapshot(last.next());
+    assert_eq!(rig.forge(3, 1, term, beyond_leaders_log), Err(Rejected::Malformed));
 
     rig.advance_clock(10 * MS);
     for _ in 0..3 {
         rig.forge(3, 1, term, need_snapshot(last)).unwrap();
-        assert_eq!(rig.node(1).last().index, last.next(), "one entry, however often it asks");
+        assert_eq!(rig.node(1).last().index, last.next(), "repeated requests share one entry");
     }
 
     rig.run(5_000 * MS);
     assert!(rig.node(1).snapshot().is_some_and(|meta| meta.index() > last));
-    assert_eq!(rig.servers[2].machine, rig.servers[0].machine);
+    assert_same_data(&mut rig, 3, 1);
 }
 
 #[test]
@@ -459,18 +464,18 @@ fn a_snapshot_request_overrides_earlier_acknowledgements() {
     rig.lose_all();
     rig.forge(2, 1, term, matched(last.0, 1)).unwrap();
 
-    let need_snapshot = |applied| {
-        let result = AppendResult::NeedSnapshot;
-        Message::AppendReply(AppendReply { result, applied, ..AppendReply::default() })
-    };
-    let state = |rig: &mut Rig| {
-        rig.node(1).peers().find(|peer| peer.peer == NodeId(2)).map(|peer| peer.state)
-    };
+    let state =
+        |rig: &Rig| rig.node(1).peers().find(|peer| peer.peer == NodeId(2)).map(|peer| peer.state);
 
     rig.forge(2, 1, term, need_snapshot(last.prev())).unwrap();
-    assert_eq!(state(&mut rig), Some(ProgressState::Replicate), "asked before it acknowledged");
+    assert_eq!(
+        state(&rig),
+        Some(ProgressState::Replicate),
+        "the request predates the acknowledgement"
+    );
+
     rig.forge(2, 1, term, need_snapshot(last)).unwrap();
-    assert_eq!(state(&mut rig), Some(ProgressState::Snapshot));
+    assert_eq!(state(&rig), Some(ProgressState::Snapshot));
 }
 
 #[test]
@@ -482,14 +487,13 @@ fn a_node_halts_instead_of_applying_stubs_that_its_driver_did_not_report() {
     let log = rig.at(3).disk.log.clone();
     let disk = &mut rig.at(4).disk;
     disk.log = log.into_iter().take(2).collect();
-    disk.hard.term = raft_core::Term(1);
+    disk.hard.term = Term(1);
     // Simulate a driver that does not report the stubs in its log at boot.
-    rig.restart_with(4, |boot| boot.stubs = raft_core::LogIndex(0)).unwrap();
+    rig.restart_with(4, |boot| boot.stubs = LogIndex::ZERO).unwrap();
     rig.forge(1, 4, 1, append((1, 2), &[], 2, 1)).unwrap();
 
-    let halted = rig.node(4).halted();
-    let reason = raft_core::HaltReason::StubWithoutData { index: raft_core::LogIndex(2) };
-    assert_eq!(halted, Some(reason));
+    let reason = HaltReason::StubWithoutData { index: LogIndex(2) };
+    assert_eq!(rig.node(4).halted(), Some(reason));
 }
 
 #[test]
@@ -511,8 +515,8 @@ fn a_replaced_leader_stays_until_a_remaining_voter_has_the_data() {
 
     let voters = [2, 3, 4].map(NodeId).to_vec();
     let action = ConfigAction::ReplaceVoters { voters, explicit_leave: false };
-    let refused = Err(ChangeError::WouldBreakQuorum { responsive: 0, needed: 1 });
-    assert_eq!(rig.change(1, action.clone()), refused, "n4 is to hold the only data");
+    let no_quorum = ChangeError::WouldBreakQuorum { responsive: 0, needed: 1 };
+    assert_eq!(rig.change(1, action.clone()), Err(no_quorum), "n4 would be the only data voter");
 
     let begun = rig.change_with(1, forced(action));
     let Ok(Change::Begun(ticket)) = begun else { panic!("{begun:?}") };
@@ -572,14 +576,14 @@ fn a_former_witness_is_not_counted_before_it_has_data() {
     rig.complete_change(1, add_learner(3));
     rig.run(100 * MS);
     assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined, "n3 waits for a snapshot");
-    let refused = rig.change(1, promote(3));
-    assert_eq!(refused, Err(ChangeError::WouldBreakQuorum { responsive: 1, needed: 2 }));
+    let no_quorum = ChangeError::WouldBreakQuorum { responsive: 1, needed: 2 };
+    assert_eq!(rig.change(1, promote(3)), Err(no_quorum));
 }
 
 /// Returns a group in which n3, a witness that was offline, is being re-added as a data member. It
 /// has received a full snapshot that predates that change, and its log ends just before the entry
 /// that removed it.
-fn witness_with_full_snapshot() -> (Rig, u64) {
+fn witness_with_full_snapshot() -> Rig {
     let mut rig = with_witness(with(|o| {
         o.pre_vote = false;
         o.check_quorum = false;
@@ -595,9 +599,7 @@ fn witness_with_full_snapshot() -> (Rig, u64) {
         rig.run(50 * MS);
     }
 
-    let now = rig.now;
-    rig.at(1).node.take_snapshot(now).unwrap();
-    rig.drain(1);
+    take_snapshot(&mut rig, 1);
     rig.run(100 * MS);
     for _ in 0..3 {
         rig.propose(1, "y");
@@ -626,15 +628,13 @@ fn witness_with_full_snapshot() -> (Rig, u64) {
     assert_eq!(rig.node(3).applied().0, before);
     assert_eq!(rig.node(3).membership(), Membership::Witness);
     assert!(!rig.node(3).snapshot().unwrap().lacks_data(), "n3 has received a full snapshot");
-    (rig, before)
+    rig
 }
 
 #[test]
 fn a_witness_that_has_received_data_keeps_it_when_it_takes_a_snapshot() {
-    let (mut rig, _) = witness_with_full_snapshot();
-    let now = rig.now;
-    rig.at(3).node.take_snapshot(now).unwrap();
-    rig.drain(3);
+    let mut rig = witness_with_full_snapshot();
+    take_snapshot(&mut rig, 3);
     rig.run(5_000 * MS);
     assert_eq!(rig.node(3).membership(), Membership::Learner);
     assert_eq!(rig.node(3).lifecycle(), Lifecycle::Running);
@@ -648,19 +648,21 @@ fn a_witness_that_has_received_data_keeps_it_when_it_takes_a_snapshot() {
 
     rig.crash(3, 0);
     rig.restart(3);
-    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Running, "it acknowledged data, and has none");
+    assert_eq!(
+        rig.node(3).lifecycle(),
+        Lifecycle::Running,
+        "n3 must keep the data it acknowledged"
+    );
 }
 
 #[test]
-fn an_older_snapshot_that_comes_late_is_not_published_over_a_newer_one() {
+fn an_older_snapshot_that_arrives_late_is_not_published_over_a_newer_one() {
     let mut rig = with_witness(basic_options());
     rig.propose(1, "x");
     rig.run(100 * MS);
     rig.slow_parcels = true;
     let take = |rig: &mut Rig| {
-        let now = rig.now;
-        rig.at(1).node.take_snapshot(now).unwrap();
-        rig.drain(1);
+        take_snapshot(rig, 1);
         rig.at(1).disk.snapshot.clone().unwrap()
     };
 
@@ -675,7 +677,8 @@ fn an_older_snapshot_that_comes_late_is_not_published_over_a_newer_one() {
 
     let above = rig.node(3).snapshot_above();
     assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined);
-    assert!(above < older.meta.index() && newer.meta.index().0 <= rig.commit(3), "{above:?}");
+    assert!(above < older.meta.index(), "n3 needs a snapshot above {above:?}");
+    assert!(newer.meta.index().0 <= rig.commit(3));
 
     let term = rig.node(1).term().0;
     rig.at(3).slow_disk = true;
@@ -701,7 +704,7 @@ fn a_former_witness_that_leads_sends_a_snapshot_where_its_log_has_stubs() {
     rig.begin_change(1, add_voter(3));
     rig.run(5_000 * MS);
     assert_eq!(rig.node(3).membership(), Membership::Voter);
-    assert!(kinds(&mut rig, 3).iter().any(|kind| kind.is_stub()), "the log keeps them");
+    assert!(kinds(&mut rig, 3).iter().any(|kind| kind.is_stub()), "the log of n3 still has stubs");
 
     // Restart n3, so that it has to read the entries that it sends from its disk.
     rig.crash(3, 0);
@@ -753,15 +756,13 @@ fn a_future_witness_receives_a_snapshot_with_data() {
 
     assert_eq!(rig.operation_result(1, ticket), None, "the change may still be reverted");
     assert!(!rig.node(3).snapshot().unwrap().lacks_data());
-    assert_eq!(rig.servers[2].machine, rig.servers[0].machine);
+    assert_same_data(&mut rig, 3, 1);
 }
 
 #[test]
 fn a_witness_writes_its_own_snapshot_without_a_further_step() {
     let mut rig = with_witness(basic_options());
-    let now = rig.now;
     let commit = rig.node(3).commit();
-    rig.at(3).node.take_snapshot(now).unwrap();
-    rig.drain(3);
+    take_snapshot(&mut rig, 3);
     assert_eq!(rig.at(3).disk.snapshot.as_ref().map(|image| image.meta.index()), Some(commit));
 }

@@ -154,9 +154,16 @@ fn a_missing_label_is_read_from_the_log_before_a_campaign() {
     assert_eq!(rig.node(2).last_label(), Some(41));
 }
 
+/// Where a restarted node can find the label of its last entry.
+#[derive(Clone, Copy, PartialEq)]
+enum LabelSource {
+    Log,
+    Snapshot,
+}
+
 /// Returns a group with a node that becomes leader on request, and whose driver did not supply the
 /// label (41) of the last entry at boot.
-fn leads_by_request(snapshot: bool) -> Rig {
+fn leads_by_request(source: LabelSource) -> Rig {
     let mut options = basic_options();
     options.snapshot_keep_entries = 0;
     let mut rig = Rig::with(3, options);
@@ -167,7 +174,7 @@ fn leads_by_request(snapshot: bool) -> Rig {
     rig.at(1).node.propose_with(now, labelled).unwrap();
     rig.drain(1);
     rig.run(200 * MS);
-    if snapshot {
+    if source == LabelSource::Snapshot {
         rig.step(2, Input::TakeSnapshot).unwrap();
         rig.finish_takes(2);
     }
@@ -184,13 +191,13 @@ fn leads_by_request(snapshot: bool) -> Rig {
 
 #[test]
 fn a_missing_label_is_read_from_the_log_before_a_requested_campaign() {
-    assert_eq!(leads_by_request(false).node(2).last_label(), Some(41));
+    assert_eq!(leads_by_request(LabelSource::Log).node(2).last_label(), Some(41));
 }
 
 #[test]
 fn a_missing_label_is_taken_from_a_snapshot_that_covers_the_log() {
-    let rig = leads_by_request(true);
-    assert_eq!(rig.node(2).log_base().index, LogIndex(2), "nothing of the log is left to look at");
+    let rig = leads_by_request(LabelSource::Snapshot);
+    assert_eq!(rig.node(2).log_base().index, LogIndex(2), "the whole log is compacted");
     assert_eq!(rig.node(2).last_label(), Some(41));
 }
 
@@ -231,20 +238,19 @@ fn terms_below_the_snapshot_do_not_count_towards_the_limit() {
     let boot = Boot::new(BootId(1), 1, hard, voters).with_snapshot(meta);
     let boot = boot.with_log(terms, LogIndex(9), 0).with_applied(LogIndex(8));
     let node = Node::boot(options, boot, Instant(0)).unwrap();
-    assert_eq!((node.last(), node.log_base()), (LogPosition::new(Term(9), LogIndex(9)), at));
+    assert_eq!(node.last(), LogPosition::new(Term(9), LogIndex(9)));
+    assert_eq!(node.log_base(), at);
 }
 
 #[test]
 fn log_growth_accumulates_across_restarts() {
     // A durable state machine does not replay the log after a restart, so the hard state records
     // how much the log has grown.
-    let mut rig = Rig::with(
-        1,
-        with(|o| {
-            o.snapshot_entries = 0;
-            o.snapshot_growth = 1;
-        }),
-    );
+    let options = with(|o| {
+        o.snapshot_entries = 0;
+        o.snapshot_growth = 1;
+    });
+    let mut rig = Rig::with(1, options);
     rig.elect(1);
 
     let payload: &'static str = "7".repeat(20_000).leak();
@@ -273,10 +279,11 @@ fn zeros_after_the_last_entry_mark_the_end_of_the_log() {
     file.resize(written + 4_096, 0);
     let mut log = Bytes::from(file.clone());
     let read = std::iter::from_fn(|| wire::decode_entry(&mut log).ok()).count();
+    assert_eq!(read, 3);
     let end = wire::decode_entry(&mut log);
-    assert!(matches!((read, end), (3, Err(wire::RecordError::Short { .. }))));
+    assert!(matches!(end, Err(wire::RecordError::Short { .. })), "{end:?}");
 
     file[written + 2_000] = 1;
     let corrupt = wire::decode_entry(&mut Bytes::from(file.split_off(written)));
-    assert_eq!(corrupt, Err(wire::RecordError::Tag { found: 0 }), "something was there once");
+    assert_eq!(corrupt, Err(wire::RecordError::Tag { found: 0 }), "data follows the zeros");
 }

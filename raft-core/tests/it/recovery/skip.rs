@@ -5,9 +5,10 @@
 //! replicas must not diverge.
 
 use raft_core::{
-    AppendEntries, Capacity, DisableReason, EntryKind, HaltReason, Input, Lifecycle, LogIndex,
-    Message, Node, NodeId, OperationFailure, OperationTicket, Options, ProposeError, ReadError,
-    Rejected, Role, SkipError, SnapshotMeta, TransferRequest,
+    AppendEntries, Apply, Capacity, DisableReason, Entries, EntryKind, HaltReason, Input,
+    Lifecycle, LogIndex, Message, Node, NodeId, OperationFailure, OperationTicket, Options,
+    ProposeError, ReadError, Rejected, Role, SkipError, SnapshotMeta, TransferRequest,
+    UnknownReason,
 };
 
 use crate::rig::*;
@@ -40,8 +41,8 @@ fn poisoned_under(options: Options) -> Rig {
 }
 
 fn digest(rig: &Rig, id: u64, index: u64) -> u64 {
-    let mut all = rig.node(id).entries_from(LogIndex(index));
-    all.next().unwrap().1.digest()
+    let (_, entry) = rig.node(id).entries_from(LogIndex(index)).next().unwrap();
+    entry.digest()
 }
 
 fn skip(rig: &mut Rig, id: u64, index: u64, digest: u64) -> Result<OperationTicket, SkipError> {
@@ -49,21 +50,6 @@ fn skip(rig: &mut Rig, id: u64, index: u64, digest: u64) -> Result<OperationTick
     let result = rig.at(id).node.skip_entry(now, LogIndex(index), digest);
     rig.drain(id);
     result
-}
-
-#[test]
-fn a_skip_is_rejected_during_a_leadership_transfer() {
-    let mut rig = poisoned();
-    let now = rig.now;
-    let digest = digest(&rig, 1, 3);
-    let to = Some(NodeId(2));
-    rig.at(1).node.transfer(now, TransferRequest { to, replace: false }).unwrap();
-    rig.drain(1);
-    assert_eq!(skip(&mut rig, 1, 3, digest), Err(SkipError::Busy));
-
-    rig.deliver_all();
-    assert_eq!(rig.node(2).role(), Role::Leader, "its log ends where it was told");
-    skip(&mut rig, 2, 3, digest).unwrap();
 }
 
 /// Restarts each node that halted because of the skip, with a fresh state machine.
@@ -99,15 +85,15 @@ fn take_snapshots(rig: &mut Rig) {
 }
 
 #[test]
-fn a_group_outlives_a_command_that_no_machine_can_apply() {
+fn a_group_survives_a_command_that_no_state_machine_can_apply() {
     // The scenario comes from toniq Raft.
     let mut rig = poisoned();
 
     // The group still holds elections and replicates, but rejects proposals and reads.
     let now = rig.now;
     let failure = rig.node(1).apply_halted();
-    let refused = rig.at(1).node.propose(now, "x".into());
-    assert_eq!(refused, Err(ProposeError::ApplyHalted { at: failure }));
+    let proposed = rig.at(1).node.propose(now, "x".into());
+    assert_eq!(proposed, Err(ProposeError::ApplyHalted { at: failure }));
     assert_eq!(rig.at(1).node.read(now), Err(ReadError::ApplyHalted { at: failure }));
 
     rig.run(500 * MS);
@@ -125,7 +111,8 @@ fn a_group_outlives_a_command_that_no_machine_can_apply() {
     assert_eq!(rig.at(2).operations, [(ticket, Ok(LogIndex(5)))]);
 
     let machines: Vec<_> = rig.ids().iter().map(|id| rig.at(*id).machine).collect();
-    assert!(machines[0].applied > 5 && machines.iter().all(|m| *m == machines[0]), "{machines:?}");
+    assert!(machines[0].applied > 5, "{machines:?}");
+    assert!(machines.iter().all(|machine| *machine == machines[0]), "{machines:?}");
 
     let leader = rig.ids().into_iter().find(|id| rig.node(*id).role() == Role::Leader).unwrap();
     rig.propose(leader, "after");
@@ -134,34 +121,55 @@ fn a_group_outlives_a_command_that_no_machine_can_apply() {
 
     // Every node emitted the skipped entry in a batch of its own, flagged as skipped.
     for id in rig.ids() {
-        let marked: Vec<_> = rig.at(id).applies.iter().filter(|a| a.skipped).cloned().collect();
-        assert!(!marked.is_empty());
-        let alone =
-            |a: &raft_core::Apply| a.entries.len() == 1 && a.entries.first() == Some(LogIndex(3));
-        assert!(marked.iter().all(alone));
+        let skipped: Vec<_> = rig.at(id).applies.iter().filter(|apply| apply.skipped).collect();
+        assert!(!skipped.is_empty(), "n{id}");
+        for apply in skipped {
+            assert_eq!(apply.entries.len(), 1, "n{id}");
+            assert_eq!(apply.entries.first(), Some(LogIndex(3)), "n{id}");
+        }
     }
 }
 
 #[test]
-fn a_skip_must_name_the_entry_on_which_the_state_machine_failed() {
+fn a_skip_is_rejected_during_a_leadership_transfer() {
+    let mut rig = poisoned();
+    let now = rig.now;
+    let digest = digest(&rig, 1, 3);
+    let to = Some(NodeId(2));
+    rig.at(1).node.transfer(now, TransferRequest { to, replace: false }).unwrap();
+    rig.drain(1);
+    assert_eq!(skip(&mut rig, 1, 3, digest), Err(SkipError::Busy));
+
+    rig.deliver_all();
+    assert_eq!(rig.node(2).role(), Role::Leader, "the rejected skip did not disturb the transfer");
+    skip(&mut rig, 2, 3, digest).unwrap();
+}
+
+#[test]
+fn a_skip_is_rejected_if_the_state_machine_has_not_failed() {
     let mut rig = led();
     assert_eq!(skip(&mut rig, 1, 1, 0), Err(SkipError::NotHaltedThere { at: None }));
+}
 
+#[test]
+fn a_skip_must_name_the_entry_on_which_the_state_machine_failed() {
     let mut rig = poisoned();
     let hint = Some(NodeId(1));
     assert_eq!(skip(&mut rig, 2, 3, 0), Err(SkipError::NotLeader { hint }));
-    let coarse = rig.step(2, Input::SkipEntry { index: LogIndex(3), digest: 0 });
-    assert_eq!(coarse, Err(Rejected::NotLeader));
+    let input = Input::SkipEntry { index: LogIndex(3), digest: 0 };
+    assert_eq!(rig.step(2, input), Err(Rejected::NotLeader));
+
     let at = Some(LogIndex(3));
     assert_eq!(skip(&mut rig, 1, 2, 0), Err(SkipError::NotHaltedThere { at }));
 
     let actual = digest(&rig, 1, 3);
     assert_eq!(skip(&mut rig, 1, 3, !actual), Err(SkipError::DigestMismatch { actual }));
-    let coarse = rig.step(1, Input::SkipEntry { index: LogIndex(3), digest: !actual });
-    assert_eq!(coarse, Err(Rejected::SkipRefused));
+    let input = Input::SkipEntry { index: LogIndex(3), digest: !actual };
+    assert_eq!(rig.step(1, input), Err(Rejected::SkipRefused));
 
+    // A full store accepts a skip, because the log cannot be compacted until applying resumes.
     rig.step(1, Input::Capacity(Capacity::None)).unwrap();
-    skip(&mut rig, 1, 3, actual).expect("it lets a full store be emptied");
+    skip(&mut rig, 1, 3, actual).unwrap();
     let duplicate = SkipError::AlreadyAppended { at: LogIndex(4) };
     assert_eq!(skip(&mut rig, 1, 3, actual), Err(duplicate));
     assert_eq!(rig.log(1).len(), 4);
@@ -236,8 +244,8 @@ fn a_failure_is_accepted_once_and_only_for_an_emitted_entry() {
     assert_eq!(rig.node(1).applied(), LogIndex(1));
 
     for index in [0, 1, 4] {
-        let refused = rig.step(1, Input::ApplyFailed(LogIndex(index)));
-        assert_eq!(refused, Err(Rejected::AppliedTooFar), "{index}");
+        let result = rig.step(1, Input::ApplyFailed(LogIndex(index)));
+        assert_eq!(result, Err(Rejected::AppliedTooFar), "{index}");
     }
 
     rig.step(1, Input::ApplyFailed(LogIndex(3))).unwrap();
@@ -266,7 +274,7 @@ fn an_entry_that_left_memory_is_read_back_for_its_digest() {
 
     rig.step(1, Input::ApplyFailed(LogIndex(2))).unwrap();
     assert_eq!(rig.node(1).apply_halted().unwrap().digest, None);
-    assert_eq!(skip(&mut rig, 1, 2, 0), Err(SkipError::Busy), "it is being read");
+    assert_eq!(skip(&mut rig, 1, 2, 0), Err(SkipError::Busy), "the entry is being read");
 
     let request = *rig.at(1).fetches.last().unwrap();
     assert_eq!(request.first, LogIndex(2));
@@ -289,26 +297,26 @@ fn a_replica_does_not_apply_an_entry_while_its_skip_is_uncommitted() {
     skip(&mut rig, 1, 3, digest).unwrap();
     rig.lose_all();
 
-    let commit_to_three = |commit, round, rig: &mut Rig| {
+    let send_skip_to_n3 = |rig: &mut Rig, commit: LogIndex, round: u64| {
         let term = rig.node(1).term().0;
-        let entry = rig.node(1).entries_from(LogIndex(4)).next().unwrap();
-        let entries = raft_core::Entries::collect([(entry.0, entry.1.clone())]).unwrap();
+        let (position, entry) = rig.node(1).entries_from(LogIndex(4)).next().unwrap();
+        let entries = Entries::collect([(position, entry.clone())]).unwrap();
         let message = Message::AppendEntries(AppendEntries {
             previous: at(1, 3),
             entries,
-            commit: LogIndex(commit),
+            commit,
             round,
             void_transfer: 0,
         });
         rig.forge(1, 3, term, message).unwrap();
     };
 
-    commit_to_three(3, 90, &mut rig);
+    send_skip_to_n3(&mut rig, LogIndex(3), 90);
     assert_eq!(rig.at(3).machine.applied, 2);
     assert_eq!(rig.node(3).commit(), LogIndex(3));
     assert_eq!(rig.node(3).apply_halted(), None, "the failing command was not emitted");
 
-    commit_to_three(4, 91, &mut rig);
+    send_skip_to_n3(&mut rig, LogIndex(4), 91);
     assert_eq!(rig.at(3).machine.applied, 4);
     assert_eq!(rig.node(3).halted(), None);
 }
@@ -340,11 +348,10 @@ fn a_node_that_can_apply_the_entry_becomes_leader_and_rejects_the_skip() {
     rig.at(3).poison = None;
     rig.run(1_000 * MS);
     assert!(rig.at(3).machine.applied >= 3, "the state machine of n3 has applied the command");
-    assert_eq!(rig.node(3).role(), Role::Leader, "the others can serve nobody");
+    assert_eq!(rig.node(3).role(), Role::Leader, "only n3 can still serve clients");
 
     let digest = digest(&rig, 3, 3);
-    let refused = SkipError::NotHaltedThere { at: None };
-    assert_eq!(skip(&mut rig, 3, 3, digest), Err(refused));
+    assert_eq!(skip(&mut rig, 3, 3, digest), Err(SkipError::NotHaltedThere { at: None }));
     rig.propose(3, "more");
 }
 
@@ -358,55 +365,62 @@ fn a_skip_is_rejected_if_a_follower_has_applied_the_entry() {
     }
     rig.forge(3, 1, 1, reply).unwrap();
 
-    let refused = SkipError::AppliedElsewhere { node: NodeId(3) };
-    assert_eq!(skip(&mut rig, 1, 3, digest), Err(refused));
+    assert_eq!(skip(&mut rig, 1, 3, digest), Err(SkipError::AppliedElsewhere { node: NodeId(3) }));
+}
+
+/// Returns a group in which n3 has applied the command at index 3, on which n1 and n2 have failed.
+/// The replies of n3 were lost, so n1 still accepts a skip.
+fn applied_only_by_n3() -> Rig {
+    let mut rig = poisoned();
+    rig.crash(3, 0);
+    rig.restart(3);
+    rig.at(3).poison = None;
+    while rig.at(3).machine.applied < 3 {
+        rig.tick(1);
+        rig.deliver(|e| e.to.0 == 3);
+        rig.sent_by(3);
+    }
+    rig
+}
+
+/// Skips index 3 at n1, and runs until the nodes have rebuilt their state machines.
+fn skip_and_rebuild(rig: &mut Rig) {
+    let digest = digest(rig, 1, 3);
+    skip(rig, 1, 3, digest).unwrap();
+    for _ in 0..20 {
+        rig.run(300 * MS);
+        rebuild(rig);
+    }
+    assert_eq!(rig.servers[0].machine, rig.servers[1].machine);
 }
 
 #[test]
-fn a_replica_that_applied_a_skipped_entry_is_rebuilt_or_disabled() {
-    // The entry is skipped before n1 learns that n3 applied it successfully.
-    for takes_snapshot in [false, true] {
-        let mut rig = poisoned();
-        rig.crash(3, 0);
-        rig.restart(3);
-        rig.at(3).poison = None;
-        while rig.at(3).machine.applied < 3 {
-            rig.tick(1);
-            rig.deliver(|e| e.to.0 == 3);
-            rig.sent_by(3);
-        }
+fn a_replica_that_applied_a_skipped_entry_is_rebuilt_from_its_log() {
+    let mut rig = applied_only_by_n3();
+    skip_and_rebuild(&mut rig);
+    assert_eq!(rig.servers[2].machine, rig.servers[0].machine);
+}
 
-        let now = rig.now;
-        if takes_snapshot {
-            rig.at(3).node.take_snapshot(now).unwrap();
-            rig.drain(3);
-        }
+#[test]
+fn a_replica_whose_snapshot_includes_a_skipped_entry_is_disabled() {
+    let mut rig = applied_only_by_n3();
+    let now = rig.now;
+    rig.at(3).node.take_snapshot(now).unwrap();
+    rig.drain(3);
 
-        let digest = digest(&rig, 1, 3);
-        skip(&mut rig, 1, 3, digest).unwrap();
-        for _ in 0..20 {
-            rig.run(300 * MS);
-            rebuild(&mut rig);
-        }
+    skip_and_rebuild(&mut rig);
+    let reason = DisableReason::SkipAfterApply { index: LogIndex(3) };
+    assert_eq!(rig.node(3).disabled(), Some(reason));
+    assert_eq!(rig.at(3).lifecycles, [(Lifecycle::Disabled, Some(reason))]);
 
-        assert_eq!(rig.servers[0].machine, rig.servers[1].machine);
-        if !takes_snapshot {
-            assert_eq!(rig.servers[2].machine, rig.servers[0].machine, "made from the log again");
-            continue;
-        }
+    let now = rig.now;
+    rig.at(3).node.enable(now).unwrap();
+    rig.drain(3);
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined);
 
-        let reason = DisableReason::SkipAfterApply { index: LogIndex(3) };
-        assert_eq!(rig.node(3).disabled(), Some(reason), "its snapshot holds what it ran");
-        assert_eq!(rig.at(3).lifecycles, [(Lifecycle::Disabled, Some(reason))]);
-
-        let now = rig.now;
-        rig.at(3).node.enable(now).unwrap();
-        rig.drain(3);
-        assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined);
-        rig.crash(3, 0);
-        rig.restart(3);
-        assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined, "and durably");
-    }
+    rig.crash(3, 0);
+    rig.restart(3);
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined, "the quarantine is durable");
 }
 
 #[test]
@@ -487,8 +501,9 @@ fn boot_with_skip(applied: u64, skipped: &[u64]) -> Node {
     let mut node = Node::boot(rig.options.clone(), boot, rig.now).unwrap();
 
     let term = node.term().0;
-    let last = (node.last().term.0, node.last().index.0);
-    let heartbeat = envelope(2, 1, term, append(last, &[], last.1, 1));
+    let last = node.last();
+    let commit = last.index.0;
+    let heartbeat = envelope(2, 1, term, append((last.term.0, last.index.0), &[], commit, 1));
     node.step(rig.now, Input::Receive(Box::new(heartbeat))).unwrap();
     node
 }
@@ -496,16 +511,16 @@ fn boot_with_skip(applied: u64, skipped: &[u64]) -> Node {
 #[test]
 fn a_durable_state_machine_is_rebuilt_unless_it_skipped_the_entry() {
     let must_rebuild = Some(HaltReason::SkipDecided { index: LogIndex(3) });
-    assert_eq!(boot_with_skip(2, &[]).halted(), None, "still before it");
-    assert_eq!(boot_with_skip(3, &[]).halted(), must_rebuild, "past it, and not as skipped");
+    assert_eq!(boot_with_skip(2, &[]).halted(), None, "index 3 is not applied yet");
+    assert_eq!(boot_with_skip(3, &[]).halted(), must_rebuild, "index 3 was applied, not skipped");
     assert_eq!(boot_with_skip(4, &[]).halted(), must_rebuild);
     assert_eq!(boot_with_skip(3, &[3]).halted(), None);
     assert_eq!(boot_with_skip(4, &[3]).halted(), None);
-    assert_eq!(boot_with_skip(5, &[]).halted(), None, "nobody gets past the skip itself wrongly");
+    assert_eq!(boot_with_skip(5, &[]).halted(), None, "the skip entry itself was applied");
 }
 
 #[test]
-fn a_skip_shares_the_outcome_of_its_entry_after_leadership_is_lost() {
+fn a_skip_is_superseded_if_a_new_leader_overwrites_its_entry() {
     let mut rig = poisoned();
     let digest = digest(&rig, 1, 3);
     rig.lose_all();
@@ -513,8 +528,12 @@ fn a_skip_shares_the_outcome_of_its_entry_after_leadership_is_lost() {
     rig.lose_all();
     rig.forge(2, 1, 9, append((1, 3), &[9], 4, 1)).unwrap();
     assert_eq!(rig.at(1).operations, [(ticket, Err(OperationFailure::Superseded))]);
+}
 
+#[test]
+fn the_outcome_of_a_skip_is_unknown_after_leadership_is_lost() {
     let mut rig = poisoned();
+    let digest = digest(&rig, 1, 3);
     rig.lose_all();
     let ticket = skip(&mut rig, 1, 3, digest).unwrap();
     rig.lose_all();
@@ -522,7 +541,7 @@ fn a_skip_shares_the_outcome_of_its_entry_after_leadership_is_lost() {
     assert!(rig.at(1).operations.is_empty());
     rig.advance_clock(rig.options.pending_after_loss_ns);
     rig.step(1, Input::Tick).unwrap();
-    let unknown = OperationFailure::Unknown(raft_core::UnknownReason::LeadershipLost);
+    let unknown = OperationFailure::Unknown(UnknownReason::LeadershipLost);
     assert_eq!(rig.at(1).operations, [(ticket, Err(unknown))]);
 }
 
@@ -541,7 +560,7 @@ fn a_proposal_that_is_skipped_still_ends_once() {
     skip(&mut rig, 1, 2, digest).unwrap();
     rig.ack(1);
     assert_eq!(rig.node(1).halted(), Some(HaltReason::SkipDecided { index: LogIndex(2) }));
-    assert_eq!(rig.at(1).operations.len(), 1, "ended before the boot did");
+    assert_eq!(rig.at(1).operations.len(), 1, "the skip completed before the node halted");
 }
 
 #[test]
@@ -591,7 +610,7 @@ fn a_lagging_follower_gets_a_snapshot_from_a_leader_that_failed_again() {
         rebuild(&mut rig);
     }
     let last = rig.node(1).last().index;
-    assert_eq!(rig.commit(1), last.0, "two of three are up");
+    assert_eq!(rig.commit(1), last.0, "n1 and n3 are a quorum");
     assert_eq!(rig.node(3).last().index, last);
 }
 
@@ -611,7 +630,7 @@ fn a_skipped_entry_is_not_replicated_after_a_restart_from_a_snapshot() {
 
     fail_and_skip_index_3(&mut rig);
     take_snapshots(&mut rig);
-    assert_eq!(rig.node(1).log_base().index, LogIndex(3), "all but what is skipped is kept");
+    assert_eq!(rig.node(1).log_base().index, LogIndex(3), "the log starts after the skipped entry");
 
     for id in [1, 2] {
         rig.crash(id, 0);
@@ -621,8 +640,8 @@ fn a_skipped_entry_is_not_replicated_after_a_restart_from_a_snapshot() {
 
     rig.restart(3);
     rig.run(3_000 * MS);
-    let ran = |a: &raft_core::Apply| {
-        !a.skipped && a.entries.iter().any(|entry| entry.position.index == LogIndex(3))
+    let applies_index_3 = |apply: &Apply| {
+        !apply.skipped && apply.entries.iter().any(|entry| entry.position.index == LogIndex(3))
     };
-    assert!(!rig.at(3).applies.iter().any(ran), "n3 ran what the group skips");
+    assert!(!rig.at(3).applies.iter().any(applies_index_3), "n3 applied the skipped entry");
 }

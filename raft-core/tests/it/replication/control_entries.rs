@@ -1,9 +1,10 @@
 //! Tests of control entries (configurations, settings and skips), including entries from a faulty
 //! or malicious leader.
 
+use bytes::Bytes;
 use raft_core::{
-    Boot, BootError, ConfigAction, Entry, EntryKind, HaltReason, LogIndex, LogPosition, Message,
-    NodeId, Role,
+    AppendEntries, Boot, BootError, ConfigAction, Configuration, DisableReason, Entries, Entry,
+    EntryKind, HaltReason, LogIndex, LogPosition, Message, NodeId, Role,
 };
 
 use crate::{
@@ -18,12 +19,12 @@ fn a_follower_limits_its_uncommitted_configurations() {
     let mut rig = Rig::new(3);
     let entry = |index: u64| {
         let kind = EntryKind::CONFIGURATION;
-        let payload = raft_core::Configuration::new((1..=3).map(NodeId)).unwrap().encode();
+        let payload = Configuration::new((1..=3).map(NodeId)).unwrap().encode();
         (at(1, index), Entry { kind, payload, ..Default::default() })
     };
-    let entries = raft_core::Entries::collect((1..=1_500).map(entry)).unwrap();
+    let entries = Entries::collect((1..=1_500).map(entry)).unwrap();
     let message = |commit, round| {
-        Message::AppendEntries(raft_core::AppendEntries {
+        Message::AppendEntries(AppendEntries {
             previous: at(0, 0),
             entries: entries.clone(),
             commit: LogIndex(commit),
@@ -37,32 +38,39 @@ fn a_follower_limits_its_uncommitted_configurations() {
 
     rig.forge(2, 1, 1, message(1_000, 2)).unwrap();
     rig.forge(2, 1, 1, message(1_000, 3)).unwrap();
-    assert_eq!((rig.node(1).last().index.0, rig.node(1).halted()), (1_500, None));
+    assert_eq!(rig.node(1).last().index, LogIndex(1_500));
+    assert_eq!(rig.node(1).halted(), None);
+}
+
+/// Returns a group in which n1 has received a configuration entry with `payload` at index 1.
+fn with_forged_configuration(payload: Bytes) -> Rig {
+    let mut rig = Rig::new(3);
+    let entry = Entry { kind: EntryKind::CONFIGURATION, payload, ..Default::default() };
+    let message = Message::AppendEntries(AppendEntries {
+        previous: at(0, 0),
+        entries: Entries::collect([(at(1, 1), entry)]).unwrap(),
+        commit: LogIndex(0),
+        round: 1,
+        void_transfer: 0,
+    });
+    rig.forge(2, 1, 1, message).unwrap();
+    rig
 }
 
 #[test]
-fn a_blank_configuration_halts_and_one_of_a_newer_format_disables() {
-    let blank = raft_core::Configuration::default().encode();
-    for (payload, readable) in [(blank, true), (bytes::Bytes::from_static(b"\x09"), false)] {
-        let mut rig = Rig::new(3);
-        let kind = EntryKind::CONFIGURATION;
-        let entry = Entry { kind, payload, ..Default::default() };
-        let message = Message::AppendEntries(raft_core::AppendEntries {
-            previous: at(0, 0),
-            entries: raft_core::Entries::collect([(at(1, 1), entry)]).unwrap(),
-            commit: LogIndex(0),
-            round: 1,
-            void_transfer: 0,
-        });
-        rig.forge(2, 1, 1, message).unwrap();
+fn a_blank_configuration_halts_the_node() {
+    let rig = with_forged_configuration(Configuration::default().encode());
+    assert_eq!(rig.node(1).halted(), Some(HaltReason::UnreadableEntry { index: LogIndex(1) }));
+    assert_eq!(rig.node(1).disabled(), None);
+}
 
-        let index = LogIndex(1);
-        let halted = readable.then_some(HaltReason::UnreadableEntry { index });
-        assert_eq!(rig.node(1).halted(), halted);
-        let kind = kind.0;
-        let disabled = raft_core::DisableReason::UnsupportedEntry { index, kind };
-        assert_eq!(rig.node(1).disabled(), (!readable).then_some(disabled));
-    }
+#[test]
+fn a_configuration_of_a_newer_format_disables_the_node() {
+    let rig = with_forged_configuration(Bytes::from_static(b"\x09"));
+    let kind = EntryKind::CONFIGURATION.0;
+    let reason = DisableReason::UnsupportedEntry { index: LogIndex(1), kind };
+    assert_eq!(rig.node(1).disabled(), Some(reason));
+    assert_eq!(rig.node(1).halted(), None);
 }
 
 #[test]
@@ -97,7 +105,11 @@ fn an_omitted_control_entry_is_detected_after_a_newer_one_was_truncated() {
     assert!(rig.node(1).last().index > index, "on the disk of the leader alone");
     rig.elect_among(2, &[2, 3]);
     rig.run(1_000 * MS);
-    assert_eq!(rig.node(1).configuration_index(), LogIndex::ZERO, "it was cut off");
+    assert_eq!(
+        rig.node(1).configuration_index(),
+        LogIndex::ZERO,
+        "the configuration was truncated"
+    );
 
     rig.crash(1, 0);
     let refused = rig.restart_with(1, |boot| boot.marks.clear());
@@ -173,7 +185,7 @@ fn with_control_entries() -> (Rig, Vec<(u64, EntryKind)>) {
 fn a_boot_fails_if_any_control_entry_is_omitted() {
     let (mut rig, marks) = with_control_entries();
     for kind in [EntryKind::CONFIGURATION, EntryKind::SETTINGS, EntryKind::SKIP] {
-        assert!(marks.iter().rev().skip(1).any(|mark| mark.1 == kind), "{marks:?}");
+        assert!(marks.iter().rev().skip(1).any(|(_, other)| *other == kind), "{marks:?}");
     }
 
     rig.crash(2, 0);

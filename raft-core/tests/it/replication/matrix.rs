@@ -248,9 +248,8 @@ fn check_cell(
     sent: &[Envelope],
 ) {
     let cell = format!("{state:?} {kind} {relation:?}: {text}");
-    let silent = before.lifecycle() != raft_core::Lifecycle::Running;
-    if silent {
-        assert!(text.starts_with("refused: "), "{cell}: who is out of service hears nothing");
+    if before.lifecycle() != raft_core::Lifecycle::Running {
+        assert!(text.starts_with("refused: "), "{cell}: accepted by a node that is not running");
     }
 
     if relation == Relation::Lower {
@@ -267,9 +266,12 @@ fn check_cell(
     for envelope in sent {
         let grants_vote =
             matches!(envelope.message, Message::VoteReply(VoteReply { granted: true }));
-        assert!(!grants_vote || after.vote() == Some(envelope.to), "{cell}: a vote not given");
+        assert!(
+            !grants_vote || after.vote() == Some(envelope.to),
+            "{cell}: granted a vote that was not recorded"
+        );
         let leads = matches!(envelope.message, Message::AppendEntries(_));
-        assert!(!leads || after.role() == Role::Leader, "{cell}: speaks as a leader");
+        assert!(!leads || after.role() == Role::Leader, "{cell}: a non-leader sent an append");
     }
 
     if after.role() == Role::Leader && before.role() != Role::Leader {
@@ -348,7 +350,7 @@ fn the_matrix_covers_every_kind_of_message_and_every_state() {
         assert_eq!(
             (node.role(), node.membership(), node.lifecycle()),
             state.expected_status(),
-            "{state:?} is what it is called"
+            "{state:?} has an unexpected role, membership or lifecycle"
         );
     }
     State::check_complete();

@@ -15,7 +15,7 @@ fn settings_take_effect_when_they_commit() {
     let mut rig = led();
     let action = changed(&rig, |s| s.heartbeat_ns = 20 * MS);
     let ticket = rig.begin_change(1, action.clone());
-    assert_eq!(rig.node(1).options().heartbeat_ns, 50 * MS, "not from append");
+    assert_eq!(rig.node(1).options().heartbeat_ns, 50 * MS, "appending has no effect yet");
     assert_eq!(
         rig.change(1, action.clone()),
         Err(ChangeError::ChangeInProgress { index: LogIndex(2) })
@@ -24,10 +24,10 @@ fn settings_take_effect_when_they_commit() {
     rig.deliver(|e| e.to.0 == 2);
     rig.deliver(|e| e.to.0 == 1);
     assert_eq!(rig.operation_result(1, ticket), Some(Ok(LogIndex(2))));
-    let at_leader = rig.node(1).settings();
-    assert_eq!((at_leader.version, rig.node(1).options().heartbeat_ns), (1, 20 * MS));
+    assert_eq!(rig.node(1).settings().version, 1);
+    assert_eq!(rig.node(1).options().heartbeat_ns, 20 * MS);
     let deadline = rig.node(1).deadline().unwrap();
-    assert!(deadline.since(rig.now) <= 20 * MS, "the next heartbeat comes in the new time");
+    assert!(deadline.since(rig.now) <= 20 * MS, "the next heartbeat uses the new interval");
     assert_eq!(rig.node(3).settings().version, 0);
 
     rig.run(100 * MS);
@@ -80,7 +80,7 @@ fn a_restarted_node_has_the_groups_settings_whatever_its_options_say() {
 
     rig.crash(3, 0);
     rig.restart(3);
-    assert_eq!(rig.node(3).settings().version, 1, "its disk says that they are decided");
+    assert_eq!(rig.node(3).settings().version, 1, "the disk records that they are committed");
     rig.run(200 * MS);
     assert_eq!(rig.node(3).options().heartbeat_ns, 20 * MS);
 
@@ -115,7 +115,7 @@ fn a_shorter_timeout_does_not_shorten_a_promise_already_given() {
     // The last message that n2 receives is the heartbeat that commits the new settings.
     rig.run(20 * MS);
     assert_eq!(rig.node(2).options().election_min_ns, 40 * MS);
-    assert!(rig.at(2).disk.hard.promise_ns >= promise, "what is stored never falls in a boot");
+    assert!(rig.at(2).disk.hard.promise_ns >= promise, "the stored promise is not shortened");
 
     let last = rig.node(2).last();
     let term = rig.node(2).term().0;
@@ -124,7 +124,8 @@ fn a_shorter_timeout_does_not_shorten_a_promise_already_given() {
     rig.lose_all();
     rig.advance_clock(promise - 1);
     let early = rig.forge(3, 2, term + 1, request_vote(last.term.0, last.index.0));
-    assert_eq!((early.is_err(), rig.node(2).term()), (true, Term(term)));
+    assert!(early.is_err(), "the promise has not expired");
+    assert_eq!(rig.node(2).term(), Term(term));
 
     rig.advance_clock(1);
     rig.forge(3, 2, term + 1, request_vote(last.term.0, last.index.0)).unwrap();

@@ -50,7 +50,7 @@ fn run(cluster: &mut Cluster, ticks: usize) -> Vec<String> {
 fn a_snapshot_is_installed_again_if_a_crash_interrupted_its_install() {
     let mut cluster = booted(1);
     assert_eq!(cluster.servers[0].node.applied(), LogIndex(1));
-    assert_eq!(run(&mut cluster, 5), ["install 3"], "and nothing above it before that is done");
+    assert_eq!(run(&mut cluster, 5), ["install 3"], "no entry is applied during the install");
 
     cluster.step_only(1, Input::Applied(LogIndex(3))).unwrap().unwrap();
     let emitted = run(&mut cluster, 2);
@@ -77,12 +77,12 @@ fn a_failed_install_is_emitted_again() {
     }
 
     cluster.step_only(1, Input::ApplyFailed(LogIndex(2))).unwrap().unwrap();
-    assert_eq!(run(&mut cluster, 5), Vec::<String>::new(), "the machine before it matters no more");
+    assert_eq!(run(&mut cluster, 5), Vec::<String>::new(), "an older failure is ignored");
     assert_eq!(cluster.servers[0].node.apply_halted(), None);
 
     cluster.step_only(1, Input::Applied(LogIndex(3))).unwrap().unwrap();
     let emitted = run(&mut cluster, 2);
     assert_eq!(emitted.last().unwrap(), "apply to 6", "{emitted:?}");
     let late = cluster.step_only(1, Input::ApplyFailed(LogIndex(3))).unwrap();
-    assert_eq!(late, Err(Rejected::AppliedTooFar), "it is done");
+    assert_eq!(late, Err(Rejected::AppliedTooFar), "the install has completed");
 }

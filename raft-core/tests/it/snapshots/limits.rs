@@ -1,7 +1,8 @@
 //! Tests of the byte limits on log entries that are retained before a snapshot, for a slow peer,
 //! and during a snapshot transfer.
 
-use raft_core::{Capacity, Input, LogIndex, NodeId, ProgressState, Rejected};
+use bytes::Bytes;
+use raft_core::{Capacity, Input, LogIndex, NodeId, Options, ProgressState, Rejected, SendFailure};
 
 use crate::{rig::*, snapshots::sending::eager};
 
@@ -9,7 +10,12 @@ use crate::{rig::*, snapshots::sending::eager};
 const COMMAND: &str = "0123456789012345678901234567890123456789012345678901234567890123456789\
                        012345678901234567890123456789";
 
-fn led(change: impl FnOnce(&mut raft_core::Options)) -> Rig {
+fn proposal() -> Input {
+    Input::Propose(Bytes::from_static(COMMAND.as_bytes()))
+}
+
+/// Returns a three-node group that n1 leads, with the [`eager`] options as modified by `change`.
+fn eager_group(change: impl FnOnce(&mut Options)) -> Rig {
     let mut options = eager();
     change(&mut options);
     let mut rig = Rig::with(3, options);
@@ -23,8 +29,8 @@ fn base(rig: &Rig, id: u64) -> u64 {
 
 #[test]
 fn the_window_below_a_snapshot_has_a_limit_in_bytes() {
-    for (bytes, want) in [(u64::MAX, 0), (700, 12), (350, 15), (0, 18)] {
-        let mut rig = led(|o| {
+    for (bytes, expected_base) in [(u64::MAX, 0), (700, 12), (350, 15), (0, 18)] {
+        let mut rig = eager_group(|o| {
             o.snapshot_keep_entries = 1_000;
             o.snapshot_keep_bytes = bytes;
         });
@@ -34,13 +40,13 @@ fn the_window_below_a_snapshot_has_a_limit_in_bytes() {
         }
 
         assert_eq!(rig.node(1).snapshot().unwrap().index(), LogIndex(18));
-        assert_eq!(base(&rig, 1), want, "{bytes} bytes below the snapshot");
+        assert_eq!(base(&rig, 1), expected_base, "{bytes} bytes below the snapshot");
     }
 }
 
 #[test]
 fn entries_retained_for_an_absent_member_have_a_limit_in_bytes() {
-    let mut rig = led(|o| {
+    let mut rig = eager_group(|o| {
         o.retained_entries_max = 10_000;
         o.retained_bytes_max = 1_500;
     });
@@ -50,12 +56,15 @@ fn entries_retained_for_an_absent_member_have_a_limit_in_bytes() {
     }
 
     let kept = rig.node(1).last().index.0 - base(&rig, 1);
-    assert!((9..=18).contains(&kept), "{kept} entries of 100 bytes are kept of 1,500");
+    assert!(
+        (9..=18).contains(&kept),
+        "{kept} entries of 100 bytes are kept; the limit is 1,500 bytes"
+    );
 }
 
 /// Returns a group in which n3 has fallen behind and a snapshot for it is in flight.
 fn with_a_transfer(retained_bytes: u64) -> Rig {
-    let mut rig = led(|o| {
+    let mut rig = eager_group(|o| {
         o.retained_entries_max = 5;
         o.retained_bytes_max = retained_bytes;
     });
@@ -84,24 +93,24 @@ fn entries_written_during_a_transfer_are_retained() {
     rig.slow_parcels = false;
     rig.run(100 * MS);
     let peer = rig.node(1).peers().find(|peer| peer.peer == NodeId(3)).unwrap();
-    assert_eq!((peer.state, peer.matched.0), (ProgressState::Replicate, 70));
+    assert_eq!(peer.state, ProgressState::Replicate);
+    assert_eq!(peer.matched, LogIndex(70));
     assert_eq!(rig.at(1).sends.len(), 1);
-    assert!(base(&rig, 1) >= 60, "once it is level nothing more is kept for it");
+    assert!(base(&rig, 1) >= 60, "the log is compacted once n3 has caught up");
 }
 
 #[test]
 fn writes_are_throttled_near_the_retention_limit_and_compacted_beyond_it() {
     let mut rig = with_a_transfer(4_000);
-    let command = || Input::Propose(bytes::Bytes::from_static(COMMAND.as_bytes()));
     let mut accepted = Vec::new();
 
     // Try ten proposals per heartbeat interval.
     for _ in 0..40 {
         let mut of_ten = 0;
         for _ in 0..10 {
-            match rig.step(1, command()) {
+            match rig.step(1, proposal()) {
                 Ok(_) => of_ten += 1,
-                Err(refused) => assert_eq!(refused, Rejected::CommitStalled),
+                Err(error) => assert_eq!(error, Rejected::CommitStalled),
             }
             rig.deliver_all();
         }
@@ -112,16 +121,15 @@ fn writes_are_throttled_near_the_retention_limit_and_compacted_beyond_it() {
     assert_eq!(accepted[..2], [10, 10], "there is room");
     let slow = accepted.iter().filter(|of_ten| **of_ten <= 2).count();
     assert!(slow >= 5, "{accepted:?}");
-    assert!(accepted.iter().all(|of_ten| *of_ten > 0), "never none at all: {accepted:?}");
-    assert!(base(&rig, 1) > 9, "what comes after the first snapshot is gone");
+    assert!(accepted.iter().all(|of_ten| *of_ten > 0), "writes must never stop: {accepted:?}");
+    assert!(base(&rig, 1) > 9, "entries after the in-flight snapshot are compacted");
 }
 
 /// Proposes ten commands to n1 within one heartbeat interval, and returns how many were accepted.
 fn accepted_of_ten(rig: &mut Rig) -> usize {
-    let command = || Input::Propose(bytes::Bytes::from_static(COMMAND.as_bytes()));
     let mut accepted = 0;
     for _ in 0..10 {
-        accepted += usize::from(rig.step(1, command()).is_ok());
+        accepted += usize::from(rig.step(1, proposal()).is_ok());
         rig.deliver_all();
     }
     rig.run(50 * MS);
@@ -138,10 +146,10 @@ fn a_transfer_whose_entries_were_compacted_throttles_no_writes() {
         }
         accepted_of_ten(&mut rig);
     }
-    assert!(base(&rig, 1) > from, "what comes after the snapshot is gone");
+    assert!(base(&rig, 1) > from, "entries after the in-flight snapshot are compacted");
 
     let accepted: Vec<_> = (0..10).map(|_| accepted_of_ten(&mut rig)).collect();
-    assert_eq!(accepted, [10; 10], "nobody gains by waiting");
+    assert_eq!(accepted, [10; 10], "throttling can no longer help n3");
 }
 
 #[test]
@@ -163,7 +171,7 @@ fn a_member_that_has_caught_up_gets_no_extra_retention() {
 fn a_failed_transfer_retains_no_entries() {
     let mut rig = with_a_transfer(4_000);
     let id = rig.parcels.remove(0).send.id;
-    rig.step(1, Input::SnapshotSendFailed { id, failure: raft_core::SendFailure::Failed }).unwrap();
+    rig.step(1, Input::SnapshotSendFailed { id, failure: SendFailure::Failed }).unwrap();
 
     // The transfer may have failed because the follower's disk is full, for example. The leader
     // retries after one second.
@@ -176,7 +184,7 @@ fn a_failed_transfer_retains_no_entries() {
 #[test]
 fn writes_are_throttled_for_a_transfer_even_if_snapshots_are_rare() {
     // More is written between two snapshots than the retention limit allows.
-    let mut rig = led(|o| {
+    let mut rig = eager_group(|o| {
         o.retained_entries_max = 5;
         o.retained_bytes_max = 4_000;
         o.snapshot_entries = 60;
@@ -191,7 +199,7 @@ fn writes_are_throttled_for_a_transfer_even_if_snapshots_are_rare() {
 
     let accepted: Vec<_> = (0..6).map(|_| accepted_of_ten(&mut rig)).collect();
     assert_eq!(accepted[..2], [10, 10], "there is room");
-    assert!(accepted[5] <= 2, "the next snapshot would be the end of the transfer: {accepted:?}");
+    assert!(accepted[5] <= 2, "writes are throttled near the limit: {accepted:?}");
 
     rig.slow_parcels = false;
     rig.run(200 * MS);
@@ -202,7 +210,7 @@ fn writes_are_throttled_for_a_transfer_even_if_snapshots_are_rare() {
 
 #[test]
 fn the_first_snapshot_keeps_no_more_below_it_than_later_ones() {
-    let mut rig = led(|o| {
+    let mut rig = eager_group(|o| {
         o.snapshot_keep_entries = 1_000;
         o.snapshot_keep_bytes = 0;
     });
@@ -217,7 +225,7 @@ fn the_first_snapshot_keeps_no_more_below_it_than_later_ones() {
 
 #[test]
 fn the_byte_threshold_triggers_a_snapshot_regardless_of_the_entry_count() {
-    let mut rig = led(|o| {
+    let mut rig = eager_group(|o| {
         o.snapshot_entries = 1_000;
         o.snapshot_bytes = 1_000;
     });
@@ -236,7 +244,7 @@ fn the_byte_threshold_triggers_a_snapshot_regardless_of_the_entry_count() {
 #[test]
 fn a_nearly_full_store_triggers_snapshots_until_it_has_room() {
     let large: &'static str = "7".repeat(10_000).leak();
-    let mut rig = led(|o| {
+    let mut rig = eager_group(|o| {
         o.snapshot_entries = 0;
         o.snapshot_bytes = 0;
     });
@@ -256,14 +264,14 @@ fn a_nearly_full_store_triggers_snapshots_until_it_has_room() {
         rig.propose(1, large);
         rig.deliver_all();
     }
-    assert_eq!(rig.at(2).asked_takes.len(), taken, "and no longer");
+    assert_eq!(rig.at(2).asked_takes.len(), taken, "n2 takes no snapshots once it has room");
     assert_eq!(rig.servers[1].machine, rig.servers[0].machine);
 }
 
 #[test]
 fn a_leader_compacts_entries_that_were_in_flight_when_its_store_filled() {
     let large: &'static str = "7".repeat(10_000).leak();
-    let mut rig = led(|o| {
+    let mut rig = eager_group(|o| {
         o.snapshot_entries = 0;
         o.snapshot_bytes = 0;
     });
@@ -271,5 +279,5 @@ fn a_leader_compacts_entries_that_were_in_flight_when_its_store_filled() {
     rig.propose(1, large);
     rig.step(1, Input::Capacity(Capacity::None)).unwrap();
     rig.deliver_all();
-    assert_eq!(base(&rig, 1), rig.node(1).last().index.0, "nothing more can come to add up");
+    assert_eq!(base(&rig, 1), rig.node(1).last().index.0, "a full store compacts its whole log");
 }
