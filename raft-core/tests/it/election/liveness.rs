@@ -94,7 +94,7 @@ fn the_leader_stays_if_every_disk_stalls() {
     assert_eq!(rig.node(1).term().0, 1);
 
     let now = rig.now;
-    assert!(rig.at(1).node.propose(now, "more".into()).is_err(), "and takes nothing more");
+    assert!(rig.at(1).node.propose(now, "more".into()).is_err(), "proposals are rejected");
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn a_departing_voter_campaigns_while_its_departure_is_uncommitted() {
         }
 
         rig.run(5_000 * MS);
-        assert!(leader(&rig).is_some(), "both are well");
+        assert!(leader(&rig).is_some(), "no leader was elected");
     }
 }
 
@@ -242,7 +242,7 @@ fn a_leader_that_is_becoming_a_witness_appends_no_new_entries() {
 
     let now = rig.now;
     let last = rig.node(3).last();
-    assert!(rig.at(3).node.propose(now, "x".into()).is_err(), "it could be cut off with that");
+    assert!(rig.at(3).node.propose(now, "x".into()).is_err(), "a future witness rejects proposals");
 
     // The change commits once both nodes that store data have the entry.
     rig.restart(1);
@@ -265,7 +265,7 @@ fn a_leader_that_is_becoming_a_witness_appends_no_new_entries() {
     assert_ne!(rig.node(3).role(), Role::Leader);
     rig.lose_all();
     let longest = [1, 2].map(|id| rig.node(id).last()).into_iter().max();
-    assert!(rig.node(3).last() <= longest.unwrap(), "it would refuse its vote to both");
+    assert!(rig.node(3).last() <= longest.unwrap(), "n3 could vote for neither data node");
 }
 
 #[test]
@@ -305,7 +305,7 @@ fn a_slow_disk_delays_an_election_and_does_not_prevent_it() {
             return;
         }
     }
-    panic!("terms {:?}, and nobody leads", [1, 2, 3].map(|id| rig.node(id).term().0));
+    panic!("no leader was elected; the terms are {:?}", [1, 2, 3].map(|id| rig.node(id).term().0));
 }
 
 #[test]

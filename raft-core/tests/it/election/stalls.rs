@@ -54,7 +54,7 @@ fn one_outage_does_not_hide_the_next_leader_that_hangs() {
         rig.at(1).slow_disk = true;
         let before = highest_applied(&rig);
         work(&mut rig, 60);
-        assert_ne!(leader(&rig), Some(1), "{seconds} s are over");
+        assert_ne!(leader(&rig), Some(1), "after an outage of {seconds} s");
         assert!(highest_applied(&rig) > before + 15, "{} writes", highest_applied(&rig) - before);
     }
 }
@@ -104,13 +104,11 @@ fn a_group_with_uniformly_slow_disks_keeps_its_leader_and_commits() {
             let before = highest_applied(&rig);
 
             write_slowly(&mut rig, |id| write_ms + if id == 1 { slower } else { 100 });
-            let now = (leader(&rig), rig.node(1).term());
-            assert_eq!(now, (Some(1), term), "{write_ms} ms a write, {slower} slower");
-            assert!(
-                highest_applied(&rig) > before + 10,
-                "{write_ms}: {}",
-                highest_applied(&rig) - before
-            );
+            let case = format!("{write_ms} ms a write, {slower} ms more at the leader");
+            assert_eq!(leader(&rig), Some(1), "{case}");
+            assert_eq!(rig.node(1).term(), term, "{case}");
+            let applied = highest_applied(&rig) - before;
+            assert!(applied > 10, "{case}: only {applied} entries were applied");
         }
     }
 }
@@ -140,7 +138,8 @@ fn a_stalled_node_does_not_campaign_until_some_work_completes() {
     assert_ne!(next, 1);
 
     // Make the third node ineligible and crash the new leader, so that only n1 can lead.
-    rig.step(5 - next, Input::SetEligibility { priority: 10, can_lead: false }).unwrap();
+    let third = if next == 2 { 3 } else { 2 };
+    rig.step(third, Input::SetEligibility { priority: 10, can_lead: false }).unwrap();
     rig.crash(next, 0);
     rig.run(20_000 * MS);
     assert_eq!(rig.node(1).role(), Role::Follower);
@@ -163,7 +162,7 @@ fn a_stalled_node_campaigns_if_no_other_node_can_win() {
     rig.restart(3);
     let before = rig.node(2).last().index;
     work(&mut rig, 100);
-    assert_eq!(leader(&rig), Some(3), "it has the log by now, and a machine that works");
+    assert_eq!(leader(&rig), Some(3), "n3 has caught up and is not stalled");
     assert!(rig.node(3).applied() > before);
 }
 
@@ -248,7 +247,8 @@ fn the_leader_distinguishes_a_replaced_disk_from_a_dead_member() {
     rig.crash(3, 0);
     rig.run(2_000 * MS);
     let third = |rig: &Rig| rig.node(1).peers().find(|peer| peer.peer == NodeId(3)).unwrap();
-    assert!(third(&rig).silent && third(&rig).replaced_by.is_none(), "it is dead");
+    assert!(third(&rig).silent);
+    assert_eq!(third(&rig).replaced_by, None);
 
     rig.restart_on_new_disk(3, Incarnation(999));
     rig.run(1_000 * MS);
@@ -293,7 +293,7 @@ fn a_sole_voter_campaigns_immediately_after_a_restart() {
         rig.run(5_000 * MS);
         assert!(restart_and_time_election(&mut rig) <= 2, "priority {priority}");
         rig.run(MS);
-        assert_eq!(rig.node(1).applied(), rig.node(1).last().index, "and its writes end");
+        assert_eq!(rig.node(1).applied(), rig.node(1).last().index, "the proposal is applied");
     }
 }
 

@@ -19,7 +19,7 @@ fn add_witness(node: u64) -> ConfigAction {
 /// leader.
 fn assert_commits_among(rig: &mut Rig, side: &[u64]) -> u64 {
     let leader = side.iter().copied().find(|id| rig.node(*id).role() == Role::Leader);
-    let leader = leader.expect("somebody leads");
+    let leader = leader.expect("a leader is elected");
 
     rig.propose(leader, "after");
     rig.run(200 * MS);
@@ -36,7 +36,8 @@ fn announce_commit_only_to_n2(rig: &mut Rig) {
     rig.advance_clock(60 * MS);
     rig.tick(1);
     rig.deliver(|e| e.to.0 == 2);
-    assert_eq!((rig.commit(2), rig.commit(3)), (rig.commit(1), rig.commit(1) - 1));
+    assert_eq!(rig.commit(2), rig.commit(1));
+    assert_eq!(rig.commit(3), rig.commit(1) - 1);
 
     rig.lose_all();
     rig.at(1).up = false;
@@ -150,7 +151,8 @@ fn a_committed_conversion_is_not_reverted_if_the_witness_is_down() {
     rig.at(leader).up = false;
     rig.at(2).up = true;
     rig.run(5_000 * MS);
-    assert_commits_among(&mut rig, &[7 - leader]);
+    let other = if leader == 3 { 4 } else { 3 };
+    assert_commits_among(&mut rig, &[other]);
 }
 
 #[test]

@@ -46,7 +46,8 @@ fn both_majorities_commit_the_joint_entry_then_the_new_one_alone() {
     let index = rig.node(1).last().index;
     rig.deliver(|e| [2, 3].contains(&e.to.0));
     rig.deliver(|e| e.to.0 == 1);
-    assert_eq!((rig.commit(1), rig.node(1).last().index), (index.0 - 1, index), "old half only");
+    assert_eq!(rig.commit(1), index.0 - 1, "only the old voters have the entry");
+    assert_eq!(rig.node(1).last().index, index);
 
     rig.deliver(|e| e.to.0 == 4);
     rig.deliver(|e| e.to.0 == 1);
@@ -54,7 +55,8 @@ fn both_majorities_commit_the_joint_entry_then_the_new_one_alone() {
 
     rig.deliver(|e| e.to.0 == 5);
     rig.deliver(|e| e.from.0 == 5);
-    assert_eq!((rig.commit(1), rig.node(1).last().index), (index.0, index.next()));
+    assert_eq!(rig.commit(1), index.0);
+    assert_eq!(rig.node(1).last().index, index.next());
     assert_eq!(rig.voters_at(1), Voters::simple(&[4, 5, 6]));
 
     // The final configuration commits with the acknowledgements of n4 to n6 alone.
@@ -62,10 +64,11 @@ fn both_majorities_commit_the_joint_entry_then_the_new_one_alone() {
     rig.at(2).up = false;
     rig.at(3).up = false;
     rig.run(400 * MS);
-    let led = [4, 5, 6].into_iter().find(|id| rig.node(*id).role() == Role::Leader);
+    let early_leader = [4, 5, 6].into_iter().find(|id| rig.node(*id).role() == Role::Leader);
     rig.run(2_000 * MS);
 
-    assert!(led.is_some() || [4, 5, 6].iter().any(|id| rig.node(*id).role() == Role::Leader));
+    let has_leader = [4, 5, 6].iter().any(|id| rig.node(*id).role() == Role::Leader);
+    assert!(early_leader.is_some() || has_leader);
     for id in [4, 5, 6] {
         assert!(rig.commit(id) > index.0, "n{id}");
     }
@@ -89,7 +92,8 @@ fn an_outgoing_leader_leads_until_its_removal_commits_but_is_not_counted() {
     rig.deliver(|e| e.to.0 == 4);
     rig.deliver(|e| e.to.0 == 1);
     assert_eq!(rig.commit(1), index.0 - 1, "n1 and n4 are one of three");
-    assert_eq!((rig.node(1).role(), rig.operation_result(1, ticket)), (Role::Leader, None));
+    assert_eq!(rig.node(1).role(), Role::Leader);
+    assert_eq!(rig.operation_result(1, ticket), None);
 
     rig.deliver(|e| e.to.0 == 5);
     rig.lose_all();
@@ -131,7 +135,7 @@ fn a_joint_quorum_is_a_majority_of_each_voter_set() {
         // n1 has the entry itself. Bit `i` of `set` specifies whether node `i + 2` acknowledges it.
         rig.at(1).node = node.clone();
         rig.at(1).machine = machine;
-        let acks: Vec<u64> = (2..=9).filter(|id| set >> (id - 2) & 1 == 1).collect();
+        let acks: Vec<u64> = (2..=9).filter(|id| (set >> (id - 2)) & 1 == 1).collect();
         for id in &acks {
             rig.forge(*id, 1, 1, matched(index, 1)).unwrap();
         }

@@ -303,7 +303,7 @@ fn removing_one_of_two_voters_needs_only_the_remaining_voter() {
     rig.elect(1);
     rig.at(2).up = false;
     let ticket = rig.begin_change(1, remove(2));
-    assert!(matches!(rig.operation_result(1, ticket), Some(Ok(_))), "it needs nobody else");
+    assert!(matches!(rig.operation_result(1, ticket), Some(Ok(_))), "n1 alone is a quorum");
     let write = rig.propose(1, "x");
     assert!(rig.applied(1).iter().any(|(_, ticket)| *ticket == Some(write.0)));
 }
@@ -363,8 +363,8 @@ fn a_node_whose_addition_was_lost_learns_of_it_in_an_idle_group() {
 
     rig.run(10_000 * MS);
     assert_eq!(rig.node(4).membership(), Membership::Removed);
-    assert_eq!(rig.node(4).last(), rig.node(2).last(), "it holds what was decided instead");
-    assert!(rig.node(2).last().index.0 < added, "and the group wrote nothing for that");
+    assert_eq!(rig.node(4).last(), rig.node(2).last(), "n4 has the committed log");
+    assert!(rig.node(2).last().index.0 < added, "the leader appended no filler entries");
 }
 
 #[test]
@@ -372,8 +372,8 @@ fn a_leader_remembers_a_bounded_number_of_non_members() {
     let mut rig = led();
     rig.propose(1, "secret");
     rig.run(100 * MS);
-    for stranger in 100..140 {
-        rig.forge(stranger, 1, 1, pre_vote(1, 1, 1, (1, 99))).unwrap();
+    for non_member in 100..140 {
+        rig.forge(non_member, 1, 1, pre_vote(1, 1, 1, (1, 99))).unwrap();
     }
 
     let remembered = format!("{:?}", rig.node(1)).matches("Peer {").count();

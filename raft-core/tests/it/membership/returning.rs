@@ -47,7 +47,7 @@ fn a_wiped_member_with_its_old_incarnation_does_not_campaign_before_catching_up(
     for _ in 0..20 {
         rig.tick(1);
     }
-    assert_eq!(rig.node(1).role(), Role::Follower, "it knows a group of one, and it is not that");
+    assert_eq!(rig.node(1).role(), Role::Follower, "n1 must not act as the sole voter");
 
     rig.restart(2);
     rig.run(5_000 * MS);
@@ -133,7 +133,7 @@ fn a_delayed_snapshot_request_does_not_mark_a_disk_as_emptied() {
     // The node returns with its existing disk, while a delayed message from when that disk was
     // still empty is in flight.
     let ticket = rig.begin_change(1, add_voter(third));
-    rig.receive(late.expect("it was empty once")).unwrap();
+    rig.receive(late.expect("the empty disk requested a snapshot")).unwrap();
     rig.run(1_000 * MS);
     assert!(
         matches!(rig.operation_result(1, ticket), Some(Ok(_))),
@@ -334,7 +334,7 @@ fn a_responsive_voter_counts_although_it_lags_and_has_applied_nothing() {
         rig.run(200 * MS);
         rig
     };
-    assert!(lagging().change(1, remove(2)).is_ok(), "as at level 0, where none says how far it is");
+    assert!(lagging().change(1, remove(2)).is_ok(), "n3 counts towards the quorum");
 
     let mut rig = lagging();
     rig.crash(2, 0);
@@ -354,7 +354,8 @@ fn the_next_leader_does_not_count_a_voter_that_lacks_its_promotion() {
 
     rig.elect_among(2, &[1, 2]);
     starve(&mut rig, 2);
-    assert_eq!((rig.node(3).last(), rig.node(3).lifecycle()), (at(1, 2), Lifecycle::Quarantined));
+    assert_eq!(rig.node(3).last(), at(1, 2));
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined);
 
     let refused = rig.change(2, remove(1));
     assert!(matches!(refused, Err(ChangeError::WouldBreakQuorum { .. })), "{refused:?}");

@@ -51,7 +51,7 @@ fn a_disk_that_lost_acknowledged_entries_stays_quarantined() {
     rig.at(3).disk = intact;
     rig.restart(3);
     rig.forge(2, 3, 7, append((1, 2), &[7], 0, 1)).unwrap();
-    assert!(rig.at(3).disk.hard.mark.index.0 < 3, "lowered with the cut");
+    assert!(rig.at(3).disk.hard.mark.index.0 < 3, "truncation lowers the watermark");
     rig.crash(3, 0);
     rig.restart(3);
     assert_eq!(rig.node(3).lifecycle(), raft_core::Lifecycle::Running);
@@ -66,7 +66,8 @@ fn a_snapshot_that_replaces_the_log_lowers_the_watermark() {
     rig.stage(3, image(3, 10), 2, 7).unwrap();
     rig.crash(3, 0);
     rig.restart(3);
-    assert_eq!((rig.node(3).lifecycle(), rig.log(3)), (raft_core::Lifecycle::Running, vec![3]));
+    assert_eq!(rig.node(3).lifecycle(), raft_core::Lifecycle::Running);
+    assert_eq!(rig.log(3), [3]);
 }
 
 #[test]

@@ -27,7 +27,9 @@ fn fetching() -> Rig {
     rig.lose_all();
 
     let request = rig.at(1).fetches[0];
-    assert_eq!((request.first.0, request.last.0, rig.at(1).fetches.len()), (1, 5, 1));
+    assert_eq!(request.first, LogIndex(1));
+    assert_eq!(request.last, LogIndex(5));
+    assert_eq!(rig.at(1).fetches.len(), 1);
     rig
 }
 
@@ -71,7 +73,7 @@ fn a_lost_request_for_entries_is_retried_with_the_same_id() {
     let entries = rig.entries_on_disk(1, request);
     rig.step(1, Input::EntriesRead { id: request.id, entries: entries.clone() }).unwrap();
     let twice = Input::EntriesRead { id: request.id, entries };
-    assert_eq!(rig.step(1, twice), Err(Rejected::Stale), "both answers came");
+    assert_eq!(rig.step(1, twice), Err(Rejected::Stale), "the second response is a duplicate");
 }
 
 #[test]
