@@ -78,6 +78,11 @@ fn merge(known: &mut Vec<Removal>, new: &[Removal]) -> bool {
     has_changed
 }
 
+fn is_committed_member(own: &Node, node: NodeId) -> bool {
+    let (committed, ..) = own.configuration(ConfigLevel::Committed);
+    committed.is_member(node)
+}
+
 impl Removals {
     pub(super) fn new(record: &HostRecord, unix_ms: Option<u64>) -> Self {
         let known = record.removals.clone();
@@ -169,28 +174,31 @@ impl Removals {
         removals.retain(|removal| {
             is_accepted || !own.configuration_in_force_ref().is_member(removal.node)
         });
-        if removals.is_empty() {
-            return;
-        }
 
-        let (_, index, is_committed) = own.configuration(ConfigLevel::InForce);
-        if is_committed {
-            self.has_news |= merge(&mut self.known, &removals);
-        } else if let Some(term) = own.term_at(index) {
-            self.add_pending(
-                own,
-                &PendingRemovals { entry: LogPosition { term, index }, removals },
-            );
+        // The removal of a non-member depends on no entry.
+        let (removals, complete): (Vec<_>, Vec<_>) =
+            removals.into_iter().partition(|removal| is_committed_member(own, removal.node));
+        self.has_news |= merge(&mut self.known, &complete);
+
+        let index = own.configuration_index();
+        if !removals.is_empty()
+            && let Some(term) = own.term_at(index)
+        {
+            let entry = LogPosition { term, index };
+            self.add_pending(own, &PendingRemovals { entry, removals });
         }
     }
 
     /// Confirms or drops `new` if `own` knows its fate, and otherwise keeps it unless it is outdated.
     fn add_pending(&mut self, own: &Node, new: &PendingRemovals) {
         if new.entry.index <= own.commit() {
-            // A node that has compacted the entry receives the confirmed removals from its peers.
-            if own.term_at(new.entry.index) == Some(new.entry.term) {
-                self.has_news |= merge(&mut self.known, &new.removals);
-            }
+            let mut confirmed = new.removals.clone();
+            confirmed.retain(|removal| match own.term_at(new.entry.index) {
+                Some(term) => term == new.entry.term,
+                // The entry has been compacted, so only its effect is left as evidence.
+                None => !is_committed_member(own, removal.node),
+            });
+            self.has_news |= merge(&mut self.known, &confirmed);
             return;
         }
 
