@@ -18,7 +18,7 @@ use crate::boundary::contain;
 pub struct OnDisk<M> {
     machine: M,
     /// Blows if `checkpoint`, `commit`, `export` or `import` fails, which ends the replica.
-    fuse: Fuse,
+    database_fuse: Fuse,
     /// Blows if an entry fails. The latest commit is intact, and an import replaces the transaction.
     entry_fuse: Fuse,
     has_uncommitted_changes: bool,
@@ -34,17 +34,31 @@ impl Fuse {
         self.0.get().cloned()
     }
 
+    fn is_blown(&self) -> bool {
+        self.0.get().is_some()
+    }
+
+    /// Records `failure` unless the fuse has already blown. Returns the first failure.
+    fn blow(&self, failure: HostFailure) -> HostFailure {
+        self.0.get_or_init(|| failure).clone()
+    }
+
+    /// Runs `call` unless the fuse has blown. An error blows the fuse, but a panic unwinds to the
+    /// caller and leaves the fuse intact.
     fn run<T>(&self, name: &str, call: impl FnOnce() -> DiskResult<T>) -> Result<T, HostFailure> {
         if let Some(failure) = self.failure() {
             return Err(failure);
         }
-        let blow = |error| self.0.get_or_init(|| HostFailure(format!("{name}: {error}"))).clone();
-        call().map_err(blow)
+        call().map_err(|error| self.blow(HostFailure(format!("{name}: {error}"))))
     }
 
-    /// Also treats a panic as a failure. This is for the calls that no command causes, because
-    /// skipping a command cannot fix them.
-    fn guard<T>(&self, name: &str, call: impl FnOnce() -> DiskResult<T>) -> Result<T, HostFailure> {
+    /// Like [`Self::run`], but a panic also blows the fuse. This is for the calls that no command
+    /// causes, because skipping a command cannot fix them.
+    fn run_catching_panics<T>(
+        &self,
+        name: &str,
+        call: impl FnOnce() -> DiskResult<T>,
+    ) -> Result<T, HostFailure> {
         let panicked = |panic| Err(format!("the state machine panicked: {panic}").into());
         self.run(name, || contain(call).unwrap_or_else(panicked))
     }
@@ -55,7 +69,7 @@ impl<M: DiskMachine> OnDisk<M> {
     pub fn new(machine: M) -> Self {
         Self {
             machine,
-            fuse: Fuse::default(),
+            database_fuse: Fuse::default(),
             entry_fuse: Fuse::default(),
             has_uncommitted_changes: false,
         }
@@ -68,7 +82,7 @@ impl<M: DiskMachine> OnDisk<M> {
         call: impl FnOnce(&mut M) -> DiskResult<T>,
     ) -> Result<T, HostFailure> {
         self.has_uncommitted_changes = true;
-        match self.fuse.failure() {
+        match self.database_fuse.failure() {
             Some(failure) => Err(failure),
             None => self.entry_fuse.run(name, || call(&mut self.machine)),
         }
@@ -97,23 +111,25 @@ impl<M: DiskMachine> Machine for OnDisk<M> {
     }
 
     fn try_query(&self, query: M::Query) -> Result<M::Answer, HostFailure> {
-        match self.fuse.failure() {
+        match self.database_fuse.failure() {
             Some(failure) => Err(failure),
             None => self.machine.query(query).map_err(|error| HostFailure(error.to_string())),
         }
     }
 
     fn session_ended(&mut self, at: &Applying, session: SessionId) {
-        let _in_fuse = self.change("session_ended", |machine| machine.session_ended(at, session));
+        // The replica reads a failure from `entry_failure` at the end of the entry.
+        let _ = self.change("session_ended", |machine| machine.session_ended(at, session));
     }
 
     fn replicated_deadline_ns(&self) -> Option<u64> {
-        let has_failed = self.fuse.0.get().or(self.entry_fuse.0.get()).is_some();
+        let has_failed = self.database_fuse.is_blown() || self.entry_fuse.is_blown();
         if has_failed { None } else { self.machine.replicated_deadline_ns() }
     }
 
     fn replicated_tick(&mut self, at: &Applying) {
-        let _in_fuse = self.change("replicated_tick", |machine| machine.replicated_tick(at));
+        // The replica reads a failure from `entry_failure` at the end of the entry.
+        let _ = self.change("replicated_tick", |machine| machine.replicated_tick(at));
     }
 
     fn needs(command: &M::Command) -> u32 {
@@ -135,11 +151,14 @@ impl<M: DiskMachine> Machine for OnDisk<M> {
 
 impl<M: DiskMachine> Database for OnDisk<M> {
     fn checkpoint(&mut self) -> Result<Option<Bytes>, HostFailure> {
-        Ok(self.fuse.guard("checkpoint", || self.machine.checkpoint())?.map(Bytes::from))
+        Ok(self
+            .database_fuse
+            .run_catching_panics("checkpoint", || self.machine.checkpoint())?
+            .map(Bytes::from))
     }
 
     fn commit(&mut self, checkpoint: &[u8]) -> Result<(), HostFailure> {
-        self.fuse.guard("commit", || {
+        self.database_fuse.run_catching_panics("commit", || {
             self.machine.commit(checkpoint)?;
 
             // The log is compacted next, and a restart needs the checkpoint in its place.
@@ -164,7 +183,7 @@ impl<M: DiskMachine> Database for OnDisk<M> {
     }
 
     fn failure(&self) -> Option<HostFailure> {
-        self.fuse.failure()
+        self.database_fuse.failure()
     }
 }
 
@@ -181,17 +200,20 @@ impl<M: DiskMachine> Format for OnDisk<M> {
     }
 
     fn capture_as(&self, version: u32) -> Option<Export<M>> {
+        let export = || self.database_fuse.run("export", || self.machine.export(version));
         // A panic would be the same on every replica, so it fails only this export.
-        let pieces =
-            contain(|| self.fuse.run("export", || self.machine.export(version))).ok()?.ok()?;
-        Some(Export { pieces: Some(pieces), fuse: self.fuse.clone() })
+        let Ok(result) = contain(export) else { return None };
+        // An error has blown the fuse, so the replica reads it from `Database::failure`.
+        let pieces = result.ok()?;
+        Some(Export { pieces: Some(pieces), fuse: self.database_fuse.clone() })
     }
 
     /// The replica commits before this call.
     fn state_digest(&self) -> Result<StateDigest<Export<M>>, FormatError> {
         // The fuse is separate, because a check that only reads must not stop the group.
         let fuse = Fuse::default();
-        let pieces = fuse.guard("export", || self.machine.export_for_comparison()).ok();
+        let pieces =
+            fuse.run_catching_panics("export", || self.machine.export_for_comparison()).ok();
         Ok(StateDigest::Pieces(Export { pieces, fuse }))
     }
 
@@ -211,11 +233,17 @@ impl<M: DiskMachine> Format for OnDisk<M> {
         self.has_uncommitted_changes = true;
         let mut reader = Import { pieces: state, piece: Bytes::new() };
         // The fuse is separate, because corrupt input is not the database's failure.
-        let result = Fuse::default().guard("import", || self.machine.import(version, &mut reader));
+        let result = Fuse::default()
+            .run_catching_panics("import", || self.machine.import(version, &mut reader));
+
+        // Read the rest even if the import has failed. An error from this `?` takes precedence over
+        // `result`, because corrupt input is then the cause and the database is not at fault.
         let mut unread_bytes = reader.piece.len();
         while let Some(piece) = state.next_piece()? {
             unread_bytes += piece.len();
         }
+
+        // The import replaces the transaction that lacked the change of a failed entry.
         self.entry_fuse = Fuse::default();
 
         let result = result.and_then(|()| match unread_bytes {
@@ -224,8 +252,11 @@ impl<M: DiskMachine> Format for OnDisk<M> {
                 "import: it has left the last {unread_bytes} bytes of the export unread"
             ))),
         });
+
+        // The input was intact, so the database has failed. `FormatError` cannot carry that failure,
+        // so `Unsupported` is a placeholder and the replica reads the cause from `Database::failure`.
         result.map_err(|failure| {
-            self.fuse.0.get_or_init(|| failure);
+            self.database_fuse.blow(failure);
             FormatError::Unsupported
         })
     }

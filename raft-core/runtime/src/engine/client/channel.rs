@@ -46,6 +46,8 @@ enum Phase {
     Stopped,
 }
 
+/// The client state for one group: its pending calls, administrative requests and timers. All
+/// channels of an engine share the same [`Links`].
 pub(super) struct Channel {
     pub(super) calls: Box<dyn Calls>,
     pub(super) operator: Operator,
@@ -137,14 +139,18 @@ impl Channel {
     pub(super) fn send(&mut self, now: Instant, links: &mut Links, network: &mut Network) -> bool {
         let mut context = self.context(now, links, network);
         self.calls.turn(&mut context);
-        context.rejection = Rejection::NoLeader; // The operator does not track its responses.
+
+        // `calls` has stored its latest rejection in the context, to explain its timeouts. The
+        // operator tracks no rejections, so its timeouts would otherwise report that unrelated cause.
+        context.rejection = Rejection::NoLeader;
         self.operator.turn(&mut context);
         advance_shutdown(&mut self.phase, self.calls.as_mut(), &mut context)
     }
 
     /// Fails the calls that have not been sent, if no server can ever be reached.
     pub(super) fn fail_if_unreachable(&mut self, links: &Links) {
-        if let Some(error) = links.failure_of_seeds(true) {
+        let needs_permanent = true;
+        if let Some(error) = links.failure_of_seeds(needs_permanent) {
             self.calls.fail_backlog(&error);
             self.operator.requests.fail_backlog(&error);
         }
@@ -164,8 +170,15 @@ impl Channel {
         }
     }
 
+    /// Does all work that is due at `now`: sends requests, advances a shutdown, fails the calls that
+    /// can never be sent, and runs the timers.
     pub(super) fn turn(&mut self, now: Instant, links: &mut Links, network: &mut Network) {
-        while self.send(now, links, network) {}
+        loop {
+            let has_shutdown_advanced = self.send(now, links, network);
+            if !has_shutdown_advanced {
+                break;
+            }
+        }
         self.fail_if_unreachable(links);
         self.run_timers(now, links, network);
     }
@@ -227,6 +240,9 @@ impl Channel {
         old: Option<NodeId>,
         new: NodeId,
     ) {
+        // The old leader may have crashed or be partitioned while its connection still looks open.
+        // Reporting a hang-up retries the requests in flight to it now, rather than at their timeout.
+        // The local server is exempt, because its responses cross no network and cannot be lost.
         if let Some(old) = old.filter(|old| *old != new && Some(*old) != local) {
             self.calls.on_hung_up(now, old);
         }
@@ -265,15 +281,21 @@ impl Channel {
     ) -> Result<(), Failure> {
         let tag = frame::tag(&frame, kind::ANSWER);
         let admin_client = tag.and_then(|tag| self.operator.requests.owner_of(tag));
-        if tag.is_some() && admin_client.is_none() {
-            if self.calls.on_answer(now, from, frame)? {
+
+        // Only `calls` knows the types that are needed to decode the response to an application's call.
+        let is_application_response = tag.is_some() && admin_client.is_none();
+        if is_application_response {
+            let is_from_leader = self.calls.on_answer(now, from, frame)?;
+            if is_from_leader {
                 self.leader = from.or(self.leader);
             }
             return Ok(());
         }
 
         match (frame::decode_untyped(frame), admin_client) {
+            // The response to an administrative request to the group.
             (Some(Frame::Answer(tag, answer)), Some(client)) => client.answer(now, tag, *answer),
+            // The result of an operation on one particular server.
             (Some(Frame::Operated(number, reply)), _) => {
                 self.operator.on_reply(number, OperationReply::Core(*reply))
             }
