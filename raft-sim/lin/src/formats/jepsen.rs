@@ -107,8 +107,9 @@ impl<'a> JepsenReader<'a> {
             self.operations = Some(Operations::default());
         }
         if let Some(operations) = &mut self.operations {
-            let events = operations.add(line, map, &mut self.extras).map_err(at_line)?;
-            for event in events.into_iter().flatten() {
+            let added = operations.add(line, map, &mut self.extras).map_err(at_line)?;
+            let Some(operation) = added else { return Ok(()) };
+            for event in operation.events() {
                 validate(event).map_err(at_line)?;
                 self.meter.charge_event(event)?;
             }

@@ -73,6 +73,40 @@ impl Entries {
         let position = |wanted| self.0.iter().position(|(name, _)| is_among(name, wanted));
         names.split(' ').find_map(position).map_or(Datum::Nil, |at| self.0.remove(at).1)
     }
+
+    /// Removes and returns the entries that describe an outcome, such as `error`.
+    fn take_outcome_fields(&mut self) -> Self {
+        let is_outcome =
+            |name: &str| [ERROR, SUCCESS, FOUND, UNKNOWN].iter().any(|names| is_among(name, names));
+        Self(self.0.extract_if(.., |(name, _)| is_outcome(name)).collect())
+    }
+
+    /// Removes an entry such as `"status": "fail"`, and returns the type that it names.
+    fn take_event_type(&mut self) -> Option<Kind> {
+        let kind_of = |value: &Datum| kind_named(value.word()?).ok();
+        let at = self.0.iter().position(|(name, value)| {
+            is_among(name, "type status outcome") && kind_of(value).is_some()
+        })?;
+        let (_, value) = self.0.remove(at);
+        kind_of(&value)
+    }
+
+    fn append(&mut self, other: Self) {
+        self.0.extend(other);
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        self.0.iter().try_for_each(|(_, value)| value.validate())
+    }
+}
+
+impl IntoIterator for Entries {
+    type Item = (String, Datum);
+    type IntoIter = std::vec::IntoIter<Self::Item>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
 }
 
 /// The meaning of an operation's input and output.
@@ -85,16 +119,22 @@ pub(super) struct Request {
     pub(super) ret: Datum,
 }
 
-/// One operation, as its invocation and its completion.
 #[derive(Debug)]
-struct Timed {
-    client: Datum,
-    times: [Time; 2],
-    events: [Event; 2],
+struct TimedEvent {
+    time: Time,
+    event: Event,
 }
 
-impl Timed {
-    fn new(line: usize, client: Datum, times: [Time; 2], request: Request) -> Self {
+/// One operation, as its invocation and its completion.
+#[derive(Debug)]
+pub(super) struct Operation {
+    client: Datum,
+    invocation: TimedEvent,
+    completion: TimedEvent,
+}
+
+impl Operation {
+    fn new(line: usize, client: Datum, call: Time, end: Time, request: Request) -> Self {
         let Request { f, key, arg, outcome, ret } = request;
         let ret = if outcome == Kind::Ok { ret } else { Datum::Nil };
         let event = |kind, key, arg, ret| Event {
@@ -112,11 +152,19 @@ impl Timed {
 
         let invocation = event(Kind::Invoke, key, arg, Datum::Nil);
         let completion = event(outcome, Datum::Nil, Datum::Nil, ret);
-        Self { client, times, events: [invocation, completion] }
+        Self {
+            client,
+            invocation: TimedEvent { time: call, event: invocation },
+            completion: TimedEvent { time: end, event: completion },
+        }
     }
 
     const fn line(&self) -> usize {
-        self.events[0].line
+        self.invocation.event.line
+    }
+
+    pub(super) fn events(&self) -> impl Iterator<Item = &Event> {
+        [&self.invocation.event, &self.completion.event].into_iter()
     }
 }
 
@@ -149,7 +197,7 @@ struct Endpoint {
 /// The operations of a file, in the order of its lines.
 #[derive(Debug, Default)]
 pub(super) struct Operations {
-    all: Vec<Timed>,
+    all: Vec<Operation>,
     clock: Clock,
     /// The first line to which each warning applies.
     warnings: BTreeMap<&'static str, usize>,
@@ -162,64 +210,71 @@ pub(super) struct Operations {
 }
 
 impl Operations {
-    /// Reads one operation and returns its events, or `None` for a maintenance request of etcd.
+    /// Reads and returns one operation, or returns `None` for a maintenance request of etcd.
     pub(super) fn add(
         &mut self,
         line: usize,
         map: Fields,
         extras: &mut Extras,
-    ) -> Result<Option<&[Event; 2]>, String> {
-        let mut top = entries_with_exact_times(map);
-        let is_complete = top.has(RETURN) && top.has(OUTPUT);
-        let interval = self.take_interval(&mut top)?;
-        let client = top.take(CLIENT);
+    ) -> Result<Option<&Operation>, String> {
+        let mut outer = entries_with_exact_times(map);
+        let is_complete = outer.has(RETURN) && outer.has(OUTPUT);
+        let interval = self.take_interval(&mut outer)?;
+        let client = outer.take(CLIENT);
         validate_unless_map(&client)?;
 
         let mut leftovers = Entries::default();
-        let Some(mut request) = self.take_request(line, &mut top, &mut leftovers)? else {
+        let Some(mut request) = self.take_request(line, &mut outer, &mut leftovers)? else {
             self.maintenance_requests += 1;
             return Ok(None);
         };
 
         let is_ok = request.outcome == Kind::Ok && interval.has_returned();
-        for (name, value) in leftovers.0 {
-            // These entries were inside the input or the output.
-            let is_data = true;
-            extras.record_operation_field(line, name, &value, is_data, is_ok);
-        }
-        for (name, value) in top.0 {
-            // The field may be a misspelling of a missing one.
-            let is_data = !is_complete || is_among(&name, VALUE);
-            extras.record_operation_field(line, name, &value, is_data, is_ok);
-        }
+        // Leftovers of the input and the output are always data. An outer field may be data if the
+        // operation is incomplete, because its name may be a misspelling of the missing field.
+        record_unused(extras, line, leftovers, is_ok, |_| true);
+        record_unused(extras, line, outer, is_ok, |name| !is_complete || is_among(name, VALUE));
 
+        let end = self.resolve_outcome(line, &mut request, interval)?;
+        self.all.push(Operation::new(line, client, interval.call, end, request));
+        Ok(self.all.last())
+    }
+
+    /// Decides the final outcome of `request`, and returns the time of its completion.
+    fn resolve_outcome(
+        &mut self,
+        line: usize,
+        request: &mut Request,
+        interval: Interval,
+    ) -> Result<Time, String> {
+        // `Ok` only means that the output shows no error, which is also true of an output that was
+        // never filled in. Without a return or a result, the operation may or may not have taken effect.
         if request.outcome == Kind::Ok && !interval.has_returned() && is_zero(&request.ret) {
             request.outcome = Kind::Info;
         }
-        let end = match request.outcome {
-            Kind::Ok => self.reply_time(interval)?,
-            _ => interval.call,
-        };
-        if request.outcome == Kind::Ok && request.ret == Datum::Nil && request.f == "cas" {
-            self.evidence.cas_without_result.get_or_insert(line);
+        if request.outcome != Kind::Ok {
+            return Ok(interval.call);
         }
 
-        self.all.push(Timed::new(line, client, [interval.call, end], request));
-        Ok(self.all.last().map(|timed| &timed.events))
+        let end = self.reply_time(interval)?;
+        if request.ret == Datum::Nil && request.f == "cas" {
+            self.evidence.cas_without_result.get_or_insert(line);
+        }
+        Ok(end)
     }
 
     fn warn(&mut self, line: usize, warning: &'static str) {
         self.warnings.entry(warning).or_insert(line);
     }
 
-    fn take_interval(&mut self, top: &mut Entries) -> Result<Interval, String> {
-        if !top.has(CALL) {
+    fn take_interval(&mut self, outer: &mut Entries) -> Result<Interval, String> {
+        if !outer.has(CALL) {
             return Err("the operation has no `Call`; add the time at which it was called".into());
         }
-        let call = self.clock.admit(Time::parse(&top.take(CALL))?)?;
+        let call = self.clock.admit(Time::parse(&outer.take(CALL))?)?;
 
-        self.has_returns |= top.has(RETURN);
-        let end = match top.take(RETURN) {
+        self.has_returns |= outer.has(RETURN);
+        let end = match outer.take(RETURN) {
             Datum::Nil => None,
             end => Some(Time::parse(&end)?),
         };
@@ -244,44 +299,57 @@ impl Operations {
         Ok(end)
     }
 
-    /// Removes the input and the output from `top`, and adds their unused entries to `leftovers`.
+    /// Removes the input and the output from `outer`, and adds their unused entries to `leftovers`.
     /// Returns `None` for a maintenance request of etcd.
     fn take_request(
         &mut self,
         line: usize,
-        top: &mut Entries,
+        outer: &mut Entries,
         leftovers: &mut Entries,
     ) -> Result<Option<Request>, String> {
-        let is_flat = !top.has(INPUT);
-        let input = top.take(INPUT);
-        let output = top.take(OUTPUT);
+        let is_flat = !outer.has(INPUT);
+        let input = outer.take(INPUT);
+        let output = outer.take(OUTPUT);
         validate_unless_map(&input)?;
         validate_unless_map(&output)?;
 
-        let mut input = Entries::of(input);
+        let input = Entries::of(input);
         if etcd::is_request(&input) {
             output.validate()?;
-            input.0.iter().try_for_each(|(_, value)| value.validate())?;
+            input.validate()?;
             self.warn(line, etcd::WARNING);
             return etcd::request(input, Entries::of(output));
         }
 
         // The fields that describe the outcome may also be next to the input.
         let mut output = envelope(output);
-        let is_outcome =
-            |name: &str| [ERROR, SUCCESS, FOUND, UNKNOWN].iter().any(|names| is_among(name, names));
-        output.0.extend(top.0.extract_if(.., |(name, _)| is_outcome(name)));
-        let stated = take_event_type(top);
-        if is_flat {
-            input = core::mem::take(top);
-        }
-        if matches!(stated, Some(Kind::Fail | Kind::Info)) {
-            output = Entries::default();
+        output.append(outer.take_outcome_fields());
+        let explicit_type = outer.take_event_type();
+        let mut input = if is_flat { core::mem::take(outer) } else { input };
+
+        let request = self.interpret(line, &mut input, &mut output, explicit_type, is_flat)?;
+        leftovers.append(input);
+        leftovers.append(output);
+        Ok(Some(request))
+    }
+
+    /// Builds a request from the entries that it removes from `input` and `output`. An
+    /// `explicit_type` of `Fail` or `Info` is the outcome, and the output is then discarded.
+    fn interpret(
+        &mut self,
+        line: usize,
+        input: &mut Entries,
+        output: &mut Entries,
+        explicit_type: Option<Kind>,
+        is_flat: bool,
+    ) -> Result<Request, String> {
+        if matches!(explicit_type, Some(Kind::Fail | Kind::Info)) {
+            *output = Entries::default();
         }
 
-        let mut request = self.interpret_input(line, &mut input)?;
-        self.interpret_output(line, &mut request, &mut output, is_flat)?;
-        match stated {
+        let mut request = self.interpret_input(line, input)?;
+        self.interpret_output(line, &mut request, output, is_flat)?;
+        match explicit_type {
             Some(Kind::Invoke) => {
                 return Err(
                     "an invocation follows whole operations; use one form for the whole file"
@@ -291,9 +359,7 @@ impl Operations {
             Some(kind @ (Kind::Fail | Kind::Info)) => request.outcome = kind,
             Some(Kind::Ok) | None => {}
         }
-
-        leftovers.0.extend(input.0.into_iter().chain(output.0));
-        Ok(Some(request))
+        Ok(request)
     }
 
     /// Adds the events to `parsed` in the order of their times.
@@ -322,8 +388,8 @@ impl Operations {
 
     fn sorted_endpoints(&self) -> Vec<Endpoint> {
         let mut endpoints = Vec::with_capacity(2 * self.all.len());
-        for (operation, timed) in self.all.iter().enumerate() {
-            for (&time, event) in timed.times.iter().zip(&timed.events) {
+        for (operation, Operation { invocation, completion, .. }) in self.all.iter().enumerate() {
+            for &TimedEvent { time, ref event } in [invocation, completion] {
                 let is_reply = event.kind == Kind::Ok;
                 let is_completion = event.kind != Kind::Invoke;
                 endpoints.push(Endpoint { time, is_reply, operation, is_completion });
@@ -341,8 +407,8 @@ impl Operations {
 
         for (rank, tied) in (0..).zip(endpoints.chunk_by(|a, b| a.time == b.time)) {
             for &Endpoint { operation, is_completion, .. } in tied {
-                let timed = &self.all[operation];
-                let ids = ids_by_client.entry(&timed.client).or_default();
+                let current = &self.all[operation];
+                let ids = ids_by_client.entry(&current.client).or_default();
                 if is_completion {
                     ids.free.push(callers[operation]);
                 } else if let Some(free) = ids.free.pop() {
@@ -350,14 +416,14 @@ impl Operations {
                 } else if needs_clients && ids.count > 0 {
                     let reason = "this operation overlaps another of its client, so their order is \
                                   unknown; give each concurrent caller its own client id";
-                    return Err(HistoryError::Line { line: timed.line(), reason: reason.into() });
+                    return Err(HistoryError::Line { line: current.line(), reason: reason.into() });
                 } else {
-                    callers[operation] = parsed.clients.caller(&timed.client, ids.count);
+                    callers[operation] = parsed.clients.caller(&current.client, ids.count);
                     ids.count += 1;
                 }
 
-                let [invocation, completion] = &timed.events;
-                let event = if is_completion { completion.clone() } else { invocation.clone() };
+                let timed = if is_completion { &current.completion } else { &current.invocation };
+                let event = timed.event.clone();
                 parsed.events.push(Event { client: callers[operation], time: Some(rank), ..event });
             }
         }
@@ -367,20 +433,24 @@ impl Operations {
     /// Go writes the empty string for an absent value. Reads it as nil unless it is ever written.
     fn read_empty_text_as_nil(&mut self) {
         let empty = Datum::Text(String::new());
-        let writes_empty = |Timed { events: [call, _], .. }: &Timed| match &call.arg {
-            Datum::List(pair) => pair.last() == Some(&empty),
-            arg => *arg == empty && !is_query(&call.f) && call.f != "delete",
+        let writes_empty = |operation: &Operation| {
+            let call = &operation.invocation.event;
+            match &call.arg {
+                Datum::List(pair) => pair.last() == Some(&empty),
+                arg => *arg == empty && !is_query(&call.f) && call.f != "delete",
+            }
         };
         if self.all.iter().any(writes_empty) {
             return;
         }
 
-        for Timed { events: [call, reply], .. } in &mut self.all {
+        for Operation { invocation, completion, .. } in &mut self.all {
+            let call = &mut invocation.event;
             let old = match &mut call.arg {
                 Datum::List(pair) if call.f == "cas" => pair.first_mut(),
                 arg => Some(arg),
             };
-            for value in old.into_iter().chain([&mut reply.ret]) {
+            for value in old.into_iter().chain([&mut completion.event.ret]) {
                 if *value == empty {
                     *value = Datum::Nil;
                 }
@@ -394,6 +464,21 @@ impl Operations {
 struct CallerIds {
     count: usize,
     free: Vec<u64>,
+}
+
+/// Records `entries` as unused fields. `is_data` receives the name of an entry, and returns whether
+/// the entry may be an argument or a result.
+fn record_unused(
+    extras: &mut Extras,
+    line: usize,
+    entries: Entries,
+    is_ok: bool,
+    is_data: impl Fn(&str) -> bool,
+) {
+    for (name, value) in entries {
+        let is_data = is_data(&name);
+        extras.record_operation_field(line, name, &value, is_data, is_ok);
+    }
 }
 
 /// Returns the entries of `map`, with all digits of its decimal times.
@@ -412,16 +497,6 @@ fn entries_with_exact_times(mut map: Fields) -> Entries {
 /// Fails if `value` itself is invalid. The entries of a map are validated only if they are used.
 fn validate_unless_map(value: &Datum) -> Result<(), String> {
     if value.as_atom().is_some() { value.validate() } else { Ok(()) }
-}
-
-/// Removes an entry such as `"status": "fail"`, and returns the type that it names.
-fn take_event_type(entries: &mut Entries) -> Option<Kind> {
-    let kind_of = |value: &Datum| kind_named(value.word()?).ok();
-    let at = entries.0.iter().position(|(name, value)| {
-        is_among(name, "type status outcome") && kind_of(value).is_some()
-    })?;
-    let (_, value) = entries.0.remove(at);
-    kind_of(&value)
 }
 
 /// Returns the entries of an output. A result that is given directly becomes the entry `value`.

@@ -5,7 +5,8 @@
 //! at the end of the file.
 
 use super::{
-    ERROR, Entries, FOUND, OPERATION, Operations, RESULT, Request, SUCCESS, Timed, UNKNOWN, VALUE,
+    ERROR, Entries, FOUND, OPERATION, Operation, Operations, RESULT, Request, SUCCESS, UNKNOWN,
+    VALUE,
 };
 use crate::{
     formats::{
@@ -228,8 +229,10 @@ impl Operations {
             return fail(first.line(), reason);
         }
 
-        let is_delete_with_result =
-            |Timed { events: [_, reply], .. }: &Timed| reply.f == "delete" && !is_zero(&reply.ret);
+        let is_delete_with_result = |operation: &Operation| {
+            let reply = &operation.completion.event;
+            reply.f == "delete" && !is_zero(&reply.ret)
+        };
         if let Some(line) = evidence.empty_delete
             && (!evidence.has_unused_results || self.all.iter().any(is_delete_with_result))
         {
