@@ -3,30 +3,24 @@
 //! Each command resolves all names and checks all ranges before it starts, so that an invalid
 //! argument cannot interrupt its work.
 
+mod recipe;
 mod shard;
 
+pub use recipe::{recipe, refused};
 pub use shard::shard;
 
 use core::{
     hash::{BuildHasher, Hasher},
     ops::Range,
 };
-use std::{path::PathBuf, thread};
+use std::thread;
 
 use crate::{
-    cli::{
-        args::{PlanArgs, SeedArgs},
-        error::CliError,
-        print, script,
-    },
-    fuzz::recipe::{Recipe, RecipeError, SCRIPT, Setting, nanoseconds},
+    cli::{args::SeedArgs, error::CliError, print},
+    fuzz::recipe::{Setting, nanoseconds},
     oracle::{OracleId, Rule},
     random::token::{self, SeedArgument},
-    schedule::{
-        axes::{AxisChoice, AxisFilter},
-        plan::AxisId,
-        swarm,
-    },
+    schedule::swarm,
     system::System,
 };
 
@@ -220,107 +214,6 @@ pub fn system(systems: &[System], name: Option<&str>) -> Result<System, CliError
     })
 }
 
-/// Builds the recipe that generates plans according to a command's flags. `token_profile` is the
-/// profile from a seed token, if one was given.
-///
-/// # Errors
-/// Fails if a flag or the script is invalid, or if the profile contradicts the token. The plan of
-/// `first_seed` is generated as a trial, so invalid `--set` values also fail here.
-pub fn recipe(
-    systems: &[System],
-    args: &PlanArgs,
-    token_profile: Option<&str>,
-    first_seed: u64,
-) -> Result<Recipe, CliError> {
-    let system = system(systems, args.system.as_deref())?;
-    let settings: Vec<Setting> =
-        args.settings.iter().map(|text| setting(text)).collect::<Result<_, _>>()?;
-    let script = settings
-        .iter()
-        .rfind(|setting| setting.path == SCRIPT)
-        .map(|setting| PathBuf::from(&setting.value));
-
-    let profile = match (args.profile.as_deref(), token_profile) {
-        (Some(named), Some(token)) if named != token => {
-            return Err(CliError::BadValue {
-                what: "--profile".to_owned(),
-                given: named.to_owned(),
-                expected: format!(
-                    "`{token}`, the profile in the seed token; omit --profile to use it"
-                ),
-            });
-        }
-        // The strict checks of other profiles do not apply to a run that begins with a script.
-        (None, None) if script.is_some() => PROFILE_DEFAULT,
-        (named, token) => named.or(token).unwrap_or(system.profile),
-    };
-    check_profile(profile)?;
-
-    let only = names("fault kind", &args.only, AxisId::ALL, AxisId::name)?;
-    let without = names("fault kind", &args.without, AxisId::ALL, AxisId::name)?;
-
-    let mut recipe = Recipe {
-        system,
-        profile: profile.to_owned(),
-        axes: AxisChoice::default(),
-        settings: Vec::new(),
-    };
-    recipe.set_axes(&AxisFilter { only, without });
-    recipe.settings.extend(settings);
-    if let Some(path) = &script {
-        recipe.set_script(script::starting_point(path, &system)?);
-    }
-
-    let (filter, _) = recipe.filter_and_settings().map_err(|error| refused(&error))?;
-    check_only(&system, &filter.only, &filter.without)?;
-    recipe.plan(first_seed).map_err(|error| refused(&error))?;
-    Ok(recipe)
-}
-
-/// Warns of each kind of fault that `--only` names although it cannot occur. Fails if none of them
-/// can, because the runs would pass without any fault.
-fn check_only(system: &System, only: &[AxisId], disabled: &[AxisId]) -> Result<(), CliError> {
-    let mut idle = Vec::new();
-    for &kind in only {
-        if let Some(why) = why_idle(system, kind, disabled) {
-            print::note(&format!("warning: --only {} has no effect, because {why}", kind.name()));
-            idle.push(kind.name());
-        }
-    }
-
-    if only.is_empty() || idle.len() < only.len() {
-        return Ok(());
-    }
-    Err(CliError::BadValue {
-        what: "--only".to_owned(),
-        given: idle.join(","),
-        expected: format!("at least one kind of fault that can occur on `{}`", system.name),
-    })
-}
-
-/// Returns the reason why no fault of `kind` can occur on `system`, if there is one.
-fn why_idle(system: &System, kind: AxisId, disabled: &[AxisId]) -> Option<&'static str> {
-    const OF_RUNTIME: &[AxisId] =
-        &[AxisId::Connections, AxisId::ClientFaults, AxisId::Operations, AxisId::Corruption];
-    const OF_OPERABLE: &[AxisId] = &[
-        AxisId::MixedVersions,
-        AxisId::Poison,
-        AxisId::Replace,
-        AxisId::Recovery,
-        AxisId::Founding,
-    ];
-
-    if disabled.contains(&kind) {
-        Some("--without or a probability of 0 disables it")
-    } else if OF_RUNTIME.contains(&kind) && !system.is_runtime() {
-        Some("it needs --system runtime")
-    } else if OF_OPERABLE.contains(&kind) && !system.promises.operable {
-        Some("the system does not declare `operable`")
-    } else {
-        None
-    }
-}
-
 /// Prints a note for each of `filters` that is part of none of `names`, and returns whether there
 /// is such a filter.
 pub(super) fn report_unmatched(filters: &[String], names: &[&str]) -> bool {
@@ -335,39 +228,27 @@ pub(super) fn report_unmatched(filters: &[String], names: &[&str]) -> bool {
 /// Returns an error that lists the valid profiles unless `name` is one of them.
 pub(super) fn check_profile(name: &str) -> Result<(), CliError> {
     let known: Vec<_> = swarm::PROFILES.iter().map(|profile| profile.name).collect();
-    names("profile", &[name.to_owned()], &known, |name| name).map(drop)
+    find_by_names("profile", &[name.to_owned()], &known, |name| name).map(drop)
 }
 
-/// Converts a recipe error into a usage error that names the responsible flag.
-#[must_use]
-pub fn refused(error: &RecipeError) -> CliError {
-    let (flag, given) = match error {
-        RecipeError::Profile(unknown) => ("--profile", unknown.clone()),
-        RecipeError::Field { path, .. } => ("--set", path.clone()),
-        RecipeError::Value { path, value, .. } | RecipeError::Range { path, value, .. } => {
-            ("--set", format!("{path}={value}"))
-        }
-    };
-    CliError::BadValue { what: flag.to_owned(), given, expected: error.expected() }
-}
-
-/// Resolves the oracle names given with `--without-oracle`.
+/// Returns the oracle for each name in `ids`. The id of a rule that is only a part of an oracle is
+/// not accepted.
 ///
 /// # Errors
 /// Fails on an unknown name. The message lists the valid names.
 pub fn oracles(ids: &[String]) -> Result<Vec<OracleId>, CliError> {
-    names("rule", ids, OracleId::ALL, OracleId::name)
+    find_by_names("rule", ids, OracleId::ALL, OracleId::name)
 }
 
-/// Checks that all `ids` name rules, and returns those that name a whole oracle. The others are
-/// disabled in the system; see [`single_rules`].
+/// Resolves `--without-oracle`: checks that all `ids` name rules, and returns those that name a
+/// whole oracle. The others are disabled in the system; see [`single_rules`].
 pub(super) fn whole_oracles(ids: &[String]) -> Result<Vec<OracleId>, CliError> {
     Ok(rules(ids)?.into_iter().filter(|rule| rule.is_oracle()).map(Rule::oracle).collect())
 }
 
 /// Returns the rules that `ids` name, or an error that lists all ids.
 pub(super) fn rules(ids: &[String]) -> Result<Vec<Rule>, CliError> {
-    names("rule", ids, Rule::ALL, Rule::id)
+    find_by_names("rule", ids, Rule::ALL, Rule::id)
 }
 
 /// Returns the rules among `ids` that are only a part of an oracle.
@@ -388,7 +269,8 @@ pub(super) fn setting(text: &str) -> Result<Setting, CliError> {
     }
 }
 
-fn names<T: Copy>(
+/// Returns the item of `all` for each name in `given`, or an error that lists the valid names.
+fn find_by_names<T: Copy>(
     what: &'static str,
     given: &[String],
     all: &[T],

@@ -47,6 +47,14 @@ pub(crate) struct Point {
     pub(crate) setup: Setup,
 }
 
+/// A change to one setting, which tests whether the setting has an effect.
+#[derive(Clone, Copy)]
+enum Variation<'a> {
+    /// Omit the setting, so that its default applies.
+    Remove,
+    Set(&'a str),
+}
+
 /// All combinations of the values of up to two parameters. The last parameter varies fastest.
 #[derive(Debug)]
 pub(crate) struct Sweep {
@@ -128,68 +136,96 @@ impl Sweep {
 
     /// Returns whether other values for the setting at index `at` change schedules, but no run.
     fn lacks_effect(&self, at: usize, seeds: &Range<u64>) -> bool {
-        let digest = |setup: &Setup, seed| {
-            let result = watched::run(&setup.system, &setup.schedule(seed), &self.options);
-            result.map(|outcome| outcome.digest).ok()
-        };
-
         let mut has_compared = false;
         for seed in seeds.clone().take(TRIAL_SEEDS) {
             for point in &self.points {
-                let Some(variations) = self.variations(point, at) else { return false };
-                let mut own = None;
-                for other in variations {
-                    has_compared = true;
-                    // A panic or a hang proves nothing here. The measurement itself reports it.
-                    let own = *own.get_or_insert_with(|| digest(&point.setup, seed));
-                    if own.is_none() || own != digest(&other, seed) {
-                        return false;
-                    }
+                let Some(others) = self.varied_setups(point, at) else { return false };
+                if others.is_empty() {
+                    continue;
                 }
+                if !self.runs_match(&point.setup, &others, seed) {
+                    return false;
+                }
+                has_compared = true;
             }
         }
         has_compared
     }
 
+    /// Returns whether `setup` and all `others` complete their run of `seed` with the same digest.
+    fn runs_match(&self, setup: &Setup, others: &[Setup], seed: u64) -> bool {
+        let digest = |setup: &Setup| {
+            let result = watched::run(&setup.system, &setup.schedule(seed), &self.options);
+            result.map(|outcome| outcome.digest).ok()
+        };
+
+        // A panic or a hang proves nothing here. The measurement itself reports it.
+        let baseline = digest(setup);
+        baseline.is_some() && others.iter().all(|other| digest(other) == baseline)
+    }
+
     /// Returns setups that differ from `point` only in the setting at index `at`, or `None` if the
     /// other settings are invalid without it.
-    fn variations(&self, point: &Point, at: usize) -> Option<Vec<Setup>> {
-        let Setting { path, value } = &point.settings[at];
-        let swept =
-            self.parameters.iter().find(|swept| swept.name == *path && swept.values.len() > 1);
-        let values = match (swept, value.as_str()) {
-            (Some(swept), _) => vec![Some(swept.values[0].as_str())],
-            (None, "true") => vec![Some("false")],
-            (None, "false") => vec![Some("true")],
-            (None, "on") => vec![Some("off")],
-            (None, "off") => vec![Some("on")],
-            // A generous limit differs in effect only from a tight one.
-            (None, _) if value.parse::<u64>().is_ok() && !path.ends_with("_ns") => {
-                vec![None, Some("1")]
-            }
-            (None, _) => vec![None],
+    fn varied_setups(&self, point: &Point, at: usize) -> Option<Vec<Setup>> {
+        let setting = &point.settings[at];
+        let swept = self
+            .parameters
+            .iter()
+            .find(|swept| swept.name == setting.path && swept.values.len() > 1);
+        let variations = match swept {
+            Some(swept) => vec![Variation::Set(&swept.values[0])],
+            None => variations_of_fixed(setting),
         };
 
-        let setup = |value: Option<&str>| {
-            let mut settings = point.settings.clone();
-            match value {
-                Some(value) => settings[at].value = value.to_owned(),
-                None => drop(settings.remove(at)),
-            }
-            Setup::new(&self.base, &self.systems, self.system, &settings).ok()
-        };
-
-        let own = point.setup.schedule(0);
-        let is_swept = swept.is_some_and(|swept| swept.values[0] != *value);
-        let mut variations = Vec::new();
-        for value in values {
-            match setup(value) {
-                Some(other) if is_swept || other.schedule(0) != own => variations.push(other),
-                None if value.is_none() => return None,
-                _ => {}
+        let baseline = point.setup.schedule(0);
+        let differs_from_first_value = swept.is_some_and(|swept| swept.values[0] != setting.value);
+        let mut setups = Vec::new();
+        for variation in variations {
+            match (self.apply_variation(point, at, variation), variation) {
+                (Ok(other), _) => {
+                    if differs_from_first_value || other.schedule(0) != baseline {
+                        setups.push(other);
+                    }
+                }
+                (Err(_), Variation::Remove) => return None,
+                // The trial value is invalid for this setting.
+                (Err(_), Variation::Set(_)) => {}
             }
         }
-        Some(variations)
+        Some(setups)
+    }
+
+    /// Builds the setup of `point` with `variation` applied to the setting at index `at`.
+    fn apply_variation(
+        &self,
+        point: &Point,
+        at: usize,
+        variation: Variation<'_>,
+    ) -> Result<Setup, CliError> {
+        let mut settings = point.settings.clone();
+        match variation {
+            Variation::Set(value) => settings[at].value = value.to_owned(),
+            Variation::Remove => {
+                settings.remove(at);
+            }
+        }
+        Setup::new(&self.base, &self.systems, self.system, &settings)
+    }
+}
+
+/// Chooses the variations to try for a setting that has the same value at every point.
+fn variations_of_fixed(Setting { path, value }: &Setting) -> Vec<Variation<'static>> {
+    match value.as_str() {
+        "true" => vec![Variation::Set("false")],
+        "false" => vec![Variation::Set("true")],
+        "on" => vec![Variation::Set("off")],
+        "off" => vec![Variation::Set("on")],
+        // A number may be a limit that no run reaches, and so may its default. The tight limit 1 shows
+        // whether the system reads it. Durations are excluded, because 1 ns is no usable interval.
+        _ if value.parse::<u64>().is_ok() && !path.ends_with("_ns") => {
+            vec![Variation::Remove, Variation::Set("1")]
+        }
+        _ => vec![Variation::Remove],
     }
 }
 

@@ -12,7 +12,13 @@ use crate::{runtime::Application, workload::kv};
 const READ_LEVELS: [ReadLevel; 3] =
     [ReadLevel::Linearizable, ReadLevel::Lease, ReadLevel::ThroughLog];
 
-/// Returns whether a read has a result that a retry would not change. An answer may be too large.
+/// Sets the value of a goal's write apart from the values that the workload writes.
+const GOAL_VALUE_FLAG: u64 = 1 << 62;
+/// The position of the process number in the value of a goal's write.
+const PROCESS_SHIFT: u32 = 32;
+
+/// Returns whether a read has a result that a retry would not change. `Rejected` is final because
+/// its cause is the request rather than a fault, for example a query whose answer is too large.
 const fn is_final<T>(result: &Result<T>) -> bool {
     matches!(result, Ok(_) | Err(Error::Rejected(_)))
 }
@@ -31,7 +37,7 @@ impl<A: Application> Caller<'_, A> {
 
     /// Writes until the cluster has processed a command, and then reads at one of the levels.
     pub(super) async fn write_and_read(&self) -> Result<()> {
-        let value = (1 << 62) | ((self.process as u64) << 32);
+        let value = GOAL_VALUE_FLAG | ((self.process as u64) << PROCESS_SHIFT);
         let call = kv::Call::Append { key: 0, value };
         self.repeat(async |attempt| {
             let op = extra_operation(self.process, attempt, call.clone());
@@ -40,11 +46,17 @@ impl<A: Application> Caller<'_, A> {
         })
         .await?;
 
+        self.read_until_final(&READ_LEVELS).await
+    }
+
+    /// Repeats a read, at one of `levels`, until its result is final. Does nothing if the application
+    /// has no queries.
+    async fn read_until_final(&self, levels: &[ReadLevel]) -> Result<()> {
         let op = extra_operation(self.process, 0, kv::Call::Get { key: 0 });
         let Some(query) = self.application.query(&op, self.word(&op, Choice::Request)) else {
             return Ok(());
         };
-        let level = READ_LEVELS[self.word(&op, Choice::Manner) as usize % READ_LEVELS.len()];
+        let level = levels[self.word(&op, Choice::Manner) as usize % levels.len()];
         self.repeat(async |_| is_final(&self.read(query.clone(), level).await)).await
     }
 
@@ -75,8 +87,13 @@ impl<A: Application> Caller<'_, A> {
             self.repeat(async |_| {
                 let answer = self.read(query.clone(), ReadLevel::Linearizable).await;
                 let is_dropped = self.watches.borrow().iter().all(|(other, _)| *other != id);
-                let is_current = |answer: &Vec<u8>| self.ledger.lock().watch_has(id, answer);
-                is_dropped || (is_final(&answer) && answer.iter().all(is_current))
+                if is_dropped {
+                    return true;
+                }
+                match &answer {
+                    Ok(answer) => self.ledger.lock().watch_has(id, answer),
+                    Err(_) => is_final(&answer),
+                }
             })
             .await?;
         }
@@ -90,12 +107,7 @@ impl<A: Application> Caller<'_, A> {
         if self.hosts.is_some() {
             return Ok(());
         }
-
-        let op = extra_operation(self.process, 0, kv::Call::Get { key: 0 });
-        let Some(query) = self.application.query(&op, self.word(&op, Choice::Request)) else {
-            return Ok(());
-        };
-        self.repeat(async |_| is_final(&self.read(query.clone(), ReadLevel::Local).await)).await
+        self.read_until_final(&[ReadLevel::Local]).await
     }
 
     /// Waits until the cluster's status shows that each of its members responds.
