@@ -145,7 +145,9 @@ pub enum Input<P: Process> {
     Read,
     /// A client requests a read at a given consistency level.
     ReadWith(Wanted),
-    /// The write with this acknowledgement id is durable.
+    /// The write with this acknowledgement id has completed. Writes may complete in any order, and
+    /// a write is durable only when all earlier writes have completed too. Until then, a power loss
+    /// can still lose it.
     Persisted(P::Ack),
     /// The write with this acknowledgement id has failed permanently.
     PersistFailed(P::Ack),
