@@ -262,6 +262,16 @@ impl Progress {
         }
     }
 
+    /// Caps the wait for the next snapshot at `at`, unless the peer may still be installing the
+    /// previous one.
+    pub(crate) fn cap_backoff_after_failure(&mut self, at: Instant) {
+        if let Some(supply) = self.supply.allocated()
+            && supply.from == LogIndex::ZERO
+        {
+            supply.after = supply.after.min(at);
+        }
+    }
+
     /// Records a rejected append. One rejection suggests message loss. Repeated ones suggest that
     /// the peer lacks buffer space, so less is kept in flight.
     pub(crate) fn on_refused(&mut self) {

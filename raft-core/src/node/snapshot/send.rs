@@ -14,6 +14,7 @@ use crate::{
     log::{Entry, EntryKind},
     message::{AppendEntries, InstallMeta, Message},
     node::Node,
+    options::Revision,
     output::{Output, SendSnapshot},
     peer::{Content, Peer, progress::ProgressState, supply::OutgoingSnapshot},
     role::state::RoleState,
@@ -143,6 +144,8 @@ impl Node {
         }
 
         let round = leader.round;
+        self.hasten_needed_retries();
+
         let max = u64::from(self.options.snapshot_sends_max);
         let is_receiving = |peer: &&Peer| peer.seat.is_member() && peer.progress.sending.is_some();
         let receivers = self.peers.iter().filter(is_receiving);
@@ -166,6 +169,24 @@ impl Node {
                     node.send_snapshot_to(peer, round, room);
                 }
             });
+        }
+    }
+
+    /// Limits the backoff after failed transfers to responsive voters, if no entry can commit without
+    /// one of them. A few failures would otherwise stop the group for up to 32 retry delays.
+    fn hasten_needed_retries(&mut self) {
+        let can_acknowledge = |peer: &Peer| {
+            peer.progress.state != ProgressState::Snapshot && !peer.silence.is_silent()
+        };
+        if self.options.revision == Revision::First || self.is_quorum(true, can_acknowledge) {
+            return;
+        }
+
+        let retry_at = self.now.plus(self.options.snapshot_retry());
+        for peer in &mut self.peers {
+            if peer.seat.is_voter() && !peer.silence.is_silent() {
+                peer.progress.cap_backoff_after_failure(retry_at);
+            }
         }
     }
 

@@ -439,6 +439,23 @@ fn transfers_are_limited_in_number_and_retried_with_backoff() {
 }
 
 #[test]
+fn the_backoff_does_not_grow_while_no_entry_can_commit_without_the_receiver() {
+    let mut rig = one_behind();
+    rig.crash(2, 0);
+    rig.run(100 * MS);
+
+    for failures in 1..=6 {
+        let id = rig.at(1).sends.last().unwrap().id;
+        rig.step(1, Input::SnapshotSendFailed { id, failure: SendFailure::Overloaded }).unwrap();
+
+        rig.run(500 * MS);
+        assert_eq!(rig.at(1).sends.last().unwrap().id, id, "a retry still waits for one second");
+        rig.run(700 * MS);
+        assert_ne!(rig.at(1).sends.last().unwrap().id, id, "no retry after {failures} failures");
+    }
+}
+
+#[test]
 fn a_transfer_ends_when_leadership_is_lost() {
     let mut rig = one_behind();
     rig.run(100 * MS);
