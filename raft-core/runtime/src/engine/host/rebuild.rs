@@ -79,15 +79,15 @@ impl DamagedPeers {
         self.peers.insert(node, peer);
     }
 
-    /// Takes the next step in the repair of each peer. `is_rebuilding` is set while this node's own
-    /// repair needs regular checks.
+    /// Takes the next step in the repair of each peer, and returns the notices to send. `is_rebuilding`
+    /// is set while this node's own repair needs regular checks.
     pub(super) fn advance(
         &mut self,
         main: &mut dyn Group,
         seats: &Seats,
         is_rebuilding: bool,
         services: &mut Services<'_>,
-    ) {
+    ) -> Vec<(NodeId, Control)> {
         let mut notices = self.forgotten_seats(main.node(), seats);
         if !notices.is_empty() {
             services.outbox.note(Defence::RoleForgotten);
@@ -100,10 +100,7 @@ impl DamagedPeers {
                 notices.push((peer, notice));
             }
         }
-
-        for (peer, notice) in notices {
-            services.notify(peer, &notice);
-        }
+        notices
     }
 
     /// Forgets the peers that have left, and returns those whose repair `own` must advance as the

@@ -19,7 +19,7 @@ use crate::{
         },
         network::{
             Network,
-            frame::{Extension, Greeting, LinkLimits, Seat},
+            frame::{Control, Extension, Greeting, LinkLimits, Seat},
         },
     },
     util::earliest,
@@ -59,7 +59,7 @@ impl Host {
     /// Brings everything up to date that depends on the configuration or on the peers.
     pub(super) fn refresh(&mut self, now: Instant, network: &mut Network) -> Result<()> {
         self.advance_bootstrap(now)?;
-        self.advance_repairs(now, network);
+        let notices = self.advance_repairs(now, network);
         self.exchange_with_peers(now, network);
 
         let members = self.node().configuration_in_force_ref().members();
@@ -69,18 +69,26 @@ impl Host {
         self.allow_descriptions(&members);
 
         let greeting = self.new_greeting(&members, network.limits());
-        self.greeter.publish(greeting, &self.clients, &mut self.resources.lend(now, network));
+        let services = &mut self.resources.lend(now, network);
+        self.greeter.publish(greeting, &self.clients, services);
+        // The receiver of a notice looks itself up in the greeting. An outdated one could still list
+        // a removed disk, whose seat the receiver would then claim.
+        for (peer, notice) in notices {
+            services.notify(peer, &notice);
+        }
+
         self.warn_if_replaced(now);
         Ok(())
     }
 
-    /// Takes the next step in the repair of this node and, on the leader, in that of each peer.
-    fn advance_repairs(&mut self, now: Instant, network: &mut Network) {
+    /// Takes the next step in the repair of this node and, on the leader, in that of each peer. Returns
+    /// the notices for those peers.
+    fn advance_repairs(&mut self, now: Instant, network: &mut Network) -> Vec<(NodeId, Control)> {
         self.repair.finish(&self.main, &mut self.record, &mut self.resources.outbox);
 
         let is_rebuilding = self.is_repairing() && !self.repair.is_stand_in();
         let services = &mut self.resources.lend(now, network);
-        self.damaged.advance(self.main.group.as_mut(), &self.record.seats, is_rebuilding, services);
+        self.damaged.advance(self.main.group.as_mut(), &self.record.seats, is_rebuilding, services)
     }
 
     /// Shares the facts about the cluster that are not in its log.
