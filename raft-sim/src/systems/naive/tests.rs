@@ -11,8 +11,6 @@ use crate::{
 
 /// The maximum number of seeds tried per bug.
 const SEEDS: u64 = 250;
-/// The number of seeds searched for a bug when its intended oracle is disabled.
-const OTHER_SEEDS: u64 = 40;
 
 fn schedule_of(system: &System, seed: u64) -> Schedule {
     swarm::schedule(swarm::plan("default", seed).unwrap(), seed, system.name)
@@ -47,7 +45,10 @@ fn first_failing_seed(bug: Bug) -> u64 {
 fn every_bug_is_found_by_its_oracle_and_its_absence_is_clean() {
     let naive = system_of(Bug::None);
     for &bug in Bug::ALL {
-        let Some(oracle) = bug.breaks() else { continue };
+        if bug.breaks().is_none() {
+            continue;
+        }
+
         let seed = first_failing_seed(bug);
         let outcome = naive.run(&schedule_of(&naive, seed), &RunOptions::default());
         assert_eq!(
@@ -56,20 +57,6 @@ fn every_bug_is_found_by_its_oracle_and_its_absence_is_clean() {
             "{} without the bug, seed {seed}",
             bug.system()
         );
-
-        let system = system_of(bug);
-        let without = RunOptions { without: vec![oracle], ..RunOptions::default() };
-        let other = (seed..seed + OTHER_SEEDS).find_map(|seed| {
-            violated_oracle(&system.run(&schedule_of(&system, seed), &without))
-                .map(|other| (other, seed))
-        });
-        match other {
-            Some((other, at)) => println!(
-                "{}: {oracle} in seed {seed}; without it {other} in seed {at}",
-                bug.system()
-            ),
-            None => println!("{}: {oracle} in seed {seed}; without it nobody", bug.system()),
-        }
     }
 }
 
