@@ -41,7 +41,7 @@ const UNDATED: u64 = 0;
 pub(super) struct Removals {
     /// The latest removal of each node, oldest first.
     known: Vec<Removal>,
-    /// The removals of the newest entry whose fate this node does not know.
+    /// The removals of the newest entry above the commit index.
     pending: Option<PendingRemovals>,
     /// The wall clock at the start of the engine, if this server has a certificate.
     unix_ms: Option<u64>,
@@ -98,7 +98,7 @@ impl Removals {
         self.pending.as_ref()
     }
 
-    /// Returns whether `own` has learned the fate of the pending removals.
+    /// Returns whether the commit index of `own` has reached the entry of the pending removals.
     pub(super) fn is_decided(&self, own: &Node) -> bool {
         self.pending.as_ref().is_some_and(|pending| pending.entry.index <= own.commit())
     }
@@ -189,7 +189,7 @@ impl Removals {
         }
     }
 
-    /// Confirms or drops `new` if `own` knows its fate, and otherwise keeps it unless it is outdated.
+    /// Confirms or drops `new` if its index is committed, and otherwise keeps it unless it is outdated.
     fn add_pending(&mut self, own: &Node, new: &PendingRemovals) {
         if new.entry.index <= own.commit() {
             let mut confirmed = new.removals.clone();
