@@ -202,7 +202,18 @@ impl Peers {
 
         let peer = self.peers.entry(node).or_default();
         peer.opened_at = now;
-        peer.greeting = Some(greeting);
+
+        // A connection can wait to be accepted for long, for example while this process is paused. If
+        // its dialer is still there, it sends its current greeting next.
+        let is_outdated = |known: &Greeting| {
+            known.hello.disks.get(&node) == greeting.hello.disks.get(&node)
+                && (greeting.extension.as_ref())
+                    .is_some_and(|new| known.has_configuration_after(new.configuration_index))
+        };
+        if is_dialed || !peer.greeting.as_ref().is_some_and(is_outdated) {
+            peer.greeting = Some(greeting);
+        }
+
         if is_dialed {
             peer.dialed = Some(Dialed { connection, is_open: true });
             peer.failures = 0;
