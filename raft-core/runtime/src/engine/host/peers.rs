@@ -183,6 +183,25 @@ impl Peers {
         }
     }
 
+    /// Returns whether `node` has sent a newer greeting than the one with which it has dialed.
+    ///
+    /// A connection can wait to be accepted for long, for example while this process is paused. If its
+    /// dialer is still there, it sends its current greeting next.
+    pub(super) fn is_outdated(
+        &self,
+        connection: ConnectionId,
+        node: NodeId,
+        greeting: &Greeting,
+    ) -> bool {
+        let (Some(known), Some(extension)) = (self.greeting(node), &greeting.extension) else {
+            return false;
+        };
+        let is_dialed = self.nodes.contains_key(&connection);
+        let is_same_disk = known.hello.disks.get(&node) == greeting.hello.disks.get(&node);
+
+        !is_dialed && is_same_disk && known.has_configuration_after(extension.configuration_index)
+    }
+
     /// Records a completed handshake with `node`.
     pub(super) fn on_open(
         &mut self,
@@ -200,17 +219,10 @@ impl Peers {
             Watchdog { expects_replies, acknowledges: is_extended, pings: is_extended },
         );
 
+        let is_outdated = self.is_outdated(connection, node, &greeting);
         let peer = self.peers.entry(node).or_default();
         peer.opened_at = now;
-
-        // A connection can wait to be accepted for long, for example while this process is paused. If
-        // its dialer is still there, it sends its current greeting next.
-        let is_outdated = |known: &Greeting| {
-            known.hello.disks.get(&node) == greeting.hello.disks.get(&node)
-                && (greeting.extension.as_ref())
-                    .is_some_and(|new| known.has_configuration_after(new.configuration_index))
-        };
-        if is_dialed || !peer.greeting.as_ref().is_some_and(is_outdated) {
+        if !is_outdated {
             peer.greeting = Some(greeting);
         }
 

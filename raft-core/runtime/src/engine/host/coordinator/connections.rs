@@ -169,7 +169,9 @@ impl Host {
         node: NodeId,
         theirs: Greeting,
     ) {
-        self.learn_from(node, &theirs);
+        if !self.resources.peers.is_outdated(connection, node, &theirs) {
+            self.learn_from(node, &theirs);
+        }
         if let Some(warning) = self.admission().compare_frame_limits(network, node, &theirs) {
             self.note(Defence::FrameLimitsDiffer);
             self.log(Level::Warn, warning);
