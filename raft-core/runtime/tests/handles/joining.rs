@@ -9,7 +9,7 @@ use raft_runtime::{
 
 use crate::{
     cluster::{Cluster, Ledger},
-    hosts::{Hosts, add, local_total},
+    hosts::{Hosts, add, local_total, with_snapshots},
 };
 
 /// The time in which a wrong membership change would be made.
@@ -197,6 +197,42 @@ fn the_claim_of_a_replica_does_not_undo_its_removal() {
     hosts.until(|| tenth.all_groups().wait().is_ok_and(|groups| groups[0].joining.is_empty()));
     let client = Runtime::connect([hosts.address(1)]).unwrap();
     hosts.until(|| client.admin().remove(10).wait().is_ok());
+    tenth.shutdown().wait().unwrap();
+}
+
+#[test]
+fn a_removed_replica_stays_out_under_a_leader_that_has_never_seen_it() {
+    // The limit of nine voters keeps the tenth replica a learner.
+    let mut hosts = Hosts::start(9, with_snapshots);
+    let ledgers = hosts.ledgers("a");
+    let admin = ledgers[0].admin();
+    add(&ledgers[0], 1);
+    hosts.until(|| local_total(&ledgers[8]) == Some(1));
+    hosts.stop(9);
+
+    let config = Config::new().id(10).data(hosts.data(10)).listen("127.0.0.1:0");
+    let tenth = Runtime::start(config.join([hosts.address(1)])).unwrap();
+    let learner = tenth.group(GroupConfig::new("a").join(), Ledger::default()).unwrap();
+    hosts.until(|| local_total(&learner) == Some(1));
+    add(&ledgers[0], 1);
+    hosts.until(|| local_total(&learner) == Some(2));
+    tenth.shutdown().wait().unwrap();
+
+    // Host 9 catches up from a snapshot, which shows neither the addition nor the removal.
+    hosts.until(|| admin.remove(10).wait().is_ok());
+    for _ in 0..20 {
+        add(&ledgers[0], 1);
+    }
+    hosts.run(9);
+    let _ninth = hosts.ledger(9, "a");
+    hosts.until(|| admin.transfer_to(9).wait().is_ok());
+    let before = admin.configuration().wait().unwrap();
+
+    let config = Config::new().id(10).data(hosts.data(10)).listen("127.0.0.1:0");
+    let tenth = Runtime::start(config.join([hosts.address(1)])).unwrap();
+    let _learner = tenth.group(GroupConfig::new("a").join(), Ledger::default()).unwrap();
+    observe(&ledgers[0]);
+    assert_eq!(admin.configuration().wait().unwrap().index, before.index);
     tenth.shutdown().wait().unwrap();
 }
 

@@ -97,6 +97,12 @@ pub(in crate::engine) enum GroupSignal {
     ConfiguredSince(u64),
     /// The response to the claim of the replica with this incarnation, which the group has removed.
     Removed(Incarnation),
+    /// The sender's replica was a learner at the committed `index` in the log of `cluster`.
+    Listed {
+        incarnation: Incarnation,
+        cluster: ClusterId,
+        index: LogIndex,
+    },
 }
 
 /// A leader's response to an empty replica, which may then enter the group's row in the catalogue.

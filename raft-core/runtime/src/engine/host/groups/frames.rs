@@ -376,6 +376,12 @@ impl Table {
             GroupSignal::Join(theirs) => member.on_claim(from, theirs, Seat::VOTER, io),
             GroupSignal::Claim(theirs, seat) => member.on_claim(from, theirs, seat, io),
             GroupSignal::Removed(incarnation) => member.on_removed(incarnation),
+            GroupSignal::Listed { incarnation, cluster, index } => {
+                // This replica may be left over from a deleted group, whose indexes are unrelated.
+                if cluster == member.replica.node().origin().cluster {
+                    member.learners.add(from, incarnation, index);
+                }
+            }
             GroupSignal::Application(theirs) => member.on_application(from, theirs, io),
             GroupSignal::Invitation(invitation) => member.on_invitation(invitation, io),
             GroupSignal::Acknowledged(reminder) => {

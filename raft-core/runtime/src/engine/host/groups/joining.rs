@@ -71,10 +71,18 @@ impl Member {
             Seat::VOTER => GroupSignal::Join(incarnation),
             seat => GroupSignal::Claim(incarnation, seat),
         };
-        if io.is_member_of_hosts() {
-            for (to, _) in io.peers.connected() {
-                io.signal(to, self.id, request.clone());
+        if !io.is_member_of_hosts() {
+            return;
+        }
+
+        let cluster = node.origin().cluster;
+        let listed_at = self.learners.listed_at(node.id(), incarnation);
+        for (to, _) in io.peers.connected() {
+            // The leader may have missed both the addition of this replica and its removal.
+            if let Some(index) = listed_at {
+                io.signal(to, self.id, GroupSignal::Listed { incarnation, cluster, index });
             }
+            io.signal(to, self.id, request.clone());
         }
     }
 

@@ -28,11 +28,7 @@ impl KnownLearners {
         let (committed, ..) = own.configuration(ConfigLevel::Committed);
         let mut has_changed = false;
         for host in committed.learners() {
-            let incarnation = committed.incarnation(*host);
-            if self.0.get(host).is_none_or(|known| known.incarnation < incarnation) {
-                self.0.insert(*host, Learner { incarnation, listed_at: own.commit() });
-                has_changed = true;
-            }
+            has_changed |= self.add(*host, committed.incarnation(*host), own.commit());
         }
 
         if self.0.len() > HOSTS_MAX {
@@ -41,13 +37,32 @@ impl KnownLearners {
         has_changed
     }
 
+    /// Adds a replica that was a learner at the committed index `listed_at`. Returns whether it is new.
+    pub(super) fn add(
+        &mut self,
+        host: NodeId,
+        incarnation: Incarnation,
+        listed_at: LogIndex,
+    ) -> bool {
+        let is_new = self.0.get(&host).is_none_or(|known| known.incarnation < incarnation);
+        if is_new {
+            self.0.insert(host, Learner { incarnation, listed_at });
+        }
+        is_new
+    }
+
+    /// Returns a committed index at which the replica on `host` was a learner, if one is known.
+    pub(super) fn listed_at(&self, host: NodeId, incarnation: Incarnation) -> Option<LogIndex> {
+        let known = self.0.get(&host)?;
+        (known.incarnation == incarnation).then_some(known.listed_at)
+    }
+
     /// Returns whether the replica on `host` has been a learner, and `own` has committed its removal.
     pub(super) fn was_removed(&self, own: &Node, host: NodeId, incarnation: Incarnation) -> bool {
-        let Some(known) = self.0.get(&host) else { return false };
+        let Some(listed_at) = self.listed_at(host, incarnation) else { return false };
         let index = own.configuration_index();
 
-        known.incarnation == incarnation
-            && known.listed_at < index
+        listed_at < index
             && index <= own.commit()
             && !own.configuration_in_force_ref().is_member(host)
     }
