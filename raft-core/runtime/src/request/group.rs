@@ -67,8 +67,18 @@ impl GroupConfig {
     /// Makes the group start with the state in the file `backup`, if it has to be created. Give all
     /// initial members the same backup. A group that exists ignores it.
     #[cfg(feature = "io")]
-    pub fn restore(mut self, backup: impl Into<std::path::PathBuf>) -> Self {
-        self.backup = Some(BackupSource::of_file(backup.into()));
+    pub fn restore(self, backup: impl Into<std::path::PathBuf>) -> Self {
+        self.restore_with_gap(backup, crate::store::DEFAULT_GAP)
+    }
+
+    /// Like [`GroupConfig::restore`], but the log continues `gap` indexes and terms after the backup.
+    ///
+    /// Raise the gap above [`DEFAULT_GAP`](crate::store::DEFAULT_GAP) if the backup is older than the
+    /// group's last restore or recovery, so that fencing tokens keep increasing. Give all initial members
+    /// the same gap.
+    #[cfg(feature = "io")]
+    pub fn restore_with_gap(mut self, backup: impl Into<std::path::PathBuf>, gap: u64) -> Self {
+        self.backup = Some(BackupSource::of_file(backup.into(), gap));
         self
     }
 

@@ -5,7 +5,7 @@ use std::{fmt, io::Read, sync::Arc};
 use raft_core::{Bootstrap, Configuration, GroupId, driver::SnapshotFile};
 
 use super::{
-    DEFAULT_GAP, GroupDirectory, StoreError,
+    GroupDirectory, StoreError,
     archive::{Archive, backup_id},
     backup::{Backup, after_gap},
 };
@@ -17,13 +17,15 @@ type Open = dyn Fn() -> Result<Box<dyn Read>, StoreError> + Send + Sync;
 pub(crate) struct BackupSource {
     name: String,
     open: Arc<Open>,
+    gap: u64,
 }
 
 impl BackupSource {
     #[cfg(feature = "io")]
-    pub(crate) fn of_file(path: std::path::PathBuf) -> Self {
+    pub(crate) fn of_file(path: std::path::PathBuf, gap: u64) -> Self {
         let name = path.display().to_string();
-        Self { name, open: Arc::new(move || Ok(Box::new(super::backup::open_file(&path)?))) }
+        let open: Arc<Open> = Arc::new(move || Ok(Box::new(super::backup::open_file(&path)?)));
+        Self { name, open, gap }
     }
 }
 
@@ -62,7 +64,7 @@ impl GroupDirectory {
 
         let Some(source) = source else { return Ok(None) };
         let mut backup = Backup::open((source.open)()?, &source.name)?;
-        backup.meta.position = after_gap(backup.meta.position, DEFAULT_GAP)?;
+        backup.meta.position = after_gap(backup.meta.position, source.gap)?;
         self.stage(id, file, backup).map(Some)
     }
 

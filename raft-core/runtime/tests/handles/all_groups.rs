@@ -205,6 +205,29 @@ fn each_group_is_raised_to_the_version_that_all_its_members_have() {
 }
 
 #[test]
+fn a_larger_gap_keeps_the_indexes_increasing_when_a_group_is_restored_twice() {
+    let directory = TempDir::new().unwrap();
+    let backup = directory.path().join("backup");
+    let hosts = Hosts::start(1, |config| config);
+    let original = hosts.ledger(1, "a");
+    add(&original, 5);
+    original.admin().backup(&backup).wait().unwrap();
+
+    let restore_and_write = |group: GroupConfig| {
+        hosts.host(1).delete_group("a").wait().unwrap();
+        let ledger = hosts.ledger(1, group);
+        assert_eq!(add(&ledger, 1), 6);
+        ledger.admin().backup_to(Vec::new()).wait().unwrap().1.index
+    };
+    let first = restore_and_write(GroupConfig::new("a").restore(&backup));
+    let second =
+        restore_and_write(GroupConfig::new("a").restore_with_gap(&backup, 2 * DEFAULT_GAP));
+
+    assert!(first.0 < 2 * DEFAULT_GAP, "{first}");
+    assert!(second.0 > 2 * DEFAULT_GAP, "{second}");
+}
+
+#[test]
 fn a_named_backup_is_used_instead_of_the_archive_of_a_deleted_group() {
     let directory = TempDir::new().unwrap();
     let [archive, single] = ["archive", "single"].map(|name| directory.path().join(name));
