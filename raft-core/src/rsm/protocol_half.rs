@@ -519,13 +519,17 @@ impl<M: Format> ProtocolHalf<M> {
     /// Cancels a watch asynchronously, by queueing a job for the part of the replica that owns the
     /// state machine.
     pub fn cancel_watch(&mut self, watch: WatchId) {
-        // The job overtakes reads that are not ready yet, so those must not arm the watch later.
+        self.cancel_arming(watch);
+        self.cancelled.push_back(watch);
+    }
+
+    /// Prevents the reads that are not ready yet from arming `watch`.
+    pub(super) fn cancel_arming(&mut self, watch: WatchId) {
         for pending in self.queries.values_mut() {
             if pending.watch.is_some_and(|request| request.id() == watch) {
                 pending.watch = None;
             }
         }
-        self.cancelled.push_back(watch);
     }
 
     /// Returns the current term if this node is the leader and is not transferring leadership.

@@ -295,8 +295,10 @@ impl<M: Format> Replica<M> {
         self.protocol.read(now, ReadRequest::default(), query, Some(watch))
     }
 
-    /// Cancels a watch, so that it does not fire. Returns whether it was registered.
+    /// Cancels a watch, so that it does not fire. Returns whether it was registered, which it is not
+    /// while its read is pending.
     pub fn cancel_watch(&mut self, watch: WatchId) -> bool {
+        self.protocol.cancel_arming(watch);
         self.machine.cancel_watch(watch)
     }
 

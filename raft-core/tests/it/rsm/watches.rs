@@ -109,6 +109,25 @@ fn the_event_of_a_write_comes_before_its_response() {
 }
 
 #[test]
+fn a_watch_that_is_cancelled_during_its_read_is_never_armed() {
+    let mut world = World::new(3, Options::default(), Kv::default);
+    let open = Write::Open { nonce: 1, ttl_ns: 10 * SECOND };
+    let Response::Opened { session, .. } = world.write(&open) else { panic!("it opens") };
+    let leader = world.leader();
+    let watch = WatchId { session, number: 1 };
+
+    let replica = &mut world.hosts[leader].replica;
+    let ticket = replica.watch(world.now, watch, KvQuery::Count).unwrap();
+    replica.cancel_watch(watch);
+    world.drain(leader);
+    while !world.answered.contains_key(&(leader, ticket)) {
+        world.turn();
+    }
+
+    assert!(!world.hosts[leader].replica.cancel_watch(watch), "the read has armed the watch");
+}
+
+#[test]
 fn only_a_leader_arms_a_watch_and_only_for_a_live_session() {
     let mut world = World::new(3, Options::default(), Kv::default);
     let open = Write::Open { nonce: 1, ttl_ns: 10 * SECOND };
