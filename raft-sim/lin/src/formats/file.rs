@@ -9,6 +9,7 @@ use super::{
     deletes, edn, elle_json,
     events::{Event, Kind},
     fields::{Clients, is_steps, name_steps, plain_name},
+    fractions,
     jepsen::{JepsenReader, Parsed},
     jepsen_log, jsonl,
     keyed::{self, Keyed},
@@ -64,7 +65,7 @@ impl File {
     ) -> Result<Self, HistoryError> {
         let (format, parsed) =
             decode_and_parse(content, options, interpretation.ignored_fields, stop)?;
-        let Parsed { mut events, clients, mut unused, is_keyed, possible_keys } = parsed;
+        let Parsed { mut events, clients, mut unused, is_keyed, possible_keys, unchecked } = parsed;
         fill_names(&mut events);
         let format = match options.format {
             Some(format) => format,
@@ -103,9 +104,9 @@ impl File {
 
         let is_ignored = |name: &String| plain_name(name) == plain_name(deletes::RESULT_FIELD);
         let unchecked = if interpretation.ignored_fields.iter().any(is_ignored) {
-            None
+            unchecked
         } else {
-            deletes::first_unverifiable_result(&events)
+            unchecked.or_else(|| deletes::first_unverifiable_result(&events))
         };
         let (key_fields, mut values): (Vec<_>, Vec<_>) = possible_keys.into_iter().unzip();
         if let Some(position) = interpretation.key_field {
@@ -230,6 +231,7 @@ fn parse(
         }
     };
 
+    fractions::check_distinct(format, text, &parsed.events)?;
     for event in &parsed.events {
         let reason = match format {
             Format::Porcupine if !matches!(event.key, Datum::Text(_)) => {

@@ -288,6 +288,108 @@ fn whole_operations_are_ordered_by_their_closed_intervals() {
 }
 
 #[test]
+fn an_error_for_an_absent_key_does_not_hide_a_lost_write() {
+    let put = timed(0, r#"{"Op":"put","Value":1}"#, 3, "{}", 4);
+    let get = |error: &str, call| {
+        timed(1, r#"{"Op":"get"}"#, call, &format!("{{\"Err\":{error:?}}}"), call + 1)
+    };
+
+    for error in ["redis: nil", "NoSuchKey", "sql: no rows in result set", "key-does-not-exist"] {
+        assert!(!is_valid(&(put.clone() + &get(error, 5))), "{error}");
+        assert!(is_valid(&(put.clone() + &get(error, 1))), "{error}");
+    }
+    for error in ["get x: redis: nil", "key \"x\" not found", "rpc error: code = NotFound desc = x"]
+    {
+        let text = put.clone() + &get(error, 5);
+        assert_rejected(&text, "may mean that the key was absent");
+        assert!(is_valid(&text.replace("\"Call\":5", "\"type\":\"info\",\"Call\":5")), "{error}");
+    }
+    for error in ["timeout", "leader not found", "lookup n1: no such host"] {
+        assert!(is_valid(&(put.clone() + &get(error, 5))), "{error}");
+    }
+}
+
+#[test]
+fn a_cas_without_a_success_flag_is_not_assumed_to_succeed() {
+    let put = timed(0, r#"{"Op":"put","Value":1}"#, 1, "{}", 2);
+    let cas = |output| timed(0, r#"{"Op":"cas","Old":1,"New":2}"#, 3, output, 4);
+    let history =
+        |output, result| put.clone() + &cas(output) + &timed(1, r#"{"Op":"get"}"#, 5, result, 6);
+
+    for result in ["1", "2"] {
+        assert_rejected(&history("{}", result), "line 2: this cas has no success flag");
+    }
+    assert!(!is_valid(&history("{}", "9")));
+
+    let declared = r#"{},"type":"ok""#;
+    assert!(is_valid(&history(declared, "2")) && !is_valid(&history(declared, "1")));
+    for failure in [r#"{},"type":"fail""#, r#"{"Ok":false}"#] {
+        let text = history("{}", "2") + &cas(failure);
+        assert!(is_valid(&text), "{failure}");
+        assert!(check(&text).unwrap().unused.warnings[0].contains("is read as successful"));
+    }
+}
+
+#[test]
+fn an_id_that_repeats_is_also_tried_as_the_key() {
+    // The lines are not in the order of their times.
+    let history = |[put, first, second]: [&str; 3], result| {
+        timed(1, &format!(r#"{{"Op":"get"{second}}}"#), 5, result, 6)
+            + &timed(0, &format!(r#"{{"Op":"put","Value":1{put}}}"#), 1, "{}", 2)
+            + &timed(1, &format!(r#"{{"Op":"get"{first}}}"#), 3, "1", 4)
+    };
+    let [a, b, c] = [r#","Id":7"#, r#","Id":8"#, r#","Id":9"#];
+
+    // `omitempty` drops the id 0.
+    for ids in [[a, a, b], ["", "", b], [a, a, ""]] {
+        assert_rejected(&history(ids, "1"), "`Id` is unknown: if it is a key, the history is a");
+        assert_rejected(&history(ids, "null"), "if it is a key, the history is valid");
+        assert!(!is_valid(&history(ids, "9")));
+    }
+    for ids in [[a, b, c], [a, a, a], [a, "", ""]] {
+        assert!(is_valid(&history(ids, "1")), "{ids:?}");
+    }
+
+    let read = ReadOptions { ignored_fields: vec!["Id".into()], ..ReadOptions::default() };
+    assert!(check_with(&history([a, a, b], "1"), &FileOptions::default(), &read).is_ok());
+}
+
+#[test]
+fn different_numbers_that_are_the_same_float_prevent_a_verdict() {
+    let json = |written: &str, read: &str| {
+        timed(0, &format!(r#"{{"Op":"put","Value":{written}}}"#), 1, "{}", 2)
+            + &timed(1, r#"{"Op":"get"}"#, 3, read, 4)
+    };
+    let log = |written: &str, read: &str| {
+        format!("0\t:invoke\t:write\t{written}\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\t{read}\n")
+    };
+
+    let long = "0.10000000000000001";
+    for history in [json, log] {
+        for (written, read) in [("0.1", long), ("1", "1.00000000000000001"), ("0", "-1e-400")] {
+            assert_rejected(&history(written, read), "are the same 64-bit float");
+        }
+        for (written, read) in [(long, long), ("1.5", "1.50"), ("0.001", "1.0E-3")] {
+            assert!(is_valid(&history(written, read)), "{written} {read}");
+        }
+        assert!(!is_valid(&history("0.3", "0.30000000000000004")));
+        assert!(!is_valid(&history("1", "\"1.00000000000000001\"")));
+    }
+    assert_rejected(&log("0.1M", "0.10000000000000001M"), "are the same 64-bit float");
+}
+
+#[test]
+fn a_written_zero_under_an_unknown_name_is_not_read_as_nil() {
+    let history = |output| {
+        timed(0, r#"{"Op":"put","Value":0}"#, 1, "{}", 2)
+            + &timed(1, r#"{"Op":"get"}"#, 3, output, 4)
+    };
+    assert_rejected(&history(r#"{"Data":0}"#), "line 2: the field `Data` is unknown");
+    assert!(is_valid(&history(r#"{"Value":0,"Version":0}"#)));
+    assert!(!is_valid(&history(r#"{"Data":0}"#).replace("\"Value\":0", "\"Value\":1")));
+}
+
+#[test]
 fn etcd_requests_for_single_keys_are_checked_and_others_rejected() {
     let put = r#"{"Type":"txn","Range":null,"Txn":{"Conditions":null,"OperationsOnSuccess":[
         {"Type":"put-operation","Put":{"Key":"k","Value":{"Value":"1"},"LeaseID":0}}]}}"#;

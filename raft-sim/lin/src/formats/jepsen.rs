@@ -16,7 +16,7 @@ use super::{
     datum::Datum,
     events::{Event, Kind},
     fields::{Clients, Fields, Name, is_steps},
-    limits::Meter,
+    limits::{Meter, heap_bytes},
     unused::{Unused, is_query},
 };
 use crate::history::HistoryError;
@@ -31,6 +31,8 @@ pub(super) struct Parsed {
     pub(super) is_keyed: bool,
     /// The unknown fields that might be keys, each with its value in every invocation.
     pub(super) possible_keys: Vec<(String, Vec<Datum>)>,
+    /// The error to return instead of a pass, if an unclear outcome was read as unknown.
+    pub(super) unchecked: Option<HistoryError>,
 }
 
 /// A reader for the maps of one file.
@@ -109,6 +111,7 @@ impl<'a> JepsenReader<'a> {
         if let Some(operations) = &mut self.operations {
             let added = operations.add(line, map, &mut self.extras).map_err(at_line)?;
             let Some(operation) = added else { return Ok(()) };
+            self.meter.charge(heap_bytes(&operation.id))?;
             for event in operation.events() {
                 validate(event).map_err(at_line)?;
                 self.meter.charge_event(event)?;

@@ -15,6 +15,7 @@
 //! | `clock`, `order` | parse timestamps, and compare their order with that of the lines |
 //! | `unused`, `limits` | report ignored input, and bound the memory and time for reading |
 //! | `deletes` | finds results of deletes that could change a verdict |
+//! | `fractions` | finds different numbers that are rounded to the same float |
 //! | `recognise`, `keyed` | detect the format, the model, and `[key value]` pairs |
 //! | `events` | pairs invocations with replies |
 //! | `codec`, `codecs/` | translate names and values for each model |
@@ -40,6 +41,7 @@ pub mod events;
 mod failed;
 mod fields;
 mod file;
+mod fractions;
 mod guess;
 mod initial;
 mod jepsen;

@@ -19,6 +19,30 @@ pub(super) const EMPTY_DELETE: &str = "the model cannot check a delete that retu
 
 const TRANSFER_FIELDS: [&str; 3] = ["from", "to", "amount"];
 
+/// The errors with which well-known stores and clients report that a key has no value, in lowercase
+/// and without separators.
+const ABSENT_KEY: [&str; 19] = [
+    "errnokey",
+    "nosuchkey",
+    "keynotfound",
+    "errkeynotfound",
+    "keydoesnotexist",
+    "errnotfound",
+    "recordnotfound",
+    "redisnil",
+    "redigonilreturned",
+    "memcachecachemiss",
+    "etcdserverkeynotfound",
+    "natskeynotfound",
+    "leveldbnotfound",
+    "pebblenotfound",
+    "zknodedoesnotexist",
+    "norowsinresultset",
+    "sqlnorowsinresultset",
+    "mongonodocumentsinresult",
+    "notfound",
+];
+
 /// The parts of a history file that the check did not use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -63,8 +87,23 @@ pub(super) fn is_acknowledgement(value: &Datum) -> bool {
 
 /// Returns whether `error` only reports that a key has no value.
 pub(super) fn is_absence(error: &Datum) -> bool {
-    let words = ["errnokey", "notfound", "keynotfound"];
-    error.word().is_some_and(|word| words.contains(&&plain_name(word)[..]))
+    error.word().is_some_and(|word| ABSENT_KEY.contains(&&plain_name(word)[..]))
+}
+
+/// Returns whether `error` resembles a report that a key has no value, such as `get x: redis: nil`
+/// or `key "x" not found`. Such an error may also be about something else, such as a signing key.
+pub(super) fn may_be_absence(error: &Datum) -> bool {
+    let text = error.to_string();
+    let plain = plain_name(&text);
+
+    // "Not found" within a sentence needs a subject, because of errors such as "leader not found".
+    let has_known_text =
+        ABSENT_KEY.iter().any(|&known| known != "notfound" && plain.contains(known));
+    let has_subject = plain.contains("key") || plain.contains("404");
+    let is_missing = plain.contains("notfound") || plain.contains("notexist");
+    let has_status = plain.contains("codenotfound")
+        || text.split(':').any(|part| plain_name(part) == "notfound");
+    has_known_text || (has_subject && is_missing) || has_status
 }
 
 /// Examines the arguments and results that the models have no place for, and removes the arguments

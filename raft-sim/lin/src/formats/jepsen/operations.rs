@@ -6,7 +6,7 @@
 
 mod interpret;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use interpret::Evidence;
 
@@ -129,6 +129,10 @@ struct TimedEvent {
 #[derive(Debug)]
 pub(super) struct Operation {
     client: Datum,
+    /// The field `Id` of the input, which may be a request id or a key. Nil if there is none.
+    pub(super) id: Datum,
+    /// Whether the map has the type `ok`, rather than only an output without an error.
+    is_declared_ok: bool,
     invocation: TimedEvent,
     completion: TimedEvent,
 }
@@ -154,6 +158,8 @@ impl Operation {
         let completion = event(outcome, Datum::Nil, Datum::Nil, ret);
         Self {
             client,
+            id: Datum::Nil,
+            is_declared_ok: false,
             invocation: TimedEvent { time: call, event: invocation },
             completion: TimedEvent { time: end, event: completion },
         }
@@ -163,9 +169,29 @@ impl Operation {
         self.invocation.event.line
     }
 
+    /// Returns whether `value` is the argument of a write, or the new value of a compare-and-set.
+    fn writes(&self, value: &Datum) -> bool {
+        let call = &self.invocation.event;
+        match &call.arg {
+            Datum::List(pair) if pair.last() == Some(value) => true,
+            arg => arg == value && !is_query(&call.f) && call.f != "delete",
+        }
+    }
+
     pub(super) fn events(&self) -> impl Iterator<Item = &Event> {
         [&self.invocation.event, &self.completion.event].into_iter()
     }
+}
+
+/// The parts of an operation's map that are not in its [`Request`].
+#[derive(Default)]
+struct Remainder {
+    /// The unused entries of the input.
+    input: Entries,
+    /// The unused entries of the output.
+    output: Entries,
+    /// Whether the map has the type `ok`.
+    is_declared_ok: bool,
 }
 
 /// The times of an operation, as its map gives them.
@@ -203,6 +229,8 @@ pub(super) struct Operations {
     warnings: BTreeMap<&'static str, usize>,
     evidence: Evidence,
     has_returns: bool,
+    /// The spelling of the field `Id`, if an input has it and the user has not asked to ignore it.
+    id_name: Option<String>,
     maintenance_requests: usize,
     pub(super) has_values: bool,
     /// The line of the first write without a value.
@@ -223,21 +251,60 @@ impl Operations {
         let client = outer.take(CLIENT);
         validate_unless_map(&client)?;
 
-        let mut leftovers = Entries::default();
-        let Some(mut request) = self.take_request(line, &mut outer, &mut leftovers)? else {
+        let mut remainder = Remainder::default();
+        let Some(mut request) = self.take_request(line, &mut outer, &mut remainder)? else {
             self.maintenance_requests += 1;
             return Ok(None);
         };
 
+        let Remainder { input, output, is_declared_ok } = remainder;
         let is_ok = request.outcome == Kind::Ok && interval.has_returned();
+        let id = if extras.is_ignored("id") { Datum::Nil } else { self.record_id(&input) };
+        if is_ok && is_query(&request.f) {
+            self.evidence.record_zeros(line, &output, extras);
+        }
+
         // Leftovers of the input and the output are always data. An outer field may be data if the
         // operation is incomplete, because its name may be a misspelling of the missing field.
-        record_unused(extras, line, leftovers, is_ok, |_| true);
+        record_unused(extras, line, input, is_ok, |_| true);
+        record_unused(extras, line, output, is_ok, |_| true);
         record_unused(extras, line, outer, is_ok, |name| !is_complete || is_among(name, VALUE));
 
         let end = self.resolve_outcome(line, &mut request, interval)?;
-        self.all.push(Operation::new(line, client, interval.call, end, request));
+        let operation = Operation::new(line, client, interval.call, end, request);
+        self.all.push(Operation { id, is_declared_ok, ..operation });
         Ok(self.all.last())
+    }
+
+    /// Returns the value of the field `Id` of `input`, or else nil, and records its spelling.
+    fn record_id(&mut self, input: &Entries) -> Datum {
+        let Some((name, id)) = input.0.iter().find(|(name, _)| is_among(name, "id")) else {
+            return Datum::Nil;
+        };
+        self.id_name.get_or_insert_with(|| name.clone());
+        id.clone()
+    }
+
+    /// Returns the name of the field `Id` and its values in the order of the invocations, if the
+    /// field may be a key because its values vary and repeat.
+    fn id_as_possible_key(&self) -> Option<(String, Vec<Datum>)> {
+        let name = self.id_name.clone()?;
+
+        // A program that gives request ids only to writes leaves the field zero in all reads.
+        let is_zero_unset = self
+            .all
+            .iter()
+            .all(|operation| !is_zero(&operation.id) || is_query(&operation.invocation.event.f));
+        let ids = self.all.iter().map(|operation| &operation.id);
+        let varies = ids.clone().any(|id| *id != self.all[0].id);
+        let mut seen = BTreeSet::new();
+        let repeats = ids.filter(|id| !(is_zero_unset && is_zero(id))).any(|id| !seen.insert(id));
+        if !varies || !repeats {
+            return None;
+        }
+
+        let calls = self.sorted_endpoints().into_iter().filter(|endpoint| !endpoint.is_completion);
+        Some((name, calls.map(|call| self.all[call.operation].id.clone()).collect()))
     }
 
     /// Decides the final outcome of `request`, and returns the time of its completion.
@@ -299,13 +366,13 @@ impl Operations {
         Ok(end)
     }
 
-    /// Removes the input and the output from `outer`, and adds their unused entries to `leftovers`.
+    /// Removes the input and the output from `outer`, and puts their unused entries in `remainder`.
     /// Returns `None` for a maintenance request of etcd.
     fn take_request(
         &mut self,
         line: usize,
         outer: &mut Entries,
-        leftovers: &mut Entries,
+        remainder: &mut Remainder,
     ) -> Result<Option<Request>, String> {
         let is_flat = !outer.has(INPUT);
         let input = outer.take(INPUT);
@@ -328,8 +395,8 @@ impl Operations {
         let mut input = if is_flat { core::mem::take(outer) } else { input };
 
         let request = self.interpret(line, &mut input, &mut output, explicit_type, is_flat)?;
-        leftovers.append(input);
-        leftovers.append(output);
+        let is_declared_ok = explicit_type == Some(Kind::Ok);
+        *remainder = Remainder { input, output, is_declared_ok };
         Ok(Some(request))
     }
 
@@ -359,6 +426,10 @@ impl Operations {
             Some(kind @ (Kind::Fail | Kind::Info)) => request.outcome = kind,
             Some(Kind::Ok) | None => {}
         }
+
+        let has_failed = request.outcome == Kind::Fail
+            || (request.outcome == Kind::Ok && request.ret == Datum::Bool(false));
+        self.evidence.has_failed_cas |= request.f == "cas" && has_failed;
         Ok(request)
     }
 
@@ -369,6 +440,8 @@ impl Operations {
         needs_clients: bool,
     ) -> Result<(), HistoryError> {
         self.check_ambiguities()?;
+        parsed.unchecked = self.resolve_cas_without_flag().or(self.evidence.unclear_absence.take());
+        parsed.possible_keys.extend(self.id_as_possible_key());
 
         if let [first, _, ..] = &self.all[..]
             && first.client != Datum::Nil
@@ -433,14 +506,7 @@ impl Operations {
     /// Go writes the empty string for an absent value. Reads it as nil unless it is ever written.
     fn read_empty_text_as_nil(&mut self) {
         let empty = Datum::Text(String::new());
-        let writes_empty = |operation: &Operation| {
-            let call = &operation.invocation.event;
-            match &call.arg {
-                Datum::List(pair) => pair.last() == Some(&empty),
-                arg => *arg == empty && !is_query(&call.f) && call.f != "delete",
-            }
-        };
-        if self.all.iter().any(writes_empty) {
+        if self.all.iter().any(|operation| operation.writes(&empty)) {
             return;
         }
 

@@ -4,17 +4,19 @@
 //! fields that an operation does not use. Whether such a value means anything can only be decided
 //! at the end of the file.
 
+use std::collections::BTreeMap;
+
 use super::{
-    ERROR, Entries, FOUND, OPERATION, Operation, Operations, RESULT, Request, SUCCESS, UNKNOWN,
-    VALUE,
+    ERROR, Entries, Extras, FOUND, OPERATION, Operation, Operations, RESULT, Request, SUCCESS,
+    UNKNOWN, VALUE,
 };
 use crate::{
     formats::{
-        codec::{format_value, wrong_kind},
+        codec::{format_value, start_of, wrong_kind},
         datum::Datum,
         events::Kind,
-        fields::operation_named,
-        unused::{EMPTY_DELETE, is_absence, is_acknowledgement, is_query, is_zero},
+        fields::{operation_named, plain_name},
+        unused::{EMPTY_DELETE, is_absence, is_acknowledgement, is_query, is_zero, may_be_absence},
     },
     history::HistoryError,
 };
@@ -35,6 +37,8 @@ pub(super) struct Evidence {
     has_successful_cas: bool,
     /// A compare-and-set without any result. Go omits a false flag that is marked `omitempty`.
     pub(super) cas_without_result: Option<usize>,
+    /// Whether a compare-and-set has the result false or the type `fail`.
+    pub(super) has_failed_cas: bool,
     /// A write with `ok` false.
     denied_write: Option<usize>,
     /// Whether `ok` is evidently meant for operations other than plain writes.
@@ -43,6 +47,23 @@ pub(super) struct Evidence {
     empty_delete: Option<usize>,
     /// Whether a write has such a result too, which suggests that the field is unused.
     has_unused_results: bool,
+    /// The error for the first read whose error may mean that the key was absent.
+    pub(super) unclear_absence: Option<HistoryError>,
+    /// Whether a read has its result under a recognized name.
+    has_read_result: bool,
+    /// The zero values that reads return under unknown names, each with its line and its name.
+    unknown_zeros: BTreeMap<Datum, (usize, String)>,
+}
+
+impl Evidence {
+    /// Records the zero values among the `unused` entries in the output of a read.
+    pub(super) fn record_zeros(&mut self, line: usize, unused: &Entries, extras: &Extras) {
+        for (name, value) in &unused.0 {
+            if *value != Datum::Nil && is_zero(value) && !extras.is_ignored(&plain_name(name)) {
+                self.unknown_zeros.entry(value.clone()).or_insert_with(|| (line, name.clone()));
+            }
+        }
+    }
 }
 
 /// The recognized entries of an output. A missing entry is nil.
@@ -169,6 +190,7 @@ impl Operations {
         is_flat: bool,
     ) -> Result<(), String> {
         let f = &request.f[..];
+        let has_result = output.has(RESULT);
         let mut output = Output::take(output);
         if is_query(f) && is_flat && output.result == Datum::Nil {
             output.result = core::mem::replace(&mut request.arg, Datum::Nil);
@@ -178,6 +200,19 @@ impl Operations {
         if has_error {
             self.warn(line, "an operation with an error is read as having an unknown outcome");
         }
+        if has_error
+            && is_query(f)
+            && self.evidence.unclear_absence.is_none()
+            && may_be_absence(&output.error)
+        {
+            let reason = format!(
+                "the error {} may mean that the key was absent; remove the error if it does, or \
+                 add \"type\": \"info\" if the read failed",
+                format_value(&output.error)
+            );
+            self.evidence.unclear_absence = Some(HistoryError::Line { line, reason });
+        }
+
         let is_ok = !has_error && is_zero(&output.unknown);
         let is_empty = output.is_empty();
         let success = output.success.clone();
@@ -187,6 +222,8 @@ impl Operations {
         let evidence = &mut self.evidence;
         evidence.has_unused_results |= is_empty && matches!(f, "write" | "put");
         evidence.is_flag_shared |= is_conditional(f);
+        evidence.has_read_result |=
+            is_ok && is_query(f) && (has_result || request.ret != Datum::Nil);
         if is_ok && f == "delete" && is_empty {
             evidence.empty_delete.get_or_insert(line);
         }
@@ -207,6 +244,54 @@ impl Operations {
             }
             Datum::Bool(true) => evidence.has_unconditional_success = true,
             other => return Err(wrong_kind("the success flag", "true or false", &other)),
+        }
+        Ok(())
+    }
+
+    /// Makes the outcome unknown for each compare-and-set that neither a flag nor its type reports as
+    /// successful, because Go's `omitempty` drops a false flag. A violation is then still certain.
+    /// Returns the error that replaces a pass.
+    pub(super) fn resolve_cas_without_flag(&mut self) -> Option<HistoryError> {
+        let lacks_flag = |operation: &Operation| {
+            let reply = &operation.completion.event;
+            let is_bare = reply.kind == Kind::Ok && reply.ret == Datum::Nil;
+            reply.f == "cas" && is_bare && !operation.is_declared_ok
+        };
+        let line = self.all.iter().find(|operation| lacks_flag(operation))?.line();
+
+        if self.evidence.has_failed_cas {
+            let warning = "a cas without a success flag is read as successful, because the file \
+                           marks others as failed";
+            self.warn(line, warning);
+            return None;
+        }
+
+        for operation in self.all.iter_mut().filter(|operation| lacks_flag(operation)) {
+            operation.completion.event.kind = Kind::Info;
+            operation.completion.time = operation.invocation.time;
+        }
+        self.warn(line, "a cas without a success flag is read as having an unknown outcome");
+        let reason = "this cas has no success flag, so it may have failed; add `Ok` with true or \
+                      false, and do not mark that field `omitempty`";
+        Some(HistoryError::Line { line, reason: reason.into() })
+    }
+
+    /// Fails if a zero under an unknown name may be the result of a read, because no read has
+    /// another result and an operation writes that zero. Reading nil would be a false violation.
+    fn check_unknown_zeros(&self) -> Result<(), HistoryError> {
+        if self.evidence.has_read_result {
+            return Ok(());
+        }
+
+        for (zero, (line, name)) in &self.evidence.unknown_zeros {
+            if self.all.iter().any(|operation| operation.writes(zero)) {
+                let name = start_of(&name.escape_debug());
+                let reason = format!(
+                    "the field `{name}` is unknown, and its value {zero} may be the result of this \
+                     read; rename it to `Value`, or pass --ignore-field {name} if it does not matter"
+                );
+                return Err(HistoryError::Line { line: *line, reason });
+            }
         }
         Ok(())
     }
@@ -252,6 +337,6 @@ impl Operations {
         if let Some(line) = evidence.unconditional_failure {
             self.warn(line, "the success flag of reads and writes is always false, and is ignored");
         }
-        Ok(())
+        self.check_unknown_zeros()
     }
 }
