@@ -171,7 +171,7 @@ fn check_interpretations(
         )?;
     }
 
-    match ambiguities.unchecked {
+    match ambiguities.unclear_outcome.or(ambiguities.unchecked) {
         Some(error) if matches!(answer.file.report.verdict, Verdict::Ok { .. }) => Err(error),
         _ => Ok(answer),
     }

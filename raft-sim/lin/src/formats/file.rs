@@ -44,6 +44,8 @@ pub(super) struct Ambiguities {
     pub(super) key_fields: Vec<String>,
     /// The error to return instead of a pass, if a result is not checked and might be wrong.
     pub(super) unchecked: Option<HistoryError>,
+    /// The error to return instead of a pass, if an unclear outcome was read as unknown.
+    pub(super) unclear_outcome: Option<HistoryError>,
 }
 
 /// The events of a file, before a codec interprets them.
@@ -65,7 +67,8 @@ impl File {
     ) -> Result<Self, HistoryError> {
         let (format, parsed) =
             decode_and_parse(content, options, interpretation.ignored_fields, stop)?;
-        let Parsed { mut events, clients, mut unused, is_keyed, possible_keys, unchecked } = parsed;
+        let Parsed { mut events, clients, mut unused, is_keyed, possible_keys, unclear_outcome } =
+            parsed;
         fill_names(&mut events);
         let format = match options.format {
             Some(format) => format,
@@ -104,16 +107,17 @@ impl File {
 
         let is_ignored = |name: &String| plain_name(name) == plain_name(deletes::RESULT_FIELD);
         let unchecked = if interpretation.ignored_fields.iter().any(is_ignored) {
-            unchecked
+            None
         } else {
-            unchecked.or_else(|| deletes::first_unverifiable_result(&events))
+            deletes::first_unverifiable_result(&events)
         };
         let (key_fields, mut values): (Vec<_>, Vec<_>) = possible_keys.into_iter().unzip();
         if let Some(position) = interpretation.key_field {
             extend_keys(&mut events, values.swap_remove(position));
         }
 
-        let ambiguities = Ambiguities { keyed: maybe_keyed, decrease, key_fields, unchecked };
+        let ambiguities =
+            Ambiguities { keyed: maybe_keyed, decrease, key_fields, unchecked, unclear_outcome };
         Ok(Self { format, events, clients, ambiguities, unused })
     }
 

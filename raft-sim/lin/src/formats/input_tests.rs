@@ -331,6 +331,63 @@ fn a_cas_without_a_success_flag_is_not_assumed_to_succeed() {
 }
 
 #[test]
+fn a_lock_operation_without_a_success_flag_is_not_assumed_to_succeed() {
+    let acquire = |output, call| timed(0, r#"{"Op":"acquire","Value":7}"#, call, output, call + 1);
+    let release = |output| timed(0, r#"{"Op":"release","Value":7}"#, 5, output, 6);
+    let held = acquire(r#"{"Ok":true,"Value":7}"#, 1);
+
+    assert_rejected(&acquire("{}", 1), "line 1: this acquire has no success flag");
+    assert_rejected(&(held.clone() + &release("{}")), "line 2: this release has no success flag");
+    for output in ["{}", r#"{"Value":7}"#] {
+        assert_rejected(&(held.clone() + &acquire(output, 3)), "line 2: unlike others");
+    }
+
+    // Only a false flag shows that this file does not drop false flags.
+    let history = |second| held.clone() + &acquire(second, 3) + &release("{}");
+    assert_rejected(&history(r#"{},"type":"fail""#), "line 3: this release has no success flag");
+    let text = history(r#"{"Ok":false}"#);
+    assert!(is_valid(&text));
+    assert!(check(&text).unwrap().unused.warnings[0].contains("is read as successful"));
+}
+
+#[test]
+fn a_result_of_true_counts_as_a_success_flag() {
+    let cas = |output| timed(0, r#"{"Op":"cas","Old":1,"New":2}"#, 1, output, 2);
+    let text = cas("true") + &cas("null") + &cas(r#"null,"type":"fail""#);
+    assert_rejected(&text, "line 2: unlike others");
+}
+
+#[test]
+fn an_unclear_outcome_is_not_converted() {
+    let text = timed(0, r#"{"Op":"cas","Old":1,"New":2}"#, 1, "{}", 2);
+    let error = convert(text.as_bytes(), &FileOptions::default(), Format::Edn).unwrap_err();
+    assert!(error.to_string().contains("this cas has no success flag"), "{error}");
+}
+
+#[test]
+fn a_printed_nil_error_is_no_error() {
+    for output in [r#"{"Err":"<nil>"}"#, r#"{"Err":"%!s(<nil>)"}"#] {
+        let lost_write = timed(0, r#"{"Op":"put","Value":1}"#, 1, output, 2)
+            + &timed(1, r#"{"Op":"get"}"#, 3, output, 4);
+        assert!(!is_valid(&lost_write), "{output}");
+        assert!(check(&lost_write).unwrap().unused.warnings.is_empty(), "{output}");
+    }
+}
+
+#[test]
+fn an_error_without_text_is_an_error() {
+    let put = |output: &str| timed(0, r#"{"Op":"put","Value":1}"#, 1, output, 2);
+    let get = |output: &str| timed(1, r#"{"Op":"get"}"#, 3, output, 4);
+
+    for field in [r#""Err":{}"#, r#""Err":true"#] {
+        let failed = format!("{{{field}}}");
+        assert!(is_valid(&(put(&failed) + &get("null"))), "{field}");
+        assert_rejected(&(put("{}") + &get(&failed)), "may mean that the key was absent");
+        assert_rejected(&operation(0, "write", r#""value":1"#, field), "`Err` is unknown");
+    }
+}
+
+#[test]
 fn an_id_that_repeats_is_also_tried_as_the_key() {
     // The lines are not in the order of their times.
     let history = |[put, first, second]: [&str; 3], result| {
@@ -387,6 +444,11 @@ fn a_written_zero_under_an_unknown_name_is_not_read_as_nil() {
     assert_rejected(&history(r#"{"Data":0}"#), "line 2: the field `Data` is unknown");
     assert!(is_valid(&history(r#"{"Value":0,"Version":0}"#)));
     assert!(!is_valid(&history(r#"{"Data":0}"#).replace("\"Value\":0", "\"Value\":1")));
+
+    let flat = r#"{"op":"write","value":0,"start":1,"end":2}
+                  {"op":"read","data":0,"start":3,"end":4}"#;
+    assert_rejected(flat, "line 2: the field `data` is unknown");
+    assert!(!is_valid(&flat.replace("data", "node")));
 }
 
 #[test]
@@ -402,6 +464,7 @@ fn etcd_requests_for_single_keys_are_checked_and_others_rejected() {
     assert!(is_valid(&history(r#"{"Key":"k","Value":{"Value":"1","Hash":0}}"#)));
     assert!(!is_valid(&history("")));
     assert!(is_valid(&history("").replace(r#""Error":"""#, r#""Error":"deadline""#)));
+    assert!(is_valid(&history("").replace(r#""Error":"""#, r#""Err":{}"#)));
     assert_rejected(&history("").replace(r#""End":"""#, r#""End":"z""#), "a range of keys");
     assert_rejected(&history("").replace(r#""LeaseID":0"#, r#""LeaseID":7"#), "with a lease");
 }

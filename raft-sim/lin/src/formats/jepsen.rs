@@ -32,7 +32,7 @@ pub(super) struct Parsed {
     /// The unknown fields that might be keys, each with its value in every invocation.
     pub(super) possible_keys: Vec<(String, Vec<Datum>)>,
     /// The error to return instead of a pass, if an unclear outcome was read as unknown.
-    pub(super) unchecked: Option<HistoryError>,
+    pub(super) unclear_outcome: Option<HistoryError>,
 }
 
 /// A reader for the maps of one file.

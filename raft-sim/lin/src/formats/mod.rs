@@ -142,7 +142,7 @@ struct ParsedFile {
 }
 
 impl ParsedFile {
-    /// Parses `content`, and also returns the parts of it that are not used.
+    /// Parses `content` for a conversion, and also returns the parts of it that are not used.
     fn read(
         content: &[u8],
         options: &FileOptions,
@@ -150,6 +150,11 @@ impl ParsedFile {
         stop: &mut dyn FnMut() -> bool,
     ) -> Result<(Self, Unused), HistoryError> {
         let mut file = File::read(content, options, read.interpretation(), stop)?;
+        // The converted file would record an unclear outcome as `info`, and could then pass.
+        if let Some(error) = file.ambiguities.unclear_outcome.take() {
+            return Err(error);
+        }
+
         let model = file.select_model(options)?;
         let File { format, events, clients, unused, .. } = file;
         Ok((Self { format, model, events, clients }, unused))

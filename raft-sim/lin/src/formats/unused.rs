@@ -85,14 +85,37 @@ pub(super) fn is_acknowledgement(value: &Datum) -> bool {
     *value == Datum::Bool(true) || value.word().is_some_and(is_word)
 }
 
+/// Returns whether `value` is a word such as "ok". Unlike such a word, `true` may also be the result
+/// of a read, or report an error.
+pub(super) fn is_acknowledgement_text(value: &Datum) -> bool {
+    value.word().is_some() && is_acknowledgement(value)
+}
+
+/// Returns whether `value`, the content of a field such as `Err`, reports an error.
+pub(super) fn is_error(value: &Datum) -> bool {
+    // Go prints a nil error as `<nil>`, or as `%!s(<nil>)` with the verb `%s`.
+    let is_none = |word: &str| ["nil", "snil", "null", "none"].contains(&&plain_name(word)[..]);
+    let is_unset = is_zero(value) || value.word().is_some_and(is_none);
+    is_error_without_text(value) || !(is_unset || is_acknowledgement_text(value))
+}
+
+/// Returns whether `error` is `true`, or is `{}`, as which Go serializes `errors.New(..)`.
+fn is_error_without_text(error: &Datum) -> bool {
+    *error == Datum::Bool(true) || matches!(error, Datum::Map(entries) if entries.is_empty())
+}
+
 /// Returns whether `error` only reports that a key has no value.
 pub(super) fn is_absence(error: &Datum) -> bool {
     error.word().is_some_and(|word| ABSENT_KEY.contains(&&plain_name(word)[..]))
 }
 
-/// Returns whether `error` resembles a report that a key has no value, such as `get x: redis: nil`
-/// or `key "x" not found`. Such an error may also be about something else, such as a signing key.
+/// Returns whether `error` may report that a key has no value, because it has no text or a text such
+/// as `key "x" not found`. Such an error may also be about something else, such as a signing key.
 pub(super) fn may_be_absence(error: &Datum) -> bool {
+    if is_error_without_text(error) {
+        return true;
+    }
+
     let text = error.to_string();
     let plain = plain_name(&text);
 

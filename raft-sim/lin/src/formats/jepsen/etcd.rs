@@ -4,7 +4,11 @@
 //! reads or changes keys is an error, because leaving it out could change the verdict.
 
 use super::operations::{Entries, Request};
-use crate::formats::{datum::Datum, events::Kind, unused::is_zero};
+use crate::formats::{
+    datum::Datum,
+    events::Kind,
+    unused::{is_error, is_zero},
+};
 
 /// The warning for a file with such requests.
 pub(super) const WARNING: &str =
@@ -17,10 +21,10 @@ pub(super) fn is_request(input: &Entries) -> bool {
 
 /// Returns the meaning of a request and its response, or `None` if it involves no key.
 pub(super) fn request(mut input: Entries, mut output: Entries) -> Result<Option<Request>, String> {
-    let is_unknown = ["error", "clienterror", "persisted", "partialresponse"]
-        .iter()
-        .any(|name| !is_zero(&output.take(name)));
-    let outcome = if is_unknown { Kind::Info } else { Kind::Ok };
+    let has_error = ["error", "err", "clienterror"].iter().any(|name| is_error(&output.take(name)));
+    let is_partial =
+        ["persisted", "partialresponse"].iter().any(|name| !is_zero(&output.take(name)));
+    let outcome = if has_error || is_partial { Kind::Info } else { Kind::Ok };
 
     let (mut step, mut result) = match input.take("type").word() {
         Some("defragment" | "compact" | "leaseGrant" | "leaseRevoke") => return Ok(None),

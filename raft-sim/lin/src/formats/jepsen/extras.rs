@@ -14,7 +14,10 @@ use crate::{
         events::{Event, Kind},
         fields::{Fields, misspelling_of, plain_name},
         limits::heap_bytes,
-        unused::{Unused, is_absence, is_acknowledgement, is_query, is_zero},
+        unused::{
+            Unused, is_absence, is_acknowledgement, is_acknowledgement_text, is_error, is_query,
+            is_zero,
+        },
     },
     history::HistoryError,
 };
@@ -195,6 +198,12 @@ impl Extras {
         self.ignored.iter().any(|ignored| ignored == name)
     }
 
+    /// Returns whether the field `name` may hold a result, because the name suggests nothing else.
+    pub(super) fn may_name_result(&self, name: &str) -> bool {
+        let plain = plain_name(name);
+        !self.is_ignored(&plain) && matches!(role_of(&plain), None | Some(Role::Value))
+    }
+
     /// Returns the memory that has been allocated since the last call.
     pub(super) fn take_new_bytes(&mut self) -> usize {
         core::mem::take(&mut self.new_bytes)
@@ -372,17 +381,6 @@ impl Extras {
             _ => "a time, which must be a number or a date such as \"2026-01-31T10:00:00.5Z\"",
         })
     }
-}
-
-/// Returns whether `value` is a word such as "ok". A read may return `true` as its result.
-fn is_acknowledgement_text(value: &Datum) -> bool {
-    value.word().is_some() && is_acknowledgement(value)
-}
-
-/// Returns whether `value` is an error, rather than the way in which a language prints its absence.
-fn is_error(value: &Datum) -> bool {
-    let is_none = |word: &str| ["nil", "null", "none"].contains(&&plain_name(word)[..]);
-    !is_zero(value) && !is_acknowledgement(value) && !value.word().is_some_and(is_none)
 }
 
 /// Returns whether `value` denies that an operation succeeded.

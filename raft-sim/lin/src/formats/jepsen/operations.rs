@@ -246,6 +246,7 @@ impl Operations {
         extras: &mut Extras,
     ) -> Result<Option<&Operation>, String> {
         let mut outer = entries_with_exact_times(map);
+        let is_flat = !outer.has(INPUT);
         let is_complete = outer.has(RETURN) && outer.has(OUTPUT);
         let interval = self.take_interval(&mut outer)?;
         let client = outer.take(CLIENT);
@@ -262,6 +263,9 @@ impl Operations {
         let id = if extras.is_ignored("id") { Datum::Nil } else { self.record_id(&input) };
         if is_ok && is_query(&request.f) {
             self.evidence.record_zeros(line, &output, extras);
+            if is_flat {
+                self.evidence.record_zeros(line, &input, extras);
+            }
         }
 
         // Leftovers of the input and the output are always data. An outer field may be data if the
@@ -270,7 +274,7 @@ impl Operations {
         record_unused(extras, line, output, is_ok, |_| true);
         record_unused(extras, line, outer, is_ok, |name| !is_complete || is_among(name, VALUE));
 
-        let end = self.resolve_outcome(line, &mut request, interval)?;
+        let end = self.resolve_outcome(&mut request, interval)?;
         let operation = Operation::new(line, client, interval.call, end, request);
         self.all.push(Operation { id, is_declared_ok, ..operation });
         Ok(self.all.last())
@@ -310,7 +314,6 @@ impl Operations {
     /// Decides the final outcome of `request`, and returns the time of its completion.
     fn resolve_outcome(
         &mut self,
-        line: usize,
         request: &mut Request,
         interval: Interval,
     ) -> Result<Time, String> {
@@ -319,15 +322,7 @@ impl Operations {
         if request.outcome == Kind::Ok && !interval.has_returned() && is_zero(&request.ret) {
             request.outcome = Kind::Info;
         }
-        if request.outcome != Kind::Ok {
-            return Ok(interval.call);
-        }
-
-        let end = self.reply_time(interval)?;
-        if request.ret == Datum::Nil && request.f == "cas" {
-            self.evidence.cas_without_result.get_or_insert(line);
-        }
-        Ok(end)
+        if request.outcome == Kind::Ok { self.reply_time(interval) } else { Ok(interval.call) }
     }
 
     fn warn(&mut self, line: usize, warning: &'static str) {
@@ -426,10 +421,6 @@ impl Operations {
             Some(kind @ (Kind::Fail | Kind::Info)) => request.outcome = kind,
             Some(Kind::Ok) | None => {}
         }
-
-        let has_failed = request.outcome == Kind::Fail
-            || (request.outcome == Kind::Ok && request.ret == Datum::Bool(false));
-        self.evidence.has_failed_cas |= request.f == "cas" && has_failed;
         Ok(request)
     }
 
@@ -440,7 +431,8 @@ impl Operations {
         needs_clients: bool,
     ) -> Result<(), HistoryError> {
         self.check_ambiguities()?;
-        parsed.unchecked = self.resolve_cas_without_flag().or(self.evidence.unclear_absence.take());
+        let missing_flag = self.resolve_missing_flags()?;
+        parsed.unclear_outcome = missing_flag.or(self.evidence.unclear_absence.take());
         parsed.possible_keys.extend(self.id_as_possible_key());
 
         if let [first, _, ..] = &self.all[..]
@@ -570,6 +562,7 @@ fn envelope(output: Datum) -> Entries {
     // A map with numbers as its keys is a result, such as the balances of a bank.
     let is_field = |key: &Datum| key.word().is_some() && key.as_count().is_none();
     match &output {
+        Datum::Nil => Entries::default(),
         Datum::Map(entries) if entries.iter().all(|(key, _)| is_field(key)) => Entries::of(output),
         _ => Entries(vec![("value".to_owned(), output)]),
     }

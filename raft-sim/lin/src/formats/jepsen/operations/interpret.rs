@@ -4,7 +4,7 @@
 //! fields that an operation does not use. Whether such a value means anything can only be decided
 //! at the end of the file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     ERROR, Entries, Extras, FOUND, OPERATION, Operation, Operations, RESULT, Request, SUCCESS,
@@ -15,8 +15,11 @@ use crate::{
         codec::{format_value, start_of, wrong_kind},
         datum::Datum,
         events::Kind,
-        fields::{operation_named, plain_name},
-        unused::{EMPTY_DELETE, is_absence, is_acknowledgement, is_query, is_zero, may_be_absence},
+        fields::operation_named,
+        unused::{
+            EMPTY_DELETE, is_absence, is_acknowledgement, is_error, is_query, is_zero,
+            may_be_absence,
+        },
     },
     history::HistoryError,
 };
@@ -33,12 +36,6 @@ pub(super) struct Evidence {
     unconditional_failure: Option<usize>,
     /// Whether an operation that cannot be rejected has `ok` true.
     has_unconditional_success: bool,
-    /// Whether a compare-and-set has `ok` true.
-    has_successful_cas: bool,
-    /// A compare-and-set without any result. Go omits a false flag that is marked `omitempty`.
-    pub(super) cas_without_result: Option<usize>,
-    /// Whether a compare-and-set has the result false or the type `fail`.
-    pub(super) has_failed_cas: bool,
     /// A write with `ok` false.
     denied_write: Option<usize>,
     /// Whether `ok` is evidently meant for operations other than plain writes.
@@ -56,10 +53,10 @@ pub(super) struct Evidence {
 }
 
 impl Evidence {
-    /// Records the zero values among the `unused` entries in the output of a read.
+    /// Records the zero values among the `unused` entries of a read.
     pub(super) fn record_zeros(&mut self, line: usize, unused: &Entries, extras: &Extras) {
         for (name, value) in &unused.0 {
-            if *value != Datum::Nil && is_zero(value) && !extras.is_ignored(&plain_name(name)) {
+            if *value != Datum::Nil && is_zero(value) && extras.may_name_result(name) {
                 self.unknown_zeros.entry(value.clone()).or_insert_with(|| (line, name.clone()));
             }
         }
@@ -95,7 +92,7 @@ impl Output {
     /// Returns whether the operation `f` failed for another reason than an absent key.
     fn has_error(&self, f: &str) -> bool {
         let is_absent = is_query(f) && is_absence(&self.error);
-        !is_zero(&self.error) && !is_acknowledgement(&self.error) && !is_absent
+        is_error(&self.error) && !is_absent
     }
 
     /// Returns the result of the operation `f` in the form that the codecs expect.
@@ -133,7 +130,27 @@ impl Output {
 
 /// Returns whether `false` is a regular result of the operation `f`.
 fn is_conditional(f: &str) -> bool {
-    matches!(f, "cas" | "acquire" | "release" | "contains")
+    can_be_rejected(f) || f == "contains"
+}
+
+/// Returns whether the operation `f` changes the state only if its result is `true`.
+fn can_be_rejected(f: &str) -> bool {
+    matches!(f, "cas" | "acquire" | "release")
+}
+
+impl Operation {
+    /// Returns whether the operation can be rejected, and has a reply that is empty or only repeats
+    /// the argument.
+    fn lacks_flag(&self) -> bool {
+        let reply = &self.completion.event;
+        let is_bare = reply.ret == Datum::Nil || reply.ret == self.invocation.event.arg;
+        can_be_rejected(&reply.f) && reply.kind == Kind::Ok && is_bare
+    }
+
+    /// Returns whether the operation lacks a flag, and has neither a result nor the type `ok`.
+    fn is_unmarked(&self) -> bool {
+        self.lacks_flag() && self.completion.event.ret == Datum::Nil && !self.is_declared_ok
+    }
 }
 
 impl Operations {
@@ -238,7 +255,11 @@ impl Operations {
         match success {
             Datum::Nil => {}
             Datum::Bool(false) if is_conditional(f) => request.ret = success,
-            Datum::Bool(true) if is_conditional(f) => evidence.has_successful_cas |= f == "cas",
+            Datum::Bool(true) if is_conditional(f) => {
+                if can_be_rejected(f) && request.ret == request.arg {
+                    request.ret = success;
+                }
+            }
             Datum::Bool(false) => {
                 evidence.unconditional_failure.get_or_insert(line);
             }
@@ -248,32 +269,50 @@ impl Operations {
         Ok(())
     }
 
-    /// Makes the outcome unknown for each compare-and-set that neither a flag nor its type reports as
-    /// successful, because Go's `omitempty` drops a false flag. A violation is then still certain.
-    /// Returns the error that replaces a pass.
-    pub(super) fn resolve_cas_without_flag(&mut self) -> Option<HistoryError> {
-        let lacks_flag = |operation: &Operation| {
-            let reply = &operation.completion.event;
-            let is_bare = reply.kind == Kind::Ok && reply.ret == Datum::Nil;
-            reply.f == "cas" && is_bare && !operation.is_declared_ok
-        };
-        let line = self.all.iter().find(|operation| lacks_flag(operation))?.line();
+    /// Decides the outcome of each cas, acquire and release without a success flag, which may have
+    /// been rejected because Go's `omitempty` drops `false`. If the file does not settle these
+    /// outcomes, makes them unknown and returns the error that replaces a pass.
+    ///
+    /// # Errors
+    /// Fails if such an operation has the same name as one whose flag is true.
+    pub(super) fn resolve_missing_flags(&mut self) -> Result<Option<HistoryError>, HistoryError> {
+        let replies = self.all.iter().map(|operation| &operation.completion.event);
+        let replies = replies.filter(|reply| can_be_rejected(&reply.f));
+        let successes = replies.clone().filter(|reply| reply.ret == Datum::Bool(true));
+        let flagged_names: BTreeSet<&str> = successes.map(|reply| &reply.f[..]).collect();
 
-        if self.evidence.has_failed_cas {
-            let warning = "a cas without a success flag is read as successful, because the file \
-                           marks others as failed";
-            self.warn(line, warning);
-            return None;
+        // Compare by name, because many locks report a flag for an acquire but none for a release.
+        for operation in self.all.iter().filter(|operation| operation.lacks_flag()) {
+            let f = &operation.completion.event.f[..];
+            if flagged_names.contains(f) {
+                return Err(missing_flag_error(operation, "unlike others, "));
+            }
         }
 
-        for operation in self.all.iter_mut().filter(|operation| lacks_flag(operation)) {
+        let Some(first) = self.all.iter().find(|operation| operation.is_unmarked()) else {
+            return Ok(None);
+        };
+        let line = first.line();
+        let error = missing_flag_error(first, "");
+
+        // The type `fail` stands for a rejection only in a file that does not use flags.
+        let has_false_flag = replies.clone().any(|reply| reply.ret == Datum::Bool(false));
+        let has_failure = replies.clone().any(|reply| reply.kind == Kind::Fail);
+        if has_false_flag || (has_failure && flagged_names.is_empty()) {
+            let warning = "a cas, acquire or release without a success flag is read as \
+                           successful, because the file marks others as failed";
+            self.warn(line, warning);
+            return Ok(None);
+        }
+
+        for operation in self.all.iter_mut().filter(|operation| operation.is_unmarked()) {
             operation.completion.event.kind = Kind::Info;
             operation.completion.time = operation.invocation.time;
         }
-        self.warn(line, "a cas without a success flag is read as having an unknown outcome");
-        let reason = "this cas has no success flag, so it may have failed; add `Ok` with true or \
-                      false, and do not mark that field `omitempty`";
-        Some(HistoryError::Line { line, reason: reason.into() })
+        let warning = "a cas, acquire or release without a success flag is read as having an \
+                       unknown outcome";
+        self.warn(line, warning);
+        Ok(Some(error))
     }
 
     /// Fails if a zero under an unknown name may be the result of a read, because no read has
@@ -301,12 +340,6 @@ impl Operations {
         let fail = |line, reason: &str| Err(HistoryError::Line { line, reason: reason.into() });
         let evidence = &self.evidence;
 
-        if evidence.has_successful_cas
-            && let Some(line) = evidence.cas_without_result
-        {
-            let reason = "unlike others, this cas has no success flag; add `Ok` with true or false";
-            return fail(line, reason);
-        }
         if !self.has_returns
             && let Some(first) = self.all.first()
         {
@@ -339,4 +372,14 @@ impl Operations {
         }
         self.check_unknown_zeros()
     }
+}
+
+/// Returns the error for an `operation` without a success flag. The message starts with `prefix`.
+fn missing_flag_error(operation: &Operation, prefix: &str) -> HistoryError {
+    let reason = format!(
+        "{prefix}this {} has no success flag, so it may have failed; add `Ok` with true or false, \
+         and do not mark that field `omitempty`",
+        operation.completion.event.f
+    );
+    HistoryError::Line { line: operation.line(), reason }
 }
