@@ -13,6 +13,7 @@ use super::{
     file::{Ambiguities, File, Interpretation},
     initial::initial_flag_value,
     limits::{reported, shorten},
+    omitted::OmittedResult,
     suggest::InitialSearch,
     unused::Unused,
 };
@@ -46,6 +47,7 @@ impl ReadOptions {
             keyed: self.keyed,
             by_time: false,
             key_field: None,
+            omitted_result: OmittedResult::Nil,
             ignored_fields: &self.ignored_fields,
         }
     }
@@ -169,6 +171,28 @@ fn check_interpretations(
             "if it is a key",
             &format!("put it in `key`, or pass --ignore-field {name} if it does not matter"),
         )?;
+    }
+
+    if let Some(line) = ambiguities.omitted_zero {
+        for (omitted_result, condition) in [
+            (OmittedResult::Zero, "if such reads returned a zero"),
+            (OmittedResult::NilOrZero, "if only some such reads returned nil"),
+        ] {
+            let other = match check_as(Interpretation { omitted_result, ..interpretation }).answer {
+                Ok(other) => other,
+                Err(limit @ HistoryError::Limit { .. }) => return Err(limit),
+                // The model accepts no such result.
+                Err(_) => break,
+            };
+            answer = require_same_verdict(
+                answer,
+                other,
+                &format!("the read on line {line} has no result"),
+                condition,
+                "record every result, with null for an absent key, and do not mark that field \
+                 `omitempty`",
+            )?;
+        }
     }
 
     match ambiguities.unclear_outcome.or(ambiguities.unchecked) {

@@ -14,6 +14,7 @@ use super::{
     jepsen_log, jsonl,
     keyed::{self, Keyed},
     limits::Meter,
+    omitted::{self, OmittedResult},
     order, recognise,
     text::{self, Text},
     unused::{Unused, examine_values},
@@ -29,6 +30,8 @@ pub(super) struct Interpretation<'a> {
     pub(super) by_time: bool,
     /// The position in [`Ambiguities::key_fields`] of an unknown field to read as part of the key.
     pub(super) key_field: Option<usize>,
+    /// The meaning of an omitted result that may be a zero.
+    pub(super) omitted_result: OmittedResult,
     /// The fields that the user has declared to be irrelevant.
     pub(super) ignored_fields: &'a [String],
 }
@@ -42,6 +45,8 @@ pub(super) struct Ambiguities {
     pub(super) decrease: Option<usize>,
     /// The names of the unknown fields that might be keys.
     pub(super) key_fields: Vec<String>,
+    /// The line of the first read whose omitted result might be a zero.
+    pub(super) omitted_zero: Option<usize>,
     /// The error to return instead of a pass, if a result is not checked and might be wrong.
     pub(super) unchecked: Option<HistoryError>,
     /// The error to return instead of a pass, if an unclear outcome was read as unknown.
@@ -67,13 +72,28 @@ impl File {
     ) -> Result<Self, HistoryError> {
         let (format, parsed) =
             decode_and_parse(content, options, interpretation.ignored_fields, stop)?;
-        let Parsed { mut events, clients, mut unused, is_keyed, possible_keys, unclear_outcome } =
-            parsed;
+        let Parsed {
+            mut events,
+            clients,
+            mut unused,
+            is_keyed,
+            possible_keys,
+            unclear_outcome,
+            omitted_results,
+        } = parsed;
         fill_names(&mut events);
         let format = match options.format {
             Some(format) => format,
             None => recognise::kind_of(format, &events),
         };
+
+        let omitted_zero =
+            omitted::interpret(&mut events, &omitted_results, interpretation.omitted_result);
+        if let Some(line) = omitted_zero {
+            let warning = "a read without a result is read as nil, although `omitempty` may have \
+                           dropped a zero";
+            unused.warnings.push(format!("line {line}: {warning}"));
+        }
 
         let decrease =
             if format.shares_value_field() { order::first_decrease(&events) } else { None };
@@ -116,8 +136,14 @@ impl File {
             extend_keys(&mut events, values.swap_remove(position));
         }
 
-        let ambiguities =
-            Ambiguities { keyed: maybe_keyed, decrease, key_fields, unchecked, unclear_outcome };
+        let ambiguities = Ambiguities {
+            keyed: maybe_keyed,
+            decrease,
+            key_fields,
+            omitted_zero,
+            unchecked,
+            unclear_outcome,
+        };
         Ok(Self { format, events, clients, ambiguities, unused })
     }
 

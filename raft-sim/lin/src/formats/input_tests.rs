@@ -351,6 +351,58 @@ fn a_lock_operation_without_a_success_flag_is_not_assumed_to_succeed() {
 }
 
 #[test]
+fn a_write_without_the_success_flag_of_other_writes_is_not_assumed_to_succeed() {
+    let history = |first, second, result| {
+        timed(0, r#"{"Op":"put","Value":1}"#, 1, first, 2)
+            + &timed(0, r#"{"Op":"put","Value":2}"#, 3, second, 4)
+            + &timed(1, r#"{"Op":"get"}"#, 5, result, 6)
+    };
+    let flag = r#"{"Ok":true}"#;
+
+    for (first, second) in [(flag, "{}"), (flag, r#"{"Value":2}"#), ("true", "null")] {
+        for result in ["1", "2"] {
+            assert_rejected(&history(first, second, result), "line 2: unlike other writes");
+        }
+        assert!(!is_valid(&history(first, second, "9")));
+    }
+    for (first, second) in [("{}", "{}"), (flag, flag), (flag, r#"{},"type":"ok""#)] {
+        assert!(is_valid(&history(first, second, "2")) && !is_valid(&history(first, second, "1")));
+    }
+    for input in [r#"{"Op":"get"}"#, r#"{"Op":"delete"}"#, r#"{"Op":"cas","Old":2,"New":3}"#] {
+        assert!(is_valid(&(history("{}", "{}", "2") + &timed(0, input, 0, flag, 9))), "{input}");
+    }
+}
+
+#[test]
+fn a_read_without_a_result_may_have_returned_a_written_zero() {
+    let put = |value, at| timed(0, &format!(r#"{{"Op":"put","Value":{value}}}"#), at, "{}", at + 1);
+    let get = |output, at| timed(1, r#"{"Op":"get"}"#, at, output, at + 1);
+    let delete = timed(0, r#"{"Op":"delete"}"#, 5, "{}", 6);
+
+    let zero = put(0, 1) + &get("{}", 3);
+    assert_rejected(&zero, "the read on line 2 has no result: if such reads returned a zero");
+    assert_rejected(&(put(0, 1) + &delete + &get("{}", 7)), "the history is a violation");
+    assert_rejected(&(zero.clone() + &delete + &get("{}", 7)), "if only some such reads");
+
+    // The interpretations agree.
+    assert!(is_valid(&(get("{}", 1) + &put(0, 3))));
+    assert!(is_valid(&(get("{}", 1) + &put(0, 1))));
+    assert!(!is_valid(&(put(0, 1) + &put(1, 3) + &get("{}", 5))));
+
+    // The read cannot have returned a zero.
+    assert!(!is_valid(&(zero + &get("0", 5))));
+    let other_key = put(0, 1).replace(r#""Op""#, r#""Key":"y","Op""#);
+    assert!(is_valid(&(other_key + &get("{}", 3))));
+    for output in ["null", r#"{"Value":null}"#, r#"{"Found":false}"#, r#"{"Err":"ErrNoKey"}"#] {
+        assert!(!is_valid(&(put(0, 1) + &get(output, 3))), "{output}");
+    }
+
+    let events = |ok| operation(0, "write", r#""value":0"#, "") + &operation(1, "read", "", ok);
+    assert_rejected(&events(""), "the read on line 4 has no result");
+    assert!(!is_valid(&events(r#""value":null"#)) && !is_valid(&events(r#""found":false"#)));
+}
+
+#[test]
 fn a_result_of_true_counts_as_a_success_flag() {
     let cas = |output| timed(0, r#"{"Op":"cas","Old":1,"New":2}"#, 1, output, 2);
     let text = cas("true") + &cas("null") + &cas(r#"null,"type":"fail""#);
@@ -448,7 +500,7 @@ fn a_written_zero_under_an_unknown_name_is_not_read_as_nil() {
     let flat = r#"{"op":"write","value":0,"start":1,"end":2}
                   {"op":"read","data":0,"start":3,"end":4}"#;
     assert_rejected(flat, "line 2: the field `data` is unknown");
-    assert!(!is_valid(&flat.replace("data", "node")));
+    assert_rejected(&flat.replace("data", "node"), "the read on line 2 has no result");
 }
 
 #[test]

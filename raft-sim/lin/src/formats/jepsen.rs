@@ -33,6 +33,9 @@ pub(super) struct Parsed {
     pub(super) possible_keys: Vec<(String, Vec<Datum>)>,
     /// The error to return instead of a pass, if an unclear outcome was read as unknown.
     pub(super) unclear_outcome: Option<HistoryError>,
+    /// The positions in `events` of the replies that may belong to a read, and have neither a result
+    /// nor a report of an absent key.
+    pub(super) omitted_results: Vec<usize>,
 }
 
 /// A reader for the maps of one file.
@@ -177,6 +180,11 @@ impl<'a> JepsenReader<'a> {
         if kind == Kind::Invoke && !has_value && matches!(&f[..], "write" | "put") {
             self.write_without_value.get_or_insert(line);
         }
+        let may_be_read = is_query(&f) || f.is_empty();
+        if kind == Kind::Ok && may_be_read && !has_value && !extras::reports_absence(&map) {
+            self.parsed.omitted_results.push(self.parsed.events.len());
+        }
+
         // Jepsen has no type for a compare-and-set that found another value, so `--convert` marks
         // such an event.
         if kind == Kind::Fail && f == "cas" && map.take_other("swapped", &Datum::Bool(false)) {

@@ -51,6 +51,7 @@ pub mod jsonl;
 mod keyed;
 mod limits;
 mod names;
+mod omitted;
 mod order;
 mod recognise;
 mod suggest;

@@ -69,7 +69,7 @@ pub(super) fn request(mut input: Entries, mut output: Entries) -> Result<Option<
         }
         _ => return Err(unsupported("a step of an unknown type")),
     };
-    Ok(Some(Request { f: f.to_owned(), key, arg, outcome, ret: Datum::Nil }))
+    Ok(Some(Request { f: f.to_owned(), key, arg, outcome, ret: Datum::Nil, omitted: None }))
 }
 
 fn read(mut range: Entries, mut result: Entries, outcome: Kind) -> Result<Request, String> {
@@ -90,7 +90,7 @@ fn read(mut range: Entries, mut result: Entries, outcome: Kind) -> Result<Reques
         }
         ret = value(pair.take("value"));
     }
-    Ok(Request { f: "read".to_owned(), key, arg: Datum::Nil, outcome, ret })
+    Ok(Request { f: "read".to_owned(), key, arg: Datum::Nil, outcome, ret, omitted: None })
 }
 
 /// Returns the entries of the only element of `list`.

@@ -128,6 +128,15 @@ fn role_of(plain_name: &str) -> Option<Role> {
     found.map(|&(role, _)| role)
 }
 
+/// Returns whether an unrecognized field of `map` reports that the key had no value.
+pub(super) fn reports_absence(map: &Fields) -> bool {
+    map.other.iter().any(|(name, content)| match role_of(&plain_name(name)) {
+        Some(Role::Presence) => *content == Datum::Bool(false),
+        Some(Role::Outcome | Role::Error) => is_absence(content) || *content == Datum::Int(404),
+        _ => false,
+    })
+}
+
 /// Returns whether the operation named `f` needs no argument.
 fn takes_no_argument(f: &str) -> bool {
     is_query(f) || matches!(f, "delete" | "acquire" | "release")

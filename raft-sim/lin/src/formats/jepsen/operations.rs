@@ -52,6 +52,13 @@ pub(super) fn names_operation(map: &Fields) -> bool {
     map.has(Name::F) || map.has(Name::Op) || map.other.iter().any(|(name, _)| is_named(name))
 }
 
+/// Returns whether `map` gives its output or its result as null, rather than omitting it.
+fn has_null_result(map: &Fields) -> bool {
+    let is_result = |name: &str| is_among(name, OUTPUT) || is_among(name, RESULT);
+    [Name::Value, Name::Ret].into_iter().any(|name| map.get(name) == Some(&Datum::Nil))
+        || map.other.iter().any(|(name, value)| *value == Datum::Nil && is_result(name))
+}
+
 /// The entries of a map that have not been used yet.
 #[derive(Debug, Default)]
 pub(super) struct Entries(Vec<(String, Datum)>);
@@ -109,6 +116,15 @@ impl IntoIterator for Entries {
     }
 }
 
+/// A field that an output lacks, perhaps because Go's `omitempty` dropped its zero value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Omitted {
+    /// The result of a read that does not report an absent key.
+    ReadResult,
+    /// The success flag of a write whose result does not show success either.
+    WriteFlag,
+}
+
 /// The meaning of an operation's input and output.
 #[derive(Debug)]
 pub(super) struct Request {
@@ -117,6 +133,7 @@ pub(super) struct Request {
     pub(super) arg: Datum,
     pub(super) outcome: Kind,
     pub(super) ret: Datum,
+    pub(super) omitted: Option<Omitted>,
 }
 
 #[derive(Debug)]
@@ -133,13 +150,14 @@ pub(super) struct Operation {
     pub(super) id: Datum,
     /// Whether the map has the type `ok`, rather than only an output without an error.
     is_declared_ok: bool,
+    omitted: Option<Omitted>,
     invocation: TimedEvent,
     completion: TimedEvent,
 }
 
 impl Operation {
     fn new(line: usize, client: Datum, call: Time, end: Time, request: Request) -> Self {
-        let Request { f, key, arg, outcome, ret } = request;
+        let Request { f, key, arg, outcome, ret, omitted } = request;
         let ret = if outcome == Kind::Ok { ret } else { Datum::Nil };
         let event = |kind, key, arg, ret| Event {
             line,
@@ -160,6 +178,7 @@ impl Operation {
             client,
             id: Datum::Nil,
             is_declared_ok: false,
+            omitted,
             invocation: TimedEvent { time: call, event: invocation },
             completion: TimedEvent { time: end, event: completion },
         }
@@ -245,6 +264,7 @@ impl Operations {
         map: Fields,
         extras: &mut Extras,
     ) -> Result<Option<&Operation>, String> {
+        let is_null = has_null_result(&map);
         let mut outer = entries_with_exact_times(map);
         let is_flat = !outer.has(INPUT);
         let is_complete = outer.has(RETURN) && outer.has(OUTPUT);
@@ -257,6 +277,10 @@ impl Operations {
             self.maintenance_requests += 1;
             return Ok(None);
         };
+
+        if is_null && is_query(&request.f) {
+            request.omitted = None;
+        }
 
         let Remainder { input, output, is_declared_ok } = remainder;
         let is_ok = request.outcome == Kind::Ok && interval.has_returned();
@@ -432,7 +456,9 @@ impl Operations {
     ) -> Result<(), HistoryError> {
         self.check_ambiguities()?;
         let missing_flag = self.resolve_missing_flags()?;
-        parsed.unclear_outcome = missing_flag.or(self.evidence.unclear_absence.take());
+        let missing_write_flag = self.resolve_missing_write_flags();
+        parsed.unclear_outcome =
+            missing_flag.or(missing_write_flag).or(self.evidence.unclear_absence.take());
         parsed.possible_keys.extend(self.id_as_possible_key());
 
         if let [first, _, ..] = &self.all[..]
@@ -489,6 +515,9 @@ impl Operations {
 
                 let timed = if is_completion { &current.completion } else { &current.invocation };
                 let event = timed.event.clone();
+                if event.kind == Kind::Ok && current.omitted == Some(Omitted::ReadResult) {
+                    parsed.omitted_results.push(parsed.events.len());
+                }
                 parsed.events.push(Event { client: callers[operation], time: Some(rank), ..event });
             }
         }

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    ERROR, Entries, Extras, FOUND, OPERATION, Operation, Operations, RESULT, Request, SUCCESS,
-    UNKNOWN, VALUE,
+    ERROR, Entries, Extras, FOUND, OPERATION, Omitted, Operation, Operations, RESULT, Request,
+    SUCCESS, UNKNOWN, VALUE,
 };
 use crate::{
     formats::{
@@ -36,6 +36,8 @@ pub(super) struct Evidence {
     unconditional_failure: Option<usize>,
     /// Whether an operation that cannot be rejected has `ok` true.
     has_unconditional_success: bool,
+    /// The names of the writes that have a true success flag.
+    flagged_writes: BTreeSet<String>,
     /// A write with `ok` false.
     denied_write: Option<usize>,
     /// Whether `ok` is evidently meant for operations other than plain writes.
@@ -95,6 +97,28 @@ impl Output {
         is_error(&self.error) && !is_absent
     }
 
+    /// Returns whether the write `request` has `ok` true, or a result of `true` that means the same.
+    fn has_true_flag(&self, request: &Request) -> bool {
+        // A result of `true` may also report that the state changed, or repeat the argument.
+        let reports_change = matches!(&request.f[..], "delete" | "add" | "remove");
+        let is_flag = !reports_change && self.result != request.arg;
+        self.success == Datum::Bool(true) || (is_flag && self.result == Datum::Bool(true))
+    }
+
+    /// Returns the field that this output of `request` lacks. `has_result` is set if the output has
+    /// a result, even a null one.
+    fn omitted(&self, request: &Request, has_result: bool) -> Option<Omitted> {
+        if is_query(&request.f) {
+            let is_absent = is_absence(&self.error) || self.found == Datum::Bool(false);
+            let is_omitted = !has_result && self.result == Datum::Nil && !is_absent;
+            return is_omitted.then_some(Omitted::ReadResult);
+        }
+
+        let is_bare = is_zero(&self.found) && (is_zero(&self.result) || self.result == request.arg);
+        let is_omitted = is_write(&request.f) && self.success == Datum::Nil && is_bare;
+        is_omitted.then_some(Omitted::WriteFlag)
+    }
+
     /// Returns the result of the operation `f` in the form that the codecs expect.
     fn into_result(self, f: &str) -> Result<Datum, String> {
         let is_empty = self.is_empty();
@@ -128,6 +152,11 @@ impl Output {
     }
 }
 
+/// Returns whether the operation `f` changes the state without a condition.
+fn is_write(f: &str) -> bool {
+    !is_query(f) && !is_conditional(f)
+}
+
 /// Returns whether `false` is a regular result of the operation `f`.
 fn is_conditional(f: &str) -> bool {
     can_be_rejected(f) || f == "contains"
@@ -150,6 +179,13 @@ impl Operation {
     /// Returns whether the operation lacks a flag, and has neither a result nor the type `ok`.
     fn is_unmarked(&self) -> bool {
         self.lacks_flag() && self.completion.event.ret == Datum::Nil && !self.is_declared_ok
+    }
+
+    /// Replaces the reply by an unknown outcome.
+    fn discard_reply(&mut self) {
+        self.completion.event.kind = Kind::Info;
+        self.completion.event.ret = Datum::Nil;
+        self.completion.time = self.invocation.time;
     }
 }
 
@@ -194,7 +230,7 @@ impl Operations {
             let new = if input.has(NEW) { input.take(NEW) } else { arg };
             arg = Datum::List(vec![old, new]);
         }
-        Ok(Request { f, key, arg, outcome: Kind::Ok, ret: Datum::Nil })
+        Ok(Request { f, key, arg, outcome: Kind::Ok, ret: Datum::Nil, omitted: None })
     }
 
     /// Fills in the outcome and the result of `request`. If the map `is_flat`, it has no separate
@@ -228,6 +264,11 @@ impl Operations {
                 format_value(&output.error)
             );
             self.evidence.unclear_absence = Some(HistoryError::Line { line, reason });
+        }
+
+        request.omitted = output.omitted(request, has_result);
+        if is_write(f) && output.has_true_flag(request) {
+            self.evidence.flagged_writes.insert(f.to_owned());
         }
 
         let is_ok = !has_error && is_zero(&output.unknown);
@@ -306,13 +347,39 @@ impl Operations {
         }
 
         for operation in self.all.iter_mut().filter(|operation| operation.is_unmarked()) {
-            operation.completion.event.kind = Kind::Info;
-            operation.completion.time = operation.invocation.time;
+            operation.discard_reply();
         }
         let warning = "a cas, acquire or release without a success flag is read as having an \
                        unknown outcome";
         self.warn(line, warning);
         Ok(Some(error))
+    }
+
+    /// Makes the outcome of each write without a success flag unknown if other writes have a true
+    /// flag, because Go's `omitempty` drops `false`. Returns the error that then replaces a pass.
+    pub(super) fn resolve_missing_write_flags(&mut self) -> Option<HistoryError> {
+        // The flag of a delete may only mean that the key existed, so other writes need none.
+        let flagged = &self.evidence.flagged_writes;
+        let all_need_flags = flagged.iter().any(|name| name != "delete");
+        let is_unclear = |operation: &Operation| {
+            let reply = &operation.completion.event;
+            operation.omitted == Some(Omitted::WriteFlag)
+                && reply.kind == Kind::Ok
+                && !operation.is_declared_ok
+                && (all_need_flags || flagged.contains(&reply.f))
+        };
+
+        let first = self.all.iter().find(|operation| is_unclear(operation))?;
+        let line = first.line();
+        let error = missing_flag_error(first, "unlike other writes, ");
+
+        for operation in self.all.iter_mut().filter(|operation| is_unclear(operation)) {
+            operation.discard_reply();
+        }
+        let warning = "a write without a success flag is read as having an unknown outcome, \
+                       because other writes have a flag";
+        self.warn(line, warning);
+        Some(error)
     }
 
     /// Fails if a zero under an unknown name may be the result of a read, because no read has
@@ -379,7 +446,7 @@ fn missing_flag_error(operation: &Operation, prefix: &str) -> HistoryError {
     let reason = format!(
         "{prefix}this {} has no success flag, so it may have failed; add `Ok` with true or false, \
          and do not mark that field `omitempty`",
-        operation.completion.event.f
+        start_of(&operation.completion.event.f.escape_debug())
     );
     HistoryError::Line { line: operation.line(), reason }
 }
