@@ -94,17 +94,20 @@ impl Storage {
             }
         }
 
-        let mut has_removed = false;
+        let mut leftovers = Vec::new();
         for name in self.dir.list()? {
             let Some((id, file)) = split_name(&name) else { continue };
             if let Some(group) = groups.get_mut(&id) {
                 group.files.push(file.into());
             } else {
-                self.dir.remove(&name)?;
-                has_removed = true;
+                leftovers.push(name);
             }
         }
-        if has_removed {
+
+        if !leftovers.is_empty() {
+            // The previous process may have ended before it had synced the removal from the log.
+            self.write(|store| store.save(&[]))?;
+            leftovers.iter().try_for_each(|name| self.dir.remove(name))?;
             self.dir.sync()?;
         }
         Ok(groups)
