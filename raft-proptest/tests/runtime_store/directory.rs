@@ -199,6 +199,15 @@ fn a_directory_with_an_unexpected_file_is_rejected_with_the_reason() {
 }
 
 #[test]
+fn an_empty_log_next_to_a_corrupt_list_of_members_is_corrupt() {
+    let disk = Disk::default();
+    open(&disk, None, true).unwrap().close().unwrap();
+    disk.append("MEMBERS", b"not a checksum").unwrap();
+
+    assert!(matches!(open(&disk, None, true), Err(StoreError::Corrupt { .. })));
+}
+
+#[test]
 fn a_memory_store_opens_only_with_its_own_directory() {
     let fs = MemoryFs::new();
     let memory = Memory::new();

@@ -185,11 +185,19 @@ pub(super) fn open_checked(
     let record = store.state(HOST)?;
 
     // The copy is written only after the record is durable in the log.
-    if record.is_none() && read_copy(dir)?.is_some_and(|copy| !copy.is_empty()) {
+    if record.is_none() && has_had_record(dir)? {
         let cause = format!("its log is empty, although {MEMBERS_FILE} shows that it had data");
         return Err(StoreError::corrupt(dir.0.path(), cause));
     }
     Ok((store, record))
+}
+
+/// Returns whether the directory has a copy of a host record, even a corrupt one.
+fn has_had_record(dir: &Dir) -> Result<bool, StoreError> {
+    Ok(match read_copy(dir)? {
+        Some(copy) => !copy.is_empty(),
+        None => dir.find(MEMBERS_FILE)?.is_some(),
+    })
 }
 
 /// Returns the corruption that a marker records, if there is one.
