@@ -10,6 +10,8 @@ pub(super) const NEXT_FORMAT_FILE: &str = "FORMAT.new";
 const PREFIX: &str = "raft-kv";
 const VERSION: u32 = 3;
 const BYTES_MAX: u64 = 512;
+const CREATED: &str = "created";
+const MIGRATED: &str = "migrated";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Format {
@@ -29,9 +31,9 @@ pub(super) enum FormatFile {
 
 impl Format {
     fn text(&self) -> String {
-        let origin = if self.is_migrated { "migrated" } else { "created" };
+        let origin = if self.is_migrated { MIGRATED } else { CREATED };
         let line = format!("{PREFIX} {VERSION} {} {:016x} {origin}", self.store, self.id);
-        format!("{line} {:08x}\n", crc32fast::hash(line.as_bytes()))
+        format!("{line} {}\n", checksum(&line))
     }
 
     /// Announces that a store of this format is about to be created.
@@ -73,24 +75,73 @@ impl FormatFile {
 
         if let [store, id, origin, _] = *rest {
             let id = u64::from_str_radix(id, 16).ok();
-            let is_migrated = origin == "migrated";
+            let is_migrated = origin == MIGRATED;
             let format = Format { store: store.into(), id: id.unwrap_or_default(), is_migrated };
-            let expected = format.text();
-            // If only the version differs and the checksum is still ours, the version is corrupt.
-            if expected.split_whitespace().last() == words.last().copied() {
-                return (expected == text).then_some(Self::Current(format));
+            if format.text() == text {
+                return Some(Self::Current(format));
             }
         }
 
         match (version.parse().ok()?, rest) {
             (1 | 2, [store @ ("File" | "Redb")]) => Some(Self::Old((*store).into())),
-            (version, _) => (version > VERSION).then_some(Self::Newer(version)),
+            (version, _) => {
+                (version > VERSION && !is_corrupt(text)).then_some(Self::Newer(version))
+            }
         }
     }
+}
+
+fn checksum(line: &str) -> String {
+    format!("{:08x}", crc32fast::hash(line.as_bytes()))
+}
+
+/// Returns whether `text`, which states a higher format, is rather a corrupt file of this one. That is so
+/// if it is cut short, or has traces of this format but no valid checksum.
+fn is_corrupt(text: &str) -> bool {
+    let Some(line) = text.strip_suffix('\n') else { return true };
+    let (content, last_word) = line.rsplit_once(' ').unwrap_or_default();
+    if last_word == checksum(content) {
+        return false;
+    }
+
+    let has_checksum = last_word.len() == 8 && u32::from_str_radix(last_word, 16).is_ok();
+    has_checksum || line.contains(CREATED) || line.contains(MIGRATED)
 }
 
 /// Returns the error for a directory of the newer format `version`.
 pub(super) fn newer(dir: &Dir, version: u32) -> StoreError {
     let cause = format!("the data is of format {version}, and this release reads up to {VERSION}");
     StoreError::Newer { file: dir.path(FORMAT_FILE), cause }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_newer(bytes: &[u8]) -> bool {
+        let parsed = str::from_utf8(bytes).ok().and_then(FormatFile::parse);
+        matches!(parsed, Some(FormatFile::Newer(_)))
+    }
+
+    #[test]
+    fn a_corrupt_version_is_not_taken_for_a_newer_one_after_further_damage() {
+        let format = Format { store: "File".into(), id: 0x6b1f_0c2a, is_migrated: false };
+        let corrupt = format.text().replace("raft-kv 3", "raft-kv 7").into_bytes();
+        assert!(!is_newer(&corrupt));
+
+        for offset in 0..corrupt.len() {
+            assert!(!is_newer(&corrupt[..offset]), "truncated to {offset} bytes");
+            for bit in 0..8 {
+                let mut flipped = corrupt.clone();
+                flipped[offset] ^= 1 << bit;
+                assert!(!is_newer(&flipped), "bit {bit} of byte {offset}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_newer_format_may_keep_the_words_of_this_one() {
+        let line = "raft-kv 4 File 000000006b1f0c2a created";
+        assert!(is_newer(format!("{line} {}\n", checksum(line)).as_bytes()));
+    }
 }
