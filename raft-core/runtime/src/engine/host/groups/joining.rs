@@ -6,7 +6,7 @@ use raft_core::{Incarnation, Instant, NodeId, Role};
 use super::{Io, entrance::Entrance, member::Member, registrar::Mode};
 use crate::engine::{
     Defence, Level,
-    catalogue::{Change, Holder},
+    catalogue::{Catalogue, Change},
     host::seats::{Claim, Probe, prepare_seat},
     network::{frame::Seat, routed::GroupSignal},
 };
@@ -132,16 +132,14 @@ impl Member {
         let leader = self.replica.node();
         // Incarnations grow, so a delayed request of a lost replica cannot remove its successor.
         let is_outdated = incarnation < leader.configuration_in_force_ref().incarnation(node);
-        let is_wanted = io
-            .shared
-            .registrar
-            .read(|catalogue| catalogue.row(self.id)?.holders.get(&node).map(Holder::is_wanted));
+        let is_wanted =
+            io.shared.registrar.read(|catalogue| self.wants(catalogue, node, incarnation));
         let was_removed = self.learners.was_removed(leader, node, incarnation);
         if was_removed {
             io.signal(node, self.id, GroupSignal::Removed(incarnation));
         }
 
-        if is_outdated || was_removed || is_wanted == Some(false) {
+        if is_outdated || was_removed || !is_wanted {
             io.outbox.note(Defence::ClaimIgnored);
             return;
         } else if leader.role() != Role::Leader {
@@ -163,5 +161,20 @@ impl Member {
         // The claimant's next request repeats a step that has failed.
         let claim = Claim { node, incarnation, seat };
         let _ = claim.advance(now, self.replica.group.as_mut(), probe);
+    }
+
+    /// Returns whether `catalogue` allows a role for the replica with this `incarnation` on `host`.
+    ///
+    /// A replica enters its row before it claims anything. A claim that the row does not know has thus
+    /// overtaken the catalogue, and is repeated, or it was meant for a deleted group of the same name.
+    fn wants(&self, catalogue: &Catalogue, host: NodeId, incarnation: Incarnation) -> bool {
+        let holder = catalogue.row(self.id).and_then(|row| row.holders.get(&host));
+        if holder.is_some_and(|holder| !holder.is_wanted()) {
+            return false;
+        }
+
+        let is_in_row = holder.is_some_and(|holder| holder.incarnation == incarnation);
+        let configuration = self.replica.node().configuration_in_force_ref();
+        is_in_row || configuration.incarnation(host) == incarnation || !catalogue.is_complete()
     }
 }
