@@ -255,11 +255,15 @@ impl<'a, A: Application> World<'a, A> {
     pub(super) fn raise_version(&mut self) -> bool {
         let Some(caller) = self.caller(self.operator()) else { return false };
         // The cluster must refuse while a member runs old code. The operator cannot rely on that for
-        // a server that is not a member yet, or that is about to be downgraded.
+        // a server that is not a member yet, is being replaced, or is about to be downgraded.
         let is_checked = |server: &Server| {
             let is_member =
                 self.settled_configuration().is_some_and(|members| members.is_member(server.id));
-            is_member && server.restart.is_none() && !self.schedule.plan.members_change()
+            let is_being_replaced = server.is_lost || server.is_being_repaired;
+            is_member
+                && !is_being_replaced
+                && server.restart.is_none()
+                && !self.schedule.plan.members_change()
         };
         if !self.servers.iter().all(|server| server.is_upgraded || is_checked(server)) {
             return false;

@@ -198,7 +198,10 @@ impl<A: Application> World<'_, A> {
             return;
         }
 
+        // Old code on a new disk is as wrong as a downgrade, because the raise may complete without it.
         let has_data = self.servers[host].incarnation.is_some();
+        self.servers[host].is_upgraded |= self.is_version_raised && !has_data;
+
         let trigger = self.take_trigger(host, |moment| moment == Moment::Recovering && has_data);
         if let Some(trigger) = trigger {
             self.servers[host].disk.crash_after(trigger.after_outputs as u32);
