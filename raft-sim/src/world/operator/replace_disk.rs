@@ -7,7 +7,7 @@
 //! tolerates one dead voter. The oracles treat the old incarnation as a dead node and the new one
 //! as a different node.
 
-use raft_core::{Incarnation, LogIndex, Membership, Term};
+use raft_core::{Incarnation, LogIndex, Membership, NodeId, Term};
 
 use crate::{
     oracle::{Fact, Observation, coverage::Mark},
@@ -103,6 +103,7 @@ impl World<'_> {
         let id = self.hosts[n].id;
         let steady = view.outgoing.is_empty()
             && view.configuration <= view.commit
+            && !self.is_superseded(view.configuration)
             && view.voters.len() as u32 >= VOTERS_MIN
             && view.voters.iter().all(|voter| view.members.contains(voter));
 
@@ -110,9 +111,10 @@ impl World<'_> {
         let others_are_healthy = others.filter_map(|voter| self.host_index(*voter)).all(|at| {
             let host = &self.hosts[usize::from(at)];
             // A deposed leader's uncommitted configuration stays effective until it is truncated.
+            let depends_on_disk =
+                |voters: &[NodeId]| voters.contains(&id) && (voters.len() as u32) < VOTERS_MIN;
             let needs_disk = host.view.configuration > view.configuration
-                && host.view.voters.contains(&id)
-                && (host.view.voters.len() as u32) < VOTERS_MIN;
+                && (depends_on_disk(&host.view.voters) || depends_on_disk(&host.view.outgoing));
             let has_log = host.disk.image.last() > LogIndex::ZERO;
 
             host.process.is_some() && has_log && !host.cannot_vote() && !needs_disk
