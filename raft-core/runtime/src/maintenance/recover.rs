@@ -189,6 +189,7 @@ impl Target {
 
 /// Takes the last step for a converted replica, which an interrupted call may have left out.
 fn complete(node: &mut Stopped<'_>) -> Result<()> {
+    node.sync()?;
     let Some(record) = group_record(node)? else { return Ok(node.copy_host_record()?) };
     if let Some(update) = record.complete_recovery(node.disk.group) {
         node.save_group_record(update)?;

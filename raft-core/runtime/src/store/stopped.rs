@@ -308,13 +308,13 @@ impl<'a> Stopped<'a> {
     /// Durably saves the host record.
     pub(crate) fn save_host_record(&mut self, record: Bytes) -> Result<(), StoreError> {
         self.host_record = Some(record.clone());
-        self.save(Update { state: Some(record), ..Update::new(HOST) })
+        self.save(&[Update { state: Some(record), ..Update::new(HOST) }])
     }
 
     /// Durably saves the engine's record of this named replica.
     pub(crate) fn save_group_record(&mut self, update: Update) -> Result<(), StoreError> {
         self.group_record.clone_from(&update.state);
-        self.save(update)
+        self.save(&[update])
     }
 
     /// Atomically replaces the replica's log and hard state with those of a new cluster that starts
@@ -334,7 +334,7 @@ impl<'a> Stopped<'a> {
         let old = storage::read_journal(&mut *self.store, &self.dir, group, 0)?;
         self.journal = old.start_over(hard_state, snapshot).in_database(0);
         let state = self.journal.next_batch().and_then(|batch| batch.changes()?.state.clone());
-        self.save(Update { remove: true, state, ..Update::new(group) })?;
+        self.save(&[Update { remove: true, state, ..Update::new(group) }])?;
         self.disk = self.journal.log().inspect().map_err(StoreError::other)?;
 
         let names = self.dir.list()?;
@@ -352,7 +352,12 @@ impl<'a> Stopped<'a> {
         Ok(())
     }
 
-    fn save(&mut self, update: Update) -> Result<(), StoreError> {
+    /// Makes durable what an interrupted process has only written.
+    pub(crate) fn sync(&mut self) -> Result<(), StoreError> {
+        self.save(&[])
+    }
+
+    fn save(&mut self, updates: &[Update]) -> Result<(), StoreError> {
         let earlier = mem::replace(&mut self.access, Access::Failed);
         if earlier != Access::Written {
             // A database cannot be open twice, and only `open_store` migrates the directory.
@@ -360,7 +365,7 @@ impl<'a> Stopped<'a> {
             self.store = storage::open_store(&self.home, self.kind, StorageOptions::default())?;
         }
 
-        self.store.save(&[update])?;
+        self.store.save(updates)?;
         self.access = Access::Written;
         Ok(())
     }
