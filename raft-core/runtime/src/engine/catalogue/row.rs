@@ -145,6 +145,12 @@ impl Holder {
         self.is_wanted() && !self.is_lost && self.claim.is_none() && self.predecessors.is_empty()
     }
 
+    /// Returns whether this may be the replica with `incarnation`. One of an earlier release is registered
+    /// without its incarnation.
+    pub(in crate::engine) fn may_be(&self, incarnation: Incarnation) -> bool {
+        self.incarnation == incarnation || self.incarnation == Incarnation(0) && !self.is_invited()
+    }
+
     /// Returns whether the host is to become a member, and has not opened the group yet.
     pub(in crate::engine) fn is_invited(&self) -> bool {
         self.incarnation == Incarnation(0) && self.claim.is_some()

@@ -92,9 +92,9 @@ pub(in crate::engine) enum GroupSignal {
     Acknowledged(Acknowledged),
     /// The sender must replace its corrupt snapshot at this index, and needs a later entry for that.
     NeedsEntryAfter(LogIndex),
-    /// The sender's host has been configured with the hosts' timeouts after this version of the group's
-    /// settings.
-    ConfiguredSince(u64),
+    /// The sender's host has been configured with the hosts' timeouts after this version of the settings
+    /// of the group with this cluster id.
+    ConfiguredSince(u64, ClusterId),
     /// The response to the claim of the replica with this incarnation, which the group has removed.
     Removed(Incarnation),
     /// The sender's replica was a learner at the committed `index` in the log of `cluster`.

@@ -435,8 +435,14 @@ impl Member {
     }
 
     /// Returns whether the replica may accept parts of a snapshot.
-    pub(super) const fn admits_data(&self) -> bool {
-        !matches!(self.entrance, Entrance::Outside(_) | Entrance::Waiting | Entrance::Barred(_))
+    pub(super) fn admits_data(&self) -> bool {
+        match self.entrance {
+            Entrance::Outside(_) | Entrance::Waiting | Entrance::Barred(_) => false,
+            // Until a message of the leader has set the cluster id, the node would also accept a delayed
+            // snapshot of a deleted group.
+            Entrance::Admitted(cluster, _) => self.replica.node().origin().cluster == cluster,
+            Entrance::Done | Entrance::Joining(_) | Entrance::Inquiring(_) => true,
+        }
     }
 
     /// Returns whether the replica may accept `envelope`. If it may not do so yet, it may ask the sender

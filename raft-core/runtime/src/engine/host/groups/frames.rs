@@ -376,18 +376,18 @@ impl Table {
             GroupSignal::Join(theirs) => member.on_claim(from, theirs, Seat::VOTER, io),
             GroupSignal::Claim(theirs, seat) => member.on_claim(from, theirs, seat, io),
             GroupSignal::Removed(incarnation) => member.on_removed(incarnation),
-            GroupSignal::Listed { incarnation, cluster, index } => {
-                // This replica may be left over from a deleted group, whose indexes are unrelated.
-                if cluster == member.replica.node().origin().cluster {
-                    member.learners.add(from, incarnation, index);
-                }
+            // The indexes and versions of a deleted group say nothing about its successor.
+            GroupSignal::Listed { cluster, .. } | GroupSignal::ConfiguredSince(_, cluster)
+                if cluster != member.replica.node().origin().cluster => {}
+            GroupSignal::Listed { incarnation, index, .. } => {
+                member.learners.add(from, incarnation, index);
             }
             GroupSignal::Application(theirs) => member.on_application(from, theirs, io),
             GroupSignal::Invitation(invitation) => member.on_invitation(invitation, io),
             GroupSignal::Acknowledged(reminder) => {
                 return member.on_reminder(from, reminder, io).map(HostTask::Repair);
             }
-            GroupSignal::ConfiguredSince(version) => {
+            GroupSignal::ConfiguredSince(version, _) => {
                 member.configured_since = member.configured_since.max(version);
             }
             GroupSignal::NeedsEntryAfter(index) => {

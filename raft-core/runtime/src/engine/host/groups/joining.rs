@@ -3,10 +3,15 @@
 
 use raft_core::{Incarnation, Instant, NodeId, Role};
 
-use super::{Io, entrance::Entrance, member::Member, registrar::Mode};
+use super::{
+    Io,
+    entrance::Entrance,
+    member::Member,
+    registrar::{Mode, Registrar},
+};
 use crate::engine::{
     Defence, Level,
-    catalogue::{Catalogue, Change},
+    catalogue::Change,
     host::seats::{Claim, Probe, prepare_seat},
     network::{frame::Seat, routed::GroupSignal},
 };
@@ -132,8 +137,7 @@ impl Member {
         let leader = self.replica.node();
         // Incarnations grow, so a delayed request of a lost replica cannot remove its successor.
         let is_outdated = incarnation < leader.configuration_in_force_ref().incarnation(node);
-        let is_wanted =
-            io.shared.registrar.read(|catalogue| self.wants(catalogue, node, incarnation));
+        let is_wanted = self.wants(node, incarnation, &io.shared.registrar);
         let was_removed = self.learners.was_removed(leader, node, incarnation);
         if was_removed {
             io.signal(node, self.id, GroupSignal::Removed(incarnation));
@@ -163,18 +167,26 @@ impl Member {
         let _ = claim.advance(now, self.replica.group.as_mut(), probe);
     }
 
-    /// Returns whether `catalogue` allows a role for the replica with this `incarnation` on `host`.
+    /// Returns whether the catalogue allows a role for the replica with this `incarnation` on `host`.
     ///
     /// A replica enters its row before it claims anything. A claim that the row does not know has thus
     /// overtaken the catalogue, and is repeated, or it was meant for a deleted group of the same name.
-    fn wants(&self, catalogue: &Catalogue, host: NodeId, incarnation: Incarnation) -> bool {
-        let holder = catalogue.row(self.id).and_then(|row| row.holders.get(&host));
-        if holder.is_some_and(|holder| !holder.is_wanted()) {
-            return false;
-        }
-
-        let is_in_row = holder.is_some_and(|holder| holder.incarnation == incarnation);
+    fn wants(&self, host: NodeId, incarnation: Incarnation, registrar: &Registrar) -> bool {
         let configuration = self.replica.node().configuration_in_force_ref();
-        is_in_row || configuration.incarnation(host) == incarnation || !catalogue.is_complete()
+        let is_member = configuration.incarnation(host) == incarnation;
+
+        registrar.read(|catalogue| {
+            let holder = catalogue.row(self.id).and_then(|row| row.holders.get(&host));
+            if holder.is_some_and(|holder| !holder.is_wanted()) {
+                return false;
+            }
+
+            let is_in_row = holder.is_some_and(|holder| holder.may_be(incarnation));
+            match registrar.mode {
+                Mode::Legacy => true,
+                Mode::Unknown | Mode::Stale => is_member,
+                Mode::Current => is_member || is_in_row || !catalogue.is_complete(),
+            }
+        })
     }
 }

@@ -183,7 +183,8 @@ impl Member {
             && self.notified_term != node.term()
         {
             self.notified_term = node.term();
-            io.signal(leader, self.id, GroupSignal::ConfiguredSince(self.configured_since));
+            let signal = GroupSignal::ConfiguredSince(self.configured_since, node.origin().cluster);
+            io.signal(leader, self.id, signal);
         }
     }
 
