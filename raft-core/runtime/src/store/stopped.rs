@@ -354,7 +354,7 @@ impl<'a> Stopped<'a> {
 
     /// Makes durable what an interrupted process has only written.
     pub(crate) fn sync(&mut self) -> Result<(), StoreError> {
-        self.save(&[])
+        if self.access == Access::Written { Ok(()) } else { self.save(&[]) }
     }
 
     fn save(&mut self, updates: &[Update]) -> Result<(), StoreError> {
