@@ -135,6 +135,18 @@ impl Exception {
             _ => None,
         }
     }
+
+    /// Returns the highest node id in an explicit step, or `None` for any other exception.
+    pub(crate) fn highest_node_of_step(&self) -> Option<u64> {
+        match *self {
+            Self::Deliver { from, to, .. } => Some(from.max(to)),
+            Self::Timeout { node, .. }
+            | Self::Tick { node, .. }
+            | Self::Write { node, .. }
+            | Self::Request { node, .. } => Some(node),
+            _ => None,
+        }
+    }
 }
 
 /// The identity of a message, which determines whether it is dropped, delayed or duplicated.

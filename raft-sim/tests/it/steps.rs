@@ -51,6 +51,17 @@ fn a_correct_system_passes_whichever_steps_are_removed() {
 }
 
 #[test]
+fn a_step_of_a_spare_node_has_no_effect_on_a_system_without_spares() {
+    let system = naive::systems()[0];
+    let mut schedule = swarm::schedule(swarm::plan("smoke", 1).unwrap(), 1, system.name);
+    schedule.plan.operate.spares = 1;
+    let spare = u64::from(schedule.plan.nodes());
+    schedule.exceptions = vec![Exception::Manual {}, Exception::Timeout { node: spare, at_ns: 1 }];
+
+    assert_eq!(system.run(&schedule, &RunOptions::default()).verdict, Verdict::Clean);
+}
+
+#[test]
 fn only_listed_timeouts_start_elections_until_the_faults_are_healed() {
     for system in [System::of::<Core>(), naive::systems()[0]] {
         let mut schedule = swarm::schedule(swarm::plan("smoke", 1).unwrap(), 1, system.name);

@@ -49,6 +49,11 @@ impl World<'_> {
     /// Activates manual control if the schedule asks for it, and queues the schedule's steps.
     pub(crate) fn queue_steps(&mut self) {
         for (at, exception) in self.schedule.exceptions.iter().enumerate() {
+            // A system without membership changes has no spare nodes.
+            if exception.highest_node_of_step().is_some_and(|id| id > self.hosts.len() as u64) {
+                continue;
+            }
+
             let (time, class) = match *exception {
                 Exception::Manual {} => {
                     self.manual.is_active = true;
@@ -86,7 +91,7 @@ impl World<'_> {
             return false;
         }
 
-        // `Schedule::check` has verified the ids.
+        // `Schedule::check` and `queue_steps` have verified the ids.
         let host = |node: u64| node as usize - 1;
         let applied = match self.schedule.exceptions[at] {
             Exception::Timeout { node, .. } => self.fire_timeout(host(node)),
