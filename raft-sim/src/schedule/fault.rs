@@ -191,7 +191,8 @@ pub enum Fault {
         /// The request.
         what: Operation,
     },
-    /// Every write on every disk has a minimum latency, even after the other faults are healed.
+    /// Every write on every disk has a minimum latency, even after the other faults are healed,
+    /// except in the system `layer`.
     SlowDisks {
         /// The minimum latency of a write, in nanoseconds.
         write_ns: Ns,

@@ -12,7 +12,6 @@ pub fn systems() -> Vec<System> {
     let mut systems = vec![System::of::<Core>()];
     if cfg!(feature = "layer") {
         let mut layer = System::variant::<Core>("layer", Core::LAYER);
-        // The strict checks of the `harsh` profile apply only to a bare node.
         layer.profile = "mixed";
         systems.push(layer);
     }

@@ -197,6 +197,7 @@ struct World<'s> {
     shadow_buffers: node::shadow::ShadowBuffers,
     /// Whether the healed nodes must converge before they get a new write.
     withholds_probe: bool,
+    backlog: phases::Backlog,
     scratch: Vec<EntryId>,
     /// The snapshots that were taken or sent, for looking up the contents of a snapshot that
     /// arrives in messages.
@@ -286,6 +287,7 @@ impl<'s> World<'s> {
             effects: Vec::with_capacity(64),
             shadow_buffers: node::shadow::ShadowBuffers::default(),
             withholds_probe: false,
+            backlog: phases::Backlog::default(),
             scratch: Vec::with_capacity(64),
             known_snapshots: Vec::new(),
             script: script::Scripted::default(),
@@ -519,8 +521,11 @@ fn host_of(schedule: &Schedule, family: ProcessFns, kind: &Kind, n: usize, shado
 
     let mut host = Host::new(id, clock, shadowed, level);
     host.overrides = node::overrides::NodeOverrides::of(schedule, id.0, kind.promises.operable);
-    // The state machine of the `rsm` layer is always volatile.
-    host.overrides.durable_machine &= !(family.answers_itself)(kind.variant);
+    // The state machine of the `rsm` layer is always volatile, and the layer installs snapshots itself.
+    if (family.answers_itself)(kind.variant) {
+        host.overrides.durable_machine = false;
+        host.overrides.fails_installs = false;
+    }
     host
 }
 

@@ -3,7 +3,7 @@
 //! Safety is checked throughout. Liveness is checked only after the faults have stopped, and only
 //! if the fault plan left the cluster able to recover.
 
-use raft_core::Role;
+use raft_core::{LogIndex, Role};
 
 use super::{Event, World, node::host::Host, queue::Class};
 use crate::{
@@ -62,6 +62,28 @@ impl Stage {
             Self::Quiesce => Phase::Quiesce,
             Self::Upkeep | Self::FinalReads | Self::Over => Phase::FinalReads,
         }
+    }
+}
+
+/// The entries that were committed before healing. A node that has restarted without a snapshot must apply
+/// them all again, which after a long run takes longer than any fixed deadline.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// The highest commit index at the time of healing, or 0 before that.
+    end: LogIndex,
+    /// When a node last applied some of these entries, but not the last one.
+    advanced_at: Option<Ns>,
+}
+
+impl Backlog {
+    pub(super) fn on_applied(&mut self, now: Ns, upto: LogIndex) {
+        if upto < self.end {
+            self.advanced_at = Some(now);
+        }
+    }
+
+    fn has_advanced_since(&self, time: Ns) -> bool {
+        self.advanced_at.is_some_and(|at| at >= time)
     }
 }
 
@@ -185,6 +207,12 @@ impl World<'_> {
             return;
         }
 
+        let election = self.election();
+        if self.backlog.has_advanced_since(self.watch.now.saturating_sub(election)) {
+            self.set_deadline(election.saturating_mul(PHASE_TIMEOUTS));
+            return;
+        }
+
         let leaders =
             self.healed_nodes().map(|host| &host.view).filter(|view| view.role == Role::Leader);
         let newest_leader = leaders.max_by_key(|view| view.term);
@@ -269,6 +297,7 @@ impl World<'_> {
     /// Ends the faults, and starts the phase in which a probe write must commit.
     fn heal(&mut self) {
         self.stage = Stage::Settle;
+        self.backlog.end = self.hosts.iter().map(|host| host.view.commit).max().unwrap_or_default();
         let election = self.election();
         let link_ns = (election / 100).max(1);
         let disk_ns = (election / 1000).max(1);

@@ -122,7 +122,11 @@ impl World<'_> {
     pub(crate) fn disk_time(&mut self, op: &DiskOpId) -> Ns {
         let (latency, axes) = self.fates.disk_with_axes(op);
         self.count_axes(axes);
-        if op.kind == DiskOpId::WRITE { latency.max(self.strict.write_ns) } else { latency }
+
+        // Sessions never stop writing keep-alives, so on slow disks the logs would never be equal.
+        let has_recovered = self.layer.is_some() && !self.in_chaos();
+        let is_slow = op.kind == DiskOpId::WRITE && !has_recovered;
+        if is_slow { latency.max(self.strict.write_ns) } else { latency }
     }
 
     /// Handles the completion of write `sequence` on the disk of node `n`, by acknowledging the write
@@ -290,6 +294,7 @@ impl World<'_> {
             }
         }
 
+        self.backlog.on_applied(self.watch.now, upto);
         self.serve_ready_reads(n);
         self.run_apply_queue(n);
         self.step(n, Input::Applied(upto), None);

@@ -18,6 +18,8 @@ use crate::{
 
 /// The minimum number of voters with which the group tolerates the permanent loss of one disk.
 const VOTERS_MIN: u32 = 3;
+/// The most disks that a run loses or wipes. The oracles track each as a node of its own, and at most 64.
+const LOSSES_MAX: u32 = 32;
 /// The number of election timeouts before the operator notices a disk that was replaced without
 /// announcement.
 const UNNOTICED_TIMEOUTS: u64 = 8;
@@ -49,6 +51,7 @@ struct Progress {
 #[derive(Debug, Default)]
 pub(crate) struct DiskReplacement {
     current: Option<Progress>,
+    losses: u32,
 }
 
 impl DiskReplacement {
@@ -72,7 +75,9 @@ impl DiskReplacement {
 impl World<'_> {
     /// Destroys the disk of node `n` if the group can tolerate that, and returns whether it did.
     pub(crate) fn lose_disk(&mut self, n: usize) -> bool {
-        if self.strict.on {
+        if self.replacement.losses >= LOSSES_MAX {
+            return false;
+        } else if self.strict.on {
             return self.lose_disk_of_member(n);
         }
 
@@ -131,6 +136,7 @@ impl World<'_> {
     }
 
     fn destroy_disk(&mut self, n: usize) {
+        self.replacement.losses += 1;
         self.crash(n, false);
         let host = &mut self.hosts[n];
         host.erase();
@@ -181,11 +187,13 @@ impl World<'_> {
             && is_committed
             && is_idle
             && has_log
-            && n != leader)
+            && n != leader
+            && self.replacement.losses < LOSSES_MAX)
         {
             return false;
         }
 
+        self.replacement.losses += 1;
         self.crash(n, false);
         let host = &mut self.hosts[n];
         host.erase();
