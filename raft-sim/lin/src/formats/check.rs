@@ -13,7 +13,7 @@ use super::{
     file::{Ambiguities, File, Interpretation},
     initial::initial_flag_value,
     limits::{reported, shorten},
-    omitted::OmittedResult,
+    omitted::{OmittedResult, OmittedZeros},
     suggest::InitialSearch,
     unused::Unused,
 };
@@ -24,6 +24,13 @@ use crate::{
     history::HistoryError,
     initial::{Starting, suspect},
 };
+
+/// The most combinations of omitted results that are checked one by one.
+const COMBINATIONS_MAX: usize = 16;
+
+/// The advice for a file whose verdict depends on an omitted result.
+const RECORD_RESULTS: &str =
+    "record every result, with null for an absent key, and do not mark that field `omitempty`";
 
 /// Options for interpreting a history file where its contents are ambiguous.
 #[derive(Clone, Debug, Default)]
@@ -173,14 +180,23 @@ fn check_interpretations(
         )?;
     }
 
-    if let Some(line) = ambiguities.omitted_zero {
-        for (omitted_result, condition) in [
-            (OmittedResult::Zero, "if such reads returned a zero"),
-            (OmittedResult::NilOrZero, "if only some such reads returned nil"),
-        ] {
+    if let Some(OmittedZeros { line, combinations }) = ambiguities.omitted_zeros {
+        let mut alternatives = vec![(OmittedResult::Zero, "if such reads returned a zero")];
+        if matches!(answer.file.report.verdict, Verdict::Illegal(_)) {
+            alternatives.extend(mixed_results(combinations));
+        }
+
+        for (omitted_result, condition) in alternatives {
             let other = match check_as(Interpretation { omitted_result, ..interpretation }).answer {
                 Ok(other) => other,
                 Err(limit @ HistoryError::Limit { .. }) => return Err(limit),
+                // The level accepts no unknown outcome here, so the violation is not confirmed.
+                Err(_) if omitted_result == OmittedResult::Unknown => {
+                    let reason = format!(
+                        "this read has no result, so it may have returned nil or a zero; {RECORD_RESULTS}"
+                    );
+                    return Err(HistoryError::Line { line, reason });
+                }
                 // The model accepts no such result.
                 Err(_) => break,
             };
@@ -189,8 +205,7 @@ fn check_interpretations(
                 other,
                 &format!("the read on line {line} has no result"),
                 condition,
-                "record every result, with null for an absent key, and do not mark that field \
-                 `omitempty`",
+                RECORD_RESULTS,
             )?;
         }
     }
@@ -199,6 +214,18 @@ fn check_interpretations(
         Some(error) if matches!(answer.file.report.verdict, Verdict::Ok { .. }) => Err(error),
         _ => Ok(answer),
     }
+}
+
+/// Returns the interpretations that cover all `combinations` of omitted results, each with the
+/// condition that describes it in an error.
+fn mixed_results(combinations: usize) -> Vec<(OmittedResult, &'static str)> {
+    if combinations > COMBINATIONS_MAX {
+        return vec![(OmittedResult::Unknown, "if such reads may have returned any value")];
+    }
+
+    // The last combination is `OmittedResult::Zero`, which the caller checks first.
+    let condition = "for some choice of nil or a zero in each such read";
+    (0..combinations - 1).map(|number| (OmittedResult::Combination(number), condition)).collect()
 }
 
 /// The result of checking one interpretation of a file.

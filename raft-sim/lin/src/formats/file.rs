@@ -14,7 +14,7 @@ use super::{
     jepsen_log, jsonl,
     keyed::{self, Keyed},
     limits::Meter,
-    omitted::{self, OmittedResult},
+    omitted::{self, OmittedResult, OmittedZeros},
     order, recognise,
     text::{self, Text},
     unused::{Unused, examine_values},
@@ -45,8 +45,8 @@ pub(super) struct Ambiguities {
     pub(super) decrease: Option<usize>,
     /// The names of the unknown fields that might be keys.
     pub(super) key_fields: Vec<String>,
-    /// The line of the first read whose omitted result might be a zero.
-    pub(super) omitted_zero: Option<usize>,
+    /// The reads whose omitted results might be zeros.
+    pub(super) omitted_zeros: Option<OmittedZeros>,
     /// The error to return instead of a pass, if a result is not checked and might be wrong.
     pub(super) unchecked: Option<HistoryError>,
     /// The error to return instead of a pass, if an unclear outcome was read as unknown.
@@ -87,9 +87,13 @@ impl File {
             None => recognise::kind_of(format, &events),
         };
 
-        let omitted_zero =
-            omitted::interpret(&mut events, &omitted_results, interpretation.omitted_result);
-        if let Some(line) = omitted_zero {
+        let omitted_zeros = omitted::interpret(
+            &mut events,
+            &omitted_results,
+            interpretation.omitted_result,
+            options.level,
+        );
+        if let Some(OmittedZeros { line, .. }) = omitted_zeros {
             let warning = "a read without a result is read as nil, although `omitempty` may have \
                            dropped a zero";
             unused.warnings.push(format!("line {line}: {warning}"));
@@ -140,7 +144,7 @@ impl File {
             keyed: maybe_keyed,
             decrease,
             key_fields,
-            omitted_zero,
+            omitted_zeros,
             unchecked,
             unclear_outcome,
         };
@@ -261,7 +265,7 @@ fn parse(
         }
     };
 
-    fractions::check_distinct(format, text, &parsed.events)?;
+    fractions::check_distinct(text, &parsed.events)?;
     for event in &parsed.events {
         let reason = match format {
             Format::Porcupine if !matches!(event.key, Datum::Text(_)) => {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Format, codec::start_of, datum::Datum, events::Event};
+use super::{codec::start_of, datum::Datum, events::Event};
 use crate::history::HistoryError;
 
 /// The number of significant digits up to which different numbers have different normal floats.
@@ -17,15 +17,23 @@ struct UsedNumber {
     /// The line of the first event that contains the number.
     line: usize,
     /// The first spelling of the number, once it is known.
-    literal: Option<String>,
+    spelling: Option<Spelling>,
+}
+
+/// A literal with its [`significant_digits`], which are stored because a literal may be very long.
+struct Spelling {
+    literal: String,
+    digits: String,
+}
+
+impl Spelling {
+    fn new(literal: &str) -> Self {
+        Self { literal: literal.to_owned(), digits: significant_digits(literal) }
+    }
 }
 
 /// Fails if a number in `events` is the rounded form of two different numbers in `text`.
-pub(super) fn check_distinct(
-    format: Format,
-    text: &str,
-    events: &[Event],
-) -> Result<(), HistoryError> {
+pub(super) fn check_distinct(text: &str, events: &[Event]) -> Result<(), HistoryError> {
     let may_collide = |literal: &str| literal.len() > EXACT_DIGITS || literal.contains(['e', 'E']);
     if !fractions(text).any(may_collide) {
         return Ok(());
@@ -38,19 +46,16 @@ pub(super) fn check_distinct(
         }
     }
 
-    // `serde_json` and the standard library may round the last bit differently.
-    let is_json = matches!(format, Format::Jsonl | Format::Json | Format::ElleJson);
     for literal in fractions(text) {
-        let number =
-            if is_json { serde_json::from_str(literal).ok() } else { literal.parse().ok() };
+        let number = literal.parse().ok();
         let Some(known) = number.and_then(|number| used.get_mut(&bits(number))) else { continue };
 
-        let first = known.literal.get_or_insert_with(|| literal.to_owned());
-        if significant_digits(first) != significant_digits(literal) {
+        let first = known.spelling.get_or_insert_with(|| Spelling::new(literal));
+        if first.digits != significant_digits(literal) {
             let reason = format!(
                 "the numbers {} and {} differ, but are the same 64-bit float; write them the same \
                  way if they are equal, or as strings if they are not",
-                start_of(first),
+                start_of(&first.literal),
                 start_of(&literal)
             );
             return Err(HistoryError::Line { line: known.line, reason });
@@ -69,8 +74,8 @@ fn collect_numbers(value: &Datum, line: usize, used: &mut BTreeMap<u64, UsedNumb
     match (number, value) {
         (Some(number), _) => {
             // A fraction that was rounded to an integer is wrong even if it has only one spelling.
-            let literal = || (number.fract() == 0.0).then(|| number.to_string());
-            used.entry(bits(number)).or_insert_with(|| UsedNumber { line, literal: literal() });
+            let spelling = || (number.fract() == 0.0).then(|| Spelling::new(&number.to_string()));
+            used.entry(bits(number)).or_insert_with(|| UsedNumber { line, spelling: spelling() });
         }
         (None, Datum::List(items)) => {
             for item in items {

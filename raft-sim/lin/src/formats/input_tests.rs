@@ -1,7 +1,7 @@
 //! Tests that every part of a file is used or reported, and of the formats of other tools.
 
 use super::*;
-use crate::{Exhausted, Verdict};
+use crate::{Exhausted, Level, Verdict};
 
 fn check_with(text: &str, options: &FileOptions, read: &ReadOptions) -> Result<FileAnswer, String> {
     check_file_as(text.as_bytes(), options, read, &mut || false, &mut || false)
@@ -382,7 +382,7 @@ fn a_read_without_a_result_may_have_returned_a_written_zero() {
     let zero = put(0, 1) + &get("{}", 3);
     assert_rejected(&zero, "the read on line 2 has no result: if such reads returned a zero");
     assert_rejected(&(put(0, 1) + &delete + &get("{}", 7)), "the history is a violation");
-    assert_rejected(&(zero.clone() + &delete + &get("{}", 7)), "if only some such reads");
+    assert_rejected(&(zero.clone() + &delete + &get("{}", 7)), "for some choice of nil or a zero");
 
     // The interpretations agree.
     assert!(is_valid(&(get("{}", 1) + &put(0, 3))));
@@ -400,6 +400,94 @@ fn a_read_without_a_result_may_have_returned_a_written_zero() {
     let events = |ok| operation(0, "write", r#""value":0"#, "") + &operation(1, "read", "", ok);
     assert_rejected(&events(""), "the read on line 4 has no result");
     assert!(!is_valid(&events(r#""value":null"#)) && !is_valid(&events(r#""found":false"#)));
+}
+
+/// Returns a history of one client without concurrency. Each step is the name of an operation, its
+/// argument and its output.
+fn consecutive(steps: &[(&str, &str, &str)]) -> String {
+    let mut text = String::new();
+    for (step, (f, value, output)) in (0..).zip(steps) {
+        let input = format!(r#"{{"Op":"{f}","Value":{value}}}"#);
+        text += &timed(0, &input, 2 * step + 1, output, 2 * step + 2);
+    }
+    text
+}
+
+const OMITTED_GET: (&str, &str, &str) = ("get", "null", "{}");
+
+#[test]
+fn a_history_that_no_omitted_result_explains_is_a_violation() {
+    let overwritten = [("put", "0", "{}"), ("delete", "null", "{}"), ("put", "1", "{}")];
+    let history = |reads| consecutive(&[&overwritten[..], &vec![OMITTED_GET; reads]].concat());
+    assert!(!is_valid(&history(1)) && !is_valid(&history(4)));
+    assert_rejected(&history(5), "if such reads may have returned any value");
+
+    let enqueue = |value| ("enqueue", value, "{}");
+    let dequeue = |output| ("dequeue", "null", output);
+    let queue = ["0", "1", "2"].map(enqueue);
+    assert!(!is_valid(&consecutive(&[queue, ["{}", "{}", "2"].map(dequeue)].concat())));
+}
+
+#[test]
+fn an_omitted_result_may_be_any_of_the_written_zeros() {
+    let writes = [("put", "0", "{}"), ("put", r#""""#, r#"{},"type":"fail""#)];
+    for reads in [1, 5] {
+        let text = consecutive(&[&writes[..], &vec![OMITTED_GET; reads]].concat());
+        assert_rejected(&text, "the read on line 3 has no result");
+    }
+}
+
+#[test]
+fn an_omitted_result_does_not_depend_on_real_time_at_weaker_levels() {
+    let put_zero = |at| timed(1, r#"{"Op":"put","Value":0}"#, at, "{}", at);
+    let later_zero = consecutive(&[("put", "1", "{}"), OMITTED_GET]) + &put_zero(5);
+    let mut histories = vec![later_zero];
+
+    // The first reads return nil although the write of 0 has completed, and the last returns 0.
+    for reads in [1, 5] {
+        let steps = [vec![OMITTED_GET; reads], vec![("put", "1", "{}"), OMITTED_GET]].concat();
+        histories.push(put_zero(0) + &consecutive(&steps));
+    }
+
+    for text in &histories {
+        assert!(!is_valid(text), "{text}");
+        for level in [Level::Sequential, Level::Session] {
+            let options = FileOptions { level, ..FileOptions::default() };
+            let error = check_with(text, &options, &ReadOptions::default()).unwrap_err();
+            assert!(error.contains("has no result"), "{level:?}: {error}");
+        }
+    }
+
+    let mut steps = vec![("enqueue", "0", "{}"), ("enqueue", "1", "{}"), ("dequeue", "null", "{}")];
+    steps.push(("dequeue", "null", "1"));
+    steps.extend([("dequeue", "null", "{}"); 4]);
+    let options = FileOptions { level: Level::Sequential, ..FileOptions::default() };
+    let error = check_with(&consecutive(&steps), &options, &ReadOptions::default()).unwrap_err();
+    assert!(error.contains("line 3: this read has no result"), "{error}");
+}
+
+#[test]
+fn a_success_flag_is_not_an_echo_of_a_boolean_argument() {
+    let flag = r#"{"Ok":true}"#;
+    assert!(is_valid(&consecutive(&[("acquire", "true", flag)])));
+    assert!(!is_valid(&consecutive(&[("acquire", "true", flag); 2])));
+
+    let history = |first, result| {
+        consecutive(&[("put", "false", first), ("put", "true", "true"), ("get", "null", result)])
+    };
+    assert!(is_valid(&history("true", "true")) && !is_valid(&history("true", "false")));
+
+    // This file has its flags in `Ok`, so the result of the second write may be an echo.
+    assert_rejected(&history(flag, "false"), "line 2: unlike other writes");
+}
+
+#[test]
+fn a_long_number_is_scanned_only_once() {
+    // Scanning the long number for each read takes minutes.
+    let long = format!("0.5{}", "0".repeat(1_000_000));
+    let mut steps = vec![("put", &long[..], "{}")];
+    steps.resize(5_000, ("get", "null", "0.5"));
+    assert!(is_valid(&consecutive(&steps)));
 }
 
 #[test]
@@ -478,6 +566,9 @@ fn different_numbers_that_are_the_same_float_prevent_a_verdict() {
         for (written, read) in [("0.1", long), ("1", "1.00000000000000001"), ("0", "-1e-400")] {
             assert_rejected(&history(written, read), "are the same 64-bit float");
         }
+        let shortest = "0.9478274870593494";
+        assert_rejected(&history(shortest, "0.94782748705934938"), "are the same 64-bit float");
+        assert!(is_valid(&history("63.507569754", "63.507569754000000000")));
         for (written, read) in [(long, long), ("1.5", "1.50"), ("0.001", "1.0E-3")] {
             assert!(is_valid(&history(written, read)), "{written} {read}");
         }

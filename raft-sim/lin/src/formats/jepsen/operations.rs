@@ -123,6 +123,8 @@ pub(super) enum Omitted {
     ReadResult,
     /// The success flag of a write whose result does not show success either.
     WriteFlag,
+    /// The success flag of a write of `true` with the result `true`, unless that result is the flag.
+    WriteFlagUnlessResult,
 }
 
 /// The meaning of an operation's input and output.

@@ -38,6 +38,8 @@ pub(super) struct Evidence {
     has_unconditional_success: bool,
     /// The names of the writes that have a true success flag.
     flagged_writes: BTreeSet<String>,
+    /// Whether a write has a result of `true` that can only be a success flag.
+    has_flag_as_result: bool,
     /// A write with `ok` false.
     denied_write: Option<usize>,
     /// Whether `ok` is evidently meant for operations other than plain writes.
@@ -97,12 +99,11 @@ impl Output {
         is_error(&self.error) && !is_absent
     }
 
-    /// Returns whether the write `request` has `ok` true, or a result of `true` that means the same.
-    fn has_true_flag(&self, request: &Request) -> bool {
+    /// Returns whether the write `request` has a result of `true` that can only be a success flag.
+    fn has_flag_as_result(&self, request: &Request) -> bool {
         // A result of `true` may also report that the state changed, or repeat the argument.
         let reports_change = matches!(&request.f[..], "delete" | "add" | "remove");
-        let is_flag = !reports_change && self.result != request.arg;
-        self.success == Datum::Bool(true) || (is_flag && self.result == Datum::Bool(true))
+        self.result == Datum::Bool(true) && !reports_change && self.result != request.arg
     }
 
     /// Returns the field that this output of `request` lacks. `has_result` is set if the output has
@@ -116,7 +117,12 @@ impl Output {
 
         let is_bare = is_zero(&self.found) && (is_zero(&self.result) || self.result == request.arg);
         let is_omitted = is_write(&request.f) && self.success == Datum::Nil && is_bare;
-        is_omitted.then_some(Omitted::WriteFlag)
+        let may_be_flag = self.result == Datum::Bool(true);
+        is_omitted.then_some(if may_be_flag {
+            Omitted::WriteFlagUnlessResult
+        } else {
+            Omitted::WriteFlag
+        })
     }
 
     /// Returns the result of the operation `f` in the form that the codecs expect.
@@ -169,10 +175,12 @@ fn can_be_rejected(f: &str) -> bool {
 
 impl Operation {
     /// Returns whether the operation can be rejected, and has a reply that is empty or only repeats
-    /// the argument.
+    /// the argument. A boolean reply is a flag even if it equals the argument.
     fn lacks_flag(&self) -> bool {
         let reply = &self.completion.event;
-        let is_bare = reply.ret == Datum::Nil || reply.ret == self.invocation.event.arg;
+        let is_flag = matches!(reply.ret, Datum::Bool(_));
+        let is_echo = !is_flag && reply.ret == self.invocation.event.arg;
+        let is_bare = reply.ret == Datum::Nil || is_echo;
         can_be_rejected(&reply.f) && reply.kind == Kind::Ok && is_bare
     }
 
@@ -267,7 +275,9 @@ impl Operations {
         }
 
         request.omitted = output.omitted(request, has_result);
-        if is_write(f) && output.has_true_flag(request) {
+        let has_flag_as_result = output.has_flag_as_result(request);
+        if is_write(f) && (has_flag_as_result || output.success == Datum::Bool(true)) {
+            self.evidence.has_flag_as_result |= has_flag_as_result;
             self.evidence.flagged_writes.insert(f.to_owned());
         }
 
@@ -363,7 +373,12 @@ impl Operations {
         let all_need_flags = flagged.iter().any(|name| name != "delete");
         let is_unclear = |operation: &Operation| {
             let reply = &operation.completion.event;
-            operation.omitted == Some(Omitted::WriteFlag)
+            let lacks_flag = match operation.omitted {
+                Some(Omitted::WriteFlag) => true,
+                Some(Omitted::WriteFlagUnlessResult) => !self.evidence.has_flag_as_result,
+                Some(Omitted::ReadResult) | None => false,
+            };
+            lacks_flag
                 && reply.kind == Kind::Ok
                 && !operation.is_declared_ok
                 && (all_need_flags || flagged.contains(&reply.f))
