@@ -73,17 +73,22 @@ pub(super) struct Backlog {
     end: LogIndex,
     /// When a node last applied some of these entries, but not the last one.
     advanced_at: Option<Ns>,
+    /// Since when a node that can take over leadership has had all of them applied.
+    successor_since: Option<Ns>,
 }
 
 impl Backlog {
-    pub(super) fn on_applied(&mut self, now: Ns, upto: LogIndex) {
-        if upto < self.end {
-            self.advanced_at = Some(now);
-        }
-    }
+    /// Returns how much longer a phase that usually takes `timeout` may last. `needs_all` says whether
+    /// it waits for every member. The entries are finite, so the extensions end.
+    fn extension(&self, now: Ns, election: Ns, timeout: Ns, needs_all: bool) -> Option<Ns> {
+        self.advanced_at.filter(|at| now.saturating_sub(*at) <= election)?;
 
-    fn has_advanced_since(&self, time: Ns) -> bool {
-        self.advanced_at.is_some_and(|at| at >= time)
+        match self.successor_since {
+            Some(since) if !needs_all => {
+                Some(since.saturating_add(timeout).saturating_sub(now)).filter(|left| *left > 0)
+            }
+            _ => Some(timeout),
+        }
     }
 }
 
@@ -198,6 +203,24 @@ impl World<'_> {
         text
     }
 
+    /// Records that node `n` has applied the entries up to `upto`.
+    pub(super) fn advance_backlog(&mut self, n: usize, upto: LogIndex) {
+        if upto < self.backlog.end {
+            self.backlog.advanced_at = Some(self.watch.now);
+        } else if !self.in_chaos() && self.can_take_over(n) {
+            self.backlog.successor_since.get_or_insert(self.watch.now);
+        }
+    }
+
+    /// Returns whether the system promises that a leader can hand over to node `n`.
+    fn can_take_over(&self, n: usize) -> bool {
+        let Host { id, view, condition, excluded, .. } = &self.hosts[n];
+        let is_data_voter = view.voters.contains(id) && view.members.contains(id);
+        let is_eligible = !excluded && !condition.unrepaired && !condition.passive;
+
+        self.kind.promises.operable && is_data_voter && is_eligible
+    }
+
     /// Handles the deadline of `phase`, if that phase is still running.
     pub(crate) fn on_phase_limit(&mut self, phase: u8) {
         if phase != self.stage as u8 {
@@ -207,9 +230,12 @@ impl World<'_> {
             return;
         }
 
-        let election = self.election();
-        if self.backlog.has_advanced_since(self.watch.now.saturating_sub(election)) {
-            self.set_deadline(election.saturating_mul(PHASE_TIMEOUTS));
+        let needs_all = self.stage >= Stage::Quiesce || self.withholds_probe;
+        let timeout = self.settle_timeout();
+        if let Some(extension) =
+            self.backlog.extension(self.watch.now, self.election(), timeout, needs_all)
+        {
+            self.set_deadline(extension);
             return;
         }
 
@@ -453,5 +479,35 @@ impl World<'_> {
                 view: &host.view,
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ELECTION: Ns = 10;
+    const TIMEOUT: Ns = 300;
+
+    #[test]
+    fn only_a_replay_that_advances_extends_a_deadline() {
+        let backlog = Backlog { advanced_at: Some(995), ..Backlog::default() };
+
+        assert_eq!(backlog.extension(1_000, ELECTION, TIMEOUT, false), Some(TIMEOUT));
+        assert_eq!(backlog.extension(1_010, ELECTION, TIMEOUT, true), None);
+        assert_eq!(Backlog::default().extension(0, ELECTION, TIMEOUT, true), None);
+    }
+
+    #[test]
+    fn service_is_due_one_timeout_after_a_successor_has_caught_up() {
+        let with_successor = |since| Backlog {
+            advanced_at: Some(1_000),
+            successor_since: Some(since),
+            ..Backlog::default()
+        };
+
+        assert_eq!(with_successor(800).extension(1_000, ELECTION, TIMEOUT, false), Some(100));
+        assert_eq!(with_successor(700).extension(1_000, ELECTION, TIMEOUT, false), None);
+        assert_eq!(with_successor(700).extension(1_000, ELECTION, TIMEOUT, true), Some(TIMEOUT));
     }
 }

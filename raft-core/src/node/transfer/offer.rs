@@ -5,6 +5,7 @@ use crate::{
         Node,
         stall::{StallTimer, Stalls},
     },
+    options::Revision,
     peer::Peer,
     requests::leadership::TransferRequest,
     role::state::RoleState,
@@ -12,13 +13,13 @@ use crate::{
 };
 
 impl Node {
-    /// Transfers leadership to a better leader if this one is stalled, has priority 0 or may no
-    /// longer lead. While no voter is ready this node keeps leading, because a lagging voter can
-    /// neither win an election nor catch up without a leader.
+    /// Transfers leadership to a better leader if this one is stalled, replays its log for too
+    /// long, has priority 0 or may no longer lead. While no voter is ready this node keeps leading,
+    /// because a lagging voter can neither win an election nor catch up without a leader.
     pub(crate) fn offer_leadership(&mut self) {
         let RoleState::Leader(leader) = &self.role else { return };
-        let wants_successor =
-            self.options.priority == 0 || !self.options.can_lead || !self.can_serve();
+        let should_lead = self.options.priority > 0 && self.options.can_lead;
+        let wants_successor = !should_lead || !self.can_serve() || self.overdue_replay().is_some();
         if !wants_successor || self.now < leader.offer_at || leader.transfer.is_some() {
             return;
         }
@@ -36,6 +37,18 @@ impl Node {
         self.begin_transfer(to, None);
     }
 
+    /// Returns the last entry of earlier terms, if this leader has not applied it within a stall
+    /// timeout. Such a leader answers no request, although its state machine is not stalled.
+    fn overdue_replay(&self) -> Option<LogIndex> {
+        let RoleState::Leader(leader) = &self.role else { return None };
+        let end = leader.opening.prev();
+
+        let is_overdue = self.machine.applied < end
+            && self.now.since(self.role_since) >= self.stall_timeout()
+            && self.options.revision > Revision::First;
+        is_overdue.then_some(end)
+    }
+
     /// Returns a better leader, if there is one and a transfer to it can start now.
     fn offer_target(&self) -> Option<NodeId> {
         let to = self.better_leader()?;
@@ -51,13 +64,16 @@ impl Node {
 
     /// Handles the refusal of a transfer that this leader started itself.
     ///
-    /// If the leader is unhealthy or may no longer lead, it tries the next candidate immediately.
-    /// If there is none, it may step down and stay out of elections for a long time, because nodes
-    /// with priority 0 campaign only after a long period without a leader.
+    /// If the leader cannot serve or may no longer lead, it tries the next candidate immediately.
+    /// If there is none, an unhealthy or barred leader may step down and stay out of elections for a
+    /// long time, because nodes with priority 0 campaign only after a long period without a leader.
     pub(crate) fn on_offer_declined(&mut self) {
         let Stalls { disk, machine, .. } = self.stalls();
         let broken = disk || machine || self.machine.failed.is_some();
         if !broken && self.options.can_lead {
+            if self.overdue_replay().is_some() && self.better_leader().is_some() {
+                self.end_offer_pause();
+            }
             return;
         }
 
@@ -98,6 +114,8 @@ impl Node {
         let has_served_long = self.now.since(self.role_since) >= self.stall_timeout();
         let is_worth_trying =
             |peer: &Peer| has_served_long && peer.highest_applied() == LogIndex::ZERO;
+        let replay_end = self.overdue_replay();
+        let has_replayed = |peer: &Peer| replay_end.is_some_and(|end| peer.applied >= end);
         let is_healthier = |peer: &Peer| match *self.machine.failed {
             _ if !self.options.can_lead => true,
             Some(failure) => peer.applied >= failure.index || is_worth_trying(peer),
@@ -105,7 +123,7 @@ impl Node {
             None if machine => {
                 (machine_overtaken && peer.applied > self.machine.applied) || is_worth_trying(peer)
             }
-            None => store || self.options.priority == 0,
+            None => store || self.options.priority == 0 || has_replayed(peer),
         };
 
         let is_ready = |peer: &&Peer| {
