@@ -11,6 +11,7 @@ use crate::{
     membership::configuration::Configuration,
     message::{Message, NotMember},
     node::Node,
+    options::Revision,
     peer::{Content, Departure, Peer, progress::Progress, silence::Silence},
     role::state::RoleState,
     types::{Incarnation, LogIndex, LogPosition, Membership, NodeId, Role},
@@ -212,9 +213,19 @@ impl Node {
         if let Some(peer) = self.peer_mut(from) {
             peer.replies.not_member = true;
         }
-        if last.index > self.commit {
+
+        if last.index > self.commit || self.can_confirm_removal(last.index) {
             self.replicate_to_non_member(from);
         }
+    }
+
+    /// Returns whether a non-member whose log ends at `last` may hold the committed configuration, and
+    /// can learn of the commit by replication. It would get no snapshot.
+    fn can_confirm_removal(&self, last: LogIndex) -> bool {
+        let changed_at = self.markers.history.at(self.commit).index;
+        let may_hold_change = changed_at > LogIndex::ZERO && last >= changed_at;
+
+        may_hold_change && last >= self.log.base().index && self.options.revision > Revision::First
     }
 
     /// Makes the leader replicate temporarily to the non-member `from`, as it does to a peer that
@@ -223,6 +234,9 @@ impl Node {
     /// The requester's log may contain an uncommitted configuration that added it, at an index
     /// above the group's commit index. It would then ignore `NotMember` as stale. Replication
     /// replaces that entry with what was really committed.
+    ///
+    /// Or the requester may hold the configuration that removes it, without knowing of the commit.
+    /// Once it knows, it can notify the other removed nodes, which may know no current member.
     fn replicate_to_non_member(&mut self, from: NodeId) {
         let RoleState::Leader(leader) = &self.role else { return };
         // Serve one non-member at a time, because any node can send a vote request.

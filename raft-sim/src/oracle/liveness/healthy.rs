@@ -236,17 +236,15 @@ fn lists_member(node: &NodeState<'_>, id: NodeId) -> bool {
     view.members.contains(&id) || view.voters.contains(&id) || view.outgoing.contains(&id)
 }
 
-/// Returns whether the removed `node` has a configuration without it, or knows a peer that has committed
-/// one. Otherwise the node has no peer to ask, and the group cannot call every former member forever.
+/// Returns whether the removed `node`, or any peer that it knows, has a configuration without it.
+/// Otherwise the node has no peer to ask, and the group cannot call every former member forever.
 fn can_learn_of_removal(cluster: &impl Cluster, node: &NodeState<'_>) -> bool {
     let mut peers =
         (0..cluster.size()).map(|n| cluster.node(n)).filter(|peer| lists_member(node, peer.id));
-    let knows_of_removal = |peer: NodeState<'_>| {
-        let is_committed = peer.view.configuration <= peer.view.commit;
-        is_committed && !peer.view.voters.is_empty() && !lists_member(&peer, node.id)
-    };
+    let holds_removal =
+        |peer: NodeState<'_>| !peer.view.voters.is_empty() && !lists_member(&peer, node.id);
 
-    !lists_member(node, node.id) || peers.any(knows_of_removal)
+    !lists_member(node, node.id) || peers.any(holds_removal)
 }
 
 /// Checks that node `n` has no requests pending, and agrees with the leader about its membership.
