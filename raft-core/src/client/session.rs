@@ -107,8 +107,8 @@ pub struct SessionClient<M: Machine, K> {
     /// Whether the cluster must confirm the session before it is closed, usually because a
     /// connection broke.
     needs_confirmation: bool,
-    /// Whether the group may have been replaced although no connection broke.
-    confirms_before_closing: bool,
+    /// Whether the session is closed with [`Write::CloseOwn`].
+    closes_with_proof: bool,
     writes: Writes<M::Command, K>,
     /// Watches that the leader may still hold although they have ended here.
     cancelled: VecDeque<u64>,
@@ -167,7 +167,7 @@ where
             lifecycle_call: None,
             is_checking: false,
             needs_confirmation: false,
-            confirms_before_closing: false,
+            closes_with_proof: false,
             writes: Writes::new(numbering_base(nonce)),
             cancelled: VecDeque::new(),
             unwatch_calls: 0,
@@ -190,11 +190,12 @@ where
         self.calls.set_boundary(boundary);
     }
 
-    /// Makes [`SessionClient::close`] confirm the session first, as it does after a broken connection.
-    /// This is for a group that can be deleted and created again behind an intact connection.
+    /// Makes the client close its session with [`Write::CloseOwn`]. This is for a group that can be
+    /// deleted and created again behind an intact connection. The client still confirms the session
+    /// first, because a server may have to turn that write into [`Write::Close`].
     #[doc(hidden)]
-    pub const fn confirm_before_closing(&mut self) {
-        self.confirms_before_closing = true;
+    pub const fn close_with_proof(&mut self) {
+        self.closes_with_proof = true;
     }
 
     fn start_opening(&mut self, nonce: u128, now: Instant, until: Instant) {
@@ -362,7 +363,7 @@ where
         match self.state {
             State::Live(session) => {
                 self.state = State::Closing(session);
-                self.needs_confirmation |= self.confirms_before_closing;
+                self.needs_confirmation |= self.closes_with_proof;
                 self.cancel_lifecycle_call();
             }
             State::Idle { .. } | State::Opening(_) => self.end(SessionEnd::Closed),
@@ -558,6 +559,14 @@ where
         self.send_lifecycle(Purpose::KeepAlive, Write::KeepAlive { session, acknowledged });
     }
 
+    const fn close_request(&self, session: SessionId) -> Write<M::Command> {
+        if self.closes_with_proof {
+            Write::CloseOwn { session, acknowledged: self.writes.acknowledged() }
+        } else {
+            Write::Close { session }
+        }
+    }
+
     fn cancel_lifecycle_call(&mut self) {
         if let Some(call) = self.lifecycle_call.take() {
             self.calls.cancel(call);
@@ -597,10 +606,10 @@ where
                 }
             }
             // The cluster may have been replaced by one in which another client has this session
-            // id. A close request does not prove who sends it, but a keep-alive does.
+            // id. `Write::Close` does not prove who sends it, but a keep-alive does.
             State::Closing(session) if self.needs_confirmation => self.keep_alive(session),
             State::Closing(session) => {
-                self.send_lifecycle(Purpose::Close, Write::Close { session })
+                self.send_lifecycle(Purpose::Close, self.close_request(session))
             }
             _ => {}
         }
@@ -806,7 +815,7 @@ where
             }
             // The client gave up before the session opened, so close it.
             (Ok(Answer::Written(Response::Opened { session, ttl_ns, .. })), _) => {
-                let close = Request::Write(Write::Close { session });
+                let close = Request::Write(self.close_request(session));
                 self.start_internal(Purpose::Close, close, Some(self.renewed_at.plus(ttl_ns)));
             }
             (Ok(Answer::Written(Response::Refused(Refusal::TooManySessions))), _) => {

@@ -226,9 +226,14 @@ impl<M: Format> State<M> {
                 let write = SessionCommand { session, serial, acknowledged, command };
                 return self.apply_in_session(at, write, skipped);
             }
+            Write::CloseOwn { session, acknowledged }
+                if self.sessions.get(session).is_some_and(|open| open.is_foreign(acknowledged)) =>
+            {
+                Ok(Response::Closed { was_live: false })
+            }
             // No session or tick is due, so only closing this session can have made the state
             // machine panic. Close it without notifying the state machine.
-            Write::Close { session }
+            Write::Close { session } | Write::CloseOwn { session, .. }
                 if skipped
                     && !self.has_expired_session(self.clock)
                     && self.timer.suspension != Suspension::Suspected =>
@@ -246,7 +251,7 @@ impl<M: Format> State<M> {
             Write::KeepAlive { session, acknowledged } => {
                 self.keep_alive(at.index, session, acknowledged)
             }
-            Write::Close { session } => {
+            Write::Close { session } | Write::CloseOwn { session, .. } => {
                 let was_live = self.sessions.close(session);
                 if was_live {
                     self.session_ended(at, session, Ended::Closed);

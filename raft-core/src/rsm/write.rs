@@ -74,6 +74,17 @@ pub enum Write<C> {
     ///
     /// Upgrade all nodes first, because a release without this write stops applying at its entry.
     SetAddresses(BTreeMap<NodeId, String>),
+    /// Closes a session like [`Write::Close`], unless another client has opened it. That can happen
+    /// in a group that has replaced an earlier one, because it issues the same session ids.
+    ///
+    /// Upgrade all nodes first, because a release without this write stops applying at its entry.
+    CloseOwn {
+        /// The session to close.
+        session: SessionId,
+        /// As in [`Write::KeepAlive`]. Only the numbers of a
+        /// [`SessionClient`](crate::client::SessionClient) show whose session it is.
+        acknowledged: u64,
+    },
 }
 
 /// The maximum size of an encoded address book.
@@ -88,6 +99,7 @@ const RAISE_VERSION: u8 = 6;
 const SET_LIMITS: u8 = 7;
 const CLOCK: u8 = 8;
 const SET_ADDRESSES: u8 = 9;
+const CLOSE_OWN: u8 = 10;
 
 /// The marker of a command that its leader has decoded, in the encoding that the group started with.
 const CHECKED: u32 = 0;
@@ -143,6 +155,11 @@ impl<C> Write<C> {
                 out.push(SET_ADDRESSES);
                 addresses.write(out);
             }
+            Self::CloseOwn { session, acknowledged } => {
+                out.push(CLOSE_OWN);
+                session.write(out);
+                acknowledged.write(out);
+            }
         }
 
         if self.command().is_some() {
@@ -182,7 +199,7 @@ pub(super) fn tombstone(session: SessionId, serial: u64, acknowledged: u64) -> B
 /// for sessions and timers that are due at the entry.
 pub(super) fn calls_machine(entry: &Entry) -> bool {
     entry.kind == EntryKind::COMMAND
-        && matches!(entry.payload.first(), Some(&(RUN | IN_SESSION | CLOSE)))
+        && matches!(entry.payload.first(), Some(&(RUN | IN_SESSION | CLOSE | CLOSE_OWN)))
 }
 
 /// Returns the payload of an entry whose only purpose is to advance the replicated clock.
@@ -292,6 +309,7 @@ impl<'a> Record<'a> {
             OPEN => Write::Open { nonce: from.read()?, ttl_ns: from.read()? },
             KEEP_ALIVE => Write::KeepAlive { session: from.read()?, acknowledged: from.read()? },
             CLOSE => Write::Close { session: from.read()? },
+            CLOSE_OWN => Write::CloseOwn { session: from.read()?, acknowledged: from.read()? },
             RAISE_VERSION => Write::RaiseVersion(from.read()?),
             SET_LIMITS => Write::SetLimits(from.read()?),
             SET_ADDRESSES if from.as_slice().len() > ADDRESSES_BYTES_MAX => {

@@ -108,6 +108,40 @@ fn a_client_of_an_earlier_cluster_cannot_use_or_close_a_session_with_its_id() {
 }
 
 #[test]
+fn a_close_with_proof_ends_only_the_session_of_its_sender() {
+    let mut old_cluster = Cluster::new();
+    let mut stranger = open_client(&mut old_cluster, 1);
+    let mut cluster = Cluster::new();
+    let mut owner = open_client(&mut cluster, 2);
+    assert_eq!(stranger.session(), owner.session());
+
+    let late = confirmed_close(&mut old_cluster, &mut stranger);
+    assert_eq!(cluster.ask(late), Answer::Written(Response::Closed { was_live: false }));
+
+    let own = confirmed_close(&mut cluster, &mut owner);
+    assert_eq!(cluster.ask(own), Answer::Written(Response::Closed { was_live: true }));
+}
+
+/// Lets `cluster` confirm the session of `client`, and returns the close request that follows.
+fn confirmed_close(
+    cluster: &mut Cluster<Kv>,
+    client: &mut SessionClient<Kv, ()>,
+) -> Request<KvCommand, KvQuery> {
+    client.close_with_proof();
+    client.close();
+
+    loop {
+        let Some(SessionAction::Send { tag, request, .. }) = client.poll(Instant(0)) else {
+            panic!("the client has sent no close request");
+        };
+        if matches!(request, Request::Write(Write::CloseOwn { .. })) {
+            return request;
+        }
+        client.answer(Instant(0), tag, cluster.ask(request));
+    }
+}
+
+#[test]
 fn a_restored_cluster_expires_sessions_and_rejects_those_of_the_backup() {
     let mut old = Cluster::<Kv>::new();
     old.run(1_000);

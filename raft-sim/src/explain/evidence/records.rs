@@ -13,6 +13,7 @@ const TAG_OPEN: u8 = 3;
 const TAG_KEEP_ALIVE: u8 = 4;
 const TAG_CLOSE: u8 = 5;
 const TAG_CLOCK: u8 = 8;
+const TAG_CLOSE_OWN: u8 = 10;
 
 /// Describes the header of a record of the state machine layer; see "Records" in
 /// reference/state-machines.md.
@@ -33,7 +34,9 @@ pub(super) fn record(payload: &Bytes) -> Option<String> {
             format!("a request to open a session (nonce {nonce}, time to live {})", time(ttl))
         }
         TAG_KEEP_ALIVE => format!("a keep-alive of {}", reader.read::<SessionId>().ok()?),
-        TAG_CLOSE => format!("a request to close {}", reader.read::<SessionId>().ok()?),
+        TAG_CLOSE | TAG_CLOSE_OWN => {
+            format!("a request to close {}", reader.read::<SessionId>().ok()?)
+        }
         TAG_CLOCK => "a tick of the replicated clock".to_owned(),
         _ => "a change of the version, limits or addresses".to_owned(),
     })

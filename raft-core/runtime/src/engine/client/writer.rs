@@ -347,7 +347,7 @@ impl<M: Replicated> Writer<M> {
 
         client.set_boundary(boundary::FOR_CORE);
         if context.route.is_some() {
-            client.confirm_before_closing();
+            client.close_with_proof();
         }
         self.sessions.insert(context.now, client, purpose)
     }

@@ -107,6 +107,10 @@ pub(super) trait Group: Any + Send {
     /// Lets later snapshots describe the state's type, which earlier releases cannot read.
     fn allow_descriptions(&mut self);
 
+    /// Lets the log contain `Write::CloseOwn`, which earlier releases cannot apply. Until then, that
+    /// request becomes a plain `Close`.
+    fn allow_close_own(&mut self);
+
     /// Records that a plain write may have made its implicit session the owner of data.
     fn on_implicit_owner(&mut self);
 

@@ -85,6 +85,7 @@ pub(in crate::engine) struct Replica<F: Format> {
     /// The group's application version, as of the state machine's latest report.
     group_version: u32,
     allows_descriptions: bool,
+    allows_close_own: bool,
     has_implicit_owner: bool,
     interface: Arc<Interface>,
     /// A reusable buffer, through which the local handle's responses pass.
@@ -126,6 +127,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             allows_descriptions: machine
                 .provenance()
                 .is_some_and(|loaded| loaded.description.is_some()),
+            allows_close_own: false,
             has_implicit_owner: false,
             lost_voters: LostVoters::default(),
             log_end_at_start: server.node().last(),
@@ -248,6 +250,12 @@ impl<F: Format + Replicated + Send> Replica<F> {
         {
             let election_ns = node.options().election_max_ns;
             limits.ttl_min_ns = limits.ttl_min_ns.max(election_ns.saturating_add(1));
+        }
+
+        if let Request::Write(Write::CloseOwn { session, .. }) = request
+            && !self.allows_close_own
+        {
+            request = Request::Write(Write::Close { session });
         }
 
         if let Request::Change(change) = &mut request
@@ -582,6 +590,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn allow_descriptions(&mut self) {
         self.allows_descriptions = true;
+    }
+
+    fn allow_close_own(&mut self) {
+        self.allows_close_own = true;
     }
 
     fn on_implicit_owner(&mut self) {

@@ -27,7 +27,7 @@ pub(super) fn is_change(frame: &[u8]) -> bool {
 fn is_for_all(frame: &[u8]) -> bool {
     match (frame::split(frame), request_head(frame)) {
         (_, Some((_, variant::WRITE, write))) => {
-            postcard::from_bytes(write).is_ok_and(|write: u32| write <= variant::CLOSE)
+            matches!(postcard::from_bytes(write), Ok(..=variant::CLOSE | variant::CLOSE_OWN))
         }
         (_, Some((_, request, _))) => variant::READS.contains(&request),
         ((Some(kind::OPERATE), body), _) => {

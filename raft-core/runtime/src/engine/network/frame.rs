@@ -54,6 +54,7 @@ pub(in crate::engine) mod variant {
     pub(in crate::engine) const COMMANDS: [u32; 2] = [0, 1];
     /// The last of the writes `Run`, `InSession`, `Open`, `KeepAlive` and `Close`.
     pub(in crate::engine) const CLOSE: u32 = 4;
+    pub(in crate::engine) const CLOSE_OWN: u32 = 8;
 }
 
 /// A core frame that carries no value of the state machine.

@@ -97,6 +97,11 @@ pub(crate) fn encode_request<C: Serialize + DeserializeOwned, Q: Serialize + Des
             Request::Watch(watch, ref query) => {
                 write_stamped(tag, Request::Watch(watch, ()), query, stamp, out)
             }
+            // An older server ignores the number after the request.
+            Request::Write(Write::CloseOwn { session, acknowledged }) => {
+                let close: Request<(), ()> = Request::Write(Write::Close { session });
+                write_head(&(tag, close, acknowledged), out)
+            }
             _ => write_head(&(tag, request), out),
         };
         result.is_ok()
@@ -168,6 +173,10 @@ pub(crate) fn decode_request<M: Replicated>(
         Request::Write(Write::InSession { session, serial, acknowledged, command: () }) => {
             let command = command()?;
             Request::Write(Write::InSession { session, serial, acknowledged, command })
+        }
+        Request::Write(Write::Close { session }) if !value.is_empty() => {
+            let acknowledged = postcard::from_bytes(value).map_err(|_| Never::Unreadable)?;
+            Request::Write(Write::CloseOwn { session, acknowledged })
         }
         Request::Read(read, ()) => Request::Read(read, query()?),
         Request::Watch(watch, ()) => Request::Watch(watch, query()?),
@@ -362,4 +371,28 @@ fn decode_cbor_answer<M: Replicated>(content: &[u8]) -> Result<AnswerOf<M>, Neve
         _ => reply().map(|reply| Answer::Written(Response::Reply(reply))),
     };
     Ok(answer.unwrap_or_else(|never| substitute(&head, never)))
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::{client::CallId, rsm::SessionId};
+
+    use super::*;
+    use crate::machines::Kv;
+
+    #[test]
+    fn a_close_with_proof_is_a_plain_close_to_an_older_server() {
+        let tag = Tag { call: CallId(1), attempt: 1 };
+        let session = SessionId(7);
+        let request: RequestOf<Kv> =
+            Request::Write(Write::CloseOwn { session, acknowledged: u64::MAX });
+
+        let mut frame = Vec::new();
+        encode_request(tag, &request, Stamp::unchecked(Encoding::Postcard), &mut frame).unwrap();
+        let (content, _) = Stamp::split(&frame[HEADER_BYTES..]);
+        assert_eq!(decode_request::<Kv>(content, Encoding::Postcard), Ok(request));
+
+        let older: (Tag, RequestOf<Kv>) = postcard::from_bytes(content).unwrap();
+        assert_eq!(older, (tag, Request::Write(Write::Close { session })));
+    }
 }

@@ -124,6 +124,10 @@ impl Member {
         if io.shared.allows_descriptions {
             self.replica.group.allow_descriptions();
         }
+        // A cluster with a catalogue has no hosts of earlier releases.
+        if io.shared.registrar.has_catalogue() {
+            self.replica.group.allow_close_own();
+        }
         if self.replica.comparison_deadline().is_some_and(|at| at <= io.now) {
             self.on_activity(io);
         }
