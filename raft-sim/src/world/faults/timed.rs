@@ -377,7 +377,12 @@ impl World<'_> {
         for (at, axis) in AxisId::ALL.iter().enumerate() {
             self.axes[at].on = self.schedule.plan.is_on(*axis);
         }
-        self.axes[Axis::DiskReorder as usize].injected += self.reordered;
+
+        let reorder = &mut self.axes[Axis::DiskReorder as usize];
+        reorder.injected += self.reordered;
+        // A disk that gets one write at a time has nothing to reorder.
+        reorder.on &= self.schedule.plan.knobs.persist_inflight > 1 || self.reordered > 0;
+
         let drifting = self.schedule.drift_ppb.iter().filter(|ppb| **ppb != 0).count() as u64;
         self.axes[Axis::Drift as usize].injected += drifting;
     }
