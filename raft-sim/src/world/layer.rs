@@ -5,7 +5,7 @@ use raft_core::{LogIndex, NodeId, SnapshotMeta};
 
 use super::World;
 use crate::{
-    layer::{Rule, Sight},
+    layer::{CORRUPT_IMAGE, Rule, Sight},
     oracle::{Defect, Details, Observation, OracleId, broken, coverage::Mark},
     process::Entry,
     workload::kv::{Call, Command, Machine},
@@ -91,6 +91,14 @@ impl World<'_> {
         let data = host.machine.data().clone();
         for process in host.process.iter_mut().chain(&mut host.shadow) {
             process.install(index, data.clone());
+        }
+    }
+
+    /// Gives the state machine layer of node `n` corrupt data for the snapshot at `index`.
+    pub(super) fn fail_install_in_layer(&mut self, n: usize, index: LogIndex) {
+        let host = &mut self.hosts[n];
+        for process in host.process.iter_mut().chain(&mut host.shadow) {
+            process.install(index, bytes::Bytes::from_static(CORRUPT_IMAGE));
         }
     }
 

@@ -521,11 +521,8 @@ fn host_of(schedule: &Schedule, family: ProcessFns, kind: &Kind, n: usize, shado
 
     let mut host = Host::new(id, clock, shadowed, level);
     host.overrides = node::overrides::NodeOverrides::of(schedule, id.0, kind.promises.operable);
-    // The state machine of the `rsm` layer is always volatile, and the layer installs snapshots itself.
-    if (family.answers_itself)(kind.variant) {
-        host.overrides.durable_machine = false;
-        host.overrides.fails_installs = false;
-    }
+    // The state machine of the `rsm` layer is always volatile.
+    host.overrides.durable_machine &= !(family.answers_itself)(kind.variant);
     host
 }
 

@@ -47,6 +47,9 @@ pub use rules::{Rule, Sight};
 /// An upper bound on the bytes that wrap a command: the entry's tag, session and serial numbers.
 pub(crate) const WRAPPER_BYTES_MAX: u64 = 64;
 
+/// The data that a failing install gives to the layer in place of a snapshot.
+pub(crate) const CORRUPT_IMAGE: &[u8] = b"corrupt";
+
 /// The address of a client that runs on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Line {

@@ -20,7 +20,7 @@ use raft_core::{
 };
 
 use super::{
-    App, Found, Line, News, Out, Reply, Rule, Talk,
+    App, CORRUPT_IMAGE, Found, Line, News, Out, Reply, Rule, Talk,
     clients::{ClientOutput, Clients},
 };
 use crate::{digest::Digest, units::Ns};
@@ -265,8 +265,15 @@ impl Server {
 
     /// Installs the snapshot at `index` in the state machine.
     pub(crate) fn install(&mut self, index: LogIndex, image: Bytes) {
-        self.run_jobs_until(RunWhen::Installed(index));
+        // A repeated install has run its job already.
+        let job = RunWhen::Installed(index);
+        if self.jobs.iter().any(|(condition, _)| *condition == job) {
+            self.run_jobs_until(job);
+        }
         self.drain_machine();
+        if image == CORRUPT_IMAGE {
+            return self.install_corrupt(image);
+        }
         self.applied = self.applied.max(index);
 
         let Some(meta) = self.awaited_snapshot.take() else { return };
@@ -275,6 +282,14 @@ impl Server {
             self.report_violation(Rule::Snapshots, how);
         } else {
             self.report_state();
+        }
+    }
+
+    /// Checks that the state machine rejects `image`. It then keeps waiting for its snapshot.
+    fn install_corrupt(&mut self, image: Bytes) {
+        let Some(meta) = &self.awaited_snapshot else { return };
+        if self.machine.install(meta, image).is_ok() {
+            self.report_violation(Rule::Snapshots, "a corrupt snapshot is accepted".to_owned());
         }
     }
 

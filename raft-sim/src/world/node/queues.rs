@@ -123,7 +123,9 @@ impl World<'_> {
         let (latency, axes) = self.fates.disk_with_axes(op);
         self.count_axes(axes);
 
-        // Sessions never stop writing keep-alives, so on slow disks the logs would never be equal.
+        // The layer's sessions never stop writing, and last only four election timeouts. On slow disks
+        // a renewal can take longer than that, or the keep-alives can exceed what the plan's limits
+        // let a leader replicate. No implementation could then recover.
         let has_recovered = self.layer.is_some() && !self.in_chaos();
         let is_slow = op.kind == DiskOpId::WRITE && !has_recovered;
         if is_slow { latency.max(self.strict.write_ns) } else { latency }
@@ -252,8 +254,16 @@ impl World<'_> {
             }
             Some(ApplyWork::Install(meta)) if host.inject_install_failure(meta.index()) => {
                 self.watch.note(|| format!("the install of {} fails", meta.index()));
-                self.run_apply_queue(n);
-                self.step(n, Input::ApplyFailed(meta.index()), None);
+                let index = meta.index();
+                if self.layer.is_some() {
+                    // The layer keeps waiting for the right data, so its driver repeats the install.
+                    self.fail_install_in_layer(n, index);
+                    self.hosts[n].apply_queue.push_front(ApplyWork::Install(meta));
+                    self.run_apply_queue(n);
+                } else {
+                    self.run_apply_queue(n);
+                    self.step(n, Input::ApplyFailed(index), None);
+                }
             }
             Some(ApplyWork::Install(meta)) => {
                 let index = meta.index();
@@ -294,7 +304,7 @@ impl World<'_> {
             }
         }
 
-        self.backlog.on_applied(self.watch.now, upto);
+        self.advance_backlog(n, upto);
         self.serve_ready_reads(n);
         self.run_apply_queue(n);
         self.step(n, Input::Applied(upto), None);
