@@ -109,6 +109,7 @@ impl<M: Format> MachineHalf<M> {
         self.recover_from_panic();
         self.has_changed = true;
         match job.0 {
+            Task::Install(meta) if meta.lacks_data() => self.install_without_data(&meta),
             Task::Install(meta) if self.loading.is_some() => self.install_newer(meta),
             task if self.loading.is_some() => self.queue.push_back(task),
             task => self.execute(task),
@@ -692,6 +693,20 @@ impl<M: Format> MachineHalf<M> {
         }
     }
 
+    /// Installs the snapshot of a witness. Neither a failure nor an awaited snapshot matters any more,
+    /// because the node uses the state again only after a snapshot with data has replaced it.
+    fn install_without_data(&mut self, meta: &SnapshotMeta) {
+        if let Some(older) = self.loading.take() {
+            self.superseded = Some(older.index());
+        }
+        for task in core::mem::take(&mut self.queue) {
+            self.fail_task(task);
+        }
+
+        self.stopped = None;
+        self.state.begin_at(meta);
+    }
+
     /// Switches to a newer snapshot while an older one is still awaited. The queued commands are
     /// dropped because it covers them, and the queued reads are served from it.
     fn install_newer(&mut self, meta: Box<SnapshotMeta>) {
@@ -741,10 +756,8 @@ impl<M: Format> MachineHalf<M> {
     }
 
     fn request_snapshot(&mut self, meta: Box<SnapshotMeta>) {
-        // No data needs loading for a witness, or for a group bootstrapped without data, which
-        // starts from the initial state machine.
-        let is_initial_state = meta.size_bytes == 0 && self.state.index == LogIndex::ZERO;
-        if meta.lacks_data() || is_initial_state {
+        // A group that was bootstrapped without data starts from the initial state machine.
+        if meta.size_bytes == 0 && self.state.index == LogIndex::ZERO {
             self.state.begin_at(&meta);
             return;
         }

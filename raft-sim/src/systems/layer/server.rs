@@ -276,7 +276,8 @@ impl Server {
         }
         self.applied = self.applied.max(index);
 
-        let Some(meta) = self.awaited_snapshot.take() else { return };
+        let awaited = self.awaited_snapshot.take();
+        let Some(meta) = awaited.filter(|meta| meta.index() == index) else { return };
         if let Err(error) = self.machine.install(&meta, image) {
             let how = format!("a snapshot cannot be installed: {error}");
             self.report_violation(Rule::Snapshots, how);

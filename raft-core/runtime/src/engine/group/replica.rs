@@ -531,11 +531,15 @@ impl<F: Format + Replicated + Send> Replica<F> {
         Some(GroupOutput::Run(work))
     }
 
-    /// Returns the state machine if its state can be compared across a restart. A witness has none.
+    /// Returns the state machine if its state can be compared across a restart. A witness has none,
+    /// and neither has a former witness until its data has arrived.
     fn comparable_machine(&self) -> Option<&Arc<Mutex<MachineWorker<F>>>> {
         let node = self.server.node();
         let is_witness = node.configuration_in_force_ref().is_witness(node.id());
-        if is_witness || !self.schema.has_serde_state() {
+        let snapshot = self.server.journal().snapshot();
+        let lacks_data = snapshot.is_some_and(|stored| stored.meta.lacks_data());
+
+        if is_witness || lacks_data || !self.schema.has_serde_state() {
             return None;
         }
         self.machine.as_ref()
