@@ -39,6 +39,8 @@ struct Peer {
     not_leader_until: Option<Instant>,
     last_failure: Option<Trouble>,
     busy_until: Option<Instant>,
+    /// Since when the server has responded only with `Busy`.
+    rejects_since: Option<Instant>,
 }
 
 impl Peer {
@@ -49,6 +51,7 @@ impl Peer {
             not_leader_until: None,
             last_failure: None,
             busy_until: None,
+            rejects_since: None,
         }
     }
 
@@ -202,6 +205,18 @@ impl Peers {
         self.ring.iter().find(|peer| peer.id == id)?.busy_until
     }
 
+    /// Records that server `id` has responded with `Busy`. After an election timeout without any
+    /// success, the others are tried first, because it may be stalled or deposed without knowing it.
+    pub(super) fn on_rejected_as_busy(&mut self, now: Instant, id: NodeId) {
+        let Some(peer) = self.ring.iter_mut().find(|peer| peer.id == id) else { return };
+        let since = *peer.rejects_since.get_or_insert(now);
+
+        if now.since(since) >= self.election_window_ns {
+            peer.rejects_since = None;
+            self.skip(id);
+        }
+    }
+
     /// Tries the other servers before `id`, without marking `id` as failed.
     pub(super) fn skip(&mut self, id: NodeId) {
         let position = self.position_or_insert(id);
@@ -309,6 +324,20 @@ mod tests {
         peers.failure(now, NodeId(9), Trouble::Silent);
         peers.reset();
         assert_eq!(peers.target(now), Target::Use(NodeId(1)), "a reset clears the backoffs");
+    }
+
+    #[test]
+    fn a_server_is_left_once_it_has_only_been_busy_for_an_election_timeout() {
+        let mut peers = Peers::new(ids(&[1, 2]), ELECTION_NS).unwrap();
+        peers.on_rejected_as_busy(Instant(0), NodeId(1));
+        peers.success(NodeId(1));
+
+        peers.on_rejected_as_busy(Instant(100), NodeId(1));
+        peers.on_rejected_as_busy(Instant(199), NodeId(1));
+        assert_eq!(peers.target(Instant(199)), Target::Use(NodeId(1)));
+
+        peers.on_rejected_as_busy(Instant(200), NodeId(1));
+        assert_eq!(peers.target(Instant(200)), Target::Use(NodeId(2)));
     }
 
     #[test]

@@ -425,6 +425,8 @@ where
                 call.repeated |= self.may_duplicate && matches!(call.request, Request::Change(_));
                 if matches!(answer, Answer::Unknown) {
                     self.on_unknown_outcome(id);
+                } else {
+                    self.peers.on_rejected_as_busy(now, from);
                 }
             }
         }
