@@ -303,7 +303,7 @@ impl Row {
 
     /// Drops the holders that are not among `hosts`, unless they may have data of a group that lives
     /// on. A host is also missing there for a moment while it is repaired, and then needs its holder
-    /// to recognise its database. Returns whether the row is still needed.
+    /// and its retired replicas to recognise its database. Returns whether the row is still needed.
     pub(super) fn forget_removed_hosts(&mut self, hosts: &[NodeId]) -> bool {
         let is_present = |host: &NodeId| hosts.contains(host) || self.needs(*host);
         let has_data = |holder: &Holder| !holder.is_doomed && !holder.is_invited();
@@ -322,7 +322,7 @@ impl Row {
             self.note_departure(host, None);
             self.leave(host);
         }
-        self.retired.retain(|host, _| hosts.contains(host));
+        self.retired.retain(|host, _| hosts.contains(host) || self.holders.contains_key(host));
         self.is_reserved() || !self.holders.is_empty()
     }
 

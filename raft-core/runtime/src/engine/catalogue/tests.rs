@@ -143,6 +143,18 @@ fn a_removed_host_keeps_its_seat_until_the_group_is_deleted() {
 }
 
 #[test]
+fn a_host_that_is_missing_during_its_repair_keeps_its_retired_replicas() {
+    let mut log = Log::with_group();
+    let generation = log.row().generation;
+    log.change(2, Change::Enter { generation, incarnation: Incarnation(21), claim: None });
+    log.change(2, Change::Settle(Incarnation(21)));
+
+    log.hosts.retain(|host| *host != NodeId(2));
+    log.change(1, Change::Settle(Incarnation(10)));
+    assert_eq!(log.row().earlier_replicas(NodeId(2)), [Incarnation(20), Incarnation(21)]);
+}
+
+#[test]
 fn a_delayed_batch_has_no_effect() {
     let mut log = Log::new();
     let creation = log.batch(1, create(10, &[1]));
