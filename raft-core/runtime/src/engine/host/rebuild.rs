@@ -193,6 +193,7 @@ pub(super) fn remember_claim(own: &Node, node: NodeId, greeting: &Greeting, seat
     let extension = greeting.extension.as_ref();
     let is_blank =
         extension.is_some_and(|extension| extension.configuration_index == LogIndex::ZERO);
+    let join_claim = extension.and_then(|extension| extension.claim);
     let claim = match extension
         .and_then(|extension| extension.damage.as_ref())
         .map(|damage| damage.stage)
@@ -200,8 +201,12 @@ pub(super) fn remember_claim(own: &Node, node: NodeId, greeting: &Greeting, seat
         // An empty disk says nothing about the member with its id, whose role it may still need.
         None if has_id_of_another && is_blank => return,
         None if has_id_of_another => None,
-        None => extension.and_then(|extension| extension.claim),
+        None => join_claim,
         Some(RepairStage::Rebuilding(Some(seat))) => Some(seat),
+        // A node that was not a member when it set its files aside goes on to join by itself.
+        Some(RepairStage::Rebuilding(None)) if join_claim.is_some() && !has_id_of_another => {
+            join_claim
+        }
         Some(_) => return,
     };
 
