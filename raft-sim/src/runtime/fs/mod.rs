@@ -126,6 +126,13 @@ impl Disk {
         Self(Arc::new(Mutex::new(state)))
     }
 
+    /// Returns whether a failed sync has left pages of the file `name` that will never be written.
+    pub(crate) fn has_dropped_pages(&self, name: &str) -> bool {
+        let state = self.state();
+        let file = state.names.get(name).and_then(|inode| state.files.get(inode));
+        file.is_some_and(|file| file.has_dropped_pages)
+    }
+
     /// Ends the process. The page cache stays, except that it may evict the pages of a failed sync.
     pub(crate) fn crash(&self) {
         let state = &mut *self.state();

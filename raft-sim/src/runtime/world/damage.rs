@@ -61,6 +61,16 @@ pub(super) struct MemberRole {
 }
 
 impl Server {
+    /// Tells the disk that the process has ended. If it has failed to sync `MANIFEST`, the record of the
+    /// log's length may be lost as in a power loss.
+    pub(super) fn end_process(&mut self) {
+        if self.disk.has_dropped_pages("MANIFEST") {
+            self.has_lost_power = true;
+            self.damage.iter_mut().for_each(Damage::on_power_loss);
+        }
+        self.disk.crash();
+    }
+
     /// Returns whether `configuration` gives this server's disk the role that it had before any
     /// damage. An earlier request of the operator may have promoted it since.
     pub(super) fn has_its_role(&self, configuration: &Configuration) -> bool {

@@ -54,7 +54,8 @@ pub(super) struct Server {
     pub(super) role: Option<MemberRole>,
     /// Whether the server's process has a node that the oracles know as running.
     is_up: bool,
-    /// Whether a running process has lost power since a node last started from this disk.
+    /// Whether a running process has lost power, or has failed to sync `MANIFEST`, since a node last
+    /// started from this disk.
     pub(super) has_lost_power: bool,
     /// Whether the operator has asked to make this a witness, which is quarantined while it waits
     /// for data.
@@ -236,7 +237,7 @@ impl<A: Application> World<'_, A> {
                 self.launch(host, engine);
             }
             Err(error) => {
-                self.servers[host].disk.crash();
+                self.servers[host].end_process();
                 self.begin_event("start-failed", host);
                 self.after_stop(host, Err(error));
             }
@@ -498,13 +499,13 @@ impl<A: Application> World<'_, A> {
         let unsynced = self.unsynced(host, &self.servers[host].disk, "when it stops");
         self.watch.record_evidence(|| unsynced);
 
-        let server = &self.servers[host];
+        let server = &mut self.servers[host];
         let outage = if is_power_loss {
             Outage::PowerLoss { has_lost_writes: server.disk.power_loss(word) }
         } else {
             Outage::ProcessEnded
         };
-        server.disk.crash();
+        server.end_process();
         if was_running {
             self.report_down(host, outage);
         }
@@ -531,7 +532,7 @@ impl<A: Application> World<'_, A> {
     /// Handles a server that has stopped by itself.
     pub(super) fn on_server_stopped(&mut self, host: usize, result: Result<()>) {
         self.begin_event("stopped", host);
-        self.servers[host].disk.crash();
+        self.servers[host].end_process();
         self.report_down(host, Outage::ProcessEnded);
         self.after_stop(host, result);
     }

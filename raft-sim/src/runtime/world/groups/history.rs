@@ -41,7 +41,12 @@ impl<A: Application> World<'_, A> {
         if !is_deleted && place.observed.is_none() && !self.check_opened_replica(group, host) {
             return;
         }
-        if has_data && self.groups.all[group].clusters[generation] != Some(cluster) {
+
+        let clusters = &self.groups.all[group].clusters;
+        if has_data && clusters[generation] != Some(cluster) {
+            if clusters.contains(&Some(cluster)) && self.may_be_rolled_back(host) {
+                return self.excuse_rollback(id, "it has the replica of a deleted group again");
+            }
             self.on_new_history(group, generation, id, cluster);
         }
         if !is_deleted {
