@@ -1,7 +1,7 @@
 //! What a [`Server`](raft_core::server::Server) guarantees to its clients and its peers.
 
 use raft_core::{
-    ConfigAction, Instant, NodeId, ReadRequest,
+    ConfigAction, Incarnation, Instant, NodeId, ReadRequest,
     client::{Answer, Never, Peers, Request, SessionAction, SessionClient, SessionEnd},
     rsm::{
         Fired, Format, Plain, Refusal, Response, SessionId, WatchId, Write,
@@ -239,6 +239,29 @@ fn a_stalled_state_machine_installs_the_newer_of_two_snapshots() {
     cluster.host(2).is_stalled = false;
     cluster.run(100);
     assert_eq!(cluster.host(2).machine.applied(), cluster.host(1).machine.applied());
+}
+
+#[test]
+fn a_stalled_learner_that_has_become_a_witness_no_longer_waits_for_data() {
+    let (mut cluster, _) = compacted(1);
+    cluster.join(2);
+    cluster.host(2).is_stalled = true;
+    cluster.run(200);
+
+    cluster.host(2).is_partitioned = true;
+    let incarnation = Incarnation(1);
+    cluster.change(ConfigAction::AddLearner { node: NodeId(2), incarnation, witness: true });
+    cluster.run(2_000);
+    (0..100).for_each(|key| put(&mut cluster, key, 1));
+    let (meta, _) = cluster.snapshot();
+    cluster.host(2).is_partitioned = false;
+    cluster.run(1_000);
+    assert!(cluster.host(2).server.journal().snapshot().unwrap().meta.lacks_data());
+
+    cluster.host(2).is_stalled = false;
+    cluster.run(100);
+    assert_eq!(cluster.host(2).machine.applied(), meta.index());
+    assert!(cluster.host(2).server.node().applied() >= meta.index());
 }
 
 #[test]
