@@ -206,15 +206,20 @@ impl Peers {
     }
 
     /// Records that server `id` has responded with `Busy`. After an election timeout without any
-    /// success, the others are tried first, because it may be stalled or deposed without knowing it.
-    pub(super) fn on_rejected_as_busy(&mut self, now: Instant, id: NodeId) {
-        let Some(peer) = self.ring.iter_mut().find(|peer| peer.id == id) else { return };
+    /// success, it may be stalled or deposed without knowing it, so this returns another server to try.
+    /// `id` stays preferred until that succeeds, because the fault may lie with the request.
+    pub(super) fn on_rejected_as_busy(&mut self, now: Instant, id: NodeId) -> Option<NodeId> {
+        let position = self.ring.iter().position(|peer| peer.id == id)?;
+        let peer = self.ring.get_mut(position)?;
         let since = *peer.rejects_since.get_or_insert(now);
-
-        if now.since(since) >= self.election_window_ns {
-            peer.rejects_since = None;
-            self.skip(id);
+        if now.since(since) < self.election_window_ns {
+            return None;
         }
+        peer.rejects_since = None;
+
+        let (before, from) = self.ring.split_at_checked(position)?;
+        let mut others = from.iter().skip(1).chain(before);
+        others.find(|other| other.usable_at() <= now).map(|other| other.id)
     }
 
     /// Tries the other servers before `id`, without marking `id` as failed.
@@ -327,17 +332,16 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_left_once_it_has_only_been_busy_for_an_election_timeout() {
+    fn another_server_is_tried_once_one_has_only_been_busy_for_an_election_timeout() {
         let mut peers = Peers::new(ids(&[1, 2]), ELECTION_NS).unwrap();
-        peers.on_rejected_as_busy(Instant(0), NodeId(1));
+        let busy = |peers: &mut Peers, now| peers.on_rejected_as_busy(Instant(now), NodeId(1));
+        assert_eq!(busy(&mut peers, 0), None);
         peers.success(NodeId(1));
 
-        peers.on_rejected_as_busy(Instant(100), NodeId(1));
-        peers.on_rejected_as_busy(Instant(199), NodeId(1));
-        assert_eq!(peers.target(Instant(199)), Target::Use(NodeId(1)));
-
-        peers.on_rejected_as_busy(Instant(200), NodeId(1));
-        assert_eq!(peers.target(Instant(200)), Target::Use(NodeId(2)));
+        assert_eq!(busy(&mut peers, 100), None);
+        assert_eq!(busy(&mut peers, 199), None);
+        assert_eq!(busy(&mut peers, 200), Some(NodeId(2)));
+        assert_eq!(peers.target(Instant(200)), Target::Use(NodeId(1)), "other calls stay");
     }
 
     #[test]

@@ -106,6 +106,8 @@ struct Call<M: Machine> {
     overdue: Vec<Overdue>,
     /// The earliest time for the next attempt.
     not_before: Instant,
+    /// The server for the next attempt, if the preferred one has been busy for too long.
+    detour: Option<NodeId>,
     /// Whether an earlier attempt may have taken effect.
     repeated: bool,
     /// The time under which the call is listed in [`SessionlessClient::timers`], or `None` while it
@@ -135,6 +137,7 @@ impl<M: Machine> Call<M> {
             in_flight: None,
             overdue: Vec::new(),
             not_before: Instant::default(),
+            detour: None,
             repeated: false,
             timer: None,
         }
@@ -426,7 +429,7 @@ where
                 if matches!(answer, Answer::Unknown) {
                     self.on_unknown_outcome(id);
                 } else {
-                    self.peers.on_rejected_as_busy(now, from);
+                    call.detour = self.peers.on_rejected_as_busy(now, from);
                 }
             }
         }
@@ -668,7 +671,7 @@ where
             return;
         }
 
-        match self.peers.target(now) {
+        match call.detour.take().map_or_else(|| self.peers.target(now), Target::Use) {
             Target::Use(to) => {
                 let request = match self.boundary {
                     Some(boundary) => boundary.call(|| call.request.clone()),
