@@ -78,6 +78,14 @@ impl Skips {
         }
     }
 
+    /// Returns whether a skip above `commit` keeps the state machine from passing a committed one.
+    pub(crate) fn is_blocked(&self, commit: LogIndex) -> bool {
+        let unpassed = self.known.iter().filter(|skip| skip.at <= commit && !skip.passed);
+        let Some(end) = unpassed.map(|skip| skip.at).max() else { return false };
+
+        self.known.iter().any(|skip| skip.at > commit && skip.target <= end)
+    }
+
     /// Records that the entry at `target` was emitted as skipped.
     pub(crate) fn honour(&mut self, target: LogIndex) {
         for skip in self.known.iter_mut().filter(|skip| skip.target == target) {

@@ -19,6 +19,7 @@ use crate::{
         skips::{Skip, decode_skip, encode_skip},
     },
     node::{Node, lifecycle::operation},
+    options::Revision,
     output::Outcome,
     peer::Peer,
     requests::{proposal::DeferredRefusal, service::SkipError},
@@ -304,12 +305,18 @@ impl Node {
     pub(crate) fn log_floor(&self) -> LogIndex {
         let base = self.log.base().index.max(self.filled_stubs());
         let skipped = self.skips.decided(self.commit);
+        if skipped > base && self.can_send_snapshot_past(skipped) { skipped } else { base }
+    }
 
-        // A failed state machine cannot produce a snapshot past the skipped entry, so fall back to
-        // sending the log.
-        let can_send_snapshot =
-            self.machine.failed.is_none() || self.snapshots.newest_index() >= skipped;
-        if can_send_snapshot { base.max(skipped) } else { base }
+    /// Returns whether a snapshot that covers the skipped entry at `index` exists or can be taken. If
+    /// not, a peer gets the log after all, because the next commit may need it.
+    #[cold]
+    fn can_send_snapshot_past(&self, index: LogIndex) -> bool {
+        let waits_for_commit =
+            self.skips.is_blocked(self.commit) && self.options.revision > Revision::First;
+        let can_take = self.machine.failed.is_none() && !waits_for_commit;
+
+        can_take || self.snapshots.newest_index() >= index
     }
 }
 
