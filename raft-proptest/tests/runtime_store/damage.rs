@@ -203,6 +203,32 @@ fn corruption_of_the_redb_store_is_never_taken_for_a_torn_write() {
     }
 }
 
+#[test]
+fn a_lost_save_is_detected_after_a_failed_sync_of_the_manifest() {
+    for kind in [&Files as &dyn OpenStore, &Redb] {
+        let disk = Disk::default();
+        let mut store = create(kind, &disk, STORE_ID);
+        store.save(&[]).unwrap();
+        let before = contents(&disk);
+        store.save(&[append(GROUP, 1, 2, 10)]).unwrap();
+
+        disk.fail_sync(0);
+        let error = store.scrub().unwrap_err();
+        assert!(error.to_string().contains("MANIFEST"), "{error}");
+        drop(store);
+
+        // The operating system writes the dirty pages back, and evicts the others.
+        disk.sync("MANIFEST").unwrap();
+        disk.crash(0);
+        let manifest = disk.read("MANIFEST").unwrap();
+        assert_eq!(read_all(kind, &disk).unwrap()[0].entries.len(), 2, "{}", kind.name());
+
+        let older_log = disk_with(&with_version(&before, "MANIFEST", manifest));
+        let found = read_all(kind, &older_log);
+        assert!(found.is_err_and(|error| error.is_corruption()), "{}", kind.name());
+    }
+}
+
 /// After a power loss the manifest may be behind, so the segment alone must show the difference.
 #[test]
 fn corruption_is_detected_in_saves_that_are_newer_than_the_manifest() {

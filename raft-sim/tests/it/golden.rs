@@ -114,22 +114,16 @@ fn a_voter_that_a_leader_contacts_before_its_bootstrap_still_counts() {
     assert_eq!(outcome.verdict, Verdict::Clean);
 }
 
-/// In both runs, a server starts from a directory that is exactly as it was at an earlier time.
+/// A server starts from a directory that is exactly as it was at an earlier time.
 #[cfg(feature = "runtime")]
 #[test]
 fn a_rollback_without_a_trace_counts_as_lost_data_and_not_as_a_violation() {
-    let schedules: [&[u8]; 2] = [
-        include_bytes!("../../testdata/rollbacks/failed-sync-hides-a-rollback.json"),
-        include_bytes!("../../testdata/rollbacks/rollback-revives-a-deleted-group.json"),
-    ];
+    let bytes = include_bytes!("../../testdata/rollbacks/rollback-revives-a-deleted-group.json");
+    let schedule = read_schedule(bytes).expect("a schedule");
+    let verdict = raft_sim::runtime::system().run(&schedule, &RunOptions::default()).verdict;
 
-    for bytes in schedules {
-        let schedule = read_schedule(bytes).expect("a schedule");
-        let verdict = raft_sim::runtime::system().run(&schedule, &RunOptions::default()).verdict;
-
-        let Verdict::Excused(reason) = verdict else { panic!("{verdict:?}") };
-        assert!(reason.starts_with("data was lost in a rollback"), "{reason}");
-    }
+    let Verdict::Excused(reason) = verdict else { panic!("{verdict:?}") };
+    assert!(reason.starts_with("data was lost in a rollback"), "{reason}");
 }
 
 #[test]

@@ -73,7 +73,13 @@ impl Manifest {
     /// Records `extent` durably.
     pub(super) fn commit(&mut self, extent: Extent) -> Result<(), StoreError> {
         self.note(extent)?;
-        self.file.sync()?;
+        if let Err(error) = self.file.sync() {
+            // The operating system may now discard the page, and the next start would then accept a
+            // shorter log. Another write makes the page dirty again.
+            let _ = self.note(extent);
+            return Err(error);
+        }
+
         self.is_synced = true;
         Ok(())
     }

@@ -118,6 +118,11 @@ impl File {
         self.write_back_partly(random, keeps_resizes);
     }
 
+    /// Returns whether the cache differs from the disk although no page is dirty.
+    pub(super) fn has_dropped_last_write(&self) -> bool {
+        self.has_dropped_pages && self.unsynced.is_empty() && self.cache != self.durable
+    }
+
     /// Reads the pages that are not dirty from the disk again.
     pub(super) fn evict_clean_pages(&mut self) {
         let mut contents = self.durable.clone();

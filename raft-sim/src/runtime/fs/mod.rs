@@ -126,11 +126,11 @@ impl Disk {
         Self(Arc::new(Mutex::new(state)))
     }
 
-    /// Returns whether a failed sync has left pages of the file `name` that will never be written.
-    pub(crate) fn has_dropped_pages(&self, name: &str) -> bool {
+    /// Returns whether a failed sync has dropped changes of the file `name`, and no write has followed.
+    pub(crate) fn has_dropped_last_write(&self, name: &str) -> bool {
         let state = self.state();
         let file = state.names.get(name).and_then(|inode| state.files.get(inode));
-        file.is_some_and(|file| file.has_dropped_pages)
+        file.is_some_and(File::has_dropped_last_write)
     }
 
     /// Ends the process. The page cache stays, except that it may evict the pages of a failed sync.

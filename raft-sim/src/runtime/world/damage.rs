@@ -61,10 +61,10 @@ pub(super) struct MemberRole {
 }
 
 impl Server {
-    /// Tells the disk that the process has ended. If it has failed to sync `MANIFEST`, the record of the
-    /// log's length may be lost as in a power loss.
+    /// Tells the disk that the process has ended. If it has failed to sync `MANIFEST`, and could not write
+    /// it again, the record of the log's length may be lost as in a power loss.
     pub(super) fn end_process(&mut self) {
-        if self.disk.has_dropped_pages("MANIFEST") {
+        if self.disk.has_dropped_last_write("MANIFEST") {
             self.has_lost_power = true;
             self.damage.iter_mut().for_each(Damage::on_power_loss);
         }

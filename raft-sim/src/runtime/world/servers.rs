@@ -54,7 +54,7 @@ pub(super) struct Server {
     pub(super) role: Option<MemberRole>,
     /// Whether the server's process has a node that the oracles know as running.
     is_up: bool,
-    /// Whether a running process has lost power, or has failed to sync `MANIFEST`, since a node last
+    /// Whether a running process has lost power, or its last write to `MANIFEST`, since a node last
     /// started from this disk.
     pub(super) has_lost_power: bool,
     /// Whether the operator has asked to make this a witness, which is quarantined while it waits
