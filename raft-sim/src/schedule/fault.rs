@@ -191,8 +191,7 @@ pub enum Fault {
         /// The request.
         what: Operation,
     },
-    /// Every write on every disk has a minimum latency, even after the other faults are healed,
-    /// except in the system `layer`.
+    /// Every write on every disk has a minimum latency, even after the other faults are healed.
     SlowDisks {
         /// The minimum latency of a write, in nanoseconds.
         write_ns: Ns,

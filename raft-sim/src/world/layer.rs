@@ -1,13 +1,17 @@
 //! Support for nodes that run the state machine layer (`rsm`): its oracles and the data of its
 //! snapshots.
 
+use std::borrow::Cow;
+
 use raft_core::{LogIndex, NodeId, SnapshotMeta};
 
 use super::World;
 use crate::{
-    layer::{CORRUPT_IMAGE, Rule, Sight},
+    layer::{CORRUPT_IMAGE, Rule, Sight, TTL_WRITES},
     oracle::{Defect, Details, Observation, OracleId, broken, coverage::Mark},
     process::Entry,
+    schedule::plan::Plan,
+    units::Ns,
     workload::kv::{Call, Command, Machine},
 };
 
@@ -39,6 +43,25 @@ pub(super) const fn mark_of(sight: Sight) -> Mark {
 const RUN: u8 = 1;
 
 impl World<'_> {
+    /// Returns `plan` with the latency of slow disks, to which the layer's clients fit their timeouts.
+    pub(super) fn plan_for_layer<'p>(&self, plan: &'p Plan) -> Cow<'p, Plan> {
+        let mut plan = Cow::Borrowed(plan);
+        if self.layer.is_some() && self.strict.write_ns > plan.disk.latency_min_ns {
+            plan.to_mut().disk.latency_min_ns = self.strict.write_ns;
+        }
+        plan
+    }
+
+    /// Returns the time that slow disks add to the life of an abandoned session.
+    pub(super) fn session_allowance(&self) -> Ns {
+        if self.layer.is_none() {
+            return 0;
+        }
+
+        let write_ns = self.strict.write_ns.max(self.schedule.plan.disk.latency_min_ns);
+        write_ns.saturating_mul(TTL_WRITES)
+    }
+
     /// Encodes a read as a command for the state machine layer, whose state the simulator cannot
     /// read directly. Returns `None` if the nodes do not run the layer.
     pub(super) fn layer_read_command(&self, op: u64, key: u32) -> Option<bytes::Bytes> {

@@ -291,7 +291,8 @@ impl World<'_> {
             }
             Stage::Drain => {
                 self.stage = Stage::Quiesce;
-                self.set_deadline(election.saturating_mul(QUIESCE_TIMEOUTS));
+                let timeout = election.saturating_mul(QUIESCE_TIMEOUTS);
+                self.set_deadline(timeout.saturating_add(self.session_allowance()));
                 self.check_goal();
             }
             Stage::Quiesce if self.strict.on => self.begin_upkeep(),
@@ -309,7 +310,9 @@ impl World<'_> {
             self.clients[client].extra.push_back(Call::Get { key });
         }
         self.wake_after(client, 0);
-        self.set_deadline(self.election().saturating_mul(PHASE_TIMEOUTS));
+
+        let timeout = self.election().saturating_mul(PHASE_TIMEOUTS);
+        self.set_deadline(timeout.saturating_add(self.session_allowance()));
     }
 
     /// Returns the simulated time at which the fault phase ends at the latest.

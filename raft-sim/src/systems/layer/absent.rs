@@ -4,7 +4,7 @@ use bytes::Bytes;
 use raft_core::{Accepted, Boot, Input, Instant, LogIndex, Node, NodeId, Options, Rejected};
 
 use super::{Out, Rule, Sight};
-use crate::subject::Details;
+use crate::{subject::Details, units::Ns};
 
 /// A placeholder for a node's events, which need the feature `layer`.
 #[derive(Clone, Debug)]
@@ -59,6 +59,7 @@ impl Server {
         _boot: Boot,
         _image: Bytes,
         _nodes: &[NodeId],
+        _write_ns: Ns,
         _now: Instant,
     ) -> Result<Self, String> {
         Err("this program was built without the feature `layer`".to_owned())

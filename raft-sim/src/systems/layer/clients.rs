@@ -16,7 +16,7 @@ use raft_core::{
 };
 
 use super::{
-    App, Asked, Command, Found, News, Outcome, Query, Reply, Rule, Sight,
+    App, Asked, Command, Found, News, Outcome, Query, Reply, Rule, Sight, TTL_WRITES,
     news::{Answered, WatchName},
     session_model::WINDOW_MIN,
     talk::LIGHT,
@@ -32,8 +32,27 @@ type AnswerOf = Answer<Reply, Found>;
 /// Spreads consecutive operation ids over all bits (Fibonacci hashing).
 const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// The time for which a client retries a request, in election timeouts.
-const REQUEST_ELECTIONS: u64 = 16;
+/// The timeouts of the clients, in nanoseconds.
+#[derive(Clone, Copy)]
+pub(super) struct Timeouts {
+    /// The time after which a client first retries a request.
+    attempt_ns: Ns,
+    /// The time for which a client retries a request.
+    request_ns: Ns,
+    /// The time to live of a session.
+    ttl_ns: Ns,
+}
+
+impl Timeouts {
+    /// Chooses timeouts for a group in which a write to a disk takes at least `write_ns`.
+    pub(super) fn new(election_ns: Ns, write_ns: Ns) -> Self {
+        let attempt_ns = election_ns.max(write_ns.saturating_mul(2));
+        // On fast disks, an outage of a few election timeouts expires only some sessions.
+        let ttl_ns = election_ns.saturating_mul(4).max(write_ns.saturating_mul(TTL_WRITES));
+
+        Self { attempt_ns, request_ns: attempt_ns.saturating_mul(16), ttl_ns }
+    }
+}
 
 /// The purpose of a request, which determines how its result is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +99,7 @@ pub(super) enum ClientOutput {
 /// All clients of one node in one boot.
 pub(super) struct Clients {
     peers: Vec<NodeId>,
-    election_ns: Ns,
+    timeouts: Timeouts,
     seed: u64,
     light: LightSession<Machine>,
     /// The pending workload requests of the client that has no session.
@@ -97,12 +116,12 @@ pub(super) struct Clients {
 
 impl Clients {
     /// Creates the clients for the group of `peers`. `seed` must be unique to this boot.
-    pub(super) fn new(peers: &[NodeId], election_ns: Ns, seed: u64) -> Self {
+    pub(super) fn new(peers: &[NodeId], timeouts: Timeouts, seed: u64) -> Self {
         Self {
             peers: peers.to_vec(),
-            election_ns,
+            timeouts,
             seed,
-            light: LightSession::new(peers_of(peers, election_ns), election_ns),
+            light: LightSession::new(peers_of(peers, timeouts.attempt_ns), timeouts.attempt_ns),
             calls: BTreeMap::new(),
             clients: Vec::new(),
             clients_created: 0,
@@ -123,14 +142,9 @@ impl Clients {
         if self.clients.last().is_none_or(|client| client.ended) {
             self.clients_created += 1;
             let nonce = (u128::from(self.seed) << 64) | u128::from(self.clients_created);
-            // With this TTL, an outage of a few election timeouts expires only some sessions.
-            let ttl_ns = self.election_ns.saturating_mul(4);
-            let driver = SessionClient::new(
-                peers_of(&self.peers, self.election_ns),
-                self.election_ns,
-                (nonce, ttl_ns),
-                self.election_ns.saturating_mul(16),
-            );
+            let Timeouts { attempt_ns, request_ns, ttl_ns } = self.timeouts;
+            let peers = peers_of(&self.peers, attempt_ns);
+            let driver = SessionClient::new(peers, attempt_ns, (nonce, ttl_ns), request_ns);
             self.clients.push(Client {
                 number: self.clients_created,
                 driver,
@@ -152,7 +166,7 @@ impl Clients {
         };
 
         let choice = op.wrapping_mul(GOLDEN_RATIO) >> 32;
-        let until = now.plus(self.election_ns.saturating_mul(REQUEST_ELECTIONS));
+        let until = now.plus(self.timeouts.request_ns);
         // A retry must not repeat the extra action, which might close another session.
         if self.seen_ops.insert(op) {
             self.run_extra_action(now, choice >> 8, until);
@@ -414,8 +428,8 @@ impl Clients {
     }
 }
 
-fn peers_of(peers: &[NodeId], election_ns: Ns) -> Peers {
-    Peers::new(peers.iter().copied(), election_ns).expect("a group has voters")
+fn peers_of(peers: &[NodeId], attempt_ns: Ns) -> Peers {
+    Peers::new(peers.iter().copied(), attempt_ns).expect("a group has voters")
 }
 
 /// Converts a client's result to the outcome of a workload operation.

@@ -47,6 +47,10 @@ pub use rules::{Rule, Sight};
 /// An upper bound on the bytes that wrap a command: the entry's tag, session and serial numbers.
 pub(crate) const WRAPPER_BYTES_MAX: u64 = 64;
 
+/// The number of consecutive writes to a disk that a session outlasts. The keep-alives of all clients
+/// then leave room in the log even of a leader that replicates one entry at a time.
+pub(crate) const TTL_WRITES: u64 = 120;
+
 /// The data that a failing install gives to the layer in place of a snapshot.
 pub(crate) const CORRUPT_IMAGE: &[u8] = b"corrupt";
 

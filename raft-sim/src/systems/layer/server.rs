@@ -21,7 +21,7 @@ use raft_core::{
 
 use super::{
     App, CORRUPT_IMAGE, Found, Line, News, Out, Reply, Rule, Talk,
-    clients::{ClientOutput, Clients},
+    clients::{ClientOutput, Clients, Timeouts},
 };
 use crate::{digest::Digest, units::Ns};
 
@@ -90,7 +90,8 @@ impl fmt::Debug for Server {
 }
 
 impl Server {
-    /// Starts a replica from its disk. Its clients know all `nodes`, members or not.
+    /// Starts a replica from its disk. Its clients know all `nodes`, members or not, and that a write
+    /// to a disk takes at least `write_ns`.
     ///
     /// # Errors
     /// Returns the error message of `Replica::boot` if the replica cannot start.
@@ -99,6 +100,7 @@ impl Server {
         boot: Boot,
         image: Bytes,
         nodes: &[NodeId],
+        write_ns: Ns,
         now: Instant,
     ) -> Result<Self, String> {
         let id = boot.hard_state.node;
@@ -119,7 +121,7 @@ impl Server {
             machine,
             jobs: VecDeque::new(),
             handler,
-            clients: Clients::new(nodes, election_ns, seed),
+            clients: Clients::new(nodes, Timeouts::new(election_ns, write_ns), seed),
             submitted: 0,
             images: BTreeMap::new(),
             awaited_snapshot: None,

@@ -123,12 +123,7 @@ impl World<'_> {
         let (latency, axes) = self.fates.disk_with_axes(op);
         self.count_axes(axes);
 
-        // The layer's sessions never stop writing, and last only four election timeouts. On slow disks
-        // a renewal can take longer than that, or the keep-alives can exceed what the plan's limits
-        // let a leader replicate. No implementation could then recover.
-        let has_recovered = self.layer.is_some() && !self.in_chaos();
-        let is_slow = op.kind == DiskOpId::WRITE && !has_recovered;
-        if is_slow { latency.max(self.strict.write_ns) } else { latency }
+        if op.kind == DiskOpId::WRITE { latency.max(self.strict.write_ns) } else { latency }
     }
 
     /// Handles the completion of write `sequence` on the disk of node `n`, by acknowledging the write

@@ -114,7 +114,8 @@ impl Core {
             let image = start.image.snapshot.as_ref().map(|snapshot| snapshot.machine.data());
             let image = image.cloned().unwrap_or_default();
             let nodes: Vec<NodeId> = (1..=u64::from(start.plan.nodes())).map(NodeId).collect();
-            let server = Server::boot(options, boot, image, &nodes, now);
+            let write_ns = start.plan.disk.latency_min_ns;
+            let server = Server::boot(options, boot, image, &nodes, write_ns, now);
             NodeHolder::Serving(server.map_err(BootRefused)?.into())
         } else {
             let node = Node::boot(options, boot, now);
