@@ -78,12 +78,14 @@ impl Skips {
         }
     }
 
-    /// Returns whether a skip above `commit` keeps the state machine from passing a committed one.
-    pub(crate) fn is_blocked(&self, commit: LogIndex) -> bool {
-        let unpassed = self.known.iter().filter(|skip| skip.at <= commit && !skip.passed);
-        let Some(end) = unpassed.map(|skip| skip.at).max() else { return false };
+    /// Returns whether a snapshot past the committed skips must wait for a skip above `commit`.
+    ///
+    /// Such a snapshot cannot end before `emitted`, and no snapshot ends between an entry and its skip.
+    pub(crate) fn blocks_snapshot(&self, emitted: LogIndex, commit: LogIndex) -> bool {
+        let committed = self.known.iter().map(|skip| skip.at).filter(|at| *at <= commit);
+        let earliest_end = committed.fold(emitted, LogIndex::max);
 
-        self.known.iter().any(|skip| skip.at > commit && skip.target <= end)
+        self.known.iter().any(|skip| skip.at > commit && skip.target <= earliest_end)
     }
 
     /// Records that the entry at `target` was emitted as skipped.
@@ -174,6 +176,18 @@ mod tests {
         let mut longer = bytes.to_vec();
         longer.push(0);
         assert_eq!(decode_skip(longer.into()), None);
+    }
+
+    #[test]
+    fn an_uncommitted_skip_blocks_a_snapshot_that_would_contain_its_target() {
+        let blocks = |skips: &[(u64, u64)], emitted| {
+            skips_of(skips).blocks_snapshot(LogIndex(emitted), LogIndex(8))
+        };
+
+        assert!(blocks(&[(6, 3), (9, 4)], 3), "the target precedes the committed skip");
+        assert!(blocks(&[(6, 3), (9, 7)], 7), "the target has been emitted");
+        assert!(!blocks(&[(6, 3), (9, 7)], 6));
+        assert!(!blocks(&[(6, 3), (8, 4)], 3));
     }
 
     #[test]

@@ -312,8 +312,8 @@ impl Node {
     /// not, a peer gets the log after all, because the next commit may need it.
     #[cold]
     fn can_send_snapshot_past(&self, index: LogIndex) -> bool {
-        let waits_for_commit =
-            self.skips.is_blocked(self.commit) && self.options.revision > Revision::First;
+        let waits_for_commit = self.options.revision > Revision::First
+            && self.skips.blocks_snapshot(self.machine.emitted, self.commit);
         let can_take = self.machine.failed.is_none() && !waits_for_commit;
 
         can_take || self.snapshots.newest_index() >= index
