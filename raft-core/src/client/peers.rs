@@ -41,6 +41,8 @@ struct Peer {
     busy_until: Option<Instant>,
     /// Since when the server has responded only with `Busy`.
     rejects_since: Option<Instant>,
+    /// The server that was last tried in place of this one, because this one was busy.
+    last_detour: Option<NodeId>,
 }
 
 impl Peer {
@@ -52,6 +54,7 @@ impl Peer {
             last_failure: None,
             busy_until: None,
             rejects_since: None,
+            last_detour: None,
         }
     }
 
@@ -120,15 +123,19 @@ impl Peers {
     /// change any state.
     #[must_use]
     pub fn target(&self, now: Instant) -> Target {
-        let (before, from) = self.ring.split_at_checked(self.current).unwrap_or((&[], &self.ring));
-        let usable = |peer: &&Peer| peer.usable_at() <= now;
-        if let Some(peer) = from.iter().chain(before).find(usable) {
-            return Target::Use(peer.id);
+        if let Some(id) = self.usable_from(self.current, now).next() {
+            return Target::Use(id);
         }
         if self.ring.iter().all(|peer| peer.has_failed(now)) {
             return Target::AllFailed;
         }
         Target::Wait(self.next_usable())
+    }
+
+    /// Returns the servers that may be tried at `now`, round-robin from `position`.
+    fn usable_from(&self, position: usize, now: Instant) -> impl Iterator<Item = NodeId> + '_ {
+        let (before, from) = self.ring.split_at_checked(position).unwrap_or((&[], &self.ring));
+        from.iter().chain(before).filter(move |peer| peer.usable_at() <= now).map(|peer| peer.id)
     }
 
     /// Returns the earliest time at which any server may be tried again.
@@ -209,7 +216,7 @@ impl Peers {
     /// success, it may be stalled or deposed without knowing it, so this returns another server to try.
     /// `id` stays preferred until that succeeds, because the fault may lie with the request.
     pub(super) fn on_rejected_as_busy(&mut self, now: Instant, id: NodeId) -> Option<NodeId> {
-        let position = self.ring.iter().position(|peer| peer.id == id)?;
+        let position = self.position(id)?;
         let peer = self.ring.get_mut(position)?;
         let since = *peer.rejects_since.get_or_insert(now);
         if now.since(since) < self.election_window_ns {
@@ -217,9 +224,14 @@ impl Peers {
         }
         peer.rejects_since = None;
 
-        let (before, from) = self.ring.split_at_checked(position)?;
-        let mut others = from.iter().skip(1).chain(before);
-        others.find(|other| other.usable_at() <= now).map(|other| other.id)
+        // The others take turns, because the backoff of one that could not help may have ended by now.
+        let last_detour = peer.last_detour;
+        let previous = last_detour.and_then(|last| self.position(last)).unwrap_or(position);
+        let detour =
+            self.usable_from(previous.saturating_add(1), now).find(|other| *other != id)?;
+
+        self.ring.get_mut(position)?.last_detour = Some(detour);
+        Some(detour)
     }
 
     /// Tries the other servers before `id`, without marking `id` as failed.
@@ -281,10 +293,14 @@ impl Peers {
         self.ring.iter().map(|peer| peer.id)
     }
 
+    fn position(&self, id: NodeId) -> Option<usize> {
+        self.ring.iter().position(|peer| peer.id == id)
+    }
+
     /// Returns the position of server `id` in the list, and appends the server first if it is
     /// unknown.
     fn position_or_insert(&mut self, id: NodeId) -> usize {
-        if let Some(position) = self.ring.iter().position(|peer| peer.id == id) {
+        if let Some(position) = self.position(id) {
             return position;
         }
         self.ring.push(Peer::new(id));
@@ -342,6 +358,22 @@ mod tests {
         assert_eq!(busy(&mut peers, 199), None);
         assert_eq!(busy(&mut peers, 200), Some(NodeId(2)));
         assert_eq!(peers.target(Instant(200)), Target::Use(NodeId(1)), "other calls stay");
+    }
+
+    #[test]
+    fn every_other_server_is_tried_in_turn_while_one_stays_busy() {
+        let mut peers = Peers::new(ids(&[1, 2, 3, 4]), ELECTION_NS).unwrap();
+        let mut detours = Vec::new();
+
+        for step in 0..8 {
+            let now = Instant(step * ELECTION_NS);
+            if let Some(detour) = peers.on_rejected_as_busy(now, NodeId(1)) {
+                peers.redirect(now, detour, None);
+                detours.push(detour);
+            }
+        }
+
+        assert_eq!(detours, ids(&[2, 3, 4, 2]));
     }
 
     #[test]
