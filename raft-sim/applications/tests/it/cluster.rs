@@ -256,3 +256,60 @@ fn a_deposed_leader_does_not_answer_from_its_outdated_catalogue() {
     assert!(matches!(cluster.run(outdated.delete_group("new")), Err(Error::TimedOut(_))));
     assert!(matches!(cluster.run(outdated.admin().backup_to(Vec::new())), Err(Error::TimedOut(_))));
 }
+
+/// A state machine whose commands a [`Queue`] would misread.
+#[derive(Default, Serialize, Deserialize)]
+struct Names(Vec<String>);
+
+impl Machine for Names {
+    type Command = String;
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &Applying, name: String) {
+        self.0.push(name);
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+#[test]
+fn a_leftover_of_a_deleted_group_does_not_bar_a_replica_of_its_successor() {
+    // Without check-quorum, the leftover stays the leader of its group.
+    let builder = ClusterBuilder::new(4).options(|options| options.check_quorum = false);
+    let cluster = builder.start_with_groups(|_| Ok(()));
+    let leader = cluster.leader();
+    let others: Vec<_> = cluster.nodes().into_iter().filter(|node| *node != leader).collect();
+    let [leftover, third, joiner] = others[..] else { panic!("{others:?}") };
+
+    let members = [leftover, leader, third];
+    let old = members.map(|node| {
+        let config = GroupConfig::new("a").members(members).never_idle();
+        cluster.runtime_of(node).group(config, Names::default()).unwrap()
+    });
+    cluster.run(old[0].write("x".to_owned())).unwrap();
+    cluster.run(old[0].admin().transfer_to(leftover)).unwrap();
+    cluster.advance(2 * SECOND);
+
+    cluster.partition([leftover]);
+    let host = cluster.runtime_of(leader);
+    cluster.run(host.delete_group("a")).unwrap();
+    cluster.advance(10 * SECOND);
+    let new = host.group(GroupConfig::new("a").members([leader]), Queue::default()).unwrap();
+    cluster.run(new.write(Command::Push(1))).unwrap();
+    cluster.advance(2 * SECOND);
+
+    // The joiner knows the new row, but reaches only the leftover. They are no quorum of the hosts.
+    cluster.heal();
+    cluster.partition([leftover, joiner]);
+    cluster.advance(10 * SECOND);
+    let config = GroupConfig::new("a").join();
+    let joining = cluster.runtime_of(joiner).group(config, Queue::default()).unwrap();
+    let stopped = cluster.run(joining.stopped().timeout(10 * SECOND));
+    assert!(matches!(stopped, Err(Error::TimedOut(_))), "{stopped:?}");
+
+    cluster.heal();
+    cluster.advance(30 * SECOND);
+    assert_eq!(cluster.run(joining.read(()).level(ReadLevel::Local)).unwrap(), 1);
+}

@@ -69,10 +69,7 @@ pub(in crate::engine) enum GroupSignal {
     /// The response to the inquiry of the replica with this incarnation.
     Report(Incarnation, Report),
     /// The leader, whose log ends at `last`, offers to go idle.
-    Sleep {
-        offer: u64,
-        last: LogPosition,
-    },
+    Sleep { offer: u64, last: LogPosition },
     /// The follower has accepted this offer, and has stopped its timer.
     Asleep(u64),
     /// The sender has no running replica that could accept this offer.
@@ -81,11 +78,13 @@ pub(in crate::engine) enum GroupSignal {
     Wake,
     /// The sender's replica, which has this incarnation, asks the leader to make it a voter.
     Join(Incarnation),
-    /// The encoded schema of the sender's replica, for a replica that wants to enter the group.
-    Schema(Bytes),
+    /// The encoded schema and the cluster id of the sender's replica, for a replica that wants to enter
+    /// the group.
+    Schema(Bytes, ClusterId),
     /// The sender's empty replica, which has this incarnation, asks the leader for an invitation.
     Application(Incarnation),
-    Invitation(Invitation),
+    /// The response to an application, with the encoded schema of the leader's replica.
+    Invitation(Invitation, Bytes),
     /// Like `Join`, for any other role.
     Claim(Incarnation, Seat),
     /// A reminder of what the receiver's replica has acknowledged to the sender.
@@ -98,11 +97,7 @@ pub(in crate::engine) enum GroupSignal {
     /// The response to the claim of the replica with this incarnation, which the group has removed.
     Removed(Incarnation),
     /// The sender's replica was a learner at the committed `index` in the log of `cluster`.
-    Listed {
-        incarnation: Incarnation,
-        cluster: ClusterId,
-        index: LogIndex,
-    },
+    Listed { incarnation: Incarnation, cluster: ClusterId, index: LogIndex },
 }
 
 /// A leader's response to an empty replica, which may then enter the group's row in the catalogue.

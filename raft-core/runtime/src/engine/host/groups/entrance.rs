@@ -52,12 +52,23 @@ pub(super) struct Application {
     /// `None` while the replica waits for nothing but a change of its row or a message.
     rounds: Option<Rounds>,
     invitation: Option<Invitation>,
+    /// Why the replica would misread the sender of `invitation`, if it would.
+    conflict: Option<Error>,
     /// The latest request for a vote or pre-vote that the replica could not accept yet.
     early_request: Option<Envelope>,
     /// Whether the replica has asked to join before a restart.
     was_joining: bool,
     /// Whether the replica is an initial member that lacks the backup. The first leader may need its vote.
     may_vote: bool,
+}
+
+impl Application {
+    /// Returns the invitation, unless a deletion or a recovery in `row` has ended its sender's history.
+    fn invitation_to(&self, row: &Row) -> Option<Invitation> {
+        self.invitation.filter(|invitation| {
+            invitation.generation == row.generation && row.may_have_cluster(invitation.cluster)
+        })
+    }
 }
 
 impl Entrance {
@@ -134,11 +145,12 @@ impl Member {
                 self.advance_application(io)?
             }
             Entrance::Inquiring(_) => self.inquire(io)?,
-            Entrance::Barred(error) => {
-                io.outbox.note(Defence::ReplicaBarred);
-                return Err(Error::clone(error));
-            }
             _ => {}
+        }
+
+        if let Entrance::Barred(error) = &self.entrance {
+            io.outbox.note(Defence::ReplicaBarred);
+            return Err(Error::clone(error));
         }
 
         self.advance_joining(io);
@@ -174,6 +186,15 @@ impl Member {
         let me = io.hosts.id();
         let incarnation = self.replica.incarnation();
         let row = io.shared.registrar.row(self.id);
+
+        if let Entrance::Outside(application) = &mut self.entrance
+            && let Some(row) = row.as_ref().filter(|row| row.is_live())
+            && application.invitation_to(row).is_some()
+            && let Some(conflict) = application.conflict.take()
+        {
+            self.entrance = Entrance::Barred(Box::new(conflict));
+            return Ok(());
+        }
 
         match &row {
             Some(row) if row.name != self.config.name => Err(Error::Config(format!(
@@ -258,14 +279,8 @@ impl Member {
 
         application.may_vote =
             matches!(&row.phase, Phase::Live { initial } if initial.contains(&(me, incarnation)));
-        // The sender may not have known yet that a deletion or a recovery has ended its history.
-        if let Some(invitation) = application.invitation
-            && (invitation.generation != row.generation
-                || !row.may_have_cluster(invitation.cluster))
-        {
-            application.invitation = None;
-        }
-        let invitation = application.invitation;
+        let invitation = application.invitation_to(row);
+        application.invitation = invitation;
 
         if let Some((invitation, holder)) = invitation.zip(row.holder(me, incarnation)) {
             self.entrance = Entrance::Admitted(invitation.cluster, holder.claim.map(Joining::new));
@@ -387,20 +402,36 @@ impl Member {
 
     /// Tells the empty replica on the host `to` which types this replica has.
     pub(super) fn state_schema(&self, to: NodeId, io: &mut Io<'_>) {
-        io.signal(to, self.id, GroupSignal::Schema(self.replica.group.stated_schema()));
+        let cluster = self.replica.node().origin().cluster;
+        io.signal(to, self.id, GroupSignal::Schema(self.replica.group.stated_schema(), cluster));
     }
 
     /// Stops a replica that is not a member yet, if it would misread the replica on the host `from`.
-    pub(super) fn on_schema(&mut self, from: NodeId, theirs: &[u8]) {
-        if !matches!(self.entrance, Entrance::Done)
-            && let Some(conflict) = self.replica.group.peer_conflict(theirs)
+    ///
+    /// A replica of another `cluster` is left over from a deleted group, whose types do not matter.
+    pub(super) fn on_schema(&mut self, from: NodeId, theirs: &[u8], cluster: ClusterId) {
+        let own = match self.entrance {
+            // A replica that is outside gets the schema with its invitation.
+            Entrance::Done | Entrance::Outside(_) => return,
+            Entrance::Admitted(own, _) => own,
+            _ => self.replica.node().origin().cluster,
+        };
+
+        if [ClusterId(0), cluster].contains(&own)
+            && let Some(conflict) = self.conflict_with(from, theirs)
         {
-            self.entrance = Entrance::Barred(Box::new(Error::Config(format!(
-                "the group `{}` has incompatible types on {from}: {conflict}; open it with the \
-                 same state machine on all hosts",
-                self.config.name
-            ))));
+            self.entrance = Entrance::Barred(Box::new(conflict));
         }
+    }
+
+    /// Returns an error if this replica would misread the one on `host`, which has this `schema`.
+    fn conflict_with(&self, host: NodeId, schema: &[u8]) -> Option<Error> {
+        let conflict = self.replica.group.peer_conflict(schema)?;
+        Some(Error::Config(format!(
+            "the group `{}` has incompatible types on {host}: {conflict}; open it with the same \
+             state machine on all hosts",
+            self.config.name
+        )))
     }
 
     /// On the leader, invites the empty replica `applicant` on the host `from`.
@@ -421,15 +452,23 @@ impl Member {
             listed: Seat::of(from, configuration)
                 .map(|seat| (configuration.incarnation(from), seat)),
         };
-        self.state_schema(from, io);
-        io.signal(from, self.id, GroupSignal::Invitation(invitation));
+        let schema = self.replica.group.stated_schema();
+        io.signal(from, self.id, GroupSignal::Invitation(invitation, schema));
     }
 
-    pub(super) fn on_invitation(&mut self, invitation: Invitation, io: &mut Io<'_>) {
+    pub(super) fn on_invitation(
+        &mut self,
+        from: NodeId,
+        invitation: Invitation,
+        schema: &[u8],
+        io: &mut Io<'_>,
+    ) {
+        let conflict = self.conflict_with(from, schema);
         if let Entrance::Outside(application) = &mut self.entrance
             && invitation.applicant == self.replica.incarnation()
         {
             application.invitation = Some(invitation);
+            application.conflict = conflict;
             self.on_activity(io);
         }
     }

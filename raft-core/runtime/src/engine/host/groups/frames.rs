@@ -364,7 +364,7 @@ impl Table {
                 member.state_schema(from, io);
                 member.on_inquiry(from, theirs, io);
             }
-            GroupSignal::Schema(theirs) => member.on_schema(from, &theirs),
+            GroupSignal::Schema(theirs, cluster) => member.on_schema(from, &theirs, cluster),
             GroupSignal::Report(asker, report) => member.on_report(from, asker, report),
             GroupSignal::Sleep { offer, last } => member.on_sleep(from, epoch, offer, last, io),
             GroupSignal::Asleep(offer) => member.on_response(from, epoch, offer, true),
@@ -383,7 +383,9 @@ impl Table {
                 member.learners.add(from, incarnation, index);
             }
             GroupSignal::Application(theirs) => member.on_application(from, theirs, io),
-            GroupSignal::Invitation(invitation) => member.on_invitation(invitation, io),
+            GroupSignal::Invitation(invitation, schema) => {
+                member.on_invitation(from, invitation, &schema, io)
+            }
             GroupSignal::Acknowledged(reminder) => {
                 return member.on_reminder(from, reminder, io).map(HostTask::Repair);
             }
