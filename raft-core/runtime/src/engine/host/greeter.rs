@@ -5,18 +5,21 @@ use std::mem;
 use raft_core::client::protocol::Hello;
 
 use super::{clients::Clients, services::Services};
-use crate::engine::network::frame::{Control, Greeting};
+use crate::engine::network::frame::{Control, Greeting, GreetingSerial};
 
 pub(super) struct Greeter {
     current: Greeting,
+    /// The serial of `current`.
+    serial: GreetingSerial,
     /// Whether the greeting has changed since this process's client last read it.
     is_new: bool,
 }
 
 impl Greeter {
-    pub(super) fn new(cluster: String) -> Self {
+    pub(super) fn new(cluster: String, run: u64) -> Self {
         let hello = Hello { cluster, ..Hello::default() };
-        Self { current: Greeting { hello, extension: None }, is_new: false }
+        let serial = GreetingSerial { run, number: 0 };
+        Self { current: Greeting { hello, extension: None }, serial, is_new: false }
     }
 
     pub(super) const fn current(&self) -> &Greeting {
@@ -31,13 +34,17 @@ impl Greeter {
     /// Adopts `greeting`, and sends it to the peers and clients that the change concerns.
     pub(super) fn publish(
         &mut self,
-        greeting: Greeting,
+        mut greeting: Greeting,
         clients: &Clients,
         services: &mut Services<'_>,
     ) {
+        // A greeting gets a new serial only if it differs in something else.
+        greeting.extension.get_or_insert_default().serial = Some(self.serial);
         if greeting == self.current {
             return;
         }
+        self.serial.number += 1;
+        greeting.extension.get_or_insert_default().serial = Some(self.serial);
 
         for (node, _) in services.peers.connected() {
             services.peers.update(services.now, services.network, node, &greeting);
@@ -62,5 +69,67 @@ impl Greeter {
         new.hello.book != self.current.hello.book
             || index(new) != index(&self.current)
             || new.cluster_id() != self.current.cluster_id()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use raft_core::{Instant, NodeId, client::protocol::Book};
+
+    use super::*;
+    use crate::{
+        engine::{
+            ConnectionId, Engine, Entropy, Event, Identity, ServerSettings, Settings,
+            network::frame::{Extension, PREFACE},
+        },
+        machines::Kv,
+        store::{MemoryFs, Storage, StorageOptions},
+    };
+
+    const PEER: NodeId = NodeId(2);
+
+    fn greeting(run: u64, number: u64, address: &str) -> Greeting {
+        let cluster = Settings::default().cluster;
+        let book = Book::from([(PEER, address.into())]);
+        let serial = Some(GreetingSerial { run, number });
+        Greeting {
+            hello: Hello { cluster, node: Some(PEER), book, ..Hello::default() },
+            extension: Some(Extension { serial, ..Extension::default() }),
+        }
+    }
+
+    /// Delivers `bytes`, and returns the address that the server then has for the peer.
+    fn receive(engine: &mut Engine, connection: u64, bytes: Vec<u8>) -> String {
+        let connection = ConnectionId::Accepted(connection);
+        engine.handle(Instant(0), Event::Received { connection, bytes: bytes.into() });
+        engine.host.as_ref().unwrap().claimed_addresses()[&PEER].clone()
+    }
+
+    fn connect(engine: &mut Engine, number: u64, greeting: &Greeting) -> String {
+        let connection = ConnectionId::Accepted(number);
+        let identity = Identity::Unverified;
+        engine.handle(Instant(0), Event::Accepted { connection, identity, from: "n2".into() });
+        receive(engine, number, [PREFACE, &greeting.encode()[..]].concat())
+    }
+
+    #[test]
+    fn an_older_greeting_does_not_replace_a_newer_one() {
+        let mut server = ServerSettings::new(NodeId(1), "n1:1".into());
+        server.peers = Book::from([(NodeId(1), "n1:1".into())]);
+        let options = StorageOptions { may_create: true, reserve_bytes: 0, ..Default::default() };
+        let storage = Storage::open(Arc::new(MemoryFs::new()), None, options).unwrap();
+        let entropy = Entropy { seed: [1; 32], unix_ms: 1_000 };
+        let (mut engine, _handle) =
+            Engine::server::<Kv, _>(Settings::default(), server, storage, Kv::default(), entropy)
+                .unwrap();
+        let update = |greeting: Greeting| Control::Greeting(greeting.into()).encode();
+
+        assert_eq!(connect(&mut engine, 1, &greeting(7, 2, "second:1")), "second:1");
+        assert_eq!(receive(&mut engine, 1, update(greeting(7, 1, "first:1"))), "second:1");
+        assert_eq!(connect(&mut engine, 2, &greeting(7, 1, "first:1")), "second:1");
+        assert_eq!(receive(&mut engine, 2, update(greeting(7, 3, "third:1"))), "third:1");
+        assert_eq!(connect(&mut engine, 3, &greeting(8, 1, "restarted:1")), "restarted:1");
     }
 }

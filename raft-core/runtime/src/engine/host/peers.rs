@@ -183,10 +183,10 @@ impl Peers {
         }
     }
 
-    /// Returns whether `node` has sent a newer greeting than the one with which it has dialed.
+    /// Returns whether `node` has sent a newer greeting than that of the handshake on `connection`.
     ///
-    /// A connection can wait to be accepted for long, for example while this process is paused. If its
-    /// dialer is still there, it sends its current greeting next.
+    /// A connection can wait to be accepted for so long, for example while this process is paused, that
+    /// its dialer has restarted since.
     pub(super) fn is_outdated(
         &self,
         connection: ConnectionId,
@@ -196,10 +196,16 @@ impl Peers {
         let (Some(known), Some(extension)) = (self.greeting(node), &greeting.extension) else {
             return false;
         };
-        let is_dialed = self.nodes.contains_key(&connection);
+        if let Some(is_older) = greeting.precedes(known) {
+            return is_older;
+        }
+
+        let is_newly_accepted = !self.nodes.contains_key(&connection);
         let is_same_disk = known.hello.disks.get(&node) == greeting.hello.disks.get(&node);
 
-        !is_dialed && is_same_disk && known.has_configuration_after(extension.configuration_index)
+        is_newly_accepted
+            && is_same_disk
+            && known.has_configuration_after(extension.configuration_index)
     }
 
     /// Records a completed handshake with `node`.

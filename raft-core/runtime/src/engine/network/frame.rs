@@ -92,6 +92,16 @@ pub(in crate::engine) struct Extension {
     /// The role for which the sender has asked in order to join, until it has that role.
     pub(in crate::engine) claim: Option<Seat>,
     pub(in crate::engine) pending_removals: Option<PendingRemovals>,
+    /// `None` from a client or an older server.
+    pub(in crate::engine) serial: Option<GreetingSerial>,
+}
+
+/// Orders the greetings of one run of a server, which can overtake each other on its two connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct GreetingSerial {
+    /// A random id, because a count of the starts would go back with a disk.
+    pub(in crate::engine) run: u64,
+    pub(in crate::engine) number: u64,
 }
 
 /// The settings of one side of a connection to which the other side adapts.
@@ -317,6 +327,13 @@ impl Greeting {
         self.extension.as_ref().is_some_and(|extension| extension.configuration_index > index)
     }
 
+    /// Returns whether this greeting is older than `other`, or `None` unless one run has numbered both.
+    pub(in crate::engine) fn precedes(&self, other: &Self) -> Option<bool> {
+        let own = self.extension.as_ref()?.serial?;
+        let other = other.extension.as_ref()?.serial?;
+        (own.run == other.run).then_some(own.number < other.number)
+    }
+
     pub(in crate::engine) fn pending_removals(&self) -> Option<&PendingRemovals> {
         self.extension.as_ref()?.pending_removals.as_ref()
     }
@@ -397,8 +414,22 @@ mod tests {
         let update = Control::Greeting(greeting.clone().into()).encode();
         let body = split(&update).1;
 
-        let decoded = Control::decode(&body[..body.len() - 4]);
+        let decoded = Control::decode(&body[..body.len() - 7]);
         assert!(matches!(decoded, Some(Control::Greeting(found)) if *found == greeting));
+    }
+
+    #[test]
+    fn only_the_greetings_of_one_run_are_ordered() {
+        let greeting = |serial| {
+            let extension = Extension { serial, ..Extension::default() };
+            Greeting { hello: hello(), extension: Some(extension) }
+        };
+        let numbered = |run, number| greeting(Some(GreetingSerial { run, number }));
+
+        assert_eq!(numbered(7, 1).precedes(&numbered(7, 2)), Some(true));
+        assert_eq!(numbered(7, 2).precedes(&numbered(7, 2)), Some(false));
+        assert_eq!(numbered(8, 1).precedes(&numbered(7, 2)), None);
+        assert_eq!(greeting(None).precedes(&numbered(7, 2)), None);
     }
 
     #[test]

@@ -194,8 +194,13 @@ impl Host {
     /// Handles the changed greeting of a connected peer.
     pub(super) fn on_greeting(&mut self, node: NodeId, theirs: Greeting) -> Result<(), Failure> {
         self.admission().check_greeting(&theirs, node)?;
-        self.learn_from(node, &theirs);
-        self.resources.peers.on_greeting(node, theirs);
+
+        let known = self.resources.peers.greeting(node);
+        let is_outdated = known.is_some_and(|known| theirs.precedes(known) == Some(true));
+        if !is_outdated {
+            self.learn_from(node, &theirs);
+            self.resources.peers.on_greeting(node, theirs);
+        }
         Ok(())
     }
 

@@ -177,6 +177,7 @@ impl Host {
             timeouts: self.configured.current(self.record.timeouts),
             claim: self.record.is_joining.then_some(Seat::VOTER),
             pending_removals: self.removals.pending().cloned(),
+            serial: None,
         };
         Greeting { hello, extension: Some(extension) }
     }

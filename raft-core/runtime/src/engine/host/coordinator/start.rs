@@ -7,7 +7,7 @@ use raft_core::{
     driver::Server,
     rsm::{DatabaseError, Format, MachineHalf},
 };
-use rand::Rng;
+use rand::{Rng, RngExt};
 
 use super::{Host, Phase};
 use crate::{
@@ -115,7 +115,7 @@ impl Host {
             group.report_to(Instant(0), observer.as_mut());
         }
 
-        Self::assemble(settings, own, storage, Box::new(group), repair, startup, unix_ms)
+        Self::assemble(settings, own, storage, Box::new(group), repair, startup, random, unix_ms)
     }
 
     /// Creates the parts around the main replica. Fails if its data is corrupt beyond repair.
@@ -126,6 +126,7 @@ impl Host {
         group: Box<dyn Group>,
         repair: Repair,
         startup: Startup,
+        random: &mut impl Rng,
         unix_ms: u64,
     ) -> Result<Self> {
         let Startup { saved_record, record, bootstrap, corrupt_backup } = startup;
@@ -148,7 +149,7 @@ impl Host {
             },
             clients: Clients::new(own.clients_max),
             access: AccessControl::new(own.is_administrative),
-            greeter: Greeter::new(settings.cluster.clone()),
+            greeter: Greeter::new(settings.cluster.clone(), random.random()),
             addresses: Addresses::new(own.advertise, own.peers, stored_addresses, log_end),
             removals,
             record,
