@@ -115,22 +115,22 @@ impl Host {
             group.report_to(Instant(0), observer.as_mut());
         }
 
-        Self::assemble(settings, own, storage, Box::new(group), repair, startup, random, unix_ms)
+        let greeter = Greeter::new(settings.cluster.clone(), random.random());
+        Self::assemble(greeter, own, storage, Box::new(group), repair, startup, unix_ms)
     }
 
     /// Creates the parts around the main replica. Fails if its data is corrupt beyond repair.
     fn assemble(
-        settings: &Settings,
+        greeter: Greeter,
         own: ServerSettings,
         storage: Storage,
         group: Box<dyn Group>,
         repair: Repair,
         startup: Startup,
-        random: &mut impl Rng,
         unix_ms: u64,
     ) -> Result<Self> {
         let Startup { saved_record, record, bootstrap, corrupt_backup } = startup;
-        let id = group_of(&settings.cluster);
+        let id = group_of(&greeter.current().hello.cluster);
         let damage = storage.damage().cloned();
         let log_end = group.node().last().index;
 
@@ -149,7 +149,7 @@ impl Host {
             },
             clients: Clients::new(own.clients_max),
             access: AccessControl::new(own.is_administrative),
-            greeter: Greeter::new(settings.cluster.clone(), random.random()),
+            greeter,
             addresses: Addresses::new(own.advertise, own.peers, stored_addresses, log_end),
             removals,
             record,
