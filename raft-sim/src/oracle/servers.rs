@@ -27,9 +27,13 @@ pub(crate) fn check_reminder(leader: &Node, follower: &Node) -> Checked {
         return Defect::RollbackUnnoticed.check(id, None);
     }
 
+    let lacks = |index| {
+        let terms = leader.term_at(index).zip(follower.term_at(index));
+        index > last || terms.is_some_and(|(expected, actual)| expected != actual)
+    };
     let known = leader
         .peers()
-        .find(|peer| peer.peer == id && peer.incarnation == disk && peer.matched > last);
+        .find(|peer| peer.peer == id && peer.incarnation == disk && lacks(peer.matched));
     let problem = known.map(|progress| {
         format!(
             "{id} has acknowledged index {} to {}, and follows it again with a log that ends at {last}",

@@ -5,7 +5,7 @@
 //! acknowledged, and the member compares the reminder with its own log. A reminder stays true forever,
 //! so no delay can make it wrong.
 
-use raft_core::{Instant, LogIndex, Node, NodeId, Role};
+use raft_core::{Instant, LogIndex, Node, NodeId, Role, Term};
 
 use crate::engine::{group::Group, network::frame::Acknowledged};
 
@@ -44,13 +44,17 @@ impl Reminders {
             let Some(follower) = self.find_or_add(node, peer.peer) else { continue };
             let earlier =
                 follower.acknowledged.filter(|earlier| earlier.incarnation == peer.incarnation);
-            let committed = peer.matched.min(node.commit());
+            let earlier_committed = earlier.map(|earlier| earlier.committed).unwrap_or_default();
+            let committed = peer.matched.min(node.commit()).max(earlier_committed);
+
             follower.acknowledged = Some(Acknowledged {
                 group: node.origin().group,
                 incarnation: peer.incarnation,
                 term: node.term(),
                 matched: peer.matched,
-                committed: earlier.map_or(committed, |earlier| earlier.committed.max(committed)),
+                committed,
+                matched_term: node.term_at(peer.matched).unwrap_or_default(),
+                committed_term: node.term_at(committed).unwrap_or_default(),
             });
             recorded += 1;
         }
@@ -99,18 +103,90 @@ pub(super) fn find_loss(
     leader: NodeId,
     reminder: Acknowledged,
 ) -> Option<String> {
-    let Acknowledged { group, incarnation, term, matched, committed } = reminder;
     let node = replica.node();
-    let last = node.last().index;
-    let needed = if node.term() > term { committed } else { matched.max(committed) };
+    if reminder.group != node.origin().group || reminder.incarnation != replica.incarnation() {
+        return None;
+    }
 
-    let is_meant = group == node.origin().group && incarnation == replica.incarnation();
-    (is_meant && (node.term() < term || last < needed)).then(|| {
-        format!(
-            "it has gone back to an older state: {} acknowledged index {needed} to {leader} in term \
-             {term}, but now has term {} and a log that ends at index {last}",
-            node.id(),
-            node.term()
-        )
-    })
+    let lost = lost_index(node, &reminder)?;
+    Some(format!(
+        "it has gone back to an older state: {} acknowledged index {lost} to {leader} in term {}, \
+         but now has term {} and a log that ends at index {} with term {}",
+        node.id(),
+        reminder.term,
+        node.term(),
+        node.last().index,
+        node.last().term
+    ))
+}
+
+/// Returns an index of `reminder` that `node` must still have, and lacks.
+fn lost_index(node: &Node, reminder: &Acknowledged) -> Option<LogIndex> {
+    // An old log can be long enough, because of entries that were overwritten later.
+    let lacks = |index, term| {
+        let differs = node.term_at(index).is_some_and(|own| own != term && term != Term::ZERO);
+        node.last().index < index || differs
+    };
+
+    // The leader of a later term may have truncated what was not committed.
+    let must_match = node.term() <= reminder.term;
+    if node.term() < reminder.term || must_match && lacks(reminder.matched, reminder.matched_term) {
+        return Some(reminder.matched.max(reminder.committed));
+    }
+    lacks(reminder.committed, reminder.committed_term).then_some(reminder.committed)
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::{
+        Boot, BootId, ClusterId, Configuration, Entry, EntryKind, GroupId, HardState, Incarnation,
+        LogPosition, Options,
+    };
+
+    use super::*;
+
+    /// Returns a node in `term` whose log has one entry for each of `entry_terms`.
+    fn node(term: u64, entry_terms: &[u64]) -> Node {
+        let mut hard_state = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
+        hard_state.term = Term(term);
+        let members = Configuration::with_lives([(NodeId(1), Incarnation(1))]).unwrap();
+        let log = entry_terms.iter().zip(1..).map(|(term, index)| {
+            let entry = Entry { kind: EntryKind::NOOP, ..Entry::default() };
+            (LogPosition::new(Term(*term), LogIndex(index)), entry)
+        });
+
+        let boot = Boot::from_log(BootId(1), 0, hard_state, members, None, log);
+        Node::boot(Options::default(), boot, Instant(0)).unwrap()
+    }
+
+    const REMINDER: Acknowledged = Acknowledged {
+        group: GroupId(1),
+        incarnation: Incarnation(1),
+        term: Term(3),
+        matched: LogIndex(3),
+        committed: LogIndex(2),
+        matched_term: Term(3),
+        committed_term: Term(2),
+    };
+
+    #[test]
+    fn a_log_that_is_long_enough_can_still_lack_an_acknowledged_entry() {
+        assert_eq!(lost_index(&node(3, &[1, 2, 3]), &REMINDER), None);
+        assert_eq!(lost_index(&node(3, &[1, 2, 2, 2]), &REMINDER), Some(LogIndex(3)));
+        assert_eq!(lost_index(&node(4, &[1, 1, 1, 1]), &REMINDER), Some(LogIndex(2)));
+    }
+
+    #[test]
+    fn a_later_leader_may_overwrite_an_entry_that_was_not_committed() {
+        assert_eq!(lost_index(&node(4, &[1, 2, 4]), &REMINDER), None);
+    }
+
+    #[test]
+    fn without_the_terms_of_the_entries_only_the_length_counts() {
+        let reminder =
+            Acknowledged { matched_term: Term::ZERO, committed_term: Term::ZERO, ..REMINDER };
+
+        assert_eq!(lost_index(&node(3, &[1, 1, 1]), &reminder), None);
+        assert_eq!(lost_index(&node(3, &[1, 2]), &reminder), Some(LogIndex(3)));
+    }
 }

@@ -168,6 +168,10 @@ pub(in crate::engine) struct Acknowledged {
     pub(in crate::engine) matched: LogIndex,
     /// The part of `matched` that is committed, so that no later leader truncates it.
     pub(in crate::engine) committed: LogIndex,
+    /// The term of the entry at `matched`, or 0 if the sender has compacted it or runs an older release.
+    pub(in crate::engine) matched_term: Term,
+    /// The term of the entry at `committed`, or 0 likewise.
+    pub(in crate::engine) committed_term: Term,
 }
 
 /// Everything that the initial members must agree on before they bootstrap.
@@ -379,10 +383,15 @@ impl Control {
             return Some(Self::Greeting(Greeting::decode(greeting)?.into()));
         }
         postcard::from_bytes(body).ok().or_else(|| {
-            // The zero stands for the extension of a status, which older releases omit.
-            let padded = postcard::from_bytes(&[body, &[0]].concat()).ok();
-            padded
-                .filter(|control| matches!(control, Self::Reply(_, CommandReply::Status(_, None))))
+            // The zeros stand for the last fields of these frames, which older releases omit.
+            let padded = postcard::from_bytes(&[body, &[0, 0]].concat()).ok();
+            padded.filter(|control| {
+                matches!(
+                    control,
+                    Self::Reply(_, CommandReply::Status(_, None))
+                        | Self::Acknowledged(Acknowledged { matched_term: Term::ZERO, .. })
+                )
+            })
         })
     }
 }
@@ -439,6 +448,16 @@ mod tests {
         assert_eq!(Greeting::decode(split(&frame).1), expected);
         // The oldest release has neither `disks` nor `term`.
         assert_eq!(Greeting::decode(split(&frame[..frame.len() - 2]).1), expected);
+    }
+
+    #[test]
+    fn the_reminder_of_an_older_server_is_read_without_the_terms_of_its_entries() {
+        let Some(Control::Acknowledged(reminder)) = Control::decode(&[6, 1, 2, 3, 5, 4]) else {
+            panic!("the frame is not read as a reminder")
+        };
+
+        assert_eq!((reminder.matched, reminder.matched_term), (LogIndex(5), Term::ZERO));
+        assert_eq!((reminder.committed, reminder.committed_term), (LogIndex(4), Term::ZERO));
     }
 
     /// The variant numbers of `Control::Reply` and `CommandReply::Status`, around request id 7.
