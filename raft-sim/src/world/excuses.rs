@@ -59,9 +59,10 @@ impl World<'_> {
 
     /// Returns whether some node can depose every leader indefinitely. Without Pre-Vote, a node
     /// that does not know of its removal raises the term of every node that it asks for a vote
-    /// (thesis §4.2.3).
+    /// (thesis §4.2.3). With check-quorum, the core ignores such requests while it has a leader.
     fn has_disruptive_node(&self) -> bool {
-        if self.schedule.plan.knobs.pre_vote {
+        let knobs = &self.schedule.plan.knobs;
+        if knobs.pre_vote || (knobs.check_quorum && self.kind.promises.operable) {
             return false;
         }
 

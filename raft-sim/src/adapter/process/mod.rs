@@ -68,7 +68,8 @@ pub struct Promises {
     /// on this, but a fuzz campaign must observe it to pass.
     pub reads_log_back: bool,
     /// The system supports operator requests such as membership changes, snapshots and leadership
-    /// transfers. No oracle depends on this.
+    /// transfers. Its leader must then hand over a long replay of its log, and with check-quorum its
+    /// nodes must ignore vote requests while they have a leader.
     pub operable: bool,
     /// A leader can commit an entry that a majority of followers has persisted while its own write
     /// is still in flight. No oracle depends on this, but a fuzz campaign must observe it to pass.

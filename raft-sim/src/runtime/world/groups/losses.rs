@@ -1,6 +1,6 @@
 //! Which losses of replicas a named group tolerates, and the end of a group that has lost too many.
 
-use raft_core::{Configuration, NodeId};
+use raft_core::{Configuration, Node, NodeId};
 
 use super::{
     super::World,
@@ -53,7 +53,8 @@ impl<A: Application> World<'_, A> {
         self.groups.may_lose_quorums || groups.all(|group| self.group_tolerates_loss(group, host))
     }
 
-    /// Returns whether the intact replicas lack a quorum of a configuration that may be in effect.
+    /// Returns whether the intact replicas lack a quorum of a configuration that may be in effect, and
+    /// cannot elect a leader that overwrites it.
     pub(super) fn is_lost(&self, index: usize) -> bool {
         let group = &self.groups.all[index];
         let Some((oldest, committed)) = &group.committed else {
@@ -65,10 +66,21 @@ impl<A: Application> World<'_, A> {
         let newer = nodes.filter(|node| node.configuration_index() > *oldest);
         let mut configurations =
             newer.map(|node| node.configuration_in_force_ref()).chain([committed]);
-        !configurations.all(|configuration| self.has_intact_quorum(index, configuration))
+        let has_every_quorum = configurations
+            .all(|configuration| self.has_intact_quorum(index, configuration, |_| true));
+
+        let lacks_newer =
+            |node: Option<&Node>| node.is_some_and(|node| node.configuration_index() == *oldest);
+        !has_every_quorum && !self.has_intact_quorum(index, committed, lacks_newer)
     }
 
-    fn has_intact_quorum(&self, index: usize, configuration: &Configuration) -> bool {
+    /// Returns whether the intact replicas whose running node `counts` are a quorum of `configuration`.
+    fn has_intact_quorum(
+        &self,
+        index: usize,
+        configuration: &Configuration,
+        counts: impl Fn(Option<&Node>) -> bool,
+    ) -> bool {
         let group = &self.groups.all[index];
         let node_of = |id: NodeId| self.replica_node(index, id.0 as usize - 1);
         let is_intact = |id: &&NodeId| {
@@ -78,6 +90,7 @@ impl<A: Application> World<'_, A> {
             place.replica.is_some_and(|replica| replica.incarnation == listed)
                 && !place.is_broken
                 && !may_be_deleted
+                && counts(node_of(**id))
         };
 
         [configuration.voters(), configuration.outgoing()].into_iter().all(|voters| {

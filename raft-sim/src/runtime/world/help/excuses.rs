@@ -23,48 +23,70 @@ impl<A: Application> World<'_, A> {
         self.excused = Some(format!("the data of a quorum was lost: {phase:?}: {missing}"));
     }
 
-    /// Returns whether the intact disks form a quorum of every configuration that may be in effect.
+    /// Returns whether the intact disks form a quorum of every configuration that may be in effect, or
+    /// can elect a leader that overwrites the uncommitted ones.
     pub(in crate::runtime::world) fn is_recoverable(&self) -> bool {
         let nodes = || self.servers.iter().filter_map(Server::node);
-        let committed = nodes().filter(|node| node.configuration_index() <= node.commit());
-        let oldest = committed.map(Node::configuration_index).max().unwrap_or_default();
+        let committed = || nodes().filter(|node| node.configuration_index() <= node.commit());
+        let oldest = committed().map(Node::configuration_index).max().unwrap_or_default();
 
-        nodes().filter(|node| node.configuration_index() >= oldest).all(|node| {
-            let configuration = node.configuration_in_force_ref();
-            let has_majority = |voters: &[NodeId]| {
-                let intact = voters.iter().filter(|voter| self.is_intact(configuration, **voter));
-                let has_data = intact.clone().any(|voter| !self.is_blank(*voter));
-                let count = intact.count();
-                count == voters.len() || (2 * count > voters.len() && has_data)
+        let has_every_quorum = nodes()
+            .filter(|node| node.configuration_index() >= oldest)
+            .all(|node| self.has_quorum(node.configuration_in_force_ref(), |_| true));
+        let can_overwrite = |node: &Node| {
+            let lacks_newer = |voter| {
+                self.node_of(voter).is_some_and(|voter| voter.configuration_index() == oldest)
             };
+            node.configuration_index() == oldest
+                && self.has_quorum(node.configuration_in_force_ref(), lacks_newer)
+        };
 
-            has_majority(configuration.voters())
-                && has_majority(configuration.outgoing())
-                && self.has_enough_data(configuration)
+        has_every_quorum || committed().any(can_overwrite)
+    }
+
+    /// Returns whether those intact voters of `configuration` that `count` can commit an entry.
+    fn has_quorum(&self, configuration: &Configuration, counts: impl Fn(NodeId) -> bool) -> bool {
+        [configuration.voters(), configuration.outgoing()].into_iter().all(|voters| {
+            let is_available =
+                |voter: &NodeId| self.is_intact(configuration, *voter) && counts(*voter);
+            let intact: Vec<NodeId> = voters.iter().copied().filter(is_available).collect();
+
+            let has_data = intact.iter().any(|voter| !self.is_blank(*voter));
+            let has_majority =
+                intact.len() == voters.len() || (2 * intact.len() > voters.len() && has_data);
+            has_majority && self.has_enough_data(configuration, voters, &intact)
         })
+    }
+
+    fn node_of(&self, id: NodeId) -> Option<&Node> {
+        self.servers[id.0 as usize - 1].node()
     }
 
     fn is_blank(&self, voter: NodeId) -> bool {
-        let node = self.servers[voter.0 as usize - 1].node();
-        node.is_none_or(|node| node.configuration_in_force_ref().is_blank())
+        self.node_of(voter).is_none_or(|node| node.configuration_in_force_ref().is_blank())
     }
 
-    /// Returns `false` if `configuration` has lost a disk, and its witnesses cannot make up for that.
-    /// They help only if a data voter has all their entries, and with the option
-    /// `witness_after_data_copy` only if there are two data voters.
-    fn has_enough_data(&self, configuration: &Configuration) -> bool {
-        [configuration.voters(), configuration.outgoing()].into_iter().all(|voters| {
-            let intact = voters.iter().filter(|voter| self.is_intact(configuration, **voter));
-            let nodes = intact.filter_map(|voter| self.servers[voter.0 as usize - 1].node());
-            let (witnesses, data): (Vec<&Node>, Vec<&Node>) =
-                nodes.partition(|node| configuration.is_witness(node.id()));
+    /// Returns `false` if `voters` have lost a disk, and the `intact` witnesses cannot make up for that.
+    /// They help only if a data voter has all their entries. With the option `witness_after_data_copy`,
+    /// a second data voter must be intact too, if there is one.
+    fn has_enough_data(
+        &self,
+        configuration: &Configuration,
+        voters: &[NodeId],
+        intact: &[NodeId],
+    ) -> bool {
+        let nodes = intact.iter().filter_map(|voter| self.node_of(*voter));
+        let (witnesses, data): (Vec<&Node>, Vec<&Node>) =
+            nodes.partition(|node| configuration.is_witness(node.id()));
+        if witnesses.is_empty() || witnesses.len() + data.len() == voters.len() {
+            return true;
+        }
 
-            let newest = |nodes: &[&Node]| nodes.iter().map(|node| node.last()).max();
-            let needs_two = data.iter().any(|node| node.options().witness_after_data_copy);
-            let data_min = if needs_two { 2 } else { 1 };
-            let are_all_intact = witnesses.len() + data.len() == voters.len();
-            let can_witnesses_help = newest(&data) >= newest(&witnesses) && data.len() >= data_min;
-            witnesses.is_empty() || are_all_intact || can_witnesses_help
-        })
+        let needs_two = data.iter().any(|node| node.options().witness_after_data_copy);
+        let data_voters = voters.iter().filter(|voter| !configuration.is_witness(**voter)).count();
+        let data_min = if needs_two { data_voters.min(2) } else { 1 };
+
+        let newest = |nodes: &[&Node]| nodes.iter().map(|node| node.last()).max();
+        newest(&data) >= newest(&witnesses) && data.len() >= data_min
     }
 }
