@@ -104,7 +104,12 @@ impl Skips {
     /// Returns whether `target <= index < at` holds for any skip, meaning that a log ending at
     /// `index` has the target but not its skip.
     pub(crate) fn straddle(&self, index: LogIndex) -> bool {
-        self.known.iter().any(|skip| skip.target <= index && index < skip.at)
+        self.straddling(index).is_some()
+    }
+
+    /// Returns the first skip that follows `index` although its target does not.
+    pub(crate) fn straddling(&self, index: LogIndex) -> Option<&Skip> {
+        self.known.iter().find(|skip| skip.target <= index && index < skip.at)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -19,7 +19,8 @@ use crate::{
         plan::{NextStep, plan},
     },
     node::Node,
-    peer::Peer,
+    options::Revision,
+    peer::{Content, Peer},
     role::state::RoleState,
     settings::Settings,
     types::{Instant, Lifecycle, LogPosition, NUMBER_MAX, Role, Term},
@@ -157,6 +158,7 @@ impl Node {
         if let NextStep::Once(after) | NextStep::Joint(after) = &next {
             self.check_new_voters(current, after)?;
             if !change.force {
+                self.check_former_witnesses(current, after)?;
                 self.check_quorum_after(current, after)?;
             }
         }
@@ -180,6 +182,28 @@ impl Node {
         let mut new_voters = after.voters().iter().filter(|node| !current.is_voter(**node));
         if new_voters.any(|node| self.peer(*node).is_some_and(emptied)) {
             return Err(ChangeError::NotReady(Readiness::Emptied));
+        }
+        Ok(())
+    }
+
+    /// Rejects a change from `current` to `after` that gives a data vote to a removed witness, while
+    /// that may hold stubs of uncommitted entries. It would need a snapshot of those entries, whose
+    /// commit might in turn need it.
+    fn check_former_witnesses(
+        &self,
+        current: &Configuration,
+        after: &Configuration,
+    ) -> Result<(), ChangeError> {
+        let returns_with_data = |peer: &&Peer| {
+            !current.is_member(peer.id) && after.is_voter(peer.id) && !after.is_witness(peer.id)
+        };
+        let may_hold_uncommitted_stubs =
+            |peer: &Peer| peer.content == Content::Stubs && peer.progress.next > self.commit.next();
+
+        let is_early = self.peers.iter().filter(returns_with_data).any(may_hold_uncommitted_stubs);
+        if is_early && self.options.revision > Revision::First {
+            let index = self.markers.history.newest().index;
+            return Err(ChangeError::ChangeInProgress { index });
         }
         Ok(())
     }

@@ -45,6 +45,7 @@ impl Node {
         let newest = self.snapshots.newest_index();
         let configuration_index = self.markers.history.newest().index;
         let has_witnesses = !self.configuration.parts().witnesses.is_empty();
+        let is_commit_stuck = self.commit_awaits_snapshot();
         let Some(peer) = self.peer_mut(peer) else { return };
 
         let supply = &peer.progress.supply;
@@ -85,6 +86,8 @@ impl Node {
         // whose incarnation is not recorded.
         let delivered = peer.progress.supply.delivered;
         let above = match above {
+            // No newer snapshot can be taken, and the peer may have lost the previous one in a crash.
+            _ if omits_index && is_commit_stuck && delivered >= commit => LogIndex::ZERO,
             _ if omits_index => peer.progress.on_snapshot_request(newest),
             // The peer's driver may have dropped the previous snapshot as already committed, so
             // require a newer one.
@@ -172,13 +175,18 @@ impl Node {
         }
     }
 
-    /// Limits the backoff after failed transfers to responsive voters, if no entry can commit without
-    /// one of them. A few failures would otherwise stop the group for up to 32 retry delays.
-    fn hasten_needed_retries(&mut self) {
+    /// Returns whether no entry can commit without a voter that is silent or needs a snapshot.
+    fn commit_awaits_snapshot(&self) -> bool {
         let can_acknowledge = |peer: &Peer| {
             peer.progress.state != ProgressState::Snapshot && !peer.silence.is_silent()
         };
-        if self.options.revision == Revision::First || self.is_quorum(true, can_acknowledge) {
+        self.options.revision > Revision::First && !self.is_quorum(true, can_acknowledge)
+    }
+
+    /// Limits the backoff after failed transfers to responsive voters, if no entry can commit without
+    /// one of them. A few failures would otherwise stop the group for up to 32 retry delays.
+    fn hasten_needed_retries(&mut self) {
+        if !self.commit_awaits_snapshot() {
             return;
         }
 

@@ -14,12 +14,15 @@ use crate::{
 
 impl Node {
     /// Transfers leadership to a better leader if this one is stalled, replays its log for too
-    /// long, has priority 0 or may no longer lead. While no voter is ready this node keeps leading,
-    /// because a lagging voter can neither win an election nor catch up without a leader.
+    /// long, blocks a skip, has priority 0 or may no longer lead. While no voter is ready this node
+    /// keeps leading, because a lagging voter can neither win an election nor catch up without a leader.
     pub(crate) fn offer_leadership(&mut self) {
         let RoleState::Leader(leader) = &self.role else { return };
         let should_lead = self.options.priority > 0 && self.options.can_lead;
-        let wants_successor = !should_lead || !self.can_serve() || self.overdue_replay().is_some();
+        let wants_successor = !should_lead
+            || !self.can_serve()
+            || self.overdue_replay().is_some()
+            || self.overdue_skip().is_some();
         if !wants_successor || self.now < leader.offer_at || leader.transfer.is_some() {
             return;
         }
@@ -43,10 +46,20 @@ impl Node {
         let RoleState::Leader(leader) = &self.role else { return None };
         let end = leader.opening.prev();
 
-        let is_overdue = self.machine.applied < end
-            && self.now.since(self.role_since) >= self.stall_timeout()
-            && self.options.revision > Revision::First;
-        is_overdue.then_some(end)
+        (self.machine.applied < end && self.is_overdue()).then_some(end)
+    }
+
+    /// Returns the target of a skip that this leader has not committed within a stall timeout, if its
+    /// snapshot contains that entry. It cannot catch up a follower that needs a snapshot.
+    fn overdue_skip(&self) -> Option<LogIndex> {
+        let skip = self.skips.straddling(self.snapshots.newest_index())?;
+        (skip.at > self.commit && self.is_overdue()).then_some(skip.target)
+    }
+
+    /// Returns whether this leader has had enough time to finish the work of earlier terms.
+    fn is_overdue(&self) -> bool {
+        self.now.since(self.role_since) >= self.stall_timeout()
+            && self.options.revision > Revision::First
     }
 
     /// Returns a better leader, if there is one and a transfer to it can start now.
@@ -116,6 +129,9 @@ impl Node {
             |peer: &Peer| has_served_long && peer.highest_applied() == LogIndex::ZERO;
         let replay_end = self.overdue_replay();
         let has_replayed = |peer: &Peer| replay_end.is_some_and(|end| peer.applied >= end);
+        let skip_target = self.overdue_skip();
+        let can_skip =
+            |peer: &Peer| skip_target.is_some_and(|target| peer.highest_applied() < target);
         let is_healthier = |peer: &Peer| match *self.machine.failed {
             _ if !self.options.can_lead => true,
             Some(failure) => peer.applied >= failure.index || is_worth_trying(peer),
@@ -123,7 +139,7 @@ impl Node {
             None if machine => {
                 (machine_overtaken && peer.applied > self.machine.applied) || is_worth_trying(peer)
             }
-            None => store || self.options.priority == 0 || has_replayed(peer),
+            None => store || self.options.priority == 0 || has_replayed(peer) || can_skip(peer),
         };
 
         let is_ready = |peer: &&Peer| {
