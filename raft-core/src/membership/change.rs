@@ -165,8 +165,9 @@ pub enum ChangeError {
     },
     /// The leader has not yet committed an entry of its own term. Retry shortly.
     NoQuorumInTerm,
-    /// An earlier change is not yet committed, the configuration is joint, or a pending `AddVoter` is
-    /// repeated while many changes are pending. Retry when that change has finished.
+    /// An earlier change is not yet committed, the configuration is joint, a pending `AddVoter` is
+    /// repeated while many changes are pending, or a witness that is to return as a data voter is
+    /// still leaving. Retry when that change has finished.
     ChangeInProgress {
         /// The log index of the newest configuration, or of an uncommitted settings entry.
         index: LogIndex,

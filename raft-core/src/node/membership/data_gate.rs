@@ -17,6 +17,7 @@ use crate::{
         guard::{drops_data, reverts_to_witness},
     },
     node::Node,
+    options::Revision,
     peer::{
         Peer,
         progress::{Progress, ProgressState},
@@ -172,11 +173,15 @@ impl Node {
         };
 
         let is_data_voter = self.own_seat.may_lead();
+        let has_own_copy = is_data_voter && self.writes.durable() >= gate;
+        // A leader whose disk hangs cannot hand over before the change is committed.
+        let is_own_disk_hung = self.stalls().disk && self.options.revision > Revision::First;
+
         let mut data_voters = self.peers.iter().filter(|peer| peer.seat.may_lead());
-        let any_copy = is_data_voter || data_voters.clone().any(has_copy);
+        let any_copy = has_own_copy || data_voters.clone().any(has_copy);
 
         any_copy
-            && (!is_data_voter || self.writes.durable() >= gate)
+            && (has_own_copy || !is_data_voter || is_own_disk_hung)
             && data_voters.all(|peer| has_copy(peer) || is_down(peer) || self.stores_nothing(peer))
             && self.config_before_data_drop().is_none_or(|before| {
                 // Do not revert if the future witness may have dropped its data already, because as

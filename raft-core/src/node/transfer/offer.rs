@@ -56,6 +56,12 @@ impl Node {
         (skip.at > self.commit && self.is_overdue()).then_some(skip.target)
     }
 
+    /// Returns whether the log has an uncommitted skip of the entry at `index`.
+    fn is_skip_pending(&self, index: LogIndex) -> bool {
+        self.options.revision > Revision::First
+            && self.skips.known.iter().any(|skip| skip.target == index && skip.at > self.commit)
+    }
+
     /// Returns whether this leader has had enough time to finish the work of earlier terms.
     fn is_overdue(&self) -> bool {
         self.now.since(self.role_since) >= self.stall_timeout()
@@ -134,6 +140,8 @@ impl Node {
             |peer: &Peer| skip_target.is_some_and(|target| peer.highest_applied() < target);
         let is_healthier = |peer: &Peer| match *self.machine.failed {
             _ if !self.options.can_lead => true,
+            // A peer that has applied the entry would stop as soon as it had committed the skip.
+            Some(failure) if self.is_skip_pending(failure.index) => false,
             Some(failure) => peer.applied >= failure.index || is_worth_trying(peer),
             None if disk => disk_overtaken && peer.progress.matched > self.writes.durable(),
             None if machine => {
