@@ -37,8 +37,11 @@ impl<A: Application> World<'_, A> {
             let lacks_newer = |voter| {
                 self.node_of(voter).is_some_and(|voter| voter.configuration_index() == oldest)
             };
+            let configuration = node.configuration_in_force_ref();
+
             node.configuration_index() == oldest
-                && self.has_quorum(node.configuration_in_force_ref(), lacks_newer)
+                && !configuration.is_blank()
+                && self.has_quorum(configuration, lacks_newer)
         };
 
         has_every_quorum || committed().any(can_overwrite)
