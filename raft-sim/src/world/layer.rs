@@ -52,7 +52,8 @@ impl World<'_> {
         plan
     }
 
-    /// Returns the time that slow disks add to the life of an abandoned session.
+    /// Returns the time that slow disks add to the life of an abandoned session, and to the retries of
+    /// the layer's clients.
     pub(super) fn session_allowance(&self) -> Ns {
         if self.layer.is_none() {
             return 0;

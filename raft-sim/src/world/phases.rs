@@ -116,7 +116,9 @@ impl World<'_> {
     /// disks and distant regions.
     pub(super) fn set_deadline(&mut self, after: Ns) {
         let slow_disks = self.strict.write_ns.saturating_mul(SLOW_WRITES_PER_PHASE);
-        let allowance = slow_disks.saturating_add(self.wide_allowance());
+        let allowance = slow_disks
+            .saturating_add(self.wide_allowance())
+            .saturating_add(self.session_allowance());
         let at = self.watch.now.saturating_add(after).saturating_add(allowance);
         let phase = self.stage as u8;
         self.push(at, Class::World, u64::MAX, u64::from(phase), Event::PhaseLimit { phase });
@@ -291,8 +293,7 @@ impl World<'_> {
             }
             Stage::Drain => {
                 self.stage = Stage::Quiesce;
-                let timeout = election.saturating_mul(QUIESCE_TIMEOUTS);
-                self.set_deadline(timeout.saturating_add(self.session_allowance()));
+                self.set_deadline(election.saturating_mul(QUIESCE_TIMEOUTS));
                 self.check_goal();
             }
             Stage::Quiesce if self.strict.on => self.begin_upkeep(),
@@ -310,9 +311,7 @@ impl World<'_> {
             self.clients[client].extra.push_back(Call::Get { key });
         }
         self.wake_after(client, 0);
-
-        let timeout = self.election().saturating_mul(PHASE_TIMEOUTS);
-        self.set_deadline(timeout.saturating_add(self.session_allowance()));
+        self.set_deadline(self.election().saturating_mul(PHASE_TIMEOUTS));
     }
 
     /// Returns the simulated time at which the fault phase ends at the latest.

@@ -35,6 +35,8 @@ const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 /// The timeouts of the clients, in nanoseconds.
 #[derive(Clone, Copy)]
 pub(super) struct Timeouts {
+    /// The group's maximum election timeout.
+    election_ns: Ns,
     /// The time after which a client first retries a request.
     attempt_ns: Ns,
     /// The time for which a client retries a request.
@@ -46,11 +48,12 @@ pub(super) struct Timeouts {
 impl Timeouts {
     /// Chooses timeouts for a group in which a write to a disk takes at least `write_ns`.
     pub(super) fn new(election_ns: Ns, write_ns: Ns) -> Self {
-        let attempt_ns = election_ns.max(write_ns.saturating_mul(2));
+        // A retry takes another entry, so early retries would overload a log that is slow already.
+        let attempt_ns = election_ns.max(write_ns.saturating_mul(8));
         // On fast disks, an outage of a few election timeouts expires only some sessions.
         let ttl_ns = election_ns.saturating_mul(4).max(write_ns.saturating_mul(TTL_WRITES));
 
-        Self { attempt_ns, request_ns: attempt_ns.saturating_mul(16), ttl_ns }
+        Self { election_ns, attempt_ns, request_ns: attempt_ns.saturating_mul(16), ttl_ns }
     }
 }
 
@@ -121,7 +124,7 @@ impl Clients {
             peers: peers.to_vec(),
             timeouts,
             seed,
-            light: LightSession::new(peers_of(peers, timeouts.attempt_ns), timeouts.attempt_ns),
+            light: LightSession::new(peers_of(peers, timeouts.election_ns), timeouts.attempt_ns),
             calls: BTreeMap::new(),
             clients: Vec::new(),
             clients_created: 0,
@@ -142,8 +145,8 @@ impl Clients {
         if self.clients.last().is_none_or(|client| client.ended) {
             self.clients_created += 1;
             let nonce = (u128::from(self.seed) << 64) | u128::from(self.clients_created);
-            let Timeouts { attempt_ns, request_ns, ttl_ns } = self.timeouts;
-            let peers = peers_of(&self.peers, attempt_ns);
+            let Timeouts { election_ns, attempt_ns, request_ns, ttl_ns } = self.timeouts;
+            let peers = peers_of(&self.peers, election_ns);
             let driver = SessionClient::new(peers, attempt_ns, (nonce, ttl_ns), request_ns);
             self.clients.push(Client {
                 number: self.clients_created,
@@ -428,8 +431,8 @@ impl Clients {
     }
 }
 
-fn peers_of(peers: &[NodeId], attempt_ns: Ns) -> Peers {
-    Peers::new(peers.iter().copied(), attempt_ns).expect("a group has voters")
+fn peers_of(peers: &[NodeId], election_ns: Ns) -> Peers {
+    Peers::new(peers.iter().copied(), election_ns).expect("a group has voters")
 }
 
 /// Converts a client's result to the outcome of a workload operation.

@@ -77,11 +77,17 @@ impl World<'_> {
             timeout => timeout,
         };
 
-        if self.stage > Stage::Chaos && client == self.probe_client() {
-            let slow = self.strict.write_ns.saturating_mul(6);
-            return timeout.min(election.saturating_mul(2)).max(slow).max(1);
+        if self.stage == Stage::Chaos {
+            return timeout.max(1);
         }
-        timeout.max(1)
+
+        // The layer's clients retry by themselves, so a further retry would only add to the load.
+        let timeout_min = self.session_allowance().max(1);
+        if client == self.probe_client() {
+            let slow = self.strict.write_ns.saturating_mul(6);
+            return timeout.min(election.saturating_mul(2)).max(slow).max(timeout_min);
+        }
+        timeout.max(timeout_min)
     }
 
     /// Schedules `client` to continue after `pause`.
