@@ -49,6 +49,11 @@ impl<'a, A: Application> World<'a, A> {
         self.hosts[host].process.as_ref()?.engine.node()
     }
 
+    /// Returns the node of the server `id` as of its last step.
+    pub(super) fn node_of(&self, id: NodeId) -> Option<&Node> {
+        self.servers[id.0 as usize - 1].node()
+    }
+
     /// Returns the host of the leader with the highest term.
     pub(super) fn leader(&self) -> Option<usize> {
         let term =
@@ -85,7 +90,7 @@ impl<'a, A: Application> World<'a, A> {
         let id = self.servers[host].id;
         let voters = configuration.voters();
         let can_vote = |voter: &&NodeId| {
-            let node = self.servers[voter.0 as usize - 1].node();
+            let node = self.node_of(**voter);
             **voter != id
                 && self.is_intact(configuration, **voter)
                 && self.servers[voter.0 as usize - 1].damage.is_none()
@@ -362,7 +367,7 @@ impl<'a, A: Application> World<'a, A> {
             let lists_server =
                 |node: &Node| node.configuration_in_force_ref().is_member(self.servers[host].id);
             let mut members = configuration.members().into_iter();
-            !members.any(|id| self.servers[id.0 as usize - 1].node().is_none_or(lists_server))
+            !members.any(|id| self.node_of(id).is_none_or(lists_server))
         });
         if !is_removed || self.is_operator_busy() || self.servers[host].start == Start::Join {
             return false;

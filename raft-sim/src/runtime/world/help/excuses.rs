@@ -47,7 +47,7 @@ impl<A: Application> World<'_, A> {
         has_every_quorum || committed().any(can_overwrite)
     }
 
-    /// Returns whether those intact voters of `configuration` that `count` can commit an entry.
+    /// Returns whether the intact voters of `configuration` for which `counts` holds can commit an entry.
     fn has_quorum(&self, configuration: &Configuration, counts: impl Fn(NodeId) -> bool) -> bool {
         [configuration.voters(), configuration.outgoing()].into_iter().all(|voters| {
             let is_available =
@@ -59,10 +59,6 @@ impl<A: Application> World<'_, A> {
                 intact.len() == voters.len() || (2 * intact.len() > voters.len() && has_data);
             has_majority && self.has_enough_data(configuration, voters, &intact)
         })
-    }
-
-    fn node_of(&self, id: NodeId) -> Option<&Node> {
-        self.servers[id.0 as usize - 1].node()
     }
 
     fn is_blank(&self, voter: NodeId) -> bool {
