@@ -185,8 +185,8 @@ impl Peers {
 
     /// Returns whether `node` has sent a newer greeting than that of the handshake on `connection`.
     ///
-    /// A connection can wait to be accepted for so long, for example while this process is paused, that
-    /// its dialer has restarted since.
+    /// If this process is paused, the dialer can restart before its connection is accepted. Greetings of
+    /// different runs have no common serial, so their configuration indexes decide.
     pub(super) fn is_outdated(
         &self,
         connection: ConnectionId,
