@@ -62,7 +62,7 @@ impl World<'_> {
     /// (thesis §4.2.3). With check-quorum, the core ignores such requests while it has a leader.
     fn has_disruptive_node(&self) -> bool {
         let knobs = &self.schedule.plan.knobs;
-        if knobs.pre_vote || (knobs.check_quorum && self.kind.promises.operable) {
+        if knobs.pre_vote || (knobs.check_quorum && self.healed_nodes().any(Host::runs_core)) {
             return false;
         }
 

@@ -209,8 +209,11 @@ impl World<'_> {
     pub(super) fn advance_backlog(&mut self, n: usize, upto: LogIndex) {
         if upto < self.backlog.end {
             self.backlog.advanced_at = Some(self.watch.now);
-        } else if !self.in_chaos() && self.can_take_over(n) {
-            self.backlog.successor_since.get_or_insert(self.watch.now);
+        } else if self.backlog.successor_since.is_none()
+            && !self.in_chaos()
+            && self.can_take_over(n)
+        {
+            self.backlog.successor_since = Some(self.watch.now);
         }
     }
 
@@ -220,7 +223,7 @@ impl World<'_> {
         let is_data_voter = view.voters.contains(id) && view.members.contains(id);
         let is_eligible = !excluded && !condition.unrepaired && !condition.passive;
 
-        self.kind.promises.operable && is_data_voter && is_eligible
+        is_data_voter && is_eligible && self.hosts[n].runs_core()
     }
 
     /// Handles the deadline of `phase`, if that phase is still running.

@@ -68,8 +68,7 @@ pub struct Promises {
     /// on this, but a fuzz campaign must observe it to pass.
     pub reads_log_back: bool,
     /// The system supports operator requests such as membership changes, snapshots and leadership
-    /// transfers. Its leader must then hand over a long replay of its log, and with check-quorum its
-    /// nodes must ignore vote requests while they have a leader.
+    /// transfers.
     pub operable: bool,
     /// A leader can commit an entry that a majority of followers has persisted while its own write
     /// is still in flight. No oracle depends on this, but a fuzz campaign must observe it to pass.
@@ -587,7 +586,9 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
 
     /// Returns the node's own report of its membership, settings and health, if it provides one.
     ///
-    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default.
+    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default. A leader
+    /// with a report must hand over a long replay of its log, and with check-quorum such nodes must
+    /// ignore vote requests while they have a leader, as `raft-core` does.
     fn standing(&self) -> Option<Standing> {
         None
     }

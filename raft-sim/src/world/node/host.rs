@@ -193,6 +193,11 @@ impl Host {
         self.process.as_ref().map_or_else(Vec::new, |process| process.peers())
     }
 
+    /// Returns whether the node is up and runs `raft-core`, which promises more than Raft requires.
+    pub(crate) fn runs_core(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.standing().is_some())
+    }
+
     /// Empties the disk and the state machine of a node that is down.
     pub(crate) fn erase(&mut self) {
         self.disk = Disk::new();
