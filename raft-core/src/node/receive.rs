@@ -302,7 +302,7 @@ impl Node {
         }
 
         let adopts_term = term > self.hard.term;
-        let authorised = self.is_authorised(&message, term);
+        let authorised = self.is_authorised(from, &message, term);
         if adopts_term {
             match message {
                 Message::RequestVote(request) if !authorised && self.is_bound_against(from) => {

@@ -12,6 +12,8 @@ use crate::{
     error::Rejected,
     message::{Message, TimeoutNow, TransferRefusal, TransferRefused},
     node::Node,
+    options::Revision,
+    requests::leadership::TransferStatus,
     role::transfer::Refusal,
     types::{NodeId, Role, Term},
 };
@@ -75,12 +77,18 @@ impl Node {
 
     /// Returns whether `message`, of term `term`, is a vote request caused by a transfer from the
     /// leader of this node's current term.
-    pub(crate) fn is_authorised(&self, message: &Message, term: Term) -> bool {
-        match message {
-            Message::RequestVote(request) => {
-                request.authorised_by == Some(self.hard.term) && self.hard.term.next() == Some(term)
-            }
-            _ => false,
-        }
+    pub(crate) fn is_authorised(&self, from: NodeId, message: &Message, term: Term) -> bool {
+        let Message::RequestVote(request) = message else { return false };
+        let is_requested =
+            request.authorised_by == Some(self.hard.term) || self.has_told_to_campaign(from);
+
+        is_requested && self.hard.term.next() == Some(term)
+    }
+
+    /// Returns whether this node leads and has sent `TimeoutNow` to `candidate`. In protocol version
+    /// 0, a vote request cannot name its cause, so only the leader can recognise it.
+    fn has_told_to_campaign(&self, candidate: NodeId) -> bool {
+        let is_told = |transfer: TransferStatus| transfer.to == candidate && transfer.told;
+        self.transfer_status().is_some_and(is_told) && self.options.revision > Revision::First
     }
 }
