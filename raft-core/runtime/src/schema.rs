@@ -297,7 +297,7 @@ fn shape_of<T: DeserializeOwned>() -> Shape {
     contain(Shape::of::<T>).unwrap_or_default()
 }
 
-fn digest(value: &impl Serialize) -> u64 {
+pub(crate) fn digest(value: &impl Serialize) -> u64 {
     SnapshotDigest::of(&postcard::to_allocvec(value).unwrap_or_default())
 }
 

@@ -498,6 +498,43 @@ fn a_named_replica_with_incompatible_types_does_not_join() {
     );
 }
 
+#[tokio::test]
+async fn a_named_group_is_created_only_by_members_with_compatible_types() {
+    let log = Log::capture();
+    let site = Site::new(2);
+    let hosts = [1, 2].map(|id| Runtime::start(site.logged(id)).unwrap());
+    let first = hosts[0].group("a", First::default()).unwrap();
+    let incompatible = hosts[1].group("a", SwappedCommands::default()).unwrap();
+
+    let mut attempts = 0..3_000;
+    while log.lines_with("n2 has incompatible types").is_empty() {
+        assert!(attempts.next().is_some(), "the first host did not log the difference");
+        first.sleep(LONG_TIMEOUT / 3_000).await.unwrap();
+    }
+    assert_eq!(first.health().await.unwrap(), Health::NotMember);
+
+    incompatible.shutdown().await.unwrap();
+    let compatible = hosts[1].group("a", ForgetsNeeds::default()).unwrap();
+    assert_eq!(first.write(Command::Deposit(5)).await.unwrap(), 5);
+    await_local_balance(&compatible, 5).await;
+}
+
+#[test]
+fn an_initial_member_that_returns_with_incompatible_types_does_not_bootstrap() {
+    let site = Site::new(3);
+    let hosts = [1, 2, 3].map(|id| Runtime::start(site.config(id)).unwrap());
+    hosts[0].all_groups().wait().unwrap();
+
+    let early = hosts[0].group("a", First::default()).unwrap();
+    early.sleep(4 * SHORT_TIMEOUT).wait().unwrap();
+    early.shutdown().wait().unwrap();
+    let others = [1, 2].map(|host| hosts[host].group("a", First::default()).unwrap());
+    others[0].write(Command::Deposit(5)).wait().unwrap();
+
+    let incompatible = hosts[0].group("a", SwappedCommands::default()).unwrap();
+    assert_error(incompatible.stopped().timeout(LONG_TIMEOUT).wait(), "has incompatible types");
+}
+
 #[test]
 fn only_a_new_named_group_starts_at_the_newest_version() {
     let site = Site::new(1);

@@ -68,7 +68,7 @@ impl Row {
             self.holders.entry(host).or_insert(Holder { incarnation, ..Holder::default() });
         }
 
-        self.phase = Phase::Live { initial: Vec::new() };
+        self.phase = Phase::WITHOUT_INITIAL_MEMBERS;
         self.members = history.voters.keys().map(|host| (*host, Seat::VOTER)).collect();
         self.configuration_index = LogIndex::ZERO;
         self.departed_index = LogIndex::ZERO;

@@ -1,6 +1,9 @@
 //! One group in the catalogue, and the changes that hosts make to it.
 
-use std::{collections::BTreeMap, mem};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
 
 use bytes::Bytes;
 use raft_core::{ClusterId, Incarnation, LogIndex, NodeId};
@@ -46,9 +49,19 @@ pub(in crate::engine) enum Phase {
     Creating(BTreeMap<NodeId, Plan>),
     /// Only these replicas may bootstrap the group. There are none if it is older than its row, or
     /// has been recovered.
-    Live { initial: Vec<(NodeId, Incarnation)> },
+    Live {
+        initial: Vec<(NodeId, Incarnation)>,
+        /// The digests of the initial members' schemas, which are compatible with each other.
+        schemas: BTreeSet<u64>,
+    },
     /// The row remains until its holders have deleted their data, or the next generation takes them over.
     Deleted,
+}
+
+impl Phase {
+    /// The phase of an existing group that no replica may bootstrap.
+    pub(super) const WITHOUT_INITIAL_MEMBERS: Self =
+        Self::Live { initial: Vec::new(), schemas: BTreeSet::new() };
 }
 
 /// Everything that the initial members of a group must agree on.
@@ -60,9 +73,18 @@ pub(in crate::engine) struct Plan {
     pub(in crate::engine) backup_id: Option<u64>,
     /// Whether the host's application has listed the members. The hosts need not agree on this.
     pub(in crate::engine) is_explicit: bool,
+    /// The digest of the replica's schema.
+    pub(in crate::engine) schema: u64,
+    /// The digests of other schemas that the replica has found compatible with its own.
+    pub(in crate::engine) compatible: BTreeSet<u64>,
 }
 
 impl Plan {
+    /// Returns whether the replica with this plan is known to read what the `other` one writes.
+    pub(in crate::engine) fn accepts_types_of(&self, other: &Self) -> bool {
+        self.schema == other.schema || self.compatible.contains(&other.schema)
+    }
+
     /// Returns whether all members have this plan among `plans`. Of a backup for which the row is
     /// `reserved`, only a majority needs a copy, because a disk may have been replaced since the restore.
     fn is_agreed(&self, plans: &BTreeMap<NodeId, Self>, reserved: Option<u64>) -> bool {
@@ -72,6 +94,7 @@ impl Plan {
             other.members == self.members
                 && other.settings == self.settings
                 && other.backup_id.or(reserved) == backup_id
+                && offers().flatten().all(|third| other.accepts_types_of(third))
         };
 
         let copies = offers().flatten().filter(|other| other.backup_id == backup_id).count();
@@ -404,12 +427,15 @@ impl Row {
             return;
         }
 
+        let agreed = plan.members.iter().filter_map(|host| plans.get(host));
+        let schemas = agreed.map(|plan| plan.schema).collect();
+
         self.backup_id = self.backup_id.or(plan.backup_id);
         self.holders.retain(|host, holder| plan.members.contains(host) || holder.is_doomed);
         self.members = plan.members.iter().map(|host| (*host, Seat::VOTER)).collect();
         let holders = self.holders.iter().filter(|(_, holder)| !holder.is_doomed);
         let initial = holders.map(|(host, holder)| (*host, holder.incarnation)).collect();
-        self.phase = Phase::Live { initial };
+        self.phase = Phase::Live { initial, schemas };
     }
 
     fn enter(&mut self, host: NodeId, incarnation: Incarnation, claim: Option<Seat>) {
@@ -469,7 +495,7 @@ impl Row {
         match self.phase {
             Phase::Creating(_) => {
                 self.holders.retain(|_, holder| holder.is_doomed);
-                self.phase = Phase::Live { initial: Vec::new() };
+                self.phase = Phase::WITHOUT_INITIAL_MEMBERS;
             }
             Phase::Live { .. } => {}
             Phase::Deleted => return,

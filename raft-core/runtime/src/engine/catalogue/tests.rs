@@ -77,14 +77,24 @@ impl Log {
     }
 
     fn initial(&self) -> Option<Vec<u64>> {
-        let Phase::Live { initial } = &self.catalogue.row(GROUP)?.phase else { return None };
+        let Phase::Live { initial, .. } = &self.catalogue.row(GROUP)?.phase else { return None };
         Some(initial.iter().map(|(_, incarnation)| incarnation.0).collect())
     }
 }
 
 fn create(incarnation: u64, members: &[u64]) -> Change {
-    let members = members.iter().copied().map(NodeId).collect();
-    let plan = Plan { members, settings: Bytes::new(), backup_id: None, is_explicit: true };
+    create_with_types(incarnation, members, 0, &[])
+}
+
+fn create_with_types(incarnation: u64, members: &[u64], schema: u64, compatible: &[u64]) -> Change {
+    let plan = Plan {
+        members: members.iter().copied().map(NodeId).collect(),
+        settings: Bytes::new(),
+        backup_id: None,
+        is_explicit: true,
+        schema,
+        compatible: compatible.iter().copied().collect(),
+    };
     Change::Create { name: "g".into(), incarnation: Incarnation(incarnation), plan }
 }
 
@@ -102,6 +112,19 @@ fn a_group_is_created_once_its_members_agree() {
 
     log.change(2, create(21, &[1, 2]));
     assert_eq!(log.initial(), Some(vec![10, 21]));
+}
+
+#[test]
+fn a_group_is_created_once_each_member_accepts_the_types_of_all_others() {
+    let mut log = Log::new();
+    log.change(1, create_with_types(10, &[1, 2, 3], 71, &[72]));
+    log.change(2, create_with_types(20, &[1, 2, 3], 72, &[71]));
+    log.change(3, create_with_types(30, &[1, 2, 3], 73, &[71, 72]));
+    log.change(1, create_with_types(10, &[1, 2, 3], 71, &[72, 73]));
+    assert_eq!(log.initial(), None, "the second member has not seen the types of the third");
+
+    log.change(2, create_with_types(20, &[1, 2, 3], 72, &[71, 73]));
+    assert_eq!(log.initial(), Some(vec![10, 20, 30]));
 }
 
 #[test]

@@ -9,6 +9,8 @@
 //! The replica accepts no message before the row lists it. Its incarnation is durable before it is
 //! announced, so a replica that has lost its data can never vote in place of its predecessor.
 
+use std::collections::BTreeSet;
+
 use raft_core::{
     Bootstrap, ClusterId, Configuration, Envelope, Incarnation, Input, Instant, Lifecycle, Message,
     Node, NodeId, Role, Term,
@@ -16,6 +18,7 @@ use raft_core::{
 
 use super::{
     Io, inquiry::Inquiry, joining::Joining, member::Member, registrar::Mode, rounds::Rounds,
+    types::Verdicts,
 };
 use crate::{
     Error, GroupConfig, Result,
@@ -27,6 +30,7 @@ use crate::{
             routed::{GroupSignal, Invitation},
         },
     },
+    schema,
     store::Seed,
 };
 
@@ -54,11 +58,12 @@ pub(super) struct Application {
     invitation: Option<Invitation>,
     /// Why the replica would misread the sender of `invitation`, if it would.
     conflict: Option<Error>,
+    verdicts: Verdicts,
     /// The latest request for a vote or pre-vote that the replica could not accept yet.
     early_request: Option<Envelope>,
     /// Whether the replica has asked to join before a restart.
     was_joining: bool,
-    /// Whether the replica is an initial member that lacks the backup. The first leader may need its vote.
+    /// Whether the replica is an initial member that cannot bootstrap. The first leader may need its vote.
     may_vote: bool,
 }
 
@@ -122,11 +127,18 @@ impl Member {
         let is_reserved = row.as_ref().is_some_and(Row::is_reserved);
         let seed = self.seed().filter(|seed| is_reserved || !seed.is_archived);
         let settings = self.replica.node().options().settings().encode();
+        let compatible = match &self.entrance {
+            Entrance::Outside(application) => application.verdicts.compatible(),
+            _ => BTreeSet::new(),
+        };
+
         Plan {
             members,
             settings,
             backup_id: seed.map(|seed| seed.backup_id),
             is_explicit: self.config.members.is_some(),
+            schema: schema::digest(&self.replica.group.stated_schema().as_ref()),
+            compatible,
         }
     }
 
@@ -202,9 +214,10 @@ impl Member {
                 self.config.name, row.name
             ))),
             // An initial member that no longer has the backup gets the data from the leader, as does
-            // one that has voted meanwhile.
-            Some(Row { phase: Phase::Live { initial }, backup_id, .. })
+            // one that has voted meanwhile, or whose types have changed and may be incompatible.
+            Some(row @ Row { phase: Phase::Live { initial, .. }, backup_id, .. })
                 if initial.contains(&(me, incarnation))
+                    && self.hosts_to_compare(row, io).is_empty()
                     && self.replica.node().origin().cluster == ClusterId(0)
                     && backup_id
                         .is_none_or(|id| self.seed().is_some_and(|seed| seed.backup_id == id)) =>
@@ -243,8 +256,9 @@ impl Member {
         let me = io.hosts.id();
         let incarnation = self.replica.incarnation();
         let plan = self.plan(io);
+        let Entrance::Outside(application) = &self.entrance else { return };
         let obstacle = match self.config.start {
-            Start::Bootstrap => obstacle_to_creation(row, &plan, io),
+            Start::Bootstrap => obstacle_to_creation(row, &plan, &application.verdicts, io),
             Start::Join => "the group does not exist, and this replica only joins it".into(),
             Start::Wait => {
                 self.wait_for_operator();
@@ -263,11 +277,30 @@ impl Member {
         let is_possible =
             !is_deleted && io.shared.registrar.read(|catalogue| catalogue.is_complete());
 
+        if self.config.start != Start::Bootstrap || !plan.members.contains(&me) {
+            return;
+        }
+
+        if is_new_round && let Some(row) = row {
+            self.ask_for_schemas(row, io);
+        }
+
         // The removal of a host can end the wait without any change of the catalogue.
-        let should_try = !is_offered && (is_possible || is_new_round);
-        if should_try && self.config.start == Start::Bootstrap && plan.members.contains(&me) {
+        if !is_offered && (is_possible || is_new_round) {
             let name = self.config.name.clone();
             io.shared.registrar.submit(self.id, Change::Create { name, incarnation, plan });
+        }
+    }
+
+    /// Returns the initial members of `row` whose types this replica must accept before it bootstraps.
+    fn hosts_to_compare(&self, row: &Row, io: &Io<'_>) -> Vec<NodeId> {
+        let Entrance::Outside(application) = &self.entrance else { return Vec::new() };
+        application.verdicts.hosts_to_compare(row, io.hosts.id(), &self.plan(io))
+    }
+
+    fn ask_for_schemas(&self, row: &Row, io: &mut Io<'_>) {
+        for host in self.hosts_to_compare(row, io) {
+            io.signal(host, self.id, GroupSignal::Inquiry(self.replica.incarnation()));
         }
     }
 
@@ -277,8 +310,8 @@ impl Member {
         let incarnation = self.replica.incarnation();
         let Entrance::Outside(application) = &mut self.entrance else { return };
 
-        application.may_vote =
-            matches!(&row.phase, Phase::Live { initial } if initial.contains(&(me, incarnation)));
+        let is_initial = matches!(&row.phase, Phase::Live { initial, .. } if initial.contains(&(me, incarnation)));
+        application.may_vote = is_initial;
         let invitation = application.invitation_to(row);
         application.invitation = invitation;
 
@@ -311,6 +344,9 @@ impl Member {
         if self.begin_round(&obstacle, io) && invitation.is_none() {
             for host in row.holders.keys() {
                 io.signal(*host, self.id, GroupSignal::Application(incarnation));
+            }
+            if is_initial {
+                self.ask_for_schemas(row, io);
             }
         }
     }
@@ -406,14 +442,20 @@ impl Member {
         io.signal(to, self.id, GroupSignal::Schema(self.replica.group.stated_schema(), cluster));
     }
 
-    /// Stops a replica that is not a member yet, if it would misread the replica on the host `from`.
+    /// Compares the types of a replica that is not a member yet with those on the host `from`, and
+    /// stops it if it would misread the group that it joins.
     ///
     /// A replica of another `cluster` is left over from a deleted group, whose types do not matter.
     pub(super) fn on_schema(&mut self, from: NodeId, theirs: &[u8], cluster: ClusterId) {
-        let own = match self.entrance {
-            // A replica that is outside gets the schema with its invitation.
-            Entrance::Done | Entrance::Outside(_) => return,
-            Entrance::Admitted(own, _) => own,
+        let own = match &mut self.entrance {
+            Entrance::Done => return,
+            // This only concerns a creation. An existing group sends its schema with an invitation.
+            Entrance::Outside(application) => {
+                let conflict = self.replica.group.peer_conflict(theirs);
+                application.verdicts.record(from, schema::digest(&theirs), conflict);
+                return;
+            }
+            Entrance::Admitted(own, _) => *own,
             _ => self.replica.node().origin().cluster,
         };
 
@@ -463,10 +505,13 @@ impl Member {
         schema: &[u8],
         io: &mut Io<'_>,
     ) {
+        let is_outside = matches!(self.entrance, Entrance::Outside(_));
+        if !is_outside || invitation.applicant != self.replica.incarnation() {
+            return;
+        }
+
         let conflict = self.conflict_with(from, schema);
-        if let Entrance::Outside(application) = &mut self.entrance
-            && invitation.applicant == self.replica.incarnation()
-        {
+        if let Entrance::Outside(application) = &mut self.entrance {
             application.invitation = Some(invitation);
             application.conflict = conflict;
             self.on_activity(io);
@@ -515,7 +560,12 @@ impl Member {
 }
 
 /// Describes why the group of `row` is not created with `plan` yet.
-fn obstacle_to_creation(row: Option<&Row>, plan: &Plan, io: &Io<'_>) -> String {
+fn obstacle_to_creation(
+    row: Option<&Row>,
+    plan: &Plan,
+    verdicts: &Verdicts,
+    io: &Io<'_>,
+) -> String {
     let me = io.hosts.id();
     let hosts = io.hosts.configuration_in_force_ref().members();
     let is_unregistered =
@@ -546,11 +596,20 @@ fn obstacle_to_creation(row: Option<&Row>, plan: &Plan, io: &Io<'_>) -> String {
         Some(other) if other.members != plan.members => {
             Some(format!("{host} has other members for it"))
         }
-        Some(other) if other.backup_id != plan.backup_id => {
-            Some(format!("{host} has another backup or none"))
-        }
         Some(other) if other.settings != plan.settings => {
             Some(format!("{host} has other timeouts or limits"))
+        }
+        Some(other) if !plan.accepts_types_of(other) => {
+            Some(match verdicts.conflict(other.schema) {
+                Some(conflict) => format!("{host} has incompatible types: {conflict}"),
+                None => format!("{host} has other types, and does not respond with them"),
+            })
+        }
+        Some(other) if !other.accepts_types_of(plan) => {
+            Some(format!("{host} has not accepted the types of this host"))
+        }
+        Some(other) if other.backup_id != plan.backup_id => {
+            Some(format!("{host} has another backup or none"))
         }
         Some(_) => None,
     };
