@@ -80,7 +80,8 @@ impl Node {
     fn query_own_membership(&mut self) {
         let may_query =
             self.is_in_service() && self.holds_recovery_entry() && !self.configuration.is_blank();
-        if !may_query || self.changes.knows_removal {
+        let has_answer = self.changes.knows_removal && !self.awaits_commit_of_removal();
+        if !may_query || has_answer {
             return;
         }
 
