@@ -197,7 +197,7 @@ impl Node {
 
     /// Returns whether this removed node keeps asking until a leader has confirmed or replaced its
     /// newest configuration. Without that, it cannot notify the nodes that were removed with it.
-    /// The node gives up in the end, because it may know no node that leads.
+    /// The node gives up some time after its last campaign, because it may know no node that leads.
     pub(crate) fn awaits_commit_of_removal(&self) -> bool {
         let is_uncommitted = self.markers.history.newest().index > self.commit;
         let holds_uncommitted_removal = is_uncommitted && !self.own_seat.is_member();
@@ -226,21 +226,18 @@ impl Node {
             peer.replies.not_member = true;
         }
 
-        if last.index > self.commit || self.can_confirm_removal(from, last.index) {
+        if last.index > self.commit || self.can_confirm_removal(last.index) {
             self.replicate_to_non_member(from);
         }
     }
 
-    /// Returns whether the non-member `node`, whose log ends at `last`, may hold its own removal, and
+    /// Returns whether a non-member whose log ends at `last` may hold the committed configuration, and
     /// can learn of the commit by replication. It would get no snapshot.
-    fn can_confirm_removal(&self, node: NodeId, last: LogIndex) -> bool {
-        if last < self.log.base().index || self.options.revision == Revision::First {
-            return false;
-        }
+    fn can_confirm_removal(&self, last: LogIndex) -> bool {
+        let changed_at = self.markers.history.at(self.commit).index;
+        let may_hold_change = changed_at > LogIndex::ZERO && last >= changed_at;
 
-        let entry = self.markers.history.at(last);
-        let may_hold_entry = entry.index > LogIndex::ZERO && entry.index <= last;
-        may_hold_entry && !entry.configuration.is_member(node)
+        may_hold_change && last >= self.log.base().index && self.options.revision > Revision::First
     }
 
     /// Makes the leader replicate temporarily to the non-member `from`, as it does to a peer that

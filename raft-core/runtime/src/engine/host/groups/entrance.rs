@@ -282,7 +282,7 @@ impl Member {
         }
 
         if is_new_round && let Some(row) = row {
-            self.ask_for_schemas(row, io);
+            self.ask_for_schemas(&self.hosts_to_compare(row, io), io);
         }
 
         // The removal of a host can end the wait without any change of the catalogue.
@@ -295,12 +295,15 @@ impl Member {
     /// Returns the initial members of `row` whose types this replica must accept before it bootstraps.
     fn hosts_to_compare(&self, row: &Row, io: &Io<'_>) -> Vec<NodeId> {
         let Entrance::Outside(application) = &self.entrance else { return Vec::new() };
-        application.verdicts.hosts_to_compare(row, io.hosts.id(), &self.plan(io))
+        let mut hosts = application.verdicts.hosts_to_compare(row, io.hosts.id(), &self.plan(io));
+
+        hosts.retain(|host| io.hosts.configuration_in_force_ref().is_member(*host));
+        hosts
     }
 
-    fn ask_for_schemas(&self, row: &Row, io: &mut Io<'_>) {
-        for host in self.hosts_to_compare(row, io) {
-            io.signal(host, self.id, GroupSignal::Inquiry(self.replica.incarnation()));
+    fn ask_for_schemas(&self, hosts: &[NodeId], io: &mut Io<'_>) {
+        for host in hosts {
+            io.signal(*host, self.id, GroupSignal::Inquiry(self.replica.incarnation()));
         }
     }
 
@@ -333,8 +336,14 @@ impl Member {
             return;
         }
 
+        let to_compare = if is_initial { self.hosts_to_compare(row, io) } else { Vec::new() };
         let obstacle = match invitation {
             Some(_) => "the hosts have no quorum, or know a later replica on this host".into(),
+            None if !to_compare.is_empty() => format!(
+                "its types have changed since the creation, and {} must show compatible ones. Open \
+                 the group there, or remove those hosts if they are lost",
+                names(to_compare.iter())
+            ),
             None => format!(
                 "the group exists on {}, but no leader responds. Open it there, or call \
                  `Runtime::delete_group` if its data is lost",
@@ -345,9 +354,7 @@ impl Member {
             for host in row.holders.keys() {
                 io.signal(*host, self.id, GroupSignal::Application(incarnation));
             }
-            if is_initial {
-                self.ask_for_schemas(row, io);
-            }
+            self.ask_for_schemas(&to_compare, io);
         }
     }
 

@@ -46,7 +46,11 @@ impl Verdicts {
                 plan.members.iter().copied().filter(differs).collect()
             }
             Phase::Live { initial, schemas } if !schemas.contains(&plan.schema) => {
-                initial.iter().map(|(host, _)| *host).filter(|host| !self.accepts(*host)).collect()
+                // The successor of a lost replica compares its types when it joins.
+                let remaining = initial.iter().filter(|(host, incarnation)| {
+                    row.holder(*host, *incarnation).is_some_and(|holder| !holder.is_lost)
+                });
+                remaining.map(|(host, _)| *host).filter(|host| !self.accepts(*host)).collect()
             }
             Phase::Live { .. } | Phase::Deleted => Vec::new(),
         };
