@@ -114,6 +114,17 @@ fn a_voter_that_a_leader_contacts_before_its_bootstrap_still_counts() {
     assert_eq!(outcome.verdict, Verdict::Clean);
 }
 
+/// A learner is promoted at once, and crashes before it has stored the snapshot with which it caught up.
+#[test]
+fn a_voter_that_has_caught_up_only_in_memory_does_not_replace_a_lost_one() {
+    let bytes = include_bytes!("../../testdata/caught-up-in-memory.json");
+    let schedule = read_schedule(bytes).expect("a schedule");
+    let verdict = System::of::<Core>().run(&schedule, &RunOptions::default()).verdict;
+
+    let Verdict::Excused(reason) = verdict else { panic!("{verdict:?}") };
+    assert!(reason.starts_with("the healed nodes have no quorum"), "{reason}");
+}
+
 /// A server starts from a directory that is exactly as it was at an earlier time.
 #[cfg(feature = "runtime")]
 #[test]
