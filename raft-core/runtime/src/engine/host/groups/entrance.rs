@@ -313,7 +313,10 @@ impl Member {
         let incarnation = self.replica.incarnation();
         let Entrance::Outside(application) = &mut self.entrance else { return };
 
-        let is_initial = matches!(&row.phase, Phase::Live { initial, .. } if initial.contains(&(me, incarnation)));
+        let is_initial = matches!(
+            &row.phase,
+            Phase::Live { initial, .. } if initial.contains(&(me, incarnation))
+        );
         application.may_vote = is_initial;
         let invitation = application.invitation_to(row);
         application.invitation = invitation;
