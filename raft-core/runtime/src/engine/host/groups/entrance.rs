@@ -58,7 +58,7 @@ pub(super) struct Application {
     invitation: Option<Invitation>,
     /// Why the replica would misread the sender of `invitation`, if it would.
     conflict: Option<Error>,
-    verdicts: Verdicts,
+    pub(super) verdicts: Verdicts,
     /// The latest request for a vote or pre-vote that the replica could not accept yet.
     early_request: Option<Envelope>,
     /// Whether the replica has asked to join before a restart.
@@ -292,21 +292,6 @@ impl Member {
         }
     }
 
-    /// Returns the initial members of `row` whose types this replica must accept before it bootstraps.
-    fn hosts_to_compare(&self, row: &Row, io: &Io<'_>) -> Vec<NodeId> {
-        let Entrance::Outside(application) = &self.entrance else { return Vec::new() };
-        let mut hosts = application.verdicts.hosts_to_compare(row, io.hosts.id(), &self.plan(io));
-
-        hosts.retain(|host| io.hosts.configuration_in_force_ref().is_member(*host));
-        hosts
-    }
-
-    fn ask_for_schemas(&self, hosts: &[NodeId], io: &mut Io<'_>) {
-        for host in hosts {
-            io.signal(*host, self.id, GroupSignal::Inquiry(self.replica.incarnation()));
-        }
-    }
-
     /// Asks for an invitation to the existing group, and commits this replica to its row.
     fn enter_row(&mut self, row: &Row, io: &mut Io<'_>) {
         let me = io.hosts.id();
@@ -444,46 +429,6 @@ impl Member {
             self.on_message(request, io);
         }
         Ok(())
-    }
-
-    /// Tells the empty replica on the host `to` which types this replica has.
-    pub(super) fn state_schema(&self, to: NodeId, io: &mut Io<'_>) {
-        let cluster = self.replica.node().origin().cluster;
-        io.signal(to, self.id, GroupSignal::Schema(self.replica.group.stated_schema(), cluster));
-    }
-
-    /// Compares the types of a replica that is not a member yet with those on the host `from`, and
-    /// stops it if it would misread the group that it joins.
-    ///
-    /// A replica of another `cluster` is left over from a deleted group, whose types do not matter.
-    pub(super) fn on_schema(&mut self, from: NodeId, theirs: &[u8], cluster: ClusterId) {
-        let own = match &mut self.entrance {
-            Entrance::Done => return,
-            // This only concerns a creation. An existing group sends its schema with an invitation.
-            Entrance::Outside(application) => {
-                let conflict = self.replica.group.peer_conflict(theirs);
-                application.verdicts.record(from, schema::digest(&theirs), conflict);
-                return;
-            }
-            Entrance::Admitted(own, _) => *own,
-            _ => self.replica.node().origin().cluster,
-        };
-
-        if [ClusterId(0), cluster].contains(&own)
-            && let Some(conflict) = self.conflict_with(from, theirs)
-        {
-            self.entrance = Entrance::Barred(Box::new(conflict));
-        }
-    }
-
-    /// Returns an error if this replica would misread the one on `host`, which has this `schema`.
-    fn conflict_with(&self, host: NodeId, schema: &[u8]) -> Option<Error> {
-        let conflict = self.replica.group.peer_conflict(schema)?;
-        Some(Error::Config(format!(
-            "the group `{}` has incompatible types on {host}: {conflict}; open it with the same \
-             state machine on all hosts",
-            self.config.name
-        )))
     }
 
     /// On the leader, invites the empty replica `applicant` on the host `from`.

@@ -9,7 +9,7 @@
 //! | `recovered`, `stopped` | a replica that has been recovered from a lost majority |
 //! | `registrar`, `rows` | reading the catalogue, and keeping it in agreement with the replicas |
 //! | `entrance`, `joining`, `rounds` | how an empty replica creates its group, or is added to it |
-//! | `types` | comparing the types of the initial members |
+//! | `types` | comparing the types of an empty replica with those of the others |
 //! | `learners` | recognising a replica that was removed while it joined |
 //! | `removal` | stopping the replicas of a host that has been removed |
 //! | `restore` | the groups of a restored archive, until they have been created |
