@@ -63,7 +63,7 @@ pub trait Database {
     }
 }
 
-/// The result of a job for a [`Database`].
+/// The result of a job for a [`Database`], or of an export of a state machine in memory.
 #[doc(hidden)]
 #[derive(Debug)]
 pub enum DatabaseEvent {

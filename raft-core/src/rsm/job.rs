@@ -19,6 +19,12 @@ impl<M: Format> Job<M> {
         Self(Task::Export(index))
     }
 
+    /// Creates the job that exports a state machine in memory as the snapshot `meta`. The job fails
+    /// if the state machine has stopped or has applied a later entry.
+    pub(crate) fn recapture(meta: &SnapshotMeta) -> Self {
+        Self(Task::Recapture(Box::new(meta.clone())))
+    }
+
     /// Splits a job that applies the entry at `index` and later ones, so that the caller can inspect
     /// the state in between.
     #[doc(hidden)]
@@ -56,7 +62,7 @@ impl<M: Format> Job<M> {
             Task::Export(_) | Task::Answer(_) | Task::SetLeaderTerm(_) | Task::Unwatch(_) => {
                 return None;
             }
-            Task::Digest(_) => return None,
+            Task::Recapture(_) | Task::Digest(_) => return None,
         })
     }
 }
@@ -68,6 +74,7 @@ pub(super) enum Task<M: Format> {
         meta: Box<SnapshotMeta>,
     },
     Export(LogIndex),
+    Recapture(Box<SnapshotMeta>),
     Digest(Box<DigestRequest>),
     Install(Box<SnapshotMeta>),
     Answer(ReadyQuery<M>),

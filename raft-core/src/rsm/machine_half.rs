@@ -351,11 +351,30 @@ impl<M: Format> MachineHalf<M> {
         let event = match image {
             Ok(image) => Event::Save(Box::new(Save { id, meta, image })),
             Err(error) => {
-                self.failed_snapshot = Some(id);
+                self.fail_capture(id);
                 Event::Unwritable(error)
             }
         };
         self.events.push_back(event);
+    }
+
+    /// Exports a state machine in memory in place of the snapshot `meta`, whose file is corrupt.
+    fn recapture(&mut self, meta: SnapshotMeta) {
+        if self.state.index == meta.index() {
+            self.capture(SnapshotId::EXPORT, meta);
+        } else {
+            self.fail_capture(SnapshotId::EXPORT);
+        }
+    }
+
+    /// Reports that snapshot `id` was not taken: to the server for an export, and otherwise to the
+    /// node.
+    fn fail_capture(&mut self, id: SnapshotId) {
+        if id == SnapshotId::EXPORT {
+            self.events.push_back(Event::Database(DatabaseEvent::NotExported));
+        } else {
+            self.failed_snapshot = Some(id);
+        }
     }
 
     /// Takes a snapshot of a state machine on disk, which only needs a commit.
@@ -425,6 +444,7 @@ impl<M: Format> MachineHalf<M> {
             Task::Apply(apply) => self.apply(apply),
             Task::Install(meta) => self.request_snapshot(meta),
             Task::Export(index) => self.export(index),
+            Task::Recapture(meta) => self.recapture(*meta),
             Task::Digest(request) => self.digest(&request),
             Task::Capture { id, meta } if M::IS_ON_DISK => self.checkpoint(id, meta),
             Task::Capture { id, meta } => self.capture(id, *meta),
@@ -671,7 +691,7 @@ impl<M: Format> MachineHalf<M> {
                 self.fail_query(ticket, watch, HostFailure(description.into()));
             }
             Call::Capture(id) => {
-                self.failed_snapshot = Some(id);
+                self.fail_capture(id);
                 self.events.push_back(Event::Unwritable(FormatError::Unsupported));
             }
             Call::Digest(point) => {
@@ -743,7 +763,8 @@ impl<M: Format> MachineHalf<M> {
             Task::Answer(ReadyQuery { ticket, .. }) => {
                 self.reject_read(ticket, ReadFailure::Halted)
             }
-            Task::Capture { id, .. } => self.failed_snapshot = Some(id),
+            Task::Capture { id, .. } => self.fail_capture(id),
+            Task::Recapture(_) => self.fail_capture(SnapshotId::EXPORT),
             // The latest commit is intact, and a skip may need the peer that waits for the export.
             Task::Export(index) => self.export(index),
             Task::Digest(request) => {

@@ -1,8 +1,13 @@
-//! Snapshots that a state machine on disk exports for a peer or a backup.
+//! Exports, which are sent instead of a snapshot that has no usable file.
 //!
-//! The node's snapshots are checkpoints, which have no file. When the node asks to send one, the
-//! server exports its latest commit to a file and sends that instead, which is at least as new.
-//! Neither the node nor the journal knows of the file, so a restart removes it as garbage.
+//! The snapshots of a state machine on disk are checkpoints, which have no file. When a peer or a
+//! backup needs one, the server exports its latest commit to a file and sends that instead, which
+//! is at least as new.
+//!
+//! Any state machine is also exported for a peer if the snapshot's file is corrupt. A new snapshot
+//! needs a later entry, whose commit may depend on that peer.
+//!
+//! Neither the node nor the journal knows of an export, so a restart removes it as garbage.
 
 use alloc::{format, string::ToString, vec::Vec};
 use core::mem::take;
@@ -53,7 +58,7 @@ impl Exports {
         self.files.iter().map(|export| export.expires_at).min()
     }
 
-    /// Queues the node's request to send a checkpoint.
+    /// Queues the node's request to send a snapshot that has no usable file.
     pub(super) fn on_send(&mut self, send: SendSnapshot) {
         self.sends.retain(|earlier| earlier.to != send.to);
         self.sends.push(send);
@@ -66,6 +71,16 @@ impl Exports {
         export.was_offered = true;
         export.expires_at = now.plus(IDLE_NS);
         Some(Operated::Snapshot(export.file.0, export.meta.encode()))
+    }
+
+    /// Returns the job for an export that serves everything that waits, or `None` if nothing does.
+    fn next_job<M: Format>(&self) -> Option<Job<M>> {
+        let snapshots = self.sends.iter().map(|send| &send.meta);
+        if M::IS_ON_DISK {
+            snapshots.map(SnapshotMeta::index).chain(self.backup).max().map(Job::export)
+        } else {
+            snapshots.max_by_key(|meta| meta.index()).map(Job::recapture)
+        }
     }
 
     /// Requests an export for a backup that needs `index`, which a checkpoint includes.
@@ -83,6 +98,12 @@ impl Exports {
 }
 
 impl<M: Format, C: Clone> Server<M, C> {
+    /// Returns whether an export must be sent in place of the snapshot `meta`.
+    pub(super) fn needs_export(&self, meta: &SnapshotMeta) -> bool {
+        let is_checkpoint = M::IS_ON_DISK && meta.is_checkpoint();
+        is_checkpoint || self.corrupt_snapshot == Some(meta.index())
+    }
+
     /// Starts the transfers and the export that are due, and removes unused files. Returns whether a
     /// transfer has stopped waiting or a task is queued.
     pub(super) fn advance_exports(&mut self, now: Instant) -> bool {
@@ -140,14 +161,13 @@ impl<M: Format, C: Clone> Server<M, C> {
         if exports.is_exporting {
             return;
         }
-        let needed = exports.sends.iter().map(|send| send.meta.index()).chain(exports.backup).max();
-        let Some(needed) = needed else { return };
+        let Some(job) = exports.next_job() else { return };
 
         self.remove_exports(exports, |export| !export.is_downloading);
         if exports.files.len() < FILES_MAX {
             exports.is_exporting = true;
             self.log("exporting the state for a peer or a backup".into());
-            self.todo.push_back(Todo::Machine(MachineTask::Run(Job::export(needed))));
+            self.todo.push_back(Todo::Machine(MachineTask::Run(job)));
         }
     }
 

@@ -122,7 +122,7 @@ pub struct Server<M: Format, C> {
     handler: RequestHandler<M, (C, Tag)>,
     duplicates: Duplicates,
     downloads: Downloads,
-    /// `None` unless the state machine is on disk.
+    /// `None` for a state machine in memory until it needs its first export.
     exports: Option<Box<Exports>>,
     peers: wire::Peers,
     hello: Hello,
@@ -133,8 +133,10 @@ pub struct Server<M: Format, C> {
     bootstrap: Option<PendingBootstrap>,
     /// The snapshot that is being installed in the state machine.
     loading: Option<Box<SnapshotMeta>>,
-    /// The index of a corrupt snapshot that this node is about to replace.
+    /// The index of the latest snapshot that was found to be corrupt.
     corrupt_snapshot: Option<LogIndex>,
+    /// Whether the snapshot that replaces the corrupt one has yet to be requested.
+    needs_replacement: bool,
     snapshot_failure: Option<SnapshotFailure>,
     /// The journal's count of discarded snapshot files when garbage was last removed.
     discards: u64,
@@ -306,9 +308,10 @@ impl<M: Format, C: Clone> Server<M, C> {
     }
 
     fn take_replacement_snapshot(&mut self, now: Instant) {
-        if self.corrupt_snapshot.is_some_and(|index| index < self.node().applied()) {
-            self.corrupt_snapshot = None;
-            // If this fails, the next reader finds the corruption again.
+        if self.needs_replacement && self.corrupt_snapshot < Some(self.node().applied()) {
+            self.needs_replacement = false;
+            // The node declines if it already has or awaits a newer snapshot, and otherwise retries
+            // until it has taken one.
             let _in_progress = self.replica.take_snapshot(now);
         }
     }
@@ -316,17 +319,19 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// Arranges for a new snapshot if the corrupt `file` holds the newest one.
     ///
     /// A new snapshot needs an applied entry after the corrupt one. A leader proposes such an entry
-    /// itself, and a follower waits for it; see [`Server::propose_empty`].
+    /// itself, and a follower waits for it; see [`Server::propose_empty`]. Until then, a peer that
+    /// needs the snapshot is sent an export of the state machine.
     pub fn replace_corrupt_snapshot(&mut self, now: Instant, file: SnapshotFile) {
         let newest = self.journal.snapshot().filter(|newest| newest.file() == Some(file));
         let Some(index) = newest.map(|newest| newest.meta.index()) else { return };
 
-        if self.corrupt_snapshot.is_none() {
+        if self.corrupt_snapshot != Some(index) {
             self.log(format!(
                 "snapshot file {file} is unreadable or corrupt; taking a new snapshot. Check the disk"
             ));
         }
         self.corrupt_snapshot = Some(index);
+        self.needs_replacement = true;
 
         if self.node().last().index <= index {
             self.propose_empty(now);
@@ -544,10 +549,10 @@ impl<M: Format, C: Clone> Server<M, C> {
                     self.todo.push_back(Todo::Send(message.to, Frame::Raft(bytes.into())));
                 }
             }
-            Output::SendSnapshot(send) => match &mut self.exports {
-                Some(exports) if send.meta.is_checkpoint() => exports.on_send(*send),
-                _ => self.transfers.send(now, *send),
-            },
+            Output::SendSnapshot(send) if self.needs_export(&send.meta) => {
+                self.exports.get_or_insert_default().on_send(*send);
+            }
+            Output::SendSnapshot(send) => self.transfers.send(now, *send),
             Output::DiscardSnapshot(stage) => self.journal.discard(stage),
             Output::Halted(reason) => return Err(Halted::Node(reason)),
             output => {

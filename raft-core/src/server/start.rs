@@ -128,6 +128,7 @@ impl<M: Format, C: Clone> Server<M, C> {
             bootstrap: None,
             loading: None,
             corrupt_snapshot: None,
+            needs_replacement: false,
             snapshot_failure: None,
             discards: 0,
             todo,

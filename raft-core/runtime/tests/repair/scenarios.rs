@@ -78,6 +78,31 @@ fn a_follower_replaces_a_corrupt_snapshot_in_an_idle_cluster() {
     assert!(!cluster.was_rebuilt(id));
 }
 
+#[test]
+fn a_leader_with_a_corrupt_snapshot_catches_up_the_follower_that_its_quorum_needs() {
+    let mut cluster = Cluster::<List>::new(Kind::Files);
+    cluster.snapshot_entries = 1;
+    cluster.start(&[1, 2, 3]);
+    cluster.wait_until_healed();
+
+    cluster.stop(&[3]);
+    cluster.write(20);
+    cluster.wait_until_healed();
+    cluster.stop(&[2]);
+    wait_until("the quorum was lost", || cluster.health(1) != Health::Ready);
+
+    // No entry can commit now, so no newer snapshot can replace this one.
+    let files = cluster.contents(1).into_keys();
+    let snapshots: Vec<_> = files.filter(|name| name.starts_with("snapshot")).collect();
+    assert!(!snapshots.is_empty());
+    snapshots.iter().for_each(|name| overwrite(&cluster.directory(1).join(name), 5));
+
+    cluster.start(&[3]);
+    cluster.write(1);
+    cluster.wait_until_healed();
+    assert!(!cluster.was_rebuilt(1));
+}
+
 fn the_scrub_finds_rot_in_the_small_files<M: Subject>() {
     for name in ["FORMAT", "MANIFEST"] {
         let cluster = Cluster::<M>::running(Kind::Files, 0);
