@@ -265,12 +265,13 @@ impl<'a, A: Application> World<'a, A> {
             let is_member =
                 self.settled_configuration().is_some_and(|members| members.is_member(server.id));
             let is_being_replaced = server.is_lost || server.is_being_repaired;
+            let may_be_downgraded = server.restart.is_some() && !server.is_upgraded;
             is_member
                 && !is_being_replaced
-                && server.restart.is_none()
+                && !may_be_downgraded
                 && !self.schedule.plan.members_change()
         };
-        if !self.servers.iter().all(|server| server.is_upgraded || is_checked(server)) {
+        if !self.servers.iter().all(|server| server.has_completed_upgrade() || is_checked(server)) {
             return false;
         }
 

@@ -42,7 +42,10 @@ pub(super) struct Server {
     pub(super) start: Start,
     /// The number of times that the server has moved to another address.
     pub(super) moves: u32,
+    /// Whether the server starts with the new code.
     pub(super) is_upgraded: bool,
+    /// Whether the latest process was started with the old code.
+    was_started_old: bool,
     pub(super) has_larger_frames: bool,
     pub(super) misconfiguration: Option<Misconfiguration>,
     /// Set once files of this incarnation were corrupted, deleted or rolled back, so that the server may
@@ -106,6 +109,7 @@ impl Server {
             start: if is_voter { Start::Bootstrap } else { Start::Wait },
             moves: 0,
             is_upgraded: !schedule.plan.versions.old.contains(&id.0),
+            was_started_old: false,
             has_larger_frames: false,
             misconfiguration: None,
             damage: None,
@@ -125,6 +129,11 @@ impl Server {
             tape: Tape::default(),
             group_tapes: GroupTapes::default(),
         }
+    }
+
+    /// Returns whether the old code will not run again, and has finished shutting down.
+    pub(super) const fn has_completed_upgrade(&self) -> bool {
+        self.is_upgraded && !(self.was_started_old && self.restart.is_some())
     }
 
     pub(super) fn address(&self) -> String {
@@ -202,6 +211,7 @@ impl<A: Application> World<'_, A> {
         // Old code on a new disk is as wrong as a downgrade, because the raise may complete without it.
         let has_data = self.servers[host].incarnation.is_some();
         self.servers[host].is_upgraded |= self.is_version_raised && !has_data;
+        self.servers[host].was_started_old = !self.servers[host].is_upgraded;
 
         let trigger = self.take_trigger(host, |moment| moment == Moment::Recovering && has_data);
         if let Some(trigger) = trigger {
