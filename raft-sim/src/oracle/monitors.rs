@@ -19,7 +19,7 @@ use super::{
     },
     efficiency::{flow_control, retransmission::Retransmission, snapshot_supply::SnapshotSupply},
     liveness::{
-        healthy::Healthy, progress_under_faults::Progress, request_deadline,
+        healthy::Healthy, progress_under_faults::Progress, request_deadline::RequestDeadline,
         snapshot_policy::SnapshotPolicy, sole_voter,
     },
     safety::{
@@ -38,6 +38,7 @@ pub(crate) struct Monitors {
     pub(crate) progress: Progress,
     pub(crate) snapshot_policy: SnapshotPolicy,
     completion: RequestCompletion,
+    deadline: RequestDeadline,
     labels: Labels,
     lagging: LaggingVoters,
     retransmission: Retransmission,
@@ -71,6 +72,7 @@ impl Monitors {
             progress: Progress::new(nodes),
             snapshot_policy: SnapshotPolicy::new(nodes),
             completion: RequestCompletion::new(nodes),
+            deadline: RequestDeadline::new(nodes),
             labels: Labels::new(nodes),
             lagging: LaggingVoters::default(),
             retransmission: Retransmission::new(nodes),
@@ -106,7 +108,7 @@ impl Monitors {
                 self.status.on_disk_lost(n);
             }
             Fact::Sampled => {
-                violations.add(request_deadline::check(cluster, n, self.completion.role_since(n)))
+                violations.add(self.deadline.check(cluster, n, self.completion.role_since(n)))
             }
             Fact::ViewChanged(changed) => self.on_view(cluster, n, changed, &mut violations),
             Fact::OutputsCutOff(count) => {
