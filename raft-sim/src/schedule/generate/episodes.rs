@@ -30,7 +30,9 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
         Some(Theme::Membership) => &[interrupted_change, quick_return, hasty_promotion],
         Some(Theme::Disks) => &[two_new_disks],
         Some(Theme::Recovery) => &[long_absence],
-        Some(Theme::Witnesses) => &[witness_and_back, disturbed_install],
+        // `hanging_witness` tests the node's write queue, which runs of the core cover more cheaply.
+        Some(Theme::Witnesses) if plan.is_for_runtime() => &[witness_and_back, disturbed_install],
+        Some(Theme::Witnesses) => &[witness_and_back, disturbed_install, hanging_witness],
         Some(Theme::Sessions) => &[lost_reply, deposed_reader],
         Some(Theme::Outages) => &[stuck_learner, brief_return],
         _ => return Vec::new(),
@@ -310,6 +312,19 @@ fn witness_and_back(script: &mut Script<'_>) {
     script.wait(10, 60);
     script.ask_leader(Operation::Demote { member });
     script.wait(5, 20);
+    script.ask_leader(Operation::AddVoter { member, witness: false, life: 0 });
+}
+
+/// A witness gets its data back while its disk hangs, so a snapshot overtakes its writes.
+fn hanging_witness(script: &mut Script<'_>) {
+    let member = script.any_voter();
+    script.ask_leader(Operation::ToWitness { member });
+    script.wait(10, 30);
+
+    let for_ns = script.tenths(20, 80);
+    script.add(Axis::Membership, Fault::Hang { node: member, what: Hanging::Disk, for_ns });
+    script.ask_leader(Operation::Demote { member });
+    script.wait(5, 15);
     script.ask_leader(Operation::AddVoter { member, witness: false, life: 0 });
 }
 

@@ -49,6 +49,11 @@ impl Plan {
         self.profile.parse().is_ok_and(ProfileId::is_harsh)
     }
 
+    /// Returns whether this plan belongs to a profile of the runtime.
+    pub(super) fn is_for_runtime(&self) -> bool {
+        self.profile.parse().is_ok_and(ProfileId::is_for_runtime)
+    }
+
     /// Returns the scenario on which the run of `seed` focuses, if any.
     pub(super) fn focus(&self, seed: u64) -> Option<Focus> {
         if !self.is_harsh() {

@@ -7,7 +7,6 @@ use crate::{
         generate::{injection::Injection, theme::Theme, timed::times},
         plan::{Axis, AxisId, Plan},
         strike::{Moment, Strike},
-        swarm::ProfileId,
     },
 };
 
@@ -120,7 +119,7 @@ pub(super) fn faults(plan: &Plan, seed: u64) -> Vec<Injection> {
         }
     }
 
-    if plan.profile.parse().is_ok_and(ProfileId::is_for_runtime) && plan.timed.crash_gap_ns > 0 {
+    if plan.is_for_runtime() && plan.timed.crash_gap_ns > 0 {
         faults.extend(triggered_crashes(plan, &mut Stream::new(seed, Purpose::RUNTIME_MOMENTS)));
     }
     faults
