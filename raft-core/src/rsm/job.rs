@@ -59,10 +59,12 @@ impl<M: Format> Job<M> {
             Task::Apply(apply) => Output::Apply(apply.clone()),
             Task::Capture { id, meta } => Output::TakeSnapshot { id: *id, meta: meta.clone() },
             Task::Install(meta) => Output::InstallSnapshot(meta.clone()),
-            Task::Export(_) | Task::Answer(_) | Task::SetLeaderTerm(_) | Task::Unwatch(_) => {
-                return None;
-            }
-            Task::Recapture(_) | Task::Digest(_) => return None,
+            Task::Export(_)
+            | Task::Recapture(_)
+            | Task::Digest(_)
+            | Task::Answer(_)
+            | Task::SetLeaderTerm(_)
+            | Task::Unwatch(_) => return None,
         })
     }
 }
