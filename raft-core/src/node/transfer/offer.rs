@@ -17,6 +17,8 @@ impl Node {
     /// long, blocks a skip, has priority 0 or may no longer lead. While no voter is ready this node
     /// keeps leading, because a lagging voter can neither win an election nor catch up without a leader.
     pub(crate) fn offer_leadership(&mut self) {
+        self.limit_offer_pause();
+
         let RoleState::Leader(leader) = &self.role else { return };
         let should_lead = self.options.priority > 0 && self.options.can_lead;
         let wants_successor = !should_lead
@@ -38,6 +40,22 @@ impl Node {
             leader.offer_at = again_at;
         }
         self.begin_transfer(to, None);
+    }
+
+    /// Limits the pause between offers to the base stall timeout while this leader cannot serve. A slow
+    /// disk extends the pause so that proposals get through, but such a leader rejects them anyway.
+    fn limit_offer_pause(&mut self) {
+        if self.can_serve() || self.options.revision == Revision::First {
+            return;
+        }
+
+        let latest = self.now.plus(self.default_stall_timeout());
+        // The pause counts from the end of a transfer, which blocks reads and membership changes.
+        if let RoleState::Leader(leader) = &mut self.role
+            && leader.transfer.is_none()
+        {
+            leader.offer_at = leader.offer_at.min(latest);
+        }
     }
 
     /// Returns the last entry of earlier terms, if this leader has not applied it within a stall
