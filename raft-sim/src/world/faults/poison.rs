@@ -249,7 +249,10 @@ impl World<'_> {
             // A state machine that has failed at an earlier entry says nothing about this one.
             let has_failed = host.machine_failed
                 && (is_poison || host.machine.applied() >= applied || host.condition.unrepaired);
-            up && (can_catch_up || !is_poison) && !has_failed && members.contains(&host.id)
+
+            // A removed node still applies the committed entries that have reached it.
+            let may_get_entry = members.contains(&host.id) || (!is_poison && last > LogIndex::ZERO);
+            up && (can_catch_up || !is_poison) && !has_failed && may_get_entry
         })
     }
 }
