@@ -9,9 +9,10 @@ use crate::{
     input::Changed,
     membership::seat::Seat,
     node::Node,
+    options::Revision,
     output::{ConfigChanged, Output},
     peer::{
-        Peer,
+        Content, Peer,
         progress::{Progress, ProgressState},
         silence::Silence,
     },
@@ -59,6 +60,7 @@ impl Node {
         let configuration = &self.configuration;
         let index = self.markers.history.newest().index;
         let is_leader = self.role() == Role::Leader;
+        let expects_downgrades = self.options.revision > Revision::First;
         let departure = is_leader.then(|| self.departure(index));
         let start = || {
             let last = self.log.last_index();
@@ -70,6 +72,7 @@ impl Node {
             let seat = peer.seat;
             let listed = configuration.incarnation(peer.id);
             let observed = peer.incarnation;
+            let was_witness = peer.content != Content::Full;
             let other_incarnation =
                 listed != Incarnation::NONE && observed != Incarnation::NONE && listed != observed;
 
@@ -95,7 +98,8 @@ impl Node {
             }
 
             if is_leader && seat.holds_data() && (other_incarnation || !old_seat.holds_data()) {
-                if peer.is_level_0_witness() {
+                // A former witness may have been downgraded to protocol level 0 since its last reply.
+                if peer.is_level_0_witness() || (was_witness && expects_downgrades) {
                     peer.progress.supply.former_incarnation = Incarnation::NONE;
                 }
                 peer.counts_from = index;
