@@ -10,8 +10,9 @@ use crate::{
     base::cached::Cached,
     error::Rejected,
     input::{Capacity, Changed, Input},
+    log::skips::Lookahead,
     node::{Node, membership::witness::DataState},
-    options::Options,
+    options::{Options, Revision},
     output::Output,
     snapshot::{
         PublishSnapshot, SnapshotId, SnapshotTaken, TakeSnapshotError,
@@ -268,7 +269,11 @@ impl Node {
     /// about to be emitted, which supply both.
     fn fetch_last_emitted(&mut self) {
         let last = self.machine.emitted;
-        if last == self.applicable() && !self.apply_is_held() {
+        // The commit of a skip of the next entry may need the peer that waits for this snapshot.
+        let awaits_skip = self.skips.lookahead(last.next(), self.commit) == Lookahead::Wait
+            && self.options.revision > Revision::First;
+
+        if (last == self.applicable() || awaits_skip) && !self.apply_is_held() {
             self.fetch_entry(last);
         }
     }
