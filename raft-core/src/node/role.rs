@@ -10,6 +10,7 @@ use crate::{
     input::Changed,
     log::{Entry, EntryKind},
     node::Node,
+    options::Revision,
     output::Outcome,
     requests::proposal::DeferredRefusal,
     role::{
@@ -257,6 +258,9 @@ impl Node {
             elected_in_ns: self.now.since(self.role_since),
         })));
         self.leader = Some(self.hard.node);
+        if self.options.revision > Revision::First {
+            self.election.slow_losses = 0;
+        }
         self.verified = LogIndex::ZERO;
         self.answer.reset();
         self.changed(Changed::ROLE);

@@ -136,13 +136,30 @@ impl Node {
     }
 
     /// If the election timer would expire within two writes of `write_ns` each, sets it to a random
-    /// time between two and six such writes.
+    /// time between two and six such writes, or more after lost elections.
     pub(crate) fn extend_election_timeout(&mut self, write_ns: u64) {
         let min_ns = write_ns.saturating_mul(2);
-        if self.now.plus(min_ns) > self.election.at {
-            let timeout_ns = self.election.jitter.between(min_ns, write_ns.saturating_mul(6));
-            self.election.at = self.now.plus(timeout_ns);
+        if self.now.plus(min_ns) <= self.election.at {
+            return;
         }
+
+        let max_ns = write_ns.saturating_mul(6).saturating_add(self.split_vote_backoff(write_ns));
+        let timeout_ns = self.election.jitter.between(min_ns, max_ns);
+        self.election.at = self.now.plus(timeout_ns);
+    }
+
+    /// Returns by how much the lost elections widen the range of an extended timeout.
+    ///
+    /// Nodes that time out within one write of each other both campaign. If a quorum needs all of
+    /// three nodes, more than half of their elections split in the initial range.
+    fn split_vote_backoff(&self, write_ns: u64) -> u64 {
+        if self.options.revision == Revision::First {
+            return 0;
+        }
+
+        // A longer write may have been an outage.
+        let step_ns = write_ns.min(self.options.election_max_ns).saturating_mul(2);
+        step_ns.saturating_mul(self.election.slow_losses.into())
     }
 
     /// Shortens an extended election timer after the first rejected vote.

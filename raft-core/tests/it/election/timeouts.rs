@@ -317,3 +317,20 @@ fn disks_slower_than_the_timeouts_delay_a_leader_by_some_writes() {
         }
     }
 }
+
+/// Three of five voters must all agree, so any two candidates split the vote. With a fixed range of
+/// timeouts, 16 of these groups need more than eight terms.
+#[test]
+fn slow_disks_do_not_split_the_vote_many_times_in_a_row() {
+    let mut options = between(150, 300);
+    options.pre_vote = false;
+    let terms_until_elected = |seed| {
+        let mut group = Group::new(&options, seed, 3);
+        group.write = 300 * MS;
+        group.run_until_elected(3_600_000 * MS).expect("within an hour");
+        group.term()
+    };
+
+    let unlucky = (1..=1_000).map(terms_until_elected).filter(|terms| *terms > 8).count();
+    assert!(unlucky <= 3, "{unlucky} of 1,000 groups needed more than eight terms");
+}
