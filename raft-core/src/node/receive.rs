@@ -152,11 +152,16 @@ impl Node {
             && check_message(&envelope.message, envelope.term).is_ok();
 
         if should_notify {
+            let revision = self.options.revision;
             self.admit_non_member(from);
             if let Some(peer) = self.peer_mut(from)
                 && peer.incarnation != envelope.from_incarnation
             {
-                peer.reset_for_incarnation(envelope.from_incarnation, Progress::default());
+                peer.reset_for_incarnation(
+                    envelope.from_incarnation,
+                    Progress::default(),
+                    revision,
+                );
             }
             self.queue_not_member(from, last);
             self.leave_fast_path();
@@ -235,10 +240,11 @@ impl Node {
     /// concerned the replaced disk.
     fn reset_peer(&mut self, from: NodeId, incarnation: Incarnation) {
         let last = self.log.last_index();
+        let revision = self.options.revision;
         self.leave_fast_path();
         if let Some(peer) = self.peer_mut(from) {
             let Peer { content, counts_from, .. } = *peer;
-            peer.reset_for_incarnation(incarnation, Progress::start(last));
+            peer.reset_for_incarnation(incarnation, Progress::start(last), revision);
             peer.content = content;
             peer.counts_from = counts_from;
             peer.incarnation_unlisted = true;

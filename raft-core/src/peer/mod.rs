@@ -17,6 +17,7 @@ use crate::{
     },
     membership::seat::Seat,
     message::{Envelope, Message, PreVoteReply},
+    options::Revision,
     peer::{
         progress::{Progress, ProgressState},
         silence::Silence,
@@ -274,12 +275,14 @@ impl Peer {
             && !self.silence.is_silent()
     }
 
-    /// Returns whether the peer has acknowledged entries as a witness without reporting an applied
-    /// index, as at protocol level 0. When such a peer becomes a data member, its snapshot request
-    /// is indistinguishable from that of a wiped disk.
-    pub(crate) fn is_level_0_witness(&self) -> bool {
+    /// Returns whether the peer is or last was a witness, and may speak protocol level 0. When such a
+    /// peer becomes a data member, its snapshot request is indistinguishable from that of a wiped disk.
+    pub(crate) fn may_be_level_0_witness(&self, revision: Revision) -> bool {
         let acknowledged = self.progress.matched > LogIndex::ZERO;
-        acknowledged && self.highest_applied() == LogIndex::ZERO && self.content != Content::Full
+        let replied_at_level_0 = acknowledged && self.highest_applied() == LogIndex::ZERO;
+
+        // Any witness may have been downgraded since its last reply, which the first revision ignored.
+        self.content != Content::Full && (replied_at_level_0 || revision > Revision::First)
     }
 
     /// Resets the peer for a new incarnation or a new membership under the same id. `incarnation` is
@@ -287,8 +290,13 @@ impl Peer {
     ///
     /// The only fact kept is which disk has acknowledged entries. If the peer later requests a
     /// snapshot for an empty disk under that incarnation, the disk was wiped.
-    pub(crate) fn reset_for_incarnation(&mut self, incarnation: Incarnation, progress: Progress) {
-        let former = self.former_disk();
+    pub(crate) fn reset_for_incarnation(
+        &mut self,
+        incarnation: Incarnation,
+        progress: Progress,
+        revision: Revision,
+    ) {
+        let former = self.former_disk(revision);
         *self = Self { incarnation, progress, ..Self::new(self.id, self.seat) };
 
         let Some(former) = former else { return };
@@ -303,8 +311,8 @@ impl Peer {
 
     /// Returns the latest disk of this peer that has acknowledged entries, and whose request for a
     /// snapshot would therefore show that it was wiped.
-    fn former_disk(&self) -> Option<FormerDisk> {
-        if self.is_level_0_witness() {
+    fn former_disk(&self, revision: Revision) -> Option<FormerDisk> {
+        if self.may_be_level_0_witness(revision) {
             return None;
         }
 

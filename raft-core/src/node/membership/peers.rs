@@ -9,10 +9,9 @@ use crate::{
     input::Changed,
     membership::seat::Seat,
     node::Node,
-    options::Revision,
     output::{ConfigChanged, Output},
     peer::{
-        Content, Peer,
+        Peer,
         progress::{Progress, ProgressState},
         silence::Silence,
     },
@@ -60,7 +59,7 @@ impl Node {
         let configuration = &self.configuration;
         let index = self.markers.history.newest().index;
         let is_leader = self.role() == Role::Leader;
-        let expects_downgrades = self.options.revision > Revision::First;
+        let revision = self.options.revision;
         let departure = is_leader.then(|| self.departure(index));
         let start = || {
             let last = self.log.last_index();
@@ -72,7 +71,6 @@ impl Node {
             let seat = peer.seat;
             let listed = configuration.incarnation(peer.id);
             let observed = peer.incarnation;
-            let was_witness = peer.content != Content::Full;
             let other_incarnation =
                 listed != Incarnation::NONE && observed != Incarnation::NONE && listed != observed;
 
@@ -80,7 +78,7 @@ impl Node {
                 let reply_to = peer.replies.incarnation;
                 let sender_incarnation =
                     if reply_to == Incarnation::NONE { observed } else { reply_to };
-                peer.reset_for_incarnation(listed, start());
+                peer.reset_for_incarnation(listed, start(), revision);
                 if self.leader == Some(peer.id)
                     && ![Incarnation::NONE, sender_incarnation].contains(&listed)
                 {
@@ -98,8 +96,7 @@ impl Node {
             }
 
             if is_leader && seat.holds_data() && (other_incarnation || !old_seat.holds_data()) {
-                // A former witness may have been downgraded to protocol level 0 since its last reply.
-                if peer.is_level_0_witness() || (was_witness && expects_downgrades) {
+                if peer.may_be_level_0_witness(revision) {
                     peer.progress.supply.former_incarnation = Incarnation::NONE;
                 }
                 peer.counts_from = index;

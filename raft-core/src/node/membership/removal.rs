@@ -263,10 +263,14 @@ impl Node {
         let departing = Departure { decided_round: leader.round, ..self.departure(self.commit) };
         let now = self.now;
         let last = self.log.last_index();
+        let revision = self.options.revision;
         if let Some(peer) = self.peer_mut(from).filter(|peer| !peer.is_replicated_to()) {
             // Replication to this peer may have been paused for a configuration that never
-            // committed.
-            peer.content = Content::Full;
+            // committed. A removed witness stays known as one, so that it is not taken for wiped.
+            if peer.content != Content::Stubs || revision == Revision::First {
+                peer.content = Content::Full;
+            }
+
             let matched = peer.progress.matched;
             peer.progress = Progress::start(last);
             // The peer still has the entries that it acknowledged to this leader before its
