@@ -238,8 +238,12 @@ pub(super) fn run_file_task<F: Format>(
             {
                 Ok(()) => fact = Some(Fact::Saved(file, save)),
                 Err(error) => {
-                    warning =
-                        Some(format!("cannot write a snapshot, so the log keeps growing: {error}"));
+                    let consequence = if F::IS_ON_DISK {
+                        "a member that needs it must wait"
+                    } else {
+                        "the log keeps growing"
+                    };
+                    warning = Some(format!("cannot write a snapshot, so {consequence}: {error}"));
                     fact = Some(Fact::NotSaved(save.id));
                 }
             }
