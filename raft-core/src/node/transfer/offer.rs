@@ -17,12 +17,15 @@ impl Node {
     /// long, blocks a skip, has priority 0 or may no longer lead. While no voter is ready this node
     /// keeps leading, because a lagging voter can neither win an election nor catch up without a leader.
     pub(crate) fn offer_leadership(&mut self) {
-        self.limit_offer_pause();
+        let can_serve = self.can_serve();
+        if !can_serve {
+            self.limit_offer_pause();
+        }
 
         let RoleState::Leader(leader) = &self.role else { return };
         let should_lead = self.options.priority > 0 && self.options.can_lead;
         let wants_successor = !should_lead
-            || !self.can_serve()
+            || !can_serve
             || self.overdue_replay().is_some()
             || self.overdue_skip().is_some();
         if !wants_successor || self.now < leader.offer_at || leader.transfer.is_some() {
@@ -42,15 +45,15 @@ impl Node {
         self.begin_transfer(to, None);
     }
 
-    /// Limits the pause between offers to the base stall timeout while this leader cannot serve. A slow
+    /// Limits the pause between the offers of a leader that cannot serve to the base stall timeout. A slow
     /// disk extends the pause so that proposals get through, but such a leader rejects them anyway.
     fn limit_offer_pause(&mut self) {
-        if self.can_serve() || self.options.revision == Revision::First {
+        if self.options.revision == Revision::First {
             return;
         }
 
         let latest = self.now.plus(self.default_stall_timeout());
-        // The pause counts from the end of a transfer, which blocks reads and membership changes.
+        // The limit counts from the end of a transfer, which blocks reads and membership changes.
         if let RoleState::Leader(leader) = &mut self.role
             && leader.transfer.is_none()
         {

@@ -38,7 +38,7 @@ impl RequestDeadline {
         let node = cluster.node(n);
         let hang = node.faults.total_hang.max(quorum_hang(cluster, &node));
         self.hangs[n].update(cluster.now(), hang);
-        check_requests(cluster, n, role_since, &self.hangs[n])
+        check_requests(cluster, n, &node, role_since, &self.hangs[n])
     }
 }
 
@@ -66,8 +66,13 @@ impl Hangs {
     }
 }
 
-fn check_requests(cluster: &impl Cluster, n: usize, role_since: Ns, hangs: &Hangs) -> Check {
-    let node = cluster.node(n);
+fn check_requests(
+    cluster: &impl Cluster,
+    n: usize,
+    node: &NodeState<'_>,
+    role_since: Ns,
+    hangs: &Hangs,
+) -> Check {
     // The limit is generous, because on slow disks a newly added voter may need one write per
     // entry.
     let rounds = cluster.strictness().round().saturating_mul(DEADLINE_ROUNDS);
