@@ -218,6 +218,8 @@ impl Repair {
         }
 
         if self.is_stand_in {
+            // The next disk starts without a vote, so it can be repaired too if it is damaged at once.
+            record.is_voter = false;
             self.next = Some(Step::SetAside);
         }
     }
