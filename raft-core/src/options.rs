@@ -263,8 +263,9 @@ pub struct Options {
     /// win. Failover is correspondingly slower if only low-priority nodes are left.
     ///
     /// A node with priority 0 campaigns only if it may be the only node that can win, or if a
-    /// quorum would have elected it for ten timeouts and no leader appeared. It transfers
-    /// leadership as soon as another voter has caught up.
+    /// quorum would have elected it for ten timeouts and no leader appeared. One such timeout is
+    /// enough if it has declined a transfer from the last leader. It transfers leadership as soon as
+    /// another voter has caught up.
     pub priority: u8,
     /// Whether this node may become leader. Default: `true`.
     ///

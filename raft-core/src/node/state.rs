@@ -35,7 +35,7 @@ pub(crate) struct Election {
     /// Whether this node has already delayed its campaign to let better candidates go first.
     pub(crate) waited: bool,
     /// Whether this node may be the only one that can win. Set while no leader is known, if it
-    /// rejected a candidate with an outdated log or no other node campaigned for a long time.
+    /// rejected a candidate with an outdated log or no other node campaigned in time.
     pub(crate) needed: bool,
     /// The number of elections, since a leader was last known, in which this node's own vote was
     /// slow to persist and a voter rejected it. The count is capped.

@@ -11,7 +11,7 @@ use alloc::{boxed::Box, vec::Vec};
 
 use crate::{
     base::lazy::Empty,
-    message::TransferRefused,
+    message::{TransferRefusal, TransferRefused},
     types::{Instant, LogIndex, LogPosition, NodeId, OperationTicket, Term},
 };
 
@@ -73,6 +73,12 @@ impl Handover {
     /// Returns whether no refusal is waiting to be sent and no transfer result is awaited.
     pub(crate) fn is_idle(&self) -> bool {
         self.watched.is_none() && self.refused.as_ref().is_none_or(|refusal| refusal.to.is_none())
+    }
+
+    /// Returns whether this node has refused a transfer in this term because it was ineligible.
+    pub(crate) fn has_declined(&self) -> bool {
+        let reason = self.refused.as_ref().map(|refusal| refusal.answer.reason);
+        reason == Some(TransferRefusal::Ineligible)
     }
 
     /// Clears the state that applies only to the previous term.

@@ -57,7 +57,8 @@ impl Node {
             return;
         }
 
-        if self.has_rivals() && !self.is_preferred_leader() && !self.election.waited {
+        let goes_first = self.is_preferred_leader() || self.is_fallback_successor();
+        if self.has_rivals() && !goes_first && !self.election.waited {
             self.election.waited = true;
             let delay_ns = self.options.election_max_ns.saturating_mul(OTHERS_FIRST_TIMEOUTS);
             self.election.at = self.now.plus(delay_ns);

@@ -5,14 +5,15 @@
 //!
 //! A low priority lengthens a node's election timeout. A node with priority 0 campaigns only if no
 //! other member can lead, another candidate had an outdated log, or a quorum has had no leader for
-//! a long time. It transfers leadership as soon as another voter has caught up. Priorities do not
-//! affect how votes are granted, so the group stays available when its preferred nodes are down.
+//! a long time. A short time is enough if it has declined a transfer from the last leader. Such a
+//! node transfers leadership as soon as another voter has caught up. Priorities do not affect how
+//! votes are granted, so the group stays available when its preferred nodes are down.
 
 use crate::{
     error::Rejected,
     input::{Changed, Input},
     node::Node,
-    options::PRIORITY_MAX,
+    options::{PRIORITY_MAX, Revision},
     requests::leadership::CampaignError,
     types::{Instant, Lifecycle, NUMBER_MAX, Role, Term},
 };
@@ -160,7 +161,7 @@ impl Node {
     }
 
     /// Evaluates, at an election timeout of a node with priority 0, the pre-votes that it requested
-    /// at the previous timeout. If a quorum would have elected it for many timeouts and no leader
+    /// at the previous timeout. If a quorum would have elected it for enough timeouts and no leader
     /// has appeared, no other node can win, so this node becomes eligible to campaign.
     pub(crate) fn count_unopposed_timeouts(&mut self) {
         let recent_ns = self.options.election_max_ns.saturating_mul(2);
@@ -178,8 +179,18 @@ impl Node {
             peer.granted = None;
         }
 
-        let has_waited = self.election.unopposed == UNOPPOSED_TIMEOUTS;
+        let required = if self.is_fallback_successor() { 1 } else { UNOPPOSED_TIMEOUTS };
+        let has_waited = self.election.unopposed >= required;
         self.election.needed |= has_waited && !self.waits_for_own_work();
+    }
+
+    /// Returns whether this node can serve requests, but has declined a transfer in this term.
+    ///
+    /// If the leader then disappears, it has probably stepped down because it found no successor. This
+    /// node must campaign before the nodes that cannot serve, or two such nodes could take turns at
+    /// leading forever.
+    pub(crate) fn is_fallback_successor(&self) -> bool {
+        self.handover.has_declined() && self.can_serve() && self.options.revision > Revision::First
     }
 
     /// Sets this node's election priority and whether it may lead. A candidate that is no longer

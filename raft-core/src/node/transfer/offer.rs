@@ -106,10 +106,9 @@ impl Node {
     ///
     /// If the leader cannot serve or may no longer lead, it tries the next candidate immediately.
     /// If there is none, an unhealthy or barred leader may step down and stay out of elections for a
-    /// long time, because nodes with priority 0 campaign only after a long period without a leader.
+    /// long time, because nodes with priority 0 campaign only after a period without a leader.
     pub(crate) fn on_offer_declined(&mut self) {
-        let Stalls { disk, machine, .. } = self.stalls();
-        let broken = disk || machine || self.machine.failed.is_some();
+        let broken = self.is_broken();
         if !broken && self.options.can_lead {
             if self.overdue_replay().is_some() && self.better_leader().is_some() {
                 self.end_offer_pause();
@@ -117,8 +116,7 @@ impl Node {
             return;
         }
 
-        // A target that timed out may have crashed. Only one that is still up can be elected later.
-        let declined = |peer: &Peer| peer.declined_transfer && self.check_target(peer).is_ok();
+        let declined = |peer: &Peer| self.is_ready_but_declined(peer);
         let all_declined = self.peers.iter().filter(|peer| peer.seat.may_lead()).all(declined);
         // A node that never campaigns again must leave a voter behind that can win.
         let recoverable = self.options.can_lead || self.peers.iter().any(declined);
@@ -132,11 +130,43 @@ impl Node {
         }
     }
 
+    /// Returns whether this leader should give up on a target that did not catch up in time. Waiting
+    /// for that target would keep a broken leader from stepping down for a voter that has declined.
+    pub(super) fn gives_up_on_lagging_target(&self) -> bool {
+        let has_fallback = self.peers.iter().any(|peer| self.is_ready_but_declined(peer));
+        // That voter may never campaign, so this node must be able to win again.
+        let can_return = self.options.can_lead && !self.stalls().disk;
+
+        has_fallback && can_return && self.is_broken() && self.options.revision > Revision::First
+    }
+
+    /// Returns whether `peer` has declined a transfer and could be elected later. A target that timed
+    /// out counts as having declined, but may have crashed.
+    fn is_ready_but_declined(&self, peer: &Peer) -> bool {
+        peer.declined_transfer && self.check_target(peer).is_ok()
+    }
+
+    /// Returns whether this node's disk or state machine is stalled, or its state machine has failed.
+    fn is_broken(&self) -> bool {
+        let Stalls { disk, machine, .. } = self.stalls();
+        disk || machine || self.machine.failed.is_some()
+    }
+
     /// Allows the next offer of leadership immediately.
     pub(crate) const fn end_offer_pause(&mut self) {
         if let RoleState::Leader(leader) = &mut self.role {
             leader.offer_at = self.now;
         }
+    }
+
+    /// Returns whether `peer` has applied an entry of this leader's term, or has never reported an
+    /// applied index, as at protocol level 0. Any other peer may have a failed state machine.
+    fn may_be_applying(&self, peer: &Peer) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return false };
+
+        peer.applied >= leader.opening
+            || peer.highest_applied() == LogIndex::ZERO
+            || self.options.revision == Revision::First
     }
 
     /// Returns the most up-to-date member that is ready to lead and does not share this leader's
@@ -159,6 +189,7 @@ impl Node {
         let skip_target = self.overdue_skip();
         let can_skip =
             |peer: &Peer| skip_target.is_some_and(|target| peer.highest_applied() < target);
+        let is_preferred = |peer: &Peer| self.options.priority == 0 && self.may_be_applying(peer);
         let is_healthier = |peer: &Peer| match *self.machine.failed {
             _ if !self.options.can_lead => true,
             // A peer that has applied the entry would stop as soon as it had committed the skip.
@@ -168,13 +199,19 @@ impl Node {
             None if machine => {
                 (machine_overtaken && peer.applied > self.machine.applied) || is_worth_trying(peer)
             }
-            None => store || self.options.priority == 0 || has_replayed(peer) || can_skip(peer),
+            None => store || is_preferred(peer) || has_replayed(peer) || can_skip(peer),
         };
 
         let is_ready = |peer: &&Peer| {
             !peer.declined_transfer && is_healthier(peer) && self.check_target(peer).is_ok()
         };
         let ready = self.peers.iter().rev().filter(is_ready);
-        ready.max_by_key(|peer| (peer.progress.matched, peer.applied)).map(|peer| peer.id)
+
+        // The target may be as unfit as this node. Ties go to the next higher id, so that two such
+        // nodes do not pass leadership back and forth.
+        let rotates = !self.can_serve() && self.options.revision > Revision::First;
+        let is_next = |peer: &Peer| rotates && peer.id > self.hard.node;
+        let rank = |peer: &&Peer| (peer.progress.matched, peer.applied, is_next(peer));
+        ready.max_by_key(rank).map(|peer| peer.id)
     }
 }

@@ -145,7 +145,7 @@ impl Node {
             let offered = transfer.ticket.is_none();
             let announced = self.abort_transfer(OperationFailure::TimedOut);
             self.note_failed_transfer(to);
-            if announced.is_some() {
+            if announced.is_some() || (offered && self.gives_up_on_lagging_target()) {
                 self.note_declined_transfer(to, offered);
             } else {
                 // The target did not catch up and may never do so, for example if its disk hangs.

@@ -198,6 +198,28 @@ fn a_node_of_priority_0_is_eventually_elected_if_no_other_is_left() {
 }
 
 #[test]
+fn a_failed_leader_does_not_wait_for_a_target_whose_disk_hangs() {
+    let mut rig = Rig::with(5, with(|o| o.lease = true));
+    rig.elect(1);
+    rig.run(200 * MS);
+    for id in [3, 4, 5] {
+        rig.step(id, Input::SetEligibility { priority: 0, can_lead: true }).unwrap();
+    }
+
+    rig.at(1).poison = Some("bad");
+    rig.propose(1, "bad");
+    rig.deliver_all();
+
+    // With leases, each refusal makes the leader append an entry, which n2 cannot persist.
+    rig.at(2).slow_disk = true;
+    rig.step(1, Input::TransferLeader(TransferRequest { to: Some(NodeId(3)), replace: true }))
+        .unwrap();
+    rig.run(20_000 * MS);
+
+    assert!(matches!(leader(&rig), Some(3..=5)), "the voters of priority 0 are healthy");
+}
+
+#[test]
 fn a_departing_voter_campaigns_while_its_departure_is_uncommitted() {
     // Only n2 has persisted the entry that removes or demotes it, and n1 cannot be elected without
     // n2's vote.
