@@ -14,6 +14,7 @@ use crate::{
         Node,
         validate::{check_message, is_from_candidate, is_from_leader},
     },
+    options::Revision,
     peer::{Peer, progress::Progress},
     types::{BootId, ClusterId, Incarnation, NUMBER_MAX, NodeId, Role, Term},
 };
@@ -244,10 +245,14 @@ impl Node {
         self.leave_fast_path();
         if let Some(peer) = self.peer_mut(from) {
             let Peer { content, counts_from, .. } = *peer;
+            let removal_round = peer.progress.supply.removal_round;
             peer.reset_for_incarnation(incarnation, Progress::start(last), revision);
             peer.content = content;
             peer.counts_from = counts_from;
             peer.incarnation_unlisted = true;
+            if revision > Revision::First {
+                peer.distrust_rounds_upto(removal_round);
+            }
         }
     }
 

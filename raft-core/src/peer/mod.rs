@@ -326,6 +326,19 @@ impl Peer {
         (disk.incarnation != Incarnation::NONE).then_some(disk)
     }
 
+    /// Records that the rounds up to `round` had ended when this leader added the peer.
+    pub(crate) fn distrust_rounds_upto(&mut self, round: u64) {
+        if self.incarnation_unlisted && round > self.progress.supply.removal_round {
+            self.progress.supply.removal_round = round;
+        }
+    }
+
+    /// Returns whether the peer was added without an incarnation after `round`.
+    pub(crate) fn was_added_after(&self, round: u64) -> bool {
+        let removal_round = self.progress.supply.removal_round;
+        self.incarnation_unlisted && removal_round > 0 && round <= removal_round
+    }
+
     /// Returns whether `incarnation` supersedes the one seen so far, for a learner with no recorded
     /// incarnation.
     pub(crate) fn is_newer_disk(&self, incarnation: Incarnation) -> bool {

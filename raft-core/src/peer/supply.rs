@@ -26,8 +26,8 @@ pub(crate) struct SnapshotSupply {
     /// The incarnation that had acknowledged entries before the peer was removed, or 0 for none.
     #[cfg_attr(feature = "serde", serde(default, rename = "held"))]
     pub(crate) former_incarnation: Incarnation,
-    /// The latest round that the peer had acknowledged when it was removed. Replies to that or
-    /// earlier rounds say nothing about its disk now.
+    /// The latest round that the peer had acknowledged when it was removed, or that had ended when it
+    /// was added without an incarnation. Replies to that or earlier rounds say nothing about its disk now.
     #[cfg_attr(feature = "serde", serde(default, rename = "left_in"))]
     pub(crate) removal_round: u64,
     /// Whether the peer has returned under `former_incarnation` with an empty disk.

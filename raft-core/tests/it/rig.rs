@@ -434,6 +434,15 @@ impl Rig {
         self.take(|e| e.from.0 == from)
     }
 
+    /// Returns the heartbeat round of the newest append in flight from `leader`.
+    pub(crate) fn current_round(&self, leader: u64) -> u64 {
+        let round = |envelope: &Envelope| match &envelope.message {
+            Message::AppendEntries(append) if envelope.from.0 == leader => Some(append.round),
+            _ => None,
+        };
+        self.net.iter().filter_map(round).max().expect("an append is in flight")
+    }
+
     /// Removes and returns the in-flight message sent by node `from`. Panics unless there is
     /// exactly one.
     pub(crate) fn only_reply(&mut self, from: u64) -> Message {

@@ -9,6 +9,7 @@ use crate::{
     input::Changed,
     membership::seat::Seat,
     node::Node,
+    options::Revision,
     output::{ConfigChanged, Output},
     peer::{
         Peer,
@@ -60,6 +61,7 @@ impl Node {
         let index = self.markers.history.newest().index;
         let is_leader = self.role() == Role::Leader;
         let revision = self.options.revision;
+        let round = self.last_ended_round();
         let departure = is_leader.then(|| self.departure(index));
         let start = || {
             let last = self.log.last_index();
@@ -91,6 +93,9 @@ impl Node {
             }
 
             peer.incarnation_unlisted = is_learner_without_incarnation(seat, listed);
+            if let Some(round) = round.filter(|_| !old_seat.is_member()) {
+                peer.distrust_rounds_upto(round);
+            }
             if old_seat.is_member() && !seat.is_member() {
                 peer.departing.set(departure);
             }
@@ -112,6 +117,7 @@ impl Node {
         let configuration = &self.configuration;
         let index = self.markers.history.newest().index;
         let is_leader = self.role() == Role::Leader;
+        let round = self.last_ended_round();
         let is_new = |node: &NodeId| *node != self.hard.node && self.peer(*node).is_none();
         let new_members: Vec<NodeId> = configuration.members().into_iter().filter(is_new).collect();
 
@@ -126,9 +132,19 @@ impl Node {
                 peer.counts_from = if peer.seat.holds_data() { index } else { LogIndex::ZERO };
                 peer.silence = Silence::start(self.now);
             }
+            if let Some(round) = round {
+                peer.distrust_rounds_upto(round);
+            }
+
             let at = self.peers.partition_point(|other| other.id < node);
             self.peers.insert(at, peer);
         }
+    }
+
+    /// Returns the heartbeat round that precedes the current one, if this node leads.
+    fn last_ended_round(&self) -> Option<u64> {
+        let RoleState::Leader(leader) = &self.role else { return None };
+        (self.options.revision > Revision::First).then_some(leader.round.saturating_sub(1))
     }
 
     /// Returns the incarnation that the configuration records for a peer, or with which the peer has
@@ -144,6 +160,14 @@ impl Node {
                 || (peer.seat.is_member() && (!peer.incarnation_unlisted || gets_snapshot))
         };
         self.peer(node).filter(known).map_or(Incarnation::NONE, |peer| peer.incarnation)
+    }
+
+    /// Returns whether a reply of `node` to `round` predates its addition, and would be the first
+    /// sign of its disk. That disk may no longer exist, so a promotion must not record it.
+    pub(crate) fn may_be_from_lost_disk(&self, node: NodeId, round: u64) -> bool {
+        self.peer(node).is_some_and(|peer| peer.was_added_after(round))
+            && self.known_incarnation(node) == Incarnation::NONE
+            && self.options.revision > Revision::First
     }
 
     /// Removes the non-member with the lowest id if there are more than `max`, and returns whether

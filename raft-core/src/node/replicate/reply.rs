@@ -34,6 +34,9 @@ impl Node {
         if !is_valid || reply.round > leader.round {
             return Err(Rejected::Malformed);
         }
+        if reply.round < leader.round && self.may_be_from_lost_disk(from, reply.round) {
+            return Err(Rejected::Stale);
+        }
 
         match reply.result {
             AppendResult::Matched { matched } => self.on_matched(from, matched),

@@ -3,7 +3,7 @@
 
 use raft_core::{
     ChangeError, ConfigAction, Configuration, Incarnation, Input, Lifecycle, Membership, Message,
-    NodeId, OperationFailure, OperationTicket, Options, Readiness, Role,
+    NodeId, OperationFailure, OperationTicket, Options, Readiness, Rejected, Role,
 };
 
 use crate::{
@@ -133,7 +133,8 @@ fn a_delayed_snapshot_request_does_not_mark_a_disk_as_emptied() {
     // The node returns with its existing disk, while a delayed message from when that disk was
     // still empty is in flight.
     let ticket = rig.begin_change(1, add_voter(third));
-    rig.receive(late.expect("the empty disk requested a snapshot")).unwrap();
+    let late = late.expect("the empty disk requested a snapshot");
+    assert_eq!(rig.receive(late), Err(Rejected::Stale));
     rig.run(1_000 * MS);
     assert!(
         matches!(rig.operation_result(1, ticket), Some(Ok(_))),
@@ -249,9 +250,15 @@ fn a_member_added_without_an_incarnation_catches_up_under_the_next_leader() {
 fn a_member_added_without_an_incarnation_catches_up_despite_a_reply_from_its_old_disk() {
     let mut rig = with_a_new_disk();
     rig.begin_change(1, add_learner(3));
-    let mut late = envelope(3, 1, 1, matched(2, 1));
-    late.from_incarnation = Incarnation(103);
-    rig.receive(late).unwrap();
+    let round = rig.current_round(1);
+    let reply_to = |round| {
+        let mut late = envelope(3, 1, 1, matched(2, round));
+        late.from_incarnation = Incarnation(103);
+        late
+    };
+
+    assert_eq!(rig.receive(reply_to(round - 1)), Err(Rejected::Stale));
+    rig.receive(reply_to(round)).unwrap();
     assert_n3_catches_up(&mut rig);
 }
 

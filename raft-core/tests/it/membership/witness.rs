@@ -431,6 +431,7 @@ fn an_idle_leader_appends_an_entry_to_take_a_newer_snapshot() {
     rig.complete_change(1, remove(3));
 
     rig.begin_change(1, add_learner(3));
+    let round = rig.current_round(1);
     rig.deliver(|e| e.to.0 == 2);
     rig.deliver(|e| e.from.0 == 2);
     rig.lose_all();
@@ -442,8 +443,10 @@ fn an_idle_leader_appends_an_entry_to_take_a_newer_snapshot() {
     assert_eq!(rig.forge(3, 1, term, beyond_leaders_log), Err(Rejected::Malformed));
 
     rig.advance_clock(10 * MS);
+    let result = AppendResult::NeedSnapshot;
+    let request = AppendReply { round, result, applied: last, ..AppendReply::default() };
     for _ in 0..3 {
-        rig.forge(3, 1, term, need_snapshot(last)).unwrap();
+        rig.forge(3, 1, term, Message::AppendReply(request)).unwrap();
         assert_eq!(rig.node(1).last().index, last.next(), "repeated requests share one entry");
     }
 
