@@ -185,8 +185,8 @@ impl Node {
         self.election.at = self.election.at.min(at);
     }
 
-    /// Shortens an extended election timer when a candidate with an outdated log requests a vote in
-    /// a term in which this node has not voted, or when the only possible leader enters such a term.
+    /// Shortens an extended election timer when a candidate with an outdated log requests a vote or
+    /// pre-vote while this node has not voted in its term, or when the only possible leader enters such a term.
     ///
     /// The extension came from this node's own candidacy in an earlier term and no longer serves a
     /// purpose. The new timer leaves just enough time for the other candidate's election.
@@ -195,9 +195,16 @@ impl Node {
         let at = self.now.plus(stretch(max_ns, self.options.priority));
         let idle =
             self.role() == Role::Follower && self.hard.vote.is_none() && self.leader.is_none();
-        if idle && !self.election.waited && self.election.at > at.plus(max_ns) {
-            self.restart_election_timer();
-            self.election.at = at.plus(self.election.at.since(self.now));
+        let extended = self.election.at;
+        if !idle || self.election.waited || extended <= at.plus(max_ns) {
+            return;
+        }
+
+        self.restart_election_timer();
+        self.election.at = at.plus(self.election.at.since(self.now));
+        if self.options.revision > Revision::First {
+            // At a low priority, repeated requests could otherwise postpone the election forever.
+            self.election.at = self.election.at.min(extended);
         }
     }
 

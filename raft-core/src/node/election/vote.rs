@@ -1,8 +1,8 @@
 //! The voter's side of an election (thesis §3.4, §3.6.1, §3.8, §4.2.3, §9.6).
 //!
 //! A node votes at most once per term and persists the vote before sending it. Any two majorities
-//! overlap, so at most one candidate wins a term. Responding to a pre-vote changes no term, vote or
-//! timer, except that a leader without a quorum steps down if the request proves it deposed.
+//! overlap, so at most one candidate wins a term. Responding to a pre-vote changes no term or vote, and
+//! delays no timer. A leader without a quorum steps down if the request proves it deposed.
 
 use crate::{
     error::Rejected,
@@ -10,6 +10,7 @@ use crate::{
     message::{Message, PreVote, PreVoteReply, RequestVote, VoteReply},
     node::Node,
     note::Note,
+    options::Revision,
     role::state::RoleState,
     storage::HardState,
     types::{Instant, LogPosition, NodeId, Role},
@@ -193,9 +194,13 @@ impl Node {
             || (request.campaign_term == self.hard.term
                 && self.hard.vote.is_none_or(|vote| vote == from));
         let granted = may_vote_in_term && request.last >= self.log.last() && !alive;
-        self.election.needed |= !alive && request.last < self.log.last();
         if alive {
             self.note(Note::LeaderAlive { candidate: from });
+        } else if request.last < self.log.last() {
+            self.election.needed = true;
+            if self.options.revision > Revision::First {
+                self.shorten_election_backoff();
+            }
         }
 
         if let Some(peer) = self.peer_mut(from) {
