@@ -312,7 +312,11 @@ impl Node {
     /// not, a peer gets the log after all, because the next commit may need it.
     #[cold]
     fn can_send_snapshot_past(&self, index: LogIndex) -> bool {
+        // A new leader first gives the other voters time to commit the second skip. The peer waits
+        // for a snapshot meanwhile, so the newest one must be fit to send afterwards.
+        let may_wait = !self.is_overdue() && !self.skips.straddle(self.snapshots.newest_index());
         let waits_for_commit = self.options.revision > Revision::First
+            && !may_wait
             && self.skips.blocks_snapshot(self.machine.emitted, self.commit);
         let can_take = self.machine.failed.is_none() && !waits_for_commit;
 

@@ -84,7 +84,7 @@ impl Node {
     }
 
     /// Returns whether this leader has had enough time to finish the work of earlier terms.
-    fn is_overdue(&self) -> bool {
+    pub(crate) fn is_overdue(&self) -> bool {
         self.now.since(self.role_since) >= self.stall_timeout()
             && self.options.revision > Revision::First
     }
