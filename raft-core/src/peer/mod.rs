@@ -316,7 +316,10 @@ impl Peer {
             return None;
         }
 
-        let disk = if self.counted_match() > LogIndex::ZERO {
+        // The acknowledgement of a first snapshot names no round, so it cannot be ordered against the
+        // requests for that snapshot.
+        let is_dated = self.progress.acked_round > 0 || revision == Revision::First;
+        let disk = if self.counted_match() > LogIndex::ZERO && is_dated {
             FormerDisk { incarnation: self.incarnation, acked_round: self.progress.acked_round }
         } else {
             // Nothing was acknowledged since the previous reset, so keep what that reset recorded.
@@ -328,15 +331,18 @@ impl Peer {
 
     /// Records that the rounds up to `round` had ended when this leader added the peer.
     pub(crate) fn distrust_rounds_upto(&mut self, round: u64) {
-        if self.incarnation_unlisted && round > self.progress.supply.removal_round {
+        let supply = &self.progress.supply;
+        let is_disk_in_doubt =
+            self.incarnation_unlisted || supply.former_incarnation != Incarnation::NONE;
+        if is_disk_in_doubt && round > supply.removal_round {
             self.progress.supply.removal_round = round;
         }
     }
 
-    /// Returns whether the peer was added without an incarnation after `round`.
+    /// Returns whether the peer is known to have been added after `round`.
     pub(crate) fn was_added_after(&self, round: u64) -> bool {
         let removal_round = self.progress.supply.removal_round;
-        self.incarnation_unlisted && removal_round > 0 && round <= removal_round
+        removal_round > 0 && round <= removal_round
     }
 
     /// Returns whether `incarnation` supersedes the one seen so far, for a learner with no recorded

@@ -27,7 +27,7 @@ pub(crate) struct SnapshotSupply {
     #[cfg_attr(feature = "serde", serde(default, rename = "held"))]
     pub(crate) former_incarnation: Incarnation,
     /// The latest round that the peer had acknowledged when it was removed, or that had ended when it
-    /// was added without an incarnation. Replies to that or earlier rounds say nothing about its disk now.
+    /// was added. Replies to that or earlier rounds say nothing about its disk now.
     #[cfg_attr(feature = "serde", serde(default, rename = "left_in"))]
     pub(crate) removal_round: u64,
     /// Whether the peer has returned under `former_incarnation` with an empty disk.

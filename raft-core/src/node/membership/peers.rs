@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use crate::{
     input::Changed,
     membership::seat::Seat,
+    message::{AppendReply, AppendResult},
     node::Node,
     options::Revision,
     output::{ConfigChanged, Output},
@@ -162,12 +163,18 @@ impl Node {
         self.peer(node).filter(known).map_or(Incarnation::NONE, |peer| peer.incarnation)
     }
 
-    /// Returns whether a reply of `node` to `round` predates its addition, and would be the first
-    /// sign of its disk. That disk may no longer exist, so a promotion must not record it.
-    pub(crate) fn may_be_from_lost_disk(&self, node: NodeId, round: u64) -> bool {
-        self.peer(node).is_some_and(|peer| peer.was_added_after(round))
-            && self.known_incarnation(node) == Incarnation::NONE
-            && self.options.revision > Revision::First
+    /// Returns whether `reply` predates the addition of `node`, and would yet be taken as news of its disk.
+    ///
+    /// The first reply reveals the incarnation, but that disk may no longer exist. A request for a
+    /// snapshot shows a wiped disk, but may date from before the disk was filled.
+    pub(crate) fn would_misjudge_disk(&self, node: NodeId, reply: &AppendReply) -> bool {
+        let is_outdated = self.peer(node).is_some_and(|peer| peer.was_added_after(reply.round));
+        if !is_outdated || self.options.revision == Revision::First {
+            return false;
+        }
+
+        reply.result == AppendResult::NeedSnapshot
+            || self.known_incarnation(node) == Incarnation::NONE
     }
 
     /// Removes the non-member with the lowest id if there are more than `max`, and returns whether

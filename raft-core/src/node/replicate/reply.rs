@@ -34,7 +34,7 @@ impl Node {
         if !is_valid || reply.round > leader.round {
             return Err(Rejected::Malformed);
         }
-        if reply.round < leader.round && self.may_be_from_lost_disk(from, reply.round) {
+        if reply.round < leader.round && self.would_misjudge_disk(from, &reply) {
             return Err(Rejected::Stale);
         }
 
