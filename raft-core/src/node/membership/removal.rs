@@ -21,6 +21,12 @@ use crate::{
 /// After that, the peer learns of its removal when it requests votes.
 const DEPARTURE_TIMEOUTS: u64 = 10;
 
+/// Returns the value that the hard state stores for a removal as of `index`. The initial configuration
+/// has index 0, which there means "not removed".
+fn removal_index(index: LogIndex) -> LogIndex {
+    index.max(LogIndex(1))
+}
+
 impl Node {
     /// Creates the tracking state for a peer that the configuration at `index` removes.
     pub(crate) fn departure(&self, index: LogIndex) -> Departure {
@@ -153,8 +159,7 @@ impl Node {
         let index = self.markers.history.newest().index;
         let is_removed =
             self.was_member && !self.own_seat.is_member() && !self.configuration.is_blank();
-        // The initial configuration has index 0, which in the hard state means "not removed".
-        let as_of = index.max(LogIndex(1));
+        let as_of = removal_index(index);
         if is_removed && !self.hard.newcomer && index <= self.commit && self.hard.removed < as_of {
             self.hard.change(&mut self.writes).removed = as_of;
         }
@@ -185,7 +190,10 @@ impl Node {
 
         if !self.changes.knows_removal {
             // Persist the removal, so that the node does not act as a member after a restart.
-            self.hard.change(&mut self.writes).removed = notice.commit;
+            let is_first_revision = self.options.revision == Revision::First;
+            let as_of =
+                if is_first_revision { notice.commit } else { removal_index(notice.commit) };
+            self.hard.change(&mut self.writes).removed = as_of;
             self.changes.knows_removal = true;
             self.changed(Changed::CONFIGURATION);
         }
