@@ -58,14 +58,20 @@ impl Node {
 
     /// Returns whether this node is able to vote.
     ///
-    /// A node that has just joined cannot vote until it has caught up with a leader once. Until
-    /// then, the other voters must form a quorum without it. A halted or disabled node, or one
-    /// whose disk cannot be trusted, cannot vote either.
+    /// A node that has just joined cannot vote until it has caught up with a leader once, and has
+    /// persisted that. Until then, the other voters must form a quorum without it. A halted or
+    /// disabled node, or one whose disk cannot be trusted, cannot vote either.
     ///
     /// With [`Options::unique_incarnations`](crate::Options::unique_incarnations), a node that has just
     /// joined still votes for a candidate that names its disk.
     #[must_use]
     pub fn can_vote(&self) -> bool {
+        self.accepts_vote_requests() && !self.writes.is_newcomer(&self.hard)
+    }
+
+    /// Like [`Node::can_vote`], but the catching up need not be durable, because a vote is persisted
+    /// after it.
+    pub(crate) fn accepts_vote_requests(&self) -> bool {
         // Missing payloads do not prevent voting, because witnesses vote without them.
         let in_service = self.halted.is_none() && self.disabled().is_none();
         in_service && !self.is_unknown_disk() && !self.hard.newcomer

@@ -69,7 +69,7 @@ impl Node {
             result => result?,
         }
         if is_from_candidate(&envelope.message)
-            && !self.can_vote()
+            && !self.accepts_vote_requests()
             && !self.requests_vote_of_this_disk(&envelope)
         {
             return Err(Rejected::Quarantined);
@@ -145,7 +145,7 @@ impl Node {
             _ => return false,
         };
         let from = envelope.from;
-        let should_notify = self.can_vote()
+        let should_notify = self.accepts_vote_requests()
             && self.is_non_member(from)
             && self.leader != Some(from)
             && self.peer(from).is_none_or(|peer| !peer.is_replicated_to())
