@@ -8,13 +8,18 @@
 use crate::{
     error::Rejected,
     input::Changed,
+    log::{Entry, EntryKind},
     membership::configuration::Configuration,
     message::{Message, NotMember},
     node::Node,
     options::Revision,
-    peer::{Content, Departure, Peer, progress::Progress, silence::Silence},
+    peer::{
+        Content, Departure, Peer,
+        progress::{Progress, ProgressState},
+        silence::Silence,
+    },
     role::state::RoleState,
-    types::{Incarnation, LogIndex, LogPosition, Membership, NodeId, Role},
+    types::{Incarnation, LogIndex, LogPosition, Membership, NUMBER_MAX, NodeId, Role},
 };
 
 /// How long a leader keeps sending to an unresponsive removed peer, in maximum election timeouts.
@@ -236,6 +241,27 @@ impl Node {
 
         if last.index > self.commit || self.can_confirm_removal(last.index) {
             self.replicate_to_non_member(from);
+        }
+        if last.index > self.commit {
+            self.outgrow_log_of_non_member(from);
+        }
+    }
+
+    /// Appends a no-op to an idle log that is too compacted for the non-member `from`. That node gets
+    /// no snapshot, so it believes `NotMember` only once the commit index has reached its configuration.
+    fn outgrow_log_of_non_member(&mut self, from: NodeId) {
+        let needs_snapshot = |peer: &Peer| peer.progress.state == ProgressState::Snapshot;
+        let is_stuck = self.role() == Role::Leader && self.peer(from).is_some_and(needs_snapshot);
+        if !is_stuck || self.options.revision == Revision::First {
+            return;
+        }
+
+        let last = self.log.last_index();
+        let is_idle = self.commit == last && last.0 < NUMBER_MAX;
+        let is_leaving = self.transferring().is_some() || self.leads_as_witness();
+        if is_idle && !is_leaving && self.can_serve() {
+            self.leave_fast_path();
+            self.append_internal(Entry { kind: EntryKind::NOOP, ..Entry::default() });
         }
     }
 
