@@ -239,11 +239,12 @@ impl Node {
             peer.replies.not_member = true;
         }
 
-        if last.index > self.commit || self.can_confirm_removal(last.index) {
-            self.replicate_to_non_member(from);
-        }
+        // This comes first, because another attempt to replicate forgets the need for a snapshot.
         if last.index > self.commit {
             self.outgrow_log_of_non_member(from);
+        }
+        if last.index > self.commit || self.can_confirm_removal(last.index) {
+            self.replicate_to_non_member(from);
         }
     }
 
