@@ -290,8 +290,12 @@ impl Monitors {
             violations.add(self.lagging.on_commit(cluster, n));
         }
 
-        if changed.any(Changed::CONFIGURATION.and(Changed::LOG)) {
+        // A node may report its right to vote only once it has persisted that.
+        if changed.any(Changed::CONFIGURATION.and(Changed::LOG).and(Changed::DURABLE)) {
             violations.add(self.roles.check_vote(cluster, n));
+        }
+
+        if changed.any(Changed::CONFIGURATION.and(Changed::LOG)) {
             violations.add(membership_roles::check_witness_log(cluster, n));
         }
 
