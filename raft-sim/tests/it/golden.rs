@@ -115,14 +115,14 @@ fn a_voter_that_a_leader_contacts_before_its_bootstrap_still_counts() {
 }
 
 /// A learner is promoted at once, and crashes before it has stored the snapshot with which it caught up.
+/// Its node reports no right to vote meanwhile, so the group cannot spare the disk that the schedule destroys.
 #[test]
-fn a_voter_that_has_caught_up_only_in_memory_does_not_replace_a_lost_one() {
+fn a_voter_that_has_caught_up_only_in_memory_does_not_justify_a_lost_disk() {
     let bytes = include_bytes!("../../testdata/caught-up-in-memory.json");
     let schedule = read_schedule(bytes).expect("a schedule");
     let verdict = System::of::<Core>().run(&schedule, &RunOptions::default()).verdict;
 
-    let Verdict::Excused(reason) = verdict else { panic!("{verdict:?}") };
-    assert!(reason.starts_with("the healed nodes have no quorum"), "{reason}");
+    assert_eq!(verdict, Verdict::Clean);
 }
 
 /// A server starts from a directory that is exactly as it was at an earlier time.
