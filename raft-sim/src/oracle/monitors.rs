@@ -261,6 +261,7 @@ impl Monitors {
             return;
         }
 
+        self.supply.on_sent(cluster, n, to, label);
         let idle = self.retransmission.peer_is_idle(cluster, n, to, label);
         violations.add(self.roles.on_sent(cluster, n, to, label));
         violations.add(self.retransmission.on_sent(cluster, n, to, label));

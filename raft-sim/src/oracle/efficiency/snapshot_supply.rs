@@ -1,9 +1,12 @@
 //! `snapshot-supply`: a member that needs a snapshot receives one promptly, and no transfer is wasted.
 
+use std::collections::BTreeMap;
+
 use raft_core::{LogIndex, NodeId, PeerStatus, ProgressState, SnapshotMeta, Term};
 
 use crate::{
     oracle::{About, Check, Cluster, Defect},
+    process::{MessageKind, MessageLabel},
     schedule::strike::Demand,
     units::{Ns, time},
 };
@@ -71,6 +74,8 @@ struct ChunkProgress {
     since: Ns,
 }
 
+type SentMetadata = BTreeMap<NodeId, LogIndex>;
+
 #[derive(Clone, Debug, Default)]
 struct NodeRecord {
     /// The latest transfer that the node has requested for each peer in this boot, unless it succeeded.
@@ -79,6 +84,8 @@ struct NodeRecord {
     /// The number of consecutive inspections at which the node served only learners while a voter
     /// needed a snapshot.
     voter_waited: u8,
+    /// For each peer to which the node has sent a snapshot without data, its configuration index then.
+    sent_metadata: SentMetadata,
     /// The last incomplete snapshot that the node discarded, and how many bytes it had received.
     discarded: Option<(SnapshotMeta, usize)>,
 }
@@ -117,6 +124,20 @@ impl SnapshotSupply {
                 configuration: view.configuration,
                 state: State::InFlight,
             });
+        }
+    }
+
+    /// Records a snapshot that node `n` sends to `to` in a message, which needs no transfer.
+    pub(crate) fn on_sent(
+        &mut self,
+        cluster: &impl Cluster,
+        n: usize,
+        to: usize,
+        label: &MessageLabel,
+    ) {
+        if label.kind == MessageKind::INSTALL_META {
+            let configuration = cluster.node(n).view.configuration;
+            self.0[n].sent_metadata.insert(cluster.node(to).id, configuration);
         }
     }
 
@@ -242,7 +263,7 @@ impl SnapshotSupply {
     /// Checks that a peer whose snapshot transfer failed while it was unreachable gets a new
     /// transfer soon after it responds again.
     pub(crate) fn survey_retries(&mut self, cluster: &impl Cluster, n: usize) -> Check {
-        let transfers = &mut self.0[n].transfers;
+        let NodeRecord { transfers, sent_metadata, .. } = &mut self.0[n];
         let can_retry = can_send(cluster, n) && !transfers.iter().any(Transfer::is_in_flight);
 
         let mut check = Ok(());
@@ -250,7 +271,7 @@ impl SnapshotSupply {
             transfer.state = match (transfer.receiver(cluster, n), transfer.state) {
                 (Some(peer), _) if peer.silent => State::AwaitingRetry(0),
                 (Some(peer), State::AwaitingRetry(waits))
-                    if can_retry && needs_transfer(cluster, n, &peer) =>
+                    if can_retry && needs_transfer(cluster, n, &peer, sent_metadata) =>
                 {
                     State::AwaitingRetry(waits.saturating_add(1))
                 }
@@ -275,7 +296,7 @@ impl SnapshotSupply {
     /// A leader serves voters before learners, because only voters help it to commit.
     pub(crate) fn survey_priority(&mut self, cluster: &impl Cluster, n: usize) -> Check {
         let record = &mut self.0[n];
-        let Some(voter) = neglected_voter(cluster, n, &record.transfers) else {
+        let Some(voter) = neglected_voter(cluster, n, record) else {
             record.voter_waited = 0;
             return Ok(());
         };
@@ -298,9 +319,10 @@ impl SnapshotSupply {
     }
 }
 
-/// A responsive voter that needs a snapshot and has no entry in `transfers`, while node `n` sends
+/// A responsive voter that needs a snapshot and has no transfer in `record`, while node `n` sends
 /// snapshots to learners only.
-fn neglected_voter(cluster: &impl Cluster, n: usize, transfers: &[Transfer]) -> Option<NodeId> {
+fn neglected_voter(cluster: &impl Cluster, n: usize, record: &NodeRecord) -> Option<NodeId> {
+    let NodeRecord { transfers, sent_metadata, .. } = record;
     let view = cluster.node(n).view;
     let mut in_flight = transfers.iter().filter(|transfer| transfer.is_in_flight()).peekable();
     let is_voter = |peer: &NodeId| view.voters.contains(peer) || view.outgoing.contains(peer);
@@ -312,7 +334,8 @@ fn neglected_voter(cluster: &impl Cluster, n: usize, transfers: &[Transfer]) -> 
 
     let waits = |peer: &PeerStatus| {
         let offered = transfers.iter().any(|transfer| transfer.to == peer.peer);
-        !offered && !peer.silent && is_voter(&peer.peer) && needs_transfer(cluster, n, peer)
+        let is_waiting = !offered && !peer.silent && is_voter(&peer.peer);
+        is_waiting && needs_transfer(cluster, n, peer, sent_metadata)
     };
     cluster.peers(n).into_iter().find(waits).map(|peer| peer.peer)
 }
@@ -320,9 +343,17 @@ fn neglected_voter(cluster: &impl Cluster, n: usize, transfers: &[Transfer]) -> 
 /// Whether `peer` waits for a snapshot transfer from node `n` and can use any snapshot. A peer without
 /// data may need one that has not been taken yet. A committed witness gets a message instead of a
 /// transfer, even if its disk still holds data.
-fn needs_transfer(cluster: &impl Cluster, n: usize, peer: &PeerStatus) -> bool {
+fn needs_transfer(
+    cluster: &impl Cluster,
+    n: usize,
+    peer: &PeerStatus,
+    sent: &SentMetadata,
+) -> bool {
     let view = cluster.node(n).view;
-    let witness = view.is_witness(peer.peer) && view.configuration <= view.commit;
+    // An uncommitted configuration may have left the peer's role unchanged.
+    let was_served = sent.get(&peer.peer) == Some(&view.configuration);
+    let witness = view.is_witness(peer.peer) && (view.configuration <= view.commit || was_served);
+
     peer.state == ProgressState::Snapshot
         && !witness
         && cluster.find(peer.peer).is_some_and(|node| node.stores_data())
