@@ -203,6 +203,7 @@ impl Progress {
             if halves.iter().all(quorum)
                 && working.iter().all(linked)
                 && can_supply_log(cluster, group & voters)
+                && !witnesses_await_copy(cluster, group)
             {
                 return (!halves.is_empty()).then_some(group);
             }
@@ -273,6 +274,21 @@ fn deadline(cluster: &impl Cluster) -> Ns {
     // If a fraction `p` of the messages is lost or held, the factor is `1 + floor(64 p) / 8`.
     let lost = ((u64::from(net.loss.0) + u64::from(net.hold.0)) * 64) >> 32;
     round.saturating_mul(DEADLINE_ROUNDS).saturating_mul(8 + lost) / 8
+}
+
+/// Returns whether `witness_after_data_copy` requires a copy on a data voter outside `group`. A voter
+/// that the newest configuration has dropped is no substitute, even before that is committed.
+fn witnesses_await_copy(cluster: &impl Cluster, group: u32) -> bool {
+    let views = cluster.nodes().map(|node| node.view);
+    let Some(newest) = views.max_by_key(|view| view.configuration) else { return false };
+    let has_witness = newest.voters.iter().any(|id| newest.is_witness(*id));
+    if !has_witness || !cluster.schedule().plan.conditions.after_copy {
+        return false;
+    }
+
+    let data_voters = newest.voters.iter().filter(|id| !newest.is_witness(**id));
+    let data_voters = bits(data_voters.filter_map(|id| cluster.position(*id)));
+    (data_voters & group).count_ones() < data_voters.count_ones().min(2)
 }
 
 /// Returns whether a data voter in `group` has the most up-to-date log and can catch up the others
