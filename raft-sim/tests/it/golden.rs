@@ -125,6 +125,17 @@ fn a_voter_that_has_caught_up_only_in_memory_does_not_justify_a_lost_disk() {
     assert_eq!(verdict, Verdict::Clean);
 }
 
+/// One of four voters loses its disk, and a learner that has not caught up is promoted to be another.
+#[test]
+fn a_voter_that_has_not_caught_up_does_not_replace_a_lost_one() {
+    let bytes = include_bytes!("../../testdata/early-voter-and-lost-disk.json");
+    let schedule = read_schedule(bytes).expect("a schedule");
+    let verdict = System::of::<Core>().run(&schedule, &RunOptions::default()).verdict;
+
+    let Verdict::Excused(reason) = verdict else { panic!("{verdict:?}") };
+    assert!(reason.starts_with("the healed nodes have no quorum"), "{reason}");
+}
+
 /// A server starts from a directory that is exactly as it was at an earlier time.
 #[cfg(feature = "runtime")]
 #[test]

@@ -270,14 +270,11 @@ impl World<'_> {
         };
         self.watch.see(Observation::Operated { what: operation, accepted, displaced });
 
-        let commit = self.hosts[n].view.commit;
         if accepted
             && let Operation::PromoteNow { member } = operation
             && let Some(host) = self.hosts.iter_mut().find(|host| host.id.0 == *member)
         {
-            // A node that has caught up only in memory loses its right to vote in a crash.
-            let is_behind = host.disk.image.last() < commit;
-            host.condition.is_early_voter |= host.cannot_vote() || is_behind;
+            host.condition.is_early_voter |= host.cannot_vote();
         }
         // A triggered fault may have crashed the node in this step, which cancels the operation.
         if accepted && self.hosts[n].process.is_some() {
