@@ -245,13 +245,13 @@ impl Node {
         self.leave_fast_path();
         if let Some(peer) = self.peer_mut(from) {
             let Peer { content, counts_from, .. } = *peer;
-            let removal_round = peer.progress.supply.removal_round;
+            let distrusted_round = peer.progress.supply.distrusted_round;
             peer.reset_for_incarnation(incarnation, Progress::start(last), revision);
             peer.content = content;
             peer.counts_from = counts_from;
             peer.incarnation_unlisted = true;
             if revision > Revision::First {
-                peer.distrust_rounds_upto(removal_round);
+                peer.distrust_rounds_upto(distrusted_round);
             }
         }
     }

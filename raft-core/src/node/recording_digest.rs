@@ -325,7 +325,7 @@ impl Node {
         hash.word(progress.supply.former_incarnation.0);
         hash.flag(progress.supply.emptied);
         if progress.supply.former_incarnation.0 > 0 {
-            hash.word(progress.supply.removal_round);
+            hash.word(progress.supply.distrusted_round);
         }
         hash.word(progress.supply.capped_requests());
     }

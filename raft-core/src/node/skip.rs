@@ -91,11 +91,8 @@ impl Node {
             return Err(SkipError::AppliedElsewhere { node: peer.id });
         }
 
-        // Append nothing during a transfer, because the target campaigns only if its log ends at
-        // the announced position. A full store does not block a skip, because the skip allows
-        // compaction.
-        let is_leaving = self.transferring().is_some() || self.leads_as_witness();
-        if self.requests.operations.is_full() || is_leaving {
+        // A full store does not block a skip, because the skip allows compaction.
+        if self.requests.operations.is_full() || self.is_handing_over() {
             return Err(SkipError::Busy);
         }
         Ok(())
@@ -312,15 +309,36 @@ impl Node {
     /// not, a peer gets the log after all, because the next commit may need it.
     #[cold]
     fn can_send_snapshot_past(&self, index: LogIndex) -> bool {
-        // A new leader first gives the other voters time to commit the second skip. The peer waits
-        // for a snapshot meanwhile, so the newest one must be fit to send afterwards.
-        let may_wait = !self.is_overdue() && !self.skips.straddle(self.snapshots.newest_index());
-        let waits_for_commit = self.options.revision > Revision::First
-            && !may_wait
-            && self.skips.blocks_snapshot(self.machine.emitted, self.commit);
-        let can_take = self.machine.failed.is_none() && !waits_for_commit;
+        let can_take = self.machine.failed.is_none() && !self.is_blocked_by_second_skip();
 
         can_take || self.snapshots.newest_index() >= index
+    }
+
+    /// Returns whether an uncommitted skip prevents a snapshot, and waiting for its commit is futile.
+    fn is_blocked_by_second_skip(&self) -> bool {
+        // A new leader first gives the other voters time to commit the second skip. The peer waits
+        // for a snapshot meanwhile, so the newest one must be fit to send afterwards.
+        let is_futile = self.is_overdue() || self.skips.straddle(self.snapshots.newest_index());
+
+        is_futile
+            && self.options.revision > Revision::First
+            && self.skips.blocks_snapshot(self.machine.emitted, self.commit)
+    }
+
+    /// Returns the commit index for an append to `peer` that ends at index `end`. That is 0 if the peer
+    /// would otherwise apply the target of a skip which it does not have yet.
+    pub(crate) fn commit_to_report(&self, peer: &Peer, end: LogIndex) -> LogIndex {
+        let RoleState::Leader(leader) = &self.role else { return self.commit };
+        if !self.skips.straddle(end) || self.options.revision == Revision::First {
+            return self.commit;
+        }
+
+        // A new disk that has an entry of this term votes once it has reached the reported index.
+        let is_safe = end < leader.opening;
+        // A removed peer gets no further append, and a member may need a commit to make room.
+        let can_wait = peer.seat.is_member() && !self.is_overdue();
+
+        if is_safe && can_wait { LogIndex::ZERO } else { self.commit }
     }
 }
 

@@ -305,7 +305,7 @@ impl Peer {
         if may_be_former {
             let supply = &mut *self.progress.supply;
             supply.former_incarnation = former.incarnation;
-            supply.removal_round = former.acked_round;
+            supply.distrusted_round = former.acked_round;
         }
     }
 
@@ -324,7 +324,10 @@ impl Peer {
         } else {
             // Nothing was acknowledged since the previous reset, so keep what that reset recorded.
             let supply = &self.progress.supply;
-            FormerDisk { incarnation: supply.former_incarnation, acked_round: supply.removal_round }
+            FormerDisk {
+                incarnation: supply.former_incarnation,
+                acked_round: supply.distrusted_round,
+            }
         };
         (disk.incarnation != Incarnation::NONE).then_some(disk)
     }
@@ -334,15 +337,15 @@ impl Peer {
         let supply = &self.progress.supply;
         let is_disk_in_doubt =
             self.incarnation_unlisted || supply.former_incarnation != Incarnation::NONE;
-        if is_disk_in_doubt && round > supply.removal_round {
-            self.progress.supply.removal_round = round;
+        if is_disk_in_doubt && round > supply.distrusted_round {
+            self.progress.supply.distrusted_round = round;
         }
     }
 
     /// Returns whether the peer is known to have been added after `round`.
     pub(crate) fn was_added_after(&self, round: u64) -> bool {
-        let removal_round = self.progress.supply.removal_round;
-        removal_round > 0 && round <= removal_round
+        let distrusted_round = self.progress.supply.distrusted_round;
+        distrusted_round > 0 && round <= distrusted_round
     }
 
     /// Returns whether `incarnation` supersedes the one seen so far, for a learner with no recorded

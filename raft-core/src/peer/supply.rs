@@ -29,7 +29,7 @@ pub(crate) struct SnapshotSupply {
     /// The latest round that the peer had acknowledged when it was removed, or that had ended when it
     /// was added. Replies to that or earlier rounds say nothing about its disk now.
     #[cfg_attr(feature = "serde", serde(default, rename = "left_in"))]
-    pub(crate) removal_round: u64,
+    pub(crate) distrusted_round: u64,
     /// Whether the peer has returned under `former_incarnation` with an empty disk.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) emptied: bool,
@@ -83,7 +83,7 @@ impl Empty for SnapshotSupply {
         from: LogIndex::ZERO,
         sent: LogIndex::ZERO,
         former_incarnation: Incarnation::NONE,
-        removal_round: 0,
+        distrusted_round: 0,
         emptied: false,
         requests: 0,
         after: Instant(0),

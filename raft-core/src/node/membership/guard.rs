@@ -15,7 +15,7 @@ use crate::{
     node::Node,
     peer::Peer,
     role::state::RoleState,
-    types::{LogIndex, NUMBER_MAX, NodeId, Role},
+    types::{LogIndex, NodeId, Role},
 };
 
 impl Node {
@@ -68,12 +68,11 @@ impl Node {
     /// level 0 acknowledging such an entry is the only evidence.
     pub(crate) fn needs_an_entry(&self, peer: &Peer) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        let last = self.log.last_index();
 
         // Wait first, because a peer that uses a newer protocol version will soon report an applied
         // index.
         let has_waited = self.now.since(leader.configuration_since) > self.default_stall_timeout();
-        let idle = self.commit == last && peer.progress.matched == last && last.0 < NUMBER_MAX;
+        let idle = self.is_log_idle() && peer.progress.matched == self.log.last_index();
         has_waited && idle && !self.can_peer_vote(peer) && self.replied_recently(peer)
     }
 

@@ -6,7 +6,6 @@
 
 use crate::{
     error::{HaltReason, OperationFailure, UnknownReason},
-    log::{Entry, EntryKind},
     membership::{
         change::{ChangeError, ConfigAction},
         configuration::Configuration,
@@ -109,7 +108,7 @@ impl Node {
                 return;
             }
             if !ready && self.peer(node).is_some_and(|peer| self.needs_an_entry(peer)) {
-                self.append_internal(Entry { kind: EntryKind::NOOP, ..Entry::default() });
+                self.append_noop();
                 return;
             }
             at = at.saturating_add(1);

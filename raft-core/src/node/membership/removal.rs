@@ -8,7 +8,6 @@
 use crate::{
     error::Rejected,
     input::Changed,
-    log::{Entry, EntryKind},
     membership::configuration::Configuration,
     message::{Message, NotMember},
     node::Node,
@@ -19,7 +18,7 @@ use crate::{
         silence::Silence,
     },
     role::state::RoleState,
-    types::{Incarnation, LogIndex, LogPosition, Membership, NUMBER_MAX, NodeId, Role},
+    types::{Incarnation, LogIndex, LogPosition, Membership, NodeId, Role},
 };
 
 /// How long a leader keeps sending to an unresponsive removed peer, in maximum election timeouts.
@@ -257,12 +256,9 @@ impl Node {
             return;
         }
 
-        let last = self.log.last_index();
-        let is_idle = self.commit == last && last.0 < NUMBER_MAX;
-        let is_leaving = self.transferring().is_some() || self.leads_as_witness();
-        if is_idle && !is_leaving && self.can_serve() {
+        if self.is_log_idle() && !self.is_handing_over() && self.can_serve() {
             self.leave_fast_path();
-            self.append_internal(Entry { kind: EntryKind::NOOP, ..Entry::default() });
+            self.append_noop();
         }
     }
 

@@ -85,7 +85,7 @@ impl Node {
         if self.requests.deferred.is_empty() || self.machine.failed.is_some() {
             return;
         }
-        if self.role() != Role::Leader || self.transferring().is_some() || self.leads_as_witness() {
+        if self.role() != Role::Leader || self.is_handing_over() {
             return;
         }
 

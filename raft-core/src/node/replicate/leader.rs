@@ -169,9 +169,12 @@ impl Node {
         peer.progress.sent_round = round;
         peer.progress.sent_commit = peer.progress.sent_commit.max(self.commit);
 
+        let end = entries.last().map_or(before, |last| last.index);
+        let commit = self.commit_to_report(peer, end);
+
         let previous = LogPosition::new(term, before);
         let void_transfer = self.void_transfers();
-        let append = AppendEntries { previous, entries, commit: self.commit, round, void_transfer };
+        let append = AppendEntries { previous, entries, commit, round, void_transfer };
         self.send(peer, Message::AppendEntries(append));
     }
 

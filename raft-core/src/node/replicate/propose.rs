@@ -281,6 +281,17 @@ impl Node {
         index
     }
 
+    /// Appends an entry whose only purpose is to extend the log.
+    pub(crate) fn append_noop(&mut self) {
+        self.append_internal(Entry { kind: EntryKind::NOOP, ..Entry::default() });
+    }
+
+    /// Returns whether the whole log is committed, and has room for another entry.
+    pub(crate) fn is_log_idle(&self) -> bool {
+        let last = self.log.last_index();
+        self.commit == last && last.0 < NUMBER_MAX
+    }
+
     /// Appends one entry as leader and sets its timestamp. If the entry's application-defined label
     /// is 0, it inherits the previous entry's.
     // Inlined so that the entry is copied once instead of three times.

@@ -11,7 +11,6 @@ use crate::{
     base::optional_instant::OptionalInstant,
     error::Rejected,
     input::Changed,
-    log::{Entry, EntryKind},
     message::{AppendEntries, InstallMeta, Message},
     node::Node,
     options::Revision,
@@ -19,7 +18,7 @@ use crate::{
     peer::{Content, Peer, progress::ProgressState, supply::OutgoingSnapshot},
     role::state::RoleState,
     snapshot::{SendFailure, SnapshotId, meta::SnapshotMeta},
-    types::{Incarnation, LogIndex, LogPosition, NUMBER_MAX, NodeId},
+    types::{Incarnation, LogIndex, LogPosition, NodeId},
 };
 
 /// How a peer can be sent a snapshot.
@@ -50,7 +49,7 @@ impl Node {
 
         let supply = &peer.progress.supply;
         let returned =
-            supply.former_incarnation != Incarnation::NONE && round > supply.removal_round;
+            supply.former_incarnation != Incarnation::NONE && round > supply.distrusted_round;
         // In a group with witnesses, this does not prove that the disk is empty, because older
         // protocol versions send the same reply for a disk whose entries lack their payloads.
         if returned && above == LogIndex::ZERO && !has_witnesses {
@@ -107,9 +106,8 @@ impl Node {
     fn await_snapshot(&mut self, peer: NodeId, above: LogIndex) {
         let now = self.now;
         let retry_ns = self.options.snapshot_retry();
-        let last = self.log.last_index();
-        let commit = self.commit;
-        let is_leaving = self.transferring().is_some() || self.leads_as_witness();
+        let needs_noop =
+            self.log.last_index() <= above && self.is_log_idle() && !self.is_handing_over();
         let Some(peer) = self.peer_mut(peer) else { return };
 
         let enters_snapshot_state = peer.progress.state != ProgressState::Snapshot;
@@ -119,8 +117,7 @@ impl Node {
 
         // An idle group has nothing newer to snapshot, so append a no-op, subject to the same
         // backoff as snapshot transfers.
-        let idle = last <= above && commit == last && now >= peer.progress.supply.after;
-        let appends_noop = idle && !is_leaving && last.0 < NUMBER_MAX;
+        let appends_noop = needs_noop && now >= peer.progress.supply.after;
         if appends_noop {
             peer.progress.back_off(now, retry_ns);
         }
@@ -131,7 +128,7 @@ impl Node {
             self.changed(Changed::PROGRESS);
         }
         if appends_noop {
-            self.append_internal(Entry { kind: EntryKind::NOOP, ..Entry::default() });
+            self.append_noop();
         }
     }
 
@@ -277,7 +274,7 @@ impl Node {
         let void_transfer = self.void_transfers();
         let append = AppendEntries {
             previous,
-            commit: self.commit,
+            commit: self.commit_to_report(peer, previous.index),
             round,
             void_transfer,
             ..AppendEntries::default()

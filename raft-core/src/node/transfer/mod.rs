@@ -13,7 +13,6 @@ use core::cmp::Reverse;
 use crate::{
     error::{OperationFailure, ReadFailure, Rejected},
     input::{Accepted, Input, Issued},
-    log::{Entry, EntryKind},
     membership::guard::Readiness,
     node::Node,
     options::Revision,
@@ -64,6 +63,12 @@ impl Node {
             RoleState::Leader(leader) => leader.transfer.as_ref().map(|transfer| transfer.to),
             _ => None,
         }
+    }
+
+    /// Returns whether this leader is about to hand over. It should append nothing, because its
+    /// successor campaigns only with a log that ends at the announced position.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        self.transferring().is_some() || self.leads_as_witness()
     }
 
     /// Returns the state of the leadership transfer in progress, or `None` if there is none.
@@ -256,7 +261,7 @@ impl Node {
         // even after a restart, in which it forgets that the transfer was aborted.
         let has_grown = self.log.last_index() > announced.index;
         if self.options.lease && !has_grown && announced.index.0 < NUMBER_MAX {
-            self.append_internal(Entry { kind: EntryKind::NOOP, ..Entry::default() });
+            self.append_noop();
         }
         self.begin_round();
     }

@@ -46,9 +46,9 @@ fn take_snapshot(rig: &mut Rig, id: u64) {
 }
 
 /// Builds the reply with which a follower that has applied up to `applied` requests a snapshot.
-fn need_snapshot(applied: LogIndex) -> Message {
+fn need_snapshot(round: u64, applied: LogIndex) -> Message {
     let result = AppendResult::NeedSnapshot;
-    Message::AppendReply(AppendReply { result, applied, ..AppendReply::default() })
+    Message::AppendReply(AppendReply { round, result, applied, ..AppendReply::default() })
 }
 
 #[track_caller]
@@ -439,14 +439,12 @@ fn an_idle_leader_appends_an_entry_to_take_a_newer_snapshot() {
     assert_eq!(rig.commit(1), last.0);
 
     let term = rig.node(1).term().0;
-    let beyond_leaders_log = need_snapshot(last.next());
+    let beyond_leaders_log = need_snapshot(round, last.next());
     assert_eq!(rig.forge(3, 1, term, beyond_leaders_log), Err(Rejected::Malformed));
 
     rig.advance_clock(10 * MS);
-    let result = AppendResult::NeedSnapshot;
-    let request = AppendReply { round, result, applied: last, ..AppendReply::default() };
     for _ in 0..3 {
-        rig.forge(3, 1, term, Message::AppendReply(request)).unwrap();
+        rig.forge(3, 1, term, need_snapshot(round, last)).unwrap();
         assert_eq!(rig.node(1).last().index, last.next(), "repeated requests share one entry");
     }
 
@@ -470,14 +468,14 @@ fn a_snapshot_request_overrides_earlier_acknowledgements() {
     let state =
         |rig: &Rig| rig.node(1).peers().find(|peer| peer.peer == NodeId(2)).map(|peer| peer.state);
 
-    rig.forge(2, 1, term, need_snapshot(last.prev())).unwrap();
+    rig.forge(2, 1, term, need_snapshot(0, last.prev())).unwrap();
     assert_eq!(
         state(&rig),
         Some(ProgressState::Replicate),
         "the request predates the acknowledgement"
     );
 
-    rig.forge(2, 1, term, need_snapshot(last)).unwrap();
+    rig.forge(2, 1, term, need_snapshot(0, last)).unwrap();
     assert_eq!(state(&rig), Some(ProgressState::Snapshot));
 }
 
