@@ -16,6 +16,7 @@ use crate::{
     error::Rejected,
     input::Capacity,
     node::Node,
+    options::Revision,
     role::state::RoleState,
     status::Stall,
     types::Instant,
@@ -185,6 +186,9 @@ pub(crate) struct Watchdog {
     pub(crate) machine: Option<StallTimer>,
     /// The period during which the driver has reported its storage as full.
     store: Option<StallTimer>,
+    /// How often the node has stepped down during that period, to let another voter lead.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(super) times_given_way: u32,
     /// The expected latency of the slower of disk and state machine in nanoseconds, or 0 if neither
     /// is slow. The stall timeout of each is at least twice its own expected latency.
     longest_ns: u64,
@@ -207,6 +211,7 @@ impl Empty for Watchdog {
         disk: None,
         machine: None,
         store: None,
+        times_given_way: 0,
         longest_ns: 0,
         longest_until: Instant(0),
         writes_upto: None,
@@ -224,13 +229,17 @@ impl Watchdog {
         applies: Work,
         now: Instant,
         base_timeout_ns: u64,
+        revision: Revision,
     ) -> [u64; 2] {
         let is_expired = now >= self.longest_until;
         self.longest_ns = 0;
 
         let mut timeouts_ns = [base_timeout_ns; 2];
-        let kinds = [(&mut self.disk_latency, writes), (&mut self.machine_latency, applies)];
-        for ((estimate, work), timeout_ns) in kinds.into_iter().zip(&mut timeouts_ns) {
+        let kinds = [
+            (&mut self.disk_latency, self.disk, writes),
+            (&mut self.machine_latency, self.machine, applies),
+        ];
+        for ((estimate, timer, work), timeout_ns) in kinds.into_iter().zip(&mut timeouts_ns) {
             if is_expired {
                 estimate.last_ns = 0;
                 estimate.both_ns = 0;
@@ -242,7 +251,14 @@ impl Watchdog {
                 self.longest_until = self.longest_until.max(until);
             }
 
-            let expected_ns = estimate.expected_ns(base_timeout_ns);
+            // A single slow item excuses nothing if other members have long been faster.
+            let overtaken_at = timer.and_then(|timer| timer.overtaken);
+            let is_outpaced = overtaken_at.is_some_and(|at| now.since(at) >= base_timeout_ns);
+            let expected_ns = if is_outpaced && revision > Revision::First {
+                estimate.both_ns
+            } else {
+                estimate.expected_ns(base_timeout_ns)
+            };
             *timeout_ns = base_timeout_ns.max(expected_ns.saturating_mul(2));
             self.longest_ns = self.longest_ns.max(expected_ns);
         }
@@ -308,11 +324,14 @@ impl Node {
 
         let watchdog = &mut *self.watchdog;
         let [disk_ns, machine_ns] =
-            watchdog.update_estimates(writes, applies, now, base_timeout_ns);
+            watchdog.update_estimates(writes, applies, now, base_timeout_ns, self.options.revision);
         watchdog.disk = StallTimer::observe(watchdog.disk, disk, peer_wrote_more, now, disk_ns);
         watchdog.machine =
             StallTimer::observe(watchdog.machine, machine, peer_applied_more, now, machine_ns);
         watchdog.store = StallTimer::observe(watchdog.store, store, false, now, base_timeout_ns);
+        if watchdog.store.is_none() {
+            watchdog.times_given_way = 0;
+        }
         self.watchdog.free_if_empty();
 
         if self.stalls().any() {
@@ -375,6 +394,9 @@ impl Node {
             }
         }
 
+        if watchdog.times_given_way > 0 {
+            word(watchdog.times_given_way.into());
+        }
         word(watchdog.longest_ns);
         if watchdog.longest_ns > 0 {
             word(watchdog.longest_until.since(now));
@@ -443,6 +465,7 @@ impl Digested for Watchdog {
             disk,
             machine,
             store,
+            times_given_way,
             longest_ns,
             longest_until,
             writes_upto,
@@ -465,6 +488,7 @@ impl Digested for Watchdog {
             digest.add(&(last_ns, both_ns));
         }
 
+        digest.add(&u64::from(*times_given_way));
         digest.add(&(*longest_ns, *writes_upto));
         digest.deadline(longest_until);
     }

@@ -12,6 +12,9 @@ use crate::{
     types::{LogIndex, NodeId},
 };
 
+/// The factor by which a leader with full storage stays longer each time that it has stepped down.
+const GIVE_WAY_BACKOFF_FACTOR: u64 = 4;
+
 impl Node {
     /// Transfers leadership to a better leader if this one is stalled, replays its log for too
     /// long, blocks a skip, has priority 0 or may no longer lead. While no voter is ready this node
@@ -108,8 +111,9 @@ impl Node {
     /// If there is none, an unhealthy or barred leader may step down and stay out of elections for a
     /// long time, because nodes with priority 0 campaign only after a period without a leader.
     pub(crate) fn on_offer_declined(&mut self) {
+        let gives_way = self.should_give_way_when_full();
         let broken = self.is_broken();
-        if !broken && self.options.can_lead {
+        if !broken && !gives_way && self.options.can_lead {
             if self.overdue_replay().is_some() && self.better_leader().is_some() {
                 self.end_offer_pause();
             }
@@ -123,11 +127,35 @@ impl Node {
 
         if self.better_leader().is_some() {
             self.end_offer_pause();
-        } else if (broken && recoverable) || all_declined {
+        } else if (broken && recoverable) || gives_way || all_declined {
+            if gives_way {
+                self.watchdog.times_given_way = self.watchdog.times_given_way.saturating_add(1);
+            }
             self.step_down();
             self.election.at = self.now.plus(self.default_stall_timeout().saturating_mul(2));
             self.election.waited = true;
         }
+    }
+
+    /// Returns whether this leader should step down for a voter that has declined, because its own
+    /// storage is full. It does so ever more rarely, because that voter may be unable to lead, and a
+    /// leader with full storage still serves reads and membership changes.
+    fn should_give_way_when_full(&self) -> bool {
+        let factor = GIVE_WAY_BACKOFF_FACTOR.saturating_pow(self.watchdog.times_given_way);
+        let patience_ns = self.default_stall_timeout().saturating_mul(factor);
+        let has_served_long = self.now.since(self.role_since) >= patience_ns;
+        let has_fallback = self.peers.iter().any(|peer| self.is_ready_but_declined(peer));
+
+        self.stalls().store
+            && has_served_long
+            && has_fallback
+            && self.options.can_lead
+            && self.options.revision > Revision::First
+    }
+
+    /// Returns whether this node has stepped down because of its storage, which is still full.
+    pub(super) fn has_given_way_when_full(&self) -> bool {
+        self.watchdog.times_given_way > 0 && self.stalls().store
     }
 
     /// Returns whether this leader should give up on a target that did not catch up in time. Waiting

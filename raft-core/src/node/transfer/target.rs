@@ -58,7 +58,9 @@ impl Node {
     }
 
     fn transfer_refusal(&self, request: TimeoutNow) -> Option<TransferRefusal> {
-        let is_eligible = self.may_campaign() && self.options.priority > 0;
+        // A successor of priority 0 tries to hand leadership back at once.
+        let is_eligible =
+            self.may_campaign() && self.options.priority > 0 && !self.has_given_way_when_full();
         if !is_eligible || self.campaign_term().is_none() {
             Some(TransferRefusal::Ineligible)
         } else if self.log.last() != request.last {
