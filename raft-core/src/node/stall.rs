@@ -17,6 +17,7 @@ use crate::{
     input::Capacity,
     node::Node,
     options::Revision,
+    peer::Peer,
     role::state::RoleState,
     status::Stall,
     types::Instant,
@@ -163,6 +164,14 @@ impl LatencyEstimate {
             .max(self.last_ns.min(base_timeout_ns.saturating_mul(SINGLE_ITEM_FACTOR_MAX / 2)))
     }
 
+    /// Returns the stall timeout for this work in nanoseconds. A single slow item does not extend it
+    /// if the node `is_outpaced`, because the work is then not slow everywhere.
+    fn timeout_ns(&self, base_timeout_ns: u64, is_outpaced: bool) -> u64 {
+        let expected_ns =
+            if is_outpaced { self.both_ns } else { self.expected_ns(base_timeout_ns) };
+        base_timeout_ns.max(expected_ns.saturating_mul(2))
+    }
+
     /// Returns since when the timed item has been pending, or `None` if it is not pending.
     fn open_since(&self, work: Work) -> Option<Instant> {
         (self.timed > work.done && self.timed <= work.emitted).then_some(self.from)
@@ -185,7 +194,7 @@ pub(crate) struct Watchdog {
     pub(crate) disk: Option<StallTimer>,
     pub(crate) machine: Option<StallTimer>,
     /// The period during which the driver has reported its storage as full.
-    store: Option<StallTimer>,
+    pub(super) store: Option<StallTimer>,
     /// How often the node has stepped down during that period, to let another voter lead.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(super) times_given_way: u32,
@@ -221,25 +230,19 @@ impl Empty for Watchdog {
 }
 
 impl Watchdog {
-    /// Updates the latency estimates of the disk and the state machine, and returns their stall
-    /// timeouts in nanoseconds.
+    /// Updates the latency estimates of the disk and the state machine.
     fn update_estimates(
         &mut self,
         writes: Work,
         applies: Work,
         now: Instant,
         base_timeout_ns: u64,
-        revision: Revision,
-    ) -> [u64; 2] {
+    ) {
         let is_expired = now >= self.longest_until;
         self.longest_ns = 0;
 
-        let mut timeouts_ns = [base_timeout_ns; 2];
-        let kinds = [
-            (&mut self.disk_latency, self.disk, writes),
-            (&mut self.machine_latency, self.machine, applies),
-        ];
-        for ((estimate, timer, work), timeout_ns) in kinds.into_iter().zip(&mut timeouts_ns) {
+        let kinds = [(&mut self.disk_latency, writes), (&mut self.machine_latency, applies)];
+        for (estimate, work) in kinds {
             if is_expired {
                 estimate.last_ns = 0;
                 estimate.both_ns = 0;
@@ -251,22 +254,12 @@ impl Watchdog {
                 self.longest_until = self.longest_until.max(until);
             }
 
-            // A single slow item excuses nothing if other members have long been faster.
-            let overtaken_at = timer.and_then(|timer| timer.overtaken);
-            let is_outpaced = overtaken_at.is_some_and(|at| now.since(at) >= base_timeout_ns);
-            let expected_ns = if is_outpaced && revision > Revision::First {
-                estimate.both_ns
-            } else {
-                estimate.expected_ns(base_timeout_ns)
-            };
-            *timeout_ns = base_timeout_ns.max(expected_ns.saturating_mul(2));
-            self.longest_ns = self.longest_ns.max(expected_ns);
+            self.longest_ns = self.longest_ns.max(estimate.expected_ns(base_timeout_ns));
         }
 
         if self.longest_ns == 0 {
             self.longest_until = Instant(0);
         }
-        timeouts_ns
     }
 }
 
@@ -318,13 +311,18 @@ impl Node {
         let durable = self.writes.durable();
         let applied = self.machine.applied;
         let is_leader = matches!(self.role, RoleState::Leader(_));
-        let peer_wrote_more =
-            is_leader && self.peers.iter().any(|peer| peer.progress.matched > durable);
-        let peer_applied_more = is_leader && self.peers.iter().any(|peer| peer.applied > applied);
+        let wrote_more = |peer: &Peer| peer.progress.matched > durable;
+        let applied_more = |peer: &Peer| peer.applied > applied;
+        let peer_wrote_more = is_leader && self.peers.iter().any(wrote_more);
+        let peer_applied_more = is_leader && self.peers.iter().any(applied_more);
+        let is_disk_outpaced = self.is_outpaced(self.watchdog.disk, wrote_more);
+        let is_machine_outpaced = self.is_outpaced(self.watchdog.machine, applied_more);
 
         let watchdog = &mut *self.watchdog;
-        let [disk_ns, machine_ns] =
-            watchdog.update_estimates(writes, applies, now, base_timeout_ns, self.options.revision);
+        watchdog.update_estimates(writes, applies, now, base_timeout_ns);
+        let disk_ns = watchdog.disk_latency.timeout_ns(base_timeout_ns, is_disk_outpaced);
+        let machine_ns = watchdog.machine_latency.timeout_ns(base_timeout_ns, is_machine_outpaced);
+
         watchdog.disk = StallTimer::observe(watchdog.disk, disk, peer_wrote_more, now, disk_ns);
         watchdog.machine =
             StallTimer::observe(watchdog.machine, machine, peer_applied_more, now, machine_ns);
@@ -337,6 +335,16 @@ impl Node {
         if self.stalls().any() {
             self.leave_fast_path();
         }
+    }
+
+    /// Returns whether the work that `timer` watches has lagged behind other members for the base
+    /// stall timeout, and a voter that could take over `is_ahead`.
+    fn is_outpaced(&self, timer: Option<StallTimer>, is_ahead: impl Fn(&Peer) -> bool) -> bool {
+        let overtaken_at = timer.and_then(|timer| timer.overtaken);
+
+        overtaken_at.is_some_and(|at| self.now.since(at) >= self.default_stall_timeout())
+            && self.peers.iter().any(|peer| peer.seat.may_lead() && is_ahead(peer))
+            && self.options.revision > Revision::First
     }
 
     pub(crate) fn default_stall_timeout(&self) -> u64 {

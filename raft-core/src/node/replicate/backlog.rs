@@ -10,6 +10,10 @@ impl Node {
     /// Records the storage capacity. If the store is nearly full, requests a snapshot so that the
     /// log can be compacted.
     pub(crate) fn on_capacity(&mut self, capacity: Capacity) {
+        if capacity == Capacity::All && self.has_given_way_when_full() {
+            self.stop_giving_way();
+        }
+
         self.capacity = capacity;
         self.snapshots.wanted |= capacity != Capacity::All && self.machine.failed.is_none();
     }

@@ -9,7 +9,7 @@ use crate::{
     peer::Peer,
     requests::leadership::TransferRequest,
     role::state::RoleState,
-    types::{LogIndex, NodeId},
+    types::{LogIndex, NodeId, Role},
 };
 
 /// The factor by which a leader with full storage stays longer each time that it has stepped down.
@@ -125,7 +125,10 @@ impl Node {
         // A node that never campaigns again must leave a voter behind that can win.
         let recoverable = self.options.can_lead || self.peers.iter().any(declined);
 
-        if self.better_leader().is_some() {
+        // Voters with full storage could otherwise pass leadership among themselves forever.
+        let was_elected_full = self.watchdog.store.is_some_and(|full| full.since < self.role_since);
+
+        if self.better_leader().is_some() && !(gives_way && was_elected_full) {
             self.end_offer_pause();
         } else if (broken && recoverable) || gives_way || all_declined {
             if gives_way {
@@ -142,7 +145,7 @@ impl Node {
     /// leader with full storage still serves reads and membership changes.
     fn should_give_way_when_full(&self) -> bool {
         let factor = GIVE_WAY_BACKOFF_FACTOR.saturating_pow(self.watchdog.times_given_way);
-        let patience_ns = self.default_stall_timeout().saturating_mul(factor);
+        let patience_ns = self.default_stall_timeout().saturating_mul(factor.saturating_sub(1));
         let has_served_long = self.now.since(self.role_since) >= patience_ns;
         let has_fallback = self.peers.iter().any(|peer| self.is_ready_but_declined(peer));
 
@@ -154,8 +157,16 @@ impl Node {
     }
 
     /// Returns whether this node has stepped down because of its storage, which is still full.
-    pub(super) fn has_given_way_when_full(&self) -> bool {
+    pub(crate) fn has_given_way_when_full(&self) -> bool {
         self.watchdog.times_given_way > 0 && self.stalls().store
+    }
+
+    /// Ends the long wait before the next campaign, if this node has stepped down only for lack of room.
+    pub(crate) fn stop_giving_way(&mut self) {
+        if self.role() == Role::Follower && self.leader.is_none() && !self.is_broken() {
+            let soon = self.now.plus(self.options.election_max_ns);
+            self.election.at = self.election.at.min(soon);
+        }
     }
 
     /// Returns whether this leader should give up on a target that did not catch up in time. Waiting
