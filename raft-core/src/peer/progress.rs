@@ -272,6 +272,14 @@ impl Progress {
         }
     }
 
+    /// Caps the wait for the next snapshot at `at` if the peer has lost the previous one in a crash.
+    /// It has then accepted appends after that snapshot, but now rejects one with a `hint` below it.
+    pub(crate) fn cap_backoff_after_loss(&mut self, hint: LogIndex, at: Instant) {
+        if self.state == ProgressState::Replicate && hint < self.supply.from {
+            self.supply.after = self.supply.after.min(at);
+        }
+    }
+
     /// Records a rejected append. One rejection suggests message loss. Repeated ones suggest that
     /// the peer lacks buffer space, so less is kept in flight.
     pub(crate) fn on_refused(&mut self) {
