@@ -254,7 +254,7 @@ impl Node {
             clock: LeaderClock::start(self.last_stamp, self.now),
             quorum_period_from: self.now,
             configuration_since: self.now,
-            offer_at: self.now,
+            offer_at: self.first_offer_at(),
             elected_in_ns: self.now.since(self.role_since),
         })));
         self.leader = Some(self.hard.node);

@@ -198,6 +198,9 @@ pub(crate) struct Watchdog {
     /// How often the node has stepped down during that period, to let another voter lead.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(super) times_given_way: u32,
+    /// Whether the node has tried to transfer leadership during that period.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(super) offered_when_full: bool,
     /// The expected latency of the slower of disk and state machine in nanoseconds, or 0 if neither
     /// is slow. The stall timeout of each is at least twice its own expected latency.
     longest_ns: u64,
@@ -221,6 +224,7 @@ impl Empty for Watchdog {
         machine: None,
         store: None,
         times_given_way: 0,
+        offered_when_full: false,
         longest_ns: 0,
         longest_until: Instant(0),
         writes_upto: None,
@@ -329,6 +333,7 @@ impl Node {
         watchdog.store = StallTimer::observe(watchdog.store, store, false, now, base_timeout_ns);
         if watchdog.store.is_none() {
             watchdog.times_given_way = 0;
+            watchdog.offered_when_full = false;
         }
         self.watchdog.free_if_empty();
 
@@ -402,7 +407,7 @@ impl Node {
             }
         }
 
-        if watchdog.times_given_way > 0 {
+        if watchdog.offered_when_full || watchdog.times_given_way > 0 {
             word(watchdog.times_given_way.into());
         }
         word(watchdog.longest_ns);
@@ -474,6 +479,7 @@ impl Digested for Watchdog {
             machine,
             store,
             times_given_way,
+            offered_when_full,
             longest_ns,
             longest_until,
             writes_upto,
@@ -496,7 +502,7 @@ impl Digested for Watchdog {
             digest.add(&(last_ns, both_ns));
         }
 
-        digest.add(&u64::from(*times_given_way));
+        digest.add(&(u64::from(*times_given_way), *offered_when_full));
         digest.add(&(*longest_ns, *writes_upto));
         digest.deadline(longest_until);
     }

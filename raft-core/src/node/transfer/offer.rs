@@ -9,7 +9,7 @@ use crate::{
     peer::Peer,
     requests::leadership::TransferRequest,
     role::state::RoleState,
-    types::{LogIndex, NodeId, Role},
+    types::{Instant, LogIndex, NodeId, Role},
 };
 
 /// The factor by which a leader with full storage stays longer each time that it has stepped down.
@@ -45,7 +45,20 @@ impl Node {
         if let RoleState::Leader(leader) = &mut self.role {
             leader.offer_at = again_at;
         }
+        if self.stalls().store && self.options.revision > Revision::First {
+            self.watchdog.offered_when_full = true;
+        }
         self.begin_transfer(to, None);
+    }
+
+    /// Returns when a new leader may first offer leadership. If leadership has come back to a node with
+    /// full storage, the others are probably full too, and each election would append to their logs.
+    pub(crate) fn first_offer_at(&self) -> Instant {
+        if self.watchdog.offered_when_full {
+            self.now.plus(self.default_stall_timeout())
+        } else {
+            self.now
+        }
     }
 
     /// Limits the pause between the offers of a leader that cannot serve to the base stall timeout. A slow
