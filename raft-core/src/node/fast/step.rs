@@ -290,6 +290,7 @@ impl Node {
         let peer = self.peers.get_mut(peer_index)?;
         let is_simple = matched <= self.log.last_index()
             && reply.round <= leader.round
+            && reply.round >= peer.progress.acked_round
             && peer.progress.state == ProgressState::Replicate
             && !peer.silence.is_silent();
         if !is_simple {

@@ -166,14 +166,16 @@ impl Node {
     /// Returns whether `reply` predates the addition of `node`, and would yet be taken as news of its disk.
     ///
     /// The first reply reveals the incarnation, but that disk may no longer exist. A request for a
-    /// snapshot shows a wiped disk, but may date from before the disk was filled.
+    /// snapshot shows a wiped disk, but may date from before the disk was filled. A returning disk may
+    /// have been wiped since its acknowledgement.
     pub(crate) fn would_misjudge_disk(&self, node: NodeId, reply: &AppendReply) -> bool {
-        let is_outdated = self.peer(node).is_some_and(|peer| peer.was_added_after(reply.round));
-        if !is_outdated || self.options.revision == Revision::First {
+        let Some(peer) = self.peer(node) else { return false };
+        if !peer.was_added_after(reply.round) || self.options.revision == Revision::First {
             return false;
         }
 
         reply.result == AppendResult::NeedSnapshot
+            || peer.progress.supply.former_incarnation != Incarnation::NONE
             || self.known_incarnation(node) == Incarnation::NONE
     }
 
