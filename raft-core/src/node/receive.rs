@@ -308,6 +308,7 @@ impl Node {
     ) -> Result<(), Rejected> {
         if let Message::PreVote(request) = message {
             self.queue_not_member(from, request.last);
+            self.query_removal_of(from);
             self.on_pre_vote(from, request);
             return Ok(());
         }
@@ -355,12 +356,21 @@ impl Node {
                 }
                 Ok(())
             }
-            Message::AppendEntries(_) | Message::InstallMeta(_) if stale => {
+            Message::AppendEntries(append) if stale => {
+                self.confirm_removal_by(&append);
+                self.queue_stale_reply(from);
+                Ok(())
+            }
+            Message::InstallMeta(_) if stale => {
                 self.queue_stale_reply(from);
                 Ok(())
             }
             Message::VoteReply(_) | Message::AppendReply(_) if stale => Err(Rejected::Stale),
-            Message::RequestVote(request) => self.on_request_vote(from, request, authorised),
+            Message::RequestVote(request) => {
+                self.on_request_vote(from, request, authorised)?;
+                self.query_removal_of(from);
+                Ok(())
+            }
             Message::PreVoteReply(reply) => self.on_pre_vote_reply(from, reply),
             Message::VoteReply(reply) => self.on_vote_reply(from, reply),
             Message::AppendEntries(append) => self.on_append_entries(from, append),

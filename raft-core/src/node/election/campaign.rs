@@ -79,14 +79,20 @@ impl Node {
     /// campaign and has no leader may have been removed while it was offline, in which case the
     /// recipients respond with `NotMember`.
     fn query_own_membership(&mut self) {
+        if !self.changes.knows_removal || self.awaits_commit_of_removal() {
+            self.query_peers(self.queries_learners());
+        }
+    }
+
+    /// Sends pre-votes that start no election, but to which a `NotMember` may be the reply. They go to
+    /// the voters, or to all peers if `include_learners` is set.
+    pub(crate) fn query_peers(&mut self, include_learners: bool) {
         let may_query =
             self.is_in_service() && self.holds_recovery_entry() && !self.configuration.is_blank();
-        let has_answer = self.changes.knows_removal && !self.awaits_commit_of_removal();
-        if !may_query || has_answer {
+        if !may_query {
             return;
         }
 
-        let include_learners = self.queries_learners();
         for peer in &mut self.peers {
             peer.request_due = peer.seat.is_voter() || include_learners;
         }

@@ -9,7 +9,7 @@ use crate::{
     error::Rejected,
     input::Changed,
     membership::configuration::Configuration,
-    message::{Message, NotMember},
+    message::{AppendEntries, Message, NotMember},
     node::Node,
     options::Revision,
     peer::{
@@ -211,12 +211,43 @@ impl Node {
     /// newest configuration. Without that, it cannot notify the nodes that were removed with it.
     /// The node gives up some time after its last campaign, because it may know no node that leads.
     pub(crate) fn awaits_commit_of_removal(&self) -> bool {
-        let is_uncommitted = self.markers.history.newest().index > self.commit;
-        let holds_uncommitted_removal = is_uncommitted && !self.own_seat.is_member();
         let timeout_ns = self.options.election_max_ns.saturating_mul(DEPARTURE_TIMEOUTS);
         let is_recent = self.now.since(self.role_since) < timeout_ns;
 
-        holds_uncommitted_removal && is_recent && self.options.revision > Revision::First
+        self.holds_unconfirmed_removal() && is_recent
+    }
+
+    /// Returns whether this node knows that it was removed, but not whether the configuration in its
+    /// log that removes it is the committed one.
+    fn holds_unconfirmed_removal(&self) -> bool {
+        self.changes.knows_removal
+            && self.markers.history.newest().index > self.commit
+            && !self.own_seat.is_member()
+            && self.options.revision > Revision::First
+    }
+
+    /// Asks for the commit of this node's removal again if the `candidate` was removed with it. That
+    /// node may know no member, and can then learn of its removal only from this one.
+    pub(crate) fn query_removal_of(&mut self, candidate: NodeId) {
+        let is_unconfirmed =
+            !self.configuration.is_member(candidate) && !self.is_non_member(candidate);
+
+        if is_unconfirmed && self.holds_unconfirmed_removal() {
+            // Asking non-members too would make two removed nodes query each other forever.
+            self.query_peers(false);
+        }
+    }
+
+    /// Commits this node's removal if an `append` of an older term confirms it. Other removed nodes may
+    /// have raised this node's term beyond the leader's, but a commit stays true in every term.
+    pub(crate) fn confirm_removal_by(&mut self, append: &AppendEntries) {
+        let commit = append.commit.min(append.previous.index);
+        let is_confirmed =
+            self.log.matches(append.previous) && commit >= self.markers.history.newest().index;
+
+        if is_confirmed && self.holds_unconfirmed_removal() && self.is_in_service() {
+            self.set_commit(commit);
+        }
     }
 
     /// Returns whether `node` is absent from this node's committed configuration. Committed state
@@ -243,7 +274,7 @@ impl Node {
             self.outgrow_log_of_non_member(from);
         }
         if last.index > self.commit || self.can_confirm_removal(last.index) {
-            self.replicate_to_non_member(from);
+            self.replicate_to_non_member(from, last);
         }
     }
 
@@ -280,7 +311,7 @@ impl Node {
     ///
     /// Or the requester may hold the configuration that removes it, without knowing of the commit.
     /// Once it knows, it can notify the other removed nodes, which may know no current member.
-    fn replicate_to_non_member(&mut self, from: NodeId) {
+    fn replicate_to_non_member(&mut self, from: NodeId, its_last: LogPosition) {
         let RoleState::Leader(leader) = &self.role else { return };
         // Serve one non-member at a time, because any node can send a vote request.
         let is_other_non_member =
@@ -293,8 +324,10 @@ impl Node {
         // entries of earlier leaders.
         let departing = Departure { decided_round: leader.round, ..self.departure(self.commit) };
         let now = self.now;
-        let last = self.log.last_index();
         let revision = self.options.revision;
+        // A requester with a higher term gives no hints, so the first probe must match.
+        let is_prefix = self.log.matches(its_last) && revision > Revision::First;
+        let last = if is_prefix { its_last.index } else { self.log.last_index() };
         if let Some(peer) = self.peer_mut(from).filter(|peer| !peer.is_replicated_to()) {
             // Replication to this peer may have been paused for a configuration that never
             // committed. A removed witness stays known as one, so that it is not taken for wiped.
