@@ -280,6 +280,17 @@ impl Progress {
         }
     }
 
+    /// Forgets the failed transfers if the peer's rejection of an append after `previous` has a `hint`
+    /// at the latest snapshot. That snapshot has helped, even if no acknowledgement of it arrives.
+    pub(crate) fn detect_installed_snapshot(&mut self, previous: LogIndex, hint: LogIndex) {
+        let Some(supply) = self.supply.allocated() else { return };
+        let is_delivered = supply.sent > LogIndex::ZERO && supply.delivered == supply.sent;
+
+        if is_delivered && hint == supply.sent && previous > hint {
+            supply.failures = 0;
+        }
+    }
+
     /// Records a rejected append. One rejection suggests message loss. Repeated ones suggest that
     /// the peer lacks buffer space, so less is kept in flight.
     pub(crate) fn on_refused(&mut self) {

@@ -129,6 +129,10 @@ impl Node {
             return;
         }
 
+        if revision > Revision::First {
+            peer.progress.detect_installed_snapshot(previous, hint.index);
+        }
+
         let is_current = match peer.progress.state {
             // Only a rejection of the position being probed is current.
             ProgressState::Probe => previous == peer.progress.next.prev(),
