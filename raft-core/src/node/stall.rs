@@ -10,6 +10,7 @@
 
 use crate::{
     base::{
+        cached::Cached,
         digest::{Digest, Digested},
         lazy::Empty,
     },
@@ -195,12 +196,13 @@ pub(crate) struct Watchdog {
     pub(crate) machine: Option<StallTimer>,
     /// The period during which the driver has reported its storage as full.
     pub(super) store: Option<StallTimer>,
-    /// How often the node has stepped down during that period, to let another voter lead.
-    #[cfg_attr(feature = "serde", serde(default))]
-    pub(super) times_given_way: u32,
-    /// Whether the node has tried to transfer leadership during that period.
-    #[cfg_attr(feature = "serde", serde(default))]
-    pub(super) offered_when_full: bool,
+    /// How often the node has stepped down during that period, to let another voter lead. It is not
+    /// serialized, because stored recordings fix the fields of this type.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(super) times_given_way: Cached<u32>,
+    /// Whether the node has tried to transfer leadership during that period. It is not serialized.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(super) offered_when_full: Cached<bool>,
     /// The expected latency of the slower of disk and state machine in nanoseconds, or 0 if neither
     /// is slow. The stall timeout of each is at least twice its own expected latency.
     longest_ns: u64,
@@ -223,8 +225,8 @@ impl Empty for Watchdog {
         disk: None,
         machine: None,
         store: None,
-        times_given_way: 0,
-        offered_when_full: false,
+        times_given_way: Cached(0),
+        offered_when_full: Cached(false),
         longest_ns: 0,
         longest_until: Instant(0),
         writes_upto: None,
@@ -332,8 +334,8 @@ impl Node {
             StallTimer::observe(watchdog.machine, machine, peer_applied_more, now, machine_ns);
         watchdog.store = StallTimer::observe(watchdog.store, store, false, now, base_timeout_ns);
         if watchdog.store.is_none() {
-            watchdog.times_given_way = 0;
-            watchdog.offered_when_full = false;
+            watchdog.times_given_way = Cached(0);
+            watchdog.offered_when_full = Cached(false);
         }
         self.watchdog.free_if_empty();
 
@@ -407,9 +409,6 @@ impl Node {
             }
         }
 
-        if watchdog.offered_when_full || watchdog.times_given_way > 0 {
-            word(watchdog.times_given_way.into());
-        }
         word(watchdog.longest_ns);
         if watchdog.longest_ns > 0 {
             word(watchdog.longest_until.since(now));
@@ -502,7 +501,7 @@ impl Digested for Watchdog {
             digest.add(&(last_ns, both_ns));
         }
 
-        digest.add(&(u64::from(*times_given_way), *offered_when_full));
+        digest.add(&(u64::from(times_given_way.0), offered_when_full.0));
         digest.add(&(*longest_ns, *writes_upto));
         digest.deadline(longest_until);
     }

@@ -46,7 +46,7 @@ impl Node {
             leader.offer_at = again_at;
         }
         if self.stalls().store && self.options.revision > Revision::First {
-            self.watchdog.offered_when_full = true;
+            self.watchdog.offered_when_full.0 = true;
         }
         self.begin_transfer(to, None);
     }
@@ -54,7 +54,7 @@ impl Node {
     /// Returns when a new leader may first offer leadership. If leadership has come back to a node with
     /// full storage, the others are probably full too, and each election would append to their logs.
     pub(crate) fn first_offer_at(&self) -> Instant {
-        if self.watchdog.offered_when_full {
+        if self.watchdog.offered_when_full.0 {
             self.now.plus(self.default_stall_timeout())
         } else {
             self.now
@@ -145,7 +145,7 @@ impl Node {
             self.end_offer_pause();
         } else if (broken && recoverable) || gives_way || all_declined {
             if gives_way {
-                self.watchdog.times_given_way = self.watchdog.times_given_way.saturating_add(1);
+                self.watchdog.times_given_way.0 = self.watchdog.times_given_way.0.saturating_add(1);
             }
             self.step_down();
             self.election.at = self.now.plus(self.default_stall_timeout().saturating_mul(2));
@@ -157,7 +157,7 @@ impl Node {
     /// storage is full. It does so ever more rarely, because that voter may be unable to lead, and a
     /// leader with full storage still serves reads and membership changes.
     fn should_give_way_when_full(&self) -> bool {
-        let factor = GIVE_WAY_BACKOFF_FACTOR.saturating_pow(self.watchdog.times_given_way);
+        let factor = GIVE_WAY_BACKOFF_FACTOR.saturating_pow(self.watchdog.times_given_way.0);
         let patience_ns = self.default_stall_timeout().saturating_mul(factor.saturating_sub(1));
         let has_served_long = self.now.since(self.role_since) >= patience_ns;
         let has_fallback = self.peers.iter().any(|peer| self.is_ready_but_declined(peer));
@@ -171,7 +171,7 @@ impl Node {
 
     /// Returns whether this node has stepped down because of its storage, which is still full.
     pub(crate) fn has_given_way_when_full(&self) -> bool {
-        self.watchdog.times_given_way > 0 && self.stalls().store
+        self.watchdog.times_given_way.0 > 0 && self.stalls().store
     }
 
     /// Ends the long wait before the next campaign, if this node has stepped down only for lack of room.
