@@ -19,7 +19,7 @@ use crate::{
     requests::deferred::DeferredUsage,
     role::state::RoleState,
     storage::write_queue::PersistAck,
-    types::{Instant, LogIndex, NUMBER_MAX, Role, Term},
+    types::{Instant, LogIndex, NUMBER_MAX, NodeId, Role, Term},
 };
 
 /// Returns the result of a step that did not modify the log.
@@ -288,22 +288,20 @@ impl Node {
         let RoleState::Leader(leader) = &self.role else { return None };
         let AppendResult::Matched { matched } = reply.result else { return None };
         let peer = self.peers.get_mut(peer_index)?;
+        let new_round = reply.round != peer.progress.acked_round;
         let is_simple = matched <= self.log.last_index()
-            && reply.round <= leader.round
-            && reply.round >= peer.progress.acked_round
+            && (!new_round || (peer.progress.acked_round..=leader.round).contains(&reply.round))
             && peer.progress.state == ProgressState::Replicate
             && !peer.silence.is_silent();
         if !is_simple {
             return None;
         }
 
-        let new_round = reply.round > peer.progress.acked_round;
         let advanced = peer.progress.on_matched(matched);
         peer.report_applied(reply.applied, reply.round);
         peer.replied_at = OptionalInstant::some(now);
         peer.silence.mark_responsive(now);
         let from = peer.id;
-        let contact_until = leader.quorum_deadline(self.options.quorum_period());
 
         self.set_time(now);
         // An unchanged match index creates no new work.
@@ -321,10 +319,19 @@ impl Node {
             accepted.changed.set(Changed::COMMIT);
         }
         if new_round {
-            self.on_round_ack(from, reply.round);
-            self.due.on_postponed(contact_until);
+            self.new_round_fast(from, reply.round);
         }
         Some(accepted)
+    }
+
+    /// Handles the first acknowledgement of `round` by a peer, which may postpone the quorum check.
+    #[inline(never)]
+    fn new_round_fast(&mut self, from: NodeId, round: u64) {
+        let RoleState::Leader(leader) = &self.role else { return };
+        let contact_until = leader.quorum_deadline(self.options.quorum_period());
+
+        self.on_round_ack(from, round);
+        self.due.on_postponed(contact_until);
     }
 
     /// Returns whether a completed write that did not advance the commit index creates no work.

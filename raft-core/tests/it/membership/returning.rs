@@ -102,6 +102,16 @@ fn a_member_that_returns_is_refused_if_its_disk_was_emptied() {
 }
 
 #[test]
+fn an_acknowledgement_from_before_a_removal_is_still_ignored_after_catching_up() {
+    let (mut rig, _) = readd_n3(false);
+    rig.propose(1, "y");
+    let term = rig.node(1).term().0;
+    let last = rig.node(1).last().index.0;
+
+    assert_eq!(rig.forge(3, 1, term, matched(last, 1)), Err(Rejected::Stale));
+}
+
+#[test]
 fn a_delayed_snapshot_request_does_not_mark_a_disk_as_emptied() {
     let mut rig = Rig::with(2, Options::default());
     rig.elect(1);
