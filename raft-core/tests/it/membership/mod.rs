@@ -2,6 +2,7 @@
 
 pub(crate) mod becoming_witness;
 pub(crate) mod changes;
+mod former_witness;
 pub(crate) mod joint;
 mod new_voters;
 pub(crate) mod removal;
