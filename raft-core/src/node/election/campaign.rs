@@ -6,6 +6,7 @@
 
 use crate::{
     error::Rejected,
+    membership::seat::Seat,
     message::{Message, PreVote, PreVoteReply, RequestVote, RoundId, VoteReply},
     node::{Node, timer::stretch},
     options::Revision,
@@ -80,13 +81,14 @@ impl Node {
     /// recipients respond with `NotMember`.
     fn query_own_membership(&mut self) {
         if !self.changes.knows_removal || self.awaits_commit_of_removal() {
-            self.query_peers(self.queries_learners());
+            let includes_learners = self.queries_learners();
+            self.query_peers(|seat| seat.is_voter() || includes_learners);
         }
     }
 
     /// Sends pre-votes that start no election, but to which a `NotMember` may be the reply. They go to
-    /// the voters, or to all peers if `include_learners` is set.
-    pub(crate) fn query_peers(&mut self, include_learners: bool) {
+    /// the peers whose seat `is_asked`.
+    pub(crate) fn query_peers(&mut self, is_asked: impl Fn(Seat) -> bool) {
         let may_query =
             self.is_in_service() && self.holds_recovery_entry() && !self.configuration.is_blank();
         if !may_query {
@@ -94,7 +96,7 @@ impl Node {
         }
 
         for peer in &mut self.peers {
-            peer.request_due = peer.seat.is_voter() || include_learners;
+            peer.request_due = is_asked(peer.seat);
         }
         self.leave_fast_path();
     }

@@ -234,7 +234,7 @@ impl Node {
 
         if is_unconfirmed && self.holds_unconfirmed_removal() {
             // Asking non-members too would make two removed nodes query each other forever.
-            self.query_peers(false);
+            self.query_peers(|seat| seat.is_voter());
         }
     }
 
