@@ -252,42 +252,10 @@ impl Progress {
         supply.failures = supply.failures.saturating_add(1);
     }
 
-    /// Caps the wait for the next snapshot at `at` if the previous one helped, because earlier
-    /// failures are then irrelevant.
+    /// Caps the wait for the next snapshot at `at`.
     pub(crate) fn cap_backoff(&mut self, at: Instant) {
-        if let Some(supply) = self.supply.allocated()
-            && supply.failures == 0
-        {
+        if let Some(supply) = self.supply.allocated() {
             supply.after = supply.after.min(at);
-        }
-    }
-
-    /// Caps the wait for the next snapshot at `at`, unless the peer may still be installing the
-    /// previous one.
-    pub(crate) fn cap_backoff_after_failure(&mut self, at: Instant) {
-        if let Some(supply) = self.supply.allocated()
-            && supply.from == LogIndex::ZERO
-        {
-            supply.after = supply.after.min(at);
-        }
-    }
-
-    /// Caps the wait for the next snapshot at `at` if the peer has lost the previous one in a crash.
-    /// It has then accepted appends after that snapshot, but now rejects one with a `hint` below it.
-    pub(crate) fn cap_backoff_after_loss(&mut self, hint: LogIndex, at: Instant) {
-        if self.state == ProgressState::Replicate && hint < self.supply.from {
-            self.supply.after = self.supply.after.min(at);
-        }
-    }
-
-    /// Forgets the failed transfers if the peer's rejection of an append after `previous` has a `hint`
-    /// at the latest snapshot. That snapshot has helped, even if no acknowledgement of it arrives.
-    pub(crate) fn detect_installed_snapshot(&mut self, previous: LogIndex, hint: LogIndex) {
-        let Some(supply) = self.supply.allocated() else { return };
-        let is_delivered = supply.sent > LogIndex::ZERO && supply.delivered == supply.sent;
-
-        if is_delivered && hint == supply.sent && previous > hint {
-            supply.failures = 0;
         }
     }
 
@@ -431,19 +399,17 @@ mod tests {
     }
 
     #[test]
-    fn a_successful_snapshot_ends_the_backoff() {
+    fn a_cap_shortens_the_backoff_but_never_extends_it() {
         let mut progress = Progress::start(LogIndex(4));
         for _ in 0..4 {
             progress.back_off(Instant(0), 10);
         }
 
-        progress.cap_backoff(Instant(10));
-        assert_eq!(progress.supply.after, Instant(80), "no snapshot has helped yet");
+        assert_eq!(progress.supply.after, Instant(80));
 
-        assert!(progress.on_matched(LogIndex(4)));
         progress.cap_backoff(Instant(10));
         assert_eq!(progress.supply.after, Instant(10));
         progress.cap_backoff(Instant(20));
-        assert_eq!(progress.supply.after, Instant(10), "a cap never extends the wait");
+        assert_eq!(progress.supply.after, Instant(10));
     }
 }

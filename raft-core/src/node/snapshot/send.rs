@@ -21,6 +21,10 @@ use crate::{
     types::{Incarnation, LogIndex, LogPosition, NodeId},
 };
 
+/// The longest wait of a responsive peer for its next snapshot, in retry delays. The leader cannot
+/// see when the cause of the failures ends, so this bounds the peer's time to recover.
+const RESPONSIVE_DELAYS_MAX: u64 = 8;
+
 /// How a peer can be sent a snapshot.
 enum SnapshotDelivery {
     /// In an `InstallMeta` message, because the snapshot is empty or the peer needs no data.
@@ -144,7 +148,7 @@ impl Node {
         }
 
         let round = leader.round;
-        self.hasten_needed_retries();
+        self.shorten_backoffs();
 
         let max = u64::from(self.options.snapshot_sends_max);
         let is_receiving = |peer: &&Peer| peer.seat.is_member() && peer.progress.sending.is_some();
@@ -180,17 +184,29 @@ impl Node {
         self.options.revision > Revision::First && !self.is_quorum(true, can_acknowledge)
     }
 
-    /// Limits the backoff after failed transfers to responsive voters, if no entry can commit without
-    /// one of them. A few failures would otherwise stop the group for up to 32 retry delays.
-    fn hasten_needed_retries(&mut self) {
-        if !self.commit_awaits_snapshot() {
-            return;
-        }
+    /// Shortens the wait for the next snapshot of each peer that needs one, where earlier failures
+    /// say little about the next transfer, or where waiting stops the group.
+    fn shorten_backoffs(&mut self) {
+        let now = self.now;
+        let retry_ns = self.options.snapshot_retry();
+        let limits_responsive = self.options.revision > Revision::First;
+        let is_commit_stuck = self.commit_awaits_snapshot();
 
-        let retry_at = self.now.plus(self.options.snapshot_retry());
-        for peer in &mut self.peers {
-            if peer.seat.is_voter() && !peer.silence.is_silent() {
-                peer.progress.cap_backoff_after_failure(retry_at);
+        let needs_snapshot = |peer: &&mut Peer| {
+            peer.progress.state == ProgressState::Snapshot && peer.seat.is_member()
+        };
+        for peer in self.peers.iter_mut().filter(needs_snapshot) {
+            let supply = &peer.progress.supply;
+            let is_responsive = !peer.silence.is_silent();
+            let has_progressed = supply.failures == 0;
+            let may_be_installing = supply.from > LogIndex::ZERO;
+            let blocks_commit = is_commit_stuck && is_responsive && peer.seat.is_voter();
+
+            if has_progressed || (blocks_commit && !may_be_installing) {
+                peer.progress.cap_backoff(now.plus(retry_ns));
+            } else if is_responsive && limits_responsive {
+                let wait_ns = retry_ns.saturating_mul(RESPONSIVE_DELAYS_MAX);
+                peer.progress.cap_backoff(now.plus(wait_ns));
             }
         }
     }
@@ -199,7 +215,6 @@ impl Node {
     /// may still be started.
     fn send_snapshot_to(&mut self, peer: &mut Peer, round: u64, room: &mut u64) {
         let again_at = self.now.plus(self.options.snapshot_retry());
-        peer.progress.cap_backoff(again_at);
 
         if let Some(sending) = &mut peer.progress.sending {
             if self.now >= sending.again_at {

@@ -456,6 +456,22 @@ fn the_backoff_does_not_grow_while_no_entry_can_commit_without_the_receiver() {
 }
 
 #[test]
+fn a_responsive_peer_waits_at_most_eight_retry_delays() {
+    let mut rig = one_behind();
+    rig.run(100 * MS);
+
+    for delays in [1, 2, 4, 8, 8, 8] {
+        let id = rig.at(1).sends.last().unwrap().id;
+        rig.step(1, Input::SnapshotSendFailed { id, failure: SendFailure::Overloaded }).unwrap();
+
+        rig.run(delays * 1_000 * MS - 200 * MS);
+        assert_eq!(rig.at(1).sends.last().unwrap().id, id, "a retry before {delays} delays");
+        rig.run(400 * MS);
+        assert_ne!(rig.at(1).sends.last().unwrap().id, id, "no retry after {delays} delays");
+    }
+}
+
+#[test]
 fn a_transfer_ends_when_leadership_is_lost() {
     let mut rig = one_behind();
     rig.run(100 * MS);
