@@ -79,7 +79,7 @@ impl Checkpoint {
         // without the node having to be cloned.
         let checkpoint = (node, now, unix_ns, beginning, disk);
         let newer_options = (node.options().unique_incarnations, node.options().revision);
-        encode_record(CHECKPOINT, &(FORMAT, checkpoint, newer_options))
+        encode_record(CHECKPOINT, &(FORMAT, checkpoint, newer_options, node.hints()))
     }
 }
 
@@ -194,15 +194,7 @@ impl Part {
 
         let (mut checkpoint, appended): (Checkpoint, _) =
             postcard::take_from_bytes(rest).map_err(|_| unknown.clone())?;
-
-        // These options follow the checkpoint, because older recordings do not have them.
-        let options = checkpoint.node.restored_options();
-        let (unique_incarnations, rest) = postcard::take_from_bytes(appended).unwrap_or_default();
-        options.unique_incarnations = unique_incarnations;
-        options.revision = match rest {
-            [] => Revision::First,
-            stated => postcard::from_bytes(stated).map_err(|_| unknown)?,
-        };
+        restore_appended(&mut checkpoint.node, appended).map_err(|_| unknown)?;
         Ok(Some((checkpoint, part)))
     }
 
@@ -248,6 +240,29 @@ impl Part {
         self.at = self.at.saturating_add(end);
         Ok(Some(rest.slice(RECORD_HEADER_BYTES..end.saturating_sub(1))))
     }
+}
+
+/// Restores the state that follows a checkpoint. Older recordings end before some or all of it.
+fn restore_appended(node: &mut Node, mut appended: &[u8]) -> postcard::Result<()> {
+    let options = node.restored_options();
+    options.unique_incarnations = take_optional(&mut appended)?.unwrap_or(false);
+    options.revision = take_optional(&mut appended)?.unwrap_or(Revision::First);
+
+    if let Some(hints) = take_optional(&mut appended)? {
+        node.restore_hints(hints);
+    }
+    Ok(())
+}
+
+/// Takes a value from the start of `bytes`, unless they are empty.
+fn take_optional<T: DeserializeOwned>(bytes: &mut &[u8]) -> postcard::Result<Option<T>> {
+    if bytes.is_empty() {
+        return Ok(None);
+    }
+
+    let (value, rest) = postcard::take_from_bytes(bytes)?;
+    *bytes = rest;
+    Ok(Some(value))
 }
 
 /// Returns the offset of the last byte of the record at the start of `bytes`, according to its

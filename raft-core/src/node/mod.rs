@@ -12,6 +12,8 @@ pub(crate) mod digest;
 pub(crate) mod due;
 pub(crate) mod election;
 pub(crate) mod fast;
+#[cfg(feature = "postcard")]
+pub(crate) mod hints;
 pub(crate) mod idle;
 pub(crate) mod invariant;
 pub(crate) mod lifecycle;

@@ -16,7 +16,7 @@ use crate::{
     },
     error::Rejected,
     input::Capacity,
-    node::Node,
+    node::{Node, transfer::full::GivingWay},
     options::Revision,
     peer::Peer,
     role::state::RoleState,
@@ -196,13 +196,10 @@ pub(crate) struct Watchdog {
     pub(crate) machine: Option<StallTimer>,
     /// The period during which the driver has reported its storage as full.
     pub(super) store: Option<StallTimer>,
-    /// How often the node has stepped down during that period, to let another voter lead. It is not
-    /// serialized, because stored recordings fix the fields of this type.
+    /// The node's attempts during that period to let another voter lead. They are not serialized,
+    /// because the stored form of a node cannot gain a field.
     #[cfg_attr(feature = "serde", serde(skip))]
-    pub(super) times_given_way: Cached<u32>,
-    /// Whether the node has tried to transfer leadership during that period. It is not serialized.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(super) offered_when_full: Cached<bool>,
+    pub(super) giving_way: Cached<GivingWay>,
     /// The expected latency of the slower of disk and state machine in nanoseconds, or 0 if neither
     /// is slow. The stall timeout of each is at least twice its own expected latency.
     longest_ns: u64,
@@ -225,8 +222,7 @@ impl Empty for Watchdog {
         disk: None,
         machine: None,
         store: None,
-        times_given_way: Cached(0),
-        offered_when_full: Cached(false),
+        giving_way: Cached(GivingWay::NONE),
         longest_ns: 0,
         longest_until: Instant(0),
         writes_upto: None,
@@ -334,8 +330,7 @@ impl Node {
             StallTimer::observe(watchdog.machine, machine, peer_applied_more, now, machine_ns);
         watchdog.store = StallTimer::observe(watchdog.store, store, false, now, base_timeout_ns);
         if watchdog.store.is_none() {
-            watchdog.times_given_way = Cached(0);
-            watchdog.offered_when_full = Cached(false);
+            watchdog.giving_way = Cached(GivingWay::NONE);
         }
         self.watchdog.free_if_empty();
 
@@ -477,8 +472,7 @@ impl Digested for Watchdog {
             disk,
             machine,
             store,
-            times_given_way,
-            offered_when_full,
+            giving_way: Cached(giving_way),
             longest_ns,
             longest_until,
             writes_upto,
@@ -501,7 +495,7 @@ impl Digested for Watchdog {
             digest.add(&(last_ns, both_ns));
         }
 
-        digest.add(&(u64::from(times_given_way.0), offered_when_full.0));
+        digest.add(&(u64::from(giving_way.step_downs), giving_way.has_offered));
         digest.add(&(*longest_ns, *writes_upto));
         digest.deadline(longest_until);
     }

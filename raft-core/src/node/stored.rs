@@ -1,8 +1,8 @@
 //! The serde representation of a node: one flat record, independent of how the fields are grouped
 //! in memory.
 //!
-//! Field names and order are part of the stored format and must not change. Add new fields at the
-//! end, with a default.
+//! Recordings store the fields by position, so neither this record nor a type within it can gain,
+//! lose or move a field. New state that affects decisions goes into `node/hints.rs`.
 
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 

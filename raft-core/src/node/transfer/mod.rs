@@ -4,6 +4,7 @@
 //! immediately. The target must win a normal vote, and the old leader remains leader until it sees
 //! the higher term. If the transfer fails, the old leader accepts requests again.
 
+pub(crate) mod full;
 pub(crate) mod offer;
 pub(crate) mod send;
 pub(crate) mod target;

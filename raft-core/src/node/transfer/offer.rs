@@ -9,11 +9,8 @@ use crate::{
     peer::Peer,
     requests::leadership::TransferRequest,
     role::state::RoleState,
-    types::{Instant, LogIndex, NodeId, Role},
+    types::{LogIndex, NodeId},
 };
-
-/// The factor by which a leader with full storage stays longer each time that it has stepped down.
-const GIVE_WAY_BACKOFF_FACTOR: u64 = 4;
 
 impl Node {
     /// Transfers leadership to a better leader if this one is stalled, replays its log for too
@@ -45,20 +42,8 @@ impl Node {
         if let RoleState::Leader(leader) = &mut self.role {
             leader.offer_at = again_at;
         }
-        if self.stalls().store && self.options.revision > Revision::First {
-            self.watchdog.offered_when_full.0 = true;
-        }
+        self.note_offer_when_full();
         self.begin_transfer(to, None);
-    }
-
-    /// Returns when a new leader may first offer leadership. If leadership has come back to a node with
-    /// full storage, the others are probably full too, and each election would append to their logs.
-    pub(crate) fn first_offer_at(&self) -> Instant {
-        if self.watchdog.offered_when_full.0 {
-            self.now.plus(self.default_stall_timeout())
-        } else {
-            self.now
-        }
     }
 
     /// Limits the pause between the offers of a leader that cannot serve to the base stall timeout. A slow
@@ -145,40 +130,11 @@ impl Node {
             self.end_offer_pause();
         } else if (broken && recoverable) || gives_way || all_declined {
             if gives_way {
-                self.watchdog.times_given_way.0 = self.watchdog.times_given_way.0.saturating_add(1);
+                self.note_step_down_when_full();
             }
             self.step_down();
             self.election.at = self.now.plus(self.default_stall_timeout().saturating_mul(2));
             self.election.waited = true;
-        }
-    }
-
-    /// Returns whether this leader should step down for a voter that has declined, because its own
-    /// storage is full. It does so ever more rarely, because that voter may be unable to lead, and a
-    /// leader with full storage still serves reads and membership changes.
-    fn should_give_way_when_full(&self) -> bool {
-        let factor = GIVE_WAY_BACKOFF_FACTOR.saturating_pow(self.watchdog.times_given_way.0);
-        let patience_ns = self.default_stall_timeout().saturating_mul(factor.saturating_sub(1));
-        let has_served_long = self.now.since(self.role_since) >= patience_ns;
-        let has_fallback = self.peers.iter().any(|peer| self.is_ready_but_declined(peer));
-
-        self.stalls().store
-            && has_served_long
-            && has_fallback
-            && self.options.can_lead
-            && self.options.revision > Revision::First
-    }
-
-    /// Returns whether this node has stepped down because of its storage, which is still full.
-    pub(crate) fn has_given_way_when_full(&self) -> bool {
-        self.watchdog.times_given_way.0 > 0 && self.stalls().store
-    }
-
-    /// Ends the long wait before the next campaign, if this node has stepped down only for lack of room.
-    pub(crate) fn stop_giving_way(&mut self) {
-        if self.role() == Role::Follower && self.leader.is_none() && !self.is_broken() {
-            let soon = self.now.plus(self.options.election_max_ns);
-            self.election.at = self.election.at.min(soon);
         }
     }
 
@@ -194,12 +150,12 @@ impl Node {
 
     /// Returns whether `peer` has declined a transfer and could be elected later. A target that timed
     /// out counts as having declined, but may have crashed.
-    fn is_ready_but_declined(&self, peer: &Peer) -> bool {
+    pub(super) fn is_ready_but_declined(&self, peer: &Peer) -> bool {
         peer.declined_transfer && self.check_target(peer).is_ok()
     }
 
     /// Returns whether this node's disk or state machine is stalled, or its state machine has failed.
-    fn is_broken(&self) -> bool {
+    pub(super) fn is_broken(&self) -> bool {
         let Stalls { disk, machine, .. } = self.stalls();
         disk || machine || self.machine.failed.is_some()
     }

@@ -1,0 +1,101 @@
+//! The state that affects a node's decisions, but that its stored form omits.
+//!
+//! A recording stores the hints after its checkpoint. Without them, a replay would diverge.
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    base::cached::Cached,
+    node::{Node, transfer::full::GivingWay},
+    peer::Peer,
+    types::{Instant, LogIndex},
+};
+
+/// The hints of a node. The order of the fields is part of the format of recordings.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Hints {
+    giving_way: GivingWay,
+    /// The hints about each peer, in the order of the node's list of peers.
+    peers: Vec<PeerHints>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct PeerHints {
+    caught_up: bool,
+    applied_earlier: LogIndex,
+    matched_since: (LogIndex, Instant),
+    failed_transfer: u64,
+}
+
+impl PeerHints {
+    fn of(peer: &Peer) -> Self {
+        let supply = &peer.progress.supply;
+        Self {
+            caught_up: peer.caught_up.0,
+            applied_earlier: supply.applied_earlier.0,
+            matched_since: supply.matched_since.0,
+            failed_transfer: supply.failed_transfer.0,
+        }
+    }
+
+    fn restore(self, peer: &mut Peer) {
+        peer.caught_up = Cached(self.caught_up);
+
+        let supply = &mut *peer.progress.supply;
+        supply.applied_earlier = Cached(self.applied_earlier);
+        supply.matched_since = Cached(self.matched_since);
+        supply.failed_transfer = Cached(self.failed_transfer);
+    }
+}
+
+impl Node {
+    pub(crate) fn hints(&self) -> Hints {
+        Hints {
+            giving_way: self.watchdog.giving_way.0,
+            peers: self.peers.iter().map(PeerHints::of).collect(),
+        }
+    }
+
+    /// Completes a node that was deserialized with the `hints` that it had.
+    pub(crate) fn restore_hints(&mut self, hints: Hints) {
+        self.watchdog.giving_way = Cached(hints.giving_way);
+        self.watchdog.free_if_empty();
+
+        for (peer, hints) in self.peers.iter_mut().zip(hints.peers) {
+            hints.restore(peer);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation, NodeId, Options,
+        driver::{
+            MemoryLog,
+            recording::{Beginning, Checkpoint, Part},
+        },
+    };
+
+    #[test]
+    fn a_checkpoint_keeps_the_state_that_the_stored_node_omits() {
+        let hard_state = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
+        let voters = Configuration::new([NodeId(1), NodeId(2)]).unwrap();
+        let disk = MemoryLog::new(hard_state.clone(), voters.clone());
+        let boot = Boot::new(BootId(1), 7, hard_state, voters);
+        let mut node = Node::boot(Options::default(), boot, Instant(0)).unwrap();
+        node.peers[0].caught_up.0 = true;
+        node.peers[0].progress.supply.applied_earlier.0 = LogIndex(9);
+
+        let beginning = Beginning::Continued;
+        let checkpoint = Checkpoint { node, now: Instant(0), unix_ns: 5, beginning, disk };
+        let (restored, _) = Part::open(checkpoint.encode().into()).unwrap().unwrap();
+
+        let peer = &restored.node.peers[0];
+        assert!(peer.caught_up.0);
+        assert_eq!(peer.highest_applied(), LogIndex(9));
+    }
+}
