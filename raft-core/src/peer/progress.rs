@@ -259,6 +259,25 @@ impl Progress {
         }
     }
 
+    /// Caps the wait for the next snapshot at `at` if the peer has lost the previous one in a crash.
+    /// It has then accepted appends after that snapshot, but now rejects one with a `hint` below it.
+    pub(crate) fn cap_backoff_after_loss(&mut self, hint: LogIndex, at: Instant) {
+        if self.state == ProgressState::Replicate && hint < self.supply.from {
+            self.cap_backoff(at);
+        }
+    }
+
+    /// Forgets the failed transfers if the peer's rejection of an append after `previous` has a `hint`
+    /// at the latest snapshot. That snapshot has helped, even if no acknowledgement of it arrives.
+    pub(crate) fn detect_installed_snapshot(&mut self, previous: LogIndex, hint: LogIndex) {
+        let Some(supply) = self.supply.allocated() else { return };
+        let is_delivered = supply.sent > LogIndex::ZERO && supply.delivered == supply.sent;
+
+        if is_delivered && hint == supply.sent && previous > hint {
+            supply.failures = 0;
+        }
+    }
+
     /// Records a rejected append. One rejection suggests message loss. Repeated ones suggest that
     /// the peer lacks buffer space, so less is kept in flight.
     pub(crate) fn on_refused(&mut self) {

@@ -10,6 +10,7 @@ use crate::{
     input::Changed,
     message::{AppendReply, AppendResult},
     node::Node,
+    options::Revision,
     peer::progress::ProgressState,
     role::state::RoleState,
     types::{LogIndex, LogPosition, NodeId},
@@ -121,9 +122,16 @@ impl Node {
         // Also skip this leader's entries with a higher term than the follower's conflict hint,
         // because they cannot match either.
         let ours = self.log.last_at_or_below(hint.index, hint.term);
+        let revision = self.options.revision;
+        let retry_at = self.now.plus(self.options.snapshot_retry());
         let Some(peer) = self.peer_mut(from) else { return };
         if previous <= peer.progress.matched {
             return;
+        }
+
+        if revision > Revision::First {
+            peer.progress.detect_installed_snapshot(previous, hint.index);
+            peer.progress.cap_backoff_after_loss(hint.index, retry_at);
         }
 
         let is_current = match peer.progress.state {

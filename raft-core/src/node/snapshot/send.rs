@@ -21,8 +21,8 @@ use crate::{
     types::{Incarnation, LogIndex, LogPosition, NodeId},
 };
 
-/// The longest wait of a responsive peer for its next snapshot, in retry delays. The leader cannot
-/// see when the cause of the failures ends, so this bounds the peer's time to recover.
+/// The longest backoff of a responsive peer, in retry delays. It is short, because the leader cannot
+/// see when the cause of the failures ends.
 const RESPONSIVE_DELAYS_MAX: u64 = 8;
 
 /// How a peer can be sent a snapshot.
