@@ -17,6 +17,7 @@ use crate::{
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Hints {
     giving_way: GivingWay,
+    other_groups: u32,
     /// The hints about each peer, in the order of the node's list of peers.
     peers: Vec<PeerHints>,
 }
@@ -54,6 +55,7 @@ impl Node {
     pub(crate) fn hints(&self) -> Hints {
         Hints {
             giving_way: self.watchdog.giving_way.0,
+            other_groups: self.snapshots.other_groups,
             peers: self.peers.iter().map(PeerHints::of).collect(),
         }
     }
@@ -62,6 +64,7 @@ impl Node {
     pub(crate) fn restore_hints(&mut self, hints: Hints) {
         self.watchdog.giving_way = Cached(hints.giving_way);
         self.watchdog.free_if_empty();
+        self.snapshots.other_groups = hints.other_groups;
 
         for (peer, hints) in self.peers.iter_mut().zip(hints.peers) {
             hints.restore(peer);

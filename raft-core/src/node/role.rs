@@ -235,6 +235,7 @@ impl Node {
             peer.counts_from =
                 if peer.seat.holds_data() { configuration_index } else { LogIndex::ZERO };
         }
+        self.resume_departures();
 
         let opening = last.next();
         self.counters.elections_won = self.counters.elections_won.saturating_add(1);

@@ -38,6 +38,26 @@ impl Node {
         Departure { index, decided_round: Departure::UNDECIDED, until: self.now.plus(timeout_ns) }
     }
 
+    /// Makes a new leader replicate to the voters that its uncommitted configuration removes. They
+    /// cannot be sent `NotMember` yet. Without Pre-Vote and check-quorum, their campaigns could
+    /// depose each leader before it has committed the removal.
+    pub(crate) fn resume_departures(&mut self) {
+        let index = self.markers.history.newest().index;
+        let is_protected = self.options.pre_vote || self.options.check_quorum;
+        if index <= self.commit || is_protected || self.options.revision == Revision::First {
+            return;
+        }
+
+        let departure = self.departure(index);
+        let before = &self.markers.history.at(index.prev()).configuration;
+        for peer in &mut self.peers {
+            if !peer.seat.is_member() && before.seat(peer.id).may_lead() {
+                peer.content = Content::Full;
+                peer.departing.set(Some(departure));
+            }
+        }
+    }
+
     /// Returns this node's role in the group according to its active configuration. While a
     /// configuration that removes the node is uncommitted, this returns the node's previous role.
     #[must_use]
