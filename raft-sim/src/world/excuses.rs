@@ -18,7 +18,6 @@ impl World<'_> {
 
     /// Returns whether the nodes that were able to boot form a quorum in the configuration of some node.
     fn has_quorum(&self) -> bool {
-        let majority = |half: &[NodeId]| self.has_healed_quorum(half);
         // Ignore nodes that have missed a committed configuration, because they cannot win an
         // election with their older one.
         let committed = self
@@ -34,8 +33,29 @@ impl World<'_> {
         self.healed_nodes().filter(may_campaign).any(|host| {
             let view = &host.view;
             let voters = if view.voters.is_empty() { &self.voters } else { &view.voters };
-            majority(voters) && (view.outgoing.is_empty() || majority(&view.outgoing))
+            let can_win = |half: &[NodeId]| {
+                self.has_healed_quorum(half) && !self.is_barred_by_early_voter(host, half)
+            };
+            can_win(voters) && (view.outgoing.is_empty() || can_win(&view.outgoing))
         })
+    }
+
+    /// Returns whether `candidate` cannot win among `voters` without a node whose longer log adds an
+    /// early voter that must abstain. Only a leader could bring that voter up to date.
+    fn is_barred_by_early_voter(&self, candidate: &Host, voters: &[NodeId]) -> bool {
+        let log_end = |host: &Host| (host.view.last.term, host.view.last.index);
+        let is_early_addition = |host: &Host| !voters.contains(&host.id) && must_abstain(host);
+        let refuses = |host: &&Host| {
+            let view = &host.view;
+            log_end(host) > log_end(candidate)
+                && view.role != Role::Leader
+                && view.configuration > view.commit
+                && self.intact_among(&view.voters).any(is_early_addition)
+        };
+
+        let intact = self.intact_among(voters).count();
+        let refusals = self.intact_among(voters).filter(refuses).count();
+        refusals > 0 && 2 * (intact - refusals) <= voters.len()
     }
 
     /// Returns whether the healed nodes form a majority of `voters`.
@@ -44,11 +64,7 @@ impl World<'_> {
     /// wiped member that has kept its incarnation, and such a member must not vote.
     fn has_healed_quorum(&self, voters: &[NodeId]) -> bool {
         let alive = || self.healed_among(voters);
-        let must_abstain = |host: &&Host| {
-            host.condition.is_early_voter && (host.cannot_vote() || host.view.voters.is_empty())
-        };
-
-        if !alive().any(|host| must_abstain(&host)) {
+        if !alive().any(must_abstain) {
             return 2 * alive().count() > voters.len();
         }
 
@@ -85,4 +101,9 @@ impl World<'_> {
     fn intact_among(&self, nodes: &[NodeId]) -> impl Iterator<Item = &Host> {
         self.healed_among(nodes).filter(|host| !host.is_lost())
     }
+}
+
+/// Returns whether `host` was made a voter before it could vote, and still cannot.
+fn must_abstain(host: &Host) -> bool {
+    host.condition.is_early_voter && (host.cannot_vote() || host.view.voters.is_empty())
 }

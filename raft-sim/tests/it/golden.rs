@@ -125,15 +125,26 @@ fn a_voter_that_has_caught_up_only_in_memory_does_not_justify_a_lost_disk() {
     assert_eq!(verdict, Verdict::Clean);
 }
 
-/// One of four voters loses its disk, and a learner that has not caught up is promoted to be another.
-#[test]
-fn a_voter_that_has_not_caught_up_does_not_replace_a_lost_one() {
-    let bytes = include_bytes!("../../testdata/early-voter-and-lost-disk.json");
-    let schedule = read_schedule(bytes).expect("a schedule");
+#[track_caller]
+fn assert_lacks_quorum(schedule: &[u8]) {
+    let schedule = read_schedule(schedule).expect("a schedule");
     let verdict = System::of::<Core>().run(&schedule, &RunOptions::default()).verdict;
 
     let Verdict::Excused(reason) = verdict else { panic!("{verdict:?}") };
     assert!(reason.starts_with("the healed nodes have no quorum"), "{reason}");
+}
+
+/// One of four voters loses its disk, and a learner that has not caught up is promoted to be another.
+#[test]
+fn a_voter_that_has_not_caught_up_does_not_replace_a_lost_one() {
+    assert_lacks_quorum(include_bytes!("../../testdata/early-voter-and-lost-disk.json"));
+}
+
+/// Only one of the two remaining voters has the promotion, so the other needs its vote but has the
+/// shorter log.
+#[test]
+fn an_older_configuration_does_not_help_a_node_that_cannot_win() {
+    assert_lacks_quorum(include_bytes!("../../testdata/early-voter-on-the-longest-log.json"));
 }
 
 /// A server starts from a directory that is exactly as it was at an earlier time.
