@@ -277,10 +277,12 @@ fn deadline(cluster: &impl Cluster) -> Ns {
 }
 
 /// Returns whether `witness_after_data_copy` requires a copy on a data voter outside `group`. A voter
-/// that the newest configuration has dropped is no substitute, even before that is committed.
+/// that the group's newest configuration has dropped is no substitute, even before that is committed.
 fn witnesses_await_copy(cluster: &impl Cluster, group: u32) -> bool {
-    let views = cluster.nodes().map(|node| node.view);
-    let Some(newest) = views.max_by_key(|view| view.configuration) else { return false };
+    let views = members(cluster, group).map(|node| node.view);
+    let newest = views.max_by_key(|view| (view.last.term, view.last.index));
+    let Some(newest) = newest else { return false };
+
     let has_witness = newest.voters.iter().any(|id| newest.is_witness(*id));
     if !has_witness || !cluster.schedule().plan.conditions.after_copy {
         return false;
