@@ -31,6 +31,9 @@ const SLOW_LOSSES_MAX: u8 = 8;
 /// The factor by which each lost election widens the range of the randomized backoff.
 const BACKOFF_FACTOR: u64 = 16;
 
+/// The longest delay after a split vote, as a multiple of the time that the rejection took.
+const SPLIT_WINDOWS: u64 = 4;
+
 impl Node {
     /// Handles expiry of the election timer, starting an election unless something requires the
     /// node to wait.
@@ -171,7 +174,7 @@ impl Node {
         step_ns.saturating_mul(self.election.slow_losses.into())
     }
 
-    /// Shortens an extended election timer after the first rejected vote.
+    /// Shortens an extended election timer after the first rejected vote, or widens a narrow one.
     ///
     /// A rejection means that there is a competing or better candidate, so the wait chosen by
     /// [`Node::on_own_vote_durable`] may be wasted, and the disk may have recovered
@@ -181,6 +184,7 @@ impl Node {
         let options = &self.options;
         let normal_ns = stretch(options.election_max_ns, options.priority);
         if self.election.at <= self.now.plus(normal_ns) {
+            self.separate_from_rival();
             return;
         }
 
@@ -191,6 +195,20 @@ impl Node {
         let timeout_ns = self.election.jitter.between(options.election_min_ns, max_ns);
         let at = self.now.plus(stretch(timeout_ns, options.priority));
         self.election.at = self.election.at.min(at);
+    }
+
+    /// Adds a random delay to the election timer if the range of timeouts is narrow compared with the
+    /// time that the rejection took. Rivals that time out within that time split the vote again.
+    fn separate_from_rival(&mut self) {
+        let options = &self.options;
+        let range_ns = options.election_max_ns.saturating_sub(options.election_min_ns);
+        let window_ns = self.now.since(self.role_since);
+        if window_ns <= range_ns / 2 || options.revision == Revision::First {
+            return;
+        }
+
+        let max_ns = window_ns.saturating_mul(SPLIT_WINDOWS).min(options.election_max_ns);
+        self.election.at = self.election.at.plus(self.election.jitter.between(0, max_ns));
     }
 
     /// Shortens an extended election timer when a candidate with an outdated log requests a vote or

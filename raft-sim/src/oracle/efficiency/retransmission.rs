@@ -105,9 +105,11 @@ impl Retransmission {
         last: LogIndex,
     ) {
         let id = cluster.node(from).id;
-        let is_replicated_to = cluster.peers(n).iter().any(|peer| peer.peer == id);
+        let view = cluster.node(n).view;
+        let is_member =
+            view.members.is_empty() || view.members.contains(&id) || view.is_witness(id);
 
-        if !is_replicated_to {
+        if !is_member && cluster.peers(n).iter().all(|peer| peer.peer != id) {
             let exchange = self.exchange(cluster, n, from);
             exchange.sent = exchange.sent.min(last);
         }
