@@ -12,7 +12,7 @@ use crate::{
 /// The factor by which a leader with full storage stays longer each time that it has stepped down.
 const BACKOFF_FACTOR: u64 = 4;
 
-/// What a node has done to get rid of leadership since its storage became full.
+/// A node's attempts to let another voter lead since its storage became full.
 #[derive(Clone, Copy, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct GivingWay {
