@@ -544,7 +544,7 @@ fn entries_read_from_disk_for_a_witness_end_at_the_second_data_copy() {
 
 #[test]
 fn a_future_witness_receives_a_snapshot_with_data() {
-    let mut rig = crate::snapshots::sending::one_behind();
+    let mut rig = crate::snapshots::setup::one_behind();
     rig.slow_parcels = false;
     rig.at(2).up = false;
     let ticket = rig.begin_change(1, to_witness(3));

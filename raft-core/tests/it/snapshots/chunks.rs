@@ -30,7 +30,7 @@ fn options() -> ChunkOptions {
 
 /// Returns a leader's request to send a snapshot whose contents are [`data`].
 fn request(term: u64) -> SendSnapshot {
-    let mut rig = Rig::with(3, crate::snapshots::sending::eager());
+    let mut rig = Rig::with(3, crate::snapshots::setup::eager());
     rig.elect(1);
     rig.slow_parcels = true;
     for _ in 0..8 {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use raft_core::{Capacity, Input, LogIndex, NodeId, Options, ProgressState, Rejected, SendFailure};
 
-use crate::{rig::*, snapshots::sending::eager};
+use crate::{rig::*, snapshots::setup::eager};
 
 /// A command of 100 bytes.
 const COMMAND: &str = "0123456789012345678901234567890123456789012345678901234567890123456789\

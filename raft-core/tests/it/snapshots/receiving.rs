@@ -10,7 +10,7 @@ use raft_core::{
     Rejected, Role, SnapshotMeta, StageId, Term, UnknownReason,
 };
 
-use crate::{rig::*, snapshots::sending::eager};
+use crate::{rig::*, snapshots::setup::eager};
 
 fn voters(n: u64) -> Configuration {
     Configuration::new((1..=n).map(NodeId)).unwrap()
