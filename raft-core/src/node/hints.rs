@@ -17,7 +17,6 @@ use crate::{
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Hints {
     giving_way: GivingWay,
-    other_groups: u32,
     /// The hints about each peer, in the order of the node's list of peers.
     peers: Vec<PeerHints>,
 }
@@ -55,7 +54,6 @@ impl Node {
     pub(crate) fn hints(&self) -> Hints {
         Hints {
             giving_way: self.watchdog.giving_way.0,
-            other_groups: self.snapshots.other_groups,
             peers: self.peers.iter().map(PeerHints::of).collect(),
         }
     }
@@ -64,7 +62,6 @@ impl Node {
     pub(crate) fn restore_hints(&mut self, hints: Hints) {
         self.watchdog.giving_way = Cached(hints.giving_way);
         self.watchdog.free_if_empty();
-        self.snapshots.other_groups = hints.other_groups;
 
         for (peer, hints) in self.peers.iter_mut().zip(hints.peers) {
             hints.restore(peer);
@@ -90,8 +87,12 @@ mod tests {
         let disk = MemoryLog::new(hard_state.clone(), voters.clone());
         let boot = Boot::new(BootId(1), 7, hard_state, voters);
         let mut node = Node::boot(Options::default(), boot, Instant(0)).unwrap();
-        node.peers[0].caught_up.0 = true;
-        node.peers[0].progress.supply.applied_earlier.0 = LogIndex(9);
+
+        let peer = &mut node.peers[0];
+        peer.caught_up.0 = true;
+        peer.progress.supply.applied_earlier.0 = LogIndex(9);
+        peer.progress.supply.matched_since.0 = (LogIndex(4), Instant(6));
+        peer.progress.supply.failed_transfer.0 = 3;
 
         let beginning = Beginning::Continued;
         let checkpoint = Checkpoint { node, now: Instant(0), unix_ns: 5, beginning, disk };
@@ -100,5 +101,7 @@ mod tests {
         let peer = &restored.node.peers[0];
         assert!(peer.caught_up.0);
         assert_eq!(peer.highest_applied(), LogIndex(9));
+        assert_eq!(peer.progress.supply.matched_since.0, (LogIndex(4), Instant(6)));
+        assert_eq!(peer.progress.supply.failed_transfer.0, 3);
     }
 }
