@@ -43,11 +43,10 @@ impl World<'_> {
     /// Returns whether `candidate` cannot win among `voters` without a node whose longer log adds an
     /// early voter that must abstain. Only a leader could bring that voter up to date.
     fn is_barred_by_early_voter(&self, candidate: &Host, voters: &[NodeId]) -> bool {
-        let log_end = |host: &Host| (host.view.last.term, host.view.last.index);
         let is_early_addition = |host: &Host| !voters.contains(&host.id) && must_abstain(host);
         let refuses = |host: &&Host| {
             let view = &host.view;
-            log_end(host) > log_end(candidate)
+            view.last > candidate.view.last
                 && view.role != Role::Leader
                 && view.configuration > view.commit
                 && self.intact_among(&view.voters).any(is_early_addition)
@@ -82,8 +81,7 @@ impl World<'_> {
             return false;
         }
 
-        let newest =
-            self.healed_nodes().max_by_key(|host| (host.view.last.term, host.view.last.index));
+        let newest = self.healed_nodes().max_by_key(|host| host.view.last);
         let Some(newest) = newest else { return false };
 
         let is_voter =

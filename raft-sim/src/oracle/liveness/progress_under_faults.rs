@@ -280,7 +280,7 @@ fn deadline(cluster: &impl Cluster) -> Ns {
 /// that the group's newest configuration has dropped is no substitute, even before that is committed.
 fn witnesses_await_copy(cluster: &impl Cluster, group: u32) -> bool {
     let views = members(cluster, group).map(|node| node.view);
-    let newest = views.max_by_key(|view| (view.last.term, view.last.index));
+    let newest = views.max_by_key(|view| view.last);
     let Some(newest) = newest else { return false };
 
     let has_witness = newest.voters.iter().any(|id| newest.is_witness(*id));

@@ -211,8 +211,7 @@ impl World<'_> {
 
     /// Returns the voters in the configuration of the node with the most up-to-date log.
     fn newest_voters(&self) -> &[NodeId] {
-        let newest =
-            self.hosts.iter().max_by_key(|host| (host.view.last.term, host.view.last.index));
+        let newest = self.hosts.iter().max_by_key(|host| host.view.last);
         newest.map_or(&[], |host| &host.view.voters)
     }
 
