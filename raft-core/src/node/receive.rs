@@ -164,7 +164,7 @@ impl Node {
                     revision,
                 );
             }
-            self.queue_not_member(from, last);
+            self.queue_not_member(from, envelope.term, last);
             self.leave_fast_path();
         }
         should_notify
@@ -307,7 +307,7 @@ impl Node {
         message: Message,
     ) -> Result<(), Rejected> {
         if let Message::PreVote(request) = message {
-            self.queue_not_member(from, request.last);
+            self.queue_not_member(from, term, request.last);
             self.query_removal_of(from);
             self.on_pre_vote(from, request);
             return Ok(());
@@ -318,7 +318,7 @@ impl Node {
         if adopts_term {
             match message {
                 Message::RequestVote(request) if !authorised && self.is_bound_against(from) => {
-                    return self.reject_while_bound(from, request.last);
+                    return self.reject_while_bound(from, term, request.last);
                 }
                 // A granted pre-vote may carry a higher term, because the voter may already be in
                 // the term of the planned election.
@@ -330,7 +330,7 @@ impl Node {
         }
 
         if let Message::RequestVote(request) = &message {
-            self.queue_not_member(from, request.last);
+            self.queue_not_member(from, term, request.last);
         }
         let result = self.dispatch_message(from, term, message, authorised);
 

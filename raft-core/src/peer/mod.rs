@@ -144,7 +144,12 @@ impl Peer {
     /// Returns whether the leader replicates entries to this peer: the peer is a member or is
     /// being notified of its removal, and is not waiting for a snapshot.
     pub(crate) fn receives_entries(&self) -> bool {
-        self.is_replicated_to() && self.progress.state != ProgressState::Snapshot
+        self.is_replicated_to() && !self.needs_snapshot()
+    }
+
+    /// Returns whether the leader waits for this peer to install a snapshot.
+    pub(crate) fn needs_snapshot(&self) -> bool {
+        self.progress.state == ProgressState::Snapshot
     }
 
     /// Returns whether new entries require no action for this peer. That holds if it is waiting for
@@ -153,7 +158,7 @@ impl Peer {
     #[cold]
     pub(crate) fn needs_no_append(&self, floor: LogIndex) -> bool {
         let is_paused = self.silence.is_silent() && !self.silence.due;
-        self.progress.state == ProgressState::Snapshot || (is_paused && self.progress.next > floor)
+        self.needs_snapshot() || (is_paused && self.progress.next > floor)
     }
 
     pub(crate) fn new(id: NodeId, seat: Seat) -> Self {

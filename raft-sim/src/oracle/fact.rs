@@ -43,9 +43,6 @@ pub(crate) enum Fact<'a> {
     FirstContact { to: usize, label: &'a MessageLabel, version: u8, common: u8 },
     /// The reply to an append is about to be delivered. Only reported in strict runs.
     ReplyArriving { from: usize, label: &'a MessageLabel },
-    /// A vote or pre-vote request from a node whose log ends at `last` is about to be delivered.
-    /// Only reported in strict runs.
-    VoteRequestArriving { from: usize, last: LogIndex },
     /// The node handled a heartbeat of the sender's current term.
     HeartbeatHandled { from: usize },
     /// The driver is about to report `peer` as unreachable.

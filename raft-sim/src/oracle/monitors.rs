@@ -130,9 +130,6 @@ impl Monitors {
             Fact::ReplyArriving { from, label } => {
                 self.retransmission.on_reply(cluster, n, from, label)
             }
-            Fact::VoteRequestArriving { from, last } => {
-                self.retransmission.on_vote_request(cluster, n, from, last)
-            }
             Fact::HeartbeatHandled { from } => {
                 violations.add(self.status.on_heartbeat(cluster, n, from))
             }

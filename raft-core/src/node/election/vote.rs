@@ -13,7 +13,7 @@ use crate::{
     options::Revision,
     role::state::RoleState,
     storage::HardState,
-    types::{Instant, LogPosition, NodeId, Role},
+    types::{Instant, LogPosition, NodeId, Role, Term},
 };
 
 /// The decision on a vote request, with its reason.
@@ -94,7 +94,7 @@ impl Node {
         let verdict = decide_vote(&self.hard, self.log.last(), from, request.last);
         let granted = verdict == Verdict::Granted;
         if granted && self.hard.vote.is_none() && !authorised && self.is_bound_against(from) {
-            return self.reject_while_bound(from, request.last);
+            return self.reject_while_bound(from, self.hard.term, request.last);
         }
 
         match verdict {
@@ -148,10 +148,11 @@ impl Node {
     pub(crate) fn reject_while_bound(
         &mut self,
         from: NodeId,
+        term: Term,
         last: LogPosition,
     ) -> Result<(), Rejected> {
         self.note(Note::LeaderAlive { candidate: from });
-        self.queue_not_member(from, last);
+        self.queue_not_member(from, term, last);
         if self.is_non_member(from) { Ok(()) } else { Err(Rejected::LeaderAlive) }
     }
 

@@ -12,11 +12,7 @@ use crate::{
     node::Node,
     options::Revision,
     output::{ConfigChanged, Output},
-    peer::{
-        Peer,
-        progress::{Progress, ProgressState},
-        silence::Silence,
-    },
+    peer::{Peer, progress::Progress, silence::Silence},
     role::state::RoleState,
     types::{Incarnation, LogIndex, NodeId, Role},
 };
@@ -154,9 +150,8 @@ impl Node {
     pub(crate) fn known_incarnation(&self, node: NodeId) -> Incarnation {
         let known = |peer: &&Peer| {
             // A request for a snapshot is a response too, but does not count as contact.
-            let progress = &peer.progress;
-            let gets_snapshot = progress.state == ProgressState::Snapshot
-                || progress.supply.delivered > LogIndex::ZERO;
+            let gets_snapshot =
+                peer.needs_snapshot() || peer.progress.supply.delivered > LogIndex::ZERO;
             peer.replied_at.get().is_some()
                 || (peer.seat.is_member() && (!peer.incarnation_unlisted || gets_snapshot))
         };

@@ -231,11 +231,7 @@ impl Node {
             self.end_change(at, Err(lost));
         }
 
-        for peer in &mut self.peers {
-            if peer.departing.is_some_and(|departure| now >= departure.until) {
-                peer.departing.clear();
-            }
-        }
+        self.expire_departures();
     }
 
     /// Updates the pending changes when this node loses leadership or halts.

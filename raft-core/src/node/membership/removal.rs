@@ -12,13 +12,9 @@ use crate::{
     message::{AppendEntries, Message, NotMember},
     node::Node,
     options::Revision,
-    peer::{
-        Content, Departure, Peer,
-        progress::{Progress, ProgressState},
-        silence::Silence,
-    },
+    peer::{Content, Departure, Peer, progress::Progress, silence::Silence},
     role::state::RoleState,
-    types::{Incarnation, LogIndex, LogPosition, Membership, NodeId, Role},
+    types::{Incarnation, LogIndex, LogPosition, Membership, NodeId, Role, Term},
 };
 
 /// How long a leader keeps sending to an unresponsive removed peer, in maximum election timeouts.
@@ -38,18 +34,48 @@ impl Node {
         Departure { index, decided_round: Departure::UNDECIDED, until: self.now.plus(timeout_ns) }
     }
 
-    /// Makes a new leader replicate to the voters that its uncommitted configuration removes. They
-    /// cannot be sent `NotMember` yet. Without Pre-Vote and check-quorum, their campaigns could
-    /// depose each leader before it has committed the removal.
-    pub(crate) fn resume_departures(&mut self) {
-        let index = self.markers.history.newest().index;
+    /// Returns whether only heartbeats would stop the campaigns of a voter that the newest configuration
+    /// removes. That holds without Pre-Vote and check-quorum, because `NotMember` requires a commit.
+    pub(crate) fn removed_voters_need_heartbeats(&self) -> bool {
+        let is_uncommitted = self.markers.history.newest().index > self.commit;
         let is_protected = self.options.pre_vote || self.options.check_quorum;
-        if index <= self.commit || is_protected || self.options.revision == Revision::First {
+
+        is_uncommitted && !is_protected && self.options.revision > Revision::First
+    }
+
+    /// Ends the departures that have timed out, but renews those whose heartbeats are still needed.
+    pub(crate) fn expire_departures(&mut self) {
+        let index = self.markers.history.newest().index;
+        let renewed = self.removed_voters_need_heartbeats().then(|| self.departure(index));
+
+        for peer in &mut self.peers {
+            let Some(departure) = *peer.departing else { continue };
+            if self.now < departure.until {
+                continue;
+            }
+
+            match renewed {
+                Some(renewed) if departure.index == index => peer.departing.set(Some(renewed)),
+                _ => peer.departing.clear(),
+            }
+        }
+    }
+
+    /// Makes a new leader replicate to the voters that its uncommitted configuration removes, if their
+    /// campaigns could depose each leader before it has committed the removal.
+    pub(crate) fn resume_departures(&mut self) {
+        if !self.removed_voters_need_heartbeats() {
+            return;
+        }
+
+        let index = self.markers.history.newest().index;
+        let before = &self.markers.history.at(index.prev()).configuration;
+        // The voters that a forced recovery drops stay in their epoch, and so cannot disrupt this one.
+        if before.parts().recoveries != self.configuration.parts().recoveries {
             return;
         }
 
         let departure = self.departure(index);
-        let before = &self.markers.history.at(index.prev()).configuration;
         for peer in &mut self.peers {
             if !peer.seat.is_member() && before.seat(peer.id).may_lead() {
                 peer.content = Content::Full;
@@ -279,8 +305,8 @@ impl Node {
     }
 
     /// Schedules a `NotMember` reply, in addition to any other, if the vote requester `from` is not
-    /// a member. `last` is the position of the requester's last entry.
-    pub(crate) fn queue_not_member(&mut self, from: NodeId, last: LogPosition) {
+    /// a member. `term` is the requester's current term, and `last` the position of its last entry.
+    pub(crate) fn queue_not_member(&mut self, from: NodeId, term: Term, last: LogPosition) {
         if !self.is_non_member(from) {
             return;
         }
@@ -294,15 +320,30 @@ impl Node {
             self.outgrow_log_of_non_member(from);
         }
         if last.index > self.commit || self.can_confirm_removal(last.index) {
-            self.replicate_to_non_member(from, last);
+            self.replicate_to_non_member(from);
+            if term > self.hard.term {
+                self.probe_at_log_end(from, last);
+            }
+        }
+    }
+
+    /// Moves the probe of the non-member `from` to `last`, where its log ends. That node is in a higher
+    /// term and so sends no conflict hints, but it accepts the commit index from a probe that matches.
+    fn probe_at_log_end(&mut self, from: NodeId, last: LogPosition) {
+        if !self.log.matches(last) || self.options.revision == Revision::First {
+            return;
+        }
+
+        if let Some(peer) = self.peer_mut(from).filter(|peer| peer.departing.is_some()) {
+            peer.progress.become_probe(last.index.next());
         }
     }
 
     /// Appends a no-op to an idle log that is too compacted for the non-member `from`. That node gets
     /// no snapshot, so it believes `NotMember` only once the commit index has reached its configuration.
     fn outgrow_log_of_non_member(&mut self, from: NodeId) {
-        let needs_snapshot = |peer: &Peer| peer.progress.state == ProgressState::Snapshot;
-        let is_stuck = self.role() == Role::Leader && self.peer(from).is_some_and(needs_snapshot);
+        let needs_snapshot = self.peer(from).is_some_and(Peer::needs_snapshot);
+        let is_stuck = self.role() == Role::Leader && needs_snapshot;
         if !is_stuck || self.options.revision == Revision::First {
             return;
         }
@@ -331,7 +372,7 @@ impl Node {
     ///
     /// Or the requester may hold the configuration that removes it, without knowing of the commit.
     /// Once it knows, it can notify the other removed nodes, which may know no current member.
-    fn replicate_to_non_member(&mut self, from: NodeId, its_last: LogPosition) {
+    fn replicate_to_non_member(&mut self, from: NodeId) {
         let RoleState::Leader(leader) = &self.role else { return };
         // Serve one non-member at a time, because any node can send a vote request.
         let is_other_non_member =
@@ -344,10 +385,8 @@ impl Node {
         // entries of earlier leaders.
         let departing = Departure { decided_round: leader.round, ..self.departure(self.commit) };
         let now = self.now;
+        let last = self.log.last_index();
         let revision = self.options.revision;
-        // A requester with a higher term gives no hints, so the first probe must match.
-        let is_prefix = self.log.matches(its_last) && revision > Revision::First;
-        let last = if is_prefix { its_last.index } else { self.log.last_index() };
         if let Some(peer) = self.peer_mut(from).filter(|peer| !peer.is_replicated_to()) {
             // Replication to this peer may have been paused for a configuration that never
             // committed. A removed witness stays known as one, so that it is not taken for wiped.

@@ -90,7 +90,7 @@ impl Node {
             ProgressState::Snapshot => peer.progress.next > floor,
         };
         if starts_replicating {
-            let ends_snapshot = peer.progress.state == ProgressState::Snapshot;
+            let ends_snapshot = peer.needs_snapshot();
             peer.progress.become_replicate();
             if peer.is_uncounted_while_replicating() {
                 self.leave_fast_path();

@@ -69,7 +69,7 @@ impl Node {
         leader.open_rounds.push_back((leader.round, self.now));
         let round = leader.round;
 
-        if self.peers.iter().any(|peer| peer.progress.state == ProgressState::Snapshot) {
+        if self.peers.iter().any(Peer::needs_snapshot) {
             self.snapshots.supply_due = true;
             self.leave_fast_path();
         }

@@ -114,7 +114,7 @@ impl Node {
             self.log.last_index() <= above && self.is_log_idle() && !self.is_handing_over();
         let Some(peer) = self.peer_mut(peer) else { return };
 
-        let enters_snapshot_state = peer.progress.state != ProgressState::Snapshot;
+        let enters_snapshot_state = !peer.needs_snapshot();
         if enters_snapshot_state {
             peer.progress.become_snapshot();
         }
@@ -142,8 +142,7 @@ impl Node {
     pub(crate) fn send_snapshots(&mut self) {
         let due = core::mem::take(&mut self.snapshots.supply_due);
         let RoleState::Leader(leader) = &self.role else { return };
-        let needs_snapshot = |peer: &Peer| peer.progress.state == ProgressState::Snapshot;
-        if !due || !self.peers.iter().any(needs_snapshot) {
+        if !due || !self.peers.iter().any(Peer::needs_snapshot) {
             return;
         }
 
@@ -165,7 +164,7 @@ impl Node {
         // exhausting the limit on concurrent transfers until theirs time out.
         for silent in [false, true] {
             self.with_peers(|node, peer| {
-                if needs_snapshot(peer)
+                if peer.needs_snapshot()
                     && peer.seat.is_member()
                     && peer.silence.is_silent() == silent
                 {
@@ -174,13 +173,26 @@ impl Node {
                 }
             });
         }
+
+        if self.removed_voters_need_heartbeats() {
+            self.send_heartbeats_to_departing(round);
+        }
+    }
+
+    /// Sends the heartbeat of `round` to the removed peers that would need a snapshot. They get none.
+    fn send_heartbeats_to_departing(&mut self, round: u64) {
+        self.with_peers(|node, peer| {
+            let awaits_commit =
+                peer.departing.is_some_and(|departure| departure.index > node.commit);
+            if awaits_commit && peer.needs_snapshot() && peer.progress.sent_round < round {
+                node.send_snapshot_heartbeat(peer, round);
+            }
+        });
     }
 
     /// Returns whether no entry can commit without a voter that is silent or needs a snapshot.
     fn commit_awaits_snapshot(&self) -> bool {
-        let can_acknowledge = |peer: &Peer| {
-            peer.progress.state != ProgressState::Snapshot && !peer.silence.is_silent()
-        };
+        let can_acknowledge = |peer: &Peer| !peer.needs_snapshot() && !peer.silence.is_silent();
         self.options.revision > Revision::First && !self.is_quorum(true, can_acknowledge)
     }
 
@@ -192,10 +204,8 @@ impl Node {
         let limits_responsive = self.options.revision > Revision::First;
         let is_commit_stuck = self.commit_awaits_snapshot();
 
-        let needs_snapshot = |peer: &&mut Peer| {
-            peer.progress.state == ProgressState::Snapshot && peer.seat.is_member()
-        };
-        for peer in self.peers.iter_mut().filter(needs_snapshot) {
+        let members = self.peers.iter_mut().filter(|peer| peer.seat.is_member());
+        for peer in members.filter(|peer| peer.needs_snapshot()) {
             let supply = &peer.progress.supply;
             let is_responsive = !peer.silence.is_silent();
             let has_progressed = supply.failures == 0;

@@ -95,26 +95,6 @@ impl Retransmission {
         }
     }
 
-    /// Counts the entries after `last` as lost if node `n` has given up on the removed node `from`,
-    /// whose log ends there. The request takes the place of a rejection.
-    pub(crate) fn on_vote_request(
-        &mut self,
-        cluster: &impl Cluster,
-        n: usize,
-        from: usize,
-        last: LogIndex,
-    ) {
-        let id = cluster.node(from).id;
-        let view = cluster.node(n).view;
-        let is_member =
-            view.members.is_empty() || view.members.contains(&id) || view.is_witness(id);
-
-        if !is_member && cluster.peers(n).iter().all(|peer| peer.peer != id) {
-            let exchange = self.exchange(cluster, n, from);
-            exchange.sent = exchange.sent.min(last);
-        }
-    }
-
     /// Returns whether node `to` has acknowledged all rounds and entries that node `n` has sent it.
     /// Returns `false` if no entry has been sent, or if the message with this `label` is not tracked.
     pub(crate) fn peer_is_idle(

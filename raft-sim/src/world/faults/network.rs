@@ -123,10 +123,6 @@ impl World<'_> {
         if self.strict.on && label.kind == MessageKind::APPEND_REPLY {
             self.report(n, Fact::ReplyArriving { from: source, label: &label });
         }
-        let requests_vote = matches!(label.kind, MessageKind::PRE_VOTE | MessageKind::REQUEST_VOTE);
-        if self.strict.on && requests_vote {
-            self.report(n, Fact::VoteRequestArriving { from: source, last: label.last });
-        }
 
         self.step(n, Input::Receive { from, message: flight.message }, None);
         if label.kind == MessageKind::HEARTBEAT && !copy && term == self.hosts[source].view.term {
