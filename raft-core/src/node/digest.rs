@@ -305,7 +305,9 @@ impl Digested for RoleState {
     fn add_to(&self, digest: &mut Digest) {
         match self {
             Self::Leader(leader) => digest.add(leader),
-            Self::Follower | Self::PreCandidate { .. } | Self::Candidate => digest.whole(self),
+            // The rivalry is skipped, because it only delays a timeout.
+            Self::Candidate(_) => digest.whole(&crate::Role::Candidate),
+            Self::Follower | Self::PreCandidate { .. } => digest.whole(self),
         }
     }
 }

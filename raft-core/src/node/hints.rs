@@ -10,6 +10,7 @@ use crate::{
     base::cached::Cached,
     node::{Node, transfer::full::GivingWay},
     peer::Peer,
+    role::state::{Rivalry, RoleState},
     types::{Instant, LogIndex},
 };
 
@@ -17,6 +18,7 @@ use crate::{
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Hints {
     giving_way: GivingWay,
+    rivalry: Rivalry,
     /// The hints about each peer, in the order of the node's list of peers.
     peers: Vec<PeerHints>,
 }
@@ -52,8 +54,14 @@ impl PeerHints {
 
 impl Node {
     pub(crate) fn hints(&self) -> Hints {
+        let rivalry = match self.role {
+            RoleState::Candidate(Cached(rivalry)) => rivalry,
+            _ => Rivalry::default(),
+        };
+
         Hints {
             giving_way: self.watchdog.giving_way.0,
+            rivalry,
             peers: self.peers.iter().map(PeerHints::of).collect(),
         }
     }
@@ -62,6 +70,9 @@ impl Node {
     pub(crate) fn restore_hints(&mut self, hints: Hints) {
         self.watchdog.giving_way = Cached(hints.giving_way);
         self.watchdog.free_if_empty();
+        if let RoleState::Candidate(rivalry) = &mut self.role {
+            *rivalry = Cached(hints.rivalry);
+        }
 
         for (peer, hints) in self.peers.iter_mut().zip(hints.peers) {
             hints.restore(peer);
@@ -87,6 +98,8 @@ mod tests {
         let disk = MemoryLog::new(hard_state.clone(), voters.clone());
         let boot = Boot::new(BootId(1), 7, hard_state, voters);
         let mut node = Node::boot(Options::default(), boot, Instant(0)).unwrap();
+        let rivalry = Rivalry { is_outranked: true, window_ns: 8 };
+        node.role = RoleState::Candidate(Cached(rivalry));
 
         let peer = &mut node.peers[0];
         peer.caught_up.0 = true;
@@ -97,6 +110,8 @@ mod tests {
         let beginning = Beginning::Continued;
         let checkpoint = Checkpoint { node, now: Instant(0), unix_ns: 5, beginning, disk };
         let (restored, _) = Part::open(checkpoint.encode().into()).unwrap().unwrap();
+
+        assert_eq!(restored.node.hints().rivalry, rivalry);
 
         let peer = &restored.node.peers[0];
         assert!(peer.caught_up.0);

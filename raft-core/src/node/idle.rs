@@ -90,7 +90,7 @@ impl Node {
                 let timeout_ns = self.election.at.since(self.now);
                 self.election.at = old_deadline.max(alive_at.plus(timeout_ns));
             }
-            RoleState::PreCandidate { .. } | RoleState::Candidate => {}
+            RoleState::PreCandidate { .. } | RoleState::Candidate(_) => {}
         }
     }
 }

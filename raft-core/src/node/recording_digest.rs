@@ -239,7 +239,7 @@ impl Node {
                 }
             }
             RoleState::Follower => hash.deadline(now, Some(self.election.at)),
-            RoleState::PreCandidate { .. } | RoleState::Candidate => {
+            RoleState::PreCandidate { .. } | RoleState::Candidate(_) => {
                 hash.deadline(now, Some(self.election.at));
                 hash.deadline(now, Some(self.election.retry_at));
             }

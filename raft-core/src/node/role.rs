@@ -6,6 +6,7 @@
 use alloc::{boxed::Box, collections::VecDeque};
 
 use crate::{
+    base::cached::Cached,
     error::{HaltReason, ReadFailure, UnknownReason},
     input::Changed,
     log::{Entry, EntryKind},
@@ -30,7 +31,7 @@ impl Node {
         match self.role {
             RoleState::Follower => Role::Follower,
             RoleState::PreCandidate { .. } => Role::PreCandidate,
-            RoleState::Candidate => Role::Candidate,
+            RoleState::Candidate(_) => Role::Candidate,
             RoleState::Leader(_) => Role::Leader,
         }
     }
@@ -175,7 +176,7 @@ impl Node {
         self.enter_term(term.max(min_term));
         let own_id = self.hard.node;
         self.hard.change(&mut self.writes).vote = Some(own_id);
-        self.enter_role(RoleState::Candidate);
+        self.enter_role(RoleState::Candidate(Cached::default()));
         self.counters.elections_started = self.counters.elections_started.saturating_add(1);
         self.leader = None;
 
@@ -260,6 +261,7 @@ impl Node {
         })));
         self.leader = Some(self.hard.node);
         if self.options.revision > Revision::First {
+            self.election.waited = false;
             self.election.slow_losses = 0;
         }
         self.verified = LogIndex::ZERO;

@@ -95,7 +95,7 @@ impl Node {
     /// order.
     fn votes(&self) -> Vec<NodeId> {
         let is_campaigning =
-            matches!(self.role, RoleState::PreCandidate { .. } | RoleState::Candidate);
+            matches!(self.role, RoleState::PreCandidate { .. } | RoleState::Candidate(_));
         if !is_campaigning || self.halted.is_some() {
             return Vec::new();
         }

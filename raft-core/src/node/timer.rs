@@ -64,7 +64,7 @@ impl Node {
                 at
             }
             RoleState::Follower => self.election.at,
-            RoleState::PreCandidate { .. } | RoleState::Candidate => {
+            RoleState::PreCandidate { .. } | RoleState::Candidate(_) => {
                 self.election.at.min(self.election.retry_at)
             }
         };

@@ -5,6 +5,7 @@
 use alloc::{boxed::Box, collections::VecDeque};
 
 use crate::{
+    base::cached::Cached,
     role::{
         clock::LeaderClock,
         transfer::{AbortedTransfers, Transfer},
@@ -23,8 +24,19 @@ pub(crate) enum RoleState {
         /// The lowest term for the election that follows.
         min_term: Term,
     },
-    Candidate,
+    Candidate(#[cfg_attr(feature = "serde", serde(skip))] Cached<Rivalry>),
     Leader(Box<Leader>),
+}
+
+/// What a candidate has learned about the other candidates of its term.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub(crate) struct Rivalry {
+    /// Whether a rival has a more up-to-date log, or an equal one and a lower id.
+    pub(crate) is_outranked: bool,
+    /// The time from the start of the election to its first rejection, or 0. Two nodes that start an
+    /// election within this time split the vote.
+    pub(crate) window_ns: u64,
 }
 
 /// The state of a leader, apart from the progress of its peers.

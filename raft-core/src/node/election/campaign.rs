@@ -31,9 +31,6 @@ const SLOW_LOSSES_MAX: u8 = 8;
 /// The factor by which each lost election widens the range of the randomized backoff.
 const BACKOFF_FACTOR: u64 = 16;
 
-/// The longest delay after a split vote, as a multiple of the time that the rejection took.
-const SPLIT_WINDOWS: u64 = 4;
-
 impl Node {
     /// Handles expiry of the election timer, starting an election unless something requires the
     /// node to wait.
@@ -61,10 +58,9 @@ impl Node {
             return;
         }
 
-        let goes_first = self.is_preferred_leader() || self.is_fallback_successor();
-        if self.has_rivals() && !goes_first && !self.election.waited {
+        let delay_ns = self.wait_for_better_candidates().saturating_add(self.wait_after_split());
+        if delay_ns > 0 && !self.election.waited {
             self.election.waited = true;
-            let delay_ns = self.options.election_max_ns.saturating_mul(OTHERS_FIRST_TIMEOUTS);
             self.election.at = self.now.plus(delay_ns);
             return;
         }
@@ -77,6 +73,16 @@ impl Node {
         }
 
         self.begin_election(Term::ZERO);
+    }
+
+    /// Returns for how long this node delays its campaign because others are more suitable leaders.
+    fn wait_for_better_candidates(&self) -> u64 {
+        let goes_first = self.is_preferred_leader() || self.is_fallback_successor();
+        if goes_first || !self.has_rivals() {
+            return 0;
+        }
+
+        self.options.election_max_ns.saturating_mul(OTHERS_FIRST_TIMEOUTS)
     }
 
     /// Sends pre-votes only to learn whether this node is still a member. A node that cannot
@@ -174,7 +180,7 @@ impl Node {
         step_ns.saturating_mul(self.election.slow_losses.into())
     }
 
-    /// Shortens an extended election timer after the first rejected vote, or widens a narrow one.
+    /// Shortens an extended election timer after the first rejected vote.
     ///
     /// A rejection means that there is a competing or better candidate, so the wait chosen by
     /// [`Node::on_own_vote_durable`] may be wasted, and the disk may have recovered
@@ -184,7 +190,6 @@ impl Node {
         let options = &self.options;
         let normal_ns = stretch(options.election_max_ns, options.priority);
         if self.election.at <= self.now.plus(normal_ns) {
-            self.separate_from_rival();
             return;
         }
 
@@ -195,20 +200,6 @@ impl Node {
         let timeout_ns = self.election.jitter.between(options.election_min_ns, max_ns);
         let at = self.now.plus(stretch(timeout_ns, options.priority));
         self.election.at = self.election.at.min(at);
-    }
-
-    /// Adds a random delay to the election timer if the range of timeouts is narrow compared with the
-    /// time that the rejection took. Rivals that time out within that time split the vote again.
-    fn separate_from_rival(&mut self) {
-        let options = &self.options;
-        let range_ns = options.election_max_ns.saturating_sub(options.election_min_ns);
-        let window_ns = self.now.since(self.role_since);
-        if window_ns <= range_ns / 2 || options.revision == Revision::First {
-            return;
-        }
-
-        let max_ns = window_ns.saturating_mul(SPLIT_WINDOWS).min(options.election_max_ns);
-        self.election.at = self.election.at.plus(self.election.jitter.between(0, max_ns));
     }
 
     /// Shortens an extended election timer when a candidate with an outdated log requests a vote or
@@ -271,7 +262,7 @@ impl Node {
                 let round = RoundId { boot: self.boot_id, number: round };
                 Message::PreVote(PreVote { round, campaign_term, last })
             }
-            RoleState::Candidate => {
+            RoleState::Candidate(_) => {
                 let is_durable = self.own_vote_durable() && self.writes.durable() >= last.index;
                 if !is_durable {
                     return;
@@ -323,6 +314,7 @@ impl Node {
         }
 
         if !reply.granted && self.peers.iter().all(|peer| peer.granted != Some(false)) {
+            self.note_split_window();
             self.on_first_vote_rejection();
         }
         if let Some(peer) = self.peer_mut(from) {
@@ -343,7 +335,7 @@ impl Node {
             RoleState::PreCandidate { round, .. } => round,
             // The follower was only checking its membership, and the reply confirms it.
             RoleState::Follower => self.election.pre_vote_rounds.into(),
-            RoleState::Candidate | RoleState::Leader(_) => return Err(Rejected::Stale),
+            RoleState::Candidate(_) | RoleState::Leader(_) => return Err(Rejected::Stale),
         };
         if reply.round != (RoundId { boot: self.boot_id, number: round }) {
             return Err(Rejected::Stale);

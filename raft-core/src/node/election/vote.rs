@@ -109,6 +109,7 @@ impl Node {
                 self.note(Note::VoteGranted { candidate: from });
             }
             Verdict::AlreadyVoted { holder } => {
+                self.note_rival(from, request.last);
                 self.note(Note::AlreadyVoted { candidate: from, holder });
             }
             Verdict::LogBehind { ours } => {

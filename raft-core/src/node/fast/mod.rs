@@ -94,7 +94,7 @@ impl Node {
                     && !self.peers.iter().any(Peer::is_uncounted_while_replicating)
             }
             RoleState::Follower => true,
-            RoleState::PreCandidate { .. } | RoleState::Candidate => false,
+            RoleState::PreCandidate { .. } | RoleState::Candidate(_) => false,
         };
 
         is_steady && self.announced == (self.role(), self.hard.term)

@@ -287,10 +287,10 @@ impl Node {
                 self.advance_commit();
                 self.update_quorum_round();
             }
-            RoleState::PreCandidate { .. } | RoleState::Candidate if !self.may_campaign() => {
+            RoleState::PreCandidate { .. } | RoleState::Candidate(_) if !self.may_campaign() => {
                 self.become_follower(self.hard.term, None);
             }
-            RoleState::PreCandidate { .. } | RoleState::Candidate => {
+            RoleState::PreCandidate { .. } | RoleState::Candidate(_) => {
                 for peer in &mut self.peers {
                     peer.request_due |= peer.granted.is_none() && peer.seat.is_voter();
                 }

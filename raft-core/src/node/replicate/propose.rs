@@ -162,7 +162,7 @@ impl Node {
                 let is_first = self.requests.deferred.high.waiting.is_empty();
                 if is_first { Admission::Append } else { Admission::Defer }
             }
-            RoleState::PreCandidate { .. } | RoleState::Candidate
+            RoleState::PreCandidate { .. } | RoleState::Candidate(_)
                 if self.options.buffer_while_candidate =>
             {
                 Admission::Defer
