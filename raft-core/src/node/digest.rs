@@ -306,7 +306,7 @@ impl Digested for RoleState {
         match self {
             Self::Leader(leader) => digest.add(leader),
             // The rivalry is skipped, because it only delays a timeout.
-            Self::Candidate(_) => digest.whole(&crate::Role::Candidate),
+            Self::Candidate(_) => digest.whole(&Role::Candidate),
             Self::Follower | Self::PreCandidate { .. } => digest.whole(self),
         }
     }
