@@ -54,6 +54,7 @@ impl Site {
     }
 }
 
+#[track_caller]
 fn until<M: Replicated>(timer: &Handle<M>, mut condition: impl FnMut() -> bool) {
     let mut attempts = 0..3_000;
     while !condition() {
