@@ -35,6 +35,7 @@ pub(super) struct Damage {
     has_older_manifest: bool,
     has_damaged_log: bool,
     pub(super) has_damaged_members: bool,
+    pub(super) has_damaged_format: bool,
     /// Whether the server has named its directory as damaged, in its log or in its exit status.
     pub(super) is_reported: bool,
     /// The highest commit index in the cluster when the server stopped its node for the damage.
@@ -158,6 +159,7 @@ impl<A: Application> World<'_, A> {
 
         damage.has_damaged_log |= description.contains("journal");
         damage.has_damaged_members |= description.contains("MEMBERS");
+        damage.has_damaged_format |= description.contains("FORMAT");
         damage.has_older_manifest |= is_rollback && description.contains("MANIFEST");
         if damage.has_damaged_log && damage.has_older_manifest {
             damage.rollback = Some(Rollback::Hidden);

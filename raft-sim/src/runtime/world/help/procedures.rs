@@ -200,15 +200,16 @@ impl<A: Application> World<'_, A> {
         !has_log && !has_members && self.settled_configuration().is_some() && self.is_recoverable()
     }
 
-    /// Returns whether corruption has left the directory on `host` without a log and a format, and
+    /// Returns whether corruption has left the directory on `host` without a log and a valid format, and
     /// `error` tells the operator to start the server in an empty one.
     fn has_lost_all_files(&self, host: usize, error: &StoreError) -> bool {
         let Server { disk, damage, .. } = &self.servers[host];
+        let Some(damage) = damage else { return false };
         let is_reported = matches!(error, StoreError::Gone { .. } | StoreError::NotEmpty { .. });
-        let is_essential = |name: &String| name.starts_with("journal") || name == "FORMAT";
+        let is_essential = |name: &String| {
+            name.starts_with("journal") || (name == "FORMAT" && !damage.has_damaged_format)
+        };
 
-        is_reported
-            && damage.is_some()
-            && disk.fork().mount().list().is_ok_and(|names| !names.iter().any(is_essential))
+        is_reported && disk.fork().mount().list().is_ok_and(|names| !names.iter().any(is_essential))
     }
 }
