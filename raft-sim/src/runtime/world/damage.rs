@@ -192,6 +192,7 @@ impl<A: Application> World<'_, A> {
             damage.noticed_at.get_or_insert(self.highest_commit);
         }
 
+        self.groups.on_repair();
         self.record(servers::check_corruption(id, is_damaged, claim));
     }
 

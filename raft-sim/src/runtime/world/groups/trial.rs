@@ -33,6 +33,8 @@ pub(super) struct Experiment {
     leader: usize,
     term: Term,
     has_failed: bool,
+    /// Whether a host has been under repair since the experiment began.
+    has_seen_repair: bool,
     began_at: Ns,
     /// When the write is to start, or when it started if `has_written`.
     write_at: Ns,
@@ -67,6 +69,13 @@ impl Groups {
         match self.trial {
             Trial::Running(experiment) => Some(experiment.group),
             _ => None,
+        }
+    }
+
+    /// Tells a running experiment that a repair has begun, which may end before its next check.
+    pub(in crate::runtime::world) const fn on_repair(&mut self) {
+        if let Trial::Running(experiment) = &mut self.trial {
+            experiment.has_seen_repair = true;
         }
     }
 }
@@ -142,6 +151,7 @@ impl<A: Application> World<'_, A> {
             leader: host,
             term,
             has_failed: fault != LeaderFault::None,
+            has_seen_repair: self.servers.iter().any(|server| server.is_being_repaired),
             began_at: self.now(),
             write_at: self.now() + (word >> 16) % (3 * self.sizes.round_ns),
             has_written: false,
@@ -153,11 +163,10 @@ impl<A: Application> World<'_, A> {
         let Experiment { group, leader, write_at, has_written, .. } = experiment;
 
         // A host that finds corruption only now is a second failure.
-        let is_disturbed = (0..self.servers.len()).any(|host| {
-            let server = &self.servers[host];
-            server.is_being_repaired
-                || (host != leader && server.damage.is_some() && self.node(host).is_none())
-        });
+        let has_stopped = |host: usize| {
+            host != leader && self.servers[host].damage.is_some() && self.node(host).is_none()
+        };
+        let is_disturbed = experiment.has_seen_repair || (0..self.servers.len()).any(has_stopped);
         // Neither is the group to blame if its client knows only the address of the failed host.
         if is_disturbed || self.is_stranded(self.operator()) {
             self.end_experiment(leader);
@@ -192,7 +201,7 @@ impl<A: Application> World<'_, A> {
     }
 
     fn awakening(&self, experiment: Experiment) -> Awakening<'_> {
-        let Experiment { group, leader, term, has_failed, began_at, write_at, has_written } =
+        let Experiment { group, leader, term, has_failed, began_at, write_at, has_written, .. } =
             experiment;
         let others = self.groups.all[group].layout.voters.iter().filter(|host| **host != leader);
         let is_pending = has_written && self.has_tasks(Duty::Progress);
