@@ -147,7 +147,7 @@ impl Peer {
         self.is_replicated_to() && !self.needs_snapshot()
     }
 
-    /// Returns whether the leader waits for this peer to install a snapshot.
+    /// Returns whether only a snapshot can bring this peer up to date. A removed peer is sent none.
     pub(crate) fn needs_snapshot(&self) -> bool {
         self.progress.state == ProgressState::Snapshot
     }

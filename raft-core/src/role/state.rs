@@ -28,7 +28,7 @@ pub(crate) enum RoleState {
     Leader(Box<Leader>),
 }
 
-/// What a candidate has learned about the other candidates of its term.
+/// The state from which a candidate computes its delay after a split vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Rivalry {

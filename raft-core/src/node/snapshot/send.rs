@@ -179,7 +179,7 @@ impl Node {
         }
     }
 
-    /// Sends the heartbeat of `round` to the removed peers that would need a snapshot. They get none.
+    /// Sends the heartbeat of `round` to each peer that needs a snapshot and whose removal is uncommitted.
     fn send_heartbeats_to_departing(&mut self, round: u64) {
         self.with_peers(|node, peer| {
             let awaits_commit =
