@@ -35,6 +35,12 @@ impl Corruption {
     ];
 }
 
+/// A corruption that has changed a file.
+pub(crate) struct Corrupted {
+    pub(crate) file: String,
+    pub(crate) description: String,
+}
+
 /// A byte of a named file.
 struct Place {
     name: String,
@@ -48,8 +54,8 @@ impl Disk {
         self.state().history.get_or_insert_with(BTreeMap::new);
     }
 
-    /// Corrupts a random file. Returns a description, or `None` if nothing has changed.
-    pub(crate) fn corrupt(&self, kind: Corruption, word: u64) -> Option<String> {
+    /// Corrupts a random file. Returns `None` if nothing has changed.
+    pub(crate) fn corrupt(&self, kind: Corruption, word: u64) -> Option<Corrupted> {
         self.state().corrupt(kind, &mut choices(word))
     }
 }
@@ -59,7 +65,7 @@ fn overwrite(data: &mut [u8], offset: usize, bytes: &[u8]) {
 }
 
 impl State {
-    fn corrupt(&mut self, kind: Corruption, random: &mut Stream) -> Option<String> {
+    fn corrupt(&mut self, kind: Corruption, random: &mut Stream) -> Option<Corrupted> {
         let Place { name, inode, offset: at } = self.choose_place(random)?;
         let source = self.choose_place(random)?;
         let sector = at - at % SECTOR;
@@ -103,7 +109,7 @@ impl State {
                 self.names.remove(&name);
                 self.durable_names.retain(|_, named| *named != inode);
                 self.unsynced_names.retain(|(changed, _)| *changed != inode);
-                return Some(format!("{name} disappears"));
+                return Some(Corrupted { description: format!("{name} disappears"), file: name });
             }
             Corruption::Older => {
                 let older = self.history.as_ref()?.get(&name)?;
@@ -112,7 +118,8 @@ impl State {
             }
         };
 
-        (old_cache != file.cache || old_durable != file.durable).then_some(description)
+        let has_changed = old_cache != file.cache || old_durable != file.durable;
+        has_changed.then_some(Corrupted { file: name, description })
     }
 
     /// Chooses a file and an offset, mostly before the zeros with which a file may be preallocated.

@@ -34,8 +34,8 @@ pub(super) struct Damage {
     rollback: Option<Rollback>,
     has_older_manifest: bool,
     has_damaged_log: bool,
-    pub(super) has_damaged_members: bool,
-    pub(super) has_damaged_format: bool,
+    has_damaged_members: bool,
+    has_damaged_format: bool,
     /// Whether the server has named its directory as damaged, in its log or in its exit status.
     pub(super) is_reported: bool,
     /// The highest commit index in the cluster when the server stopped its node for the damage.
@@ -70,6 +70,21 @@ impl Server {
             self.damage.iter_mut().for_each(Damage::on_power_loss);
         }
         self.disk.crash();
+    }
+
+    /// Returns whether corruption has left the directory without a log, an intact `MEMBERS` and an
+    /// intact `FORMAT`. Nothing then shows that it is a data directory, so no repair touches it.
+    pub(super) fn is_unrecognizable(&self) -> bool {
+        let Some(damage) = &self.damage else { return false };
+        let is_evidence = |name: &String| match name.as_str() {
+            "MEMBERS" => !damage.has_damaged_members,
+            "FORMAT" => !damage.has_damaged_format,
+            // A repair that was interrupted while it set the files aside must resume.
+            "DAMAGED.moving" => true,
+            name => name.starts_with("journal"),
+        };
+
+        self.disk.fork().mount().list().is_ok_and(|names| !names.iter().any(is_evidence))
     }
 
     /// Returns whether `configuration` gives this server's disk the role that it had before any
@@ -143,7 +158,7 @@ impl<A: Application> World<'_, A> {
         word: u64,
     ) -> bool {
         let server = &mut self.servers[host];
-        let Some(description) = server.disk.corrupt(kind, word) else { return false };
+        let Some(corrupted) = server.disk.corrupt(kind, word) else { return false };
         if server.role.is_none() && !server.is_lost {
             server.role = role;
         }
@@ -157,16 +172,18 @@ impl<A: Application> World<'_, A> {
             }
         }
 
-        damage.has_damaged_log |= description.contains("journal");
-        damage.has_damaged_members |= description.contains("MEMBERS");
-        damage.has_damaged_format |= description.contains("FORMAT");
-        damage.has_older_manifest |= is_rollback && description.contains("MANIFEST");
+        // The prefixes include files such as `MEMBERS.new`, which a rename puts in place.
+        let file = &corrupted.file;
+        damage.has_damaged_log |= file.starts_with("journal");
+        damage.has_damaged_members |= file.starts_with("MEMBERS");
+        damage.has_damaged_format |= file.starts_with("FORMAT");
+        damage.has_older_manifest |= is_rollback && file.starts_with("MANIFEST");
         if damage.has_damaged_log && damage.has_older_manifest {
             damage.rollback = Some(Rollback::Hidden);
         }
 
         self.has_disk_faults = true;
-        self.note(|| description);
+        self.note(|| corrupted.description);
         true
     }
 
@@ -192,7 +209,7 @@ impl<A: Application> World<'_, A> {
             damage.noticed_at.get_or_insert(self.highest_commit);
         }
 
-        self.groups.on_repair();
+        self.groups.on_repair(host);
         self.record(servers::check_corruption(id, is_damaged, claim));
     }
 

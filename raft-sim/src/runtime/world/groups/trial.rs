@@ -33,7 +33,7 @@ pub(super) struct Experiment {
     leader: usize,
     term: Term,
     has_failed: bool,
-    /// Whether a host has been under repair since the experiment began.
+    /// Whether a member's host has been under repair since the experiment began.
     has_seen_repair: bool,
     began_at: Ns,
     /// When the write is to start, or when it started if `has_written`.
@@ -72,10 +72,10 @@ impl Groups {
         }
     }
 
-    /// Tells a running experiment that a repair has begun, which may end before its next check.
-    pub(in crate::runtime::world) const fn on_repair(&mut self) {
+    /// Tells a running experiment that a repair has begun on `host`. It may end before the next check.
+    pub(in crate::runtime::world) fn on_repair(&mut self, host: usize) {
         if let Trial::Running(experiment) = &mut self.trial {
-            experiment.has_seen_repair = true;
+            experiment.has_seen_repair |= self.all[experiment.group].layout.has_member(host);
         }
     }
 }
@@ -146,12 +146,13 @@ impl<A: Application> World<'_, A> {
             LeaderFault::Partition => _ = self.cut(self.links_of(host, self.hosts.len()), Ns::MAX),
         }
 
+        let members = self.groups.all[group].layout.members();
         Some(Experiment {
             group,
             leader: host,
             term,
             has_failed: fault != LeaderFault::None,
-            has_seen_repair: self.servers.iter().any(|server| server.is_being_repaired),
+            has_seen_repair: members.iter().any(|host| self.servers[*host].is_being_repaired),
             began_at: self.now(),
             write_at: self.now() + (word >> 16) % (3 * self.sizes.round_ns),
             has_written: false,
@@ -161,12 +162,14 @@ impl<A: Application> World<'_, A> {
     /// Checks the experiment, and returns it unless it has ended.
     fn run_experiment(&mut self, mut experiment: Experiment) -> Option<Experiment> {
         let Experiment { group, leader, write_at, has_written, .. } = experiment;
+        let members = self.groups.all[group].layout.members();
 
-        // A host that finds corruption only now is a second failure.
-        let has_stopped = |host: usize| {
-            host != leader && self.servers[host].damage.is_some() && self.node(host).is_none()
+        // A member that finds corruption only now is a second failure, and its repair changes the
+        // membership of the group.
+        let has_stopped = |host: &usize| {
+            *host != leader && self.servers[*host].damage.is_some() && self.node(*host).is_none()
         };
-        let is_disturbed = experiment.has_seen_repair || (0..self.servers.len()).any(has_stopped);
+        let is_disturbed = experiment.has_seen_repair || members.iter().any(has_stopped);
         // Neither is the group to blame if its client knows only the address of the failed host.
         if is_disturbed || self.is_stranded(self.operator()) {
             self.end_experiment(leader);
@@ -177,7 +180,6 @@ impl<A: Application> World<'_, A> {
         self.record(self.awakening(experiment).check(name, || self.describe_group(group)));
 
         if !has_written && write_at <= self.now() {
-            let members = self.groups.all[group].layout.members();
             let member = members.into_iter().find(|host| *host != leader);
             let writer = match member {
                 Some(host) if write_at % 2 == 0 => host,

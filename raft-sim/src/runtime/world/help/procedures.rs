@@ -50,11 +50,16 @@ impl<A: Application> World<'_, A> {
         host: usize,
         error: &StoreError,
     ) -> bool {
+        let server = &self.servers[host];
         let is_beyond_repair = if error.is_corruption() {
-            self.has_missed_its_demotion(host) || self.is_unrecognizable(host)
+            // Without a quorum of the others, the directory may hold the last copy of some data.
+            let is_dispensable = self.settled_configuration().is_some() && self.is_recoverable();
+            self.has_missed_its_demotion(host) || (is_dispensable && server.is_unrecognizable())
         } else {
-            self.has_lost_all_files(host, error)
+            // This error asks for an empty directory, and shows that no data is left.
+            matches!(error, StoreError::NotEmpty { .. }) && server.is_unrecognizable()
         };
+
         if is_beyond_repair {
             self.count(Point::HelpReplaceDisk);
             self.replace_disk(host);
@@ -186,30 +191,5 @@ impl<A: Application> World<'_, A> {
             && self
                 .settled_configuration()
                 .is_some_and(|members| !members.is_joint() && !votes(members))
-    }
-
-    /// Returns whether the directory on `host` has lost both its log and its list of members, while the
-    /// others have a quorum. Its server may take it for another program's, and then repairs nothing.
-    fn is_unrecognizable(&self, host: usize) -> bool {
-        let Server { disk, damage, .. } = &self.servers[host];
-        let is_corrupt = damage.as_ref().is_some_and(|damage| damage.has_damaged_members);
-        let names = disk.fork().mount().list().unwrap_or_default();
-        let has_log = names.iter().any(|name| name.starts_with("journal"));
-        let has_members = !is_corrupt && names.iter().any(|name| name == "MEMBERS");
-
-        !has_log && !has_members && self.settled_configuration().is_some() && self.is_recoverable()
-    }
-
-    /// Returns whether corruption has left the directory on `host` without a log and a valid format, and
-    /// `error` tells the operator to start the server in an empty one.
-    fn has_lost_all_files(&self, host: usize, error: &StoreError) -> bool {
-        let Server { disk, damage, .. } = &self.servers[host];
-        let Some(damage) = damage else { return false };
-        let is_reported = matches!(error, StoreError::Gone { .. } | StoreError::NotEmpty { .. });
-        let is_essential = |name: &String| {
-            name.starts_with("journal") || (name == "FORMAT" && !damage.has_damaged_format)
-        };
-
-        is_reported && disk.fork().mount().list().is_ok_and(|names| !names.iter().any(is_essential))
     }
 }
