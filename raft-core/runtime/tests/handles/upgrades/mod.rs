@@ -1,0 +1,193 @@
+//! Releases whose types differ, in one data directory and in one cluster.
+
+mod rejections;
+mod versions;
+mod warnings;
+
+use std::time::Duration;
+
+use raft_runtime::{
+    Applying, ClientConfig, Config, Encoding, Handle, Machine, ReadLevel, Replicated, Result,
+    transport::InProcess,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tempfile::TempDir;
+
+use crate::cluster::LONG_TIMEOUT;
+
+/// The directories and the network of a cluster whose servers may run different releases.
+struct Site {
+    size: u64,
+    network: InProcess,
+    directory: TempDir,
+}
+
+impl Site {
+    fn new(size: u64) -> Self {
+        Self { size, network: InProcess::new(), directory: TempDir::new().unwrap() }
+    }
+
+    fn config(&self, id: u64) -> Config {
+        Config::new()
+            .id(id)
+            .data(self.directory.path().join(format!("n{id}")))
+            .peers((1..=self.size).map(|id| (id, format!("n{id}"))))
+            .transport(self.network.clone())
+            .election_timeout(Duration::from_millis(200))
+            .call_timeout(LONG_TIMEOUT)
+    }
+
+    fn start<M>(&self, id: u64) -> Result<Handle<M>>
+    where
+        M: Replicated + Default + Serialize + DeserializeOwned + Send,
+    {
+        raft_runtime::start(self.config(id), M::default())
+    }
+
+    /// Returns the configuration of a server whose log a `Log` on this thread collects.
+    fn logged(&self, id: u64) -> Config {
+        self.config(id).executor(tokio::runtime::Handle::current())
+    }
+
+    fn client(&self) -> ClientConfig {
+        ClientConfig::new(["n1"]).transport(self.network.clone()).call_timeout(LONG_TIMEOUT)
+    }
+}
+
+#[track_caller]
+fn until<M: Replicated>(timer: &Handle<M>, mut condition: impl FnMut() -> bool) {
+    let mut attempts = 0..3_000;
+    while !condition() {
+        assert!(attempts.next().is_some(), "the condition did not become true");
+        timer.sleep(LONG_TIMEOUT / 3_000).wait().unwrap();
+    }
+}
+
+async fn await_local_balance<M: Replicated<Query = (), Answer = i64>>(
+    server: &Handle<M>,
+    cents: i64,
+) {
+    let mut attempts = 0..3_000;
+    while server.read(()).level(ReadLevel::Local).await.ok() != Some(cents) {
+        assert!(attempts.next().is_some(), "the balance did not become {cents}");
+        server.sleep(LONG_TIMEOUT / 3_000).await.unwrap();
+    }
+}
+
+fn take_snapshot<M: Replicated>(server: &Handle<M>) {
+    server.admin().backup_to(Vec::new()).wait().unwrap();
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Command {
+    Deposit(i64),
+    Withdraw(i64),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Appended {
+    Deposit(i64),
+    Withdraw(i64),
+    Refund { cents: i64 },
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Reordered {
+    Withdraw(i64),
+    Deposit(i64),
+}
+
+fn amount(command: Command) -> i64 {
+    match command {
+        Command::Deposit(cents) => cents,
+        Command::Withdraw(cents) => -cents,
+    }
+}
+
+fn reordered_amount(command: Reordered) -> i64 {
+    match command {
+        Reordered::Deposit(cents) => cents,
+        Reordered::Withdraw(cents) => -cents,
+    }
+}
+
+/// Defines a release of an account. The state has the given fields, which include `balance`.
+macro_rules! release {
+    ($name:ident { $($field:ident),* }, $command:ty, $amount:expr; $($item:item)*) => {
+        #[derive(Default, Serialize, Deserialize)]
+        struct $name { $($field: i64),* }
+
+        impl Machine for $name {
+            type Command = $command;
+            type Reply = i64;
+            type Query = ();
+            type Answer = i64;
+
+            fn apply(&mut self, _: &Applying, command: $command) -> i64 {
+                self.balance += $amount(command);
+                self.balance
+            }
+
+            fn query(&self, (): ()) -> i64 {
+                self.balance
+            }
+
+            $($item)*
+        }
+    };
+}
+
+release!(First { balance, limit }, Command, amount;);
+release!(SwappedFields { limit, balance }, Command, amount;);
+release!(SwappedCommands { balance, limit }, Reordered, reordered_amount;);
+release!(ForgetsNeeds { balance, limit }, Appended, |command| match command {
+    Appended::Deposit(cents) | Appended::Refund { cents } => cents,
+    Appended::Withdraw(cents) => -cents,
+};
+    const VERSION: u32 = 2;
+);
+release!(Moving { balance, limit }, Command, amount;
+    const VERSION: u32 = 2;
+    const ENCODING: Encoding = Encoding::CborSince(2);
+    fn to_older(&self, _: u32) -> Option<Vec<u8>> {
+        Encoding::Postcard.encode(self).ok()
+    }
+);
+release!(MovedAndReordered { limit, balance }, Reordered, reordered_amount;
+    const VERSION: u32 = 2;
+    const ENCODING: Encoding = Encoding::CborSince(2);
+);
+release!(ForgetsFromOlder { limit, balance }, Command, amount;
+    const VERSION: u32 = 2;
+);
+release!(WrongToOlder { limit, balance }, Command, amount;
+    const VERSION: u32 = 2;
+    fn from_older(_: u32, state: &[u8]) -> Option<Self> {
+        let First { balance, limit } = Encoding::Postcard.decode(state).ok()?;
+        Some(Self { limit, balance })
+    }
+    fn to_older(&self, _: u32) -> Option<Vec<u8>> {
+        Encoding::Postcard.encode(self).ok()
+    }
+);
+release!(LossyToOlder { balance, limit }, Command, amount;
+    const VERSION: u32 = 2;
+    const ENCODING: Encoding = Encoding::Cbor;
+    fn to_older(&self, _: u32) -> Option<Vec<u8>> {
+        Encoding::Cbor.encode(&First { balance: 0, limit: self.limit }).ok()
+    }
+);
+release!(ForgetsAField { limit, balance }, Command, amount;
+    const VERSION: u32 = 2;
+    fn from_older(_: u32, state: &[u8]) -> Option<Self> {
+        let First { limit, .. } = Encoding::Postcard.decode(state).ok()?;
+        Some(Self { limit, balance: 0 })
+    }
+    fn to_older(&self, _: u32) -> Option<Vec<u8>> {
+        Encoding::Postcard.encode(&First { balance: self.balance, limit: self.limit }).ok()
+    }
+);
+release!(ChargesAFee { balance, limit }, Command, |command| amount(command) - 1;);
+release!(Jumping { balance, limit }, Command, amount;
+    const ENCODING: Encoding = Encoding::Cbor;
+);

@@ -1,0 +1,122 @@
+//! The version at which a group starts, and rolling upgrades to a newer one.
+
+use raft_runtime::{Applying, Handle, Health, Machine, ReadLevel, Runtime};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Appended, Command, First, ForgetsNeeds, MovedAndReordered, Moving, Reordered, Site,
+    take_snapshot, until,
+};
+use crate::cluster::SHORT_TIMEOUT;
+
+#[derive(Serialize, Deserialize)]
+struct ReportsVersion;
+
+impl Machine for ReportsVersion {
+    type Command = Command;
+    type Reply = u32;
+    type Query = ();
+    type Answer = ();
+    const VERSION: u32 = 2;
+
+    fn apply(&mut self, at: &Applying, _: Command) -> u32 {
+        at.version
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+fn snapshot_count(server: &Handle<Moving>) -> u64 {
+    let metrics = server.metrics().wait().unwrap();
+    let count = metrics.lines().find_map(|line| line.strip_prefix("raft_snapshots_total "));
+    count.unwrap().parse().unwrap()
+}
+
+#[test]
+fn only_a_new_named_group_starts_at_the_newest_version() {
+    let site = Site::new(1);
+    let host = Runtime::start(site.config(1)).unwrap();
+    host.group("old", First::default()).unwrap().write(Command::Deposit(1)).wait().unwrap();
+    host.shutdown().wait().unwrap();
+
+    let host = Runtime::start(site.config(1).start_at_newest_version()).unwrap();
+    let version_of = |name| {
+        let group = host.group(name, ReportsVersion).unwrap();
+        group.write(Command::Deposit(1)).wait().unwrap()
+    };
+    assert_eq!([version_of("old"), version_of("new")], [1, 2]);
+}
+
+#[test]
+fn a_named_group_starts_at_the_newest_version_although_it_is_closed_before_its_first_election() {
+    let site = Site::new(2);
+    let hosts = [1, 2].map(|id| Runtime::start(site.config(id).start_at_newest_version()).unwrap());
+    hosts[0].all_groups().wait().unwrap();
+
+    for host in [&hosts[0], &hosts[1], &hosts[0]] {
+        let alone = host.group("a", ReportsVersion).unwrap();
+        assert!(alone.read(()).timeout(3 * SHORT_TIMEOUT).wait().is_err());
+        alone.shutdown().wait().unwrap();
+    }
+
+    let replicas = hosts.each_ref().map(|host| host.group("a", ReportsVersion).unwrap());
+    assert_eq!(replicas[0].write(Command::Deposit(1)).wait().unwrap(), 2);
+}
+
+#[test]
+fn old_code_waits_at_a_command_whose_needs_was_forgotten() {
+    let site = Site::new(3);
+    let old = [2, 3].map(|id| site.start::<First>(id).unwrap());
+    let new = site.start::<ForgetsNeeds>(1).unwrap();
+    until(&new, || new.admin().transfer_to(1).wait().is_ok());
+    new.write(Appended::Refund { cents: 500 }).wait().unwrap();
+    new.write(Appended::Deposit(1)).wait().unwrap();
+
+    for (server, id) in old.iter().zip([2, 3]) {
+        until(server, || server.health().wait().unwrap() == Health::Failed);
+        server.shutdown().wait().unwrap();
+
+        let upgraded = site.start::<ForgetsNeeds>(id).unwrap();
+        let local = || upgraded.read(()).level(ReadLevel::Local).wait();
+        until(&upgraded, || local().is_ok_and(|balance| balance == 501));
+        upgraded.shutdown().wait().unwrap();
+    }
+}
+
+#[test]
+fn a_cluster_moves_from_postcard_to_cbor_in_a_rolling_upgrade() {
+    let site = Site::new(3);
+    let old = [1, 2, 3].map(|id| site.start::<First>(id).unwrap());
+    let old_client = raft_runtime::connect_with::<First>(site.client()).unwrap();
+    let new_client = raft_runtime::connect_with::<Moving>(site.client()).unwrap();
+    let mut balance = 0;
+    let mut deposit = || {
+        assert_eq!(old_client.write(Command::Deposit(1)).wait().unwrap(), balance + 1);
+        assert_eq!(new_client.write(Command::Deposit(10)).wait().unwrap(), balance + 11);
+        balance += 11;
+        balance
+    };
+
+    let new = [1, 2, 3].map(|id| {
+        deposit();
+        old[id as usize - 1].shutdown().wait().unwrap();
+        let server = site.start::<Moving>(id).unwrap();
+        until(&server, || server.admin().transfer_to(id).wait().is_ok());
+        take_snapshot(&server);
+        server
+    });
+    deposit();
+    // An election may have moved a backup, and with it a snapshot, to another server.
+    let snapshots_before = new.each_ref().map(snapshot_count);
+    until(&new[0], || new[0].admin().raise_version().wait().is_ok());
+    deposit();
+
+    // Each server replaces its postcard with a snapshot, after which the types may change.
+    for (server, before) in new.iter().zip(snapshots_before) {
+        until(server, || snapshot_count(server) > before);
+    }
+    let expected = deposit();
+    new.iter().for_each(|server| server.shutdown().wait().unwrap());
+    let later = [1, 2, 3].map(|id| site.start::<MovedAndReordered>(id).unwrap());
+    assert_eq!(later[0].write(Reordered::Deposit(1)).wait().unwrap(), expected + 1);
+}
