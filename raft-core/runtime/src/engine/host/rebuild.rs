@@ -22,6 +22,8 @@ use crate::engine::{
 const DESCRIPTION_CHARS_MAX: usize = 1_000;
 /// The most peers whose role a host remembers.
 const SEATS_MAX: usize = 64;
+/// A connection with a process that has ended is closed within this many timeouts of a connection.
+const DEAD_CONNECTION_TIMEOUTS: u64 = 2;
 
 /// The roles that peers have claimed while they join or are repaired.
 type Seats = BTreeMap<NodeId, Seat>;
@@ -40,6 +42,24 @@ struct DamagedPeer {
     /// The latest reason why the leader could not take the next step.
     obstacle: Option<ChangeError>,
     probe: Probe,
+    /// When the leader first saw that the member with this peer's id has a newer disk.
+    superseded_at: Option<Instant>,
+}
+
+impl DamagedPeer {
+    /// Returns whether the report may be the last greeting of a disk that `listed` has replaced.
+    ///
+    /// Incarnations grow with the time. A clock can go back, however, so the report of an older disk
+    /// counts again once its connection has lasted too long to be dead.
+    fn may_be_outdated(&mut self, now: Instant, listed: Incarnation, timeout_ns: u64) -> bool {
+        if listed <= self.incarnation {
+            self.superseded_at = None;
+            return false;
+        }
+
+        let superseded_at = self.superseded_at.get_or_insert(now);
+        now < superseded_at.plus(timeout_ns.saturating_mul(DEAD_CONNECTION_TIMEOUTS))
+    }
 }
 
 impl DamagedPeers {
@@ -75,7 +95,7 @@ impl DamagedPeers {
         let incarnation = greeting.hello.disks.get(&node).copied().unwrap_or_default();
         let earlier = earlier.filter(|earlier| earlier.incarnation == incarnation);
         let probe = earlier.map(|earlier| earlier.probe).unwrap_or_default();
-        let peer = DamagedPeer { incarnation, damage, obstacle: None, probe };
+        let peer = DamagedPeer { incarnation, damage, obstacle: None, probe, superseded_at: None };
         self.peers.insert(node, peer);
     }
 
@@ -94,9 +114,7 @@ impl DamagedPeers {
         }
 
         for peer in self.begin_check(services.now, main.node(), services.peers, is_rebuilding) {
-            if let Some(notice) =
-                self.advance_peer(services.now, main, peer, seats, services.outbox)
-            {
+            if let Some(notice) = self.advance_peer(main, peer, seats, services) {
                 notices.push((peer, notice));
             }
         }
@@ -143,14 +161,19 @@ impl DamagedPeers {
     /// Takes the next step in the repair of `node`. Returns the notice that it needs, if any.
     fn advance_peer(
         &mut self,
-        now: Instant,
         group: &mut dyn Group,
         node: NodeId,
         seats: &Seats,
-        outbox: &mut Outbox,
+        services: &mut Services<'_>,
     ) -> Option<Control> {
+        let now = services.now;
         let peer = self.peers.get_mut(&node)?;
         let incarnation = peer.incarnation;
+
+        let listed_disk = group.node().configuration_in_force_ref().incarnation(node);
+        if peer.may_be_outdated(now, listed_disk, services.network.timeout_ns()) {
+            return None;
+        }
         if !prepare_seat(now, group, node, incarnation) {
             return None;
         }
@@ -176,9 +199,9 @@ impl DamagedPeers {
         let obstacle = result.err().filter(|error| !matches!(error, ChangeError::NotReady(_)));
         if let Some(error) = obstacle.filter(|error| peer.obstacle.as_ref() != Some(error)) {
             let line = format!("the repair of {node} waits: {error}");
-            outbox.note(Defence::RepairDelayed);
+            services.outbox.note(Defence::RepairDelayed);
             peer.obstacle = Some(error);
-            outbox.log(Level::Info, line);
+            services.outbox.log(Level::Info, line);
         }
         None
     }
@@ -215,5 +238,28 @@ pub(super) fn remember_claim(own: &Node, node: NodeId, greeting: &Greeting, seat
         && seats.len() < SEATS_MAX
     {
         seats.insert(node, seat);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_report_of_an_older_disk_counts_only_after_a_dead_connection_would_have_closed() {
+        let stage = RepairStage::Rebuilding(Some(Seat::VOTER));
+        let mut peer = DamagedPeer {
+            incarnation: Incarnation(5),
+            damage: Damage { description: String::new(), stage },
+            obstacle: None,
+            probe: Probe::default(),
+            superseded_at: None,
+        };
+
+        assert!(!peer.may_be_outdated(Instant(0), Incarnation(4), 10));
+        assert!(!peer.may_be_outdated(Instant(0), Incarnation(5), 10));
+        assert!(peer.may_be_outdated(Instant(100), Incarnation(6), 10));
+        assert!(peer.may_be_outdated(Instant(119), Incarnation(6), 10));
+        assert!(!peer.may_be_outdated(Instant(120), Incarnation(6), 10));
     }
 }
