@@ -22,7 +22,7 @@ use crate::engine::{
 const DESCRIPTION_CHARS_MAX: usize = 1_000;
 /// The most peers whose role a host remembers.
 const SEATS_MAX: usize = 64;
-/// A connection with a process that has ended is closed within this many timeouts of a connection.
+/// A connection with a process that has ended is closed within this many link timeouts.
 const DEAD_CONNECTION_TIMEOUTS: u64 = 2;
 
 /// The roles that peers have claimed while they join or are repaired.
