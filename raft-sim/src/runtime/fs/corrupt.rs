@@ -39,8 +39,6 @@ impl Corruption {
 pub(crate) struct Corrupted {
     pub(crate) file: String,
     pub(crate) description: String,
-    /// Whether the file, or the affected part of it, is again what it was at an earlier time.
-    pub(crate) is_rollback: bool,
 }
 
 /// A byte of a named file.
@@ -64,12 +62,6 @@ impl Disk {
 
 fn overwrite(data: &mut [u8], offset: usize, bytes: &[u8]) {
     data.iter_mut().skip(offset).zip(bytes).for_each(|(old, new)| *old = *new);
-}
-
-/// Returns whether `sector` repeats one nonzero word, as the unused part of a segment does.
-fn is_filler(sector: &[u8]) -> bool {
-    let (words, _) = sector.as_chunks::<8>();
-    words.iter().all(|word| *word == words[0] && *word != [0; 8])
 }
 
 impl State {
@@ -117,8 +109,7 @@ impl State {
                 self.names.remove(&name);
                 self.durable_names.retain(|_, named| *named != inode);
                 self.unsynced_names.retain(|(changed, _)| *changed != inode);
-                let description = format!("{name} disappears");
-                return Some(Corrupted { file: name, description, is_rollback: false });
+                return Some(Corrupted { description: format!("{name} disappears"), file: name });
             }
             Corruption::Older => {
                 let older = self.history.as_ref()?.get(&name)?;
@@ -127,19 +118,8 @@ impl State {
             }
         };
 
-        // Each sector of a segment but the first has held the same filler before its records.
-        let restores_filler = name.starts_with("journal-")
-            && source.inode == inode
-            && at >= SECTOR
-            && is_filler(&stray);
-        let is_rollback = match kind {
-            Corruption::LostWrite | Corruption::Older => true,
-            Corruption::MisdirectedWrite => restores_filler,
-            _ => false,
-        };
-
         let has_changed = old_cache != file.cache || old_durable != file.durable;
-        has_changed.then_some(Corrupted { file: name, description, is_rollback })
+        has_changed.then_some(Corrupted { file: name, description })
     }
 
     /// Chooses a file and an offset, mostly before the zeros with which a file may be preallocated.

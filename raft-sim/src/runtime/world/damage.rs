@@ -164,7 +164,8 @@ impl<A: Application> World<'_, A> {
         }
 
         let damage = server.damage.get_or_insert_default();
-        if corrupted.is_rollback {
+        let is_rollback = matches!(kind, Corruption::LostWrite | Corruption::Older);
+        if is_rollback {
             damage.rollback.get_or_insert(Rollback::Detectable);
             if server.has_lost_power {
                 damage.on_power_loss();
@@ -176,7 +177,7 @@ impl<A: Application> World<'_, A> {
         damage.has_damaged_log |= file.starts_with("journal");
         damage.has_damaged_members |= file.starts_with("MEMBERS");
         damage.has_damaged_format |= file.starts_with("FORMAT");
-        damage.has_older_manifest |= corrupted.is_rollback && file.starts_with("MANIFEST");
+        damage.has_older_manifest |= is_rollback && file.starts_with("MANIFEST");
         if damage.has_damaged_log && damage.has_older_manifest {
             damage.rollback = Some(Rollback::Hidden);
         }
