@@ -229,44 +229,135 @@ fn a_lost_save_is_detected_after_a_failed_sync_of_the_manifest() {
     }
 }
 
-/// After a power loss the manifest may be behind, so the segment alone must show the difference.
+/// A store whose manifest records none of its three saves, as a power loss can leave it. The segment
+/// alone must then tell corruption from a torn write.
+struct Unrecorded {
+    files: Contents,
+    /// The segment before each save.
+    earlier: Vec<Vec<u8>>,
+}
+
+impl Unrecorded {
+    const SEGMENT: &str = "journal-1-1";
+
+    /// Saves two entries three times. The entries of the last two saves have `last_bytes`.
+    fn new(last_bytes: [usize; 2]) -> Self {
+        let disk = Disk::default();
+        let mut store = create(&Files, &disk, STORE_ID);
+        store.save(&[]).unwrap();
+
+        let mut earlier = Vec::new();
+        for (first, bytes) in [(1, 300), (3, last_bytes[0]), (5, last_bytes[1])] {
+            earlier.push(contents(&disk)[Self::SEGMENT].clone());
+            store.save(&[append(GROUP, first, 2, bytes)]).unwrap();
+        }
+
+        disk.crash(0);
+        Self { files: contents(&disk), earlier }
+    }
+
+    fn segment(&self) -> &[u8] {
+        &self.files[Self::SEGMENT]
+    }
+
+    /// Returns the number of entries in the store if its segment is replaced with `version`.
+    fn entries_with(&self, version: Option<Vec<u8>>) -> Result<u64, StoreError> {
+        let files = with_version(&self.files, Self::SEGMENT, version);
+        let groups = read_all(&Files, &disk_with(&files))?;
+        Ok(groups[0].entries.len())
+    }
+
+    /// Returns whether `version` of the segment is rejected or still has all entries.
+    fn is_safe(&self, version: Option<Vec<u8>>) -> bool {
+        self.entries_with(version).map_or_else(|error| error.is_corruption(), |count| count == 6)
+    }
+
+    /// Returns the segment in which `sector` has the contents from before the save numbered `save`.
+    fn without_write(&self, save: usize, sector: usize) -> Vec<u8> {
+        let range = sector * SECTOR..(sector + 1) * SECTOR;
+        let mut copy = self.segment().to_vec();
+        copy[range.clone()].copy_from_slice(&self.earlier[save][range]);
+        copy
+    }
+}
+
 #[test]
 fn corruption_is_detected_in_saves_that_are_newer_than_the_manifest() {
+    let store = Unrecorded::new([300, 300]);
+    for Corruption { description, bytes } in corruptions(store.segment(), 1) {
+        assert!(store.is_safe(bytes), "{description}");
+    }
+
+    let older = store.entries_with(Some(store.without_write(0, 1)));
+    assert!(older.unwrap_err().is_corruption(), "a later save proves that it was durable");
+}
+
+#[test]
+fn a_misdirected_sector_is_never_taken_for_a_torn_write() {
+    // The sizes move the start and the end of the last save through every word of a sector.
+    for bytes in (100..100 + SECTOR / 2).step_by(4) {
+        let store = Unrecorded::new([bytes, 300]);
+        let sectors = store.segment().len() / SECTOR;
+
+        for from in 0..sectors {
+            for to in 0..sectors {
+                let mut copy = store.segment().to_vec();
+                copy.copy_within(from * SECTOR..(from + 1) * SECTOR, to * SECTOR);
+                assert!(store.is_safe(Some(copy)), "{bytes} bytes, sector {from} lands on {to}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_save_with_an_unwritten_sector_is_dropped_wherever_it_starts() {
+    // The sizes move the start of the last save through every word of a sector.
+    for bytes in (100..100 + SECTOR / 2).step_by(4) {
+        let store = Unrecorded::new([bytes, 300]);
+        let sectors = store.earlier[2].len() / SECTOR;
+        let mut torn: Vec<_> = (0..sectors).map(|sector| store.without_write(2, sector)).collect();
+        torn.retain(|version| version != store.segment());
+        assert!(!torn.is_empty(), "{bytes} bytes");
+
+        for version in torn {
+            assert_eq!(store.entries_with(Some(version)).unwrap(), 4, "{bytes} bytes");
+        }
+    }
+}
+
+/// Returns the offsets of the words that differ from the key in the filler of the newest segment.
+fn offset_marks(disk: &Disk) -> Vec<usize> {
+    let files = contents(disk);
+    let (fields, _) = files["MANIFEST"].as_chunks::<8>();
+    let newest = u64::from_le_bytes(fields[4]);
+    let end = u64::from_le_bytes(fields[5]) as usize;
+
+    let segment = &files[&format!("journal-1-{newest}")];
+    let key = &segment[segment.len() - 8..];
+    let filler = (end..segment.len()).step_by(8);
+    filler.filter(|at| segment[*at..][..8] != *key).collect()
+}
+
+#[test]
+fn the_filler_has_offset_marks_except_after_a_clean_shutdown() {
     let disk = Disk::default();
     let mut store = create(&Files, &disk, STORE_ID);
-    store.save(&[]).unwrap();
-    let mut before_last = Vec::new();
-    for first in [1, 3, 5] {
-        before_last = contents(&disk)["journal-1-1"].clone();
-        store.save(&[append(GROUP, first, 2, 300)]).unwrap();
+
+    // The saves fill several segments, with restarts of both kinds in between.
+    for round in 1..=30 {
+        store.save(&[append(GROUP, round, 1, 400)]).unwrap();
+        let marks = offset_marks(&disk);
+        assert!(marks[0] % SECTOR == 496 && marks.len() >= 2, "round {round}: {marks:?}");
+        assert!(marks.windows(2).all(|pair| pair[1] - pair[0] == SECTOR), "round {round}");
+
+        if round % 8 == 0 {
+            store.close().unwrap();
+            assert!(offset_marks(&disk).is_empty(), "0.1.2 would reject the directory");
+        }
+        if round % 4 == 0 {
+            store = reopen(&Files, &disk, STORE_ID).unwrap();
+        }
     }
-    disk.crash(0);
-
-    let files = contents(&disk);
-    let file = &files["journal-1-1"];
-    let filler = &before_last[before_last.len() - 8..];
-    let last_index = |version: Option<Vec<u8>>| {
-        let corrupted = with_version(&files, "journal-1-1", version);
-        read_all(&Files, &disk_with(&corrupted)).map(|groups| groups[0].entries.len())
-    };
-
-    for Corruption { description, bytes } in corruptions(file, 1) {
-        // A sector of filler in the wrong place is the same as a lost write.
-        let is_lost_write = description.starts_with("misdirected");
-        let found = last_index(bytes);
-        assert!(
-            is_lost_write || found.map_or_else(|error| error.is_corruption(), |last| last == 6),
-            "{description}"
-        );
-    }
-
-    let unwritten = |sector: usize| {
-        let mut copy = file.clone();
-        copy[sector * SECTOR..][..SECTOR].copy_from_slice(&filler.repeat(SECTOR / 8));
-        last_index(Some(copy))
-    };
-    assert!(unwritten(1).unwrap_err().is_corruption(), "a later save proves that it was durable");
-    assert_eq!(unwritten(3).unwrap(), 4, "only the last save is torn");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! A save appends its records to the newest segment with one write and one sync. Segments are
 //! deleted oldest first, so replaying the remaining ones always gives the current state.
 
+mod filler;
 mod index;
 mod record;
 mod recover;
@@ -20,6 +21,7 @@ use super::{
     entries::EntryCollector,
     manifest::{Extent, Manifest},
 };
+use filler::Filler;
 use index::{Index, Location, Span};
 use record::{Change, HEADER_BYTES, Save};
 use recover::{Recovered, recover};
@@ -95,7 +97,7 @@ fn create(series: &Series, segment_bytes: u64) -> Result<(), StoreError> {
     }
 
     let len = initial_len(segment_bytes);
-    series.create(1, 0, len)?;
+    series.create(1, 0, len, Filler::Plain)?;
     let extent = Extent { is_clean: true, first: 1, last: 1, end: RECORDS_START, len };
     Manifest::create(&series.dir, series.id, extent).map(drop)
 }
@@ -132,19 +134,26 @@ impl Log {
     fn begin_writing(&mut self) -> Result<(), StoreError> {
         let Some(leftovers) = self.leftovers.take() else { return Ok(()) };
 
+        // 0.1.2 rejects offset marks after a clean shutdown. The disk may record one even if the
+        // cached manifest does not.
         let found = self.manifest.extent();
-        if !found.is_clean {
-            // Write the last saves again, because after a failed sync they only appear durable.
+        self.manifest.commit(Extent { is_clean: false, ..found })?;
+
+        // Write the last saves again, because after a failed sync they only appear durable.
+        if found.end < self.end {
             let maybe_unsynced = self.newest.file.read(found.end, self.end - found.end)?;
-            if !maybe_unsynced.is_empty() {
-                self.newest.file.write(found.end, &maybe_unsynced)?;
-            }
-            self.newest.fill(self.end, self.len)?;
-            self.newest.file.sync()?;
+            self.newest.file.write(found.end, &maybe_unsynced)?;
         }
+        self.refill(Filler::Marked)?;
 
         self.manifest.commit(self.extent())?;
         leftovers.iter().try_for_each(|number| self.series.dir.remove(&self.series.name(*number)))
+    }
+
+    /// Durably replaces everything after the records of the newest segment with `filler`.
+    fn refill(&self, filler: Filler) -> Result<(), StoreError> {
+        self.newest.fill(self.end..self.len, filler)?;
+        self.newest.file.sync()
     }
 
     /// Makes sure that `bytes` more fit into durable filler, followed by enough filler to show that
@@ -163,7 +172,7 @@ impl Log {
             if len <= self.len {
                 break;
             }
-            match self.newest.fill(self.len, len) {
+            match self.newest.fill(self.len..len, Filler::Marked) {
                 Ok(()) => {
                     self.newest.file.sync()?;
                     self.len = len;
@@ -303,7 +312,15 @@ impl Store for Log {
 
     fn close(&mut self) -> Result<(), StoreError> {
         self.begin_writing()?;
-        self.manifest.commit(Extent { is_clean: true, ..self.extent() })
+
+        // A misdirected sector of plain filler could hide a save that the manifest does not record.
+        self.manifest.commit(self.extent())?;
+        match self.refill(Filler::Plain) {
+            Ok(()) => self.manifest.commit(Extent { is_clean: true, ..self.extent() }),
+            // A copy-on-write file system needs space to overwrite. All saves are durable anyway.
+            Err(error) if error.is_full() => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     fn scrub(&mut self) -> Result<(), StoreError> {

@@ -68,7 +68,7 @@ pub(super) fn recover(series: &Series, extent: Extent) -> Result<Recovered, Stor
     }
 
     let is_tail_valid = if extent.is_clean {
-        segment.filler_words(&bytes[end as usize..]).all(|is_filler| is_filler)
+        segment.is_unwritten_from(&bytes, end)
     } else {
         is_torn(&segment, &bytes, end, valid_end)
     };
@@ -130,11 +130,13 @@ fn replay(segment: &Segment, bytes: &[u8], index: &mut Index) -> Replayed {
 fn is_torn(segment: &Segment, bytes: &[u8], save_start: u64, invalid: u64) -> bool {
     let header_at = |offset: u64| Header::read(segment.key, offset, &bytes[offset as usize..]);
     let len = header_at(invalid).map_or(HEADER_BYTES as u64, |header| header.record_bytes());
+    let record = invalid..invalid + len;
     // Space is durable before it is used, so a record beyond the end means a shortened file.
-    let record =
-        usize::try_from(invalid + len).ok().and_then(|end| bytes.get(invalid as usize..end));
+    if record.end > bytes.len() as u64 {
+        return false;
+    }
 
     let mut later = (invalid..bytes.len() as u64).step_by(ALIGNMENT).filter_map(header_at);
-    record.is_some_and(|record| segment.filler_words(record).any(|is_filler| is_filler))
+    segment.is_partly_unwritten(bytes, record)
         && later.all(|header| header.save_start == save_start)
 }

@@ -1,14 +1,13 @@
 //! One file of the log: a header, the records, and filler up to the end of the file.
-//!
-//! Space is filled and synced before records are written to it, so that syncing the records changes
-//! no file metadata. The filler is a secret nonzero word. A sector that a crash left unwritten
-//! therefore differs from a corrupt or zeroed sector, and from any payload.
 
 use std::fmt;
 
 use raft_core::chunk::SnapshotDigest;
 
-use super::record::{ALIGNMENT, Header, Record};
+use super::{
+    filler::Filler,
+    record::{Header, Record},
+};
 use crate::store::{
     StoreError,
     dir::{Dir, File, seal, unseal},
@@ -17,9 +16,6 @@ use crate::store::{
 const MAGIC: &[u8; 8] = b"raftlog1";
 /// The offset of the first record.
 pub(super) const RECORDS_START: u64 = 40;
-/// The size of one write of filler. Larger writes make some kernels cache the file in large pages,
-/// which slows down each small write and sync.
-const FILL_BYTES: u64 = 16 << 10;
 
 /// The name of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,7 +51,7 @@ pub(super) struct Series {
 pub(super) struct Segment {
     pub(super) file: File,
     pub(super) number: u64,
-    /// The secret that is the filler and salts the records' checksums.
+    /// The secret from which the filler is made, and which salts the records' checksums.
     pub(super) key: u64,
     /// The end of the records in the previous segment.
     pub(super) previous_end: u64,
@@ -76,12 +72,13 @@ impl Series {
         number: u64,
         previous_end: u64,
         len: u64,
+        filler: Filler,
     ) -> Result<Segment, StoreError> {
         let file = self.dir.create(&self.name(number))?;
         let segment = Segment { file, number, key: self.key(number), previous_end };
 
         segment.file.write(0, &seal(MAGIC, &[self.id, number, previous_end]))?;
-        segment.fill(RECORDS_START, len)?;
+        segment.fill(RECORDS_START..len, filler)?;
         segment.file.sync()?;
         self.dir.sync()?;
         Ok(segment)
@@ -105,24 +102,6 @@ impl Series {
 }
 
 impl Segment {
-    /// Writes filler from `start` to `end`, which are aligned.
-    pub(super) fn fill(&self, mut start: u64, end: u64) -> Result<(), StoreError> {
-        let words = end.saturating_sub(start).min(FILL_BYTES) as usize / ALIGNMENT;
-        let filler = self.key.to_le_bytes().repeat(words);
-        while start < end {
-            let next = (start + 1).next_multiple_of(FILL_BYTES).min(end);
-            self.file.write(start, &filler[..(next - start) as usize])?;
-            start = next;
-        }
-        Ok(())
-    }
-
-    /// Returns for each aligned word of `bytes` whether it is filler.
-    pub(super) fn filler_words(&self, bytes: &[u8]) -> impl Iterator<Item = bool> {
-        let filler = self.key.to_le_bytes();
-        bytes.as_chunks().0.iter().map(move |word| *word == filler)
-    }
-
     pub(super) fn corrupt_record(&self, offset: u64) -> StoreError {
         self.file.corrupt(format_args!("the record at byte {offset} is corrupt or missing"))
     }

@@ -1,7 +1,9 @@
 //! Starting, deleting and scrubbing segments.
 
 use super::{
-    Log, initial_len,
+    Log,
+    filler::Filler,
+    initial_len,
     record::{HEADER_BYTES, Header},
     segment::RECORDS_START,
 };
@@ -32,7 +34,7 @@ impl Log {
 
         let number = self.newest.number + 1;
         let len = initial_len(self.segment_bytes);
-        let Ok(next) = self.series.create(number, self.end, len) else {
+        let Ok(next) = self.series.create(number, self.end, len, Filler::Marked) else {
             // Without space or file descriptors, the current segment can still take the save. If
             // the disk is broken, that save reports it.
             return self.series.dir.remove(&self.series.name(number));
