@@ -21,6 +21,7 @@ use crate::{
         command::{Command, CommandReply},
         messages::{Operation, OperationReply},
         port::Port,
+        retries::Attempt,
     },
 };
 
@@ -266,21 +267,21 @@ impl Admin {
 
     /// Asks `node` which disk it has. It may have started so recently that its address is unknown.
     async fn incarnation_of(&self, node: NodeId, deadline: Instant) -> Result<Incarnation> {
-        loop {
+        let attempt = || async {
             match self.operate(node, Operate::Disk(node), Timeout::At(deadline)).await {
-                Ok(Operated::Disk(incarnation, _)) => return Ok(incarnation),
-                Ok(_) => return Err(Error::unexpected_reply()),
+                Ok(Operated::Disk(incarnation, _)) => Ok(Attempt::Done(incarnation)),
+                Ok(_) => Err(Error::unexpected_reply()),
                 // A host declines until its replica of a named group is open.
-                Err(Error::Unreachable(_) | Error::TimedOut(_) | Error::Declined(_))
-                    if self.port.pause(deadline).await? => {}
+                Err(error @ Error::Declined(_)) => Ok(Attempt::Blocked(error)),
                 Err(Error::Unreachable(reason) | Error::TimedOut(reason)) => {
-                    return Err(Error::Unreachable(format!(
-                        "{node} must be running before it can be added: {reason}"
-                    )));
+                    let reason = format!("{node} must be running before it can be added: {reason}");
+                    Ok(Attempt::Blocked(Error::Unreachable(reason)))
                 }
-                Err(error) => return Err(error),
+                Err(error) => Err(error),
             }
-        }
+        };
+
+        self.port.retry(deadline, attempt).await
     }
 
     /// Asks the leader `old` to transfer leadership, and returns its successor.

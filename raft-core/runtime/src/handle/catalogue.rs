@@ -14,6 +14,7 @@ use crate::{
         command::{CatalogueCommand, Command, CommandReply},
         group::check_name,
         messages::{Operation, OperationReply},
+        retries::Attempt,
     },
 };
 
@@ -96,15 +97,17 @@ impl Admin {
         timeout: Timeout,
     ) -> Result<()> {
         let deadline = self.port.deadline(timeout).await?;
-        loop {
+        let attempt = || async {
             let group = self.ask_about_group(command.clone(), deadline).await;
             let group = group.map_err(|error| Error::Unknown(format!("{problem}: {error}")))?;
             if group.is_none_or(|group| group.generation != generation.0 || is_done(&group)) {
-                return Ok(());
-            } else if !self.port.pause(deadline).await? {
-                return Err(Error::Unknown(problem.into()));
+                Ok(Attempt::Done(()))
+            } else {
+                Ok(Attempt::Blocked(Error::Unknown(problem.into())))
             }
-        }
+        };
+
+        self.port.retry(deadline, attempt).await.map_err(Error::into_unknown)
     }
 
     /// Fails if `change` removes a host that its groups need.
@@ -158,21 +161,18 @@ impl Admin {
         deadline: Instant,
     ) -> Result<CommandReply> {
         let index = self.read_index(deadline).await?;
-        loop {
+        let attempt = || async {
             let leader = self.leader(Timeout::At(deadline)).await?;
-            let reply = self.ask_catalogue_at(leader, index, command.clone(), deadline).await;
-            let obstacle = match reply {
+            match self.ask_catalogue_at(leader, index, command.clone(), deadline).await {
                 Ok(CommandReply::NotYet(reason))
                 | Err(
                     Error::Unreachable(reason) | Error::TimedOut(reason) | Error::Unknown(reason),
-                ) => reason,
-                result => return result,
-            };
-
-            if !self.port.pause(deadline).await? {
-                return Err(Error::TimedOut(obstacle));
+                ) => Ok(Attempt::Blocked(Error::TimedOut(reason))),
+                result => result.map(Attempt::Done),
             }
-        }
+        };
+
+        self.port.retry(deadline, attempt).await
     }
 
     /// Returns an index that covers every change of the catalogue that has completed before the call.

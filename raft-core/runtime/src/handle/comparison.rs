@@ -9,6 +9,7 @@ use crate::{
         call::Timeout,
         command::{Command, CommandReply},
         messages::{Operation, OperationReply},
+        retries::Attempt,
     },
 };
 
@@ -21,19 +22,20 @@ impl Admin {
     /// replica reads its whole state, so give a large state a longer timeout.
     pub fn compare(&self) -> Call<Comparison> {
         self.call(|admin, deadline| async move {
-            loop {
+            let attempt = || async {
                 let leader = admin.leader(Timeout::At(deadline)).await?;
                 match admin.compare_at(leader, deadline).await {
-                    Ok(Some(comparison)) => return Ok(comparison),
-                    Ok(None) | Err(Error::Unreachable(_) | Error::TimedOut(_)) => {}
-                    Err(error) => return Err(error),
+                    Ok(Some(comparison)) => Ok(Attempt::Done(comparison)),
+                    Ok(None) | Err(Error::Unreachable(_) | Error::TimedOut(_)) => {
+                        let reason =
+                            "the comparison has not finished; repeat it with a longer timeout";
+                        Ok(Attempt::Blocked(Error::TimedOut(reason.into())))
+                    }
+                    Err(error) => Err(error),
                 }
+            };
 
-                if !admin.port.pause(deadline).await? {
-                    let reason = "the comparison has not finished; repeat it with a longer timeout";
-                    return Err(Error::TimedOut(reason.into()));
-                }
-            }
+            admin.port.retry(deadline, attempt).await
         })
     }
 

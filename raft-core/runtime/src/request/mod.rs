@@ -15,6 +15,6 @@ pub(crate) mod mailbox;
 pub(crate) mod messages;
 pub(crate) mod page;
 pub(crate) mod port;
-mod retries;
+pub(crate) mod retries;
 pub(crate) mod simulated;
 pub(crate) mod status;
