@@ -10,7 +10,11 @@ use std::{
 use raft_runtime::{DiskKv, DiskMachine, DiskResult as Result};
 use redb::{Database, TableDefinition};
 
-use crate::{CACHE_BYTES, VALUE_BYTES, item, processor_time};
+use crate::{
+    load::{Item, VALUE_BYTES},
+    process::processor_time,
+    server::CACHE_BYTES,
+};
 
 const ITEMS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("items");
 /// The size of the log after which a server commits its database.
@@ -26,7 +30,7 @@ pub(crate) fn fill_redb(directory: &Path, keys: u64) -> Result<Duration> {
     for first in (0..keys).step_by(batch_len) {
         let transaction = database.begin_write()?;
         let mut table = transaction.open_table(ITEMS)?;
-        for (key, value) in (first..keys).take(batch_len).map(item) {
+        for Item { key, value } in (first..keys).take(batch_len).map(Item::new) {
             table.insert(&*key, &*value)?;
         }
         drop(table);
