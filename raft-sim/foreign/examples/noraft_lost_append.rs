@@ -24,7 +24,10 @@ fn execute(node: &mut Node, disk: &mut Vec<LogPosition>) {
 }
 
 fn main() {
-    let (n1, n2, n3) = (NodeId::new(1), NodeId::new(2), NodeId::new(3));
+    let n1 = NodeId::new(1);
+    let n2 = NodeId::new(2);
+    let n3 = NodeId::new(3);
+
     let mut config = ClusterConfig::new();
     config.voters.extend([n1, n2, n3]);
     let log = Log::new(config, LogEntries::new(LogPosition::ZERO));
@@ -42,10 +45,13 @@ fn main() {
     // term 2, whose log shares only the first entry with n1's.
     node.propose_command();
     let common = LogPosition::new(Term::new(1), LogIndex::new(1));
-    let entries = LogEntries::from_iter(common, [LogEntry::Term(Term::new(2))]);
-    let (term, commit_index) = (Term::new(2), LogIndex::ZERO);
-    node.handle_message(&Message::AppendEntriesCall { from: n2, term, commit_index, entries })
-        .unwrap();
+    let append = Message::AppendEntriesCall {
+        from: n2,
+        term: Term::new(2),
+        commit_index: LogIndex::ZERO,
+        entries: LogEntries::from_iter(common, [LogEntry::Term(Term::new(2))]),
+    };
+    node.handle_message(&append).unwrap();
     execute(&mut node, &mut disk);
 
     println!("the log in memory ends with {:?}", node.log().last_position());

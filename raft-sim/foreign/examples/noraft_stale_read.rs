@@ -8,7 +8,10 @@
 use noraft::*;
 
 fn main() {
-    let (n1, n2, n3) = (NodeId::new(1), NodeId::new(2), NodeId::new(3));
+    let n1 = NodeId::new(1);
+    let n2 = NodeId::new(2);
+    let n3 = NodeId::new(3);
+
     let mut config = ClusterConfig::new();
     config.voters.extend([n1, n2, n3]);
     let log = Log::new(config, LogEntries::new(LogPosition::ZERO));
@@ -16,11 +19,15 @@ fn main() {
 
     // n1, the leader of term 1, sends a command to n2. Once n2 responds, the command is on a
     // majority, so n1 commits it and replies to its client.
-    let (term, commit_index) = (Term::new(1), LogIndex::ZERO);
+    let term = Term::new(1);
     let entries = [LogEntry::Term(term), LogEntry::Command];
-    let entries = LogEntries::from_iter(LogPosition::ZERO, entries);
-    node.handle_message(&Message::AppendEntriesCall { from: n1, term, commit_index, entries })
-        .unwrap();
+    let append = Message::AppendEntriesCall {
+        from: n1,
+        term,
+        commit_index: LogIndex::ZERO,
+        entries: LogEntries::from_iter(LogPosition::ZERO, entries),
+    };
+    node.handle_message(&append).unwrap();
     let written = node.log().last_position();
 
     // n1 fails. n2 becomes leader of term 2 with n3's vote.

@@ -29,8 +29,8 @@ impl StateMachine for Machine {
 
 type Node = HandledConsensus<MemLog, Machine, CollectHandler>;
 
-fn node(id: u64, of: u64, log: MemLog) -> Node {
-    let peers = (1..=of).filter(|peer| *peer != id).map(ServerId).collect();
+fn node(id: u64, cluster_size: u64, log: MemLog) -> Node {
+    let peers = (1..=cluster_size).filter(|peer| *peer != id).map(ServerId).collect();
     let mut node =
         Node::new(ServerId(id), peers, log, Machine(id), CollectHandler::new()).expect("a node");
     node.init();
@@ -50,7 +50,7 @@ impl Cluster {
         &mut self.0[id as usize - 1]
     }
 
-    fn stand(&mut self, id: u64) {
+    fn campaign(&mut self, id: u64) {
         println!("n{id} starts an election");
         self.node(id).apply_timeout(ConsensusTimeout::Election).expect("no leader");
     }
@@ -80,11 +80,11 @@ impl Cluster {
     }
 
     /// Delivers messages between two nodes until neither has any left for the other.
-    fn talk(&mut self, one: u64, other: u64) {
+    fn exchange(&mut self, one: u64, other: u64) {
         while self.deliver(one, other) | self.deliver(other, one) {}
     }
 
-    fn lose(&mut self, from: u64) {
+    fn drop_outgoing(&mut self, from: u64) {
         self.node(from).handler.peer_messages.clear();
     }
 }
@@ -93,69 +93,88 @@ impl Cluster {
 /// from the leader's.
 fn false_acknowledgement() {
     let mut cluster = Cluster::new(3);
-    cluster.stand(3);
-    cluster.talk(3, 2);
+
+    // n3 is elected, and appends A to its own log only.
+    cluster.campaign(3);
+    cluster.exchange(3, 2);
     cluster.write(3, "A");
-    cluster.lose(3);
-    cluster.stand(2);
-    cluster.talk(2, 1);
-    cluster.lose(2);
+    cluster.drop_outgoing(3);
+
+    cluster.campaign(2);
+    cluster.exchange(2, 1);
+    cluster.drop_outgoing(2);
+
+    // n3 responds to a heartbeat with the index of A, which n2 counts as an acknowledgement of B.
     cluster.heartbeat(2, 3);
     cluster.deliver(2, 3);
     cluster.write(2, "B");
-    cluster.lose(2);
+    cluster.drop_outgoing(2);
     cluster.deliver(3, 2);
+
     println!("only n2 has B, and n2 is partitioned");
-    cluster.lose(3);
-    cluster.stand(3);
+    cluster.drop_outgoing(3);
+    cluster.campaign(3);
     cluster.deliver(3, 1);
     cluster.deliver(1, 3);
     cluster.write(3, "C");
-    cluster.talk(3, 1);
+    cluster.exchange(3, 1);
 }
 
 /// Shows a leader committing an entry of an earlier term by counting replicas (Figure 8 of the Raft
 /// paper).
 fn old_entry_committed() {
     let mut cluster = Cluster::new(3);
-    cluster.stand(1);
-    cluster.talk(1, 3);
+
+    // n1 is elected, and appends A to its own log only.
+    cluster.campaign(1);
+    cluster.exchange(1, 3);
     cluster.write(1, "A");
-    cluster.lose(1);
-    cluster.stand(2);
-    cluster.stand(2);
-    cluster.talk(2, 1);
-    cluster.talk(2, 3);
+    cluster.drop_outgoing(1);
+
+    // n2 is elected in term 2, and appends B at the same index.
+    cluster.campaign(2);
+    cluster.campaign(2);
+    cluster.exchange(2, 1);
+    cluster.exchange(2, 3);
     cluster.write(2, "B");
-    cluster.lose(2);
-    cluster.stand(1);
-    cluster.talk(1, 2);
-    cluster.talk(1, 3);
-    cluster.stand(2);
-    cluster.talk(2, 3);
+    cluster.drop_outgoing(2);
+
+    // n1 is elected again, replicates A to n3 and commits it.
+    cluster.campaign(1);
+    cluster.exchange(1, 2);
+    cluster.exchange(1, 3);
+
+    // n2 can still win, because B has a later term than A.
+    cluster.campaign(2);
+    cluster.exchange(2, 3);
 }
 
 /// Shows that a follower learns the commit index only from appends with new entries, never from
 /// heartbeats.
 fn silent_heartbeat() {
     let mut cluster = Cluster::new(2);
-    cluster.stand(1);
-    cluster.talk(1, 2);
+    cluster.campaign(1);
+    cluster.exchange(1, 2);
+
     cluster.write(1, "A");
+    cluster.exchange(1, 2);
+
     for _ in 0..3 {
-        cluster.talk(1, 2);
         cluster.heartbeat(1, 2);
+        cluster.exchange(1, 2);
     }
-    cluster.talk(1, 2);
 }
 
 /// Shows that a node can vote again in a term after it receives a message from that term's leader.
 fn forgotten_vote() {
     let mut cluster = Cluster::new(5);
-    (1..=3).for_each(|id| cluster.stand(id));
-    cluster.talk(2, 4);
-    cluster.talk(2, 5);
+
+    // n2 wins term 1 against n1 and n3, and contacts n1.
+    (1..=3).for_each(|id| cluster.campaign(id));
+    cluster.exchange(2, 4);
+    cluster.exchange(2, 5);
     cluster.deliver(2, 1);
+
     println!("n1 voted for itself in term 1, and receives a vote request from n3");
     cluster.deliver(3, 1);
     cluster.deliver(1, 3);
@@ -165,24 +184,29 @@ fn forgotten_vote() {
 /// has a later term.
 fn nobody_elected() {
     let mut cluster = Cluster::new(3);
-    cluster.stand(3);
-    cluster.talk(3, 2);
+
+    // n3 gets the longer log.
+    cluster.campaign(3);
+    cluster.exchange(3, 2);
     cluster.write(3, "A");
     cluster.write(3, "B");
-    cluster.lose(3);
-    cluster.stand(1);
-    cluster.stand(1);
-    cluster.talk(1, 2);
+    cluster.drop_outgoing(3);
+
+    // n1 gets the log with the later term.
+    cluster.campaign(1);
+    cluster.campaign(1);
+    cluster.exchange(1, 2);
     cluster.write(1, "C");
-    cluster.lose(1);
+    cluster.drop_outgoing(1);
+
     println!("n2 is down, and the other two nodes are a majority");
     cluster.heartbeat(1, 3);
     cluster.deliver(1, 3);
     for candidate in [3, 1, 3, 1] {
-        cluster.lose(1);
-        cluster.lose(3);
-        cluster.stand(candidate);
-        cluster.talk(1, 3);
+        cluster.drop_outgoing(1);
+        cluster.drop_outgoing(3);
+        cluster.campaign(candidate);
+        cluster.exchange(1, 3);
     }
 }
 
@@ -192,19 +216,19 @@ fn second_start() {
     let mut disk = MemLog::new();
     disk.set_current_term(1.into()).expect("memory");
     disk.set_voted_for(1.into()).expect("memory");
-    Cluster(vec![node(1, 1, disk)]).stand(1);
+    Cluster(vec![node(1, 1, disk)]).campaign(1);
+}
+
+fn run(title: &str, scenario: fn()) {
+    println!("\n{title}");
+    scenario();
 }
 
 fn main() {
-    for (what, show) in [
-        ("B is applied and lost", false_acknowledgement as fn()),
-        ("A is applied and replaced by B", old_entry_committed),
-        ("n2 never applies A", silent_heartbeat),
-        ("n1 votes twice in term 1", forgotten_vote),
-        ("no leader is elected", nobody_elected),
-        ("a second start panics", second_start),
-    ] {
-        println!("\n{what}");
-        show();
-    }
+    run("B is applied and lost", false_acknowledgement);
+    run("A is applied and replaced by B", old_entry_committed);
+    run("n2 never applies A", silent_heartbeat);
+    run("n1 votes twice in term 1", forgotten_vote);
+    run("no leader is elected", nobody_elected);
+    run("a second start panics", second_start);
 }

@@ -8,12 +8,14 @@
 
 use raft::{Config, RawNode, ReadOnlyOption, StateRole, eraftpb::Message, storage::MemStorage};
 
-const ELECTION: usize = 10;
+const ELECTION_TICKS: usize = 10;
+/// The timeout of n3, which is longer so that n2 wins the second election.
+const SLOW_ELECTION_TICKS: usize = 15;
 
 fn node(id: u64, timeout: usize) -> RawNode<MemStorage> {
     let config = Config {
         id,
-        election_tick: ELECTION,
+        election_tick: ELECTION_TICKS,
         heartbeat_tick: 1,
         // Allow only one timeout value, so that the example is deterministic.
         min_election_tick: timeout,
@@ -28,7 +30,7 @@ fn node(id: u64, timeout: usize) -> RawNode<MemStorage> {
 
 /// Processes every pending `Ready` of `node` as the library documents, and returns the outgoing
 /// messages.
-fn ready(node: &mut RawNode<MemStorage>) -> Vec<Message> {
+fn process_ready(node: &mut RawNode<MemStorage>) -> Vec<Message> {
     let mut sent = Vec::new();
     while node.has_ready() {
         let mut ready = node.ready();
@@ -36,10 +38,12 @@ fn ready(node: &mut RawNode<MemStorage>) -> Vec<Message> {
         for read in ready.take_read_states() {
             println!("n{} serves a read at index {}", node.raft.id, read.index);
         }
+
         node.mut_store().wl().append(ready.entries()).unwrap();
-        if let Some(hard) = ready.hs() {
-            node.mut_store().wl().set_hardstate(hard.clone());
+        if let Some(hard_state) = ready.hs() {
+            node.mut_store().wl().set_hardstate(hard_state.clone());
         }
+
         sent.extend(ready.take_persisted_messages());
         sent.extend(node.advance(ready).take_messages());
         node.advance_apply();
@@ -48,9 +52,9 @@ fn ready(node: &mut RawNode<MemStorage>) -> Vec<Message> {
 }
 
 /// Delivers messages until none are left. Messages to a node that is not in `nodes` are dropped.
-fn talk(nodes: &mut [RawNode<MemStorage>]) {
+fn deliver_all(nodes: &mut [RawNode<MemStorage>]) {
     loop {
-        let sent: Vec<_> = nodes.iter_mut().flat_map(ready).collect();
+        let sent: Vec<_> = nodes.iter_mut().flat_map(process_ready).collect();
         if sent.is_empty() {
             return;
         }
@@ -63,13 +67,16 @@ fn talk(nodes: &mut [RawNode<MemStorage>]) {
 }
 
 fn main() {
-    let mut nodes = [node(1, ELECTION), node(2, ELECTION), node(3, ELECTION + 5)];
+    let mut nodes =
+        [node(1, ELECTION_TICKS), node(2, ELECTION_TICKS), node(3, SLOW_ELECTION_TICKS)];
     nodes[0].campaign().unwrap();
-    talk(&mut nodes);
+    deliver_all(&mut nodes);
+
+    // The responses to this heartbeat let n1 pass its next quorum check.
     for node in &mut nodes {
         node.tick();
     }
-    talk(&mut nodes);
+    deliver_all(&mut nodes);
 
     println!("n1 is the leader, and is partitioned from now on");
     let mut ticks = 0;
@@ -78,14 +85,16 @@ fn main() {
         for node in &mut nodes {
             node.tick();
         }
-        talk(&mut nodes[1..]);
+        deliver_all(&mut nodes[1..]);
     }
+
     nodes[1].propose(vec![], b"a write".to_vec()).unwrap();
-    talk(&mut nodes[1..]);
+    deliver_all(&mut nodes[1..]);
     println!(
         "{ticks} ticks later n2 leads and has committed up to {}",
         nodes[1].raft.raft_log.committed
     );
+
     nodes[0].read_index(b"a read".to_vec());
-    talk(&mut nodes[..1]);
+    deliver_all(&mut nodes[..1]);
 }

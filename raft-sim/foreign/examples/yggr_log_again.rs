@@ -6,34 +6,43 @@ use yggr_core::{
     LogIndex, Message, NodeId, StaticEnv, VoteResponse, VoteResult,
 };
 
+const ELECTION_TICKS: u64 = 10;
+const HEARTBEAT_TICKS: u64 = 1;
+const ENTRIES: u64 = 100;
+
 fn id(node: u64) -> NodeId {
     NodeId::new(node).expect("nodes count from 1")
 }
 
 fn main() {
     let config = EngineConfig::default().with_pre_vote(false);
-    let mut n1 = Engine::with_config(id(1), [id(2)], Box::new(StaticEnv(10)), 1, config);
+    let env = Box::new(StaticEnv(ELECTION_TICKS));
+    let mut n1 = Engine::with_config(id(1), [id(2)], env, HEARTBEAT_TICKS, config);
+    let from_n2 = |message| Event::Incoming(Incoming { from: id(2), message });
+
+    // n1 times out and wins the election.
     while n1.step(Event::Tick).is_empty() {}
     let term = n1.current_term();
-    let from_n2 = |message| Event::Incoming(Incoming { from: id(2), message });
-    let heard =
-        |result| from_n2(Message::AppendEntriesResponse(AppendEntriesResponse { term, result }));
-    let all_held = AppendEntriesResult::Success { last_appended: Some(LogIndex::new(100)) };
-    let refusal = AppendEntriesResult::Conflict { next_index_hint: LogIndex::new(1) };
-
     n1.step(from_n2(Message::VoteResponse(VoteResponse { term, result: VoteResult::Granted })));
+
     // The leader has already appended entry 1 itself.
-    for _ in 1..100 {
+    for _ in 1..ENTRIES {
         n1.step(Event::ClientProposal("write"));
     }
-    n1.step(heard(all_held));
-    println!("n2 has acknowledged 100 entries; a delayed rejection from before that arrives");
-    n1.step(heard(refusal));
+
+    let response =
+        |result| from_n2(Message::AppendEntriesResponse(AppendEntriesResponse { term, result }));
+    let success = AppendEntriesResult::Success { last_appended: Some(LogIndex::new(ENTRIES)) };
+    let rejection = AppendEntriesResult::Conflict { next_index_hint: LogIndex::new(1) };
+    n1.step(response(success));
+    println!("n2 has acknowledged {ENTRIES} entries; a delayed rejection from before that arrives");
+    n1.step(response(rejection));
+
     for heartbeat in 1..=5 {
-        n1.step(heard(all_held));
+        n1.step(response(success));
         for action in n1.step(Event::Tick) {
-            if let Action::Send { message: Message::AppendEntriesRequest(it), .. } = action {
-                println!("heartbeat {heartbeat} carries {} entries", it.entries.len());
+            if let Action::Send { message: Message::AppendEntriesRequest(request), .. } = action {
+                println!("heartbeat {heartbeat} carries {} entries", request.entries.len());
             }
         }
     }

@@ -18,6 +18,10 @@ use yggr::{
 };
 use yggr_core::{Incoming, LogEntry, LogIndex, Message};
 
+const TICK_INTERVAL: Duration = Duration::from_millis(10);
+/// Matches no node, because ids start at 1.
+const NO_NODE: u64 = 0;
+
 /// A state machine that records the commands that it applies.
 #[derive(Default)]
 struct Machine(Vec<String>);
@@ -69,8 +73,9 @@ impl Storage<Vec<u8>> for Disk {
 
 /// A transport over in-process channels that drops all messages to and from the partitioned node.
 struct Link {
-    own: NodeId,
-    cut_off: Arc<AtomicU64>,
+    id: NodeId,
+    /// The id of the partitioned node, or `NO_NODE`.
+    partitioned: Arc<AtomicU64>,
     inbox: mpsc::UnboundedReceiver<Incoming<Vec<u8>>>,
     inboxes: Vec<mpsc::UnboundedSender<Incoming<Vec<u8>>>>,
 }
@@ -79,11 +84,11 @@ impl Transport<Vec<u8>> for Link {
     type Error = Infallible;
 
     async fn send(&self, to: NodeId, message: Message<Vec<u8>>) -> Result<(), Infallible> {
-        let cut_off = self.cut_off.load(SeqCst);
-        if ![self.own.get(), to.get()].contains(&cut_off) {
-            let letter = Incoming { from: self.own, message };
+        let partitioned = self.partitioned.load(SeqCst);
+        if self.id.get() != partitioned && to.get() != partitioned {
+            let incoming = Incoming { from: self.id, message };
             // Sending fails if the receiving node has stopped.
-            let _ = self.inboxes[to.get() as usize - 1].send(letter);
+            let _ = self.inboxes[to.get() as usize - 1].send(incoming);
         }
         Ok(())
     }
@@ -93,52 +98,60 @@ impl Transport<Vec<u8>> for Link {
     }
 }
 
-/// Waits until a node other than `old` is leader, and returns that node.
-async fn leader(nodes: &[Node<Machine>], old: u64) -> Node<Machine> {
+/// Waits until a node other than `excluded` is leader, and returns that node.
+async fn wait_for_leader(nodes: &[Node<Machine>], excluded: u64) -> Node<Machine> {
     loop {
         for node in nodes {
             let status = node.status().await.expect("a running node");
-            if status.role == Role::Leader && status.node_id.get() != old {
+            if status.role == Role::Leader && status.node_id.get() != excluded {
                 println!("n{} leads term {}", status.node_id.get(), status.current_term.get());
                 return node.clone();
             }
         }
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        tokio::time::sleep(TICK_INTERVAL).await;
     }
+}
+
+async fn start_cluster(partitioned: &Arc<AtomicU64>) -> Vec<Node<Machine>> {
+    let ids: Vec<NodeId> = (1..=3).filter_map(NodeId::new).collect();
+    let (inboxes, receivers): (Vec<_>, Vec<_>) =
+        ids.iter().map(|_| mpsc::unbounded_channel()).unzip();
+
+    let mut nodes = Vec::new();
+    for (id, inbox) in ids.iter().copied().zip(receivers) {
+        let mut config = Config::new(id, ids.iter().copied().filter(|peer| *peer != id));
+        config.tick_interval = TICK_INTERVAL;
+        let link = Link { id, partitioned: partitioned.clone(), inbox, inboxes: inboxes.clone() };
+        nodes.push(Node::start(config, Machine::default(), Disk, link).await.expect("a node"));
+    }
+    nodes
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
-    let ids: Vec<NodeId> = (1..=3).filter_map(NodeId::new).collect();
-    let cut_off = Arc::new(AtomicU64::new(0));
-    let (inboxes, receivers): (Vec<_>, Vec<_>) =
-        ids.iter().map(|_| mpsc::unbounded_channel()).unzip();
-    let mut nodes = Vec::new();
-    for (own, inbox) in ids.iter().copied().zip(receivers) {
-        let mut config = Config::new(own, ids.iter().copied().filter(|node| *node != own));
-        config.tick_interval = Duration::from_millis(10);
-        let link = Link { own, cut_off: cut_off.clone(), inbox, inboxes: inboxes.clone() };
-        nodes.push(Node::start(config, Machine::default(), Disk, link).await.expect("a node"));
-    }
+    let partitioned = Arc::new(AtomicU64::new(NO_NODE));
+    let nodes = start_cluster(&partitioned).await;
+    let old_leader = wait_for_leader(&nodes, NO_NODE).await;
+    old_leader.propose("first".to_owned()).await.expect("a majority");
 
-    let old = leader(&nodes, 0).await;
-    old.propose("first".to_owned()).await.expect("a majority");
-    let old_id = old.status().await.expect("a running node").node_id.get();
-    cut_off.store(old_id, SeqCst);
+    let old_id = old_leader.status().await.expect("a running node").node_id.get();
+    partitioned.store(old_id, SeqCst);
     println!("n{old_id} is partitioned, and clients propose `lost 0` and `lost 1`");
     let clients = ["lost 0", "lost 1"].map(|command| {
-        let node = old.clone();
+        let node = old_leader.clone();
         (command, tokio::spawn(async move { node.propose(command.to_owned()).await }))
     });
 
     // The new leader's no-op entry replaces `lost 0`, and its first command replaces `lost 1`.
-    let new = leader(&nodes, old_id).await;
-    println!("the client of `kept` receives {:?}", new.propose("kept".to_owned()).await);
+    let new_leader = wait_for_leader(&nodes, old_id).await;
+    println!("the client of `kept` receives {:?}", new_leader.propose("kept".to_owned()).await);
+
     println!("n{old_id} is reconnected");
-    cut_off.store(0, SeqCst);
-    for (command, answer) in clients {
-        println!("the client of `{command}` receives {:?}", answer.await.expect("a running node"));
+    partitioned.store(NO_NODE, SeqCst);
+    for (command, client) in clients {
+        println!("the client of `{command}` receives {:?}", client.await.expect("a running node"));
     }
-    let applied = new.read_linearizable(|machine: &Machine| machine.0.clone()).await;
+
+    let applied = new_leader.read_linearizable(|machine: &Machine| machine.0.clone()).await;
     println!("applied commands: {:?}", applied.expect("a leader"));
 }

@@ -11,12 +11,25 @@ use yggr_core::{
     StaticEnv,
 };
 
+const ELECTION_TICKS: u64 = 10;
+const HEARTBEAT_TICKS: u64 = 1;
+/// The library allows up to `ELECTION_TICKS - HEARTBEAT_TICKS - 1`.
+const LEASE_TICKS: u64 = 6;
+const NO_LEASE: u64 = 0;
+const READ_ID: u64 = 7;
+
+// The positions of the nodes in `Cluster`.
+const N1: usize = 0;
+const N2: usize = 1;
+const N3: usize = 2;
+const NODES: usize = 3;
+
 struct Cluster {
     nodes: Vec<Engine<String>>,
     /// The commands that each node's state machine has applied.
     applied: Vec<Vec<String>>,
     /// Whether n1 is partitioned from the other nodes.
-    split: bool,
+    is_partitioned: bool,
 }
 
 fn id(node: usize) -> NodeId {
@@ -28,7 +41,18 @@ fn incoming(from: usize, message: Message<String>) -> Event<String> {
 }
 
 impl Cluster {
-    fn leads(&self, node: usize) -> bool {
+    fn new(lease_ticks: u64) -> Self {
+        let config = EngineConfig::default().with_lease_duration_ticks(lease_ticks);
+        let engine = |node| {
+            let env = Box::new(StaticEnv(ELECTION_TICKS));
+            Engine::with_config(id(node), (0..NODES).map(id), env, HEARTBEAT_TICKS, config)
+        };
+
+        let nodes = (0..NODES).map(engine).collect();
+        Self { nodes, applied: vec![Vec::new(); NODES], is_partitioned: false }
+    }
+
+    fn is_leader(&self, node: usize) -> bool {
         matches!(self.nodes[node].role(), RoleState::Leader(_))
     }
 
@@ -40,7 +64,7 @@ impl Cluster {
                 match action {
                     Action::Send { to, message } => {
                         let to = to.get() as usize - 1;
-                        if !self.split || (node != 0 && to != 0) {
+                        if !self.is_partitioned || (node != N1 && to != N1) {
                             inputs.push_back((to, incoming(node, message)));
                         }
                     }
@@ -66,52 +90,52 @@ fn message_to(actions: Vec<Action<String>>, to: usize) -> Option<Message<String>
 }
 
 fn main() {
-    for lease in [0, 6] {
-        println!("With a lease of {lease} ticks:");
-        read_after_late_answer(lease);
+    for lease_ticks in [NO_LEASE, LEASE_TICKS] {
+        println!("With a lease of {lease_ticks} ticks:");
+        read_with_delayed_response(lease_ticks);
     }
 }
 
-/// Runs the scenario with a lease of `lease` ticks. The election timeout is at least 10 ticks and
-/// the heartbeat interval is 1, so the library allows leases of up to 8 ticks.
-fn read_after_late_answer(lease: u64) {
-    let config = EngineConfig::default().with_lease_duration_ticks(lease);
-    let node =
-        |node| Engine::with_config(id(node), (0..3).map(id), Box::new(StaticEnv(10)), 1, config);
-    let nodes = (0..3).map(node).collect();
-    let mut cluster = Cluster { nodes, applied: vec![Vec::new(); 3], split: false };
-    while !cluster.leads(0) {
-        cluster.step(0, Event::Tick);
+fn read_with_delayed_response(lease_ticks: u64) {
+    let mut cluster = Cluster::new(lease_ticks);
+    while !cluster.is_leader(N1) {
+        cluster.step(N1, Event::Tick);
     }
-    cluster.step(0, Event::ClientProposal("x = 1".to_owned()));
-    println!("  n1 leads and has applied {:?}", cluster.applied[0]);
+    cluster.step(N1, Event::ClientProposal("x = 1".to_owned()));
+    println!("  n1 leads and has applied {:?}", cluster.applied[N1]);
 
-    let heartbeat = message_to(cluster.nodes[0].step(Event::Tick), 1).expect("a heartbeat");
-    let answer = message_to(cluster.nodes[1].step(incoming(0, heartbeat)), 0).expect("an answer");
+    let heartbeat = message_to(cluster.nodes[N1].step(Event::Tick), N2).expect("a heartbeat");
+    let actions = cluster.nodes[N2].step(incoming(N1, heartbeat));
+    let response = incoming(N2, message_to(actions, N1).expect("an answer"));
     println!("  n2 responds to a heartbeat from n1, but the response is delayed");
 
-    cluster.split = true;
-    while !cluster.leads(1) && !cluster.leads(2) {
-        (0..3).for_each(|node| cluster.step(node, Event::Tick));
+    cluster.is_partitioned = true;
+    while !cluster.is_leader(N2) && !cluster.is_leader(N3) {
+        (0..NODES).for_each(|node| cluster.step(node, Event::Tick));
     }
-    let new = if cluster.leads(1) { 1 } else { 2 };
-    cluster.step(new, Event::ClientProposal("x = 2".to_owned()));
-    println!("  n1 is partitioned; n{} leads and has applied {:?}", new + 1, cluster.applied[new]);
+    let new_leader = if cluster.is_leader(N2) { N2 } else { N3 };
+    cluster.step(new_leader, Event::ClientProposal("x = 2".to_owned()));
+    println!(
+        "  n1 is partitioned; n{} leads and has applied {:?}",
+        id(new_leader).get(),
+        cluster.applied[new_leader]
+    );
 
-    let (read, answer) = (Event::ProposeRead { id: 7 }, incoming(1, answer));
-    let events = if lease == 0 { [read, answer] } else { [answer, read] };
+    // The response either confirms a pending read, or renews the lease for a later read.
+    let read = Event::ProposeRead { id: READ_ID };
+    let events = if lease_ticks == NO_LEASE { [read, response] } else { [response, read] };
     for event in events {
-        let what = if matches!(event, Event::ProposeRead { .. }) {
-            "a read request"
-        } else {
-            "the delayed response"
+        let description = match &event {
+            Event::ProposeRead { .. } => "a read request",
+            _ => "the delayed response",
         };
-        let actions = cluster.nodes[0].step(event);
-        let ready = actions.contains(&Action::ReadReady { id: 7 });
-        println!(
-            "  n1 receives {what}{}",
-            if ready { ", and allows the read to proceed" } else { "" }
-        );
+
+        let actions = cluster.nodes[N1].step(event);
+        if actions.contains(&Action::ReadReady { id: READ_ID }) {
+            println!("  n1 receives {description}, and allows the read to proceed");
+        } else {
+            println!("  n1 receives {description}");
+        }
     }
-    println!("  the read returns {:?}", cluster.applied[0]);
+    println!("  the read returns {:?}", cluster.applied[N1]);
 }

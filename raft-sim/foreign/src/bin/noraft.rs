@@ -5,74 +5,113 @@
 //! - `noraft-merged` reads like `noraft-careful`, and also processes all pending inputs before it
 //!   collects the actions.
 
-use noraft::{self as n, Action, LogEntries, LogEntry, Message as NoraftMessage};
+use std::collections::BTreeMap;
+
+use noraft::{Action, ClusterConfig, LogEntries, LogEntry, Message as NoraftMessage};
 use raft_sim::host::*;
 
+/// Variant numbers follow the order of the system names in `main`. Variant 0 is `noraft`.
+const CAREFUL: u8 = 1;
+const MERGED: u8 = 2;
+
+/// A message with the contents of its entries. Its `Debug` text is part of a run's digest.
+type Envelope = (NoraftMessage, Vec<Entry>);
+
 struct Noraft {
-    careful: bool,
-    node: n::Node,
+    variant: u8,
+    node: noraft::Node,
     /// The contents of the entries, which the library identifies only by position.
-    known: std::collections::BTreeMap<LogPosition, Entry>,
+    contents: BTreeMap<LogPosition, Entry>,
 }
 
-fn ours(at: n::LogPosition) -> LogPosition {
-    LogPosition::new(Term(at.term.get()), LogIndex(at.index.get()))
+fn sim_position(position: noraft::LogPosition) -> LogPosition {
+    LogPosition::new(Term(position.term.get()), LogIndex(position.index.get()))
 }
 
-fn theirs(at: LogPosition) -> n::LogPosition {
-    n::LogPosition { term: at.term.0.into(), index: at.index.0.into() }
+fn noraft_position(position: LogPosition) -> noraft::LogPosition {
+    noraft::LogPosition { term: position.term.0.into(), index: position.index.0.into() }
 }
 
-fn config(voters: &[NodeId]) -> n::ClusterConfig {
+fn noraft_entry(entry: &Entry) -> LogEntry {
+    match entry.kind {
+        Entry::COMMAND => LogEntry::Command,
+        _ => LogEntry::Term(entry.position.term.0.into()),
+    }
+}
+
+fn cluster_config(voters: &[NodeId]) -> ClusterConfig {
     let voters = voters.iter().map(|voter| voter.0.into()).collect();
-    n::ClusterConfig { voters, ..n::ClusterConfig::new() }
+    ClusterConfig { voters, ..ClusterConfig::new() }
+}
+
+/// Returns the label that the oracles check for `message`.
+fn label(to: NodeId, message: &NoraftMessage) -> MessageLabel {
+    let term = Term(message.term().get());
+    match message {
+        NoraftMessage::RequestVoteCall { last_position, .. } => {
+            MessageLabel::request_vote(term, sim_position(*last_position))
+        }
+        NoraftMessage::RequestVoteReply { vote_granted, .. } => {
+            MessageLabel::vote_reply(term, vote_granted.then_some(to))
+        }
+        NoraftMessage::AppendEntriesCall { entries, .. } => {
+            let previous = sim_position(entries.prev_position());
+            let last = sim_position(entries.last_position());
+            MessageLabel::append(term, previous.index, last.index)
+        }
+        // The reply contains only the follower's last position. If that entry is from the
+        // leader's term, the logs match up to it.
+        NoraftMessage::AppendEntriesReply { last_position, .. } => {
+            let last = sim_position(*last_position);
+            MessageLabel::append_reply(term, (last.term == term).then_some(last.index))
+        }
+    }
 }
 
 impl Noraft {
-    fn entries(&self, of: &LogEntries) -> Vec<Entry> {
-        let entry = |at| self.known.get(&at).cloned().unwrap_or_else(|| Entry::noop(at));
-        of.iter_with_positions().map(|(at, _)| entry(ours(at))).collect()
+    /// Looks up the contents of `entries`. An entry that the library created itself is a no-op.
+    fn sim_entries(&self, entries: &LogEntries) -> Vec<Entry> {
+        entries
+            .iter_with_positions()
+            .map(|(position, _)| {
+                let position = sim_position(position);
+                self.contents.get(&position).cloned().unwrap_or_else(|| Entry::noop(position))
+            })
+            .collect()
     }
 
-    fn send(&self, to: n::NodeId, message_body: NoraftMessage) -> Work {
-        let (term, to) = (Term(message_body.term().get()), NodeId(to.get()));
-        let mut carried = Vec::new();
-        let label = match &message_body {
-            NoraftMessage::RequestVoteCall { last_position, .. } => {
-                MessageLabel::request_vote(term, ours(*last_position))
-            }
-            NoraftMessage::RequestVoteReply { vote_granted, .. } => {
-                MessageLabel::vote_reply(term, vote_granted.then_some(to))
-            }
-            NoraftMessage::AppendEntriesCall { entries, .. } => {
-                carried = self.entries(entries);
-                let (previous, last) = (entries.prev_position(), entries.last_position());
-                MessageLabel::append(term, ours(previous).index, ours(last).index)
-            }
-            // The reply contains only the follower's last position. If that entry is from the
-            // leader's term, the logs match up to it.
-            NoraftMessage::AppendEntriesReply { last_position, .. } => {
-                let last = ours(*last_position);
-                MessageLabel::append_reply(term, (last.term == term).then_some(last.index))
-            }
+    fn send(&self, to: noraft::NodeId, message: NoraftMessage) -> Work {
+        let to = NodeId(to.get());
+        let label = label(to, &message);
+        let entries = match &message {
+            NoraftMessage::AppendEntriesCall { entries, .. } => self.sim_entries(entries),
+            _ => Vec::new(),
         };
-        Work::Send { to, message: Message::new(label, (message_body, carried)) }
+
+        let envelope: Envelope = (message, entries);
+        Work::Send { to, message: Message::new(label, envelope) }
+    }
+
+    fn term(&self) -> Term {
+        Term(self.node.current_term().get())
+    }
+
+    fn vote(&self) -> Option<NodeId> {
+        self.node.voted_for().map(|node| NodeId(node.get()))
     }
 }
 
 impl Raft for Noraft {
-    fn start(from: &Restart<'_>) -> Result<Self, String> {
-        let entry = |entry: &Entry| match entry.kind {
-            Entry::COMMAND => LogEntry::Command,
-            _ => LogEntry::Term(entry.position.term.0.into()),
-        };
-        let entries = LogEntries::from_iter(theirs(from.base), from.log.iter().map(entry));
-        let log = n::Log::new(config(from.voters), entries);
-        let vote = from.vote.map(|node| node.0.into());
+    fn start(restart: &Restart<'_>) -> Result<Self, String> {
+        let base = noraft_position(restart.base);
+        let entries = LogEntries::from_iter(base, restart.log.iter().map(noraft_entry));
+        let log = noraft::Log::new(cluster_config(restart.voters), entries);
+        let vote = restart.vote.map(|node| node.0.into());
+
         Ok(Self {
-            careful: from.variant > 0,
-            node: n::Node::restart(from.node.0.into(), from.term.0.into(), vote, log),
-            known: from.log.iter().map(|entry| (entry.position, entry.clone())).collect(),
+            variant: restart.variant,
+            node: noraft::Node::restart(restart.node.0.into(), restart.term.0.into(), vote, log),
+            contents: restart.log.iter().map(|entry| (entry.position, entry.clone())).collect(),
         })
     }
 
@@ -85,11 +124,10 @@ impl Raft for Noraft {
     }
 
     fn receive(&mut self, _: NodeId, message: &Message) {
-        let (message_body, carried) = message
-            .body::<(NoraftMessage, Vec<Entry>)>()
-            .expect("all nodes use the same message type");
-        self.known.extend(carried.iter().map(|entry| (entry.position, entry.clone())));
-        self.node.handle_message(message_body).expect("nothing was lost");
+        let (message, entries) =
+            message.body::<Envelope>().expect("all nodes use the same message type");
+        self.contents.extend(entries.iter().map(|entry| (entry.position, entry.clone())));
+        self.node.handle_message(message).expect("nothing was lost");
     }
 
     fn timeout(&mut self) {
@@ -97,43 +135,49 @@ impl Raft for Noraft {
     }
 
     fn propose(&mut self, command: Bytes) -> Option<LogPosition> {
-        let at = Some(self.node.propose_command()).filter(|at| !at.is_invalid()).map(ours)?;
-        self.known.insert(at, Entry::command(at, command));
-        Some(at)
+        let position = self.node.propose_command();
+        if position.is_invalid() {
+            return None;
+        }
+
+        let position = sim_position(position);
+        self.contents.insert(position, Entry::command(position, command));
+        Some(position)
     }
 
     fn read(&mut self, _: u64) -> Read {
         let commit = self.node.commit_index();
-        let own = self.node.log().entries().get_term(commit) == Some(self.node.current_term());
-        let taken = (own || !self.careful) && self.node.heartbeat();
-        if taken { Read::Confirm(LogIndex(commit.get())) } else { Read::Refused }
+        let commit_term = self.node.log().entries().get_term(commit);
+        if self.variant >= CAREFUL && commit_term != Some(self.node.current_term()) {
+            return Read::Refused;
+        }
+
+        if self.node.heartbeat() { Read::Confirm(LogIndex(commit.get())) } else { Read::Refused }
     }
 
     fn compact(&mut self, snapshot: &Snapshot) -> bool {
-        self.node.handle_snapshot_installed(theirs(snapshot.last), config(&snapshot.voters))
+        let last = noraft_position(snapshot.last);
+        self.node.handle_snapshot_installed(last, cluster_config(&snapshot.voters))
     }
 
     fn batch(variant: u8) -> usize {
-        if variant == 2 { usize::MAX } else { 1 }
+        if variant == MERGED { usize::MAX } else { 1 }
     }
 
     fn work(&mut self, work: &mut Vec<Work>) {
         while let Some(action) = self.node.actions_mut().next() {
-            let Status { term, leader: vote, .. } = self.status();
             match action {
                 Action::SetElectionTimeout => work.push(Work::Wait(Wait::ByRole)),
-                Action::SaveCurrentTerm => work.push(Work::Save(Save::term(term))),
-                Action::SaveVotedFor => work.push(Work::Save(Save::hard(term, vote))),
+                Action::SaveCurrentTerm => work.push(Work::Save(Save::term(self.term()))),
+                Action::SaveVotedFor => work.push(Work::Save(Save::hard(self.term(), self.vote()))),
                 Action::AppendLogEntries(entries) => {
-                    let after = ours(entries.prev_position()).index;
-                    work.push(Work::Save(Save::log(after, self.entries(&entries))));
+                    let after = sim_position(entries.prev_position()).index;
+                    work.push(Work::Save(Save::log(after, self.sim_entries(&entries))));
                 }
-                Action::BroadcastMessage(message_body) => {
-                    work.extend(
-                        self.node.peers().map(|peer| self.send(peer, message_body.clone())),
-                    );
+                Action::BroadcastMessage(message) => {
+                    work.extend(self.node.peers().map(|peer| self.send(peer, message.clone())));
                 }
-                Action::SendMessage(to, message_body) => work.push(self.send(to, message_body)),
+                Action::SendMessage(to, message) => work.push(self.send(to, message)),
                 Action::InstallSnapshot(to) => work.push(Work::SendSnapshot(NodeId(to.get()))),
             }
         }
@@ -141,13 +185,14 @@ impl Raft for Noraft {
 
     fn status(&self) -> Status {
         let role = match self.node.role() {
-            n::Role::Follower => Role::Follower,
-            n::Role::Candidate => Role::Candidate,
-            n::Role::Leader => Role::Leader,
+            noraft::Role::Follower => Role::Follower,
+            noraft::Role::Candidate => Role::Candidate,
+            noraft::Role::Leader => Role::Leader,
         };
-        let (term, commit) = (self.node.current_term().get(), self.node.commit_index().get());
-        let leader = self.node.voted_for().map(|node| NodeId(node.get()));
-        Status { role, term: Term(term), leader, commit: LogIndex(commit), ..Status::default() }
+        let commit = LogIndex(self.node.commit_index().get());
+
+        // The library records the leader as the node's vote.
+        Status { role, term: self.term(), leader: self.vote(), commit, ..Status::default() }
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use raft_consensus::{
-    self as theirs, ConsensusHandler, Log, ServerId, StateMachine,
+    self as consensus, ConsensusHandler, Log, ServerId, StateMachine,
     message::*,
     persistent_log::{Error, fs},
     state::ConsensusState,
@@ -29,16 +29,21 @@ struct Disk {
 
 impl Disk {
     fn save_vote(&mut self, term: Term, vote: Option<NodeId>) {
-        (self.term, self.vote) = (term, vote);
+        self.term = term;
+        self.vote = vote;
         self.work.push(Work::Save(Save::hard(term, vote)));
     }
 
-    fn at(&self, index: u64) -> Option<&Entry> {
+    fn entry(&self, index: u64) -> Option<&Entry> {
         self.log.get(index.checked_sub(1)? as usize)
     }
 
     fn last(&self) -> LogPosition {
         self.log.last().map_or(LogPosition::ZERO, |entry| entry.position)
+    }
+
+    fn is_from_current_term(&self, index: LogIndex) -> bool {
+        self.entry(index.0).is_some_and(|entry| entry.position.term == self.term)
     }
 }
 
@@ -56,16 +61,16 @@ impl Host {
 impl Log for Host {
     type Error = Error;
 
-    fn current_term(&self) -> fs::Result<theirs::Term> {
+    fn current_term(&self) -> fs::Result<consensus::Term> {
         Ok(self.disk().term.0.into())
     }
 
-    fn set_current_term(&mut self, term: theirs::Term) -> fs::Result<()> {
+    fn set_current_term(&mut self, term: consensus::Term) -> fs::Result<()> {
         self.disk().save_vote(Term(term.0), None);
         Ok(())
     }
 
-    fn inc_current_term(&mut self) -> fs::Result<theirs::Term> {
+    fn inc_current_term(&mut self) -> fs::Result<consensus::Term> {
         let next = self.current_term()? + 1;
         self.set_current_term(next)?;
         Ok(next)
@@ -82,79 +87,94 @@ impl Log for Host {
         Ok(())
     }
 
-    fn latest_log_index(&self) -> fs::Result<theirs::LogIndex> {
+    fn latest_log_index(&self) -> fs::Result<consensus::LogIndex> {
         Ok(self.disk().last().index.0.into())
     }
 
-    fn latest_log_term(&self) -> fs::Result<theirs::Term> {
+    fn latest_log_term(&self) -> fs::Result<consensus::Term> {
         Ok(self.disk().last().term.0.into())
     }
 
-    fn entry<W: io::Write>(&self, at: theirs::LogIndex, to: Option<W>) -> fs::Result<theirs::Term> {
+    fn entry<W: io::Write>(
+        &self,
+        index: consensus::LogIndex,
+        writer: Option<W>,
+    ) -> fs::Result<consensus::Term> {
         let disk = self.disk();
-        let entry = disk.at(at.0).ok_or(Error::BadIndex)?;
-        to.map_or(Ok(()), |mut to| to.write_all(&entry.payload))?;
+        let entry = disk.entry(index.0).ok_or(Error::BadIndex)?;
+        if let Some(mut writer) = writer {
+            writer.write_all(&entry.payload)?;
+        }
         Ok(entry.position.term.0.into())
     }
 
     /// Appends entries, truncating the log at the first conflict. If all of them are already
     /// present, later entries are kept.
-    fn append_entries<R: io::Read, I: Iterator<Item = (theirs::Term, R)>>(
+    fn append_entries<R: io::Read, I: Iterator<Item = (consensus::Term, R)>>(
         &mut self,
-        from: theirs::LogIndex,
+        first_index: consensus::LogIndex,
         entries: I,
     ) -> fs::Result<()> {
         let mut disk = self.disk();
-        let mut new = Vec::new();
-        for (index, (term, mut data)) in (from.0..).zip(entries) {
+        let mut new_entries = Vec::new();
+        for (index, (term, mut reader)) in (first_index.0..).zip(entries) {
             let position = LogPosition::new(Term(term.0), LogIndex(index));
-            if new.is_empty() && disk.at(index).is_some_and(|entry| entry.position == position) {
+            let is_stored = disk.entry(index).is_some_and(|entry| entry.position == position);
+            if is_stored && new_entries.is_empty() {
                 continue;
             }
-            let mut bytes = Vec::new();
-            data.read_to_end(&mut bytes)?;
-            new.push(Entry::command(position, bytes.into()));
+
+            let mut command = Vec::new();
+            reader.read_to_end(&mut command)?;
+            new_entries.push(Entry::command(position, command.into()));
         }
-        if let Some(first) = new.first() {
+
+        if let Some(first) = new_entries.first() {
             let after = first.position.index.prev();
             disk.log.truncate(after.0 as usize);
-            disk.log.extend_from_slice(&new);
-            disk.work.push(Work::Save(Save::log(after, new)));
+            disk.log.extend_from_slice(&new_entries);
+            disk.work.push(Work::Save(Save::log(after, new_entries)));
         }
         Ok(())
     }
 }
 
+/// Returns the label that the oracles check for `message`.
+fn label(to: NodeId, message: &PeerMessage, sender_term: Term) -> MessageLabel {
+    match message {
+        PeerMessage::AppendEntriesRequest(request) => {
+            let previous = request.prev_log_index.0;
+            let last = previous + request.entries.len() as u64;
+            MessageLabel::append(Term(request.term.0), LogIndex(previous), LogIndex(last))
+        }
+        PeerMessage::AppendEntriesResponse(response) => {
+            let matched = match response {
+                AppendEntriesResponse::Success(_, last) => Some(LogIndex(last.0)),
+                _ => None,
+            };
+            MessageLabel::append_reply(sender_term, matched)
+        }
+        PeerMessage::RequestVoteRequest(request) => {
+            let last =
+                LogPosition::new(Term(request.last_log_term.0), LogIndex(request.last_log_index.0));
+            MessageLabel::request_vote(Term(request.term.0), last)
+        }
+        PeerMessage::RequestVoteResponse(response) => {
+            let is_granted = matches!(response, RequestVoteResponse::Granted(_));
+            MessageLabel::vote_reply(sender_term, is_granted.then_some(to))
+        }
+    }
+}
+
 impl ConsensusHandler for Host {
-    fn send_peer_message(&mut self, to: ServerId, message_body: PeerMessage) {
-        let (mut disk, to) = (self.disk(), NodeId(to.0));
-        let label = match &message_body {
-            PeerMessage::AppendEntriesRequest(it) => {
-                let previous = it.prev_log_index.0;
-                let last = LogIndex(previous + it.entries.len() as u64);
-                MessageLabel::append(Term(it.term.0), LogIndex(previous), last)
-            }
-            PeerMessage::AppendEntriesResponse(it) => {
-                let matched = match it {
-                    AppendEntriesResponse::Success(_, last) => Some(LogIndex(last.0)),
-                    _ => None,
-                };
-                MessageLabel::append_reply(disk.term, matched)
-            }
-            PeerMessage::RequestVoteRequest(it) => {
-                let last =
-                    LogPosition::new(Term(it.last_log_term.0), LogIndex(it.last_log_index.0));
-                MessageLabel::request_vote(Term(it.term.0), last)
-            }
-            PeerMessage::RequestVoteResponse(it) => {
-                let granted = matches!(it, RequestVoteResponse::Granted(_));
-                MessageLabel::vote_reply(disk.term, granted.then_some(to))
-            }
-        };
-        disk.work.push(Work::Send { to, message: Message::new(label, message_body) });
+    fn send_peer_message(&mut self, to: ServerId, message: PeerMessage) {
+        let mut disk = self.disk();
+        let to = NodeId(to.0);
+        let label = label(to, &message, disk.term);
+        disk.work.push(Work::Send { to, message: Message::new(label, message) });
     }
 
-    fn send_client_response(&mut self, _: theirs::ClientId, _: ClientResponse) {}
+    fn send_client_response(&mut self, _: consensus::ClientId, _: ClientResponse) {}
 
     fn set_timeout(&mut self, timeout: ConsensusTimeout) {
         if timeout == ConsensusTimeout::Election {
@@ -196,13 +216,13 @@ impl StateMachine for Applied {
 struct Node {
     id: NodeId,
     peers: Vec<ServerId>,
-    core: theirs::Consensus<Host, Applied>,
+    core: consensus::Consensus<Host, Applied>,
     host: Host,
     applied: Applied,
 }
 
 impl Node {
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.core.get_state() == ConsensusState::Leader
     }
 
@@ -217,15 +237,23 @@ impl Node {
 }
 
 impl Raft for Node {
-    fn start(from: &Restart<'_>) -> Result<Self, String> {
-        let (term, vote, log) = (from.term, from.vote, from.log.to_vec());
-        let mut host = Host(Rc::new(RefCell::new(Disk { term, vote, log, work: Vec::new() })));
-        let others = from.voters.iter().filter(|voter| **voter != from.node);
-        let peers: Vec<ServerId> = others.map(|voter| voter.0.into()).collect();
-        let (id, applied) = (from.node, Applied::default());
-        let core =
-            theirs::Consensus::new(id.0.into(), peers.clone(), host.clone(), applied.clone());
-        let mut core = core.map_err(|error| error.to_string())?;
+    fn start(restart: &Restart<'_>) -> Result<Self, String> {
+        let id = restart.node;
+        let other_voters = restart.voters.iter().filter(|voter| **voter != id);
+        let peers: Vec<ServerId> = other_voters.map(|voter| voter.0.into()).collect();
+
+        let disk = Disk {
+            term: restart.term,
+            vote: restart.vote,
+            log: restart.log.to_vec(),
+            work: Vec::new(),
+        };
+        let mut host = Host(Rc::new(RefCell::new(disk)));
+        let applied = Applied::default();
+
+        let mut core =
+            consensus::Consensus::new(id.0.into(), peers.clone(), host.clone(), applied.clone())
+                .map_err(|error| error.to_string())?;
         core.init(&mut host);
         Ok(Self { id, peers, core, host, applied })
     }
@@ -248,7 +276,7 @@ impl Raft for Node {
     }
 
     fn timeout(&mut self) {
-        if self.leads() {
+        if self.is_leader() {
             self.heartbeat();
         } else {
             let _ = self.core.apply_timeout(&mut self.host, ConsensusTimeout::Election);
@@ -258,17 +286,17 @@ impl Raft for Node {
     fn propose(&mut self, command: Bytes) -> Option<LogPosition> {
         let request = ClientRequest::Proposal(command.to_vec());
         let _ = self.core.apply_client_message(&mut self.host, Default::default(), request);
-        self.leads().then(|| self.host.disk().last())
+        self.is_leader().then(|| self.host.disk().last())
     }
 
     /// Confirms leadership with a round of heartbeats, because the library has no linearizable
     /// read.
     fn read(&mut self, _: u64) -> Read {
         let commit = self.status().commit;
-        let own = |disk: &Disk| disk.at(commit.0).is_some_and(|it| it.position.term == disk.term);
-        if !self.leads() || !own(&self.host.disk()) {
+        if !self.is_leader() || !self.host.disk().is_from_current_term(commit) {
             return Read::Refused;
         }
+
         self.heartbeat();
         Read::Confirm(commit)
     }
@@ -283,9 +311,14 @@ impl Raft for Node {
             ConsensusState::Candidate => Role::Candidate,
             ConsensusState::Leader => Role::Leader,
         };
-        let (term, commit) = (self.host.disk().term, LogIndex(self.applied.0.load(Relaxed)));
-        let leader = self.leads().then_some(self.id);
-        Status { role, term, leader, commit, ..Status::default() }
+
+        Status {
+            role,
+            term: self.host.disk().term,
+            leader: self.is_leader().then_some(self.id),
+            commit: LogIndex(self.applied.0.load(Relaxed)),
+            ..Status::default()
+        }
     }
 }
 

@@ -10,75 +10,112 @@
 use std::collections::BTreeMap;
 
 use raft_sim::host::*;
-use yggr_core::{self as y, Action, AppendEntriesResult, Event, LogPayload, RoleState};
+use yggr_core::{
+    Action, AppendEntriesResult, Engine, EngineConfig, Event, Incoming, LogEntry, LogId,
+    LogPayload, Message as YggrMessage, RandomizedEnv, RecoveredHardState, RecoveredSnapshot,
+    RoleState, VoteResult,
+};
 
 /// Variant numbers follow the order of the system names in `main`. Variant 0 is `yggr`.
 const CAREFUL: u8 = 1;
 const LEASE: u8 = 2;
 const RUNTIME: u8 = 3;
 
-/// The election timeout in ticks. This and the heartbeat interval are the defaults of the library's
-/// runtime.
-const ELECTION: u64 = 10;
-const HEARTBEAT: u64 = 3;
+/// The minimum election timeout and the heartbeat interval are the defaults of the library's runtime.
+const ELECTION_TICKS: u64 = 10;
+const HEARTBEAT_TICKS: u64 = 3;
+/// The longest lease that the library's runtime allows.
+const LEASE_TICKS: u64 = ELECTION_TICKS - HEARTBEAT_TICKS - 1;
 
 struct Yggr {
-    way: u8,
-    engine: y::Engine<Bytes>,
-    tick: Work,
+    variant: u8,
+    engine: Engine<Bytes>,
+    tick_ns: u64,
     work: Vec<Work>,
     /// The positions of proposals, by log index. Only `yggr-runtime` reads and removes them.
-    waiting: BTreeMap<y::LogIndex, LogPosition>,
+    proposals: BTreeMap<yggr_core::LogIndex, LogPosition>,
 }
 
-fn theirs(node: NodeId) -> y::NodeId {
-    y::NodeId::new(node.0).expect("nodes count from 1")
-}
-
-fn ours(node: y::NodeId) -> NodeId {
+fn sim_node(node: yggr_core::NodeId) -> NodeId {
     NodeId(node.get())
 }
 
-fn index(at: impl Into<Option<y::LogIndex>>) -> LogIndex {
-    LogIndex(at.into().map_or(0, y::LogIndex::get))
+fn sim_index(index: impl Into<Option<yggr_core::LogIndex>>) -> LogIndex {
+    LogIndex(index.into().map_or(0, yggr_core::LogIndex::get))
 }
 
-fn position(at: impl Into<Option<y::LogId>>) -> LogPosition {
-    at.into().map_or(LogPosition::ZERO, |at| LogPosition::new(Term(at.term.get()), index(at.index)))
+fn sim_position(id: impl Into<Option<LogId>>) -> LogPosition {
+    match id.into() {
+        Some(id) => LogPosition::new(Term(id.term.get()), sim_index(id.index)),
+        None => LogPosition::ZERO,
+    }
+}
+
+fn sim_entry(entry: LogEntry<Bytes>) -> Entry {
+    let position = sim_position(entry.id);
+    match entry.payload {
+        LogPayload::Command(command) => Entry::command(position, command),
+        _ => Entry::noop(position),
+    }
+}
+
+fn yggr_node(node: NodeId) -> yggr_core::NodeId {
+    yggr_core::NodeId::new(node.0).expect("nodes count from 1")
+}
+
+fn yggr_log_id(position: LogPosition) -> LogId {
+    LogId::new(yggr_core::LogIndex::new(position.index.0), yggr_core::Term::new(position.term.0))
+}
+
+fn yggr_entry(entry: &Entry) -> LogEntry<Bytes> {
+    let payload = match entry.kind {
+        Entry::COMMAND => LogPayload::Command(entry.payload.clone()),
+        _ => LogPayload::Noop,
+    };
+    LogEntry { id: yggr_log_id(entry.position), payload }
 }
 
 impl Yggr {
-    fn label(&self, to: y::NodeId, message_body: &y::Message<Bytes>) -> MessageLabel {
+    /// Returns the label that the oracles check for `message`.
+    fn label(&self, to: NodeId, message: &YggrMessage<Bytes>) -> MessageLabel {
         let term = Term(self.engine.current_term().get());
         let plain = |kind| MessageLabel::plain(kind, term);
-        match message_body {
-            y::Message::VoteRequest(it) => {
-                MessageLabel::request_vote(term, position(it.last_log_id))
+
+        match message {
+            YggrMessage::VoteRequest(request) => {
+                MessageLabel::request_vote(term, sim_position(request.last_log_id))
             }
-            y::Message::VoteResponse(it) => {
-                let granted = it.result == y::VoteResult::Granted;
-                MessageLabel::vote_reply(term, granted.then_some(ours(to)))
+            YggrMessage::VoteResponse(response) => {
+                let is_granted = response.result == VoteResult::Granted;
+                MessageLabel::vote_reply(term, is_granted.then_some(to))
             }
-            y::Message::AppendEntriesRequest(it) => {
-                let last = it.entries.last().map(|entry| entry.id).or(it.prev_log_id);
-                MessageLabel::append(term, position(it.prev_log_id).index, position(last).index)
+            YggrMessage::AppendEntriesRequest(request) => {
+                let previous = sim_position(request.prev_log_id);
+                let last = request.entries.last().map_or(previous, |entry| sim_position(entry.id));
+                MessageLabel::append(term, previous.index, last.index)
             }
-            y::Message::AppendEntriesResponse(it) => {
-                let matched = match it.result {
-                    AppendEntriesResult::Success { last_appended } => Some(index(last_appended)),
+            YggrMessage::AppendEntriesResponse(response) => {
+                let matched = match response.result {
+                    AppendEntriesResult::Success { last_appended } => {
+                        Some(sim_index(last_appended))
+                    }
                     AppendEntriesResult::Conflict { .. } => None,
                 };
                 MessageLabel::append_reply(term, matched)
             }
-            y::Message::InstallSnapshotResponse(it) => {
-                let last = position(it.last_included).index;
-                MessageLabel::append_reply(term, it.done.then_some(last))
+            YggrMessage::InstallSnapshotResponse(response) => {
+                let last = sim_position(response.last_included).index;
+                MessageLabel::append_reply(term, response.done.then_some(last))
             }
-            y::Message::InstallSnapshotRequest(_) => plain(MessageKind::SNAPSHOT),
-            y::Message::TimeoutNow(_) => plain(MessageKind::TIMEOUT_NOW),
-            y::Message::PreVoteRequest(_) => plain(MessageKind::PRE_VOTE),
-            y::Message::PreVoteResponse(_) => plain(MessageKind::PRE_VOTE_REPLY),
+            YggrMessage::InstallSnapshotRequest(_) => plain(MessageKind::SNAPSHOT),
+            YggrMessage::TimeoutNow(_) => plain(MessageKind::TIMEOUT_NOW),
+            YggrMessage::PreVoteRequest(_) => plain(MessageKind::PRE_VOTE),
+            YggrMessage::PreVoteResponse(_) => plain(MessageKind::PRE_VOTE_REPLY),
         }
+    }
+
+    fn is_leader(&self) -> bool {
+        matches!(self.engine.role(), RoleState::Leader(_))
     }
 
     fn step(&mut self, event: Event<Bytes>) {
@@ -90,34 +127,32 @@ impl Yggr {
         for action in actions {
             let work = match action {
                 Action::PersistHardState { current_term: term, voted_for } => {
-                    Work::Save(Save::hard(Term(term.get()), voted_for.map(ours)))
+                    Work::Save(Save::hard(Term(term.get()), voted_for.map(sim_node)))
                 }
                 Action::PersistLogEntries(entries) => {
-                    let entry = |entry: y::LogEntry<Bytes>| match entry.payload {
-                        LogPayload::Command(it) => Entry::command(position(entry.id), it),
-                        _ => Entry::noop(position(entry.id)),
-                    };
-                    let entries: Vec<Entry> = entries.into_iter().map(entry).collect();
+                    let entries: Vec<Entry> = entries.into_iter().map(sim_entry).collect();
                     Work::Save(Save::log(entries[0].position.index.prev(), entries))
                 }
                 Action::Send { to, message } => {
-                    let message = Message::new(self.label(to, &message), message);
-                    Work::Send { to: ours(to), message }
+                    let to = sim_node(to);
+                    Work::Send { to, message: Message::new(self.label(to, &message), message) }
                 }
                 Action::PersistSnapshot { peers, bytes, .. } => Work::Install(Snapshot {
-                    last: position(self.engine.log().snapshot_last()),
-                    voters: peers.into_iter().map(ours).collect(),
+                    last: sim_position(self.engine.log().snapshot_last()),
+                    voters: peers.into_iter().map(sim_node).collect(),
                     outgoing: Vec::new(),
                     data: bytes.into(),
                 }),
                 Action::ReadReady { id: ticket } => {
-                    Work::ReadReady { ticket, index: index(self.engine.commit_index()) }
+                    Work::ReadReady { ticket, index: sim_index(self.engine.commit_index()) }
                 }
                 Action::ReadFailed { id: ticket, .. } => Work::ReadFailed { ticket },
-                Action::Apply(entries) if self.way == RUNTIME => match self.answer(&entries) {
-                    Some(wrong) => Work::Halt(wrong),
-                    None => continue,
-                },
+                Action::Apply(entries) if self.variant == RUNTIME => {
+                    match self.resolve_proposals(&entries) {
+                        Some(error) => Work::Halt(error),
+                        None => continue,
+                    }
+                }
                 _ => continue,
             };
             self.work.push(work);
@@ -127,60 +162,59 @@ impl Yggr {
     /// Matches applied entries to pending proposals by index alone, as `apply_entries` in the
     /// runtime's `node.rs` does. Returns an error message if a client would receive the result of a
     /// different entry.
-    fn answer(&mut self, applied: &[y::LogEntry<Bytes>]) -> Option<String> {
-        let mut wrong = None;
+    fn resolve_proposals(&mut self, applied: &[LogEntry<Bytes>]) -> Option<String> {
+        let mut error = None;
         for entry in applied {
-            let (proposed, entry) = (self.waiting.remove(&entry.id.index), position(entry.id));
-            if let Some(proposed) = proposed.filter(|proposed| *proposed != entry) {
-                wrong = Some(format!(
+            let Some(proposed) = self.proposals.remove(&entry.id.index) else { continue };
+            let entry = sim_position(entry.id);
+            if proposed != entry {
+                error = Some(format!(
                     "the proposal at {proposed} was acknowledged, but entry {entry} was applied \
                      instead"
                 ));
             }
         }
-        if !matches!(self.engine.role(), RoleState::Leader(_)) {
-            self.waiting.clear();
+
+        if !self.is_leader() {
+            self.proposals.clear();
         }
-        wrong
+        error
     }
 }
 
 impl Raft for Yggr {
-    fn start(from: &Restart<'_>) -> Result<Self, String> {
-        let id =
-            |at: LogPosition| y::LogId::new(y::LogIndex::new(at.index.0), y::Term::new(at.term.0));
-        let entry = |entry: &Entry| {
-            let command = LogPayload::Command(entry.payload.clone());
-            let payload = if entry.kind == Entry::COMMAND { command } else { LogPayload::Noop };
-            y::LogEntry { id: id(entry.position), payload }
-        };
-        let env = Box::new(y::RandomizedEnv::new(from.seed, ELECTION, 2 * ELECTION));
-        let lease = if from.variant == LEASE { ELECTION - HEARTBEAT - 1 } else { 0 };
-        let config = y::EngineConfig::default()
-            .with_pre_vote(from.plan.knobs.pre_vote)
-            .with_lease_duration_ticks(lease);
-        let voters = from.voters.iter().copied().map(theirs);
-        let mut engine = y::Engine::with_config(theirs(from.node), voters, env, HEARTBEAT, config);
-        engine.recover_from(y::RecoveredHardState {
-            current_term: y::Term::new(from.term.0),
-            voted_for: from.vote.map(theirs),
-            snapshot: from.snapshot.as_ref().map(|snapshot| y::RecoveredSnapshot {
-                last_included_index: id(snapshot.last).index,
-                last_included_term: id(snapshot.last).term,
-                peers: snapshot.voters.iter().copied().map(theirs).collect(),
+    fn start(restart: &Restart<'_>) -> Result<Self, String> {
+        let lease_ticks = if restart.variant == LEASE { LEASE_TICKS } else { 0 };
+        let config = EngineConfig::default()
+            .with_pre_vote(restart.plan.knobs.pre_vote)
+            .with_lease_duration_ticks(lease_ticks);
+
+        let id = yggr_node(restart.node);
+        let voters = restart.voters.iter().copied().map(yggr_node);
+        let env = Box::new(RandomizedEnv::new(restart.seed, ELECTION_TICKS, 2 * ELECTION_TICKS));
+        let mut engine = Engine::with_config(id, voters, env, HEARTBEAT_TICKS, config);
+
+        engine.recover_from(RecoveredHardState {
+            current_term: yggr_core::Term::new(restart.term.0),
+            voted_for: restart.vote.map(yggr_node),
+            snapshot: restart.snapshot.as_ref().map(|snapshot| RecoveredSnapshot {
+                last_included_index: yggr_log_id(snapshot.last).index,
+                last_included_term: yggr_log_id(snapshot.last).term,
+                peers: snapshot.voters.iter().copied().map(yggr_node).collect(),
                 bytes: snapshot.data.to_vec(),
             }),
-            post_snapshot_log: from.log.iter().map(entry).collect(),
+            post_snapshot_log: restart.log.iter().map(yggr_entry).collect(),
         });
-        let tick = Work::Wait(Wait::For(from.plan.knobs.election_ns / ELECTION));
-        let work = vec![tick.clone()];
-        Ok(Self { way: from.variant, engine, tick, work, waiting: BTreeMap::new() })
+
+        let tick_ns = restart.plan.knobs.election_ns / ELECTION_TICKS;
+        let work = vec![Work::Wait(Wait::For(tick_ns))];
+        Ok(Self { variant: restart.variant, engine, tick_ns, work, proposals: BTreeMap::new() })
     }
 
-    fn liberties(way: u8) -> Liberties {
+    fn liberties(variant: u8) -> Liberties {
         let mut liberties = liberties();
-        liberties.next_is_a_guess = way >= CAREFUL;
-        liberties.reads_by_lease = way == LEASE;
+        liberties.next_is_a_guess = variant >= CAREFUL;
+        liberties.reads_by_lease = variant == LEASE;
         liberties
     }
 
@@ -189,29 +223,36 @@ impl Raft for Yggr {
     }
 
     fn receive(&mut self, from: NodeId, message: &Message) {
-        let Some(mut message_body) = message.body::<y::Message<Bytes>>().cloned() else { return };
+        let Some(mut message) = message.body::<YggrMessage<Bytes>>().cloned() else { return };
+
         // Workaround: a snapshot's member list omits its creator, so the receiver would ignore the
         // leader after installing the snapshot.
-        if let y::Message::InstallSnapshotRequest(it) = &mut message_body
-            && self.way >= CAREFUL
+        if let YggrMessage::InstallSnapshotRequest(request) = &mut message
+            && self.variant >= CAREFUL
         {
-            it.peers.insert(it.leader_id);
+            request.peers.insert(request.leader_id);
         }
-        self.step(Event::Incoming(y::Incoming { from: theirs(from), message: message_body }));
+
+        self.step(Event::Incoming(Incoming { from: yggr_node(from), message }));
     }
 
     fn timeout(&mut self) {
-        self.work.push(self.tick.clone());
+        self.work.push(Work::Wait(Wait::For(self.tick_ns)));
         self.step(Event::Tick);
     }
 
     fn propose(&mut self, command: Bytes) -> Option<LogPosition> {
-        let leads = matches!(self.engine.role(), RoleState::Leader(_));
+        let is_leader = self.is_leader();
         let actions = self.engine.step(Event::ClientProposal(command));
-        let at = self.engine.log().last_log_id().filter(|_| leads);
-        self.waiting.extend(at.map(|at| (at.index, position(at))));
+
+        // Record the proposal first, because the actions may already apply it.
+        let appended = self.engine.log().last_log_id().filter(|_| is_leader);
+        if let Some(id) = appended {
+            self.proposals.insert(id.index, sim_position(id));
+        }
+
         self.execute_actions(actions);
-        at.map(position)
+        appended.map(sim_position)
     }
 
     fn read(&mut self, ticket: u64) -> Read {
@@ -220,7 +261,7 @@ impl Raft for Yggr {
     }
 
     fn compact(&mut self, snapshot: &Snapshot) -> bool {
-        let last_included_index = y::LogIndex::new(snapshot.last.index.0);
+        let last_included_index = yggr_core::LogIndex::new(snapshot.last.index.0);
         let bytes = snapshot.data.to_vec();
         !self.engine.step(Event::SnapshotTaken { last_included_index, bytes }).is_empty()
     }
@@ -232,22 +273,24 @@ impl Raft for Yggr {
     fn status(&self) -> Status {
         let mut status = Status {
             term: Term(self.engine.current_term().get()),
-            commit: index(self.engine.commit_index()),
+            commit: sim_index(self.engine.commit_index()),
             ..Status::default()
         };
+
         match self.engine.role() {
-            RoleState::Follower(it) => status.leader = it.leader_id().map(ours),
+            RoleState::Follower(follower) => status.leader = follower.leader_id().map(sim_node),
             RoleState::PreCandidate(_) => status.role = Role::PreCandidate,
             RoleState::Candidate(_) => status.role = Role::Candidate,
-            RoleState::Leader(it) => {
-                let progress = it.progress();
-                let view = |node| {
-                    let (matched, next) = (progress.match_for(node), progress.next_for(node));
-                    PeerView::new(ours(node), index(matched), index(next))
-                };
+            RoleState::Leader(leader) => {
                 status.role = Role::Leader;
-                status.leader = Some(ours(self.engine.id()));
-                status.peers = progress.peers().map(view).collect();
+                status.leader = Some(sim_node(self.engine.id()));
+
+                let progress = leader.progress();
+                for peer in progress.peers() {
+                    let matched = sim_index(progress.match_for(peer));
+                    let next = sim_index(progress.next_for(peer));
+                    status.peers.push(PeerView::new(sim_node(peer), matched, next));
+                }
             }
         }
         status
