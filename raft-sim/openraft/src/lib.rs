@@ -9,5 +9,5 @@ pub use self::{
     ballot::Ballot,
     membership::VoterSets,
     settings::Settings,
-    store::{Metrics, Store},
+    store::{Metrics, Store, VoteState},
 };

@@ -17,12 +17,12 @@ use crate::Ballot;
 
 /// The values that are saved with the term and the vote.
 #[derive(Default)]
-struct Words {
+struct ExtraState {
     is_vote_committed: bool,
     commit: LogPosition,
 }
 
-impl Words {
+impl ExtraState {
     fn encode(self) -> Bytes {
         let words = [self.is_vote_committed.into(), self.commit.term.0, self.commit.index.0];
         words.map(u64::to_le_bytes).concat().into()
@@ -35,9 +35,17 @@ impl Words {
     }
 }
 
+/// A node's vote, in a form that both versions of openraft share.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct VoteState {
+    pub ballot: Ballot,
+    /// Whether a quorum has granted the vote.
+    pub is_committed: bool,
+}
+
 /// The values that openraft reports about itself.
 pub struct Metrics {
-    pub vote: (Ballot, bool),
+    pub vote: VoteState,
     pub last_index: Option<u64>,
     /// Whether the node is a follower or a learner.
     pub is_passive: bool,
@@ -67,28 +75,30 @@ impl Store {
         }
     }
 
-    /// Returns the saved vote, and whether a quorum has granted it.
-    pub fn vote(&self) -> (Ballot, bool) {
-        let hard = self.storage.hard_state();
-        (hard.term.into(), Words::decode(&hard.words).is_vote_committed)
+    pub fn vote(&self) -> VoteState {
+        let hard_state = self.storage.hard_state();
+        let is_committed = ExtraState::decode(&hard_state.words).is_vote_committed;
+        VoteState { ballot: hard_state.term.into(), is_committed }
     }
 
-    pub fn save_vote(&self, ballot: Ballot, is_committed: bool) -> Completion<()> {
-        let words = Some(Words { is_vote_committed: is_committed, ..self.words() }.encode());
+    pub fn save_vote(&self, vote: VoteState) -> Completion<()> {
+        let VoteState { ballot, is_committed } = vote;
+        let extra_state = ExtraState { is_vote_committed: is_committed, ..self.extra_state() };
+        let words = Some(extra_state.encode());
         self.storage.save(Save { words, ..Save::hard(ballot.into(), Some(NodeId(ballot.node))) })
     }
 
     pub fn saved_commit(&self) -> Option<LogPosition> {
-        unless_zero(self.words().commit)
+        unless_zero(self.extra_state().commit)
     }
 
     pub fn save_commit(&self, commit: LogPosition) -> Completion<()> {
-        let words = Some(Words { commit, ..self.words() }.encode());
+        let words = Some(ExtraState { commit, ..self.extra_state() }.encode());
         self.storage.save(Save { words, ..Save::default() })
     }
 
-    fn words(&self) -> Words {
-        Words::decode(&self.storage.hard_state().words)
+    fn extra_state(&self) -> ExtraState {
+        ExtraState::decode(&self.storage.hard_state().words)
     }
 
     pub fn purged(&self) -> Option<LogPosition> {
@@ -130,14 +140,16 @@ impl Store {
         let has_resigned = has_same_vote && metrics.is_passive;
         let members = if has_same_log { metrics.members } else { Members::default() };
 
-        let (ballot, is_committed) = self.vote();
-        let is_own = ballot.node == self.id.0;
-        let role = match is_committed {
-            _ if !is_own || has_resigned => Role::Follower,
-            true => Role::Leader,
-            false => Role::Candidate,
+        let VoteState { ballot, is_committed } = self.vote();
+        let voted_for_self = ballot.node == self.id.0;
+        let role = if !voted_for_self || has_resigned {
+            Role::Follower
+        } else if is_committed {
+            Role::Leader
+        } else {
+            Role::Candidate
         };
-        let has_leader = is_committed && !is_own || role == Role::Leader;
+        let has_leader = (is_committed && !voted_for_self) || role == Role::Leader;
 
         Status {
             role,

@@ -53,9 +53,10 @@ impl RunningNode {
         changes_members: bool,
     ) -> Result<Self, String> {
         let shared = Shared::load(start, words).ok_or("a cluster needs one to nine voters")?;
+
         let reporter = shared.clone();
-        let on_thread = move || reporter.lock().notices.push_back(Notice::ThreadUsed);
-        let executor = Executor::new(start.now, start.seed, on_thread);
+        let report_thread = move || reporter.lock().notices.push_back(Notice::ThreadUsed);
+        let executor = Executor::new(start.now, start.seed, report_thread);
 
         let node = Self {
             executor: executor.map_err(|error| format!("tokio cannot start: {error}"))?,
@@ -75,7 +76,7 @@ impl RunningNode {
         node.executor.spawn(async move {
             match started.await {
                 Ok(server) => *slot.borrow_mut() = Some(server),
-                Err(why) => shared.lock().halt(why),
+                Err(error) => shared.lock().halt(error),
             }
         });
         Ok(node)
@@ -104,6 +105,7 @@ impl RunningNode {
         let mut status = reported.unwrap_or_default();
         status.voters.sort_unstable();
         status.outgoing.sort_unstable();
+
         let has_changed = status != self.status;
         self.status = status;
 
@@ -145,9 +147,9 @@ impl RunningNode {
             Input::Propose(command) | Input::ProposeWith(command, _) => {
                 return Some(self.admit(|ticket| Job::Write { ticket, command }));
             }
-            Input::ReadWith(wanted)
-                if wanted.level == Level::Local
-                    || wanted.least > self.shared.lock().machine.applied() =>
+            Input::ReadWith(read)
+                if read.level == Level::Local
+                    || read.least > self.shared.lock().machine.applied() =>
             {
                 return Some(Answer::Refused { why: "not-offered", hint: self.status.leader });
             }
@@ -162,8 +164,8 @@ impl RunningNode {
                 return Some(Answer::Accepted(NO_TICKET));
             }
             Input::Persisted(write) => {
-                // Tasks that are woken from outside would each run to the end of their consequences, so
-                // that two completions could never race.
+                // Complete the write in a task. Tasks that are woken from outside the executor would
+                // each run until nothing is left to do, so two completions could never race.
                 let shared = self.shared.clone();
                 self.executor.spawn(async move {
                     let mut state = shared.lock();
@@ -185,6 +187,7 @@ impl RunningNode {
         None
     }
 
+    /// Spawns a client's request under a new ticket, or rejects it if this node is not the leader.
     fn admit(&mut self, job: impl FnOnce(u64) -> Job) -> Answer {
         if self.status.role != Role::Leader {
             return Answer::Refused { why: "not-leader", hint: self.status.leader };
@@ -201,6 +204,8 @@ impl RunningNode {
         }
     }
 
+    /// Notifies the simulator if the library reports other voters than its log contains. The two
+    /// may differ while a write or an apply is in flight.
     fn compare_voters(&self) {
         let Status { voters, outgoing, .. } = &self.status;
         let mut state = self.shared.lock();
@@ -242,7 +247,8 @@ impl RunningNode {
 
 impl Drop for RunningNode {
     fn drop(&mut self) {
-        // A real crash runs no destructors, so their panics are no findings. They may use tokio.
+        // A real crash runs no destructors, so their panics are ignored. They run inside the
+        // executor because they may use tokio.
         let _ignored =
             self.executor.enter(|| catch_unwind(AssertUnwindSafe(|| drop(self.server.take()))));
     }

@@ -8,6 +8,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
+const HEARTBEATS_PER_ELECTION_TIMEOUT: u32 = 3;
+
 /// An entry of the log. It has no command if it opens a term or orders a read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Record {
@@ -56,9 +58,10 @@ struct State {
     vote: Option<u64>,
     /// Starts with a placeholder for index 0.
     log: Vec<Record>,
+    /// On a leader, the last index that each voter has acknowledged.
     matched: BTreeMap<u64, u64>,
-    /// When this node has last heard from a leader or granted a vote.
-    heard_at: Instant,
+    /// When this node last received an append from its leader or granted a vote.
+    last_contact: Instant,
 }
 
 impl State {
@@ -93,7 +96,7 @@ impl<E: Environment> Raft<E> {
     ) -> Arc<Self> {
         let Stored { term, vote, mut log } = environment.load();
         log.insert(0, Record::default());
-        let state = State { vote, log, matched: BTreeMap::new(), heard_at: Instant::now() };
+        let state = State { vote, log, matched: BTreeMap::new(), last_contact: Instant::now() };
 
         let raft = Arc::new(Self {
             id,
@@ -105,7 +108,7 @@ impl<E: Environment> Raft<E> {
             appended: Notify::new(),
             applied: Notify::new(),
         });
-        tokio::spawn(Arc::clone(&raft).watch_leader(random));
+        tokio::spawn(Arc::clone(&raft).run_election_timer(random));
         tokio::spawn(Arc::clone(&raft).apply_commits());
         raft
     }
@@ -133,31 +136,37 @@ impl<E: Environment> Raft<E> {
     pub(crate) async fn handle(&self, from: u64, request: Request) -> Reply {
         let state = &mut *self.state.lock().await;
         let (Request::Vote { term, .. } | Request::Append { term, .. }) = request;
-        let is_current = self.see_term(state, term).await;
+        let is_current = self.observe_term(state, term).await;
         let term = self.metrics().term;
 
         match request {
             Request::Vote { last_term, last, .. } => {
-                let is_complete = (last_term, last) >= (state.last().term, state.last().index);
-                let is_granted =
-                    is_current && is_complete && state.vote.is_none_or(|it| it == from);
+                let is_up_to_date = (last_term, last) >= (state.last().term, state.last().index);
+                let can_vote = state.vote.is_none_or(|candidate| candidate == from);
+                let is_granted = is_current && is_up_to_date && can_vote;
+
                 if is_granted {
                     self.vote(state, term, Some(from)).await;
-                    state.heard_at = Instant::now();
+                    state.last_contact = Instant::now();
                 }
                 Reply::Vote { term, is_granted }
             }
             Request::Append { previous_term, previous, records, commit, .. } => {
                 if is_current {
-                    state.heard_at = Instant::now();
+                    state.last_contact = Instant::now();
                 }
                 if !is_current || !state.has(previous_term, previous) {
                     return Reply::Append { term, matched: None };
                 }
 
-                let matched = previous + records.len() as u64;
-                let known = records.iter().take_while(|it| state.has(it.term, it.index)).count();
+                // Skip the records that the log has, so that a delayed append truncates nothing.
+                let known = records
+                    .iter()
+                    .take_while(|record| state.has(record.term, record.index))
+                    .count();
                 self.store(state, &records[known..]).await;
+
+                let matched = previous + records.len() as u64;
                 self.commit(commit.min(matched));
                 Reply::Append { term, matched: Some(matched) }
             }
@@ -165,19 +174,24 @@ impl<E: Environment> Raft<E> {
     }
 
     /// Adopts `term` if it is newer, and returns whether it is the current one.
-    async fn see_term(&self, state: &mut State, term: u64) -> bool {
+    async fn observe_term(&self, state: &mut State, term: u64) -> bool {
         if term > self.metrics().term {
             self.vote(state, term, None).await;
         }
         term == self.metrics().term
     }
 
+    /// Steps down if this node is the leader, and persists `term` and `vote`.
     async fn vote(&self, state: &mut State, term: u64, vote: Option<u64>) {
         state.vote = vote;
-        self.metrics.send_modify(|it| *it = Metrics { term, is_leader: false, ..*it });
+        self.metrics.send_modify(|metrics| {
+            metrics.term = term;
+            metrics.is_leader = false;
+        });
         self.environment.save_vote(term, vote).await;
     }
 
+    /// Persists `records`, which replace the log from their first index on.
     async fn store(&self, state: &mut State, records: &[Record]) {
         let Some(first) = records.first() else { return };
         state.log.truncate(first.index as usize);
@@ -186,30 +200,31 @@ impl<E: Environment> Raft<E> {
     }
 
     fn commit(&self, index: u64) {
-        self.metrics.send_modify(|it| it.commit = it.commit.max(index));
+        self.metrics.send_modify(|metrics| metrics.commit = metrics.commit.max(index));
     }
 
     async fn apply_commits(self: Arc<Self>) {
-        let mut metrics = self.metrics.subscribe();
-        while metrics.wait_for(|it| it.applied < it.commit).await.is_ok() {
+        let mut updates = self.metrics.subscribe();
+        while updates.wait_for(|metrics| metrics.applied < metrics.commit).await.is_ok() {
             let Metrics { applied, commit, .. } = self.metrics();
             let records =
                 self.state.lock().await.log[applied as usize + 1..=commit as usize].to_vec();
             self.environment.apply(&records).await;
 
-            self.metrics.send_modify(|it| it.applied = commit);
+            self.metrics.send_modify(|metrics| metrics.applied = commit);
             self.applied.notify_waiters();
         }
     }
 
-    async fn watch_leader(self: Arc<Self>, random: fn() -> u64) {
+    async fn run_election_timer(self: Arc<Self>, random: fn() -> u64) {
         loop {
-            let since = Instant::now();
+            // Wait for one to two election timeouts at random, so that split votes are rare.
+            let started_at = Instant::now();
             let percent = 100 + (random() % 100) as u32;
             sleep(self.election_timeout * percent / 100).await;
 
             let mut state = self.state.lock().await;
-            if state.heard_at <= since && !self.metrics().is_leader {
+            if state.last_contact <= started_at && !self.metrics().is_leader {
                 let term = self.metrics().term + 1;
                 self.vote(&mut state, term, Some(self.id)).await;
 
@@ -228,14 +243,14 @@ impl<E: Environment> Raft<E> {
         let reply =
             timeout(self.election_timeout, self.environment.call(peer, request)).await.ok()?;
         let (Reply::Vote { term, .. } | Reply::Append { term, .. }) = reply;
-        self.see_term(&mut *self.state.lock().await, term).await;
+        self.observe_term(&mut *self.state.lock().await, term).await;
         Some(reply)
     }
 
     async fn campaign(self: Arc<Self>, term: u64, request: Request) {
         let mut replies: JoinSet<_> =
             self.peers().map(|peer| Arc::clone(&self).call(peer, request.clone())).collect();
-        let mut votes = 1;
+        let mut votes = 1; // The candidate's own vote.
         while 2 * votes <= self.voters.len() {
             let Some(reply) = replies.join_next().await else { return };
             votes += usize::from(matches!(reply, Ok(Some(Reply::Vote { is_granted: true, .. }))));
@@ -244,8 +259,9 @@ impl<E: Environment> Raft<E> {
 
         let mut state = self.state.lock().await;
         if self.metrics().term == term {
-            self.metrics.send_modify(|it| it.is_leader = true);
+            self.metrics.send_modify(|metrics| metrics.is_leader = true);
             state.matched.clear();
+
             let first = self.append(&mut state, None).await;
             for peer in self.peers() {
                 tokio::spawn(Arc::clone(&self).replicate(peer, term, first - 1));
@@ -266,8 +282,9 @@ impl<E: Environment> Raft<E> {
         let mut indexes: Vec<u64> = state.matched.values().copied().collect();
         indexes.sort_unstable();
 
-        let in_majority = indexes.into_iter().nth_back(self.voters.len() / 2);
-        if let Some(index) = in_majority.filter(|it| state.has(self.metrics().term, *it)) {
+        // Counting replicas commits only entries of the current term (Raft paper, section 5.4.2).
+        let quorum_index = indexes.into_iter().nth_back(self.voters.len() / 2);
+        if let Some(index) = quorum_index.filter(|index| state.has(self.metrics().term, *index)) {
             self.commit(index);
         }
     }
@@ -284,6 +301,7 @@ impl<E: Environment> Raft<E> {
                 records,
                 commit: self.metrics().commit,
             };
+            // Subscribe under the lock, so that no append during the call is missed.
             let appended = self.appended.notified();
             drop(state);
 
@@ -295,8 +313,11 @@ impl<E: Environment> Raft<E> {
                         self.acknowledge(&mut state, peer, matched);
                     }
                     drop(state);
-                    let _is_heartbeat = timeout(self.election_timeout / 3, appended).await;
+
+                    let interval = self.election_timeout / HEARTBEATS_PER_ELECTION_TIMEOUT;
+                    let _is_heartbeat = timeout(interval, appended).await;
                 }
+                // The peer rejected the append. Retry from an earlier index.
                 Some(_) => previous /= 2,
                 None => {}
             }

@@ -30,6 +30,7 @@ fn main() -> ExitCode {
 struct Openraft {
     raft: Raft<Types, Disk>,
     store: Store,
+    /// Held during a membership change.
     changing: Mutex<()>,
 }
 
@@ -96,7 +97,8 @@ impl AsyncRaft for Openraft {
         // A change during a joint configuration can add a third set of voters, which the simulator
         // cannot store. Complete the earlier change instead.
         let Ok(_only_change) = self.changing.try_lock() else { return };
-        let effective = self.raft.with_raft_state(|it| it.membership_state.effective().clone());
+        let effective =
+            self.raft.with_raft_state(|state| state.membership_state.effective().clone());
         let Ok(effective) = effective.await else { return };
         let voters = match &effective.membership().get_joint_config()[..] {
             [old, new] if voters != *old => new.clone(),
@@ -113,7 +115,7 @@ impl AsyncRaft for Openraft {
         }
 
         self.store.status(Metrics {
-            vote: (types::ballot(metrics.vote.leader_id), metrics.vote.committed),
+            vote: types::vote_state(metrics.vote),
             last_index: metrics.last_log_index,
             is_passive: matches!(metrics.state, ServerState::Follower | ServerState::Learner),
             members: types::members(metrics.membership_config.membership()),

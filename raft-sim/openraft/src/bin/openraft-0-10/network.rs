@@ -78,19 +78,20 @@ impl Request {
                 let candidate = reply.vote_granted.then_some(from);
                 (MessageLabel::vote_reply(term(reply.vote), candidate), Reply::Vote(reply))
             }
-            Self::Snapshot(theirs, data) => {
+            Self::Snapshot(leader_vote, data) => {
                 let last = data.last().index;
-                let own =
-                    raft.install_full_snapshot(theirs, types::snapshot(data)).await.ok()?.vote;
-                let matched = (own == theirs).then_some(last);
-                (MessageLabel::append_reply(term(own), matched), Reply::Snapshot(own))
+                let snapshot = types::snapshot(data);
+                let vote = raft.install_full_snapshot(leader_vote, snapshot).await.ok()?.vote;
+
+                let matched = (vote == leader_vote).then_some(last);
+                (MessageLabel::append_reply(term(vote), matched), Reply::Snapshot(vote))
             }
         })
     }
 }
 
 fn index(id: Option<LogId>) -> LogIndex {
-    LogIndex(id.map_or(0, |it| it.index))
+    LogIndex(id.map_or(0, |id| id.index))
 }
 
 fn last_index(append: &AppendEntriesRequest<Types>) -> LogIndex {
@@ -135,7 +136,7 @@ impl RaftNetworkV2<Types> for Connection {
         append: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendResult<Types>> {
-        self.dialer.store.observe_commit(append.leader_commit.map(|it| it.index));
+        self.dialer.store.observe_commit(append.leader_commit.map(|id| id.index));
         match self.call(Request::Append(append), option).await? {
             Reply::Append(reply) => Ok(reply),
             other => unreachable!("{other:?} answers no append"),

@@ -8,7 +8,7 @@ use openraft10::{
     storage::{EntryResponder, IOFlushed, RaftLogStorage, RaftStateMachine},
     type_config::alias::SnapshotMetaOf,
 };
-use raft_sim_openraft::Store;
+use raft_sim_openraft::{Store, VoteState};
 use raft_sim_tokio::{self as sim, Completion, LogIndex};
 
 use crate::types::{self, Entry, LeaderId, LogId, Snapshot, StoredMembership, Types, Vote};
@@ -22,7 +22,7 @@ impl RaftLogReader<Types> for Disk {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>> {
-        let (ballot, committed) = self.0.vote();
+        let VoteState { ballot, is_committed: committed } = self.0.vote();
         Ok(Some(Vote {
             leader_id: LeaderId { term: ballot.term, node_id: ballot.node },
             committed,
@@ -45,12 +45,12 @@ impl RaftLogStorage<Types> for Disk {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<()> {
-        self.0.save_vote(types::ballot(vote.leader_id), vote.committed).await;
+        self.0.save_vote(types::vote_state(*vote)).await;
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<()> {
-        self.0.observe_commit(committed.map(|it| it.index));
+        self.0.observe_commit(committed.map(|id| id.index));
         Ok(())
     }
 
@@ -68,7 +68,7 @@ impl RaftLogStorage<Types> for Disk {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<()> {
-        self.0.truncate_after(last.map_or(0, |it| it.index)).await;
+        self.0.truncate_after(last.map_or(0, |id| id.index)).await;
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use openraft10::{
     impls::TokioRuntime,
     type_config::alias::{EntryOf, LeaderIdOf, LogIdOf, SnapshotOf, StoredMembershipOf, VoteOf},
 };
-use raft_sim_openraft::{Ballot, VoterSets};
+use raft_sim_openraft::{Ballot, VoteState, VoterSets};
 use raft_sim_tokio::{self as sim, Bytes, LogIndex, LogPosition, Members, Term};
 
 openraft10::declare_raft_types!(pub Types: D = Command, R = (), Node = EmptyNode, AsyncRuntime = SeededTokio);
@@ -33,6 +33,10 @@ impl fmt::Display for Command {
 
 pub fn ballot(leader: LeaderId) -> Ballot {
     Ballot { term: leader.term, node: leader.node_id }
+}
+
+pub fn vote_state(vote: Vote) -> VoteState {
+    VoteState { ballot: ballot(vote.leader_id), is_committed: vote.committed }
 }
 
 pub fn term(vote: Vote) -> Term {

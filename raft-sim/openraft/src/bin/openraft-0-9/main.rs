@@ -100,7 +100,7 @@ impl<const HAS_CAREFUL_STORE: bool> AsyncRaft for Openraft<HAS_CAREFUL_STORE> {
         }
 
         self.store.status(Metrics {
-            vote: (types::ballot(metrics.vote.leader_id), metrics.vote.committed),
+            vote: types::vote_state(metrics.vote),
             last_index: metrics.last_log_index,
             is_passive: matches!(metrics.state, ServerState::Follower | ServerState::Learner),
             members: types::members(metrics.membership_config.membership()),

@@ -51,17 +51,17 @@ impl Request {
     pub async fn serve(self, raft: &Raft<Types>, from: NodeId) -> Option<(MessageLabel, Reply)> {
         Some(match self {
             Self::Append(append) => {
-                let theirs = term(append.vote);
+                let leader_term = term(append.vote);
                 let last = last_index(&append);
                 match raft.append_entries(append).await.ok()? {
                     AppendEntriesResponse::Success => {
-                        (MessageLabel::append_reply(theirs, Some(last)), Reply::Appended)
+                        (MessageLabel::append_reply(leader_term, Some(last)), Reply::Appended)
                     }
                     AppendEntriesResponse::Conflict => {
-                        (MessageLabel::append_reply(theirs, None), Reply::Conflict)
+                        (MessageLabel::append_reply(leader_term, None), Reply::Conflict)
                     }
-                    AppendEntriesResponse::HigherVote(own) => {
-                        (MessageLabel::append_reply(term(own), None), Reply::HigherVote(own))
+                    AppendEntriesResponse::HigherVote(vote) => {
+                        (MessageLabel::append_reply(term(vote), None), Reply::HigherVote(vote))
                     }
                     AppendEntriesResponse::PartialSuccess(_) => {
                         unreachable!("only a transport splits appends")
@@ -73,19 +73,20 @@ impl Request {
                 let candidate = reply.vote_granted.then_some(from);
                 (MessageLabel::vote_reply(term(reply.vote), candidate), Reply::Vote(reply))
             }
-            Self::Snapshot(theirs, data) => {
+            Self::Snapshot(leader_vote, data) => {
                 let last = data.last().index;
-                let own =
-                    raft.install_full_snapshot(theirs, types::snapshot(data)).await.ok()?.vote;
-                let matched = (own == theirs).then_some(last);
-                (MessageLabel::append_reply(term(own), matched), Reply::Snapshot(own))
+                let snapshot = types::snapshot(data);
+                let vote = raft.install_full_snapshot(leader_vote, snapshot).await.ok()?.vote;
+
+                let matched = (vote == leader_vote).then_some(last);
+                (MessageLabel::append_reply(term(vote), matched), Reply::Snapshot(vote))
             }
         })
     }
 }
 
 fn index(id: Option<LogId>) -> LogIndex {
-    LogIndex(id.map_or(0, |it| it.index))
+    LogIndex(id.map_or(0, |id| id.index))
 }
 
 fn last_index(append: &AppendEntriesRequest<Types>) -> LogIndex {
@@ -124,7 +125,7 @@ impl RaftNetwork<Types> for Connection {
         append: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>> {
-        self.dialer.store.observe_commit(append.leader_commit.map(|it| it.index));
+        self.dialer.store.observe_commit(append.leader_commit.map(|id| id.index));
         match self.call(Request::Append(append), option).await? {
             Reply::Appended => Ok(AppendEntriesResponse::Success),
             Reply::Conflict => Ok(AppendEntriesResponse::Conflict),

@@ -6,7 +6,7 @@ use openraft9::{
     EmptyNode, LeaderId, LogState, RaftLogReader, RaftSnapshotBuilder, SnapshotMeta, StorageError,
     storage::{LogFlushed, RaftLogStorage, RaftStateMachine},
 };
-use raft_sim_openraft::Store;
+use raft_sim_openraft::{Store, VoteState};
 use raft_sim_tokio::{self as sim, Completion, LogIndex};
 use tokio::sync::Notify;
 
@@ -54,17 +54,17 @@ impl RaftLogStorage<Types> for Disk {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>> {
-        let (ballot, committed) = self.store.vote();
+        let VoteState { ballot, is_committed: committed } = self.store.vote();
         Ok(Some(Vote { leader_id: LeaderId::new(ballot.term, ballot.node), committed }))
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<()> {
-        self.store.save_vote(types::ballot(vote.leader_id), vote.committed).await;
+        self.store.save_vote(types::vote_state(*vote)).await;
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<()> {
-        self.store.observe_commit(committed.map(|it| it.index));
+        self.store.observe_commit(committed.map(|id| id.index));
         if self.is_careful {
             self.store.save_commit(committed.map(types::position).unwrap_or_default()).await;
         }

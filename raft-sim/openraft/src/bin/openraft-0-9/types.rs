@@ -1,7 +1,7 @@
 //! Converts between the types of openraft 0.9 and those of the simulator.
 
 use openraft9::{CommittedLeaderId, EmptyNode, EntryPayload, LeaderId, SnapshotMeta};
-use raft_sim_openraft::{Ballot, VoterSets};
+use raft_sim_openraft::{Ballot, VoteState, VoterSets};
 use raft_sim_tokio::{self as sim, Bytes, LogIndex, LogPosition, Members, Term};
 
 use crate::runtime::SeededTokio;
@@ -19,6 +19,10 @@ pub type Vote = openraft9::Vote<u64>;
 
 pub fn ballot(leader: LeaderId<u64>) -> Ballot {
     Ballot { term: leader.term, node: leader.node_id }
+}
+
+pub fn vote_state(vote: Vote) -> VoteState {
+    VoteState { ballot: ballot(vote.leader_id), is_committed: vote.committed }
 }
 
 pub fn term(vote: Vote) -> Term {
