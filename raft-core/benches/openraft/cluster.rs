@@ -7,9 +7,9 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::{
     followers::{Followers, Report},
-    ours::{self, Threads},
+    openraft_nodes,
+    runtime_nodes::{self, Threads},
     setup::{Add, Deployment, Placement, Result},
-    theirs,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -37,9 +37,9 @@ impl System {
 
 /// The nodes in this process.
 pub(crate) enum Nodes {
-    Postcard(ours::Nodes<false>),
-    Cbor(ours::Nodes<true>),
-    Openraft(theirs::Nodes),
+    Postcard(runtime_nodes::Nodes<false>),
+    Cbor(runtime_nodes::Nodes<true>),
+    Openraft(openraft_nodes::Nodes),
 }
 
 /// Evaluates `$call` for whichever kind of nodes `$all` has.
@@ -56,10 +56,14 @@ macro_rules! dispatch {
 impl Nodes {
     async fn start(system: System, placement: Placement<'_>) -> Result<Self> {
         Ok(match system {
-            System::Openraft => Self::Openraft(theirs::Nodes::start(placement).await?),
-            System::DefaultThreads => Self::Postcard(ours::Nodes::start(placement, Threads::Own)?),
-            System::Cbor => Self::Cbor(ours::Nodes::start(placement, Threads::Own)?),
-            System::Runtime => Self::Postcard(ours::Nodes::start(placement, Threads::Shared)?),
+            System::Openraft => Self::Openraft(openraft_nodes::Nodes::start(placement).await?),
+            System::DefaultThreads => {
+                Self::Postcard(runtime_nodes::Nodes::start(placement, Threads::Own)?)
+            }
+            System::Cbor => Self::Cbor(runtime_nodes::Nodes::start(placement, Threads::Own)?),
+            System::Runtime => {
+                Self::Postcard(runtime_nodes::Nodes::start(placement, Threads::Shared)?)
+            }
         })
     }
 

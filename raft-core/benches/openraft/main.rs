@@ -5,10 +5,10 @@
 
 mod cluster;
 mod followers;
-mod ours;
+mod openraft_nodes;
 mod rounds;
+mod runtime_nodes;
 mod setup;
-mod theirs;
 
 use std::{process::ExitCode, time::Duration};
 
@@ -62,8 +62,14 @@ enum Role {
     },
 }
 
-/// Lets the systems take turns, and returns the round of each that has the median rate.
-async fn measure(flags: &Flags, nodes: u64, callers: u64) -> Result<Vec<(System, Round)>> {
+/// The round in which a system had its median rate.
+struct Median {
+    system: System,
+    round: Round,
+}
+
+/// Measures the systems in turns, so that a change in the host's load affects them alike.
+async fn measure(flags: &Flags, nodes: u64, callers: u64) -> Result<Vec<Median>> {
     let systems = if flags.only.is_empty() { System::value_variants() } else { &flags.only };
     let mut contenders = Vec::new();
     for &system in systems {
@@ -80,17 +86,17 @@ async fn measure(flags: &Flags, nodes: u64, callers: u64) -> Result<Vec<(System,
 
     let mut medians = Vec::new();
     for (&system, contender) in systems.iter().zip(contenders) {
-        medians.push((system, contender.finish().await?));
+        medians.push(Median { system, round: contender.finish().await? });
     }
     Ok(medians)
 }
 
-fn print_rows(nodes: u64, callers: u64, medians: &[(System, Round)]) {
-    let openraft = medians.iter().find(|(system, _)| *system == System::Openraft);
+fn print_rows(nodes: u64, callers: u64, medians: &[Median]) {
+    let openraft = medians.iter().find(|median| median.system == System::Openraft);
     let micros = |time: Duration| time.as_secs_f64() * 1e6;
 
-    for (system, round) in medians {
-        let ratio = openraft.map(|(_, theirs)| format!("{:.2}", round.rate() / theirs.rate()));
+    for Median { system, round } in medians {
+        let ratio = openraft.map(|baseline| format!("{:.2}", round.rate() / baseline.round.rate()));
         println!(
             "| {nodes} | {callers} | {} | {} | {} | {} | {} | {:.2} |",
             system.title(),
@@ -105,9 +111,13 @@ fn print_rows(nodes: u64, callers: u64, medians: &[(System, Round)]) {
 
 /// Formats a number with commas, for example as 1,234,567.
 fn thousands(number: f64) -> String {
+    const GROUP_DIGITS: usize = 3;
+
     let mut text = format!("{number:.0}");
-    for at in (1..text.len()).rev().skip(2).step_by(3) {
-        text.insert(at, ',');
+    let mut ungrouped = text.len();
+    while ungrouped > GROUP_DIGITS {
+        ungrouped -= GROUP_DIGITS;
+        text.insert(ungrouped, ',');
     }
     text
 }
@@ -131,9 +141,9 @@ fn run(flags: &Flags) -> Result<()> {
     );
     println!(
         "| nodes | callers | system | writes/s | ratio | p50, µs | p99, µs \
-         | processor time per write, µs |\n|--:|--:|---{}|",
-        "|--:".repeat(5)
+         | processor time per write, µs |"
     );
+    println!("|--:|--:|---|--:|--:|--:|--:|--:|");
     for &nodes in &flags.nodes {
         for &callers in &flags.callers {
             print_rows(nodes, callers, &runtime.block_on(measure(flags, nodes, callers))?);

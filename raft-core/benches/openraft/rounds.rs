@@ -17,6 +17,7 @@ use crate::{
 
 /// One in this many writes is timed, because reading the clock costs a tenth of a write.
 const SAMPLE_INTERVAL: u64 = 7;
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(crate) struct Round {
     pub(crate) writes: u64,
@@ -88,7 +89,7 @@ impl Contender {
             } else if start.elapsed() > TIMEOUT {
                 return Err(format!("after {writes} writes, the counters are {counters:?}").into());
             }
-            sleep(Duration::from_millis(5)).await;
+            sleep(CATCH_UP_POLL_INTERVAL).await;
         }
     }
 

@@ -60,6 +60,7 @@ impl Wal {
 }
 
 fn write_records(mut file: File, records: &mpsc::Receiver<Record>) -> Result<()> {
+    // Filling the file has left the cursor at its end.
     let mut offset = FILE_BYTES;
     let mut buffer = Vec::new();
 

@@ -23,6 +23,10 @@ use tokio::{
 use super::{Raft, Types, store::Snapshot};
 
 const READ_BYTES: usize = 64 << 10;
+/// The initial capacity of the buffer for one write.
+const WRITE_BYTES: usize = 1 << 10;
+/// The size of the length that precedes each message.
+const LENGTH_BYTES: usize = size_of::<u32>();
 /// The most messages that share one system call.
 const BATCH_MESSAGES: usize = 64;
 
@@ -44,14 +48,14 @@ struct Sender(OwnedWriteHalf);
 
 impl Sender {
     async fn send(&mut self, messages: &[impl Serialize]) -> Result<()> {
-        let mut frames = Vec::with_capacity(1 << 10);
+        let mut frames = Vec::with_capacity(WRITE_BYTES);
         for message in messages {
-            frames.extend([0; 4]);
+            frames.extend([0; LENGTH_BYTES]);
             let start = frames.len();
             postcard::to_io(message, &mut frames).map_err(Error::other)?;
 
             let length = (frames.len() - start) as u32;
-            frames[start - 4..start].copy_from_slice(&length.to_be_bytes());
+            frames[start - LENGTH_BYTES..start].copy_from_slice(&length.to_be_bytes());
         }
         self.0.write_all(&frames).await
     }

@@ -156,7 +156,9 @@ impl RaftStateMachine<Types> for Counter {
         S: Stream<Item = Result<EntryResponder<Types>>> + Unpin + Send,
     {
         // The lock is taken per batch, not per entry.
-        let (mut value, mut last, mut membership) = (self.value(), None, None);
+        let mut value = self.value();
+        let mut last = None;
+        let mut membership = None;
         while let Some((entry, responder)) = entries.try_next().await? {
             last = Some(entry.log_id);
             match entry.payload {
@@ -170,6 +172,7 @@ impl RaftStateMachine<Types> for Counter {
                 responder.send(value);
             }
         }
+
         let mut state = lock(&self.0);
         state.value = value;
         state.applied.last_log_id = last.or(state.applied.last_log_id);
