@@ -14,6 +14,7 @@ use super::{
     initial::initial_flag_value,
     limits::{reported, shorten},
     omitted::{OmittedResult, OmittedZeros},
+    order::Order,
     suggest::InitialSearch,
     unused::Unused,
 };
@@ -52,7 +53,7 @@ impl ReadOptions {
     pub(super) fn interpretation(&self) -> Interpretation<'_> {
         Interpretation {
             keyed: self.keyed,
-            by_time: false,
+            order: Order::Lines,
             key_field: None,
             omitted_result: OmittedResult::Nil,
             ignored_fields: &self.ignored_fields,
@@ -153,13 +154,29 @@ fn check_interpretations(
 
     let mut answer = answer?;
     if let Some(line) = ambiguities.decrease {
+        let by_time = check_as(Interpretation { order: Order::Times, ..interpretation });
         answer = require_same_verdict(
             answer,
-            check_as(Interpretation { by_time: true, ..interpretation }).answer?,
+            by_time.answer?,
             &format!("the times decrease on line {line}"),
             "if the lines are sorted by time",
             "sort the lines by time, or pass --ignore-field time if the order of the lines is correct",
         )?;
+
+        // The weaker levels ignore the order between clients.
+        if let Some(line) = by_time.ambiguities.tie
+            && options.level == Level::Linearizable
+            && matches!(answer.file.report.verdict, Verdict::Illegal(_))
+        {
+            let order = Order::TimesWithOverlappingTies;
+            answer = require_same_verdict(
+                answer,
+                check_as(Interpretation { order, ..interpretation }).answer?,
+                &format!("several clients begin their next operation at the time of line {line}"),
+                "if all operations at such a time overlap",
+                "record finer times, or pass --ignore-field time if the order of the lines is correct",
+            )?;
+        }
     }
 
     for (position, name) in ambiguities.key_fields.iter().enumerate() {

@@ -15,7 +15,8 @@ use super::{
     keyed::{self, Keyed},
     limits::Meter,
     omitted::{self, OmittedResult, OmittedZeros},
-    order, recognise,
+    order::{self, Order},
+    recognise,
     text::{self, Text},
     unused::{Unused, examine_values},
 };
@@ -26,8 +27,7 @@ use crate::{Level, history::HistoryError};
 pub(super) struct Interpretation<'a> {
     /// Whether values are `[key value]` pairs. With `None`, this is inferred from the file.
     pub(super) keyed: Option<bool>,
-    /// Whether to order the events by timestamp instead of by line.
-    pub(super) by_time: bool,
+    pub(super) order: Order,
     /// The position in [`Ambiguities::key_fields`] of an unknown field to read as part of the key.
     pub(super) key_field: Option<usize>,
     /// The meaning of an omitted result that may be a zero.
@@ -43,6 +43,8 @@ pub(super) struct Ambiguities {
     pub(super) keyed: bool,
     /// The first line whose timestamp is less than an earlier one.
     pub(super) decrease: Option<usize>,
+    /// The line of the earliest [tie](order::sort), if the events were sorted by time.
+    pub(super) tie: Option<usize>,
     /// The names of the unknown fields that might be keys.
     pub(super) key_fields: Vec<String>,
     /// The reads whose omitted results might be zeros.
@@ -101,9 +103,10 @@ impl File {
 
         let decrease =
             if format.shares_value_field() { order::first_decrease(&events) } else { None };
-        if interpretation.by_time {
-            order::sort_by_time(&mut events);
-        } else if let Some(line) = decrease {
+        let tie = order::sort(&mut events, interpretation.order);
+        if interpretation.order == Order::Lines
+            && let Some(line) = decrease
+        {
             let warning = "the times decrease, so the lines may not be in the order of real time";
             unused.warnings.push(format!("line {line}: {warning}"));
         }
@@ -143,6 +146,7 @@ impl File {
         let ambiguities = Ambiguities {
             keyed: maybe_keyed,
             decrease,
+            tie,
             key_fields,
             omitted_zeros,
             unchecked,

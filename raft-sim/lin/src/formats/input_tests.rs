@@ -135,6 +135,39 @@ fn times_that_decrease_during_an_operation_are_checked_too() {
     assert!(is_valid(&history("1")));
 }
 
+/// Returns a read by `process` of `result`, from the time `start` to the time `end`.
+fn read_between(process: u64, result: &str, start: u64, end: u64) -> String {
+    let ok = format!(r#""time":{end},"value":{result}"#);
+    operation(process, "read", &format!(r#""time":{start}"#), &ok)
+}
+
+#[test]
+fn a_clients_next_operation_overlaps_one_that_another_client_completes_at_that_time() {
+    let write = operation(0, "write", r#""value":1,"time":1"#, r#""time":5"#);
+    let reads = read_between(1, "null", 2, 5) + &read_between(1, "null", 5, 9);
+
+    assert!(is_valid(&(reads.clone() + &write)));
+    assert_rejected(&(write + &reads), "if the lines are sorted by time, the history is valid");
+}
+
+#[test]
+fn a_clients_own_operations_keep_their_order_at_equal_times() {
+    let write = operation(0, "write", r#""value":1,"time":1"#, r#""time":5"#);
+    let history = write + &read_between(0, "null", 5, 9) + &read_between(1, "1", 2, 5);
+    assert!(!is_valid(&history));
+}
+
+#[test]
+fn a_violation_that_depends_on_a_tie_between_clients_is_no_verdict() {
+    let history = operation(0, "write", r#""value":1,"time":1"#, r#""time":5"#)
+        + &read_between(0, "1", 5, 9)
+        + &read_between(1, "null", 2, 5)
+        + &read_between(1, "null", 5, 9);
+
+    assert_rejected(&history, "begin their next operation at the time of line 3");
+    assert!(!is_valid(&(history + &read_between(1, "null", 10, 11))));
+}
+
 #[test]
 fn no_outcome_of_a_whole_operation_is_dropped() {
     let put = |output| timed(0, r#"{"Op":"put","Value":1}"#, 1, output, 2);

@@ -1,7 +1,7 @@
 //! Converts maps into events, whether the maps come from EDN or from JSON.
 //!
 //! A map is either one event with Jepsen's field names, or a whole operation with the times of its
-//! call and its return. The first map of a file decides which.
+//! call and its return. The first map that is not from the nemesis decides which.
 
 mod etcd;
 mod extras;

@@ -5,9 +5,20 @@
 //! lock. If lines were buffered or joined afterwards, only the timestamps define real time. A file
 //! does not show which of the two happened, so it is checked in both orders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::events::{Event, Kind};
+
+/// The order in which the events of a file are taken to have happened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    Lines,
+    /// The order of the timestamps, in which each client's own events keep their order.
+    Times,
+    /// The order of the timestamps, in which all operations at a [tie](sort) overlap, even those of
+    /// one client. A violation in this order does not depend on how the ties are broken.
+    TimesWithOverlappingTies,
+}
 
 /// Returns the line of the first event whose timestamp is less than an earlier one.
 pub(super) fn first_decrease(events: &[Event]) -> Option<usize> {
@@ -22,40 +33,112 @@ pub(super) fn first_decrease(events: &[Event]) -> Option<usize> {
     None
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct SortKey {
-    time: u64,
-    /// The order among the events with the same time.
-    phase: u64,
-}
-
-/// Sorts `events` by timestamp, keeping the order of each client's own events.
-///
-/// Invocations go before completions with the same timestamp, so that those operations overlap. An
-/// event without a timestamp gets that of its client's previous event, or else of the previous line.
-pub(super) fn sort_by_time(events: &mut Vec<Event>) {
-    let mut latest: BTreeMap<u64, SortKey> = BTreeMap::new();
-    let mut now = 0;
-    let mut keyed = Vec::with_capacity(events.len());
-
-    for event in events.drain(..) {
-        let key = match latest.get(&event.client) {
-            Some(&previous) if event.time.is_none_or(|time| time <= previous.time) => {
-                SortKey { phase: previous.phase + 1, ..previous }
-            }
-            _ => SortKey {
-                time: event.time.unwrap_or(now),
-                phase: match event.kind {
-                    Kind::Invoke => 0,
-                    Kind::Ok | Kind::Fail | Kind::Info => 1,
-                },
-            },
-        };
-        now = key.time;
-        latest.insert(event.client, key);
-        keyed.push((key, event));
+/// Sorts `events` into `order`. Returns the line of the earliest tie, which is a time at which
+/// several clients complete an operation and invoke their next one. No sequence of those events
+/// keeps the order of each client and lets all operations of different clients overlap.
+pub(super) fn sort(events: &mut Vec<Event>, order: Order) -> Option<usize> {
+    if order == Order::Lines {
+        return None;
     }
 
+    let times = times_of(events);
+    let tied = tied_invocations(events, &times);
+    let first_tie = tied.first().map(|&invocation| events[invocation].line);
+    if order == Order::TimesWithOverlappingTies {
+        continue_as_new_clients(events, &tied);
+    }
+
+    let mut phases: Vec<Phase> = events.iter().map(|event| Phase::of(event.kind)).collect();
+    for Succession { completion, invocation } in successions(events, &times) {
+        phases[completion] = Phase::Succession;
+        phases[invocation] = Phase::Succession;
+    }
+
+    let mut keyed: Vec<_> = times.into_iter().zip(phases).zip(events.drain(..)).collect();
     keyed.sort_by_key(|(key, _)| *key);
     events.extend(keyed.into_iter().map(|(_, event)| event));
+    first_tie
+}
+
+/// The order among events with the same time, which lets their operations overlap.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Invocation,
+    Succession,
+    Completion,
+}
+
+impl Phase {
+    const fn of(kind: Kind) -> Self {
+        match kind {
+            Kind::Invoke => Self::Invocation,
+            Kind::Ok | Kind::Fail | Kind::Info => Self::Completion,
+        }
+    }
+}
+
+/// The positions of a client's completion and of its next invocation, which have the same time.
+struct Succession {
+    completion: usize,
+    invocation: usize,
+}
+
+/// Returns the time of each event, raised to that of its client's previous event. A client's first
+/// event without a timestamp gets the time of the previous line.
+fn times_of(events: &[Event]) -> Vec<u64> {
+    let mut latest_by_client = BTreeMap::new();
+    let mut now = 0;
+    let mut times = Vec::with_capacity(events.len());
+
+    for event in events {
+        let previous = latest_by_client.get(&event.client).copied();
+        now = event.time.max(previous).unwrap_or(now);
+        latest_by_client.insert(event.client, now);
+        times.push(now);
+    }
+    times
+}
+
+fn successions(events: &[Event], times: &[u64]) -> Vec<Succession> {
+    let mut latest_by_client = BTreeMap::new();
+    let mut found = Vec::new();
+
+    for (position, event) in events.iter().enumerate() {
+        let Some(previous) = latest_by_client.insert(event.client, position) else { continue };
+        if event.kind == Kind::Invoke && times[previous] == times[position] {
+            found.push(Succession { completion: previous, invocation: position });
+        }
+    }
+    found
+}
+
+/// Returns the positions of the invocations that are part of a tie, in the order of time.
+fn tied_invocations(events: &[Event], times: &[u64]) -> Vec<usize> {
+    let mut by_time: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
+    for Succession { invocation, .. } in successions(events, times) {
+        by_time.entry(times[invocation]).or_default().push(invocation);
+    }
+
+    let has_several_clients = |invocations: &Vec<usize>| {
+        invocations.windows(2).any(|pair| events[pair[0]].client != events[pair[1]].client)
+    };
+    by_time.into_values().filter(has_several_clients).flatten().collect()
+}
+
+/// Gives a client a new id from each of `invocations` on, so that the invocation can precede the
+/// client's previous completion.
+fn continue_as_new_clients(events: &mut [Event], invocations: &[usize]) {
+    let invocations: BTreeSet<usize> = invocations.iter().copied().collect();
+    let mut highest_id = events.iter().map(|event| event.client).max().unwrap_or(0);
+    let mut new_ids = BTreeMap::new();
+
+    for (position, event) in events.iter_mut().enumerate() {
+        if invocations.contains(&position) {
+            highest_id = highest_id.wrapping_add(1);
+            new_ids.insert(event.client, highest_id);
+        }
+        if let Some(&id) = new_ids.get(&event.client) {
+            event.client = id;
+        }
+    }
 }
