@@ -9,12 +9,10 @@
 //! The replica accepts no message before the row lists it. Its incarnation is durable before it is
 //! announced, so a replica that has lost its data can never vote in place of its predecessor.
 
-use std::collections::BTreeSet;
+mod creation;
+mod invitation;
 
-use raft_core::{
-    Bootstrap, ClusterId, Configuration, Envelope, Incarnation, Input, Instant, Lifecycle, Message,
-    Node, NodeId, Role, Term,
-};
+use raft_core::{ClusterId, Envelope, Instant, Lifecycle, Message, Node, NodeId};
 
 use super::{
     Io, inquiry::Inquiry, joining::Joining, member::Member, registrar::Mode, rounds::Rounds,
@@ -24,13 +22,12 @@ use crate::{
     Error, GroupConfig, Result,
     engine::{
         Defence, Level, Start,
-        catalogue::{Change, Phase, Plan, Row},
+        catalogue::{Phase, Row},
         network::{
             frame::Seat,
             routed::{GroupSignal, Invitation},
         },
     },
-    schema,
     store::Seed,
 };
 
@@ -115,33 +112,6 @@ impl Entrance {
 }
 
 impl Member {
-    /// Returns the group that this replica would create.
-    pub(super) fn plan(&self, io: &Io<'_>) -> Plan {
-        let row = io.shared.registrar.row(self.id);
-        let voters = || io.hosts.configuration_in_force_ref().voters().to_vec();
-        let proposed = || Some(row.as_ref()?.members_listed_with(io.hosts.id())?.to_vec());
-        let mut members = self.config.members.clone().or_else(proposed).unwrap_or_else(voters);
-        members.sort_unstable();
-
-        // The reservation may have been deleted since the replica was opened.
-        let is_reserved = row.as_ref().is_some_and(Row::is_reserved);
-        let seed = self.seed().filter(|seed| is_reserved || !seed.is_archived);
-        let settings = self.replica.node().options().settings().encode();
-        let compatible = match &self.entrance {
-            Entrance::Outside(application) => application.verdicts.compatible(),
-            _ => BTreeSet::new(),
-        };
-
-        Plan {
-            members,
-            settings,
-            backup_id: seed.map(|seed| seed.backup_id),
-            is_explicit: self.config.members.is_some(),
-            schema: schema::digest(&self.replica.group.stated_schema().as_ref()),
-            compatible,
-        }
-    }
-
     fn seed(&self) -> Option<&Seed> {
         self.seed.as_deref()?.as_ref().ok()?.as_ref()
     }
@@ -252,115 +222,6 @@ impl Member {
         }
     }
 
-    fn offer_creation(&mut self, row: Option<&Row>, io: &mut Io<'_>) {
-        let me = io.hosts.id();
-        let incarnation = self.replica.incarnation();
-        let plan = self.plan(io);
-        let Entrance::Outside(application) = &self.entrance else { return };
-        let obstacle = match self.config.start {
-            Start::Bootstrap => obstacle_to_creation(row, &plan, &application.verdicts, io),
-            Start::Join => "the group does not exist, and this replica only joins it".into(),
-            Start::Wait => {
-                self.wait_for_operator();
-                return;
-            }
-        };
-
-        let is_offered = row.is_some_and(|row| match &row.phase {
-            Phase::Creating(plans) => {
-                plans.get(&me) == Some(&plan) && row.holder(me, incarnation).is_some()
-            }
-            _ => false,
-        });
-        let is_new_round = self.begin_round(&obstacle, io);
-        let is_deleted = row.is_some_and(|row| row.phase == Phase::Deleted && !row.has_ended());
-        let is_possible =
-            !is_deleted && io.shared.registrar.read(|catalogue| catalogue.is_complete());
-
-        if self.config.start != Start::Bootstrap || !plan.members.contains(&me) {
-            return;
-        }
-
-        if is_new_round && let Some(row) = row {
-            self.ask_for_schemas(&self.hosts_to_compare(row, io), io);
-        }
-
-        // The removal of a host can end the wait without any change of the catalogue.
-        if !is_offered && (is_possible || is_new_round) {
-            let name = self.config.name.clone();
-            io.shared.registrar.submit(self.id, Change::Create { name, incarnation, plan });
-        }
-    }
-
-    /// Asks for an invitation to the existing group, and commits this replica to its row.
-    fn enter_row(&mut self, row: &Row, io: &mut Io<'_>) {
-        let me = io.hosts.id();
-        let incarnation = self.replica.incarnation();
-        let Entrance::Outside(application) = &mut self.entrance else { return };
-
-        let is_initial = matches!(
-            &row.phase,
-            Phase::Live { initial, .. } if initial.contains(&(me, incarnation))
-        );
-        application.may_vote = is_initial;
-        let invitation = application.invitation_to(row);
-        application.invitation = invitation;
-
-        if let Some((invitation, holder)) = invitation.zip(row.holder(me, incarnation)) {
-            self.entrance = Entrance::Admitted(invitation.cluster, holder.claim.map(Joining::new));
-            return;
-        }
-
-        if let Some(invitation) = invitation {
-            let claim = self.claim(row, &invitation);
-            if claim.is_none() && invitation.listed.is_none() {
-                self.wait_for_operator();
-                return;
-            }
-            let change = Change::Enter { generation: row.generation, incarnation, claim };
-            io.shared.registrar.submit(self.id, change);
-        } else if self.config.start == Start::Wait && !row.needs(me) {
-            self.wait_for_operator();
-            return;
-        }
-
-        let to_compare = if is_initial { self.hosts_to_compare(row, io) } else { Vec::new() };
-        let obstacle = match invitation {
-            Some(_) => "the hosts have no quorum, or know a later replica on this host".into(),
-            None if !to_compare.is_empty() => format!(
-                "its types have changed since the creation, and {} must show compatible ones. Open \
-                 the group there, or remove those hosts if they are lost",
-                names(to_compare.iter())
-            ),
-            None => format!(
-                "the group exists on {}, but no leader responds. Open it there, or call \
-                 `Runtime::delete_group` if its data is lost",
-                names(row.holders.keys())
-            ),
-        };
-        if self.begin_round(&obstacle, io) && invitation.is_none() {
-            for host in row.holders.keys() {
-                io.signal(*host, self.id, GroupSignal::Application(incarnation));
-            }
-            self.ask_for_schemas(&to_compare, io);
-        }
-    }
-
-    /// Returns the role for which this replica is to ask.
-    fn claim(&self, row: &Row, invitation: &Invitation) -> Option<Seat> {
-        let holder = row.holders.get(&self.replica.node().id());
-        let is_successor = holder.is_some();
-        let waits = self.config.start == Start::Wait;
-
-        match (holder.and_then(|holder| holder.claim), invitation.listed) {
-            (Some(unfinished), _) => Some(unfinished),
-            (None, Some((listed, _))) if waits && listed == self.replica.incarnation() => None,
-            (None, Some((_, seat))) if waits || is_successor => Some(seat),
-            (None, Some((_, seat))) => Some(Seat { is_voter: true, ..seat }),
-            (None, None) => (!waits).then_some(Seat::VOTER),
-        }
-    }
-
     /// Stops the timer of a replica that waits for an operator.
     fn wait_for_operator(&mut self) {
         if let Entrance::Outside(application) = &mut self.entrance {
@@ -389,86 +250,6 @@ impl Member {
             application.rounds = None;
         }
         if self.replica.is_blank() && self.has_woken() {
-            self.on_activity(io);
-        }
-    }
-
-    /// Bootstraps the group with these initial members, and with the data of `seed` if there is one.
-    pub(super) fn create(
-        &mut self,
-        members: Vec<(NodeId, Incarnation)>,
-        seed: Option<Seed>,
-        io: &mut Io<'_>,
-    ) -> Result<()> {
-        let failed = |reason: String| Error::Halted(format!("cannot create the group: {reason}"));
-        // Without a list, the group's id selects the first leader, which spreads the leaders evenly.
-        let by_id = members.get(self.id.0 as usize % members.len().max(1)).map(|(node, _)| *node);
-        let first = self.config.members.as_ref().map_or(by_id, |list| list.first().copied());
-        let members =
-            Configuration::with_lives(members).map_err(|error| failed(error.to_string()))?;
-
-        let bootstrap = match seed {
-            Some(seed) => Bootstrap { configuration: members, ..seed.bootstrap },
-            None => Bootstrap::new(members),
-        };
-
-        let earlier = std::mem::replace(&mut self.entrance, Entrance::Done);
-        if io.shared.starts_at_newest_version {
-            self.initial_version = self.replica.group.version();
-        }
-
-        let has_bootstrapped =
-            self.replica.bootstrap(io.now, bootstrap).map_err(|error| failed(error.to_string()))?;
-        if has_bootstrapped && first == Some(io.hosts.id()) {
-            self.replica.step(io.now, Input::Campaign { min_term: Term::ZERO });
-        }
-
-        if let Entrance::Outside(application) = earlier
-            && let Some(request) = application.early_request
-        {
-            self.on_message(request, io);
-        }
-        Ok(())
-    }
-
-    /// On the leader, invites the empty replica `applicant` on the host `from`.
-    pub(super) fn on_application(&self, from: NodeId, applicant: Incarnation, io: &mut Io<'_>) {
-        let node = self.replica.node();
-        let Some(row) = io.shared.registrar.row(self.id) else { return };
-        // A replica that the row does not list may be left over from an earlier generation.
-        let is_listed = row.holder(node.id(), self.replica.incarnation()).is_some();
-        if !is_listed || node.role() != Role::Leader {
-            return;
-        }
-
-        let configuration = node.configuration_in_force_ref();
-        let invitation = Invitation {
-            applicant,
-            generation: row.generation,
-            cluster: node.origin().cluster,
-            listed: Seat::of(from, configuration)
-                .map(|seat| (configuration.incarnation(from), seat)),
-        };
-        let schema = self.replica.group.stated_schema();
-        io.signal(from, self.id, GroupSignal::Invitation(invitation, schema));
-    }
-
-    pub(super) fn on_invitation(
-        &mut self,
-        from: NodeId,
-        invitation: Invitation,
-        schema: &[u8],
-        io: &mut Io<'_>,
-    ) {
-        let is_outside = matches!(self.entrance, Entrance::Outside(_));
-        if !is_outside || invitation.applicant != self.replica.incarnation() {
-            return;
-        }
-
-        let conflict = self.conflict_with(from, schema);
-        if let Entrance::Outside(application) = &mut self.entrance {
-            application.invitation = Some(invitation);
-            application.conflict = conflict;
             self.on_activity(io);
         }
     }
@@ -512,63 +293,6 @@ impl Member {
 
         self.admits_data()
     }
-}
-
-/// Describes why the group of `row` is not created with `plan` yet.
-fn obstacle_to_creation(
-    row: Option<&Row>,
-    plan: &Plan,
-    verdicts: &Verdicts,
-    io: &Io<'_>,
-) -> String {
-    let me = io.hosts.id();
-    let hosts = io.hosts.configuration_in_force_ref().members();
-    let is_unregistered =
-        |host: &&NodeId| !io.shared.registrar.read(|catalogue| catalogue.has_registered(**host));
-    if let Some(host) = plan.members.iter().find(|host| !hosts.contains(host)) {
-        return format!("its initial member {host} is not in the cluster of hosts");
-    } else if !plan.members.contains(&me) {
-        return format!("{me} is not a voting host");
-    } else if let Some(host) = hosts.iter().find(is_unregistered) {
-        return format!("{host} has not registered its replicas; start that host or remove it");
-    }
-
-    let plans = match row {
-        Some(row) if row.is_reserved() && row.backup_id != plan.backup_id => {
-            return "the group must be created from the restored backup, which this host lacks"
-                .into();
-        }
-        Some(Row { phase: Phase::Creating(plans), .. }) if plans.contains_key(&me) => plans,
-        Some(Row { phase: Phase::Deleted, holders, .. }) => {
-            let hosts = names(holders.keys());
-            return format!("the deleted group is still on {hosts}; start or remove those hosts");
-        }
-        _ => return "the hosts have no quorum".into(),
-    };
-
-    let difference = |host: &NodeId| match plans.get(host) {
-        None => Some(format!("{host} has not opened the group for creation")),
-        Some(other) if other.members != plan.members => {
-            Some(format!("{host} has other members for it"))
-        }
-        Some(other) if other.settings != plan.settings => {
-            Some(format!("{host} has other timeouts or limits"))
-        }
-        Some(other) if !plan.accepts_types_of(other) => {
-            Some(match verdicts.conflict(other.schema) {
-                Some(conflict) => format!("{host} has incompatible types: {conflict}"),
-                None => format!("{host} has other types, and does not respond with them"),
-            })
-        }
-        Some(other) if !other.accepts_types_of(plan) => {
-            Some(format!("{host} has not accepted the types of this host"))
-        }
-        Some(other) if other.backup_id != plan.backup_id => {
-            Some(format!("{host} has another backup or none"))
-        }
-        Some(_) => None,
-    };
-    plan.members.iter().find_map(difference).unwrap_or_else(|| "the hosts have no quorum".into())
 }
 
 fn names<'a>(hosts: impl Iterator<Item = &'a NodeId>) -> String {

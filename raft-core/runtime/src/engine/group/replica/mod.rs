@@ -1,5 +1,9 @@
 //! The implementation of [`Group`] for a state machine type, on top of the core's `Server`.
 
+mod machine;
+mod requests;
+mod subscribers;
+
 use std::{
     any::Any,
     collections::VecDeque,
@@ -9,22 +13,17 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use raft_core::{
-    Bootstrap, BootstrapError, ChangeError, ConfigAction, ConfigChange, GroupId, HaltReason, Input,
-    Instant, LogIndex, LogPosition, Node, NodeId, OperationTicket, Output, ReadLevel, Rejected,
-    Role, Stall,
+    Bootstrap, BootstrapError, ChangeError, ConfigChange, GroupId, HaltReason, Input, Instant,
+    LogIndex, LogPosition, Node, NodeId, OperationTicket, Output, ReadLevel, Rejected,
     client::{
-        Answer, Never, Request, Tag,
+        Request, Tag,
         protocol::{Book, Frame, FrameOf},
     },
-    driver::{
-        Batch, Fact, Figure, Halted, MachineTask, Server, SnapshotFile, StoredSnapshot, Todo, Who,
-    },
-    rsm::{
-        ComparisonId, Encoding, Event, Format, Limits, Machine, MachineHalf, Ran, Reader, Response,
-        Stop, Write,
-    },
+    driver::{Batch, Fact, Figure, Halted, Server, SnapshotFile, StoredSnapshot, Todo, Who},
+    rsm::{ComparisonId, Encoding, Event, Format, MachineHalf, Reader, Stop, Write},
 };
 
+use self::subscribers::Subscribers;
 use super::{
     Caller, Group, GroupOutput, Requester, Restart,
     comparison::{Comparer, Context},
@@ -33,10 +32,10 @@ use super::{
     retries::Retries,
     snapshot_policy::SnapshotPolicy,
     state_checks::{FinalState, FinalStateJob},
-    work::{Done, MachineWorker, Progress, Task, run_file_task},
+    work::{Done, MachineWorker, Task, run_file_task},
 };
 use crate::{
-    Applied, Error, Replicated, Result,
+    Error, Replicated, Result,
     boundary::{self, contain},
     engine::{
         Level, Observer, Queue, Work,
@@ -44,21 +43,16 @@ use crate::{
         network::{
             Failure,
             comparison::{Code, ComparisonMessage},
-            frame::{self, Control, kind},
-            typed::{self, AnswerOf, Delivery, RequestOf, Stamp},
+            frame::{self, kind},
+            typed::{AnswerOf, RequestOf},
         },
         settings::Checks,
     },
-    request::{command::CommandReply, feed::FeedSender, mailbox::CALLS_MAX},
-    schema::{Interface, Schema, implicit_owner_warning, type_warnings},
+    request::command::CommandReply,
+    schema::{Interface, Schema, type_warnings},
     store::Snapshots,
     util::{earliest, lock},
 };
-
-type Subscriber<F> = FeedSender<Applied<<F as Machine>::Command, <F as Machine>::Reply>>;
-
-/// The capacity that the buffer for local responses keeps after a large one.
-const SCRATCH_BYTES_MAX: usize = 1 << 10;
 
 pub(in crate::engine) struct Replica<F: Format> {
     id: GroupId,
@@ -74,7 +68,7 @@ pub(in crate::engine) struct Replica<F: Format> {
     /// The responses for the local handle that are not in the loopback yet.
     answers: Vec<(Tag, AnswerOf<F>)>,
     /// `None` until the first subscription switches the reporting of commands on.
-    subscribers: Option<Vec<Subscriber<F>>>,
+    subscribers: Option<Subscribers<F>>,
     /// The end of the log at the start. The commands up to there are not reported to subscribers.
     log_end_at_start: LogPosition,
     addresses: Arc<Book>,
@@ -166,7 +160,9 @@ impl<F: Format + Replicated + Send> Replica<F> {
 
         let mut queues = lock(&self.loopback);
         queues.is_served = false;
-        queues.subscribers.extend(self.subscribers.take().unwrap_or_default());
+        if let Some(subscribers) = self.subscribers.take() {
+            queues.subscribers.extend(subscribers.into_vec());
+        }
         Some((worker.machine.into_machine(), Arc::clone(&self.loopback)))
     }
 
@@ -196,207 +192,6 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let result = contain(|| Frame::cut(&mut frame, usize::MAX)).map_err(|_| not_allowed())?;
         let decoded = result.map_err(Failure::garbage)?;
         decoded.filter(|decoded| decoded.is_said_by(from)).ok_or_else(not_allowed)
-    }
-
-    /// Handles the body of an encoded request.
-    fn on_ask(
-        &mut self,
-        now: Instant,
-        caller: Caller,
-        tag: Tag,
-        body: &[u8],
-    ) -> Result<(), Failure> {
-        let (content, stamp) = Stamp::split(body);
-        if stamp.is_some_and(|stamp| stamp.interface != self.interface.id) {
-            let response = Control::Interface(tag, self.interface.encode(self.frame_bytes_max));
-            self.outputs.push_back(GroupOutput::Response(caller, response.encode()));
-            return Ok(());
-        }
-
-        let from = Requester { caller, encoding: stamp.map(|stamp| stamp.encoding) };
-        match typed::decode_request::<F>(content, from.encoding.unwrap_or(Encoding::Postcard)) {
-            Ok(request) => self.ask(now, from, tag, request),
-            Err(never) if matches!(caller, Caller::Legacy(_)) => {
-                return Err(Failure::garbage(never));
-            }
-            Err(never) => self.reject_unreadable(from, tag, typed::blame(never, content, stamp)),
-        }
-        Ok(())
-    }
-
-    #[inline]
-    fn ask(&mut self, now: Instant, from: Requester, tag: Tag, mut request: RequestOf<F>) {
-        let node = self.server.node();
-        let is_redundant = self.retries.on_request(now, node, from.caller, tag, &request);
-        if is_redundant {
-            return;
-        }
-        if self.must_redirect(&request) {
-            self.queue_response(from, Frame::Answer(tag, not_leader(node).into()));
-            return;
-        }
-
-        // Without a lease, for example because leases are off, a quorum confirms the read instead.
-        if let Request::Read(read, _) = &mut request
-            && read.level == ReadLevel::Lease
-            && node.lease().is_err()
-        {
-            read.level = ReadLevel::Linearizable;
-        }
-
-        // The core rejects a minimum that an election may outlast, and the default is such a minimum.
-        if let Request::Write(Write::SetLimits(limits)) = &mut request
-            && limits.ttl_min_ns == Limits::default().ttl_min_ns
-        {
-            let election_ns = node.options().election_max_ns;
-            limits.ttl_min_ns = limits.ttl_min_ns.max(election_ns.saturating_add(1));
-        }
-
-        if let Request::Write(Write::CloseOwn { session, .. }) = request
-            && !self.allows_close_own
-        {
-            request = Request::Write(Write::Close { session });
-        }
-
-        if let Request::Change(change) = &mut request
-            && change.action == ConfigAction::LeaveJoint
-        {
-            change.force |= self.lost_voters.permit_leaving(node);
-        }
-
-        self.server.ask(now, from, tag, request);
-    }
-
-    /// Returns whether `request` expects the agreed state, which this follower is known not to have.
-    fn must_redirect(&self, request: &RequestOf<F>) -> bool {
-        let node = self.server.node();
-        matches!(request, Request::Read(read, _) if read.level != ReadLevel::Local)
-            && node.role() != Role::Leader
-            && self.comparer.alarm().is_diverged(node, node.id())
-    }
-
-    fn notice_at(&self) -> Option<Instant> {
-        if self.tasks.is_busy() { self.retries.notice_at() } else { None }
-    }
-
-    /// Keeps the callers of slow queries from having other servers evaluate them too.
-    fn notify_waiting_callers(&mut self, now: Instant) {
-        if self.notice_at().is_none_or(|at| now < at) {
-            return;
-        }
-
-        let callers = self.retries.take_waiting_callers(now);
-        if matches!(self.server.node().stall(), Some(Stall::Disk | Stall::Machine)) {
-            return;
-        }
-        for caller in callers {
-            if caller == Caller::Handle {
-                lock(&self.loopback).has_busy_notice = true;
-            } else {
-                self.outputs.push_back(GroupOutput::Response(caller, Control::Busy.encode()));
-            }
-        }
-    }
-
-    /// Responds to a request that this server's code does not know. Closing the connection instead
-    /// would make the client repeat the request, and would interrupt its other calls each time.
-    fn reject_unreadable(&mut self, to: Requester, tag: Tag, never: Never) {
-        let node = self.server.node();
-        let answer = match node.role() {
-            Role::Leader => Answer::Never(never),
-            _ => not_leader(node),
-        };
-        self.queue_response(to, Frame::Answer(tag, answer.into()));
-    }
-
-    fn queue_response(&mut self, to: Requester, frame: FrameOf<F>) {
-        if let Some((caller, bytes)) = self.respond(to, frame) {
-            self.outputs.push_back(GroupOutput::Response(caller, bytes));
-        }
-    }
-
-    fn on_progress(&mut self, now: Instant, progress: Progress<F>) {
-        let Progress {
-            events,
-            report,
-            addresses,
-            warnings,
-            has_released_data,
-            compared_state,
-            recorded_state,
-        } = progress;
-        self.tasks.on_finished();
-        if let Some((id, state)) = compared_state {
-            self.comparer.keep_state(id, state);
-        }
-
-        self.outputs.extend(warnings.into_iter().map(|line| GroupOutput::Log(Level::Warn, line)));
-        if let Some(state) = recorded_state {
-            self.outputs.push_back(GroupOutput::State(state.encode()));
-        }
-        if has_released_data && self.has_implicit_owner {
-            self.has_implicit_owner = false;
-            self.outputs.push_back(GroupOutput::TypeWarning(implicit_owner_warning::<F>()));
-        }
-        if !Arc::ptr_eq(&addresses, &self.addresses) {
-            self.addresses = Arc::clone(&addresses);
-            self.outputs.push_back(GroupOutput::Addresses(addresses));
-        }
-
-        if let Err(halted) = self.server.take_progress(now, events, report) {
-            self.failure.get_or_insert(explain(halted));
-        }
-
-        let before = mem::replace(&mut self.group_version, self.server.replica_mut().version());
-        if F::ENCODING.at(before) != F::ENCODING.at(self.group_version) {
-            // The types may change freely only when no postcard is left.
-            self.snapshots.cover(self.server.node().last().index);
-            self.outputs.push_back(GroupOutput::Changed);
-        }
-    }
-
-    /// Sends a response to the local handle, or returns its encoding for any other caller.
-    fn respond(&mut self, to: Requester, frame: FrameOf<F>) -> Option<(Caller, Vec<u8>)> {
-        let encoded = match frame {
-            Frame::Answer(tag, answer) => self.answer(to, tag, *answer),
-            frame => frame.encode(self.frame_bytes_max).ok(),
-        };
-        Some((to.caller, encoded?))
-    }
-
-    #[inline]
-    fn answer(&mut self, to: Requester, tag: Tag, mut answer: AnswerOf<F>) -> Option<Vec<u8>> {
-        let Requester { caller, encoding } = to;
-        let frame_bytes_max = self.frame_bytes_max;
-        if matches!(answer, Answer::Written(Response::Reply(_))) {
-            self.comparer.on_command_applied();
-        }
-        let tag = self.retries.on_answer(caller, tag, &answer);
-        let delivery =
-            Delivery { encoding: encoding.unwrap_or(Encoding::Postcard), frame_bytes_max };
-
-        if caller == Caller::Handle {
-            // Otherwise a call would succeed or fail depending on which server leads.
-            if encoding.is_some() {
-                delivery.pass_answer::<F>(tag, &mut answer, &mut self.scratch);
-                self.scratch.clear();
-                self.scratch.shrink_to(SCRATCH_BYTES_MAX);
-            }
-            self.answers.push((tag, answer));
-            return None;
-        }
-
-        // An older client could not decode these reasons, and would retry until its timeout.
-        let answer = match answer {
-            Answer::Never(Never::OutOfSpace) if matches!(caller, Caller::Legacy(_)) => {
-                Answer::Never(Never::TooLarge { max: 0 })
-            }
-            Answer::Never(Never::MachineFailed(_)) if encoding.is_none() => {
-                Answer::Never(Never::Unwritable)
-            }
-            answer => answer,
-        };
-        delivery.encode_answer::<F>(tag, answer)
     }
 
     fn on_todo(&mut self, now: Instant, todo: Todo<F, Requester>) -> Option<GroupOutput> {
@@ -429,21 +224,6 @@ impl<F: Format + Replicated + Send> Replica<F> {
             }
             Todo::Tell(event) => return self.on_event(event),
         })
-    }
-
-    fn queue_machine_task(&mut self, task: MachineTask<F>) {
-        let comparison = match &task {
-            MachineTask::Run(job) => job.comparison(),
-            MachineTask::Install(..) => {
-                self.comparer.on_state_loaded();
-                None
-            }
-        };
-
-        self.tasks.push(Task::Core(task));
-        if let Some(id) = comparison.filter(|id| self.comparer.needs_state(*id)) {
-            self.tasks.push(Task::EncodeState(id));
-        }
     }
 
     fn on_event(&mut self, event: Event<F>) -> Option<GroupOutput> {
@@ -479,81 +259,14 @@ impl<F: Format + Replicated + Send> Replica<F> {
                 Some(GroupOutput::Log(Level::Warn, line))
             }
             Event::Ran(ran) => {
+                let subscribers = self.subscribers.get_or_insert_with(Subscribers::new);
                 // After a panic, only the subscribers miss the command.
-                let _ = contain(|| self.publish(*ran));
+                let _ = contain(|| subscribers.publish(*ran));
                 None
             }
             _ => None,
         }
     }
-
-    /// Passes an applied command to every subscriber.
-    fn publish(&mut self, ran: Ran<F>) {
-        let Ran { term, index, session, command, reply, .. } = ran;
-
-        // Replies need not implement `Clone`, so each subscriber decodes its own copy.
-        let mut encoded = Vec::new();
-        let Ok(()) = F::write_reply(&reply, &mut encoded) else { return };
-        let encoded = encoded.into();
-
-        self.subscribers.get_or_insert_default().retain(|subscriber| {
-            let Ok(reply) = F::read_reply(&mut Reader::new(&encoded)) else {
-                return true;
-            };
-            let command = command.clone();
-            if subscriber.send(Applied { term, index, session, command, reply }) >= CALLS_MAX {
-                subscriber.end(Error::Lagged);
-                return false;
-            }
-            subscriber.has_receiver()
-        });
-    }
-
-    fn start_machine(&mut self, now: Instant) -> Option<GroupOutput> {
-        let node = self.server.node();
-        let may_collect = node.role() == Role::Follower
-            && !self.apply_inline
-            && !self.retries.has_reads()
-            && self.tasks.can_wait(node.commit());
-        let tasks = self.tasks.start(now, may_collect)?;
-        let machine = self.machine.clone()?;
-
-        // Loading a snapshot reads a file of any size, which would delay heartbeats.
-        let is_install = |task: &Task<F>| matches!(task, Task::Core(MachineTask::Install(..)));
-        let is_quick = self.apply_inline && !tasks.iter().any(is_install);
-        // So would the digest of a large state.
-        let is_record = |task: &Task<F>| matches!(task, Task::RecordState);
-        let is_quick = is_quick && !self.comparer.is_digest_due() && !tasks.iter().any(is_record);
-
-        let describes = self.allows_descriptions;
-        let job = move || Done::Machine(lock(&machine).run(tasks, describes));
-        let work = Work::new(Queue::Machine(self.id), Some(self.id), is_quick, job);
-        Some(GroupOutput::Run(work))
-    }
-
-    /// Returns the state machine if its state can be compared across a restart. A witness has none,
-    /// and neither has a former witness until its data has arrived.
-    fn comparable_machine(&self) -> Option<&Arc<Mutex<MachineWorker<F>>>> {
-        let node = self.server.node();
-        let is_witness = node.configuration_in_force_ref().is_witness(node.id());
-        let snapshot = self.server.journal().snapshot();
-        let lacks_data = snapshot.is_some_and(|stored| stored.meta.lacks_data());
-
-        if is_witness || lacks_data || !self.schema.has_serde_state() {
-            return None;
-        }
-        self.machine.as_ref()
-    }
-
-    fn deliver_answers(&mut self) {
-        if !self.answers.is_empty() {
-            lock(&self.loopback).answers.append(&mut self.answers);
-        }
-    }
-}
-
-fn not_leader<R, A>(node: &Node) -> Answer<R, A> {
-    Answer::NotLeader(node.leader_hint().map(|leader| (leader, node.term())))
 }
 
 fn explain(halted: Halted) -> Error {
@@ -681,9 +394,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             if self.subscribers.is_none() {
                 self.tasks.push(Task::ReportCommands(self.log_end_at_start));
             }
-            let current = self.subscribers.get_or_insert_default();
-            current.retain(FeedSender::has_receiver);
-            current.extend(subscribers);
+            self.subscribers.get_or_insert_with(Subscribers::new).add(subscribers);
         }
 
         if self.snapshots.take_due(now, self.server.node()) {

@@ -10,32 +10,26 @@
 //! that never runs fast. The client measures it from when it sent that request, which is earlier,
 //! so the session expires at the client before it expires in the cluster.
 
+mod watching;
+mod writing;
+
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 
 use super::{
     answer::{Answer, AnswerOf, Request},
-    call::{CALLS_MAX, CallId, Failure, Repeat, Tag},
+    call::{CallId, Failure, Repeat, Tag},
     peers::Peers,
     session_action::{SessionAction, SessionEnd},
     sessionless::{Action, NOT_URGENT, SessionlessClient},
     watches::WatchTable,
-    writes::{AbandonedWrite, Writes},
+    writes::Writes,
 };
 use crate::{
     ConfigChange, Instant, NodeId, ReadRequest,
     base::sorted_queue::SortedQueue,
-    rsm::{
-        Boundary, Ended, Fired, Machine, Refusal, Response, SessionId, WatchId, Write,
-        numbering_base,
-    },
+    rsm::{Boundary, Ended, Machine, Refusal, Response, SessionId, Write, numbering_base},
 };
 
-/// The maximum number of pending `Unwatch` requests, which leaves room for the callers' requests.
-const UNWATCH_CALLS_MAX: usize = 64;
-/// The maximum number of queued cancellations. A server holds no more watches than this.
-const CANCELLED_MAX: usize = 65_536;
-/// The number of retries after which a write without a caller may no longer block the window.
-const BLOCKER_RETRIES_MAX: u32 = 2;
 /// The number of keep-alives that an idle session sends within its time to live.
 const KEEP_ALIVES_PER_TTL: u64 = 3;
 /// A keep-alive is retried after the time to live divided by this number, so that a lost one is
@@ -207,19 +201,6 @@ where
         self.start_internal(Purpose::Open, open, Some(until.plus(self.ttl_ns)));
     }
 
-    /// Submits a command for exactly-once execution. The result is reported as
-    /// [`SessionAction::Done`], by `deadline` at the latest. If the result is [`Failure::Unknown`],
-    /// the command may still be executed after that.
-    pub fn write(&mut self, caller: K, command: M::Command, deadline: Option<Instant>) {
-        if matches!(self.state, State::Closing(_) | State::Ended(_)) {
-            self.complete(caller, Err(Failure::SessionOver));
-        } else if self.writes.queued() >= CALLS_MAX {
-            self.complete(caller, Err(Failure::QueueFull));
-        } else {
-            self.writes.push(caller, command, deadline);
-        }
-    }
-
     /// Submits a query with the consistency given by `how`. Reads do not need a session, so they
     /// also work after the session has ended.
     pub fn read(&mut self, caller: K, how: ReadRequest, query: M::Query, deadline: Instant) {
@@ -247,82 +228,6 @@ where
         self.purposes.insert(call, Purpose::Sessionless(Some(caller)));
     }
 
-    /// Submits a query and registers a one-shot watch on its result. Returns the number of the
-    /// watch.
-    ///
-    /// After the answer has been reported, [`SessionAction::Fired`] is reported once with this
-    /// number when the result may have changed. If the query fails, the watch never fires.
-    pub fn watch(&mut self, caller: K, query: M::Query, deadline: Instant) -> u64
-    where
-        K: Clone,
-    {
-        let number = self.watches.next_number();
-        let owner = caller.clone();
-        let queued = QueuedWatch { number, caller, owner, deadline, query };
-
-        match self.state {
-            State::Live(session) => self.send_watch(session, queued),
-            _ if self.queued_watches.len() >= CALLS_MAX => {
-                self.complete(queued.caller, Err(Failure::QueueFull));
-            }
-            State::Idle { .. } | State::Opening(_) => self.queued_watches.push(queued),
-            State::Closing(_) | State::Ended(_) => {
-                self.complete(queued.caller, Err(Failure::SessionOver))
-            }
-        }
-        number
-    }
-
-    fn send_watch(&mut self, session: SessionId, queued: QueuedWatch<M, K>) {
-        let QueuedWatch { number, caller, owner, deadline, query } = queued;
-        let request = Request::Watch(WatchId { session, number }, query);
-        let call = self.calls.ask(request, Repeat::Safe, Some(deadline));
-        self.purposes.insert(call, Purpose::Watch { number, caller: Some(caller) });
-        self.watches.insert(number, owner, call);
-    }
-
-    /// Cancels the watch with the given number, so that it does not fire after this call. Its query
-    /// is still answered if it is pending.
-    pub fn unwatch(&mut self, _now: Instant, number: u64) {
-        if let Some(at) = self.queued_watches.iter().position(|queued| queued.number == number) {
-            // The caller still expects an answer to the query, so send it as a plain read.
-            let QueuedWatch { caller, deadline, query, .. } = self.queued_watches.remove(at);
-            self.read(caller, ReadRequest::default(), query, deadline);
-        } else {
-            self.cancel_watch(number);
-        }
-    }
-
-    fn cancel_watch(&mut self, number: u64) {
-        // An `Unwatch` could overtake the request that registers the watch, so a watch that is not
-        // armed yet is cancelled when that request ends.
-        if self.watches.is_armed(number) {
-            self.cancel_at_leader(number);
-        }
-
-        // Remove the watch even while the session is closing, because the end of the session fires
-        // all remaining watches.
-        self.watches.remove(number);
-    }
-
-    fn cancel_at_leader(&mut self, number: u64) {
-        if matches!(self.state, State::Live(_)) && self.cancelled.len() < CANCELLED_MAX {
-            self.cancelled.push_back(number);
-        }
-    }
-
-    fn send_cancellations(&mut self, now: Instant, session: SessionId) {
-        while self.unwatch_calls < UNWATCH_CALLS_MAX
-            && let Some(number) = self.cancelled.pop_front()
-        {
-            // If this request is lost, the server eventually fires the watch and the client ignores
-            // the notification.
-            let request = Request::Unwatch(WatchId { session, number });
-            self.start_internal(Purpose::Unwatch, request, Some(now.plus(self.ttl_ns)));
-            self.unwatch_calls = self.unwatch_calls.saturating_add(1);
-        }
-    }
-
     /// Reports that the connection to server `from` broke. Requests in flight to that server are
     /// retried, and the watches registered there fire with `LeaderChanged` because their
     /// notifications may be lost.
@@ -343,14 +248,6 @@ where
         self.needs_confirmation = true;
         if let State::Closing(_) = self.state {
             self.cancel_lifecycle_call();
-        }
-    }
-
-    fn leader_changed(&mut self, is_lost: impl Fn(NodeId) -> bool) {
-        for watch in self.watches.take_lost(is_lost) {
-            // The server may still lead, for example if only the connection broke.
-            self.cancel_at_leader(watch);
-            self.actions.push_back(SessionAction::Fired { watch, fired: Fired::LeaderChanged });
         }
     }
 
@@ -581,7 +478,8 @@ where
     /// Performs the work that is due: timeouts, opening the session, sending queued commands,
     /// keep-alives and watch checks.
     fn advance(&mut self, now: Instant) {
-        self.expire_deadlines(now);
+        self.expire_writes(now);
+        self.expire_queued_watches(now);
 
         match self.state {
             State::Idle { nonce, open_timeout_ns }
@@ -612,97 +510,6 @@ where
                 self.send_lifecycle(Purpose::Close, self.close_request(session))
             }
             _ => {}
-        }
-    }
-
-    /// Reports a failure to every caller whose deadline has passed. Commands that may have reached a
-    /// server stay pending.
-    fn expire_deadlines(&mut self, now: Instant) {
-        while let Some(write) = self.writes.pop_expired(now) {
-            // A command that never left, for example because it is too large for the transport,
-            // cannot be applied. It must not occupy the window forever.
-            let is_unsent = !self.may_be_applied(&write);
-            let AbandonedWrite { serial, call, .. } = write;
-            self.fail(write, Failure::TimedOut);
-            if is_unsent
-                && let Some(serial) = serial
-                && let Some(call) = call
-            {
-                self.drop_write(serial, call);
-            }
-        }
-
-        while let Some(at) = self.queued_watches.iter().position(|queued| queued.deadline <= now) {
-            let caller = self.queued_watches.remove(at).caller;
-            self.complete(caller, Err(Failure::TimedOut));
-        }
-    }
-
-    /// Stops retrying a write that has no caller, and frees its slot in the window.
-    fn drop_write(&mut self, serial: u64, call: CallId) {
-        self.calls.cancel(call);
-        self.purposes.remove(&call);
-        self.writes.complete(serial);
-    }
-
-    fn may_be_applied(&self, write: &AbandonedWrite<K>) -> bool {
-        // Once a command was sent, its outcome is unknown, because even a server that rejected it
-        // may have received a duplicate later.
-        write.was_held || write.call.is_some_and(|call| self.calls.was_sent(call))
-    }
-
-    /// Reports `definite` to the caller, or `Unknown` if the write may have reached a server.
-    fn fail(&mut self, write: AbandonedWrite<K>, definite: Failure) {
-        let failure = if self.may_be_applied(&write) { Failure::Unknown } else { definite };
-        self.complete(write.caller, Err(failure));
-    }
-
-    /// Asks the leader which watches are no longer registered, because a notification can be lost
-    /// even if no connection breaks.
-    fn check_watches(&mut self, session: SessionId) {
-        if self.is_checking {
-            return;
-        }
-
-        let watches = self.watches.next_to_check().into_iter();
-        let watches: Vec<_> =
-            watches.map(|(number, since)| (WatchId { session, number }, since)).collect();
-        if !watches.is_empty() {
-            self.start_internal(Purpose::CheckWatches, Request::CheckWatches(watches), None);
-            self.is_checking = true;
-        }
-    }
-
-    /// Numbers the queued commands and sends them in submission order, up to the session's limit on
-    /// unacknowledged writes.
-    fn send_writes(&mut self, session: SessionId) {
-        // The transport may drop one write every time, for example because of its size.
-        while let Some((serial, call)) = self.writes.blocker()
-            && self.calls.retries(call) >= BLOCKER_RETRIES_MAX
-        {
-            self.drop_write(serial, call);
-        }
-
-        while self.calls.has_room()
-            && let Some((serial, command)) = self.writes.next_command()
-        {
-            let acknowledged = self.writes.acknowledged();
-            let write = Write::InSession { session, serial, acknowledged, command };
-            let call = self.start_internal(Purpose::Write { serial }, Request::Write(write), None);
-            self.writes.on_sent(serial, call);
-        }
-    }
-
-    /// Holds back a command that was rejected because the group reduced its window. The command
-    /// keeps its serial number, and is resent when enough earlier replies have arrived.
-    fn hold(&mut self, call: CallId, highest: u64) {
-        if let Some(Purpose::Write { serial }) = self.purposes.get(&call)
-            && let Some(Request::Write(write)) = self.calls.withdraw(call)
-            && let Write::InSession { acknowledged, command, .. } = write
-        {
-            self.writes.set_window(highest.saturating_sub(acknowledged));
-            self.writes.hold(*serial, command);
-            self.purposes.remove(&call);
         }
     }
 
@@ -738,66 +545,6 @@ where
         }
     }
 
-    fn on_watch_done(
-        &mut self,
-        call: CallId,
-        number: u64,
-        caller: Option<K>,
-        result: Result<AnswerOf<M>, Failure>,
-    ) {
-        let since = match &result {
-            Ok(Answer::Read { index, .. }) if self.watches.contains(number) => Some(*index),
-            _ => None,
-        };
-        let was_sent = !matches!(result, Err(Failure::QueueFull));
-        if let Some(caller) = caller {
-            self.complete(caller, result);
-        }
-
-        let Some(since) = since else {
-            // The watch was cancelled or has failed, but the leader may have armed it.
-            self.watches.remove(number);
-            if was_sent {
-                self.cancel_at_leader(number);
-            }
-            return;
-        };
-
-        let at = self.calls.answered_by();
-        if let Some((watch, fired)) = self.watches.on_armed(call, at, since) {
-            self.actions.push_back(SessionAction::Fired { watch, fired });
-        }
-        self.end_watches();
-    }
-
-    /// Fires watches that the server no longer has and whose notifications never arrived.
-    fn on_check_done(&mut self, result: Result<AnswerOf<M>, Failure>) {
-        self.is_checking = false;
-        let Ok(Answer::WatchesOver(lost)) = result else { return };
-
-        for WatchId { number: watch, .. } in lost {
-            if self.watches.remove(watch) {
-                self.actions.push_back(SessionAction::Fired { watch, fired: Fired::LeaderChanged });
-            }
-        }
-
-        if let Some(session) = self.session()
-            && self.watches.is_mid_round()
-        {
-            self.check_watches(session);
-        }
-    }
-
-    /// Fires all registered watches if the session has ended, because no server can be relied on to
-    /// do so.
-    fn end_watches(&mut self) {
-        let State::Ended(ended) = self.state else { return };
-        for watch in self.watches.take_lost(|_| true) {
-            let fired = Fired::SessionEnded(ended);
-            self.actions.push_back(SessionAction::Fired { watch, fired });
-        }
-    }
-
     fn on_open_done(&mut self, result: Result<AnswerOf<M>, Failure>) {
         match (result, &self.state) {
             (
@@ -822,25 +569,6 @@ where
                 self.end(SessionEnd::TooMany);
             }
             _ => self.end(SessionEnd::NotOpened),
-        }
-    }
-
-    /// Reports the final result of a command to its caller, and advances the sequence number up to
-    /// which all of the session's replies have arrived.
-    fn on_write_done(&mut self, serial: u64, result: Result<AnswerOf<M>, Failure>) {
-        let has_ended = ends_session(&result);
-        let result = match result {
-            // This copy arrived after the session had ended. An earlier copy may have been
-            // executed, even if it was only a duplicate made by the network.
-            Ok(_) if has_ended => Err(Failure::Unknown),
-            other => other,
-        };
-
-        if let Some(caller) = self.writes.complete(serial) {
-            self.complete(caller, result);
-        }
-        if has_ended {
-            self.end(SessionEnd::Expired);
         }
     }
 

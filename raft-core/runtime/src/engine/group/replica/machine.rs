@@ -1,0 +1,115 @@
+//! Starts the tasks of the state machine, and handles their results.
+
+use std::{
+    mem,
+    sync::{Arc, Mutex},
+};
+
+use raft_core::{Instant, Role, driver::MachineTask, rsm::Format};
+
+use super::{Replica, explain};
+use crate::{
+    Replicated,
+    engine::{
+        Level, Queue, Work,
+        group::{
+            GroupOutput,
+            work::{Done, MachineWorker, Progress, Task},
+        },
+    },
+    schema::implicit_owner_warning,
+    util::lock,
+};
+
+impl<F: Format + Replicated + Send> Replica<F> {
+    pub(super) fn queue_machine_task(&mut self, task: MachineTask<F>) {
+        let comparison = match &task {
+            MachineTask::Run(job) => job.comparison(),
+            MachineTask::Install(..) => {
+                self.comparer.on_state_loaded();
+                None
+            }
+        };
+
+        self.tasks.push(Task::Core(task));
+        if let Some(id) = comparison.filter(|id| self.comparer.needs_state(*id)) {
+            self.tasks.push(Task::EncodeState(id));
+        }
+    }
+
+    pub(super) fn start_machine(&mut self, now: Instant) -> Option<GroupOutput> {
+        let node = self.server.node();
+        let may_collect = node.role() == Role::Follower
+            && !self.apply_inline
+            && !self.retries.has_reads()
+            && self.tasks.can_wait(node.commit());
+        let tasks = self.tasks.start(now, may_collect)?;
+        let machine = self.machine.clone()?;
+
+        // Loading a snapshot reads a file of any size, which would delay heartbeats.
+        let is_install = |task: &Task<F>| matches!(task, Task::Core(MachineTask::Install(..)));
+        let is_quick = self.apply_inline && !tasks.iter().any(is_install);
+        // So would the digest of a large state.
+        let is_record = |task: &Task<F>| matches!(task, Task::RecordState);
+        let is_quick = is_quick && !self.comparer.is_digest_due() && !tasks.iter().any(is_record);
+
+        let describes = self.allows_descriptions;
+        let job = move || Done::Machine(lock(&machine).run(tasks, describes));
+        let work = Work::new(Queue::Machine(self.id), Some(self.id), is_quick, job);
+        Some(GroupOutput::Run(work))
+    }
+
+    pub(super) fn on_progress(&mut self, now: Instant, progress: Progress<F>) {
+        let Progress {
+            events,
+            report,
+            addresses,
+            warnings,
+            has_released_data,
+            compared_state,
+            recorded_state,
+        } = progress;
+        self.tasks.on_finished();
+        if let Some((id, state)) = compared_state {
+            self.comparer.keep_state(id, state);
+        }
+
+        self.outputs.extend(warnings.into_iter().map(|line| GroupOutput::Log(Level::Warn, line)));
+        if let Some(state) = recorded_state {
+            self.outputs.push_back(GroupOutput::State(state.encode()));
+        }
+        if has_released_data && self.has_implicit_owner {
+            self.has_implicit_owner = false;
+            self.outputs.push_back(GroupOutput::TypeWarning(implicit_owner_warning::<F>()));
+        }
+        if !Arc::ptr_eq(&addresses, &self.addresses) {
+            self.addresses = Arc::clone(&addresses);
+            self.outputs.push_back(GroupOutput::Addresses(addresses));
+        }
+
+        if let Err(halted) = self.server.take_progress(now, events, report) {
+            self.failure.get_or_insert(explain(halted));
+        }
+
+        let before = mem::replace(&mut self.group_version, self.server.replica_mut().version());
+        if F::ENCODING.at(before) != F::ENCODING.at(self.group_version) {
+            // The types may change freely only when no postcard is left.
+            self.snapshots.cover(self.server.node().last().index);
+            self.outputs.push_back(GroupOutput::Changed);
+        }
+    }
+
+    /// Returns the state machine if its state can be compared across a restart. A witness has none,
+    /// and neither has a former witness until its data has arrived.
+    pub(super) fn comparable_machine(&self) -> Option<&Arc<Mutex<MachineWorker<F>>>> {
+        let node = self.server.node();
+        let is_witness = node.configuration_in_force_ref().is_witness(node.id());
+        let snapshot = self.server.journal().snapshot();
+        let lacks_data = snapshot.is_some_and(|stored| stored.meta.lacks_data());
+
+        if is_witness || lacks_data || !self.schema.has_serde_state() {
+            return None;
+        }
+        self.machine.as_ref()
+    }
+}

@@ -1,0 +1,215 @@
+//! Passes the requests of callers to the server, and delivers its responses.
+
+use raft_core::{
+    ConfigAction, Instant, Node, ReadLevel, Role, Stall,
+    client::{
+        Answer, Never, Request, Tag,
+        protocol::{Frame, FrameOf},
+    },
+    rsm::{Encoding, Format, Limits, Response, Write},
+};
+
+use super::Replica;
+use crate::{
+    Replicated,
+    engine::{
+        group::{Caller, GroupOutput, Requester},
+        network::{
+            Failure,
+            frame::Control,
+            typed::{self, AnswerOf, Delivery, RequestOf, Stamp},
+        },
+    },
+    util::lock,
+};
+
+/// The capacity that the buffer for local responses keeps after a large one.
+const SCRATCH_BYTES_MAX: usize = 1 << 10;
+
+impl<F: Format + Replicated + Send> Replica<F> {
+    /// Handles the body of an encoded request.
+    pub(super) fn on_ask(
+        &mut self,
+        now: Instant,
+        caller: Caller,
+        tag: Tag,
+        body: &[u8],
+    ) -> Result<(), Failure> {
+        let (content, stamp) = Stamp::split(body);
+        if stamp.is_some_and(|stamp| stamp.interface != self.interface.id) {
+            let response = Control::Interface(tag, self.interface.encode(self.frame_bytes_max));
+            self.outputs.push_back(GroupOutput::Response(caller, response.encode()));
+            return Ok(());
+        }
+
+        let from = Requester { caller, encoding: stamp.map(|stamp| stamp.encoding) };
+        match typed::decode_request::<F>(content, from.encoding.unwrap_or(Encoding::Postcard)) {
+            Ok(request) => self.ask(now, from, tag, request),
+            Err(never) if matches!(caller, Caller::Legacy(_)) => {
+                return Err(Failure::garbage(never));
+            }
+            Err(never) => self.reject_unreadable(from, tag, typed::blame(never, content, stamp)),
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(super) fn ask(
+        &mut self,
+        now: Instant,
+        from: Requester,
+        tag: Tag,
+        mut request: RequestOf<F>,
+    ) {
+        let node = self.server.node();
+        let is_redundant = self.retries.on_request(now, node, from.caller, tag, &request);
+        if is_redundant {
+            return;
+        }
+        if self.must_redirect(&request) {
+            self.queue_response(from, Frame::Answer(tag, not_leader(node).into()));
+            return;
+        }
+
+        // Without a lease, for example because leases are off, a quorum confirms the read instead.
+        if let Request::Read(read, _) = &mut request
+            && read.level == ReadLevel::Lease
+            && node.lease().is_err()
+        {
+            read.level = ReadLevel::Linearizable;
+        }
+
+        // The core rejects a minimum that an election may outlast, and the default is such a minimum.
+        if let Request::Write(Write::SetLimits(limits)) = &mut request
+            && limits.ttl_min_ns == Limits::default().ttl_min_ns
+        {
+            let election_ns = node.options().election_max_ns;
+            limits.ttl_min_ns = limits.ttl_min_ns.max(election_ns.saturating_add(1));
+        }
+
+        if let Request::Write(Write::CloseOwn { session, .. }) = request
+            && !self.allows_close_own
+        {
+            request = Request::Write(Write::Close { session });
+        }
+
+        if let Request::Change(change) = &mut request
+            && change.action == ConfigAction::LeaveJoint
+        {
+            change.force |= self.lost_voters.permit_leaving(node);
+        }
+
+        self.server.ask(now, from, tag, request);
+    }
+
+    /// Returns whether `request` expects the agreed state, which this follower is known not to have.
+    fn must_redirect(&self, request: &RequestOf<F>) -> bool {
+        let node = self.server.node();
+        matches!(request, Request::Read(read, _) if read.level != ReadLevel::Local)
+            && node.role() != Role::Leader
+            && self.comparer.alarm().is_diverged(node, node.id())
+    }
+
+    pub(super) fn notice_at(&self) -> Option<Instant> {
+        if self.tasks.is_busy() { self.retries.notice_at() } else { None }
+    }
+
+    /// Keeps the callers of slow queries from having other servers evaluate them too.
+    pub(super) fn notify_waiting_callers(&mut self, now: Instant) {
+        if self.notice_at().is_none_or(|at| now < at) {
+            return;
+        }
+
+        let callers = self.retries.take_waiting_callers(now);
+        if matches!(self.server.node().stall(), Some(Stall::Disk | Stall::Machine)) {
+            return;
+        }
+        for caller in callers {
+            if caller == Caller::Handle {
+                lock(&self.loopback).has_busy_notice = true;
+            } else {
+                self.outputs.push_back(GroupOutput::Response(caller, Control::Busy.encode()));
+            }
+        }
+    }
+
+    /// Responds to a request that this server's code does not know. Closing the connection instead
+    /// would make the client repeat the request, and would interrupt its other calls each time.
+    fn reject_unreadable(&mut self, to: Requester, tag: Tag, never: Never) {
+        let node = self.server.node();
+        let answer = match node.role() {
+            Role::Leader => Answer::Never(never),
+            _ => not_leader(node),
+        };
+        self.queue_response(to, Frame::Answer(tag, answer.into()));
+    }
+
+    pub(super) fn queue_response(&mut self, to: Requester, frame: FrameOf<F>) {
+        if let Some((caller, bytes)) = self.respond(to, frame) {
+            self.outputs.push_back(GroupOutput::Response(caller, bytes));
+        }
+    }
+
+    /// Sends a response to the local handle, or returns its encoding for any other caller.
+    pub(super) fn respond(
+        &mut self,
+        to: Requester,
+        frame: FrameOf<F>,
+    ) -> Option<(Caller, Vec<u8>)> {
+        let encoded = match frame {
+            Frame::Answer(tag, answer) => self.answer(to, tag, *answer),
+            frame => frame.encode(self.frame_bytes_max).ok(),
+        };
+        Some((to.caller, encoded?))
+    }
+
+    #[inline]
+    pub(super) fn answer(
+        &mut self,
+        to: Requester,
+        tag: Tag,
+        mut answer: AnswerOf<F>,
+    ) -> Option<Vec<u8>> {
+        let Requester { caller, encoding } = to;
+        let frame_bytes_max = self.frame_bytes_max;
+        if matches!(answer, Answer::Written(Response::Reply(_))) {
+            self.comparer.on_command_applied();
+        }
+        let tag = self.retries.on_answer(caller, tag, &answer);
+        let delivery =
+            Delivery { encoding: encoding.unwrap_or(Encoding::Postcard), frame_bytes_max };
+
+        if caller == Caller::Handle {
+            // Otherwise a call would succeed or fail depending on which server leads.
+            if encoding.is_some() {
+                delivery.pass_answer::<F>(tag, &mut answer, &mut self.scratch);
+                self.scratch.clear();
+                self.scratch.shrink_to(SCRATCH_BYTES_MAX);
+            }
+            self.answers.push((tag, answer));
+            return None;
+        }
+
+        // An older client could not decode these reasons, and would retry until its timeout.
+        let answer = match answer {
+            Answer::Never(Never::OutOfSpace) if matches!(caller, Caller::Legacy(_)) => {
+                Answer::Never(Never::TooLarge { max: 0 })
+            }
+            Answer::Never(Never::MachineFailed(_)) if encoding.is_none() => {
+                Answer::Never(Never::Unwritable)
+            }
+            answer => answer,
+        };
+        delivery.encode_answer::<F>(tag, answer)
+    }
+
+    pub(super) fn deliver_answers(&mut self) {
+        if !self.answers.is_empty() {
+            lock(&self.loopback).answers.append(&mut self.answers);
+        }
+    }
+}
+
+fn not_leader<R, A>(node: &Node) -> Answer<R, A> {
+    Answer::NotLeader(node.leader_hint().map(|leader| (leader, node.term())))
+}
