@@ -133,8 +133,8 @@ pub(crate) struct Peer {
     pub(crate) counts_from: LogIndex,
     #[cfg_attr(feature = "serde", serde(rename = "owed"))]
     pub(crate) replies: Lazy<PendingReplies>,
-    /// The peer's latest promise not to elect another leader, counted from the start of the
-    /// heartbeat round that it acknowledged.
+    /// Of the peer's promises not to elect another leader, the one that expires last. It counts
+    /// from the start of the heartbeat round that the peer acknowledged.
     pub(crate) promise: Lazy<Promise>,
     /// Set while this leader replicates to a non-member, so that it learns of its removal.
     pub(crate) departing: Lazy<Option<Departure>>,

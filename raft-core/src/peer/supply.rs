@@ -41,8 +41,8 @@ pub(crate) struct SnapshotSupply {
     /// The number of attempts to supply a snapshot since the peer last made progress or became
     /// responsive again.
     pub(crate) failures: u32,
-    /// The incarnation of a different disk that has responded under this peer's id since its last
-    /// reply, or 0 for none.
+    /// The incarnation of the latest different disk that has responded under this peer's id, or 0
+    /// for none. It is cleared when the peer replies after it has been unresponsive.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) replaced_by: Incarnation,
     /// The highest applied index that the peer reported before it restarted or this node became

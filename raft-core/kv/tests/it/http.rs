@@ -12,11 +12,23 @@ use tempfile::TempDir;
 
 use crate::{KV, TIMEOUT, client_of, leader_of, run_kv, wait_for};
 
+const KEY_BYTES_MAX: usize = 4_096;
+const VALUE_BYTES_MAX: usize = 512_000;
+const TRANSACTION_CHANGES_MAX: usize = 1_000;
+
 #[derive(Debug, PartialEq)]
 struct Response {
     status: u16,
     /// The parsed JSON, or a string if the body is other text.
     body: Value,
+}
+
+impl Response {
+    #[track_caller]
+    fn assert_error(&self, status: u16, code: &str) {
+        assert_eq!(self.status, status, "{}", self.body);
+        assert_eq!(self.body["error"], code, "{}", self.body);
+    }
 }
 
 struct Cluster {
@@ -57,7 +69,7 @@ impl Cluster {
         let mut response = String::new();
         self.send(at, request, headers, body).read_to_string(&mut response).unwrap();
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
-        let status = head.split(' ').nth(1).unwrap().parse().unwrap();
+        let status = status_of(head.as_bytes());
         Response { status, body: serde_json::from_str(body).unwrap_or(body.into()) }
     }
 
@@ -77,51 +89,52 @@ impl Cluster {
     }
 }
 
+/// Reads the status from the first line of a response.
+fn status_of(response: impl BufRead) -> u16 {
+    let line = response.lines().next().unwrap().unwrap();
+    line.split(' ').nth(1).unwrap().parse().unwrap()
+}
+
 #[test]
 fn mistakes_get_an_error_with_a_code_and_change_nothing() {
     let cluster = Cluster::start(1, &["--quota", "1MB"]);
     wait_for("the quota", || cluster.ok(0, "GET /v1/usage", b"")["quota_bytes"] == 1_000_000);
-    let long_key = format!("PUT /v1/keys/{}", "k".repeat(4_097));
-    let value = vec![0; 512_001];
-    let many = json!({ "then": vec![json!({ "op": "delete", "key": "a" }); 1_001] }).to_string();
-    assert_eq!(
-        cluster.call(0, "PUT /v1/keys/big", "Idempotency-Key: 1\r\n", &value[1..]).status,
-        200
-    );
+    let plain = |request: &str| cluster.call(0, request, "", b"");
+    let with_header = |request, header| cluster.call(0, request, &format!("{header}\r\n"), b"");
+    let with_body = |request, body: &[u8]| cluster.call(0, request, "", body);
 
-    let cases: [(&str, &str, &[u8], u16, &str); 20] = [
-        ("GET /v1/keys/a", "", b"", 404, "not_found"),
-        ("GET /v2", "", b"", 404, "unknown_path"),
-        ("PUT /v1/keys/", "", b"", 400, "bad_request"),
-        ("POST /v1/keys/a", "", b"", 405, "method_not_allowed"),
-        ("GET /v1/txn", "", b"{}", 405, "method_not_allowed"),
-        ("GET /v2", "", b"{}", 404, "unknown_path"),
-        ("PUT /v1/keys/a?version=1", "", b"", 400, "bad_request"),
-        ("PUT /v1/keys/a?ttl=0", "", b"", 400, "bad_request"),
-        ("PUT /v1/keys/a?exists=true", "", b"", 412, "condition_failed"),
-        ("PUT /v1/keys/a", "Idempotency-Key: 1\r\n", b"", 422, "idempotency_key_reused"),
-        ("PUT /v1/keys/a", "Origin: http://page.test\r\n", b"", 403, "forbidden"),
-        ("GET /v1/keys/big", "Host: page.test:80\r\n", b"", 403, "forbidden"),
-        (&long_key, "", b"", 413, "too_large"),
-        ("PUT /v1/keys/a", "", &value, 413, "too_large"),
-        ("PUT /v1/keys/a", "", &value[1..], 507, "quota_exceeded"),
-        ("POST /v1/txn", "", many.as_bytes(), 413, "too_large"),
-        ("POST /v1/txn", "", br#"{"iff": []}"#, 400, "bad_request"),
-        (
-            "POST /v1/txn",
-            "",
-            br#"{"then": [{"op": "put", "key": "", "value": ""}]}"#,
-            400,
-            "bad_request",
-        ),
-        ("GET /v1/watch?after=99999", "", b"", 410, "unknown_position"),
-        ("GET /v1/watch", "Last-Event-ID: x\r\n", b"", 400, "bad_request"),
-    ];
-    for (request, headers, body, status, code) in cases {
-        let Response { status: found, body } = cluster.call(0, request, headers, body);
-        assert_eq!(found, status, "{request:.40}: {body}");
-        assert_eq!(body["error"].as_str(), Some(code), "{request:.40}: {body}");
-    }
+    // This value takes more than half of the quota.
+    let largest = vec![0; VALUE_BYTES_MAX];
+    assert_eq!(cluster.call(0, "PUT /v1/keys/big", "Idempotency-Key: 1\r\n", &largest).status, 200);
+
+    plain("GET /v1/keys/a").assert_error(404, "not_found");
+    plain("GET /v2").assert_error(404, "unknown_path");
+    plain("PUT /v1/keys/").assert_error(400, "bad_request");
+    plain("POST /v1/keys/a").assert_error(405, "method_not_allowed");
+    with_body("GET /v1/txn", b"{}").assert_error(405, "method_not_allowed");
+    with_body("GET /v2", b"{}").assert_error(404, "unknown_path");
+
+    plain("PUT /v1/keys/a?version=1").assert_error(400, "bad_request");
+    plain("PUT /v1/keys/a?ttl=0").assert_error(400, "bad_request");
+    plain("PUT /v1/keys/a?exists=true").assert_error(412, "condition_failed");
+    with_header("PUT /v1/keys/a", "Idempotency-Key: 1").assert_error(422, "idempotency_key_reused");
+    with_header("PUT /v1/keys/a", "Origin: http://page.test").assert_error(403, "forbidden");
+    with_header("GET /v1/keys/big", "Host: page.test:80").assert_error(403, "forbidden");
+
+    let long_key = "k".repeat(KEY_BYTES_MAX + 1);
+    plain(&format!("PUT /v1/keys/{long_key}")).assert_error(413, "too_large");
+    with_body("PUT /v1/keys/a", &vec![0; VALUE_BYTES_MAX + 1]).assert_error(413, "too_large");
+    with_body("PUT /v1/keys/a", &largest).assert_error(507, "quota_exceeded");
+
+    let deletes = vec![json!({ "op": "delete", "key": "a" }); TRANSACTION_CHANGES_MAX + 1];
+    let too_many = json!({ "then": deletes }).to_string();
+    let empty_key = br#"{"then": [{"op": "put", "key": "", "value": ""}]}"#;
+    with_body("POST /v1/txn", too_many.as_bytes()).assert_error(413, "too_large");
+    with_body("POST /v1/txn", br#"{"iff": []}"#).assert_error(400, "bad_request");
+    with_body("POST /v1/txn", empty_key).assert_error(400, "bad_request");
+
+    plain("GET /v1/watch?after=99999").assert_error(410, "unknown_position");
+    with_header("GET /v1/watch", "Last-Event-ID: x").assert_error(400, "bad_request");
 
     assert_eq!(cluster.ok(0, "DELETE /v1/keys/big", b"")["deleted"], true);
     assert_eq!(cluster.ok(0, "GET /v1/usage", b"")["keys"], 0);
@@ -150,7 +163,7 @@ fn a_watch_resumes_inside_a_transaction_after_its_leader_is_killed() {
     let cluster = &mut Cluster::start(3, &[]);
     let leader = leader_of(&cluster.servers);
     let first = leader.0 as usize - 1;
-    let other = leader.0 as usize % 3;
+    let other = (first + 1) % 3;
     let mut at_leader = cluster.watch(first, "prefix=a", "");
     let at_follower = cluster.watch(other, "key=a2", "Last-Event-ID:\r\n");
 
@@ -180,7 +193,7 @@ fn a_watcher_that_does_not_read_gets_the_error_too_far_behind() {
     let stalled = cluster.watch(0, "key=a", "");
     let mut idle = cluster.watch(0, "key=b", "");
     for _ in 0..150 {
-        cluster.ok(0, "PUT /v1/keys/a", &[b'x'; 512_000]);
+        cluster.ok(0, "PUT /v1/keys/a", &[b'x'; VALUE_BYTES_MAX]);
     }
 
     let events: Vec<Value> = stalled.collect();
@@ -214,7 +227,7 @@ fn watchers_and_connections_are_limited_and_the_probes_go_on() {
 }
 
 #[test]
-fn ambiguous_requests_are_rejected_and_usual_spellings_are_accepted() {
+fn ambiguous_requests_are_rejected() {
     let cluster = Cluster::start(1, &[]);
     let ambiguous = [
         ("POST /v1/txn", "", r#"{"if": [{"key": "a", "exists": true}], "if": []}"#),
@@ -232,16 +245,23 @@ fn ambiguous_requests_are_rejected_and_usual_spellings_are_accepted() {
             "{headers}{body}"
         );
     }
+}
 
-    for (chunks, status) in [("3\r\na=1\r\n", "400"), ("", "200")] {
+#[test]
+fn an_unexpected_chunked_body_is_rejected_unless_it_is_empty() {
+    let cluster = Cluster::start(1, &[]);
+    for (chunks, status) in [("3\r\na=1\r\n", 400), ("", 200)] {
         let mut socket = TcpStream::connect(&cluster.http[0]).unwrap();
         let head = "GET /livez HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked";
         socket.write_all(format!("{head}\r\n\r\n{chunks}0\r\n\r\n").as_bytes()).unwrap();
 
-        let line = BufReader::new(socket).lines().next().unwrap().unwrap();
-        assert!(line.contains(status), "{line}");
+        assert_eq!(status_of(BufReader::new(socket)), status, "{chunks}");
     }
+}
 
+#[test]
+fn capitalised_booleans_and_null_fields_are_accepted() {
+    let cluster = Cluster::start(1, &[]);
     cluster.ok(0, "PUT /v1/keys/a?exists=False", b"x");
     let nulls =
         br#"{"if": null, "then": [{"op": "delete", "key": "a", "value": null, "ttl": null}]}"#;
@@ -283,15 +303,16 @@ fn a_watch_ends_on_a_removed_server_and_resumes_only_in_its_own_cluster() {
 
     let id = text.lines().find_map(|line| line.strip_prefix("id: ")).unwrap();
     let resume = |cluster: &Cluster| {
-        cluster.send(0, &format!("GET /v1/watch?after={id}"), "", b"").lines().next()
+        status_of(cluster.send(0, &format!("GET /v1/watch?after={id}"), "", b""))
     };
-    assert!(resume(&cluster).unwrap().unwrap().contains("200"));
+    assert_eq!(resume(&cluster), 200);
 
+    // The other log grows beyond the index in `id`, so that only the cluster differs.
     let other = Cluster::start(1, &[]);
     for _ in 0..20 {
         other.ok(0, "PUT /v1/keys/a", b"x");
     }
-    assert!(resume(&other).unwrap().unwrap().contains("410"));
+    assert_eq!(resume(&other), 410);
     let watch = ["watch", "a", "--count", "1", "--after", id];
     assert_eq!(run_kv(&other.servers.addresses()[0], &watch).code, 2);
 }

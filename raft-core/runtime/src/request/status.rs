@@ -19,7 +19,7 @@ pub enum Health {
     CatchingUp,
     /// The server's disk is nearly full.
     DiskLow,
-    /// The server's state machine has stopped, or the server is quarantined or disabled.
+    /// The server's state machine has stopped, or the server is halted, quarantined or disabled.
     Failed,
     /// The server's data is corrupt. The repair starts once the other members have a quorum.
     Damaged,

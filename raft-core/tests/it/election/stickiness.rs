@@ -95,7 +95,7 @@ fn a_vote_promise_that_is_out_of_range_fails_the_boot() {
     assert_eq!(rig.try_restart(1), Err(BootError::NumberRange));
 }
 
-/// Tests a rule from §4.2.3 of the Raft thesis.
+/// Servers with a current leader ignore vote requests (thesis §4.2.3), which must not lock this node out.
 #[test]
 fn a_node_in_a_higher_term_rejoins_the_group() {
     let mut rig = Rig::new(3);

@@ -248,18 +248,18 @@ const PASSES: &[Pass] = &[
 
 /// The passes for a schedule that lists its steps.
 const STEP_PASSES: &[Pass] = &[
-    steps::network_faults,
-    steps::groups,
-    steps::elections,
+    steps::remove_network_faults,
+    steps::remove_groups,
+    steps::remove_elections,
     |search| lists::faults(search, Grain::Coarse),
-    |search| steps::blocks(search, Grain::Coarse),
+    |search| steps::remove_blocks(search, Grain::Coarse),
     settings::simplify,
     |search| lists::faults(search, Grain::Medium),
-    |search| steps::blocks(search, Grain::Medium),
+    |search| steps::remove_blocks(search, Grain::Medium),
     nodes::remove,
     |search| lists::faults(search, Grain::Fine),
-    |search| steps::blocks(search, Grain::Fine),
-    steps::at_random,
+    |search| steps::remove_blocks(search, Grain::Fine),
+    steps::remove_at_random,
     times::remove_idle,
 ];
 

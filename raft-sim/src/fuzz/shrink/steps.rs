@@ -19,12 +19,11 @@ const RANDOM_TRIES_MAX: usize = 4_000;
 
 /// Returns `best` without the exceptions for which `is_gone` is true, and without the operations
 /// that no step starts. `is_gone` also receives the position. `Exception::Manual` always stays.
-fn without(best: &Schedule, mut is_gone: impl FnMut(usize, &Exception) -> bool) -> Schedule {
+fn without(best: &Schedule, is_gone: impl Fn(usize, &Exception) -> bool) -> Schedule {
     let mut smaller = best.clone();
-    let mut at = 0..;
-    smaller
-        .exceptions
-        .retain(|step| !is_gone(at.next().unwrap_or(0), step) || *step == Exception::Manual {});
+    let steps = smaller.exceptions.into_iter().enumerate();
+    let kept = steps.filter(|(at, step)| *step == Exception::Manual {} || !is_gone(*at, step));
+    smaller.exceptions = kept.map(|(_, step)| step).collect();
 
     let started = |step: &Exception| match *step {
         Exception::Request { client, number, .. } => Some((client, number)),
@@ -37,12 +36,13 @@ fn without(best: &Schedule, mut is_gone: impl FnMut(usize, &Exception) -> bool) 
 
 /// Removes the faults whose effect the steps already describe: first partitions and clogs, and then
 /// pauses too.
-pub(super) fn network_faults(search: &mut Search<'_>) -> Result<(), CliError> {
-    search.try_each(2, &|best, at| {
+pub(super) fn remove_network_faults(search: &mut Search<'_>) -> Result<(), CliError> {
+    let keeps_pauses = [true, false];
+    search.try_each(keeps_pauses.len(), &|best, attempt| {
         let mut smaller = without(best, |_, _| false);
         smaller.faults.retain(|timed| match timed.fault {
             Fault::Cut { .. } | Fault::Clog { .. } => false,
-            Fault::Pause { .. } => at == 0,
+            Fault::Pause { .. } => keeps_pauses[attempt],
             _ => true,
         });
         Some(smaller)
@@ -79,43 +79,48 @@ const KINDS: [fn(&Exception) -> bool; 5] = [
 ];
 
 /// Removes all steps of one node at a time, and large blocks of the steps of one kind.
-pub(super) fn groups(search: &mut Search<'_>) -> Result<(), CliError> {
+pub(super) fn remove_groups(search: &mut Search<'_>) -> Result<(), CliError> {
     search.try_each(search.best.plan.nodes() as usize, &|best, at| {
         Some(without(best, |_, step| involves(step, at as u64 + 1)))
     })?;
-    KINDS.into_iter().try_for_each(|is_of_kind| blocks_of(search, Grain::Coarse, is_of_kind))
+    KINDS.into_iter().try_for_each(|is_of_kind| remove_blocks_of(search, Grain::Coarse, is_of_kind))
 }
 
-pub(super) fn blocks(search: &mut Search<'_>, grain: Grain) -> Result<(), CliError> {
+pub(super) fn remove_blocks(search: &mut Search<'_>, grain: Grain) -> Result<(), CliError> {
     if !matches!(grain, Grain::Coarse) {
-        blocks_of(search, grain, is_request)?;
+        remove_blocks_of(search, grain, is_request)?;
     }
-    blocks_of(search, grain, |_| true)
+    remove_blocks_of(search, grain, |_| true)
 }
 
-fn blocks_of(
+fn remove_blocks_of(
     search: &mut Search<'_>,
     grain: Grain,
     is_of_kind: fn(&Exception) -> bool,
 ) -> Result<(), CliError> {
     let len = |best: &Schedule| best.exceptions.iter().filter(|step| is_of_kind(step)).count();
     search.remove_blocks(grain, &len, &|best, part| {
-        let mut rank = 0..;
-        without(best, |_, step| {
-            is_of_kind(step) && rank.next().is_some_and(|rank| part.contains(&rank))
-        })
+        let positions = positions_of(best, is_of_kind);
+        without(best, |at, _| positions.binary_search(&at).is_ok_and(|rank| part.contains(&rank)))
     })
+}
+
+fn positions_of(schedule: &Schedule, is_of_kind: fn(&Exception) -> bool) -> Vec<usize> {
+    let steps = schedule.exceptions.iter().enumerate();
+    steps.filter(|(_, step)| is_of_kind(step)).map(|(at, _)| at).collect()
 }
 
 /// Returns the positions of the election timeouts.
 fn timeouts(schedule: &Schedule) -> Vec<usize> {
-    let steps = schedule.exceptions.iter().enumerate();
-    steps.filter(|(_, step)| matches!(step, Exception::Timeout { .. })).map(|(at, _)| at).collect()
+    positions_of(schedule, |step| matches!(step, Exception::Timeout { .. }))
 }
 
 /// Removes everything between two election timeouts, so that a later election follows an earlier
 /// one directly. This also removes the start of the run.
-pub(super) fn elections(search: &mut Search<'_>) -> Result<(), CliError> {
+///
+/// A window of `width` elections slides over the run, a quarter of its width at a time. It then
+/// narrows by a quarter, so that the largest removals are tried first.
+pub(super) fn remove_elections(search: &mut Search<'_>) -> Result<(), CliError> {
     let mut width = timeouts(&search.best).len().saturating_sub(1);
     while width > 0 {
         let stride = width.div_ceil(4);
@@ -139,17 +144,17 @@ fn without_part(best: &Schedule, part: Range<usize>) -> Schedule {
 }
 
 /// Tries random combinations of changes, because some steps can only be removed together.
-pub(super) fn at_random(search: &mut Search<'_>) -> Result<(), CliError> {
+pub(super) fn remove_at_random(search: &mut Search<'_>) -> Result<(), CliError> {
     loop {
         let rng_for = search.rngs();
         let steps = search.best.exceptions.len();
         let events = search.run.as_ref().map_or(0, |run| run.events);
         let changed = |best: &Schedule, at| {
             let mut rng = rng_for(at);
-            let mut smaller = removal(best, &mut rng);
+            let mut smaller = without_random_block(best, &mut rng);
             for _ in 0..rng.below(3) {
                 smaller = if rng.below(2) == 0 {
-                    removal(&smaller, &mut rng)
+                    without_random_block(&smaller, &mut rng)
                 } else {
                     repair(smaller, &mut rng)
                 };
@@ -166,7 +171,7 @@ pub(super) fn at_random(search: &mut Search<'_>) -> Result<(), CliError> {
 
 /// Removes a random block of up to three elections or up to 32 steps. In half of the cases, only the
 /// steps of one node are removed from that block.
-fn removal(best: &Schedule, rng: &mut Rng) -> Schedule {
+fn without_random_block(best: &Schedule, rng: &mut Rng) -> Schedule {
     let len = best.exceptions.len();
     let starts = timeouts(best);
     let part = if starts.len() > 1 && rng.below(2) == 0 {
@@ -178,9 +183,12 @@ fn removal(best: &Schedule, rng: &mut Rng) -> Schedule {
         first..first + 1 + rng.below(longest)
     };
 
-    let target = rng.below(2 * best.plan.nodes() as usize) as u64 + 1;
-    let all_nodes = target > u64::from(best.plan.nodes());
-    without(best, |at, step| part.contains(&at) && (all_nodes || involves(step, target)))
+    let nodes = best.plan.nodes() as usize;
+    let choice = rng.below(2 * nodes);
+    let only_node = (choice < nodes).then_some(choice as u64 + 1);
+    without(best, |at, step| {
+        part.contains(&at) && only_node.is_none_or(|node| involves(step, node))
+    })
 }
 
 /// Makes a change that can compensate for a removal: a node that has missed a term times out twice,

@@ -1,4 +1,4 @@
-//! Checks that replicated time never decreases, and never runs faster than real time.
+//! Checks that replicated time never decreases, and runs at most 1/16 faster than real time.
 
 use raft_core::{LogIndex, rsm::Applying};
 

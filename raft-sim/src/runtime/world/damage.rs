@@ -13,8 +13,9 @@ use crate::{
     schedule::{Theme, plan::AxisId},
 };
 
-/// One in this many corruptions is injected although the cluster cannot tolerate the loss of the disk.
-/// That is rare, because the run then shows little more.
+/// If the cluster cannot tolerate the loss of a running server's disk, one in this many attempts
+/// corrupts it anyway, unless the run spares the hosts. That is rare, because the run then shows
+/// little more.
 const RISK_RUNNING_ONE_IN: u64 = 256;
 /// Like [`RISK_RUNNING_ONE_IN`], for a server that has shut down.
 const RISK_STOPPED_ONE_IN: u64 = 64;

@@ -106,7 +106,7 @@ struct Link {
     /// The seed address at which the server was found, which may be a route through a proxy.
     route: Option<String>,
     state: State,
-    /// The number of failed dials, which selects between the two addresses.
+    /// The number of failed dials since `route` was last set, which selects between the two addresses.
     attempt: usize,
     dial_not_before: Instant,
     failure: Option<String>,

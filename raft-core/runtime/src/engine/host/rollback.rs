@@ -12,7 +12,8 @@ use crate::engine::{group::Group, network::frame::Acknowledged};
 /// The progress that each follower has acknowledged while this replica was the leader.
 #[derive(Default)]
 pub(super) struct Reminders {
-    /// A map would cost several cache misses for each message of a named group.
+    /// The followers are in a list, because a map would cost several cache misses for each message of a
+    /// named group.
     followers: Vec<Follower>,
     /// The commit index at which `followers` was last updated.
     commit: LogIndex,

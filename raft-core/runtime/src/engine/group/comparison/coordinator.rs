@@ -1,4 +1,8 @@
 //! When a leader compares the replicas, and how operators get the result.
+//!
+//! An operator can request a comparison, and a configured interval starts periodic ones. Their
+//! results are kept for operators. The [`Schedule`] also starts automatic comparisons, which give way
+//! to an operator's request and may end without a result.
 
 use std::time::Duration;
 
@@ -24,8 +28,9 @@ pub(super) struct Coordinator {
     started: u64,
     /// Whether an operator waits for a comparison that has not started.
     is_requested: bool,
-    /// Whether an automatic comparison has fallen due on the only member.
-    pub(super) is_record_due: bool,
+    /// Whether an automatic comparison has fallen due on the only member, which records the digest of
+    /// its state instead.
+    is_record_due: bool,
     round: Option<Box<Round>>,
     /// The latest result that an operator may wait for.
     latest: Option<Box<Finished>>,
@@ -36,15 +41,20 @@ impl Coordinator {
         self.is_requested || self.round.is_some()
     }
 
+    /// Returns whether the only member should record its state now, and clears that request.
+    pub(super) fn take_record_due(&mut self) -> bool {
+        std::mem::take(&mut self.is_record_due)
+    }
+
     pub(super) fn deadline(&self, node: &Node) -> Option<Instant> {
         if let Some(round) = &self.round {
             return Some(round.deadline());
         }
         // Without new entries, another comparison would only grow the log and wake the group.
         let due_at = self.due_at?;
-        let compared =
+        let result_index =
             self.latest.as_ref().map_or(LogIndex::ZERO, |latest| latest.comparison.index);
-        (node.last().index > compared).then_some(due_at)
+        (node.last().index > result_index).then_some(due_at)
     }
 
     /// Handles an operator's request for a new comparison, or for the result of `awaited`.
@@ -126,19 +136,35 @@ impl Coordinator {
             self.due_at = self.interval.map(|interval| now.plus(first_delay_ns(interval, node)));
         }
 
-        let is_due = self.is_requested || self.deadline(node).is_some_and(|at| at <= now);
-        if self.round.is_none() && is_due {
-            self.is_requested = false;
-            self.start_round(now, node, false);
-        } else if self.round.is_none() && self.schedule.take_due(now, node, compared) {
-            if node.peers().next().is_some() {
-                self.start_round(now, node, true);
-            } else {
-                self.is_record_due = true;
-            }
+        if self.round.is_none() {
+            self.start_if_due(now, node, compared);
         }
 
         let finished = self.round.as_mut()?.advance(context)?;
+        self.finish_round(now, finished)
+    }
+
+    fn start_if_due(&mut self, now: Instant, node: &Node, compared: LogIndex) {
+        let is_periodic = self.deadline(node).is_some_and(|at| at <= now);
+        let is_automatic = !self.is_requested && !is_periodic;
+        if is_automatic {
+            if !self.schedule.take_due(now, node, compared) {
+                return;
+            }
+            if node.peers().next().is_none() {
+                self.is_record_due = true;
+                return;
+            }
+        }
+
+        self.is_requested = false;
+        self.started += 1;
+        let id = ComparisonId { term: node.term(), number: self.started };
+        self.round = Some(Box::new(Round::new(id, now, node, is_automatic)));
+    }
+
+    /// Ends the round. Returns `finished`, unless an automatic round has ended before its proposal.
+    fn finish_round(&mut self, now: Instant, finished: Finished) -> Option<Finished> {
         let round = self.round.take()?;
         if round.is_automatic && !round.has_proposed() {
             self.schedule.retry();
@@ -150,12 +176,6 @@ impl Coordinator {
             self.latest = Some(Box::new(finished.clone()));
         }
         Some(finished)
-    }
-
-    fn start_round(&mut self, now: Instant, node: &Node, is_automatic: bool) {
-        self.started += 1;
-        let id = ComparisonId { term: node.term(), number: self.started };
-        self.round = Some(Box::new(Round::new(id, now, node, is_automatic)));
     }
 }
 

@@ -121,7 +121,7 @@ impl Comparer {
     /// Returns whether to record the state now. An only member can compare it with nothing but its own
     /// state after a restart.
     pub(super) fn take_record_due(&mut self) -> bool {
-        std::mem::take(&mut self.coordinator.is_record_due)
+        self.coordinator.take_record_due()
     }
 
     pub(super) fn keep_state(&mut self, id: ComparisonId, state: Vec<u8>) {
