@@ -128,6 +128,7 @@ fn a_forbidden_step_is_reported_by_its_own_rule_within_a_hundred_seeds() {
         ("old-term-append", "append of an old term accepted"),
         ("old-term-vote", "vote request of an old term granted"),
         ("newer-term-ignored", "newer term ignored"),
+        ("vote-term-ignored", "newer term ignored"),
         ("candidate-stays", "candidate does not yield to its leader"),
         ("late-heartbeat", "append without leadership"),
         ("vote-without-log", "vote for an outdated log"),

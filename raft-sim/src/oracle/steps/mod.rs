@@ -59,13 +59,19 @@ impl Steps {
                 let from = mirrors.slot_of_incarnation(from, label.life);
                 let message = Message { from, to: mirrors.slot(node), label };
                 self.reads.on_delivered(mirrors, message);
-                self.terms.on_delivered(mirrors, message);
+                self.terms.on_delivered(mirrors, message, at);
                 self.votes.on_delivered(mirrors, message);
                 self.acknowledgements.on_delivered(mirrors, message, liberties);
             }
             Observation::Log { node, from, entries, leading: false } => {
                 let slot = mirrors.slot(node);
                 report(self.check_truncation(mirrors, slot, from, entries));
+            }
+            Observation::View { node, after, .. }
+                if after.role == Role::Candidate && !liberties.ignores_newer_terms =>
+            {
+                let slot = mirrors.slot(node);
+                report(self.terms.check_candidacy(mirrors, slot, after.term, at));
             }
             Observation::View { node, changed, after, .. } if after.role == Role::Leader => {
                 let slot = mirrors.slot(node);

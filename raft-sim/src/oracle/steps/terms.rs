@@ -7,6 +7,7 @@ use super::{Message, links::slot_of};
 use crate::{
     oracle::{About, Check, Defect, mirrors::Mirrors},
     process::{Claim, Liberties, MessageKind},
+    units::Ns,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -15,8 +16,8 @@ pub(super) struct Terms(Vec<Received>);
 /// The terms of the messages that one node has received.
 #[derive(Clone, Debug, Default)]
 struct Received {
-    /// The highest term that the node has had to adopt in this boot, and the node that sent it.
-    newest: Option<(Term, NodeId)>,
+    /// The highest term that the node has had to adopt in this boot.
+    newest: Option<NewerTerm>,
     /// The term and the sender of the appends and snapshots that were not outdated on arrival.
     leaders: Vec<(Term, NodeId)>,
     /// The term of the latest of those messages.
@@ -24,6 +25,14 @@ struct Received {
     /// Whether an operator has disabled the node since its last message, apart from those of snapshots.
     /// The node discards messages from the request on, which its disk may show only much later.
     may_be_disabled: bool,
+}
+
+/// A term that was above its receiver's term on arrival.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct NewerTerm {
+    term: Term,
+    sender: NodeId,
+    received_at: Ns,
 }
 
 const fn is_append(kind: MessageKind) -> bool {
@@ -66,7 +75,7 @@ impl Terms {
         self.0.get(slot)?.leaders.iter().map(|(term, _)| *term).max()
     }
 
-    pub(super) fn on_delivered(&mut self, mirrors: &Mirrors, message: Message<'_>) {
+    pub(super) fn on_delivered(&mut self, mirrors: &Mirrors, message: Message<'_>, at: Ns) {
         let Message { from, to, label } = message;
         let node = &mirrors.nodes[to];
         if label.term < node.term {
@@ -74,7 +83,8 @@ impl Terms {
         }
 
         let received = slot_of(&mut self.0, to);
-        let origin = (label.term, mirrors.nodes[from].id);
+        let sender = mirrors.nodes[from].id;
+        let origin = (label.term, sender);
         if is_append(label.kind) || is_snapshot(label.kind) {
             received.last_append = Some(label.term);
             if received.leaders.last() != Some(&origin) {
@@ -87,8 +97,37 @@ impl Terms {
             && concerns(node.role, label.kind)
             && mirrors.are_peers(to, from)
         {
-            received.newest = received.newest.max(Some(origin));
+            let newer = NewerTerm { term: label.term, sender, received_at: at };
+            received.newest = received.newest.max(Some(newer));
         }
+    }
+
+    /// Checks that the node at `slot`, which is now a candidate in `term`, has not started its election
+    /// in a term that a peer had already sent to it.
+    pub(super) fn check_candidacy(
+        &self,
+        mirrors: &Mirrors,
+        slot: usize,
+        term: Term,
+        at: Ns,
+    ) -> Check {
+        let node = &mirrors.nodes[slot];
+        let Some(newer) = self.0.get(slot).and_then(|received| received.newest) else {
+            return Ok(());
+        };
+
+        // A system that merges steps may have started the election just before it read the message.
+        let is_later_election = node.term < term && newer.received_at < at;
+        if !is_later_election || term > newer.term {
+            return Ok(());
+        }
+
+        let details = format!(
+            "{} starts an election in term {term}, although {} has sent it term {}",
+            node.id, newer.sender, newer.term
+        )
+        .about(&[&node.id, &newer.sender, &term, &newer.term]);
+        Defect::NewerTermIgnored.at(node.id, details)
     }
 
     pub(super) fn on_sent(
@@ -153,15 +192,15 @@ impl Received {
     /// Checks that the sender of `message` is not in a term that it knows to have ended.
     fn check_term(&self, mirrors: &Mirrors, message: Message<'_>) -> Check {
         let node = &mirrors.nodes[message.from];
-        let Some((newer, peer)) = self.newest.filter(|(newer, _)| node.term < *newer) else {
+        let Some(newer) = self.newest.filter(|newer| node.term < newer.term) else {
             return Ok(());
         };
 
         let details = format!(
-            "{} still replicates in term {}, although {peer} has sent it term {newer}",
-            node.id, node.term
+            "{} still replicates in term {}, although {} has sent it term {}",
+            node.id, node.term, newer.sender, newer.term
         )
-        .about(&[&node.id, &peer, &node.term, &newer]);
+        .about(&[&node.id, &newer.sender, &node.term, &newer.term]);
         Defect::NewerTermIgnored.at(node.id, details)
     }
 }

@@ -31,10 +31,12 @@ pub(super) enum ExtraBug {
     PreVoteTermIgnored = 247,
     /// A leader panics if a follower rejects entries that it has acknowledged.
     LostLogPanics = 246,
+    /// A candidate discards a vote reply with a later term.
+    VoteTermIgnored = 245,
 }
 
 impl ExtraBug {
-    const NAMED: [(Self, &str); 10] = [
+    const NAMED: [(Self, &str); 11] = [
         (Self::PreVoteSkipped, "naive+pre-vote-skipped"),
         (Self::OldTermAck, "naive+old-term-ack"),
         (Self::OldTermAppend, "naive+old-term-append"),
@@ -45,6 +47,7 @@ impl ExtraBug {
         (Self::HeartbeatDespiteDisk, "naive+heartbeat-despite-disk"),
         (Self::PreVoteTermIgnored, "naive+pre-vote-term-ignored"),
         (Self::LostLogPanics, "naive+lost-log-panics"),
+        (Self::VoteTermIgnored, "naive+vote-term-ignored"),
     ];
 }
 

@@ -260,6 +260,7 @@ impl Naive {
                 Body::RequestVote { .. } => self.ignores_candidates(),
                 Body::AppendReply { .. } => self.has_extra(ExtraBug::NewerTermIgnored),
                 Body::PreVoteReply { .. } => self.has_extra(ExtraBug::PreVoteTermIgnored),
+                Body::VoteReply { .. } => self.has_extra(ExtraBug::VoteTermIgnored),
                 _ => false,
             };
             if is_ignored {
