@@ -1,6 +1,6 @@
 //! Tests of systems that run as a child process: the Python example, and processes that misbehave.
 
-use std::process::Command;
+use std::{fs, path::Path, process::Command};
 
 use raft_sim::{
     fuzz::fingerprint,
@@ -39,6 +39,32 @@ fn a_core_in_another_language_runs_like_any_other() {
         panic!("the planted bug was not found")
     };
     assert_eq!(found.oracle, OracleId::LeaderCompleteness);
+}
+
+/// Returns the Python example after the replacement of each first text by the second, or `None` if
+/// Python is not installed.
+fn edited_toy(directory: &Path, edits: &[[&str; 2]]) -> Option<System> {
+    Command::new("python3").arg("--version").output().ok()?;
+    let mut source = include_str!("../../examples/toy.py").to_owned();
+    for [old, new] in edits {
+        assert!(source.contains(old), "the example lacks `{old}`");
+        source = source.replace(old, new);
+    }
+
+    let file = directory.join("toy.py");
+    fs::write(&file, source).unwrap();
+    Some(pipe::system(&format!("python3 '{}'", file.display())).unwrap())
+}
+
+#[test]
+fn a_reply_need_not_state_its_match_index() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(system) = edited_toy(directory.path(), &[[", matched=matched)", ")"]]) else { return };
+
+    for seed in 0..3 {
+        let verdict = run(&system, seed).verdict;
+        assert!(matches!(verdict, Verdict::Clean | Verdict::Excused(_)), "{verdict:?}");
+    }
 }
 
 /// Returns the violation for a process that sends its greeting, reads one line, and then runs

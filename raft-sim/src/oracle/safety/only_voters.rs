@@ -17,7 +17,7 @@ use crate::{
         About, Check, OracleId, broken,
         mirrors::{Mirrors, NODES_MAX, Quorum},
     },
-    process::{Claim, EntryId, MessageLabel, NodeView},
+    process::{Claim, EntryId, MessageKind, MessageLabel, NodeView},
 };
 
 /// The replies that one node has received in its current term and boot.
@@ -26,6 +26,8 @@ struct Replies {
     term: Term,
     /// The nodes that granted their vote, as a bit set of node indexes.
     granted: u64,
+    /// The nodes that sent an append reply without a match index, as a bit set of node indexes.
+    replied: u64,
     /// The best acknowledgement of each peer, by slot.
     matched: Vec<Acknowledgement>,
 }
@@ -39,7 +41,12 @@ struct Acknowledgement {
 
 impl Default for Replies {
     fn default() -> Self {
-        Self { term: Term::ZERO, granted: 0, matched: vec![Acknowledgement::default(); NODES_MAX] }
+        Self {
+            term: Term::ZERO,
+            granted: 0,
+            replied: 0,
+            matched: vec![Acknowledgement::default(); NODES_MAX],
+        }
     }
 }
 
@@ -49,6 +56,7 @@ impl Replies {
         if self.term != term {
             self.term = term;
             self.granted = 0;
+            self.replied = 0;
             self.matched.fill(Acknowledgement::default());
         }
         self
@@ -70,6 +78,8 @@ pub(crate) struct OnlyVoters {
     pub(crate) in_batches: bool,
     /// Whether a leader may know from its predecessor that entries are committed.
     pub(crate) inherits_commit: bool,
+    /// Whether any append reply has stated a match index, which is optional.
+    has_match_labels: bool,
     /// The vote and append replies that each node has received.
     replies: Vec<Replies>,
     /// The replies that each node received in its previous term. Empty unless messages are
@@ -87,6 +97,7 @@ impl Default for OnlyVoters {
             checks: 0,
             in_batches: false,
             inherits_commit: false,
+            has_match_labels: false,
             replies: vec![Replies::default(); NODES_MAX],
             earlier: Vec::new(),
             backed: LogIndex::ZERO,
@@ -163,9 +174,14 @@ impl OnlyVoters {
         if label.term < node.term {
             return;
         }
+
+        self.has_match_labels |= matches!(label.claim, Claim::Match(_));
+        let may_acknowledge = !self.has_match_labels
+            && label.kind == MessageKind::APPEND_REPLY
+            && label.term == node.term;
         // Only votes and acknowledgements may reset the record, because a leader may ignore another
         // message of a later term and keep counting replies of its own term.
-        if !matches!(label.claim, Claim::Vote(_) | Claim::Match(_)) {
+        if !may_acknowledge && !matches!(label.claim, Claim::Vote(_) | Claim::Match(_)) {
             return;
         }
 
@@ -185,6 +201,7 @@ impl OnlyVoters {
                 let known = if ack.incarnation == label.life { ack.index } else { LogIndex::ZERO };
                 *ack = Acknowledgement { incarnation: label.life, index: upto.max(known) };
             }
+            _ if may_acknowledge => self.replies[slot].in_term(label.term).replied |= 1 << from,
             _ => {}
         }
     }
@@ -279,18 +296,27 @@ impl OnlyVoters {
     }
 
     /// Returns the bit set of the nodes that have acknowledged `index` in `term` to the leader at
-    /// `slot`. The leader counts once its own disk has that entry.
+    /// `slot`. The leader counts once its own disk has that entry. If the system states no match
+    /// indexes, a peer counts once it has replied and has the entry.
     fn acknowledged_by(&self, mirrors: &Mirrors, slot: usize, term: Term, index: LogIndex) -> u64 {
         let leader = &mirrors.nodes[slot];
         let earlier = self.earlier.get(slot).filter(|replies| replies.term == term);
         let replies = earlier.unwrap_or(&self.replies[slot]);
 
         let mut holders = 0;
-        for peer in 0..mirrors.nodes.len() {
+        for (peer, node) in mirrors.nodes.iter().enumerate() {
             let holds = if peer == slot {
                 leader.disk.at(index) == leader.memory.at(index)
+            } else if replies.term != term {
+                false
+            } else if self.has_match_labels {
+                replies.matched[peer].index >= index
             } else {
-                replies.term == term && replies.matched[peer].index >= index
+                // A later leader may have replaced the entry since the peer has replied.
+                let has_entry = node.term > term
+                    || node.disk.at(index) == leader.memory.at(index)
+                    || node.memory.at(index) == leader.memory.at(index);
+                replies.replied & (1 << peer) != 0 && has_entry
             };
             if holds {
                 holders |= 1 << peer;
