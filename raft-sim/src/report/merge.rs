@@ -4,14 +4,17 @@
 //! appears in several reports is counted once. A finding is kept even if only one of those reports
 //! has it.
 
+mod shards;
+
 use core::fmt;
 
+use self::shards::{Shards, limit_reached};
 use super::{
-    account::{Asked, Parts, Subject},
+    account::{Asked, Subject},
     read::Report,
 };
 use crate::fuzz::{
-    CampaignResult, DIVERGENCES_MAX, Stop, finding::Findings, seeds::SeedSet, summary::Summary,
+    CampaignResult, DIVERGENCES_MAX, finding::Findings, seeds::SeedSet, summary::Summary,
 };
 
 /// One report to merge.
@@ -90,7 +93,7 @@ pub fn merge(mut parts: Vec<Part>) -> Result<Option<Whole>, Apart> {
     check_disjoint(&counted)?;
 
     let mut merged = Whole {
-        asked: asked(&counted, &redundant),
+        asked: asked(&parts),
         result: CampaignResult {
             summary: Summary::new(),
             findings: Findings::default(),
@@ -111,7 +114,7 @@ pub fn merge(mut parts: Vec<Part>) -> Result<Option<Whole>, Apart> {
     for part in &redundant {
         join(&mut merged.result, &part.report.result, Runs::Redundant);
     }
-    finish(&mut merged, &counted);
+    finish(&mut merged, &counted, &redundant);
     Ok(Some(merged))
 }
 
@@ -173,31 +176,13 @@ fn check_disjoint(counted: &[&Part]) -> Result<(), Apart> {
     Ok(())
 }
 
-/// Returns the runs that the reports were asked for, taken together.
-fn asked(counted: &[&Part], redundant: &[&Part]) -> Asked {
+/// Returns the runs that the reports were asked for, taken together and without their shards.
+fn asked(parts: &[Part]) -> Asked {
     let mut asked = Asked { gate: true, ..Asked::default() };
-    let mut shard_counts = Vec::new();
-    let mut numbers = Vec::new();
-    for (at, part) in counted.iter().chain(redundant).enumerate() {
-        let theirs = &part.report.asked;
+    for theirs in parts.iter().map(|part| &part.report.asked) {
         asked.seeds.join(&theirs.seeds);
         asked.open = asked.open.into_iter().chain(theirs.open).min();
         asked.gate &= theirs.gate;
-        if let Some(parts) = &theirs.parts {
-            shard_counts.push(parts.of);
-            let is_counted = at < counted.len();
-            if is_counted || part.report.result.complete {
-                numbers.extend(&parts.numbers);
-            }
-        }
-    }
-
-    numbers.sort();
-    numbers.dedup();
-    // Shard numbers have a meaning only if all reports agree on the number of shards.
-    shard_counts.dedup();
-    if let [of] = shard_counts[..] {
-        asked.parts = Some(Parts { numbers, of });
     }
     asked
 }
@@ -233,53 +218,34 @@ fn join(merged: &mut CampaignResult, part: &CampaignResult, runs: Runs) {
 
 /// Determines whether the merged result is complete, lists what is missing, and checks its
 /// coverage.
-fn finish(merged: &mut Whole, counted: &[&Part]) {
+fn finish(merged: &mut Whole, counted: &[&Part], redundant: &[&Part]) {
     let Whole { asked, result, missing, .. } = merged;
     result.unconfirmed = result.findings.count_unreproduced();
-
-    let absent: Vec<u32> = asked.parts.as_ref().map_or_else(Vec::new, |parts| {
-        (1..=parts.of).filter(|number| parts.numbers.binary_search(number).is_err()).collect()
-    });
-    let all_finished = absent.is_empty() && counted.iter().all(|part| part.report.result.complete);
-    result.complete =
-        result.summary.seeds.covers(&asked.seeds) && (asked.open.is_none() || all_finished);
     if asked.gate {
         result.apply_gate();
     }
+
+    let shards = Shards::of(counted, redundant);
+    let problems = shards.problems();
+    let stopped = counted.iter().find_map(|part| limit_reached(part));
+    let all_finished = problems.is_empty() && stopped.is_none();
+    result.complete =
+        result.summary.seeds.covers(&asked.seeds) && (asked.open.is_none() || all_finished);
     if result.complete {
-        asked.parts = None;
         return;
     }
 
-    if let Some(parts) = &asked.parts
-        && !absent.is_empty()
-    {
-        missing.push(missing_shards(&absent, parts.of));
+    *missing = problems;
+    if all_finished {
+        missing.push(format!(
+            "the reports cover only a part of the seeds {}; run the others",
+            asked.seeds
+        ));
     }
 
-    // Skip reports that are themselves merges, because their missing shards are listed above.
-    let single =
-        |part: &Part| part.report.asked.parts.as_ref().is_none_or(|parts| parts.numbers.len() == 1);
-    for part in counted.iter().filter(|part| !part.report.result.complete && single(part)) {
-        let Report { result: theirs, .. } = &part.report;
-        match theirs.stopped {
-            Some(stop @ (Stop::Time | Stop::Findings)) => {
-                result.stopped.get_or_insert(stop);
-            }
-            Some(Stop::Signal(_)) | None => missing.push(format!(
-                "`{}` was interrupted after {} runs; run that shard again",
-                part.name, theirs.summary.runs
-            )),
-        }
+    // A later merge must see the same gap, either as absent shards or as an end without a reason.
+    asked.parts = shards.finished();
+    if missing.is_empty() || asked.parts.is_some() {
+        result.stopped = stopped;
     }
-}
-
-fn missing_shards(numbers: &[u32], of: u32) -> String {
-    const SHOWN_MAX: usize = 10;
-
-    let shown: Vec<String> = numbers.iter().take(SHOWN_MAX).map(ToString::to_string).collect();
-    let more = numbers.len() - shown.len();
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    let word = if numbers.len() == 1 { "shard" } else { "shards" };
-    format!("no report for {word} {}{more} of {of}", shown.join(", "))
 }

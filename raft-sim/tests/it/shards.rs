@@ -117,6 +117,64 @@ fn a_missing_shard_is_named_and_fails_the_merge() {
     assert_eq!(without_timings(merged.out.as_bytes()), without_timings(single.out.as_bytes()));
 }
 
+/// Asserts that the merge of `reports` fails for missing seeds, and that a merge of its result does too.
+#[track_caller]
+fn assert_incomplete(dir: &Path, reports: &str) {
+    for command in [format!("merge {reports} --out merged"), "merge merged".to_owned()] {
+        let merged = run(dir, &command);
+        assert_eq!(merged.code, Some(4), "{command}: {merged:?}");
+        assert!(merged.out.contains("MISSING: "), "{command}: {merged:?}");
+    }
+}
+
+#[test]
+fn shards_of_different_divisions_do_not_complete_each_other() {
+    for other in ["--shard 3/4", "--seed 100 --shard 2/2"] {
+        let dir = tempfile::tempdir().unwrap();
+        let fuzz = "fuzz --system naive --profile smoke --quiet --runs 8";
+        run(dir.path(), &format!("{fuzz} --shard 1/2 --out a"));
+        run(dir.path(), &format!("{fuzz} {other} --out b"));
+        assert_incomplete(dir.path(), "a b");
+    }
+}
+
+/// Writes the report of `shard` of 2, as if it had ended after two of its 50 seeds for `reason`.
+fn write_stopped_shard(dir: &Path, shard: u32, reason: &str) {
+    let first = 50 * (shard - 1);
+    let fuzz =
+        format!("fuzz --system naive --profile smoke --seed {first} --runs 2 --json --quiet");
+    let mut report = run(dir, &fuzz).json();
+
+    report["asked"]["seeds"] = serde_json::json!([[0, 100]]);
+    report["asked"]["parts"] = serde_json::json!({ "numbers": [shard], "of": 2 });
+    report["complete"] = false.into();
+    report["stopped"] = reason.into();
+    fs::write(dir.join(format!("{shard}.json")), report.to_string()).unwrap();
+}
+
+#[test]
+fn an_interrupted_shard_stays_missing_in_a_second_merge() {
+    for other_reason in ["sigterm", "time"] {
+        let dir = tempfile::tempdir().unwrap();
+        write_stopped_shard(dir.path(), 1, "sigterm");
+        write_stopped_shard(dir.path(), 2, other_reason);
+        assert_incomplete(dir.path(), "1.json 2.json");
+    }
+}
+
+#[test]
+fn a_second_merge_still_reports_the_time_limit() {
+    let dir = tempfile::tempdir().unwrap();
+    write_stopped_shard(dir.path(), 1, "time");
+    write_stopped_shard(dir.path(), 2, "time");
+
+    for command in ["merge 1.json 2.json --out merged", "merge merged"] {
+        let merged = run(dir.path(), command);
+        assert_eq!(merged.code, Some(0), "{merged:?}");
+        assert!(merged.out.contains("(stopped at the time limit)"), "{merged:?}");
+    }
+}
+
 /// Simulates a CI job that kept only the report and not the findings directory.
 #[test]
 fn a_merged_finding_without_its_files_is_shown_by_its_seed() {
