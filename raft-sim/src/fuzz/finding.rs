@@ -15,7 +15,7 @@ use crate::{
     fuzz::{
         fingerprint::Fingerprint,
         kin::{self, Group},
-        known::{Known, KnownCounts, Muted},
+        known::{Known, KnownCounts, Muted, MutedDetails},
         place,
         rates::Rates,
         shrink::Shrunk,
@@ -23,7 +23,7 @@ use crate::{
         watched,
     },
     lin::formats::jsonl,
-    oracle::{OracleId, RuleSet, coverage::Gap},
+    oracle::{OracleId, RuleSet},
     outcome::{RunOptions, RunOutcome, Verdict},
     random::token::SeedToken,
     schedule::Schedule,
@@ -177,9 +177,9 @@ pub struct Findings {
     rates: Rates,
     /// The rules that were disabled individually. Oracles are in [`Finding::without`].
     disabled: RuleSet,
-    /// The missed coverage points that are not marks. They are kept here because neither
-    /// `CampaignResult` nor `Vacuous` can grow.
-    gaps: Vec<Gap>,
+    /// The reasons for insufficient coverage that `Vacuous` cannot express. They are kept here because
+    /// `CampaignResult` cannot grow either.
+    pub(super) other_shortfalls: Vec<String>,
 }
 
 impl Findings {
@@ -200,19 +200,36 @@ impl Findings {
         self.known_counts.broad_ids().chain(self.known_counts.unmatched())
     }
 
-    /// Records that a schedule of the corpus failed. Returns whether `fingerprint` is muted or
+    /// Records that a schedule of the corpus failed. Returns whether `failure` is muted or
     /// already has a finding.
-    pub(super) fn record_corpus_failure(&mut self, fingerprint: Fingerprint) -> bool {
-        self.known_counts.record_corpus_failure(fingerprint);
-        self.knows(fingerprint)
+    pub(super) fn record_corpus_failure(&mut self, failure: &Failure) -> bool {
+        if let Some(details) = self.known_counts.record_cause(failure) {
+            details.schedules += 1;
+        }
+        self.knows(failure.fingerprint)
     }
 
-    pub(crate) fn set_gaps(&mut self, gaps: Vec<Gap>) {
-        self.gaps = gaps;
+    /// Records that the run of `seed` failed. Returns whether `failure` is muted or already has a
+    /// finding.
+    pub(super) fn record_seed_failure(&mut self, failure: &Failure, seed: u64) -> bool {
+        self.known_counts.record_cause(failure);
+        self.count(failure.fingerprint, seed)
     }
 
-    pub(crate) fn gaps(&self) -> &[Gap] {
-        &self.gaps
+    /// Returns what is known about the failures that `muted` has matched.
+    pub(crate) fn muted_details(&self, muted: &Muted) -> &MutedDetails {
+        self.known_counts.details(muted)
+    }
+
+    /// Adds the details of the failures that `muted` has matched in another shard.
+    pub(crate) fn add_muted_details(&mut self, muted: &Muted, details: &MutedDetails) {
+        self.known_counts.join_details(muted, details);
+    }
+
+    /// Returns the entries of the known-findings file that have matched a run or a schedule of the
+    /// corpus.
+    pub(crate) fn occurred_known(&self) -> impl Iterator<Item = &Muted> {
+        self.muted().iter().filter(|muted| self.known_counts.has_matched(muted))
     }
 
     /// Returns the entries of the known-findings file, each with the number of runs that it muted.
@@ -283,6 +300,14 @@ impl Findings {
     #[must_use]
     pub fn groups(&self) -> Vec<Group<'_>> {
         kin::groups(&self.list, &self.related)
+    }
+
+    /// Returns the [groups](Self::groups) in the order in which people should read them: stalls last,
+    /// and otherwise the most frequent first.
+    pub(crate) fn ranked_groups(&self) -> Vec<Group<'_>> {
+        let mut groups = self.groups();
+        groups.sort_by_key(|group| (group.first.is_stall(), core::cmp::Reverse(group.count())));
+        groups
     }
 
     /// Records the fingerprints that small variations of a finding's shrunk schedule produce.
@@ -377,6 +402,9 @@ impl Findings {
         self.sort();
         if counted {
             self.known_counts.join(other.muted());
+            for muted in other.muted() {
+                self.add_muted_details(muted, other.muted_details(muted));
+            }
             self.rates.join(&other.rates);
         }
     }

@@ -85,6 +85,19 @@ pub fn gaps(summary: &Summary) -> Vec<Gap> {
     summary.marks.gaps().into_iter().filter(|gap| gap.armed >= ARMED_MIN).collect()
 }
 
+/// Describes the reasons why the campaign is vacuous that [`judge`] cannot return.
+pub(super) fn other_shortfalls(summary: &Summary) -> Vec<String> {
+    let gaps = gaps(summary).into_iter().filter(|gap| gap.point.mark().is_none());
+    let mut reasons: Vec<String> = gaps.map(|gap| gap.to_string()).collect();
+
+    // A run that panics loses its counts.
+    let has_counts = summary.runs > summary.failed + summary.internal;
+    if has_counts && summary.checks.iter().all(|checks| *checks == 0) {
+        reasons.push("no rule was checked; disable fewer with --without-oracle".to_owned());
+    }
+    reasons
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Vacuous, judge};

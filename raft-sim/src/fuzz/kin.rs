@@ -190,16 +190,11 @@ impl Group<'_> {
             let runs = if finding.count == 1 { "run" } else { "runs" };
             format!("{} [{}] ({} {runs})", finding.rule_id(), finding.fingerprint, finding.count)
         };
-        let related: Vec<String> = also.iter().take(RELATED_SHOWN).map(describe).collect();
-        let more = also.len() - related.len();
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        (!also.is_empty())
-            .then(|| format!("the same cause also appears as {}{more}", related.join(", ")))
+        let related: Vec<String> = also.iter().map(describe).collect();
+        (!also.is_empty()).then(|| format!("the same cause also appears as {}", related.join(", ")))
     }
 }
 
-/// The maximum number of other findings listed in a summary. The JSON report has all of them.
-const RELATED_SHOWN: usize = 5;
 /// The number of leading words, ignoring numbers, by which failure messages are compared.
 const PREFIX_WORDS: usize = 5;
 /// Time units, which are ignored when failure messages are compared.

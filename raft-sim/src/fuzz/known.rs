@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::fingerprint::Fingerprint;
+use super::{fingerprint::Fingerprint, trial::Failure};
 use crate::story::words;
 
 /// The file that is read when `--known` is not given.
@@ -75,6 +75,15 @@ pub struct Muted {
     pub first_seed: Option<u64>,
 }
 
+/// The facts about the failures of a [`Muted`] entry for which that type has no fields.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct MutedDetails {
+    /// The number of schedules of the corpus that failed.
+    pub(crate) schedules: u64,
+    /// The names of the oracles that reported the failures, or `panic` or `hang`.
+    pub(crate) oracles: BTreeSet<String>,
+}
+
 /// The known findings and their counts in the current fuzz campaign.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownCounts {
@@ -83,8 +92,8 @@ pub(super) struct KnownCounts {
     muted: Vec<Muted>,
     /// The current fingerprints of the failures that each ID of an earlier version has muted.
     broad: BTreeMap<String, BTreeSet<Fingerprint>>,
-    /// The positions of the entries that muted a schedule of the corpus, which has no seed to count.
-    matched_in_corpus: BTreeSet<usize>,
+    /// The details of each entry, by its fingerprint as written in the file.
+    details: BTreeMap<String, MutedDetails>,
 }
 
 impl KnownCounts {
@@ -113,18 +122,34 @@ impl KnownCounts {
         true
     }
 
-    pub(super) fn record_corpus_failure(&mut self, fingerprint: Fingerprint) {
-        if let Some(position) = self.known.position(fingerprint) {
-            self.matched_in_corpus.insert(position);
-        }
+    /// If an entry mutes `failure`, records its oracle and returns the details of that entry.
+    pub(super) fn record_cause(&mut self, failure: &Failure) -> Option<&mut MutedDetails> {
+        let muted = self.muted.get(self.known.position(failure.fingerprint)?)?;
+        let details = self.details.entry(muted.fingerprint.clone()).or_default();
+        details.oracles.insert(failure.cause.name().to_owned());
+        Some(details)
+    }
+
+    pub(super) fn details(&self, muted: &Muted) -> &MutedDetails {
+        static NONE: MutedDetails = MutedDetails { schedules: 0, oracles: BTreeSet::new() };
+        self.details.get(&muted.fingerprint).unwrap_or(&NONE)
+    }
+
+    /// Adds the details of `muted` from another shard.
+    pub(super) fn join_details(&mut self, muted: &Muted, other: &MutedDetails) {
+        let own = self.details.entry(muted.fingerprint.clone()).or_default();
+        // Each shard replays the whole corpus.
+        own.schedules = own.schedules.max(other.schedules);
+        own.oracles.extend(other.oracles.iter().cloned());
+    }
+
+    pub(super) fn has_matched(&self, muted: &Muted) -> bool {
+        muted.count > 0 || self.details(muted).schedules > 0
     }
 
     /// Returns a warning for each entry that has muted no failure.
     pub(super) fn unmatched(&self) -> impl Iterator<Item = String> {
-        let entries = self.muted.iter().enumerate();
-        let unmatched =
-            entries.filter(|(at, muted)| muted.count == 0 && !self.matched_in_corpus.contains(at));
-        unmatched.map(|(_, muted)| {
+        self.muted.iter().filter(|muted| !self.has_matched(muted)).map(|muted| {
             format!(
                 "the known finding {} matched no failure of these seeds; check the ID, or remove \
                  the entry if the bug is fixed",

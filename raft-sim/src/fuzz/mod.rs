@@ -170,15 +170,13 @@ impl CampaignResult {
     /// Checks whether the finished campaign has sufficient coverage.
     pub(crate) fn apply_gate(&mut self) {
         self.vacuous = gate::judge(&self.summary);
-        let mut gaps = gate::gaps(&self.summary);
-        gaps.retain(|gap| gap.point.mark().is_none());
-        self.findings.set_gaps(gaps);
+        self.findings.other_shortfalls = gate::other_shortfalls(&self.summary);
     }
 
     /// Returns one sentence for each reason why the campaign is vacuous.
     pub(crate) fn shortfalls(&self) -> impl Iterator<Item = String> + '_ {
-        let gaps = self.findings.gaps().iter().map(ToString::to_string);
-        self.vacuous.iter().map(ToString::to_string).chain(gaps)
+        let others = self.findings.other_shortfalls.iter().cloned();
+        self.vacuous.iter().map(ToString::to_string).chain(others)
     }
 
     fn new(findings: Findings) -> Self {
@@ -424,10 +422,9 @@ impl Runner<'_> {
 
     /// Counts a failure, and creates a finding if its fingerprint is new.
     fn record_failure(&mut self, failure: &Failure, source: &Source<'_>) -> Result<(), CliError> {
-        let fingerprint = failure.fingerprint;
         let known = match source {
-            Source::Seed(trial) => self.result.findings.count(fingerprint, trial.seed),
-            Source::Corpus(_) => self.result.findings.record_corpus_failure(fingerprint),
+            Source::Seed(trial) => self.result.findings.record_seed_failure(failure, trial.seed),
+            Source::Corpus(_) => self.result.findings.record_corpus_failure(failure),
         };
         if known {
             return Ok(());

@@ -5,7 +5,7 @@
 
 use core::fmt::Write;
 
-use super::account::{self, Account};
+use super::account::{self, Account, Subject};
 use crate::{
     exit::Exit,
     fuzz::{
@@ -18,7 +18,7 @@ use crate::{
     },
     report::rate::{per_second, seconds},
     schedule::plan::AxisId,
-    story::rules::describe,
+    story::{rules::describe, words},
 };
 
 /// The number of findings beyond which the summary omits stalls. The JSON report has all of them.
@@ -76,8 +76,11 @@ pub fn of(account: &Account<'_>) -> String {
     statistics(&mut text, account);
 
     let detail = match exit {
-        Exit::Clean if result.findings.muted_runs() == 0 => ": no rule was broken",
-        Exit::Clean => ": only known findings occurred",
+        Exit::Clean if result.findings.occurred_known().next().is_some() => {
+            ": only known findings occurred"
+        }
+        Exit::Clean if account.subject.without_oracle.is_empty() => ": no rule was broken",
+        Exit::Clean => ": no enabled rule was broken",
         _ => "",
     };
     let ending = account.ending();
@@ -103,8 +106,7 @@ pub(super) fn headline(group: &Group<'_>, runs: u64) -> String {
 
 fn failures(text: &mut String, account: &Account<'_>) {
     let result = account.result;
-    let mut findings = result.findings.groups();
-    findings.sort_by_key(|group| (group.first.is_stall(), core::cmp::Reverse(group.count())));
+    let findings = result.findings.ranked_groups();
     let shown = findings.partition_point(|group| !group.first.is_stall()).max(FINDINGS_SHOWN);
 
     let runs = result.summary.runs;
@@ -130,13 +132,13 @@ fn failures(text: &mut String, account: &Account<'_>) {
         );
     }
 
-    let mut known: Vec<_> =
-        result.findings.muted().iter().filter(|known| known.count > 0).collect();
+    let mut known: Vec<_> = result.findings.occurred_known().collect();
     known.sort_by_key(|known| core::cmp::Reverse(known.count));
     for muted in &known {
         let Muted { fingerprint, why, .. } = muted;
         let count = grouped(muted.count);
-        line!(text, "KNOWN: {fingerprint} in {count} of {} runs: {why}", grouped(runs));
+        let corpus = known_in_corpus(result, muted);
+        line!(text, "KNOWN: {fingerprint} in {count} of {} runs{corpus}: {why}", grouped(runs));
     }
     if !known.is_empty() {
         line!(text);
@@ -146,6 +148,14 @@ fn failures(text: &mut String, account: &Account<'_>) {
         line!(text, "NOT DETERMINISTIC: two runs of seed {seed} differ at {divergence}\n");
     }
     text.push_str(&campaign_problems(account));
+}
+
+/// Returns the words that follow the number of runs of `muted`, if it has also matched in the corpus.
+pub(super) fn known_in_corpus(result: &CampaignResult, muted: &Muted) -> String {
+    match result.findings.muted_details(muted).schedules {
+        0 => String::new(),
+        count => format!(" and {} of the corpus", words::count(count, "schedule")),
+    }
 }
 
 /// Lists the first internal error, the missing shards and the first gaps in coverage.
@@ -240,7 +250,7 @@ fn statistics(text: &mut String, account: &Account<'_>) {
     injected(text, summary);
     clients(text, summary);
     coverage(text, summary);
-    checks(text, summary);
+    checks(text, subject, summary);
     corpus(text, account);
 }
 
@@ -274,7 +284,7 @@ fn clients(text: &mut String, summary: &Summary) {
 }
 
 /// Appends what was checked, and the runs that needed help or were excused from a check.
-fn checks(text: &mut String, summary: &Summary) {
+fn checks(text: &mut String, subject: &Subject, summary: &Summary) {
     // A rule is checked only when something relevant happens, so some are never checked in a run.
     let checked = summary.checks.iter().filter(|checks| **checks > 0).count();
     let rules = OracleId::ALL.len();
@@ -284,6 +294,9 @@ fn checks(text: &mut String, summary: &Summary) {
         "  {:<10} {checked} of {rules} rule groups at least once, {checks} checks in total",
         "Checked"
     );
+    if !subject.without_oracle.is_empty() {
+        line!(text, "  {:<10} {}", "Disabled", subject.without_oracle.join(", "));
+    }
 
     runs_by_point(text, summary, "Helped", Purpose::Help);
     runs_by_point(text, summary, "Lost data", Purpose::Loss);
@@ -325,7 +338,7 @@ fn corpus(text: &mut String, account: &Account<'_>) {
 /// Appends the number of runs that have hit each point with this `purpose`, if any have.
 fn runs_by_point(text: &mut String, summary: &Summary, heading: &str, purpose: Purpose) {
     let counts = Point::ALL.iter().zip(&summary.marks.hit);
-    let hit = counts.filter(|(point, runs)| point.purpose() == purpose && **runs > 0);
+    let hit = counts.filter(|(point, runs)| point.has_purpose(purpose) && **runs > 0);
     let parts: Vec<String> =
         hit.map(|(point, runs)| format!("{} in {}", point.name(), grouped(*runs))).collect();
 
@@ -338,7 +351,7 @@ fn runs_by_point(text: &mut String, summary: &Summary, heading: &str, purpose: P
 fn coverage(text: &mut String, summary: &Summary) {
     let at = |list: &[u64], i: usize| list.get(i).copied().unwrap_or(0);
     let armed = |i: &usize| at(&summary.marks.armed, *i) > 0;
-    let points = (0..Point::ALL.len()).filter(|i| Point::ALL[*i].purpose() == Purpose::Coverage);
+    let points = (0..Point::ALL.len()).filter(|i| Point::ALL[*i].has_purpose(Purpose::Coverage));
     let possible: Vec<usize> = points.clone().filter(armed).collect();
     let missed: Vec<&str> = possible
         .iter()

@@ -23,7 +23,7 @@ const OMISSION: &str = "\nThe rest does not fit into the step summary; see the l
 #[must_use]
 pub fn annotations(account: &Account<'_>) -> String {
     let result = account.result;
-    let findings = result.findings.groups();
+    let findings = result.findings.ranked_groups();
     let mut errors: Vec<String> = findings.iter().map(|group| annotation(account, group)).collect();
     if let Some((seed, divergence)) = result.divergences.first() {
         let message = format!("two runs of seed {seed} differ at {divergence}");
@@ -137,7 +137,7 @@ fn summary_parts(account: &Account<'_>, text: &str) -> Vec<String> {
             "\n| broken rule | runs | seed | occurs | reproduce with |\n|---|---|---|---|---|\n";
         parts.push(head.to_owned());
     }
-    for group in result.findings.groups() {
+    for group in result.findings.ranked_groups() {
         let finding = group.first;
         let seed = match (&finding.token, finding.seeds.first()) {
             (Some(token), _) => token.to_string(),

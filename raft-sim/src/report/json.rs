@@ -9,7 +9,8 @@ use super::{
     account::{self, Account},
     schema::{
         CorpusScore, CoverageCount, Determinism, Difference, DivergedRun, ExitStatus, FindingEntry,
-        FindingGroup, Named, OracleCount, PlanFlags, Report, Request, SourceLine, Versions,
+        FindingGroup, MutedEntry, Named, OracleCount, PlanFlags, Report, Request, SourceLine,
+        Versions,
     },
 };
 use crate::{
@@ -97,7 +98,7 @@ pub fn of(account: &Account<'_>) -> Value {
         determinism: determinism(result),
         corpus: account.corpus.map(corpus),
         vacuous: account.lacks().collect(),
-        muted: findings.muted(),
+        muted: muted(findings),
         findings: finding_groups(findings, program),
     })
 }
@@ -108,6 +109,11 @@ fn determinism(result: &CampaignResult) -> Determinism<'_> {
         diverged: result.summary.diverged,
         divergences: result.divergences.iter().map(|(seed, at)| divergence(*seed, at)).collect(),
     }
+}
+
+fn muted(findings: &Findings) -> Vec<MutedEntry<'_>> {
+    let entry = |muted| MutedEntry { muted, details: findings.muted_details(muted) };
+    findings.muted().iter().map(entry).collect()
 }
 
 fn finding_groups<'a>(findings: &'a Findings, program: &str) -> Vec<FindingGroup<'a>> {

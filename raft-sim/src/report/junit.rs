@@ -1,4 +1,4 @@
-//! Generates JUnit XML for a fuzz campaign, with one test case per invariant and one per finding.
+//! Generates JUnit XML for a fuzz campaign, with one test case per group of rules and one per finding.
 //!
 //! This uses `quick-xml` directly, because `quick-junit` would add `chrono`, `uuid` and other
 //! otherwise unused dependencies to every clean build.
@@ -12,7 +12,7 @@ use quick_xml::{
 
 use super::{account::Account, brief, rate::seconds};
 use crate::{
-    fuzz::{CampaignResult, kin::Group},
+    fuzz::{CampaignResult, Stop, kin::Group},
     oracle::OracleId,
 };
 
@@ -121,11 +121,12 @@ fn write(xml: &mut Writer<Vec<u8>>, suite: &str, case: &Case) -> io::Result<()> 
 fn cases(account: &Account<'_>) -> Vec<Case> {
     let CampaignResult { summary, findings, .. } = account.result;
     let mut cases: Vec<Case> =
-        findings.groups().iter().map(|group| finding_case(account, group)).collect();
+        findings.ranked_groups().iter().map(|group| finding_case(account, group)).collect();
     let mut add = |name: String, outcome| cases.push(Case { name, outcome });
 
-    for muted in findings.muted().iter().filter(|muted| muted.count > 0) {
-        let why = format!("known finding, seen in {} runs: {}", muted.count, muted.why);
+    for muted in findings.occurred_known() {
+        let corpus = brief::known_in_corpus(account.result, muted);
+        let why = format!("known finding, seen in {} runs{corpus}: {}", muted.count, muted.why);
         add(format!("known [{}]", muted.fingerprint), Outcome::Skipped(why));
     }
 
@@ -134,7 +135,11 @@ fn cases(account: &Account<'_>) -> Vec<Case> {
         if findings.list().iter().any(|finding| finding.cause.name() == name) {
             continue;
         }
-        let outcome = if account.subject.is_off(*oracle) {
+
+        let has_broken = |muted| findings.muted_details(muted).oracles.contains(&name);
+        let outcome = if findings.muted().iter().any(has_broken) {
+            Outcome::Skipped("broken by a known finding".to_owned())
+        } else if account.subject.is_off(*oracle) {
             Outcome::Skipped("disabled with --without-oracle".to_owned())
         } else if *checks == 0 {
             Outcome::Skipped("no event occurred to which this rule applies".to_owned())
@@ -202,8 +207,21 @@ fn coverage(account: &Account<'_>) -> Outcome {
     if summary.inconclusive > 0 {
         problems.push(format!("{} runs were inconclusive", summary.inconclusive));
     }
+    if let Some(Stop::Signal(_)) = account.result.stopped {
+        problems.push(format!("a signal stopped the fuzz campaign after {} runs", summary.runs));
+    }
 
-    if problems.is_empty() { Outcome::Passed } else { Outcome::Error(problems.join("; ")) }
+    let is_single_shard =
+        account.asked.parts.as_ref().is_some_and(|parts| parts.numbers.len() == 1);
+    if !problems.is_empty() {
+        Outcome::Error(problems.join("; "))
+    } else if !account.asked.gate {
+        Outcome::Skipped("coverage was not checked".to_owned())
+    } else if is_single_shard {
+        Outcome::Skipped("coverage is checked when the shards are merged".to_owned())
+    } else {
+        Outcome::Passed
+    }
 }
 
 /// Replaces the characters that XML 1.0 cannot represent, even when escaped.

@@ -20,7 +20,7 @@ use crate::{
         finding::{Finding, Findings},
         fingerprint::Fingerprint,
         guard::Crash,
-        known::Muted,
+        known::{Muted, MutedDetails},
         percentile::Histogram,
         seeds::SeedSet,
         shrink::Shrunk,
@@ -438,15 +438,30 @@ fn read_findings(root: &Field<'_>, subject: &Subject) -> Result<Findings, String
     }
     findings.sort();
 
-    findings.add_muted(&root.at("muted")?.each(|muted| {
-        Ok(Muted {
-            fingerprint: muted.at("fingerprint")?.text()?,
-            why: muted.at("why")?.text()?,
-            count: muted.at("count")?.count()?,
-            first_seed: muted.at("first_seed")?.optional(Field::number)?,
-        })
-    })?);
+    for field in root.at("muted")?.items()? {
+        read_muted(&field, &mut findings)?;
+    }
     Ok(findings)
+}
+
+fn read_muted(field: &Field<'_>, findings: &mut Findings) -> Result<(), String> {
+    let muted = Muted {
+        fingerprint: field.at("fingerprint")?.text()?,
+        why: field.at("why")?.text()?,
+        count: field.at("count")?.count()?,
+        first_seed: field.at("first_seed")?.optional(Field::number)?,
+    };
+
+    // Reports of 0.1.2 and earlier have no details.
+    if let Ok(oracles) = field.at("oracles") {
+        let details = MutedDetails {
+            schedules: field.at("schedules")?.count()?,
+            oracles: oracles.texts()?.into_iter().collect(),
+        };
+        findings.add_muted_details(&muted, &details);
+    }
+    findings.add_muted(&[muted]);
+    Ok(())
 }
 
 fn fingerprint(field: &Field<'_>) -> Result<Fingerprint, String> {

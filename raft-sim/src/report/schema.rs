@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::account::Parts;
 use crate::fuzz::{
-    known::Muted,
+    known::{Muted, MutedDetails},
     summary::{AxisSum, LinSum},
 };
 
@@ -20,6 +20,15 @@ impl<T: Serialize> Serialize for Named<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.0.iter().map(|(name, value)| (name, value)))
     }
+}
+
+/// An entry of `known.toml`, with the failures that it has matched.
+#[derive(Serialize)]
+pub(super) struct MutedEntry<'a> {
+    #[serde(flatten)]
+    pub(super) muted: &'a Muted,
+    #[serde(flatten)]
+    pub(super) details: &'a MutedDetails,
 }
 
 /// The whole report.
@@ -57,7 +66,7 @@ pub(super) struct Report<'a> {
     pub(super) determinism: Determinism<'a>,
     pub(super) corpus: Option<CorpusScore>,
     pub(super) vacuous: Vec<String>,
-    pub(super) muted: &'a [Muted],
+    pub(super) muted: Vec<MutedEntry<'a>>,
     pub(super) findings: Vec<FindingGroup<'a>>,
 }
 

@@ -4,7 +4,10 @@
 
 use core::fmt::Write;
 
-use super::account::{self, Account, Subject};
+use super::{
+    account::{self, Account, Subject},
+    brief,
+};
 use crate::{
     fuzz::{Campaign, CampaignResult, summary::Summary},
     oracle::{
@@ -14,10 +17,6 @@ use crate::{
     report::rate::{per_second, seconds},
     story::words,
 };
-
-/// The maximum number of findings shown. All of them were printed when they occurred, and are in
-/// the JSON report.
-const FINDINGS_SHOWN: usize = 5;
 
 /// Returns the progress line for a running fuzz campaign.
 #[must_use]
@@ -150,7 +149,7 @@ fn coverage(text: &mut String, summary: &Summary) {
     for row in rows {
         let note = match row.reach() {
             Reach::Unreachable => "  (unreachable)",
-            Reach::Missed if row.point.purpose() == Purpose::Coverage => "  NOT HIT",
+            Reach::Missed if row.point.has_purpose(Purpose::Coverage) => "  NOT HIT",
             Reach::Missed | Reach::Hit => "",
         };
         line!(text, "  {:<34} {:>7} {:>12}{note}", row.point.name(), row.hit, row.armed);
@@ -199,12 +198,11 @@ fn checked(text: &mut String, subject: &Subject, summary: &Summary) {
 
 fn findings_and_result(text: &mut String, account: &Account<'_>) {
     let Account { result, program, .. } = *account;
-    let mut findings = result.findings.groups();
+    let findings = result.findings.ranked_groups();
     if !findings.is_empty() {
         let runs = result.summary.failed - result.findings.muted_runs();
         line!(text, "\nFindings: {} ({runs} runs)", findings.len());
-        findings.sort_by_key(|group| core::cmp::Reverse(group.count()));
-        for group in findings.iter().take(FINDINGS_SHOWN) {
+        for group in &findings {
             let finding = group.first;
             line!(
                 text,
@@ -229,7 +227,8 @@ fn findings_and_result(text: &mut String, account: &Account<'_>) {
     if !muted.is_empty() {
         line!(text, "\nKnown findings: {} ({} runs)", muted.len(), result.findings.muted_runs());
         for known in muted {
-            line!(text, "  {} {:>6} runs  {}", known.fingerprint, known.count, known.why);
+            let corpus = brief::known_in_corpus(result, known);
+            line!(text, "  {} {:>6} runs{corpus}  {}", known.fingerprint, known.count, known.why);
         }
     }
 

@@ -36,6 +36,7 @@ mod shards;
 mod shrink;
 mod steps;
 mod stories;
+mod summaries;
 mod tidy;
 mod truth;
 mod verdicts;

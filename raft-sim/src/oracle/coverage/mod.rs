@@ -4,14 +4,15 @@
 //! of its runs were clean. Each coverage point is a state that some bug needs. A campaign counts
 //! the runs that reached each point, and is vacuous if a reachable point was hit too rarely.
 
+mod purpose;
 mod reach;
 mod requests;
 mod runtime;
 mod tally;
 mod watch;
 
+pub(crate) use purpose::Purpose;
 pub use reach::Asks;
-pub(crate) use runtime::Purpose;
 pub use tally::{GATE_RUNS, Gap, Missing, Tally};
 pub(super) use watch::Coverage;
 
@@ -328,7 +329,8 @@ marks! {
     HelpNewAddresses => "help-new-addresses",
     /// The operator removed a member whose disk was lost, which no server can tell from an outage.
     HelpRemoveDisk => "help-remove-disk",
-    /// The operator forced such a removal, because an error had said that a named group needs that.
+    /// The operator forced the removal of a member whose disk was lost, because an error had reported
+    /// that a named group needs that.
     HelpForceRemoval => "help-force-removal",
     /// The operator replaced the disk of a server that had stopped as beyond repair.
     HelpReplaceDisk => "help-replace-disk",

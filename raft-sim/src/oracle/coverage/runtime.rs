@@ -3,33 +3,7 @@
 use super::Point;
 use crate::schedule::plan::AxisId;
 
-/// The reason why a point is counted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    /// A fuzz campaign should reach the point.
-    Coverage,
-    /// The simulated operator has helped the cluster.
-    Help,
-    /// The faults have destroyed data.
-    Loss,
-}
-
 impl Point {
-    pub(crate) const fn purpose(self) -> Purpose {
-        match self {
-            Self::HelpNewAddresses
-            | Self::HelpRemoveDisk
-            | Self::HelpForceRemoval
-            | Self::HelpReplaceDisk
-            | Self::HelpRestartMachine
-            | Self::HelpSkipCommand
-            | Self::HelpLeaveJoint
-            | Self::HelpAllowSessions => Purpose::Help,
-            Self::LostQuorum | Self::LostInRollback | Self::LostGroup => Purpose::Loss,
-            _ => Purpose::Coverage,
-        }
-    }
-
     pub(super) const fn is_of_runtime(self) -> bool {
         self as usize >= Self::DamageAtStart as usize
     }

@@ -1,0 +1,38 @@
+//! The points that count help and lost data.
+
+use super::Point;
+
+/// A reason why a point is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// A fuzz campaign should reach the point.
+    Coverage,
+    /// The simulated operator has helped the cluster.
+    Help,
+    /// The faults have destroyed data.
+    Loss,
+}
+
+impl Point {
+    pub(crate) fn has_purpose(self, purpose: Purpose) -> bool {
+        self.purposes().contains(&purpose)
+    }
+
+    const fn purposes(self) -> &'static [Purpose] {
+        match self {
+            // A fuzz campaign must also test the unsafe recovery of bare nodes.
+            Self::MajorityGivenUp => &[Purpose::Help, Purpose::Coverage],
+            Self::AcknowledgedWriteGivenUp => &[Purpose::Loss, Purpose::Coverage],
+            Self::HelpNewAddresses
+            | Self::HelpRemoveDisk
+            | Self::HelpForceRemoval
+            | Self::HelpReplaceDisk
+            | Self::HelpRestartMachine
+            | Self::HelpSkipCommand
+            | Self::HelpLeaveJoint
+            | Self::HelpAllowSessions => &[Purpose::Help],
+            Self::LostQuorum | Self::LostInRollback | Self::LostGroup => &[Purpose::Loss],
+            _ => &[Purpose::Coverage],
+        }
+    }
+}
