@@ -160,6 +160,7 @@ defects! {
     OutdatedRequestGranted, TermRespected, "vote request of an old term granted";
     NewerTermIgnored, TermRespected, "newer term ignored";
     CandidateIgnoresLeader, TermRespected, "candidate does not yield to its leader";
+    CandidacyOutlivesTerm, TermRespected, "candidacy continued in an adopted term";
     AppendWithoutLeadership, TermRespected, "append without leadership";
     VoteForOutdatedLog, VoteUpToDate, "vote for an outdated log";
     OldTermCommitted, CommitOwnTerm, "commit of an old term by counting replicas";

@@ -50,7 +50,7 @@ impl Defect {
     /// Returns the topics of this defect, in addition to those of its rule.
     pub(super) const fn topics(self) -> &'static [Topic] {
         match self {
-            Self::OutdatedRequestGranted => &[Election],
+            Self::OutdatedRequestGranted | Self::CandidacyOutlivesTerm => &[Election],
             Self::OutdatedAppendAccepted | Self::CandidateIgnoresLeader | Self::PeerNotSilent => {
                 &[Replication]
             }

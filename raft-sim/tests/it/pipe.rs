@@ -41,30 +41,76 @@ fn a_core_in_another_language_runs_like_any_other() {
     assert_eq!(found.oracle, OracleId::LeaderCompleteness);
 }
 
-/// Returns the Python example after the replacement of each first text by the second, or `None` if
-/// Python is not installed.
-fn edited_toy(directory: &Path, edits: &[[&str; 2]]) -> Option<System> {
+/// Returns the Python example with `old` replaced by `new`, or `None` if Python is not installed.
+fn edited_toy(directory: &Path, old: &str, new: &str) -> Option<System> {
     Command::new("python3").arg("--version").output().ok()?;
-    let mut source = include_str!("../../examples/toy.py").to_owned();
-    for [old, new] in edits {
-        assert!(source.contains(old), "the example lacks `{old}`");
-        source = source.replace(old, new);
-    }
+    let source = include_str!("../../examples/toy.py");
+    assert!(source.contains(old), "the example lacks `{old}`");
 
     let file = directory.join("toy.py");
-    fs::write(&file, source).unwrap();
+    fs::write(&file, source.replace(old, new)).unwrap();
     Some(pipe::system(&format!("python3 '{}'", file.display())).unwrap())
 }
 
 #[test]
 fn a_reply_need_not_state_its_match_index() {
     let directory = tempfile::tempdir().unwrap();
-    let Some(system) = edited_toy(directory.path(), &[[", matched=matched)", ")"]]) else { return };
+    let Some(system) = edited_toy(directory.path(), ", matched=matched)", ")") else { return };
 
     for seed in 0..3 {
         let verdict = run(&system, seed).verdict;
         assert!(matches!(verdict, Verdict::Clean | Verdict::Excused(_)), "{verdict:?}");
     }
+}
+
+/// Plants a bug that executes `action` first for each message of `kind` that meets `condition`, and
+/// asserts that one of the first seeds reports it under `headline`.
+#[track_caller]
+fn assert_step_is_found(kind: &str, condition: &str, action: &str, headline: &str) {
+    let first_line = r#"if message["term"] > self.term:"#;
+    let bug =
+        format!("if message['kind'] == '{kind}' and {condition}: {action}\n        {first_line}");
+    let directory = tempfile::tempdir().unwrap();
+    let Some(system) = edited_toy(directory.path(), first_line, &bug) else { return };
+
+    let reason = (0..10).find_map(|seed| {
+        let schedule = swarm::schedule(swarm::plan("mixed", seed).unwrap(), seed, system.name);
+        match system.run(&schedule, &RunOptions::default()).verdict {
+            Verdict::Violation(violation) => Some(violation.reason),
+            _ => None,
+        }
+    });
+    assert!(reason.as_ref().is_some_and(|reason| reason.starts_with(headline)), "{reason:?}");
+}
+
+const NEWER_TERM_AT_CANDIDATE: &str = "self.role == 'Candidate' and message['term'] > self.term";
+
+#[test]
+fn a_candidate_must_adopt_the_term_of_a_vote_request_or_reply() {
+    for kind in ["request-vote", "vote-reply"] {
+        assert_step_is_found(kind, NEWER_TERM_AT_CANDIDATE, "return", "newer term ignored");
+    }
+}
+
+#[test]
+fn a_candidate_that_adopts_a_term_must_become_a_follower() {
+    let adopt = "self.term = message['term']; self.vote = 0; self.votes = set(); self.save_vote()";
+    assert_step_is_found("request-vote", NEWER_TERM_AT_CANDIDATE, adopt, "candidacy continued");
+}
+
+#[test]
+fn a_candidate_must_not_discard_the_appends_of_its_leader() {
+    let condition = "self.role == 'Candidate' and message['term'] == self.term";
+    assert_step_is_found("append", condition, "return", "candidate does not yield");
+}
+
+#[test]
+fn a_follower_must_not_store_an_outdated_append_that_it_rejects() {
+    let condition = "self.role == 'Follower' and message['term'] < self.term and message['entries'] \
+                     and message['previous'] == len(self.log) \
+                     and message['previous_term'] == self.last()[0]";
+    let store = "self.store_entries(sender, message)";
+    assert_step_is_found("append", condition, store, "append of an old term accepted");
 }
 
 /// Returns the violation for a process that sends its greeting, reads one line, and then runs

@@ -51,7 +51,8 @@ pub struct Liberties {
     /// The system does not expose a leader's replication progress for its peers.
     pub hides_progress: bool,
     /// A node may discard a message from a voter without adopting its newer term, for example a reply
-    /// to a request that it has forgotten. This is as safe as the loss of the message.
+    /// to a request that it has forgotten, and a candidate may discard an append of its own term. This is
+    /// as safe as the loss of the message.
     pub ignores_newer_terms: bool,
     /// A leader may serve any read under a lease of its own, without a round of heartbeats. A stale
     /// read is still reported.

@@ -5,6 +5,7 @@
 //! views, which every system has.
 
 mod acknowledgements;
+mod adoption;
 mod links;
 mod reads;
 mod terms;
@@ -12,11 +13,14 @@ mod votes;
 
 use raft_core::{LogIndex, NodeId, Role};
 
-use self::{acknowledgements::Acknowledgements, reads::Reads, terms::Terms, votes::Votes};
+use self::{
+    acknowledgements::Acknowledgements, adoption::Adoptions, reads::Reads, terms::Terms,
+    votes::Votes,
+};
 use super::{Check, Defect, Observation, mirrors::Mirrors};
 use crate::{
     oracle::About,
-    process::{Changed, EntryId, Liberties, MessageLabel},
+    process::{Changed, EntryId, Liberties, MessageKind, MessageLabel},
     units::Ns,
 };
 
@@ -28,9 +32,18 @@ struct Message<'a> {
     label: &'a MessageLabel,
 }
 
+const fn is_append(kind: MessageKind) -> bool {
+    matches!(kind, MessageKind::APPEND | MessageKind::HEARTBEAT)
+}
+
+const fn is_snapshot(kind: MessageKind) -> bool {
+    matches!(kind, MessageKind::SNAPSHOT | MessageKind::INSTALL_META | MessageKind::CHUNK)
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Steps {
     pub(super) liberties: Liberties,
+    adoptions: Adoptions,
     terms: Terms,
     votes: Votes,
     acknowledgements: Acknowledgements,
@@ -53,6 +66,7 @@ impl Steps {
                 let message = Message { from: mirrors.slot(node), to: mirrors.slot(to), label };
                 self.reads.on_sent(message, at);
                 report(self.terms.on_sent(mirrors, message, liberties));
+                report(self.adoptions.on_sent(mirrors, message));
                 report(self.votes.on_sent(mirrors, message, liberties));
             }
             Observation::Delivered { node, from, label } => {
@@ -60,21 +74,24 @@ impl Steps {
                 let message = Message { from, to: mirrors.slot(node), label };
                 self.reads.on_delivered(mirrors, message);
                 self.terms.on_delivered(mirrors, message, at);
+                self.adoptions.on_delivered(mirrors, message, at, liberties);
                 self.votes.on_delivered(mirrors, message);
                 self.acknowledgements.on_delivered(mirrors, message, liberties);
             }
             Observation::Log { node, from, entries, leading: false } => {
                 let slot = mirrors.slot(node);
                 report(self.check_truncation(mirrors, slot, from, entries));
+                if let Some(last) = entries.last() {
+                    report(self.terms.check_stored(mirrors, slot, last, at));
+                }
             }
-            Observation::View { node, after, .. }
-                if after.role == Role::Candidate && !liberties.ignores_newer_terms =>
-            {
+            Observation::View { node, changed, after, .. } => {
                 let slot = mirrors.slot(node);
-                report(self.terms.check_candidacy(mirrors, slot, after.term, at));
-            }
-            Observation::View { node, changed, after, .. } if after.role == Role::Leader => {
-                let slot = mirrors.slot(node);
+                report(self.adoptions.on_view(mirrors, slot, after, at));
+                if after.role != Role::Leader {
+                    return;
+                }
+
                 if changed.any(Changed::PEERS.and(Changed::ROLE)) {
                     report(self.acknowledgements.check_match_indexes(mirrors, slot, after));
                 }
@@ -92,14 +109,18 @@ impl Steps {
             | Observation::OpRefused { op }
             | Observation::OpUnknown { op } => self.reads.on_ended(op),
 
-            Observation::Booted { node, .. } => self.terms.on_boot(mirrors.slot(node)),
+            Observation::Booted { node, .. } => {
+                let slot = mirrors.slot(node);
+                self.adoptions.on_boot(slot);
+                self.terms.on_boot(slot);
+            }
             Observation::Recovered { .. } => *self = Self { liberties, ..Self::default() },
             _ => {}
         }
     }
 
     pub(super) fn on_disabled(&mut self, slot: usize) {
-        self.terms.on_disabled(slot);
+        self.adoptions.on_disabled(slot);
     }
 
     /// Checks that a follower whose log becomes `entries` from the index `from` on keeps every entry
@@ -151,10 +172,7 @@ mod tests {
     use raft_core::Term;
 
     use super::*;
-    use crate::{
-        oracle::{Rule, testkit::Kit},
-        process::MessageKind,
-    };
+    use crate::oracle::{Rule, testkit::Kit};
 
     #[test]
     fn a_snapshot_is_no_reason_to_remove_the_matching_entries_after_it() {

@@ -1,67 +1,48 @@
-//! Checks that a node adopts a newer term, rejects appends of an older one, and sends appends only as
-//! the leader of their term (thesis §3.3, §3.4).
+//! Checks that a node rejects appends of an older term, and sends appends only as the leader of their
+//! term (thesis §3.3, §3.4).
 
 use raft_core::{LogIndex, NodeId, Role, Term};
 
-use super::{Message, links::slot_of};
+use super::{Message, is_append, is_snapshot, links::slot_of};
 use crate::{
     oracle::{About, Check, Defect, mirrors::Mirrors},
-    process::{Claim, Liberties, MessageKind},
+    process::{Claim, EntryId, Liberties, MessageKind},
     units::Ns,
 };
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Terms(Vec<Received>);
 
-/// The terms of the messages that one node has received.
+/// The appends and snapshots that one node has received.
 #[derive(Clone, Debug, Default)]
 struct Received {
-    /// The highest term that the node has had to adopt in this boot.
-    newest: Option<NewerTerm>,
-    /// The term and the sender of the appends and snapshots that were not outdated on arrival.
-    leaders: Vec<(Term, NodeId)>,
+    /// The senders of the messages that were not outdated on arrival.
+    leaders: Vec<Leader>,
     /// The term of the latest of those messages.
     last_append: Option<Term>,
-    /// Whether an operator has disabled the node since its last message, apart from those of snapshots.
-    /// The node discards messages from the request on, which its disk may show only much later.
-    may_be_disabled: bool,
+    /// The sender of the latest outdated append, and the time of its arrival.
+    outdated: Option<(Leader, Ns)>,
 }
 
-/// A term that was above its receiver's term on arrival.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct NewerTerm {
+#[derive(Clone, Copy, Debug)]
+struct Leader {
+    id: NodeId,
     term: Term,
-    sender: NodeId,
-    received_at: Ns,
+    /// The highest index in this leader's messages.
+    last: LogIndex,
 }
 
-const fn is_append(kind: MessageKind) -> bool {
-    matches!(kind, MessageKind::APPEND | MessageKind::HEARTBEAT)
-}
-
-const fn is_snapshot(kind: MessageKind) -> bool {
-    matches!(kind, MessageKind::SNAPSHOT | MessageKind::INSTALL_META | MessageKind::CHUNK)
-}
-
-/// Returns whether a node with this `role` must look at a message. It may discard the replies to the
-/// requests of a former role, and vote requests while it has a leader (thesis §4.2.3).
-const fn concerns(role: Role, kind: MessageKind) -> bool {
-    match kind {
-        MessageKind::APPEND_REPLY => matches!(role, Role::Leader),
-        MessageKind::VOTE_REPLY => matches!(role, Role::Candidate),
-        _ => is_append(kind),
+impl Leader {
+    fn may_have_sent(&self, entry: &EntryId) -> bool {
+        entry.position.term <= self.term && entry.position.index <= self.last
     }
 }
 
 impl Terms {
     pub(super) fn on_boot(&mut self, slot: usize) {
         let received = slot_of(&mut self.0, slot);
-        received.newest = None;
         received.last_append = None;
-    }
-
-    pub(super) fn on_disabled(&mut self, slot: usize) {
-        slot_of(&mut self.0, slot).may_be_disabled = true;
+        received.outdated = None;
     }
 
     /// Returns the term of the append or snapshot that the node at `slot` has last had to process.
@@ -72,62 +53,63 @@ impl Terms {
     /// Returns the highest term of the appends and snapshots that the node at `slot` has had to
     /// process.
     pub(super) fn newest_append(&self, slot: usize) -> Option<Term> {
-        self.0.get(slot)?.leaders.iter().map(|(term, _)| *term).max()
+        self.0.get(slot)?.leaders.iter().map(|leader| leader.term).max()
     }
 
     pub(super) fn on_delivered(&mut self, mirrors: &Mirrors, message: Message<'_>, at: Ns) {
         let Message { from, to, label } = message;
-        let node = &mirrors.nodes[to];
-        if label.term < node.term {
+        if !is_append(label.kind) && !is_snapshot(label.kind) {
             return;
         }
 
         let received = slot_of(&mut self.0, to);
-        let sender = mirrors.nodes[from].id;
-        let origin = (label.term, sender);
-        if is_append(label.kind) || is_snapshot(label.kind) {
-            received.last_append = Some(label.term);
-            if received.leaders.last() != Some(&origin) {
-                received.leaders.push(origin);
+        let sender = Leader { id: mirrors.nodes[from].id, term: label.term, last: label.last };
+        if label.term < mirrors.nodes[to].term {
+            if label.kind == MessageKind::APPEND {
+                received.outdated = Some((sender, at));
             }
+            return;
         }
 
-        if label.term > node.term
-            && !received.may_be_disabled
-            && concerns(node.role, label.kind)
-            && mirrors.are_peers(to, from)
-        {
-            let newer = NewerTerm { term: label.term, sender, received_at: at };
-            received.newest = received.newest.max(Some(newer));
+        received.last_append = Some(label.term);
+        match received.leaders.last_mut() {
+            Some(known) if known.id == sender.id && known.term == sender.term => {
+                known.last = known.last.max(sender.last);
+            }
+            _ => received.leaders.push(sender),
         }
     }
 
-    /// Checks that the node at `slot`, which is now a candidate in `term`, has not started its election
-    /// in a term that a peer had already sent to it.
-    pub(super) fn check_candidacy(
+    /// Checks that the follower at `slot`, whose log ends with `entry` from the time `at` on, has not
+    /// taken that entry from an outdated append.
+    pub(super) fn check_stored(
         &self,
         mirrors: &Mirrors,
         slot: usize,
-        term: Term,
+        entry: &EntryId,
         at: Ns,
     ) -> Check {
-        let node = &mirrors.nodes[slot];
-        let Some(newer) = self.0.get(slot).and_then(|received| received.newest) else {
+        let Some(received) = self.0.get(slot) else { return Ok(()) };
+        let Some((sender, arrived_at)) = received.outdated else { return Ok(()) };
+        if arrived_at != at || !sender.may_have_sent(entry) {
             return Ok(());
-        };
+        }
 
-        // A system that merges steps may have started the election just before it read the message.
-        let is_later_election = node.term < term && newer.received_at < at;
-        if !is_later_election || term > newer.term {
+        let node = &mirrors.nodes[slot];
+        let position = entry.position;
+        let has_other_source = node.memory.has(position)
+            || mirrors.has_led(slot, position.term)
+            || received.leaders.iter().any(|leader| leader.may_have_sent(entry));
+        if has_other_source {
             return Ok(());
         }
 
         let details = format!(
-            "{} starts an election in term {term}, although {} has sent it term {}",
-            node.id, newer.sender, newer.term
+            "{} stores {position} in term {}, from an append of {} in term {}",
+            node.id, node.term, sender.id, sender.term
         )
-        .about(&[&node.id, &newer.sender, &term, &newer.term]);
-        Defect::NewerTermIgnored.at(node.id, details)
+        .about(&[&node.id, &sender.id, &position, &node.term]);
+        Defect::OutdatedAppendAccepted.at(node.id, details)
     }
 
     pub(super) fn on_sent(
@@ -136,26 +118,13 @@ impl Terms {
         message: Message<'_>,
         liberties: Liberties,
     ) -> Check {
-        let received = slot_of(&mut self.0, message.from);
-        // The driver continues a snapshot transfer without its node.
-        if !is_snapshot(message.label.kind) {
-            received.may_be_disabled = false;
+        match message.label.claim {
+            Claim::Match(index) if index > LogIndex::ZERO => {
+                slot_of(&mut self.0, message.from).check_acknowledgement(mirrors, message, index)
+            }
+            _ if is_append(message.label.kind) => check_leadership(mirrors, message, liberties),
+            _ => Ok(()),
         }
-
-        let acknowledged = match message.label.claim {
-            Claim::Match(index) => index,
-            _ => LogIndex::ZERO,
-        };
-
-        if acknowledged > LogIndex::ZERO {
-            received.check_acknowledgement(mirrors, message, acknowledged)?;
-        } else if is_append(message.label.kind) {
-            check_leadership(mirrors, message, liberties)?;
-        } else {
-            return Ok(());
-        }
-
-        if liberties.ignores_newer_terms { Ok(()) } else { received.check_term(mirrors, message) }
     }
 }
 
@@ -171,7 +140,7 @@ impl Received {
         let to = mirrors.nodes[message.to].id;
         let term = message.label.term;
 
-        if !self.leaders.iter().rev().any(|leader| *leader == (term, to)) {
+        if !self.leaders.iter().rev().any(|leader| leader.term == term && leader.id == to) {
             let details = format!(
                 "{id} acknowledges up to {index} to {to} in term {term}, but it has received no \
                  append of that term from {to} while the term was current"
@@ -187,21 +156,6 @@ impl Received {
             return Defect::CandidateIgnoresLeader.at(id, details);
         }
         Ok(())
-    }
-
-    /// Checks that the sender of `message` is not in a term that it knows to have ended.
-    fn check_term(&self, mirrors: &Mirrors, message: Message<'_>) -> Check {
-        let node = &mirrors.nodes[message.from];
-        let Some(newer) = self.newest.filter(|newer| node.term < newer.term) else {
-            return Ok(());
-        };
-
-        let details = format!(
-            "{} still replicates in term {}, although {} has sent it term {}",
-            node.id, node.term, newer.sender, newer.term
-        )
-        .about(&[&node.id, &newer.sender, &node.term, &newer.term]);
-        Defect::NewerTermIgnored.at(node.id, details)
     }
 }
 
