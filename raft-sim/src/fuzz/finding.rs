@@ -400,11 +400,11 @@ impl Findings {
         }
 
         self.sort();
+        for muted in other.muted() {
+            self.add_muted_details(muted, other.muted_details(muted));
+        }
         if counted {
             self.known_counts.join(other.muted());
-            for muted in other.muted() {
-                self.add_muted_details(muted, other.muted_details(muted));
-            }
             self.rates.join(&other.rates);
         }
     }

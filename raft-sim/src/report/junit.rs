@@ -12,7 +12,7 @@ use quick_xml::{
 
 use super::{account::Account, brief, rate::seconds};
 use crate::{
-    fuzz::{CampaignResult, Stop, kin::Group},
+    fuzz::{CampaignResult, Stop, gate, kin::Group},
     oracle::OracleId,
 };
 
@@ -219,6 +219,8 @@ fn coverage(account: &Account<'_>) -> Outcome {
         Outcome::Skipped("coverage was not checked".to_owned())
     } else if is_single_shard {
         Outcome::Skipped("coverage is checked when the shards are merged".to_owned())
+    } else if summary.runs < gate::RUNS_MIN {
+        Outcome::Skipped(format!("coverage is checked from {} runs on", gate::RUNS_MIN))
     } else {
         Outcome::Passed
     }

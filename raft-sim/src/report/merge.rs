@@ -216,6 +216,15 @@ fn join(merged: &mut CampaignResult, part: &CampaignResult, runs: Runs) {
     merged.divergences.truncate(DIVERGENCES_MAX);
 }
 
+/// Returns the seeds that have run, or that a limit on time or findings has kept from running.
+fn accounted_seeds(counted: &[&Part]) -> SeedSet {
+    let mut accounted = union(counted.iter().copied());
+    for part in counted.iter().filter(|part| limit_reached(part).is_some()) {
+        accounted.join(&part.report.asked.seeds);
+    }
+    accounted
+}
+
 /// Determines whether the merged result is complete, lists what is missing, and checks its
 /// coverage.
 fn finish(merged: &mut Whole, counted: &[&Part], redundant: &[&Part]) {
@@ -235,16 +244,16 @@ fn finish(merged: &mut Whole, counted: &[&Part], redundant: &[&Part]) {
         return;
     }
 
+    // A later merge must see the same gap, either as absent shards or as an end without a reason.
+    asked.parts = shards.finished();
     *missing = problems;
-    if all_finished {
+    if missing.is_empty() && !accounted_seeds(counted).covers(&asked.seeds) {
         missing.push(format!(
             "the reports cover only a part of the seeds {}; run the others",
             asked.seeds
         ));
+        asked.parts = None;
     }
-
-    // A later merge must see the same gap, either as absent shards or as an end without a reason.
-    asked.parts = shards.finished();
     if missing.is_empty() || asked.parts.is_some() {
         result.stopped = stopped;
     }

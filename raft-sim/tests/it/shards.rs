@@ -129,7 +129,7 @@ fn assert_incomplete(dir: &Path, reports: &str) {
 
 #[test]
 fn shards_of_different_divisions_do_not_complete_each_other() {
-    for other in ["--shard 3/4", "--seed 100 --shard 2/2"] {
+    for other in ["--shard 3/4", "--seed 100 --shard 2/2", "--seed 2 --shard 2/2"] {
         let dir = tempfile::tempdir().unwrap();
         let fuzz = "fuzz --system naive --profile smoke --quiet --runs 8";
         run(dir.path(), &format!("{fuzz} --shard 1/2 --out a"));

@@ -53,9 +53,10 @@ impl<'a> Shards<'a> {
         let asked = &part.report.asked;
         let count = asked.parts.as_ref()?.of;
         let is_same = |known: &Division<'_>| {
-            known.count == count
-                && known.asked.seeds == asked.seeds
-                && known.asked.open == asked.open
+            // An earlier merge may have added the seeds of other reports.
+            let shares_seeds =
+                known.asked.seeds.covers(&asked.seeds) || asked.seeds.covers(&known.asked.seeds);
+            known.count == count && known.asked.open == asked.open && shares_seeds
         };
 
         if !self.divisions.iter().any(is_same) {
