@@ -177,7 +177,7 @@ fn every_sample_gets_its_verdict_and_its_message() {
 
         check logs_joined_behind_each_other.jsonl
         ---- 2
-        raft-sim: `logs_joined_behind_each_other.jsonl`: the times decrease on line 5: if the lines are sorted by time, the history is valid, and otherwise it is a violation; sort the lines by time, or pass --ignore-field time if the order of the lines is correct
+        raft-sim: `logs_joined_behind_each_other.jsonl`: the times decrease on line 5: if the lines are sorted by time, the history is valid, and otherwise it is a violation; sort the lines by time, or pass --ignore-field time if the order of the lines is correct; among equal times, put invocations before the completions of other clients
 
         check long_fork.edn
         ---- 1

@@ -160,7 +160,8 @@ fn check_interpretations(
             by_time.answer?,
             &format!("the times decrease on line {line}"),
             "if the lines are sorted by time",
-            "sort the lines by time, or pass --ignore-field time if the order of the lines is correct",
+            "sort the lines by time, or pass --ignore-field time if the order of the lines is correct; \
+             among equal times, put invocations before the completions of other clients",
         )?;
 
         // The weaker levels ignore the order between clients.
