@@ -278,16 +278,26 @@ impl Node {
         self.advance_commit();
     }
 
-    /// Returns the first entry of a leader's term: a no-op, or the leader's settings if there are
-    /// other voters and the group has never changed its settings. In that case no other entry
-    /// records the settings, and the voters' own options may differ.
+    /// Returns the first entry of a leader's term: a no-op, or the leader's settings if the group
+    /// has never changed its settings. In that case the members' own options may differ, and a driver
+    /// may have omitted the earlier entries with those settings at boot.
     fn opening_entry(&self) -> Entry {
-        let is_sole_voter = !self.has_other_voters();
-        if is_sole_voter || self.settings.version > 0 || !self.markers.settings.is_empty() {
+        if !self.shares_settings() || self.settings.version > 0 || !self.markers.settings.is_empty() {
             return Entry { kind: EntryKind::NOOP, ..Entry::default() };
         }
 
         let payload = self.settings.encode();
         Entry { kind: EntryKind::SETTINGS, payload, ..Entry::default() }
+    }
+
+    /// Returns whether other nodes may hold settings of this group. That includes former members,
+    /// because they can be added again with their disks.
+    fn shares_settings(&self) -> bool {
+        if self.options.revision == Revision::First {
+            return self.has_other_voters();
+        }
+
+        let may_have_changed_members = self.markers.newest.index > LogIndex::ZERO;
+        may_have_changed_members || self.peers.iter().any(|peer| peer.seat.is_member())
     }
 }
