@@ -282,7 +282,8 @@ impl Node {
     /// has never changed its settings. In that case the members' own options may differ, and a driver
     /// may have omitted the earlier entries with those settings at boot.
     fn opening_entry(&self) -> Entry {
-        if !self.shares_settings() || self.settings.version > 0 || !self.markers.settings.is_empty() {
+        if !self.shares_settings() || self.settings.version > 0 || !self.markers.settings.is_empty()
+        {
             return Entry { kind: EntryKind::NOOP, ..Entry::default() };
         }
 
