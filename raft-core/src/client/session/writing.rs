@@ -23,6 +23,8 @@ where
     /// Submits a command for exactly-once execution. The result is reported as
     /// [`SessionAction::Done`], by `deadline` at the latest. If the result is [`Failure::Unknown`],
     /// the command may still be executed after that.
+    ///
+    /// [`SessionAction::Done`]: crate::client::SessionAction::Done
     pub fn write(&mut self, caller: K, command: M::Command, deadline: Option<Instant>) {
         if matches!(self.state, State::Closing(_) | State::Ended(_)) {
             self.complete(caller, Err(Failure::SessionOver));
