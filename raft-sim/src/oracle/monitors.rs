@@ -236,7 +236,7 @@ impl Monitors {
             Fact::ReceiveStarted(meta) => {
                 violations.add(self.supply.on_receiving(cluster, n, meta))
             }
-            Fact::ReceiveDiscarded(part) => self.supply.on_discarded(n, part),
+            Fact::ReceiveDiscarded(part) => self.supply.on_discarded(cluster, n, part),
             Fact::ReceiveMismatched { meta, from } => {
                 violations.add(snapshot_transfer::mismatched(cluster, n, meta, from));
             }

@@ -86,7 +86,8 @@ struct NodeRecord {
     voter_waited: u8,
     /// For each peer to which the node has sent a snapshot without data, its configuration index then.
     sent_metadata: SentMetadata,
-    /// The last incomplete snapshot that the node discarded, and how many bytes it had received.
+    /// The last incomplete snapshot that the node discarded while it needed it, and how many bytes it
+    /// had received.
     discarded: Option<(SnapshotMeta, usize)>,
 }
 
@@ -194,8 +195,13 @@ impl SnapshotSupply {
         )
     }
 
-    pub(crate) fn on_discarded(&mut self, n: usize, part: Option<(&SnapshotMeta, usize)>) {
-        let part = part.filter(|(_, bytes)| *bytes > 0);
+    pub(crate) fn on_discarded(
+        &mut self,
+        cluster: &impl Cluster,
+        n: usize,
+        part: Option<(&SnapshotMeta, usize)>,
+    ) {
+        let part = part.filter(|(meta, bytes)| *bytes > 0 && !is_obsolete(cluster, n, meta));
         self.0[n].discarded = part.map(|(meta, bytes)| (meta.clone(), bytes));
     }
 
@@ -317,6 +323,13 @@ impl SnapshotSupply {
             .about(&[&id, &voter]),
         )
     }
+}
+
+/// Whether node `n` has caught up with `snapshot` through its log. A witness cannot foresee that it
+/// will need the data later. Once it knows that, it is out of service until the data has arrived.
+fn is_obsolete(cluster: &impl Cluster, n: usize, snapshot: &SnapshotMeta) -> bool {
+    snapshot.index() <= cluster.node(n).view.commit
+        && cluster.status(n).is_some_and(|status| status.running)
 }
 
 /// A responsive voter that needs a snapshot and has no transfer in `record`, while node `n` sends

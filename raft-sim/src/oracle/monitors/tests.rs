@@ -326,6 +326,20 @@ fn a_receiver_does_not_restart_a_snapshot_that_it_has_discarded() {
 }
 
 #[test]
+fn a_receiver_may_discard_a_committed_snapshot_unless_it_waits_for_data() {
+    let mut rig = Rig::new(&[Demand::Supply]);
+    let meta = snapshot(7);
+    rig.node().view.commit = LogIndex(7);
+    rig.observe(Fact::ReceiveDiscarded(Some((&meta, 64)))).unwrap();
+    rig.observe(Fact::ReceiveStarted(&meta)).unwrap();
+
+    rig.node().status.running = false;
+    rig.observe(Fact::ReceiveDiscarded(Some((&meta, 64)))).unwrap();
+    let restarted = rig.observe(Fact::ReceiveStarted(&meta));
+    assert_violation(restarted, Rule::SnapshotSupply, "discarded 64 bytes");
+}
+
+#[test]
 fn a_sole_voter_waits_only_for_its_promise() {
     let mut rig = Rig::new(&[Demand::Promptness]);
     let node = rig.node();
