@@ -52,15 +52,27 @@ fn edited_toy(directory: &Path, old: &str, new: &str) -> Option<System> {
     Some(pipe::system(&format!("python3 '{}'", file.display())).unwrap())
 }
 
-#[test]
-fn a_reply_need_not_state_its_match_index() {
+/// Asserts that the first seeds pass on the Python example with `old` replaced by `new`.
+#[track_caller]
+fn assert_edit_is_lawful(old: &str, new: &str) {
     let directory = tempfile::tempdir().unwrap();
-    let Some(system) = edited_toy(directory.path(), ", matched=matched)", ")") else { return };
+    let Some(system) = edited_toy(directory.path(), old, new) else { return };
 
     for seed in 0..3 {
         let verdict = run(&system, seed).verdict;
         assert!(matches!(verdict, Verdict::Clean | Verdict::Excused(_)), "{verdict:?}");
     }
+}
+
+#[test]
+fn a_reply_need_not_state_its_match_index() {
+    assert_edit_is_lawful(", matched=matched)", ")");
+}
+
+#[test]
+fn the_rejection_of_an_outdated_append_may_state_an_entry_of_the_current_term() {
+    let end_of_log = "if current else len(self.log) if self.last()[0] == self.term else None";
+    assert_edit_is_lawful("if current else None", end_of_log);
 }
 
 /// Plants a bug that executes `action` first for each message of `kind` that meets `condition`, and
@@ -90,6 +102,12 @@ fn a_candidate_must_adopt_the_term_of_a_vote_request_or_reply() {
     for kind in ["request-vote", "vote-reply"] {
         assert_step_is_found(kind, NEWER_TERM_AT_CANDIDATE, "return", "newer term ignored");
     }
+}
+
+#[test]
+fn a_candidate_that_gives_up_must_still_adopt_the_term() {
+    let give_up = "self.role = 'Follower'; return";
+    assert_step_is_found("vote-reply", NEWER_TERM_AT_CANDIDATE, give_up, "newer term ignored");
 }
 
 #[test]

@@ -98,6 +98,7 @@ impl Adoptions {
         slot: usize,
         view: &NodeView,
         at: Ns,
+        liberties: Liberties,
     ) -> Check {
         let node = &mirrors.nodes[slot];
         if view.term == node.term && view.role == node.role {
@@ -110,8 +111,14 @@ impl Adoptions {
             return notice.check_obeyed(node);
         }
 
-        // In a system that merges steps, the candidacy may have ended just before the message was read.
-        if node.role == Role::Candidate && view.role != Role::Candidate && !is_append(notice.kind) {
+        // The candidacy may have ended just before the message was read: by a timer that was due or, in a
+        // system that merges steps, by another message.
+        let may_have_ended = match view.role {
+            Role::Candidate => false,
+            Role::PreCandidate => true,
+            _ => liberties.late_votes || liberties.runs_tasks,
+        };
+        if node.role == Role::Candidate && may_have_ended && !is_append(notice.kind) {
             receiver.notice = None;
         }
         Ok(())

@@ -87,7 +87,7 @@ impl Steps {
             }
             Observation::View { node, changed, after, .. } => {
                 let slot = mirrors.slot(node);
-                report(self.adoptions.on_view(mirrors, slot, after, at));
+                report(self.adoptions.on_view(mirrors, slot, after, at, liberties));
                 if after.role != Role::Leader {
                     return;
                 }

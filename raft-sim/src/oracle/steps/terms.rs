@@ -1,7 +1,7 @@
 //! Checks that a node rejects appends of an older term, and sends appends only as the leader of their
 //! term (thesis §3.3, §3.4).
 
-use raft_core::{LogIndex, NodeId, Role, Term};
+use raft_core::{LogIndex, LogPosition, NodeId, Role, Term};
 
 use super::{Message, is_append, is_snapshot, links::slot_of};
 use crate::{
@@ -141,6 +141,12 @@ impl Received {
         let term = message.label.term;
 
         if !self.leaders.iter().rev().any(|leader| leader.term == term && leader.id == to) {
+            // A rejection may state only where the log ends. An entry of the current term cannot have come
+            // from the outdated append.
+            if node.memory.has(LogPosition::new(term, index)) {
+                return Ok(());
+            }
+
             let details = format!(
                 "{id} acknowledges up to {index} to {to} in term {term}, but it has received no \
                  append of that term from {to} while the term was current"
