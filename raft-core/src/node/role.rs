@@ -298,7 +298,9 @@ impl Node {
             return self.has_other_voters();
         }
 
-        let may_have_changed_members = self.markers.newest.index > LogIndex::ZERO;
+        // An installed snapshot may have replaced the entries that changed the members.
+        let newest_change = self.markers.newest.index.max(self.markers.history.newest().index);
+        let may_have_changed_members = newest_change > LogIndex::ZERO;
         may_have_changed_members || self.peers.iter().any(|peer| peer.seat.is_member())
     }
 }
