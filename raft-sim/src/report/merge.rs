@@ -14,7 +14,7 @@ use super::{
     read::Report,
 };
 use crate::fuzz::{
-    CampaignResult, DIVERGENCES_MAX, finding::Findings, seeds::SeedSet, summary::Summary,
+    CampaignResult, DIVERGENCES_MAX, Stop, finding::Findings, seeds::SeedSet, summary::Summary,
 };
 
 /// One report to merge.
@@ -217,9 +217,9 @@ fn join(merged: &mut CampaignResult, part: &CampaignResult, runs: Runs) {
 }
 
 /// Returns the seeds that have run, or that a limit on time or findings has kept from running.
-fn accounted_seeds(counted: &[&Part]) -> SeedSet {
-    let mut accounted = union(counted.iter().copied());
-    for part in counted.iter().filter(|part| limit_reached(part).is_some()) {
+fn accounted_seeds(parts: &[&Part]) -> SeedSet {
+    let mut accounted = union(parts.iter().copied());
+    for part in parts.iter().filter(|part| limit_reached(part).is_some()) {
         accounted.join(&part.report.asked.seeds);
     }
     accounted
@@ -236,8 +236,10 @@ fn finish(merged: &mut Whole, counted: &[&Part], redundant: &[&Part]) {
 
     let shards = Shards::of(counted, redundant);
     let problems = shards.problems();
-    let stopped = counted.iter().find_map(|part| limit_reached(part));
-    let all_finished = problems.is_empty() && stopped.is_none();
+    let all = [counted, redundant].concat();
+    let stopped = all.iter().find_map(|part| limit_reached(part));
+    let all_finished =
+        problems.is_empty() && counted.iter().all(|part| limit_reached(part).is_none());
     result.complete =
         result.summary.seeds.covers(&asked.seeds) && (asked.open.is_none() || all_finished);
     if result.complete {
@@ -245,9 +247,9 @@ fn finish(merged: &mut Whole, counted: &[&Part], redundant: &[&Part]) {
     }
 
     // A later merge must see the same gap, either as absent shards or as an end without a reason.
-    asked.parts = shards.finished();
+    asked.parts = shards.finished(asked);
     *missing = problems;
-    if missing.is_empty() && !accounted_seeds(counted).covers(&asked.seeds) {
+    if missing.is_empty() && !accounted_seeds(&all).covers(&asked.seeds) {
         missing.push(format!(
             "the reports cover only a part of the seeds {}; run the others",
             asked.seeds
@@ -255,6 +257,7 @@ fn finish(merged: &mut Whole, counted: &[&Part], redundant: &[&Part]) {
         asked.parts = None;
     }
     if missing.is_empty() || asked.parts.is_some() {
-        result.stopped = stopped;
+        // Without a number of runs, only its time limit finishes a shard.
+        result.stopped = stopped.or(asked.open.map(|_| Stop::Time));
     }
 }

@@ -163,6 +163,41 @@ fn an_interrupted_shard_stays_missing_in_a_second_merge() {
 }
 
 #[test]
+fn a_time_limit_does_not_excuse_the_shard_of_a_smaller_campaign() {
+    let dir = tempfile::tempdir().unwrap();
+    write_stopped_shard(dir.path(), 1, "time");
+    run(dir.path(), "fuzz --system naive --profile smoke --quiet --runs 8 --shard 2/2 --out small");
+    assert_incomplete(dir.path(), "1.json small");
+}
+
+#[test]
+fn a_rerun_that_reaches_its_time_limit_replaces_an_interrupted_shard() {
+    // The names decide which of two reports with the same seeds is counted.
+    for interrupted in ["0.json", "9.json"] {
+        let dir = tempfile::tempdir().unwrap();
+        write_stopped_shard(dir.path(), 1, "sigterm");
+        fs::rename(dir.path().join("1.json"), dir.path().join(interrupted)).unwrap();
+        write_stopped_shard(dir.path(), 1, "time");
+        write_stopped_shard(dir.path(), 2, "time");
+
+        let merged = run(dir.path(), &format!("merge {interrupted} 1.json 2.json"));
+        assert_eq!(merged.code, Some(0), "{merged:?}");
+    }
+}
+
+#[test]
+fn shards_with_only_a_time_limit_can_be_merged_one_at_a_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let fuzz = "fuzz --system naive --profile smoke --quiet --no-vacuity-gate --time 1s";
+    run(dir.path(), &format!("{fuzz} --shard 1/2 --out a"));
+    run(dir.path(), &format!("{fuzz} --shard 2/2 --out b"));
+    assert_incomplete(dir.path(), "a");
+
+    let merged = run(dir.path(), "merge merged b");
+    assert_eq!(merged.code, Some(0), "{merged:?}");
+}
+
+#[test]
 fn a_second_merge_still_reports_the_time_limit() {
     let dir = tempfile::tempdir().unwrap();
     write_stopped_shard(dir.path(), 1, "time");

@@ -25,24 +25,28 @@ struct Division<'a> {
 
 impl<'a> Shards<'a> {
     pub(super) fn of(counted: &[&'a Part], redundant: &[&'a Part]) -> Self {
+        let all = || counted.iter().chain(redundant);
         let mut shards = Self::default();
-        for part in counted {
-            let is_interrupted = is_interrupted(part);
-            if is_interrupted {
-                shards.interrupted.push(part);
-            }
-            if let Some(division) = shards.division_of(part) {
-                let set =
-                    if is_interrupted { &mut division.interrupted } else { &mut division.finished };
-                set.extend(numbers(part));
+        for part in all() {
+            if let Some(division) = shards.division_of(part)
+                && has_finished(part)
+            {
+                division.finished.extend(numbers(part));
             }
         }
 
-        for part in redundant {
-            if let Some(division) = shards.division_of(part)
-                && part.report.result.complete
+        for part in counted.iter().filter(|part| !has_finished(part)) {
+            // Under a time limit, a rerun can have fewer seeds than the interrupted attempt.
+            let asked = &part.report.asked;
+            if asked.parts.is_some()
+                && all().any(|rerun| rerun.report.asked == *asked && has_finished(rerun))
             {
-                division.finished.extend(numbers(part));
+                continue;
+            }
+
+            shards.interrupted.push(part);
+            if let Some(division) = shards.division_of(part) {
+                division.interrupted.extend(numbers(part));
             }
         }
         shards
@@ -52,12 +56,7 @@ impl<'a> Shards<'a> {
     fn division_of(&mut self, part: &'a Part) -> Option<&mut Division<'a>> {
         let asked = &part.report.asked;
         let count = asked.parts.as_ref()?.of;
-        let is_same = |known: &Division<'_>| {
-            // An earlier merge may have added the seeds of other reports.
-            let shares_seeds =
-                known.asked.seeds.covers(&asked.seeds) || asked.seeds.covers(&known.asked.seeds);
-            known.count == count && known.asked.open == asked.open && shares_seeds
-        };
+        let is_same = |known: &Division<'_>| known.count == count && known.divides(asked);
 
         if !self.divisions.iter().any(is_same) {
             self.divisions.push(Division {
@@ -88,10 +87,13 @@ impl<'a> Shards<'a> {
         problems
     }
 
-    /// Returns the finished shards, if the other numbers account for all problems.
-    pub(super) fn finished(&self) -> Option<Parts> {
+    /// Returns the finished shards, if they divide the seeds of `whole` and the other numbers account for
+    /// all problems.
+    pub(super) fn finished(&self, whole: &Asked) -> Option<Parts> {
         let [division] = &self.divisions[..] else { return None };
-        if self.interrupted.iter().any(|part| part.report.asked.parts.is_none()) {
+        if !division.divides(whole)
+            || self.interrupted.iter().any(|part| part.report.asked.parts.is_none())
+        {
             return None;
         }
         Some(Parts { numbers: division.finished.iter().copied().collect(), of: division.count })
@@ -99,6 +101,10 @@ impl<'a> Shards<'a> {
 }
 
 impl Division<'_> {
+    fn divides(&self, asked: &Asked) -> bool {
+        self.asked.seeds == asked.seeds && self.asked.open == asked.open
+    }
+
     fn describe_absent(&self) -> Option<String> {
         let is_absent =
             |number: &u32| !self.finished.contains(number) && !self.interrupted.contains(number);
@@ -108,15 +114,19 @@ impl Division<'_> {
 }
 
 /// Returns the limit on time or findings that has ended the runs of `part` early, if there is one.
+/// A report without any run has shown nothing, whatever has stopped it.
 pub(super) fn limit_reached(part: &Part) -> Option<Stop> {
     let result = &part.report.result;
-    result.stopped.filter(|stop| !result.complete && matches!(stop, Stop::Time | Stop::Findings))
+    if result.complete || result.summary.runs == 0 {
+        return None;
+    }
+    result.stopped.filter(|stop| matches!(stop, Stop::Time | Stop::Findings))
 }
 
-fn is_interrupted(part: &Part) -> bool {
+fn has_finished(part: &Part) -> bool {
     // An earlier merge lists only its finished shards, so the others count as absent.
     let is_merge = part.report.asked.parts.as_ref().is_some_and(|parts| parts.numbers.len() != 1);
-    !is_merge && !part.report.result.complete && limit_reached(part).is_none()
+    is_merge || part.report.result.complete || limit_reached(part).is_some()
 }
 
 fn numbers(part: &Part) -> &[u32] {
