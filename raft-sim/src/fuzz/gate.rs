@@ -8,14 +8,12 @@ use core::fmt;
 
 use crate::{
     fuzz::summary::Summary,
-    oracle::coverage::{GATE_RUNS, Gap, Missing},
+    oracle::coverage::{GATE_RUNS, Gap, Missing, Point},
 };
 
 /// The number of runs below which coverage is not checked. A fuzz campaign with no runs at all is
 /// still vacuous.
 pub const RUNS_MIN: u64 = 200;
-/// From [`GATE_RUNS`] runs on, a coverage point is required if it was reachable in this many.
-const ARMED_MIN: u64 = 200;
 /// The maximum percentage of runs that may be excused.
 const EXCUSED_PERCENT_MAX: u64 = 2;
 
@@ -82,7 +80,16 @@ pub fn gaps(summary: &Summary) -> Vec<Gap> {
     if summary.marks.runs < GATE_RUNS {
         return Vec::new();
     }
-    summary.marks.gaps().into_iter().filter(|gap| gap.armed >= ARMED_MIN).collect()
+    summary.marks.gaps().into_iter().filter(|gap| gap.armed >= armed_min(gap.point)).collect()
+}
+
+/// Returns the number of runs that must have been able to reach `point` before it is required.
+const fn armed_min(point: Point) -> u64 {
+    match point {
+        // In some profiles only one such run in a hundred hits these, so 200 often miss them by chance.
+        Point::AckAboveHoleLost | Point::SnapshotResumed | Point::TransferCancelled => 2_000,
+        _ => 200,
+    }
 }
 
 /// Describes the reasons why the campaign is vacuous that [`judge`] cannot return.
@@ -100,10 +107,10 @@ pub(super) fn other_shortfalls(summary: &Summary) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Vacuous, judge};
+    use super::{Vacuous, gaps, judge};
     use crate::{
         fuzz::summary::Summary,
-        oracle::coverage::{POINTS, Tally},
+        oracle::coverage::{POINTS, Point, Tally},
     };
 
     fn campaign(runs: u64) -> Summary {
@@ -137,6 +144,15 @@ mod tests {
         low.marks.hit[0] = 0;
         low.marks.armed[0] = 199;
         assert_eq!(judge(&low), [], "too few runs could reach the point");
+    }
+
+    #[test]
+    fn a_rare_point_is_required_once_chance_cannot_explain_its_absence() {
+        for (runs, expected) in [(1_999, 0), (2_000, 1)] {
+            let mut summary = campaign(runs);
+            summary.marks.hit[Point::SnapshotResumed as usize] = 0;
+            assert_eq!(gaps(&summary).len(), expected);
+        }
     }
 
     #[test]
