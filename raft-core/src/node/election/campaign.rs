@@ -185,7 +185,7 @@ impl Node {
     /// A rejection means that there is a competing or better candidate, so the wait chosen by
     /// [`Node::on_own_vote_durable`] may be wasted, and the disk may have recovered
     /// by now. Each such loss widens the random range by a factor of 16, until it exceeds the write
-    /// latency.
+    /// latency. The best candidate chooses from the first half of that range, because its rivals wait for it.
     fn on_first_vote_rejection(&mut self) {
         let options = &self.options;
         let normal_ns = stretch(options.election_max_ns, options.priority);
@@ -196,6 +196,7 @@ impl Node {
         self.election.slow_losses =
             self.election.slow_losses.saturating_add(1).min(SLOW_LOSSES_MAX);
         let factor = BACKOFF_FACTOR.saturating_pow(self.election.slow_losses.into());
+        let factor = if self.retries_first() { factor / 2 } else { factor };
         let max_ns = options.election_max_ns.saturating_mul(factor);
         let timeout_ns = self.election.jitter.between(options.election_min_ns, max_ns);
         let at = self.now.plus(stretch(timeout_ns, options.priority));
@@ -213,14 +214,16 @@ impl Node {
         let idle =
             self.role() == Role::Follower && self.hard.vote.is_none() && self.leader.is_none();
         let extended = self.election.at;
-        if !idle || self.election.waited || extended <= at.plus(max_ns) {
+        let is_first_revision = self.options.revision == Revision::First;
+        let longest = if is_first_revision { at.plus(max_ns) } else { at };
+        if !idle || self.election.waited || extended <= longest {
             return;
         }
 
         self.restart_election_timer();
         self.election.at = at.plus(self.election.at.since(self.now));
-        if self.options.revision > Revision::First {
-            // At a low priority, repeated requests could otherwise postpone the election forever.
+        if !is_first_revision {
+            // Repeated requests could otherwise postpone the election forever.
             self.election.at = self.election.at.min(extended);
         }
     }

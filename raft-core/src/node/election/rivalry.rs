@@ -36,6 +36,12 @@ impl Node {
         }
     }
 
+    /// Returns whether this node is a candidate that knows of no better rival, and so should retry first.
+    pub(super) fn retries_first(&self) -> bool {
+        let RoleState::Candidate(Cached(rivalry)) = self.role else { return false };
+        !rivalry.is_outranked && self.options.revision > Revision::First
+    }
+
     /// Records how long this candidate's first rejection took.
     pub(super) fn note_split_window(&mut self) {
         if let RoleState::Candidate(Cached(rivalry)) = &mut self.role {
