@@ -230,7 +230,7 @@ digest_fields!(Handover { authorised, void, refused: whole, watched });
 digest_fields!(WatchedTransfer { ticket: whole, to, deadline });
 
 digest_fields!(Promise { ns, at });
-digest_fields!(Departure { index, decided_round, until });
+digest_fields!(Departure { index, decided_round, until, in_higher_term: whole });
 digest_fields!(OutgoingSnapshot { number, meta: whole, again_at });
 
 digest_fields!(Changes {

@@ -29,6 +29,7 @@ struct PeerHints {
     applied_earlier: LogIndex,
     matched_since: (LogIndex, Instant),
     failed_transfer: u64,
+    departs_in_higher_term: bool,
 }
 
 impl PeerHints {
@@ -39,11 +40,15 @@ impl PeerHints {
             applied_earlier: supply.applied_earlier.0,
             matched_since: supply.matched_since.0,
             failed_transfer: supply.failed_transfer.0,
+            departs_in_higher_term: peer.departs_in_higher_term(),
         }
     }
 
     fn restore(self, peer: &mut Peer) {
         peer.caught_up = Cached(self.caught_up);
+        if let Some(Some(departure)) = peer.departing.allocated() {
+            departure.in_higher_term = Cached(self.departs_in_higher_term);
+        }
 
         let supply = &mut *peer.progress.supply;
         supply.applied_earlier = Cached(self.applied_earlier);
@@ -101,7 +106,11 @@ mod tests {
         let rivalry = Rivalry { is_outranked: true, window_ns: 8 };
         node.role = RoleState::Candidate(Cached(rivalry));
 
+        let mut departure = node.departure(LogIndex(1));
+        departure.in_higher_term.0 = true;
+
         let peer = &mut node.peers[0];
+        peer.departing.set(Some(departure));
         peer.caught_up.0 = true;
         peer.progress.supply.applied_earlier.0 = LogIndex(9);
         peer.progress.supply.matched_since.0 = (LogIndex(4), Instant(6));
@@ -115,6 +124,7 @@ mod tests {
 
         let peer = &restored.node.peers[0];
         assert!(peer.caught_up.0);
+        assert!(peer.departs_in_higher_term());
         assert_eq!(peer.highest_applied(), LogIndex(9));
         assert_eq!(peer.progress.supply.matched_since.0, (LogIndex(4), Instant(6)));
         assert_eq!(peer.progress.supply.failed_transfer.0, 3);

@@ -256,6 +256,11 @@ impl Peer {
         (self.silence.is_silent() && other != Incarnation::NONE).then_some(other)
     }
 
+    /// Returns whether this is a removed peer that is known to be in a higher term than its leader.
+    pub(crate) fn departs_in_higher_term(&self) -> bool {
+        self.departing.copied().is_some_and(|departure| departure.in_higher_term.0)
+    }
+
     /// Returns whether a leader sends to this peer, because it is a member or is still being told
     /// of its removal.
     pub(crate) fn is_replicated_to(&self) -> bool {
@@ -414,6 +419,10 @@ pub(crate) struct Departure {
     pub(crate) decided_round: u64,
     /// The time at which the leader stops sending regardless.
     pub(crate) until: Instant,
+    /// Whether the peer is in a higher term, so that it takes only the commit index from an append. It is
+    /// not serialized, because the stored form of a node cannot gain a field.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) in_higher_term: Cached<bool>,
 }
 
 impl Departure {

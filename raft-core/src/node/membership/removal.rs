@@ -6,6 +6,7 @@
 //! candidate's configuration determines whose votes count.
 
 use crate::{
+    base::cached::Cached,
     error::Rejected,
     input::Changed,
     membership::configuration::Configuration,
@@ -31,7 +32,12 @@ impl Node {
     /// Creates the tracking state for a peer that the configuration at `index` removes.
     pub(crate) fn departure(&self, index: LogIndex) -> Departure {
         let timeout_ns = self.options.election_max_ns.saturating_mul(DEPARTURE_TIMEOUTS);
-        Departure { index, decided_round: Departure::UNDECIDED, until: self.now.plus(timeout_ns) }
+        Departure {
+            index,
+            decided_round: Departure::UNDECIDED,
+            until: self.now.plus(timeout_ns),
+            in_higher_term: Cached(false),
+        }
     }
 
     /// Returns whether only heartbeats would stop the campaigns of a voter that the newest configuration
@@ -334,7 +340,9 @@ impl Node {
             return;
         }
 
-        if let Some(peer) = self.peer_mut(from).filter(|peer| peer.departing.is_some()) {
+        let Some(peer) = self.peer_mut(from) else { return };
+        if let Some(Some(departure)) = peer.departing.allocated() {
+            departure.in_higher_term = Cached(true);
             peer.progress.become_probe(last.index.next());
         }
     }

@@ -83,7 +83,8 @@ impl Node {
         let advanced = peer.progress.on_matched(matched);
 
         let starts_replicating = match peer.progress.state {
-            ProgressState::Probe => true,
+            // The reply of a peer in a higher term is a late one, and that peer would reject the entries.
+            ProgressState::Probe => !peer.departs_in_higher_term(),
             ProgressState::Replicate => false,
             // Resume replication if the log reaches back to the peer's next index, regardless of
             // the snapshot transfer.
