@@ -105,8 +105,8 @@ fn every_coverage_point_is_reported_and_those_of_raft_are_gated() {
         assert!(at(&report, &format!("/marks/{}", point.name())).is_object(), "{point:?}");
 
         let mut summary = Summary::new();
-        summary.marks.runs = 1_000;
-        summary.marks.armed[index] = 1_000;
+        summary.marks.runs = 2_000;
+        summary.marks.armed[index] = 2_000;
         let gaps: Vec<Point> = gate::gaps(&summary).iter().map(|gap| gap.point).collect();
         let is_of_runtime = index >= Point::DamageAtStart as usize;
         let expected = if is_of_runtime { Vec::new() } else { vec![*point] };
