@@ -298,9 +298,10 @@ impl Node {
             return self.has_other_voters();
         }
 
-        // An installed snapshot may have replaced the entries that changed the members.
-        let newest_change = self.markers.newest.index.max(self.markers.history.newest().index);
-        let may_have_changed_members = newest_change > LogIndex::ZERO;
+        // An installed snapshot may have replaced the entries that changed the members. A configuration
+        // at index 1 is the initial one.
+        let may_have_changed_members = self.markers.newest.index > LogIndex::ZERO
+            || self.markers.history.newest().index > LogIndex(1);
         may_have_changed_members || self.peers.iter().any(|peer| peer.seat.is_member())
     }
 }
