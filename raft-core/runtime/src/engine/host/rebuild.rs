@@ -147,13 +147,13 @@ impl DamagedPeers {
     /// for a repair. Any member may send them, because the leader may never have learned that role.
     fn forgotten_seats(&self, own: &Node, seats: &Seats) -> Vec<(NodeId, Control)> {
         let notice = |(node, peer): (&NodeId, &DamagedPeer)| {
-            let has_forgotten = matches!(peer.damage.stage, RepairStage::Rebuilding(None))
-                && !own.configuration_in_force_ref().is_member(*node);
-            if !has_forgotten {
-                return None;
-            }
             let seat = *seats.get(node)?;
-            Some((*node, Control::Rebuild(peer.incarnation, Some(seat))))
+            let has_forgotten = match peer.damage.stage {
+                RepairStage::Rebuilding(None) => !own.configuration_in_force_ref().is_member(*node),
+                RepairStage::Rebuilding(Some(claimed)) => claimed.precedes(seat),
+                RepairStage::Stopping | RepairStage::Waiting => false,
+            };
+            has_forgotten.then_some((*node, Control::Rebuild(peer.incarnation, Some(seat))))
         };
         self.peers.iter().filter_map(notice).collect()
     }
@@ -225,7 +225,10 @@ pub(super) fn remember_claim(own: &Node, node: NodeId, greeting: &Greeting, seat
         None if has_id_of_another && is_blank => return,
         None if has_id_of_another => None,
         None => join_claim,
-        Some(RepairStage::Rebuilding(Some(seat))) => Some(seat),
+        // A leader that has missed the peer's first repair may have taken it for a learner.
+        Some(RepairStage::Rebuilding(Some(seat))) => {
+            seats.get(&node).copied().filter(|known| seat.precedes(*known)).or(Some(seat))
+        }
         // A node that was not a member when it set its files aside goes on to join by itself.
         Some(RepairStage::Rebuilding(None)) if join_claim.is_some() && !has_id_of_another => {
             join_claim

@@ -201,6 +201,11 @@ impl Repair {
         record: &mut HostRecord,
     ) {
         let Some(repair) = &mut record.repair else { return };
+        // Without a record of its own, this node may have been told only how far its first repair had come.
+        if record.addresses.is_empty() {
+            repair.seat.take_if(|told| seat.is_some_and(|former| told.precedes(former)));
+        }
+
         let seat = seat.or(may_enter.then_some(Seat::VOTER));
 
         if !record.is_joining {

@@ -157,6 +157,11 @@ pub(in crate::engine) struct Seat {
 
 impl Seat {
     pub(in crate::engine) const VOTER: Self = Self { is_voter: true, is_witness: false };
+
+    /// Returns whether a promotion turns this role into `other`.
+    pub(in crate::engine) const fn precedes(self, other: Self) -> bool {
+        !self.is_voter && other.is_voter && self.is_witness == other.is_witness
+    }
 }
 
 /// The log that one disk has acknowledged as durable to the leader of `term`.

@@ -244,7 +244,9 @@ impl Host {
                 let listed = greeting
                     .and_then(|greeting| greeting.hello.disks.get(&self.node().id()).copied());
                 self.repair.on_rebuild(seat, listed, self.may_enter, &mut self.record);
-                self.needs_refresh = true;
+                // A refresh repeats this host's own notices, so two hosts could keep each other busy.
+                self.needs_refresh |=
+                    self.repair.has_next_step() || self.record != self.saved_record;
             }
             Control::Removed(removals) => {
                 self.removals.on_received(from, &removals);
