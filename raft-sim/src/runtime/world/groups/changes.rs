@@ -4,7 +4,9 @@
 
 use raft_core::NodeId;
 
-use super::{super::World, CHOOSE_LAYOUT, GROUPS, layout::Layout, operator_call::OperatorCall};
+use super::{
+    super::World, CHOOSE_LAYOUT, GROUPS, Groups, layout::Layout, operator_call::OperatorCall,
+};
 use crate::runtime::Application;
 
 /// The exclusive limit on the time for which a replica is kept closed, in rounds of an election.
@@ -39,6 +41,22 @@ pub(super) enum Deletion {
 impl Deletion {
     pub(super) const fn of(word: u64) -> Self {
         if word.is_multiple_of(3) { Self::OneByOne } else { Self::Everywhere }
+    }
+}
+
+impl Groups {
+    /// Switches to `Runtime::delete_group` for each group whose deletion waits for a host that leaves the
+    /// cluster. On such a host, `Runtime::delete` does not reach the catalogue.
+    pub(super) fn adapt_deletions(&mut self) {
+        for group in &mut self.all {
+            let mut leaving =
+                (0..group.places.len()).filter(|host| !self.pool.hosts.contains(host));
+            if let Stage::Closing(deletion) | Stage::Deleting(deletion) = &mut group.stage
+                && leaving.any(|host| group.places[host].leftover.is_some())
+            {
+                *deletion = Deletion::Everywhere;
+            }
+        }
     }
 }
 
@@ -125,6 +143,7 @@ impl<A: Application> World<'_, A> {
         group.stage = Stage::Closing(deletion);
 
         let name = group.name.clone();
+        self.groups.adapt_deletions();
         self.begin_event("operator", self.operator());
         self.note(|| format!("the operator decides to delete group {name}"));
     }

@@ -20,6 +20,11 @@ impl Groups {
             let place = &mut group.places[host];
             group.has_lost_replica |= place.replica.take().is_some();
             place.is_broken = false;
+
+            // An empty host outside the cluster has nothing to delete, and never learns of a deletion.
+            if place.leftover.is_some() && !self.pool.hosts.contains(&host) {
+                place.clear();
+            }
         }
     }
 }

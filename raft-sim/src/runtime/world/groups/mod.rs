@@ -247,7 +247,10 @@ impl Groups {
         if has_replicas {
             return false;
         }
-        self.pool.remove(is_removed)
+
+        let is_allowed = self.pool.remove(is_removed);
+        self.adapt_deletions();
+        is_allowed
     }
 
     /// Releases the process on `host` from the deadlines of its calls.
