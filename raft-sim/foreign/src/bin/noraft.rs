@@ -22,6 +22,8 @@ struct Noraft {
     node: noraft::Node,
     /// The contents of the entries, which the library identifies only by position.
     contents: BTreeMap<LogPosition, Entry>,
+    /// The end of the log when the actions were last collected.
+    last_index: noraft::LogIndex,
 }
 
 fn sim_position(position: noraft::LogPosition) -> LogPosition {
@@ -92,6 +94,15 @@ impl Noraft {
         Work::Send { to, message: Message::new(label, envelope) }
     }
 
+    /// Returns a write for a truncation that no action covers. The library drops conflicting entries from
+    /// its memory alone, but the simulator knows a log only from its writes.
+    fn take_truncation(&mut self) -> Option<Save> {
+        let last = self.node.log().last_position().index;
+        let before = std::mem::replace(&mut self.last_index, last);
+        let is_unreported = last < before && self.node.actions().append_log_entries.is_none();
+        is_unreported.then(|| Save::log(LogIndex(last.get()), Vec::new()))
+    }
+
     fn term(&self) -> Term {
         Term(self.node.current_term().get())
     }
@@ -110,6 +121,7 @@ impl Raft for Noraft {
 
         Ok(Self {
             variant: restart.variant,
+            last_index: log.last_position().index,
             node: noraft::Node::restart(restart.node.0.into(), restart.term.0.into(), vote, log),
             contents: restart.log.iter().map(|entry| (entry.position, entry.clone())).collect(),
         })
@@ -165,6 +177,7 @@ impl Raft for Noraft {
     }
 
     fn work(&mut self, work: &mut Vec<Work>) {
+        work.extend(self.take_truncation().map(Work::Save));
         while let Some(action) = self.node.actions_mut().next() {
             match action {
                 Action::SetElectionTimeout => work.push(Work::Wait(Wait::ByRole)),
