@@ -15,7 +15,7 @@ use super::{
 use crate::engine::{
     Defence, Level,
     group::Group,
-    network::frame::{Control, Damage, Greeting, RepairStage, Seat},
+    network::frame::{Control, Damage, Greeting, RepairStage, Roles, Seat},
 };
 
 /// The maximum length of a peer's description of its damage, in characters.
@@ -153,7 +153,8 @@ impl DamagedPeers {
                 RepairStage::Rebuilding(Some(claimed)) => claimed.precedes(seat),
                 RepairStage::Stopping | RepairStage::Waiting => false,
             };
-            has_forgotten.then_some((*node, Control::Rebuild(peer.incarnation, Some(seat))))
+            let roles = Roles { former: Some(seat), listed: None };
+            has_forgotten.then_some((*node, Control::Rebuild(peer.incarnation, roles)))
         };
         self.peers.iter().filter_map(notice).collect()
     }
@@ -192,7 +193,8 @@ impl DamagedPeers {
             RepairStage::Waiting | RepairStage::Rebuilding(None) => {
                 let former = seats.get(&node).copied().or(listed);
                 let has_quorum = peer.probe.poll(now, group);
-                return has_quorum.then_some(Control::Rebuild(incarnation, former));
+                return has_quorum
+                    .then_some(Control::Rebuild(incarnation, Roles { former, listed }));
             }
         };
 

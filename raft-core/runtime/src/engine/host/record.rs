@@ -88,6 +88,12 @@ impl HostRecord {
         self.types = types.history;
     }
 
+    /// Returns whether this node has received a configuration, and asks for no role.
+    pub(super) fn is_settled(&self) -> bool {
+        let has_claim = self.repair.is_some() || self.is_joining || self.is_returning;
+        !self.addresses.is_empty() && !has_claim
+    }
+
     /// Follows the configuration of `node`, whose members have these `addresses`.
     pub(super) fn follow(&mut self, node: &Node, incarnation: Incarnation, addresses: Book) {
         let configuration = node.configuration_in_force_ref();

@@ -31,7 +31,7 @@ use crate::{
     engine::{
         Level, ServerSettings, Start, Work,
         group::Recipe,
-        network::frame::{Damage, RepairStage, Seat},
+        network::frame::{Damage, RepairStage, Roles, Seat},
     },
     store::{BlankState, Storage, StoreError},
 };
@@ -89,6 +89,8 @@ pub(super) struct Repair {
     /// The wall clock at the start of the engine.
     unix_ms: u64,
     is_stand_in: bool,
+    /// Whether the host record has shown no unfinished repair or join when the latest damage was found.
+    was_settled: bool,
     /// The step that follows once the ended node has no more work in flight.
     next: Option<Step>,
 }
@@ -112,6 +114,7 @@ impl Repair {
             random: ChaCha8Rng::seed_from_u64(seed),
             unix_ms,
             is_stand_in: false,
+            was_settled: false,
             next: None,
         }
     }
@@ -184,6 +187,7 @@ impl Repair {
         );
         outbox.log(Level::Error, line);
 
+        self.was_settled = record.is_settled();
         let seat = record.repair.take().and_then(|earlier| earlier.seat);
         record.repair = Some(RepairRecord { description, seat });
         record.may_be_accident = false; // The next disk is younger than its cluster.
@@ -195,12 +199,17 @@ impl Repair {
     /// that `may_enter` becomes a voter if it has no role.
     pub(super) fn on_rebuild(
         &mut self,
-        seat: Option<Seat>,
+        roles: Roles,
         listed: Option<Incarnation>,
         may_enter: bool,
         record: &mut HostRecord,
     ) {
         let Some(repair) = &mut record.repair else { return };
+
+        // The sender may have missed the end of a claim, which must not undo a later demotion.
+        let is_own_disk = listed.is_some_and(|disk| record.incarnations.contains(&disk));
+        let seat = roles.listed.filter(|_| self.was_settled && is_own_disk).or(roles.former);
+
         // Without a record of its own, this node may have been told only how far its first repair had come.
         if record.addresses.is_empty() {
             repair.seat.take_if(|told| seat.is_some_and(|former| told.precedes(former)));
@@ -213,7 +222,7 @@ impl Repair {
             let is_new = self.joins && record.addresses.is_empty();
             // After a second damage, the configuration shows only how far the first repair had come.
             repair.seat = repair.seat.or(seat).or(is_new.then_some(Seat::VOTER));
-        } else if listed.is_some_and(|disk| record.incarnations.contains(&disk)) {
+        } else if is_own_disk {
             // A joining server may replace only its own disk. Otherwise it goes on asking to be added.
             repair.seat = Some(Seat::VOTER);
             record.is_joining = false;
@@ -309,5 +318,60 @@ pub(super) fn describe(damage: &StoreError) -> String {
     match damage {
         StoreError::Corrupt { file, cause } => format!("{file} is damaged: {cause}"),
         other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEARNER: Seat = Seat { is_voter: false, is_witness: false };
+    const LISTED_DISK: Incarnation = Incarnation(7);
+
+    fn member(disk: Incarnation) -> HostRecord {
+        let addresses = [(NodeId(1), "a:1".into())].into();
+        HostRecord { addresses, incarnations: vec![disk], ..HostRecord::default() }
+    }
+
+    /// Returns the role that a node with `record` claims if the leader lists it as a learner, but
+    /// remembers its claim to a vote.
+    fn claim_after_damage(mut record: HostRecord) -> Option<Seat> {
+        let mut repair = Repair {
+            is_enabled: true,
+            options: Options::default(),
+            initial: None,
+            has_seeds: false,
+            joins: false,
+            joins_automatically: false,
+            random: ChaCha8Rng::seed_from_u64(0),
+            unix_ms: 0,
+            is_stand_in: false,
+            was_settled: false,
+            next: None,
+        };
+        let damage = StoreError::Corrupt { file: "MANIFEST".into(), cause: "it is missing".into() };
+        repair.on_stand_in_started(&damage, &mut record, &mut Outbox::default());
+
+        let roles = Roles { former: Some(Seat::VOTER), listed: Some(LEARNER) };
+        repair.on_rebuild(roles, Some(LISTED_DISK), false, &mut record);
+        record.repair?.seat
+    }
+
+    #[test]
+    fn an_outdated_claim_does_not_undo_a_demotion() {
+        assert_eq!(claim_after_damage(member(LISTED_DISK)), Some(LEARNER));
+    }
+
+    #[test]
+    fn a_claim_counts_unless_the_record_shows_its_end() {
+        let repair = Some(RepairRecord { description: String::new(), seat: None });
+        let repairing = HostRecord { repair, ..member(LISTED_DISK) };
+        let joining = HostRecord { is_joining: true, ..member(LISTED_DISK) };
+        let rolled_back = member(Incarnation(6));
+        let lost = HostRecord::default();
+
+        for record in [repairing, joining, rolled_back, lost] {
+            assert_eq!(claim_after_damage(record.clone()), Some(Seat::VOTER), "{record:?}");
+        }
     }
 }

@@ -148,6 +148,15 @@ pub(in crate::engine) enum RepairStage {
     Rebuilding(Option<Seat>),
 }
 
+/// What a member knows about the role of a damaged peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct Roles {
+    /// The role that the peer has claimed during an earlier repair or join, or else its listed one.
+    pub(in crate::engine) former: Option<Seat>,
+    /// The role in the leader's configuration. Followers and older releases do not state it.
+    pub(in crate::engine) listed: Option<Seat>,
+}
+
 /// The role of a member in a configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Seat {
@@ -206,7 +215,7 @@ pub(in crate::engine) enum Control {
     Acknowledged(Acknowledged),
     /// Notifies the damaged server with this incarnation of its former role, if that is known. A server
     /// that still waits also learns that the others have a quorum without it.
-    Rebuild(Incarnation, Option<Seat>),
+    Rebuild(Incarnation, Roles),
     /// Asks the leader for an entry after this index, at which the sender can take a snapshot.
     NeedsEntryAfter(LogIndex),
     /// Lists some of the nodes that operators have removed.
@@ -395,6 +404,7 @@ impl Control {
                     control,
                     Self::Reply(_, CommandReply::Status(_, None))
                         | Self::Acknowledged(Acknowledged { matched_term: Term::ZERO, .. })
+                        | Self::Rebuild(_, Roles { listed: None, .. })
                 )
             })
         })
@@ -463,6 +473,16 @@ mod tests {
 
         assert_eq!((reminder.matched, reminder.matched_term), (LogIndex(5), Term::ZERO));
         assert_eq!((reminder.committed, reminder.committed_term), (LogIndex(4), Term::ZERO));
+    }
+
+    #[test]
+    fn the_repair_notice_of_an_older_server_is_read_without_the_listed_role() {
+        let Some(Control::Rebuild(Incarnation(9), roles)) = Control::decode(&[7, 9, 1, 1, 0])
+        else {
+            panic!("the frame is not read as a notice for incarnation 9")
+        };
+
+        assert_eq!(roles, Roles { former: Some(Seat::VOTER), listed: None });
     }
 
     /// The variant numbers of `Control::Reply` and `CommandReply::Status`, around request id 7.

@@ -237,13 +237,13 @@ impl Host {
                     self.on_rollback(loss);
                 }
             }
-            Control::Rebuild(incarnation, seat)
+            Control::Rebuild(incarnation, roles)
                 if incarnation == self.incarnation() && self.phase == Phase::Running =>
             {
                 let greeting = self.resources.peers.greeting(from);
                 let listed = greeting
                     .and_then(|greeting| greeting.hello.disks.get(&self.node().id()).copied());
-                self.repair.on_rebuild(seat, listed, self.may_enter, &mut self.record);
+                self.repair.on_rebuild(roles, listed, self.may_enter, &mut self.record);
                 // A refresh repeats this host's own notices, so two hosts could keep each other busy.
                 self.needs_refresh |=
                     self.repair.has_next_step() || self.record != self.saved_record;
