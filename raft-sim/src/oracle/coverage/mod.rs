@@ -416,6 +416,16 @@ marks! {
     GroupOpened => "group-opened",
     /// A state machine failed to write its state.
     CaptureFailed => "capture-failed",
+    /// The operator deleted a named group that the catalogue still listed after the deletion of its
+    /// replicas, because one of its hosts had been asked to leave the cluster.
+    HelpDeleteGroup => "help-delete-group",
+    /// The operator deleted a replica that did not open, or an empty one that was left of a deleted group.
+    HelpDeleteReplica => "help-delete-replica",
+    /// The operator removed a host from a named group again, because its replica had joined once more.
+    HelpRepeatRemoval => "help-repeat-removal",
+    /// The operator added a learner to a named group again, because the deletion of its replica had given
+    /// up its role.
+    HelpAddLearner => "help-add-learner",
 }
 
 /// The number of coverage points in [`Mark`], which are the hard-to-reach states that the simulator

@@ -30,7 +30,11 @@ impl Point {
             | Self::HelpRestartMachine
             | Self::HelpSkipCommand
             | Self::HelpLeaveJoint
-            | Self::HelpAllowSessions => &[Purpose::Help],
+            | Self::HelpAllowSessions
+            | Self::HelpDeleteGroup
+            | Self::HelpDeleteReplica
+            | Self::HelpRepeatRemoval
+            | Self::HelpAddLearner => &[Purpose::Help],
             Self::LostQuorum | Self::LostInRollback | Self::LostGroup => &[Purpose::Loss],
             _ => &[Purpose::Coverage],
         }

@@ -5,7 +5,10 @@
 use raft_core::NodeId;
 
 use super::{
-    super::World, CHOOSE_LAYOUT, GROUPS, Groups, layout::Layout, operator_call::OperatorCall,
+    super::{World, help::delete_if_listed},
+    CHOOSE_LAYOUT, GROUPS, Groups,
+    layout::Layout,
+    operator_call::OperatorCall,
 };
 use crate::runtime::Application;
 
@@ -14,7 +17,7 @@ const CLOSED_ROUNDS_MAX: u64 = 40;
 
 /// The step that the operator takes for a group. The numbers are hosts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(in crate::runtime::world) enum Stage {
     Serving,
     AddingLearner(usize),
     /// The first step of a move, in which the new replica asks for a vote.
@@ -31,11 +34,13 @@ pub(super) enum Stage {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Deletion {
+pub(in crate::runtime::world) enum Deletion {
     /// With `Runtime::delete_group`.
     Everywhere,
     /// With `Runtime::delete` on each member.
     OneByOne,
+    /// With `Runtime::delete_group`, but only if `OneByOne` has left the group in the catalogue.
+    IfListed,
 }
 
 impl Deletion {
@@ -45,17 +50,13 @@ impl Deletion {
 }
 
 impl Groups {
-    /// Switches to `Runtime::delete_group` for each group whose deletion waits for a host that leaves the
-    /// cluster. On such a host, `Runtime::delete` does not reach the catalogue.
-    pub(super) fn adapt_deletions(&mut self) {
+    /// Marks each deletion that depends on a host that leaves the cluster.
+    pub(super) fn note_leaving_hosts(&mut self) {
         for group in &mut self.all {
-            let mut leaving =
-                (0..group.places.len()).filter(|host| !self.pool.hosts.contains(host));
-            if let Stage::Closing(deletion) | Stage::Deleting(deletion) = &mut group.stage
-                && leaving.any(|host| group.places[host].leftover.is_some())
-            {
-                *deletion = Deletion::Everywhere;
-            }
+            let is_deleted = matches!(group.stage, Stage::Closing(_) | Stage::Deleting(_));
+            let mut leftovers = group.hosts_with_leftovers().into_iter();
+            group.has_lost_host |=
+                is_deleted && leftovers.any(|host| !self.pool.hosts.contains(&host));
         }
     }
 }
@@ -92,7 +93,7 @@ impl<A: Application> World<'_, A> {
     }
 
     /// Returns a learner whose replica the operator has deleted, and that is no longer a member.
-    fn deleted_learner(&self, group: usize) -> Option<usize> {
+    pub(in crate::runtime::world) fn deleted_learner(&self, group: usize) -> Option<usize> {
         let group = &self.groups.all[group];
         let (_, members) = group.committed.as_ref()?;
         let is_waiting = |host: &usize| {
@@ -143,7 +144,7 @@ impl<A: Application> World<'_, A> {
         group.stage = Stage::Closing(deletion);
 
         let name = group.name.clone();
-        self.groups.adapt_deletions();
+        self.groups.note_leaving_hosts();
         self.begin_event("operator", self.operator());
         self.note(|| format!("the operator decides to delete group {name}"));
     }
@@ -156,12 +157,10 @@ impl<A: Application> World<'_, A> {
             return;
         }
 
-        let has_leftovers = group.places.iter().any(|place| place.leftover.is_some());
+        let has_leftovers =
+            group.hosts_with_leftovers().into_iter().any(|host| !self.has_left(host));
         let next = match group.stage {
-            Stage::Serving => {
-                let removal = self.returned_member(index).map(Stage::Removing);
-                removal.or_else(|| self.deleted_learner(index).map(Stage::AddingLearner))
-            }
+            Stage::Serving => self.correct_members(index),
             Stage::AddingLearner(_) if has_succeeded => Some(Stage::Serving),
             Stage::Joining { from, to } if self.has_joined(index, to) => {
                 let layout = &mut self.groups.all[index].layout;
@@ -173,9 +172,12 @@ impl<A: Application> World<'_, A> {
             Stage::Closing(deletion) if !self.may_have_applicant(index) => {
                 Some(Stage::Deleting(deletion))
             }
-            Stage::Deleting(Deletion::Everywhere) if has_succeeded => {
+            Stage::Deleting(Deletion::Everywhere | Deletion::IfListed) if has_succeeded => {
                 self.recreate(index);
                 return;
+            }
+            Stage::Deleting(Deletion::OneByOne) if !has_leftovers && group.has_lost_host => {
+                Some(Stage::Deleting(Deletion::IfListed))
             }
             Stage::Deleting(Deletion::OneByOne) if !has_leftovers => {
                 self.recreate(index);
@@ -188,6 +190,14 @@ impl<A: Application> World<'_, A> {
             self.groups.all[index].stage = next;
         }
         self.groups.all[index].operator_call = self.start_step(index);
+    }
+
+    /// Returns whether the operator has asked for the removal of `host`, and that has taken effect.
+    fn has_left(&self, host: usize) -> bool {
+        let id = self.servers[host].id;
+        let is_unlisted =
+            self.settled_configuration().is_some_and(|members| !members.is_member(id));
+        is_unlisted && !self.groups.pool.hosts.contains(&host)
     }
 
     /// Makes the operator's call for the group's stage, if the stage has one.
@@ -209,6 +219,12 @@ impl<A: Application> World<'_, A> {
                 let call = self.group_clients(operator)?.runtime.delete_group(name);
                 (format!("delete group {name}"), call)
             }
+            Stage::Deleting(Deletion::IfListed) => {
+                let runtime = self.group_clients(operator)?.runtime.clone();
+                let name = name.clone();
+                let task = |caller| delete_if_listed(caller, runtime, name);
+                return Some(self.start_operator_task(operator, task));
+            }
             _ => return None,
         };
         Some(self.start_operator_call(operator, phrase, call))
@@ -225,7 +241,7 @@ impl<A: Application> World<'_, A> {
 
     /// Returns a former member that the group lists again. That happens if the removal has hit a lost
     /// replica, because its successor keeps asking for its role.
-    fn returned_member(&self, group: usize) -> Option<usize> {
+    pub(in crate::runtime::world) fn returned_member(&self, group: usize) -> Option<usize> {
         let group = &self.groups.all[group];
         let (_, configuration) = group.committed.as_ref()?;
         let is_listed = |host: &usize| configuration.is_member(NodeId(*host as u64 + 1));
@@ -251,6 +267,7 @@ impl<A: Application> World<'_, A> {
         group.stage = Stage::Serving;
         group.committed = None;
         group.has_lost_replica = false;
+        group.has_lost_host = false;
         group.lost_since = None;
         group.places.iter_mut().for_each(|place| place.replica = None);
 
@@ -274,7 +291,10 @@ impl<A: Application> World<'_, A> {
         let is_member = self.node(host).is_some_and(|node| node.can_vote() && node.commit().0 > 0);
         let is_ready = is_member && !self.servers[host].is_being_repaired;
         let is_pending = self.groups.all[index].places[host].deletion.is_some();
-        if !is_ready || is_pending || !self.must_delete(index, host) {
+        if !is_ready || is_pending {
+            return;
+        }
+        if !self.must_delete(index, host) && !self.give_up_replica(index, host) {
             return;
         }
 
@@ -291,18 +311,26 @@ impl<A: Application> World<'_, A> {
             Some(self.start_operator_call(host, phrase, call));
     }
 
+    /// Returns whether the group's procedure deletes the replica on `host`.
     fn must_delete(&self, index: usize, host: usize) -> bool {
+        let group = &self.groups.all[index];
+        match group.places[host].leftover {
+            Some(_) => group.stage == Stage::Deleting(Deletion::OneByOne),
+            None => group.stage == Stage::Clearing(host),
+        }
+    }
+
+    /// Returns whether the replica on `host` can never serve again, and holds no data that is needed.
+    pub(in crate::runtime::world) fn is_replica_useless(&self, index: usize, host: usize) -> bool {
         let group = &self.groups.all[index];
         let place = &group.places[host];
         match place.leftover {
-            Some(_) if group.stage == Stage::Deleting(Deletion::OneByOne) => true,
             // After `delete_group`, a host must delete a replica with data by itself.
             Some(generation) => {
                 let is_useless =
                     place.is_broken || self.is_replica_blank(index, host) == Some(true);
                 generation < group.generation() && is_useless
             }
-            None if group.stage == Stage::Clearing(host) => true,
             None => place.is_broken && self.group_leader(index).is_some() && !self.is_lost(index),
         }
     }

@@ -7,11 +7,7 @@ use super::{
     CHOOSE_CHANGE, Groups,
     changes::{Deletion, Stage},
 };
-use crate::{oracle::coverage::Point, runtime::Application};
-
-/// The time for which a group stays without its quorum after healing, before the operator deletes it,
-/// in rounds of an election. An empty replica that would create the group again does so in this time.
-const LOST_ROUNDS: u64 = 20;
+use crate::{runtime::Application, units::Ns};
 
 impl Groups {
     /// Records that `host` has lost the data of all its replicas.
@@ -103,31 +99,27 @@ impl<A: Application> World<'_, A> {
         })
     }
 
-    /// After healing, deletes the group if it has been without its quorum for long enough.
-    pub(super) fn give_up_if_lost(&mut self, index: usize) {
+    /// Returns for how long the inspections have found the group without its quorum, unless it has one or
+    /// is being deleted.
+    pub(in crate::runtime::world) fn track_loss(&mut self, index: usize) -> Option<Ns> {
         let now = self.now();
         let is_lost = self.is_lost(index);
         let group = &mut self.groups.all[index];
         let is_deleted = matches!(group.stage, Stage::Closing(_) | Stage::Deleting(_));
         if !is_lost || is_deleted {
             group.lost_since = None;
-            return;
+            return None;
         }
 
-        let since = *group.lost_since.get_or_insert(now);
-        if now - since < LOST_ROUNDS * self.sizes.round_ns {
-            return;
-        }
+        Some(now - *group.lost_since.get_or_insert(now))
+    }
 
-        let name = group.name.clone();
-        self.count(Point::LostGroup);
+    pub(in crate::runtime::world) fn delete_lost_group(&mut self, index: usize) {
+        let name = self.groups.all[index].name.clone();
         self.begin_event("operator", self.operator());
         self.note(|| format!("group {name} has lost its quorum for good"));
-        self.begin_deletion(index, Deletion::of(self.fates.choose(CHOOSE_CHANGE, now, 3)));
 
-        // A generation that fails without a new loss is not given up, so the phase still ends.
-        if let Some(phase) = self.phase {
-            self.set_limit(phase);
-        }
+        let word = self.fates.choose(CHOOSE_CHANGE, self.now(), 3);
+        self.begin_deletion(index, Deletion::of(word));
     }
 }

@@ -31,9 +31,8 @@ use raft_core::{
     ClusterId, ConfigAction, Configuration, Incarnation, LogIndex, Node, NodeId, Role,
 };
 
-pub(super) use self::handles::GroupClients;
+pub(super) use self::{changes::Stage, handles::GroupClients};
 use self::{
-    changes::Stage,
     handles::Opening,
     history::KnownReplica,
     idling::Observed,
@@ -106,6 +105,8 @@ struct Group {
     committed: Option<(LogIndex, Configuration)>,
     /// Whether a replica of the last generation has been lost with its disk, or found replaced.
     has_lost_replica: bool,
+    /// Whether a host that was to delete its replica has been asked to leave the cluster.
+    has_lost_host: bool,
     /// The time after healing since which the group has had too few intact replicas.
     lost_since: Option<Ns>,
     /// The replicas that the operator has asked to delete.
@@ -158,6 +159,11 @@ impl Group {
     const fn generation(&self) -> usize {
         self.clusters.len() - 1
     }
+
+    /// Returns the hosts that may still have a replica of a generation that the operator deletes.
+    fn hosts_with_leftovers(&self) -> Vec<usize> {
+        (0..self.places.len()).filter(|host| self.places[*host].leftover.is_some()).collect()
+    }
 }
 
 impl Groups {
@@ -198,6 +204,7 @@ impl Groups {
                 clusters: vec![None],
                 committed: None,
                 has_lost_replica: false,
+                has_lost_host: false,
                 lost_since: None,
                 doomed: Vec::new(),
                 checkers: BTreeMap::new(),
@@ -249,7 +256,7 @@ impl Groups {
         }
 
         let is_allowed = self.pool.remove(is_removed);
-        self.adapt_deletions();
+        self.note_leaving_hosts();
         is_allowed
     }
 

@@ -7,8 +7,10 @@
 
 mod addresses;
 mod excuses;
+mod groups;
 mod procedures;
 
+pub(super) use self::groups::delete_if_listed;
 use super::World;
 use crate::{
     oracle::{Phase, coverage::Point},
