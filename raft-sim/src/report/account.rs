@@ -136,6 +136,20 @@ pub struct Asked {
     pub parts: Option<Parts>,
     /// Whether the coverage of the whole fuzz campaign is checked.
     pub gate: bool,
+    /// The reports behind a merge, if a later merge needs them to tell what is missing.
+    pub(super) sources: Vec<Source>,
+}
+
+/// The request and the progress that one report states.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Source {
+    /// The name of the report in messages.
+    pub(super) name: String,
+    pub(super) asked: Asked,
+    /// The seeds that were run.
+    pub(super) seeds: SeedSet,
+    pub(super) complete: bool,
+    pub(super) stopped: Option<Stop>,
 }
 
 /// A subset of the shards of a fuzz campaign.
@@ -155,7 +169,7 @@ impl Asked {
         let mut seeds = SeedSet::default();
         seeds.add_range(first..first.saturating_add(count.unwrap_or(0)));
         let parts = shard.map(|shard| Parts { numbers: vec![shard.number()], of: shard.of() });
-        Self { seeds, open: count.is_none().then_some(first), parts, gate }
+        Self { seeds, open: count.is_none().then_some(first), parts, gate, sources: Vec::new() }
     }
 }
 

@@ -6,11 +6,11 @@
 use serde_json::{Value, json};
 
 use super::{
-    account::{self, Account},
+    account::{self, Account, Asked, Source},
     schema::{
         CorpusScore, CoverageCount, Determinism, Difference, DivergedRun, ExitStatus, FindingEntry,
-        FindingGroup, MutedEntry, Named, OracleCount, PlanFlags, Report, Request, SourceLine,
-        Versions,
+        FindingGroup, MutedEntry, Named, OracleCount, PlanFlags, Report, Request, SourceEntry,
+        SourceLine, Versions,
     },
 };
 use crate::{
@@ -68,12 +68,7 @@ pub fn of(account: &Account<'_>) -> Value {
             set: &subject.set,
             without_oracle: &subject.without_oracle,
         },
-        asked: Request {
-            seeds: intervals(&asked.seeds),
-            open: asked.open,
-            parts: asked.parts.as_ref(),
-            gate: asked.gate,
-        },
+        asked: request(asked),
         seeds: intervals(&summary.seeds),
         runs: summary.runs,
         failed: summary.failed,
@@ -123,6 +118,26 @@ fn finding_groups<'a>(findings: &'a Findings, program: &str) -> Vec<FindingGroup
         also: group.also.into_iter().map(entry).collect(),
     });
     groups.collect()
+}
+
+fn request(asked: &Asked) -> Request<'_> {
+    Request {
+        seeds: intervals(&asked.seeds),
+        open: asked.open,
+        parts: asked.parts.as_ref(),
+        gate: asked.gate,
+        sources: asked.sources.iter().map(source).collect(),
+    }
+}
+
+fn source(source: &Source) -> SourceEntry<'_> {
+    SourceEntry {
+        name: &source.name,
+        asked: request(&source.asked),
+        seeds: intervals(&source.seeds),
+        complete: source.complete,
+        stopped: source.stopped.map(stopped),
+    }
 }
 
 fn intervals(seeds: &SeedSet) -> Vec<[u64; 2]> {

@@ -7,14 +7,15 @@
 mod shards;
 
 use core::fmt;
+use std::collections::BTreeMap;
 
-use self::shards::{Shards, limit_reached};
+use self::shards::Shards;
 use super::{
-    account::{Asked, Subject},
+    account::{Asked, Source, Subject},
     read::Report,
 };
 use crate::fuzz::{
-    CampaignResult, DIVERGENCES_MAX, Stop, finding::Findings, seeds::SeedSet, summary::Summary,
+    CampaignResult, DIVERGENCES_MAX, finding::Findings, seeds::SeedSet, summary::Summary,
 };
 
 /// One report to merge.
@@ -114,7 +115,7 @@ pub fn merge(mut parts: Vec<Part>) -> Result<Option<Whole>, Apart> {
     for part in &redundant {
         join(&mut merged.result, &part.report.result, Runs::Redundant);
     }
-    finish(&mut merged, &counted, &redundant);
+    finish(&mut merged, distinct_sources(&parts));
     Ok(Some(merged))
 }
 
@@ -216,48 +217,78 @@ fn join(merged: &mut CampaignResult, part: &CampaignResult, runs: Runs) {
     merged.divergences.truncate(DIVERGENCES_MAX);
 }
 
-/// Returns the seeds that have run, or that a limit on time or findings has kept from running.
-fn accounted_seeds(parts: &[&Part]) -> SeedSet {
-    let mut accounted = union(parts.iter().copied());
-    for part in parts.iter().filter(|part| limit_reached(part).is_some()) {
-        accounted.join(&part.report.asked.seeds);
+/// Returns the sources of all `parts`, each only once, so that repeated merges do not grow.
+fn distinct_sources(parts: &[Part]) -> Vec<Source> {
+    let mut by_shard: BTreeMap<_, Vec<Source>> = BTreeMap::new();
+    for source in parts.iter().flat_map(sources) {
+        let first_seed = source.seeds.intervals().first().map(|interval| interval.start);
+        let known = by_shard.entry((first_seed, source.numbers().to_vec())).or_default();
+        if !known.iter().any(|other| source.is_copy_of(other)) {
+            known.push(source);
+        }
     }
-    accounted
+    by_shard.into_values().flatten().collect()
+}
+
+/// Returns the sources that `part` lists, or else `part` itself.
+fn sources(part: &Part) -> Vec<Source> {
+    let Report { asked, result, .. } = &part.report;
+    if !asked.sources.is_empty() {
+        return asked.sources.clone();
+    }
+
+    vec![Source {
+        name: part.name.clone(),
+        asked: asked.clone(),
+        seeds: seeds(part).clone(),
+        complete: result.complete,
+        stopped: result.stopped,
+    }]
 }
 
 /// Determines whether the merged result is complete, lists what is missing, and checks its
 /// coverage.
-fn finish(merged: &mut Whole, counted: &[&Part], redundant: &[&Part]) {
+fn finish(merged: &mut Whole, sources: Vec<Source>) {
     let Whole { asked, result, missing, .. } = merged;
     result.unconfirmed = result.findings.count_unreproduced();
     if asked.gate {
         result.apply_gate();
     }
 
-    let shards = Shards::of(counted, redundant);
+    let shards = Shards::of(&sources);
     let problems = shards.problems();
-    let all = [counted, redundant].concat();
-    let stopped = all.iter().find_map(|part| limit_reached(part));
-    let all_finished =
-        problems.is_empty() && counted.iter().all(|part| limit_reached(part).is_none());
+    let all_finished = problems.is_empty() && !shards.is_cut_short;
     result.complete =
         result.summary.seeds.covers(&asked.seeds) && (asked.open.is_none() || all_finished);
     if result.complete {
+        // Without a number of runs, the seeds do not show a later merge that all shards have run.
+        if asked.open.is_some() {
+            asked.sources = sources;
+        }
         return;
     }
 
-    // A later merge must see the same gap, either as absent shards or as an end without a reason.
-    asked.parts = shards.finished(asked);
     *missing = problems;
-    if missing.is_empty() && !accounted_seeds(&all).covers(&asked.seeds) {
+    if missing.is_empty() && !accounted_seeds(&sources).covers(&asked.seeds) {
         missing.push(format!(
             "the reports cover only a part of the seeds {}; run the others",
             asked.seeds
         ));
-        asked.parts = None;
     }
-    if missing.is_empty() || asked.parts.is_some() {
-        // Without a number of runs, only its time limit finishes a shard.
-        result.stopped = stopped.or(asked.open.map(|_| Stop::Time));
+
+    result.stopped = sources.iter().find_map(Source::limit_reached);
+    asked.parts = shards.finished(asked);
+    asked.sources = sources;
+}
+
+/// Returns the seeds that have run, or that a limit on time or findings has kept from running.
+fn accounted_seeds(sources: &[Source]) -> SeedSet {
+    let mut accounted = SeedSet::default();
+    for source in sources {
+        accounted.join(&source.seeds);
+        if source.limit_reached().is_some() {
+            accounted.join(&source.asked.seeds);
+        }
     }
+    accounted
 }

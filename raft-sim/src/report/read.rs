@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use serde_json::{Map, Value};
 
 use super::{
-    account::{Asked, Parts, Subject},
+    account::{Asked, Parts, Source, Subject},
     json::{FORMAT, NS_PER_S, VERSION},
     schema::CoverageCount,
 };
@@ -242,6 +242,17 @@ fn asked(field: &Field<'_>) -> Result<Asked, String> {
             })
         })?,
         gate: field.at("gate")?.bool()?,
+        sources: field.at("sources").map_or(Ok(Vec::new()), |sources| sources.each(read_source))?,
+    })
+}
+
+fn read_source(field: &Field<'_>) -> Result<Source, String> {
+    Ok(Source {
+        name: field.at("name")?.text()?,
+        asked: asked(&field.at("asked")?)?,
+        seeds: seeds(&field.at("seeds")?)?,
+        complete: field.at("complete")?.bool()?,
+        stopped: stopped(&field.at("stopped")?)?,
     })
 }
 

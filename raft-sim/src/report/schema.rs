@@ -101,6 +101,18 @@ pub(super) struct Request<'a> {
     pub(super) open: Option<u64>,
     pub(super) parts: Option<&'a Parts>,
     pub(super) gate: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) sources: Vec<SourceEntry<'a>>,
+}
+
+/// One of the reports that went into a merge.
+#[derive(Serialize)]
+pub(super) struct SourceEntry<'a> {
+    pub(super) name: &'a str,
+    pub(super) asked: Request<'a>,
+    pub(super) seeds: Vec<[u64; 2]>,
+    pub(super) complete: bool,
+    pub(super) stopped: Option<&'static str>,
 }
 
 #[derive(Serialize)]

@@ -193,6 +193,34 @@ fn shards_with_only_a_time_limit_can_be_merged_one_at_a_time() {
     run(dir.path(), &format!("{fuzz} --shard 2/2 --out b"));
     assert_incomplete(dir.path(), "a");
 
+    for command in ["merge merged b --out whole", "merge whole a"] {
+        let merged = run(dir.path(), command);
+        assert_eq!(merged.code, Some(0), "{command}: {merged:?}");
+    }
+}
+
+#[test]
+fn repeated_merges_into_one_directory_do_not_grow() {
+    let dir = tempfile::tempdir().unwrap();
+    write_stopped_shard(dir.path(), 1, "time");
+    run(dir.path(), "merge 1.json --out merged");
+    let first = files(&dir.path().join("merged"));
+    assert_eq!(first.len(), 1);
+
+    assert_incomplete(dir.path(), "1.json merged");
+    assert!(files(&dir.path().join("merged")) == first, "the second merge has changed the report");
+}
+
+#[test]
+fn a_merge_of_two_campaigns_can_be_completed_later() {
+    let dir = tempfile::tempdir().unwrap();
+    let fuzz = "fuzz --system naive --profile smoke --quiet --seed 1000 --runs 8";
+    run(dir.path(), &format!("{fuzz} --shard 1/2 --out a"));
+    run(dir.path(), &format!("{fuzz} --shard 2/2 --out b"));
+    write_stopped_shard(dir.path(), 1, "time");
+    write_stopped_shard(dir.path(), 2, "time");
+    assert_incomplete(dir.path(), "a 1.json 2.json");
+
     let merged = run(dir.path(), "merge merged b");
     assert_eq!(merged.code, Some(0), "{merged:?}");
 }

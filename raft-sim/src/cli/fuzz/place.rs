@@ -70,15 +70,15 @@ fn create_if_absent(path: &Path) -> Result<bool, CliError> {
 /// Returns whether two reports have the same versions, plan and requested seeds, which makes one a
 /// rerun of the other.
 fn is_same_campaign(existing: &Value, report: &Value) -> bool {
-    let parts = ["versions", "plan", "asked"];
-    parts
-        .iter()
-        .all(|part| existing.get(part).is_some_and(|existing| Some(existing) == report.get(part)))
+    let fields =
+        ["/versions", "/plan", "/asked/seeds", "/asked/open", "/asked/parts", "/asked/gate"];
+    fields.iter().all(|field| existing.pointer(field) == report.pointer(field))
 }
 
 fn has_ended(report: &Value) -> bool {
     let field = |name| report.get(name).unwrap_or(&Value::Null);
-    field("complete") == &Value::Bool(true) || field("stopped").is_string()
+    let is_merge = report.pointer("/asked/sources").is_some();
+    is_merge || field("complete") == &Value::Bool(true) || field("stopped").is_string()
 }
 
 #[cfg(test)]

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use super::Part;
 use crate::{
-    fuzz::Stop,
-    report::account::{Asked, Parts},
+    fuzz::{Stop, seeds::SeedSet},
+    report::account::{Asked, Parts, Source},
 };
 
 /// The shards of all reports.
 #[derive(Default)]
 pub(super) struct Shards<'a> {
     divisions: Vec<Division<'a>>,
-    interrupted: Vec<&'a Part>,
+    interrupted: Vec<&'a Source>,
+    /// Whether a limit has ended a process early, and no complete one has repeated its seeds.
+    pub(super) is_cut_short: bool,
 }
 
 /// One way to divide one set of seeds. A shard's number has a meaning only within its division.
@@ -24,37 +25,42 @@ struct Division<'a> {
 }
 
 impl<'a> Shards<'a> {
-    pub(super) fn of(counted: &[&'a Part], redundant: &[&'a Part]) -> Self {
-        let all = || counted.iter().chain(redundant);
-        let mut shards = Self::default();
-        for part in all() {
-            if let Some(division) = shards.division_of(part)
-                && has_finished(part)
-            {
-                division.finished.extend(numbers(part));
+    pub(super) fn of(sources: &'a [Source]) -> Self {
+        let (finished, unfinished): (Vec<_>, Vec<_>) =
+            sources.iter().partition(|source| source.has_finished());
+
+        let completed = union(finished.iter().copied().filter(|source| source.complete));
+        let mut limited = finished.iter().filter(|source| source.limit_reached().is_some());
+        let is_cut_short = limited.any(|source| !completed.covers(&source.seeds));
+
+        let mut shards = Self { is_cut_short, ..Self::default() };
+        for source in &finished {
+            if let Some(division) = shards.division_of(source) {
+                division.finished.extend(source.numbers());
             }
         }
 
-        for part in counted.iter().filter(|part| !has_finished(part)) {
+        let covered = union(finished.iter().copied());
+        for source in unfinished {
             // Under a time limit, a rerun can have fewer seeds than the interrupted attempt.
-            let asked = &part.report.asked;
-            if asked.parts.is_some()
-                && all().any(|rerun| rerun.report.asked == *asked && has_finished(rerun))
-            {
+            let has_rerun = source.asked.parts.is_some()
+                && finished.iter().any(|rerun| rerun.asked == source.asked);
+            let division = shards.division_of(source);
+            if has_rerun || covered.covers(&source.seeds) {
                 continue;
             }
 
-            shards.interrupted.push(part);
-            if let Some(division) = shards.division_of(part) {
-                division.interrupted.extend(numbers(part));
+            if let Some(division) = division {
+                division.interrupted.extend(source.numbers());
             }
+            shards.interrupted.push(source);
         }
         shards
     }
 
     /// Returns the division of a sharded report, and adds it if it is new.
-    fn division_of(&mut self, part: &'a Part) -> Option<&mut Division<'a>> {
-        let asked = &part.report.asked;
+    fn division_of(&mut self, source: &'a Source) -> Option<&mut Division<'a>> {
+        let asked = &source.asked;
         let count = asked.parts.as_ref()?.of;
         let is_same = |known: &Division<'_>| known.count == count && known.divides(asked);
 
@@ -79,21 +85,18 @@ impl<'a> Shards<'a> {
             problems.push(advice.to_owned());
         }
 
-        for Part { name, report } in &self.interrupted {
-            let runs = report.result.summary.runs;
+        for Source { name, seeds, .. } in &self.interrupted {
+            let runs = seeds.count();
             problems
                 .push(format!("`{name}` was interrupted after {runs} runs; run that shard again"));
         }
         problems
     }
 
-    /// Returns the finished shards, if they divide the seeds of `whole` and the other numbers account for
-    /// all problems.
+    /// Returns the finished shards, if they divide the seeds of `whole`.
     pub(super) fn finished(&self, whole: &Asked) -> Option<Parts> {
         let [division] = &self.divisions[..] else { return None };
-        if !division.divides(whole)
-            || self.interrupted.iter().any(|part| part.report.asked.parts.is_none())
-        {
+        if !division.divides(whole) {
             return None;
         }
         Some(Parts { numbers: division.finished.iter().copied().collect(), of: division.count })
@@ -113,24 +116,40 @@ impl Division<'_> {
     }
 }
 
-/// Returns the limit on time or findings that has ended the runs of `part` early, if there is one.
-/// A report without any run has shown nothing, whatever has stopped it.
-pub(super) fn limit_reached(part: &Part) -> Option<Stop> {
-    let result = &part.report.result;
-    if result.complete || result.summary.runs == 0 {
-        return None;
+impl Source {
+    /// Returns the limit on time or findings that has ended the runs early, if there is one. A report
+    /// without any run has shown nothing, whatever has stopped it.
+    pub(super) fn limit_reached(&self) -> Option<Stop> {
+        if self.complete || self.seeds.count() == 0 {
+            return None;
+        }
+        self.stopped.filter(|stop| matches!(stop, Stop::Time | Stop::Findings))
     }
-    result.stopped.filter(|stop| matches!(stop, Stop::Time | Stop::Findings))
+
+    fn has_finished(&self) -> bool {
+        // A merge by 0.1.2 has no sources, so it shows only which shards were absent.
+        let is_older_merge = self.numbers().len() > 1;
+        let has_run_nothing = self.asked.open.is_some() && self.seeds.count() == 0;
+        is_older_merge || (self.complete && !has_run_nothing) || self.limit_reached().is_some()
+    }
+
+    pub(super) fn is_copy_of(&self, other: &Self) -> bool {
+        let Self { name: _, asked, seeds, complete, stopped } = other;
+        self.asked == *asked
+            && self.seeds == *seeds
+            && self.complete == *complete
+            && self.stopped == *stopped
+    }
+
+    pub(super) fn numbers(&self) -> &[u32] {
+        self.asked.parts.as_ref().map_or(&[], |parts| &parts.numbers)
+    }
 }
 
-fn has_finished(part: &Part) -> bool {
-    // An earlier merge lists only its finished shards, so the others count as absent.
-    let is_merge = part.report.asked.parts.as_ref().is_some_and(|parts| parts.numbers.len() != 1);
-    is_merge || part.report.result.complete || limit_reached(part).is_some()
-}
-
-fn numbers(part: &Part) -> &[u32] {
-    part.report.asked.parts.as_ref().map_or(&[], |parts| &parts.numbers)
+fn union<'a>(sources: impl Iterator<Item = &'a Source>) -> SeedSet {
+    let mut all = SeedSet::default();
+    sources.for_each(|source| all.join(&source.seeds));
+    all
 }
 
 fn missing_shards(numbers: &[u32], of: u32) -> String {
