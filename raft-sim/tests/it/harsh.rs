@@ -147,6 +147,19 @@ fn limits_in_bytes_decide_what_is_kept_and_when_a_snapshot_is_due() {
     assert_all_hit(&marks, 0..400, limited);
 }
 
+/// The coverage gate requires these points only of large campaigns.
+#[test]
+fn the_default_range_reaches_the_rare_coverage_points() {
+    for mark in [Mark::AckAboveHoleLost, Mark::SnapshotResumed, Mark::TransferCancelled] {
+        let is_hit = |seed| {
+            let outcome =
+                System::of::<Core>().run(&generated("harsh", seed), &RunOptions::default());
+            outcome.stats.marks[mark as usize] > 0
+        };
+        assert!((0..1_000).any(is_hit), "{mark:?}");
+    }
+}
+
 #[test]
 fn snapshots_are_sent_in_chunks_and_resume_after_a_restart() {
     let marks = [Mark::SnapshotInChunks, Mark::SnapshotResumed];

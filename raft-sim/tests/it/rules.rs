@@ -101,12 +101,14 @@ fn the_timeline_and_the_selftest_name_the_rule() {
 fn every_coverage_point_is_reported_and_those_of_raft_are_gated() {
     let dir = tempfile::tempdir().unwrap();
     let report = run(dir.path(), &fuzz("--json")).json();
+    let rare = [Point::AckAboveHoleLost, Point::SnapshotResumed, Point::TransferCancelled];
+
     for (index, point) in Point::ALL.iter().enumerate() {
         assert!(at(&report, &format!("/marks/{}", point.name())).is_object(), "{point:?}");
 
         let mut summary = Summary::new();
-        summary.marks.runs = 2_000;
-        summary.marks.armed[index] = 2_000;
+        summary.marks.runs = if rare.contains(point) { 2_000 } else { 1_000 };
+        summary.marks.armed[index] = summary.marks.runs;
         let gaps: Vec<Point> = gate::gaps(&summary).iter().map(|gap| gap.point).collect();
         let is_of_runtime = index >= Point::DamageAtStart as usize;
         let expected = if is_of_runtime { Vec::new() } else { vec![*point] };
