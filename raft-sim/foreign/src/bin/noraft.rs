@@ -1,6 +1,7 @@
 //! Runs `noraft` 0.7 in `raft-sim`, in three variants.
 //!
-//! - `noraft` follows the library's documentation exactly.
+//! - `noraft` follows the library's documentation. It also saves the truncations that the library
+//!   makes only in memory, so it cannot show what a crash right after one would cause.
 //! - `noraft-careful` serves reads only after the leader has committed an entry of its own term.
 //! - `noraft-merged` reads like `noraft-careful`, and also processes all pending inputs before it
 //!   collects the actions.
