@@ -148,7 +148,7 @@ pub(in crate::engine) enum RepairStage {
     Rebuilding(Option<Seat>),
 }
 
-/// What a member knows about the role of a damaged peer.
+/// The roles that a member knows for a damaged peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Roles {
     /// The role that the peer has claimed during an earlier repair or join, or else its listed one.
