@@ -74,6 +74,8 @@ impl Peer {
 pub(super) struct Peers {
     peers: BTreeMap<NodeId, Peer>,
     nodes: BTreeMap<ConnectionId, NodeId>,
+    /// The run of the peer on each connection whose handshake has stated a run id.
+    runs: BTreeMap<ConnectionId, u64>,
 }
 
 impl Peers {
@@ -225,6 +227,10 @@ impl Peers {
             Watchdog { expects_replies, acknowledges: is_extended, pings: is_extended },
         );
 
+        if let Some(run) = greeting.run() {
+            self.runs.insert(connection, run);
+        }
+
         let is_outdated = self.is_outdated(connection, node, &greeting);
         let peer = self.peers.entry(node).or_default();
         peer.opened_at = now;
@@ -254,6 +260,25 @@ impl Peers {
         }
     }
 
+    /// Closes the connections with each peer whose greeting comes from a run that is no longer connected,
+    /// so that a new handshake replaces that greeting.
+    ///
+    /// The last greeting of a process can arrive after the first one of its successor, which has no
+    /// reason to repeat its own. Two runs that state no id count as the same run.
+    pub(super) fn renew_stale_greetings(&self, network: &mut Network) {
+        for (node, greeting) in self.connected() {
+            let is_same_run = |connection| self.runs.get(&connection).copied() == greeting.run();
+            if self.open_connections(node).any(is_same_run) {
+                continue;
+            }
+
+            for connection in self.open_connections(node) {
+                network
+                    .close(connection, Failure::new(FailureKind::Ended, "the node has restarted"));
+            }
+        }
+    }
+
     /// Records that a frame from `node` has arrived. For a server that predates the runtime, that is
     /// the only evidence that the connection to it works.
     pub(super) fn on_frame(&self, network: &mut Network, node: NodeId) {
@@ -270,6 +295,7 @@ impl Peers {
         timeout_ns: u64,
         connection: ConnectionId,
     ) -> Option<NodeId> {
+        self.runs.remove(&connection);
         let node = self.nodes.remove(&connection)?;
         let peer = self.peers.get_mut(&node)?;
 

@@ -352,6 +352,11 @@ impl Greeting {
         (own.run == other.run).then_some(own.number < other.number)
     }
 
+    /// Returns the id of the sender's run, unless the sender is a client or an older server.
+    pub(in crate::engine) fn run(&self) -> Option<u64> {
+        Some(self.extension.as_ref()?.serial?.run)
+    }
+
     pub(in crate::engine) fn pending_removals(&self) -> Option<&PendingRemovals> {
         self.extension.as_ref()?.pending_removals.as_ref()
     }

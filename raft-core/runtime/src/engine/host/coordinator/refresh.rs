@@ -58,6 +58,7 @@ impl Host {
 
     /// Brings everything up to date that depends on the configuration or on the peers.
     pub(super) fn refresh(&mut self, now: Instant, network: &mut Network) -> Result<()> {
+        self.resources.peers.renew_stale_greetings(network);
         self.advance_bootstrap(now)?;
         let notices = self.advance_repairs(now, network);
         self.exchange_with_peers(now, network);
