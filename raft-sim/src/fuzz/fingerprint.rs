@@ -39,6 +39,9 @@ pub struct Fingerprint {
     /// The fingerprint that was used until causes were taken into account. It is as broad as
     /// `former` for the safety rules, and comparisons ignore it too.
     previous: u32,
+    /// The fingerprint of 0.1.2, which also depends on the files that a server had not synced.
+    /// Comparisons ignore it.
+    with_files: u32,
 }
 
 impl Fingerprint {
@@ -49,13 +52,18 @@ impl Fingerprint {
         Self::of(self.former)
     }
 
-    /// Returns the fingerprints that earlier versions gave to the same failure.
+    /// Returns the broader fingerprints that 0.1.1 and earlier versions gave to the same failure.
     pub(super) const fn earlier(self) -> [Self; 2] {
         [Self::of(self.previous), self.former()]
     }
 
+    /// Returns the fingerprint that 0.1.2 gave to the same failure, which is equal or narrower.
+    pub(super) const fn with_files(self) -> Self {
+        Self::of(self.with_files)
+    }
+
     const fn of(hash: u32) -> Self {
-        Self { hash, former: hash, previous: hash }
+        Self { hash, former: hash, previous: hash, with_files: hash }
     }
 
     /// Parses a fingerprint. Returns `None` unless `name` is eight hex digits.
@@ -105,15 +113,17 @@ impl fmt::Display for Fingerprint {
 #[must_use]
 pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
     let earlier = of_earlier_versions(violation, trace);
-    let words = cause::words(violation, trace);
-    if words.is_empty() {
+    let cause::Description { words, files } = cause::describe(violation, trace);
+    if words.is_empty() && files.is_empty() {
         return earlier;
     }
 
     // A forbidden step has the same fingerprint as the damage to which it leads.
     let rule = violation.rule();
     let rule = if Rule::OF_STEPS.contains(&rule) { Rule::of(rule.oracle()) } else { rule };
-    Fingerprint { hash: of_cause(rule, &words), ..earlier }
+    let hash = of_cause(rule, &words);
+    let with_files = of_cause(rule, &[words, files].concat());
+    Fingerprint { hash, with_files, ..earlier }
 }
 
 /// Returns the fingerprints that the first forbidden step before `violation` gets under each rule

@@ -56,8 +56,8 @@ impl Known {
     /// Returns the index of the entry that mutes `fingerprint`, matching its current form or one of
     /// an earlier version.
     fn position(&self, fingerprint: Fingerprint) -> Option<usize> {
-        let mut names =
-            [fingerprint].into_iter().chain(fingerprint.earlier()).map(|id| id.to_string());
+        let ids = [fingerprint, fingerprint.with_files()].into_iter().chain(fingerprint.earlier());
+        let mut names = ids.map(|id| id.to_string());
         names.find_map(|name| self.0.iter().position(|entry| entry.fingerprint == name))
     }
 }
@@ -90,7 +90,7 @@ pub(super) struct KnownCounts {
     known: Known,
     /// The counts, in the same order as the known findings.
     muted: Vec<Muted>,
-    /// The current fingerprints of the failures that each ID of an earlier version has muted.
+    /// The current fingerprints of the failures that each broad ID has muted.
     broad: BTreeMap<String, BTreeSet<Fingerprint>>,
     /// The details of each entry, by its fingerprint as written in the file.
     details: BTreeMap<String, MutedDetails>,
@@ -114,7 +114,8 @@ impl KnownCounts {
             return false;
         };
 
-        if muted.fingerprint != fingerprint.to_string() {
+        let narrow = [fingerprint, fingerprint.with_files()].map(|id| id.to_string());
+        if !narrow.contains(&muted.fingerprint) {
             self.broad.entry(muted.fingerprint.clone()).or_default().insert(fingerprint);
         }
         muted.count += 1;
@@ -158,7 +159,7 @@ impl KnownCounts {
         })
     }
 
-    /// Returns a warning for each ID of an earlier version that has muted a failure.
+    /// Returns a warning for each broad ID of an earlier version that has muted a failure.
     pub(super) fn broad_ids(&self) -> impl Iterator<Item = String> {
         self.broad.iter().map(|(old, current)| {
             let current: Vec<String> = current.iter().map(ToString::to_string).collect();
@@ -195,7 +196,41 @@ impl KnownCounts {
 
 #[cfg(test)]
 mod tests {
-    use super::Known;
+    use serde_json::Map;
+
+    use super::{Fingerprint, Known, KnownCounts};
+    use crate::{
+        explain::evidence::{self, Evidence, Topic},
+        fuzz::fingerprint::of_violation,
+        oracle::{OracleId, Violation},
+        outcome::Line,
+    };
+
+    /// Returns the fingerprint of a lost write on a server that has not synced `changes`.
+    fn lost_write(changes: &str) -> Fingerprint {
+        let text = format!("has not synced, when it stops: {changes}");
+        let mut rest = Map::new();
+        evidence::append(&mut rest, &Evidence::Output { n: 2, topic: Topic::Files, text });
+        let line = Line { i: 0, t: 0, n: 2, ev: "apply-done".into(), d: String::new(), rest };
+
+        let reason =
+            "durable write lost: /n2/journal-1-1 is damaged: the record at byte 448 is corrupt";
+        let oracle = OracleId::PersistBeforeSend;
+        let violation = Violation { oracle, event: 1, at: 0, node: None, reason: reason.into() };
+        of_violation(&violation, &[line])
+    }
+
+    #[test]
+    fn unsynced_files_do_not_change_an_id_and_an_id_that_includes_them_still_mutes() {
+        let one_file = lost_write("data in `journal-1-1`");
+        let two_files = lost_write("data in `MANIFEST`, data in `journal-1-1`");
+        assert_eq!(one_file, two_files);
+
+        let mut counts = KnownCounts::new(Known::parse("a487f1d3 = 'from 0.1.2'").unwrap());
+        assert!(counts.count(two_files, 0));
+        assert!(!counts.count(one_file, 1));
+        assert_eq!(counts.broad_ids().count(), 0);
+    }
 
     #[test]
     fn each_line_is_a_fingerprint_and_a_reason() {

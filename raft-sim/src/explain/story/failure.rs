@@ -40,6 +40,8 @@ pub(crate) enum Cause {
     Step(BTreeSet<&'static str>),
     /// Words that describe the circumstances, if no step is known to be wrong.
     Circumstances(Vec<String>),
+    /// No step is known to be wrong, and the trace ends with a fact about files of these kinds.
+    Files(Vec<String>),
 }
 
 impl Failure {
@@ -129,6 +131,15 @@ impl Failure {
             let step = actions.iter().filter(|action| action.position == first.position);
             return Cause::Step(step.filter_map(|action| action.flaw).collect());
         }
+
+        let may_concern_files = !self.is_stall() && self.rule() != Some(Rule::ReadFreshness);
+        if let Some(last) = actions.last()
+            && last.kind == Kind::Output
+            && last.topic == Topic::Files
+            && may_concern_files
+        {
+            return Cause::Files(words::file_kinds(&last.text));
+        }
         Cause::Circumstances(self.circumstances(&narrator, &actions).unwrap_or_default())
     }
 
@@ -152,12 +163,6 @@ impl Failure {
             return Stall::of(narrator, actions, &Excused::default()).map(|stall| stall.traits);
         }
 
-        if let Some(last) = actions.last()
-            && last.kind == Kind::Output
-            && last.topic == Topic::Files
-        {
-            return Some(words::file_kinds(&last.text));
-        }
         if self.rule() == Some(Rule::ApplyOnceInOrder) { self.named_entry(narrator) } else { None }
     }
 

@@ -11,6 +11,23 @@ use crate::{
 /// words tend to vary between runs, for example with the number of nodes in a list.
 const CLAUSE_WORDS: [usize; 4] = [8, 3, 3, 3];
 
+/// What a violation and its trace reveal about the cause.
+#[derive(Default)]
+pub(super) struct Description {
+    /// The words that identify the cause. The list is empty if the start of the message identifies
+    /// it, as it does for most errors of the system itself.
+    pub(super) words: Vec<String>,
+    /// The kinds of files that the end of the trace names. They do not identify the cause, because
+    /// a correct server also has unsynced files at most times.
+    pub(super) files: Vec<String>,
+}
+
+impl Description {
+    const fn of(words: Vec<String>) -> Self {
+        Self { words, files: Vec::new() }
+    }
+}
+
 fn failure(violation: &Violation) -> Failure {
     let Violation { oracle, event, reason, .. } = violation;
     Failure { oracle: Some(*oracle), event: *event, reason: reason.clone() }
@@ -21,21 +38,21 @@ pub(super) fn needs_trace(violation: &Violation) -> bool {
     is_named_by_event(violation.oracle) || failure(violation).is_stall()
 }
 
-/// Returns the words that identify the cause of `violation`, or none if the start of its message
-/// identifies the cause, as it does for most errors of the system itself.
-pub(super) fn words(violation: &Violation, trace: &[Line]) -> Vec<String> {
+/// Describes the cause of `violation`.
+pub(super) fn describe(violation: &Violation, trace: &[Line]) -> Description {
     let reason = crate::pipe::frozen_wording(&violation.reason);
     let is_defect = Defect::ALL.iter().any(|defect| defect.describes(&reason));
     if needs_trace(violation) {
         match failure(violation).cause(trace) {
-            Cause::Step(names) => names.into_iter().map(str::to_owned).collect(),
-            Cause::Circumstances(words) => [outline(&reason), words].concat(),
+            Cause::Step(names) => Description::of(names.into_iter().map(str::to_owned).collect()),
+            Cause::Circumstances(words) => Description::of([outline(&reason), words].concat()),
+            Cause::Files(files) => Description { words: outline(&reason), files },
         }
     } else if is_defect || violation.rule() == Rule::SameAfterRestart || has_numbered_error(&reason)
     {
-        outline(&reason)
+        Description::of(outline(&reason))
     } else {
-        Vec::new()
+        Description::default()
     }
 }
 
