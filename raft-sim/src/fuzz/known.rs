@@ -56,7 +56,8 @@ impl Known {
     /// Returns the index of the entry that mutes `fingerprint`, matching its current form or one of
     /// an earlier version.
     fn position(&self, fingerprint: Fingerprint) -> Option<usize> {
-        let ids = [fingerprint, fingerprint.with_files()].into_iter().chain(fingerprint.earlier());
+        // The narrowest ID comes first, because its entry would otherwise seem to match nothing.
+        let ids = [fingerprint.with_files(), fingerprint].into_iter().chain(fingerprint.earlier());
         let mut names = ids.map(|id| id.to_string());
         names.find_map(|name| self.0.iter().position(|entry| entry.fingerprint == name))
     }
@@ -230,6 +231,17 @@ mod tests {
         assert!(counts.count(two_files, 0));
         assert!(!counts.count(one_file, 1));
         assert_eq!(counts.broad_ids().count(), 0);
+    }
+
+    #[test]
+    fn a_failure_counts_for_the_narrowest_id_that_mutes_it() {
+        let known = Known::parse("7ecd6682 = 'current'\na487f1d3 = 'from 0.1.2'").unwrap();
+        let mut counts = KnownCounts::new(known);
+        counts.count(lost_write("data in `journal-1-1`"), 0);
+        counts.count(lost_write("data in `MANIFEST`, data in `journal-1-1`"), 1);
+
+        let first_seeds: Vec<_> = counts.list().iter().map(|muted| muted.first_seed).collect();
+        assert_eq!(first_seeds, [Some(0), Some(1)]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::{
 /// words tend to vary between runs, for example with the number of nodes in a list.
 const CLAUSE_WORDS: [usize; 4] = [8, 3, 3, 3];
 
-/// What a violation and its trace reveal about the cause.
+/// The cause of a violation, as its message and its trace show it.
 #[derive(Default)]
 pub(super) struct Description {
     /// The words that identify the cause. The list is empty if the start of the message identifies
