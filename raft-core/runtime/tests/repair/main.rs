@@ -7,6 +7,7 @@ mod database;
 mod list;
 mod maintenance;
 mod mistakes;
+mod removals;
 mod scenarios;
 mod space;
 mod sweep;

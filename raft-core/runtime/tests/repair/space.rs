@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs, io,
+    path::PathBuf,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering::SeqCst},
@@ -18,11 +19,18 @@ use crate::{
 
 /// A directory in which each snapshot file fails after it has been created, until there is room.
 #[derive(Debug)]
-struct Full {
+pub(crate) struct Full {
     dir: OsFs,
     has_room: AtomicBool,
     /// The name of each file that has failed, and the number of snapshot files at that time.
     failures: Mutex<BTreeMap<String, usize>>,
+}
+
+impl Full {
+    pub(crate) fn new(directory: PathBuf) -> Arc<Self> {
+        let dir = OsFs::new(directory).unwrap();
+        Arc::new(Self { dir, has_room: false.into(), failures: Mutex::default() })
+    }
 }
 
 impl Fs for Full {
@@ -82,8 +90,7 @@ fn failed_transfers_do_not_use_up_the_space_for_the_next_one() {
     let mut cluster = Cluster::<List>::running(Kind::Files, 20);
     cluster.stop(&[3]);
     fs::remove_file(cluster.directory(3).join("MANIFEST")).unwrap();
-    let dir = OsFs::new(cluster.directory(3)).unwrap();
-    let full = Arc::new(Full { dir, has_room: false.into(), failures: Mutex::default() });
+    let full = Full::new(cluster.directory(3));
     cluster.start_with(3, cluster.config_without_directory(3).fs(full.clone())).unwrap();
 
     // A node that waits for a snapshot writes nothing to its log, so no write can trigger the cleanup.

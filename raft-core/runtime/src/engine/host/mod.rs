@@ -8,6 +8,7 @@ mod addresses;
 mod admission;
 mod bootstrap;
 mod catalogue;
+mod claims;
 mod clients;
 mod comparison;
 mod configured;

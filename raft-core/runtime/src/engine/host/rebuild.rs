@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{ChangeError, Incarnation, Instant, LogIndex, Node, NodeId, Role};
+use raft_core::{ChangeError, Incarnation, Instant, Node, NodeId, Role};
 
 use super::{
     outbox::Outbox,
     peers::Peers,
+    record::HostRecord,
     repair::REPAIR_ADVICE,
     seats::{Claim, Probe, prepare_seat},
     services::Services,
@@ -20,13 +21,8 @@ use crate::engine::{
 
 /// The maximum length of a peer's description of its damage, in characters.
 const DESCRIPTION_CHARS_MAX: usize = 1_000;
-/// The most peers whose role a host remembers.
-const SEATS_MAX: usize = 64;
 /// A connection with a process that has ended is closed within this many link timeouts.
 const DEAD_CONNECTION_TIMEOUTS: u64 = 2;
-
-/// The roles that peers have claimed while they join or are repaired.
-type Seats = BTreeMap<NodeId, Seat>;
 
 /// The peers whose latest greeting has reported damage.
 #[derive(Default)]
@@ -104,17 +100,22 @@ impl DamagedPeers {
     pub(super) fn advance(
         &mut self,
         main: &mut dyn Group,
-        seats: &Seats,
+        record: &HostRecord,
         is_rebuilding: bool,
         services: &mut Services<'_>,
     ) -> Vec<(NodeId, Control)> {
-        let mut notices = self.forgotten_seats(main.node(), seats);
+        let mut notices = self.forgotten_seats(main.node(), record);
         if !notices.is_empty() {
             services.outbox.note(Defence::RoleForgotten);
         }
 
-        for peer in self.begin_check(services.now, main.node(), services.peers, is_rebuilding) {
-            if let Some(notice) = self.advance_peer(main, peer, seats, services) {
+        // A notice may be waiting for this node to find its leader.
+        let has_claim = |peer: &NodeId| record.seats.contains_key(peer);
+        let awaits_leader = main.node().leader_hint().is_none() && self.peers.keys().any(has_claim);
+        let must_repeat = is_rebuilding || awaits_leader;
+
+        for peer in self.begin_check(services.now, main.node(), services.peers, must_repeat) {
+            if let Some(notice) = self.advance_peer(main, peer, record, services) {
                 notices.push((peer, notice));
             }
         }
@@ -128,7 +129,7 @@ impl DamagedPeers {
         now: Instant,
         own: &Node,
         peers: &Peers,
-        is_rebuilding: bool,
+        must_repeat: bool,
     ) -> Vec<NodeId> {
         let configuration = own.configuration_in_force_ref();
         let is_connected = |peer: &NodeId| peers.greeting(*peer).is_some();
@@ -138,18 +139,22 @@ impl DamagedPeers {
         let waiting = self.peers.keys().copied().filter(|peer| leads && is_connected(peer));
         let waiting: Vec<NodeId> = waiting.collect();
 
-        let is_needed = !waiting.is_empty() || is_rebuilding;
+        let is_needed = !waiting.is_empty() || must_repeat;
         self.check_at = is_needed.then(|| now.plus(own.options().heartbeat_ns));
         waiting
     }
 
     /// Returns the notices for the peers that have lost the record of their role after their removal
     /// for a repair. Any member may send them, because the leader may never have learned that role.
-    fn forgotten_seats(&self, own: &Node, seats: &Seats) -> Vec<(NodeId, Control)> {
+    fn forgotten_seats(&self, own: &Node, record: &HostRecord) -> Vec<(NodeId, Control)> {
         let notice = |(node, peer): (&NodeId, &DamagedPeer)| {
-            let seat = *seats.get(node)?;
+            let seat = *record.seats.get(node)?;
             let has_forgotten = match peer.damage.stage {
-                RepairStage::Rebuilding(None) => !own.configuration_in_force_ref().is_member(*node),
+                // Without a leader, this node may have missed that an operator has removed the peer.
+                RepairStage::Rebuilding(None) => {
+                    own.leader_hint().is_some()
+                        && !own.configuration_in_force_ref().is_member(*node)
+                }
                 RepairStage::Rebuilding(Some(claimed)) => claimed.precedes(seat),
                 RepairStage::Stopping | RepairStage::Waiting => false,
             };
@@ -164,7 +169,7 @@ impl DamagedPeers {
         &mut self,
         group: &mut dyn Group,
         node: NodeId,
-        seats: &Seats,
+        record: &HostRecord,
         services: &mut Services<'_>,
     ) -> Option<Control> {
         let now = services.now;
@@ -184,6 +189,7 @@ impl DamagedPeers {
         let is_added = listed.is_some() && configuration.incarnation(node) == incarnation;
 
         let result = match peer.damage.stage {
+            RepairStage::Rebuilding(_) if record.has_removal(node, incarnation) => return None,
             RepairStage::Rebuilding(Some(seat)) => {
                 Claim { node, incarnation, seat }.advance(now, group, &mut peer.probe)
             }
@@ -191,7 +197,7 @@ impl DamagedPeers {
             RepairStage::Rebuilding(None) if listed.is_none() || is_added => return None,
             // The peer must know its role before the configuration forgets it.
             RepairStage::Waiting | RepairStage::Rebuilding(None) => {
-                let former = seats.get(&node).copied().or(listed);
+                let former = record.seats.get(&node).copied().or(listed);
                 let has_quorum = peer.probe.poll(now, group);
                 return has_quorum
                     .then_some(Control::Rebuild(incarnation, Roles { former, listed }));
@@ -206,43 +212,6 @@ impl DamagedPeers {
             services.outbox.log(Level::Info, line);
         }
         None
-    }
-}
-
-/// Keeps the role that `node` claims in its greeting, until it is intact and claims none.
-pub(super) fn remember_claim(own: &Node, node: NodeId, greeting: &Greeting, seats: &mut Seats) {
-    let members = own.configuration_in_force_ref();
-    let has_id_of_another = members.is_member(node)
-        && greeting.hello.disks.get(&node) != Some(&members.incarnation(node));
-
-    let extension = greeting.extension.as_ref();
-    let is_blank =
-        extension.is_some_and(|extension| extension.configuration_index == LogIndex::ZERO);
-    let join_claim = extension.and_then(|extension| extension.claim);
-    let claim = match extension
-        .and_then(|extension| extension.damage.as_ref())
-        .map(|damage| damage.stage)
-    {
-        // An empty disk says nothing about the member with its id, whose role it may still need.
-        None if has_id_of_another && is_blank => return,
-        None if has_id_of_another => None,
-        None => join_claim,
-        // A leader that has missed the peer's first repair may have taken it for a learner.
-        Some(RepairStage::Rebuilding(Some(seat))) => {
-            seats.get(&node).copied().filter(|known| seat.precedes(*known)).or(Some(seat))
-        }
-        // A node that was not a member when it set its files aside goes on to join by itself.
-        Some(RepairStage::Rebuilding(None)) if join_claim.is_some() && !has_id_of_another => {
-            join_claim
-        }
-        Some(_) => return,
-    };
-
-    seats.remove(&node);
-    if let Some(seat) = claim
-        && seats.len() < SEATS_MAX
-    {
-        seats.insert(node, seat);
     }
 }
 

@@ -94,6 +94,11 @@ impl HostRecord {
         !self.addresses.is_empty() && !has_claim
     }
 
+    /// Returns whether an operator's latest removal of `node` has named this `disk`.
+    pub(super) fn has_removal(&self, node: NodeId, disk: Incarnation) -> bool {
+        self.removals.iter().any(|removal| removal.node == node && removal.incarnation == disk)
+    }
+
     /// Follows the configuration of `node`, whose members have these `addresses`.
     pub(super) fn follow(&mut self, node: &Node, incarnation: Incarnation, addresses: Book) {
         let configuration = node.configuration_in_force_ref();

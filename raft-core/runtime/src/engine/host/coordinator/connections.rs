@@ -7,9 +7,8 @@ use crate::engine::{
     Access, ConnectionId, Defence, Identity, Level,
     host::{
         admission::{Admission, may_be},
-        handles,
-        rebuild::remember_claim,
-        replaced, rival,
+        claims::remember_claim,
+        handles, replaced, rival,
     },
     network::{
         Closed, Failure, FailureKind, Network,
@@ -206,7 +205,7 @@ impl Host {
 
     fn learn_from(&mut self, node: NodeId, theirs: &Greeting) {
         self.damaged.on_greeting(node, theirs, &mut self.resources.outbox);
-        remember_claim(self.main.node(), node, theirs, &mut self.record.seats);
+        remember_claim(self.main.node(), node, theirs, &mut self.record);
         if let Some(pending) = theirs.pending_removals() {
             self.note_own_removal(&pending.removals);
         }

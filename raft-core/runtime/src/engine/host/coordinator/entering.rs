@@ -38,6 +38,28 @@ impl Host {
         }
     }
 
+    /// Ends the claim of an unfinished repair if one of the committed `removals` names this node's disk.
+    pub(super) fn give_up_removed_seat(&mut self, removals: &[Removal]) {
+        let me = self.node().id();
+        // For a stand-in, this is the damaged disk.
+        let disk = self.record.incarnations.last().copied();
+        let is_own = |removal: &Removal| removal.node == me && Some(removal.incarnation) == disk;
+
+        let Some(repair) = &mut self.record.repair else { return };
+        if !removals.iter().any(is_own) {
+            return;
+        }
+
+        let had_seat = repair.seat.take().is_some();
+        if self.may_enter && !self.repair.is_stand_in() {
+            self.begin_return();
+        } else if had_seat {
+            let line =
+                "this node has been removed during its repair; stop it, or call `Admin::add`";
+            self.log(Level::Warn, line.into());
+        }
+    }
+
     /// Returns whether this joining node must wait before it asks to be added to the configuration at
     /// `index`, because the request could undo a removal, now or after a restart.
     pub(in crate::engine) fn must_postpone_joining(&self, index: LogIndex) -> bool {
@@ -87,6 +109,7 @@ impl Host {
     /// Asks for a seat if the cluster turns out to lack this disk.
     pub(super) fn enter_automatically(&mut self, now: Instant) {
         if self.is_repairing() {
+            self.may_enter = !self.is_listed_by_majority();
             return;
         }
 
@@ -99,15 +122,20 @@ impl Host {
         } else if self.report(now).is_other_disk_member() || self.has_successor() {
             self.on_id_in_use();
         } else if self.node().membership() == Membership::Removed && !is_new {
-            let line = "this node has been removed before it started, and asks to be added again";
-            self.log(Level::Info, line.into());
-            self.record.is_returning = true;
-            self.may_enter = false;
-            self.needs_refresh = true;
+            self.begin_return();
         } else if self.is_listed() {
             // From now on, a removal is an operator's decision, and must not be undone.
             self.may_enter = false;
         }
+    }
+
+    fn begin_return(&mut self) {
+        let line = "this node has been removed before it started, and asks to be added again";
+        self.log(Level::Info, line.into());
+
+        self.record.is_returning = true;
+        self.may_enter = false;
+        self.needs_refresh = true;
     }
 
     /// Returns whether a peer with a newer configuration lists a younger disk for this node.
@@ -128,6 +156,17 @@ impl Host {
         let disk = greeting.and_then(|greeting| greeting.hello.disks.get(&me));
         leader == Some(me)
             || disk.is_some_and(|disk| [Incarnation(0), self.incarnation()].contains(disk))
+    }
+
+    /// Returns whether most members list this disk, which does not know the leader until it has caught up.
+    fn is_listed_by_majority(&self) -> bool {
+        let me = self.node().id();
+        let lists = self.resources.peers.connected().map(|(_, greeting)| &greeting.hello.disks);
+        let lists: Vec<_> =
+            lists.filter(|disks| disks.get(&me) == Some(&self.incarnation())).collect();
+
+        let agreeing = lists.len() + 1;
+        lists.iter().map(|disks| disks.len()).max().is_some_and(|members| 2 * agreeing > members)
     }
 
     /// Has the leader treat the other disk like a corrupt one. It then proves that the other members have a

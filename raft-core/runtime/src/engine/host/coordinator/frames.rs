@@ -251,6 +251,7 @@ impl Host {
             Control::Removed(removals) => {
                 self.removals.on_received(from, &removals);
                 self.note_own_removal(&removals);
+                self.give_up_removed_seat(&removals);
                 self.needs_refresh = true;
             }
             // The peer closes the connection. Until then, its greeting shows the member's disk.

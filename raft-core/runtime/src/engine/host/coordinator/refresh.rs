@@ -14,7 +14,7 @@ use crate::{
         Defence, Level,
         host::{
             bootstrap::{Decision, PendingBootstrap},
-            replaced,
+            claims, replaced,
             services::Resources,
         },
         network::{
@@ -60,8 +60,10 @@ impl Host {
     pub(super) fn refresh(&mut self, now: Instant, network: &mut Network) -> Result<()> {
         self.resources.peers.renew_stale_greetings(network);
         self.advance_bootstrap(now)?;
+        // The removals come first, because a repair must not undo one that has just been committed.
+        self.exchange_removals(now, network);
         let notices = self.advance_repairs(now, network);
-        self.exchange_with_peers(now, network);
+        self.exchange_with_peers(now);
 
         let members = self.node().configuration_in_force_ref().members();
         self.choose_peers(now, network, &members);
@@ -89,20 +91,26 @@ impl Host {
 
         let is_rebuilding = self.is_repairing() && !self.repair.is_stand_in();
         let services = &mut self.resources.lend(now, network);
-        self.damaged.advance(self.main.group.as_mut(), &self.record.seats, is_rebuilding, services)
+        self.damaged.advance(self.main.group.as_mut(), &self.record, is_rebuilding, services)
     }
 
-    /// Shares the facts about the cluster that are not in its log.
-    fn exchange_with_peers(&mut self, now: Instant, network: &mut Network) {
+    fn exchange_removals(&mut self, now: Instant, network: &mut Network) {
+        let own = self.main.node();
+        let peers = &self.resources.peers;
+
+        self.removals.update_pending(own, peers);
+        self.record.pending_removals = self.removals.pending().cloned();
+        if self.removals.exchange(now, network, own, peers) {
+            claims::record_removals(own, self.removals.known(), peers, &mut self.record);
+        }
+    }
+
+    /// Learns of replaced clusters from the peers, and compares the configured timeouts with theirs.
+    fn exchange_with_peers(&mut self, now: Instant) {
         let Resources { peers, outbox, .. } = &mut self.resources;
         let main = self.main.group.as_mut();
 
         replaced::learn_from_peers(&mut self.record.replaced, main.node().origin().cluster, peers);
-        self.removals.update_pending(main.node(), peers);
-        self.record.pending_removals = self.removals.pending().cloned();
-        if self.removals.exchange(now, network, main.node(), peers) {
-            self.record.removals = self.removals.known().to_vec();
-        }
         self.configured.compare(now, main, peers, &mut self.record.timeouts, outbox);
     }
 
