@@ -203,7 +203,9 @@ impl Findings {
     /// Records that a schedule of the corpus failed. Returns whether `failure` is muted or
     /// already has a finding.
     pub(super) fn record_corpus_failure(&mut self, failure: &Failure) -> bool {
-        if let Some(details) = self.known_counts.record_cause(failure) {
+        if let Some(details) =
+            self.known_counts.record_cause(failure.fingerprint, failure.cause.name())
+        {
             details.schedules += 1;
         }
         self.knows(failure.fingerprint)
@@ -212,7 +214,7 @@ impl Findings {
     /// Records that the run of `seed` failed. Returns whether `failure` is muted or already has a
     /// finding.
     pub(super) fn record_seed_failure(&mut self, failure: &Failure, seed: u64) -> bool {
-        self.known_counts.record_cause(failure);
+        self.known_counts.record_cause(failure.fingerprint, failure.cause.name());
         self.count(failure.fingerprint, seed)
     }
 
@@ -229,7 +231,7 @@ impl Findings {
     /// Returns the entries of the known-findings file that have matched a run or a schedule of the
     /// corpus.
     pub(crate) fn occurred_known(&self) -> impl Iterator<Item = &Muted> {
-        self.muted().iter().filter(|muted| self.known_counts.has_matched(muted))
+        self.muted().iter().filter(|muted| self.known_counts.has_count(muted))
     }
 
     /// Returns the entries of the known-findings file, each with the number of runs that it muted.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::{fingerprint::Fingerprint, trial::Failure};
+use super::fingerprint::Fingerprint;
 use crate::story::words;
 
 /// The file that is read when `--known` is not given.
@@ -53,13 +53,17 @@ impl Known {
         Ok(Self(known))
     }
 
-    /// Returns the index of the entry that mutes `fingerprint`, matching its current form or one of
-    /// an earlier version.
-    fn position(&self, fingerprint: Fingerprint) -> Option<usize> {
-        // The narrowest ID comes first, because its entry would otherwise seem to match nothing.
+    /// Returns the indexes of the entries that mute `fingerprint`, matching its current form or one
+    /// of an earlier version. The narrowest ID comes first.
+    fn positions(&self, fingerprint: Fingerprint) -> impl Iterator<Item = usize> {
         let ids = [fingerprint.with_files(), fingerprint].into_iter().chain(fingerprint.earlier());
-        let mut names = ids.map(|id| id.to_string());
-        names.find_map(|name| self.0.iter().position(|entry| entry.fingerprint == name))
+        let names = ids.map(|id| id.to_string());
+        names.filter_map(|name| self.0.iter().position(|entry| entry.fingerprint == name))
+    }
+
+    /// Returns the index of the one entry for which a failure with `fingerprint` is counted.
+    fn position(&self, fingerprint: Fingerprint) -> Option<usize> {
+        self.positions(fingerprint).next()
     }
 }
 
@@ -124,12 +128,20 @@ impl KnownCounts {
         true
     }
 
-    /// If an entry mutes `failure`, records its oracle and returns the details of that entry.
-    pub(super) fn record_cause(&mut self, failure: &Failure) -> Option<&mut MutedDetails> {
-        let muted = self.muted.get(self.known.position(failure.fingerprint)?)?;
-        let details = self.details.entry(muted.fingerprint.clone()).or_default();
-        details.oracles.insert(failure.cause.name().to_owned());
-        Some(details)
+    /// Records the name of a failure's `cause` in each entry that mutes `fingerprint`. Returns the
+    /// details of the entry for which the failure is counted.
+    pub(super) fn record_cause(
+        &mut self,
+        fingerprint: Fingerprint,
+        cause: &str,
+    ) -> Option<&mut MutedDetails> {
+        for position in self.known.positions(fingerprint) {
+            let id = self.known.0[position].fingerprint.clone();
+            self.details.entry(id).or_default().oracles.insert(cause.to_owned());
+        }
+
+        let counted = self.muted.get(self.known.position(fingerprint)?)?;
+        self.details.get_mut(&counted.fingerprint)
     }
 
     pub(super) fn details(&self, muted: &Muted) -> &MutedDetails {
@@ -145,13 +157,16 @@ impl KnownCounts {
         own.oracles.extend(other.oracles.iter().cloned());
     }
 
-    pub(super) fn has_matched(&self, muted: &Muted) -> bool {
+    pub(super) fn has_count(&self, muted: &Muted) -> bool {
         muted.count > 0 || self.details(muted).schedules > 0
     }
 
-    /// Returns a warning for each entry that has muted no failure.
+    /// Returns a warning for each entry that has matched no failure, not even one that was counted for
+    /// a narrower entry.
     pub(super) fn unmatched(&self) -> impl Iterator<Item = String> {
-        self.muted.iter().filter(|muted| !self.has_matched(muted)).map(|muted| {
+        let is_unmatched =
+            |muted: &&Muted| !self.has_count(muted) && self.details(muted).oracles.is_empty();
+        self.muted.iter().filter(is_unmatched).map(|muted| {
             format!(
                 "the known finding {} matched no failure of these seeds; check the ID, or remove \
                  the entry if the bug is fixed",
@@ -227,7 +242,7 @@ mod tests {
         let two_files = lost_write("data in `MANIFEST`, data in `journal-1-1`");
         assert_eq!(one_file, two_files);
 
-        let mut counts = KnownCounts::new(Known::parse("a487f1d3 = 'from 0.1.2'").unwrap());
+        let mut counts = KnownCounts::new(Known::parse("a487f1d3 = 'with files'").unwrap());
         assert!(counts.count(two_files, 0));
         assert!(!counts.count(one_file, 1));
         assert_eq!(counts.broad_ids().count(), 0);
@@ -235,13 +250,25 @@ mod tests {
 
     #[test]
     fn a_failure_counts_for_the_narrowest_id_that_mutes_it() {
-        let known = Known::parse("7ecd6682 = 'current'\na487f1d3 = 'from 0.1.2'").unwrap();
+        let known = Known::parse("7ecd6682 = 'current'\na487f1d3 = 'with files'").unwrap();
         let mut counts = KnownCounts::new(known);
         counts.count(lost_write("data in `journal-1-1`"), 0);
         counts.count(lost_write("data in `MANIFEST`, data in `journal-1-1`"), 1);
 
         let first_seeds: Vec<_> = counts.list().iter().map(|muted| muted.first_seed).collect();
         assert_eq!(first_seeds, [Some(0), Some(1)]);
+    }
+
+    #[test]
+    fn an_entry_matches_a_failure_that_counts_for_a_narrower_one() {
+        let known = Known::parse("7ecd6682 = 'current'\na487f1d3 = 'with files'").unwrap();
+        let mut counts = KnownCounts::new(known);
+        assert_eq!(counts.unmatched().count(), 2);
+
+        let fingerprint = lost_write("data in `MANIFEST`, data in `journal-1-1`");
+        counts.record_cause(fingerprint, "persist-before-send");
+        counts.count(fingerprint, 0);
+        assert_eq!(counts.unmatched().count(), 0);
     }
 
     #[test]
