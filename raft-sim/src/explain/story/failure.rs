@@ -132,19 +132,11 @@ impl Failure {
             return Cause::Step(step.filter_map(|action| action.flaw).collect());
         }
 
-        let may_concern_files = !self.is_stall() && self.rule() != Some(Rule::ReadFreshness);
-        if let Some(last) = actions.last()
-            && last.kind == Kind::Output
-            && last.topic == Topic::Files
-            && may_concern_files
-        {
-            return Cause::Files(words::file_kinds(&last.text));
-        }
-        Cause::Circumstances(self.circumstances(&narrator, &actions).unwrap_or_default())
+        self.circumstances(&narrator, &actions).unwrap_or(Cause::Circumstances(Vec::new()))
     }
 
-    /// Returns the words that identify a failure in which no step is known to be wrong.
-    fn circumstances(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Vec<String>> {
+    /// Returns what identifies a failure in which no step is known to be wrong.
+    fn circumstances(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Cause> {
         // The ID of a finding must be the same for its trace from an earlier release, which states no
         // subject.
         let focus = Focus::on(subject_in(self));
@@ -153,17 +145,28 @@ impl Failure {
                 .iter()
                 .rfind(|action| action.topic == Topic::Read && focus.has_entry(action))?;
             let (_, omission) = release.text.split_once(HAS_NOT)?;
-            return Some(vec![omission.to_owned()]);
+            return Some(Cause::Circumstances(vec![omission.to_owned()]));
         }
 
         if self.is_stall() {
             if focus.group.is_some() {
                 return None;
             }
-            return Stall::of(narrator, actions, &Excused::default()).map(|stall| stall.traits);
+            let stall = Stall::of(narrator, actions, &Excused::default())?;
+            return Some(Cause::Circumstances(stall.traits));
         }
 
-        if self.rule() == Some(Rule::ApplyOnceInOrder) { self.named_entry(narrator) } else { None }
+        if let Some(last) = actions.last()
+            && last.kind == Kind::Output
+            && last.topic == Topic::Files
+        {
+            return Some(Cause::Files(words::file_kinds(&last.text)));
+        }
+
+        if self.rule() != Some(Rule::ApplyOnceInOrder) {
+            return None;
+        }
+        self.named_entry(narrator).map(Cause::Circumstances)
     }
 
     /// Returns the first words that describe the entry that the message names. A client's entry is
