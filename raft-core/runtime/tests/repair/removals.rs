@@ -1,6 +1,6 @@
 //! A repair does not undo an operator's removal.
 
-use std::thread::sleep;
+use std::{fs, thread::sleep};
 
 use raft_core::{Configuration, NodeId};
 use raft_runtime::{Config, Health};
@@ -26,14 +26,18 @@ fn half_repaired(configure: fn(Config) -> Config) -> Cluster<List> {
     let mut cluster = Cluster::running(Kind::Files, 40);
     cluster.stop(&[3]);
     lose_manifest(&cluster, 3);
+    start_as_stuck_learner(&mut cluster, configure);
+    cluster
+}
+
+fn start_as_stuck_learner(cluster: &mut Cluster<List>, configure: fn(Config) -> Config) {
     let config = cluster.config_without_directory(3).fs(Full::new(cluster.directory(3)));
     cluster.start_with(3, configure(config)).unwrap();
 
     wait_until("node 3 was a learner", || {
-        let members = configuration(&cluster);
+        let members = configuration(cluster);
         members.is_member(REMOVED) && !members.is_voter(REMOVED)
     });
-    cluster
 }
 
 fn start_damaged(cluster: &mut Cluster<List>) {
@@ -105,7 +109,6 @@ fn a_half_repaired_server_that_was_removed_while_it_was_down_stays_out() {
 #[test]
 fn a_half_repaired_server_that_joins_automatically_returns_at_its_next_start() {
     let mut cluster = half_repaired(Config::auto_join);
-    sleep(10 * ELECTION_TIMEOUT);
     remove(&cluster);
     assert_stays_out(&mut cluster);
 
@@ -113,4 +116,32 @@ fn a_half_repaired_server_that_joins_automatically_returns_at_its_next_start() {
     cluster.start_with(3, cluster.config(3).auto_join()).unwrap();
     cluster.wait_until_healed();
     assert!(configuration(&cluster).is_voter(REMOVED));
+}
+
+#[test]
+fn a_server_that_joins_automatically_and_has_resumed_its_repair_accepts_a_removal() {
+    let mut cluster = half_repaired(Config::auto_join);
+    cluster.stop(&[3]);
+    start_as_stuck_learner(&mut cluster, Config::auto_join);
+    cluster.server(3).read(()).wait().unwrap();
+    sleep(10 * ELECTION_TIMEOUT);
+
+    remove(&cluster);
+    assert_stays_out(&mut cluster);
+}
+
+#[test]
+fn a_server_that_was_removed_while_it_joined_stays_out_after_damage() {
+    let mut cluster = Cluster::running(Kind::Files, 40);
+    remove(&cluster);
+    cluster.stop(&[3]);
+    fs::remove_dir_all(cluster.directory(3)).unwrap();
+    start_as_stuck_learner(&mut cluster, |config| config.join(["a"]));
+    cluster.stop(&[3]);
+    remove(&cluster);
+
+    lose_manifest(&cluster, 3);
+    cluster.start_with(3, cluster.config(3).join(["a"])).unwrap();
+    wait_until("the files were set aside", || cluster.was_rebuilt(3));
+    assert_stays_out(&mut cluster);
 }

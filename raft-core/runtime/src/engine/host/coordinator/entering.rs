@@ -27,10 +27,12 @@ impl Host {
     }
 
     /// Takes a removal of this disk as proof of its addition, whose confirmation may have been lost.
+    /// The removal of a disk that a repair has replaced counts too.
     pub(super) fn note_own_removal(&mut self, removals: &[Removal]) {
         let me = self.node().id();
         let disk = self.incarnation();
-        let is_own = |removal: &Removal| removal.node == me && removal.incarnation == disk;
+        let is_own_disk = |removed| removed == disk || self.record.incarnations.contains(&removed);
+        let is_own = |removal: &Removal| removal.node == me && is_own_disk(removal.incarnation);
         let may_return = self.may_enter || self.record.is_returning;
 
         if self.record.is_joining && !may_return && removals.iter().any(is_own) {
@@ -39,6 +41,7 @@ impl Host {
     }
 
     /// Ends the claim of an unfinished repair if one of the committed `removals` names this node's disk.
+    /// They may come from any peer, because a blank node does not know the members.
     pub(super) fn give_up_removed_seat(&mut self, removals: &[Removal]) {
         let me = self.node().id();
         // For a stand-in, this is the damaged disk.
@@ -46,7 +49,8 @@ impl Host {
         let is_own = |removal: &Removal| removal.node == me && Some(removal.incarnation) == disk;
 
         let Some(repair) = &mut self.record.repair else { return };
-        if !removals.iter().any(is_own) {
+        // Once the files are to be set aside, the claim is that of the next disk.
+        if self.repair.has_next_step() || !removals.iter().any(is_own) {
             return;
         }
 
@@ -54,8 +58,7 @@ impl Host {
         if self.may_enter && !self.repair.is_stand_in() {
             self.begin_return();
         } else if had_seat {
-            let line =
-                "this node has been removed during its repair; stop it, or call `Admin::add`";
+            let line = "this node has been removed during its repair; stop it, or see docs/operate/repair.md";
             self.log(Level::Warn, line.into());
         }
     }
@@ -158,7 +161,8 @@ impl Host {
             || disk.is_some_and(|disk| [Incarnation(0), self.incarnation()].contains(disk))
     }
 
-    /// Returns whether most members list this disk, which does not know the leader until it has caught up.
+    /// Returns whether most members list this disk. A node under repair cannot use `is_listed`,
+    /// because it does not know the leader yet.
     fn is_listed_by_majority(&self) -> bool {
         let me = self.node().id();
         let lists = self.resources.peers.connected().map(|(_, greeting)| &greeting.hello.disks);

@@ -83,7 +83,7 @@ pub(in crate::engine) struct Host {
     /// Whether this node may still enter its cluster automatically. That ends when it has run as a member,
     /// so that it does not undo an operator's removal.
     may_enter: bool,
-    /// Whether an earlier run has asked to join, and a removal since then must keep this node out.
+    /// Whether an earlier run or disk has asked to join, and a removal since must keep this node out.
     resumes_join: bool,
     proposals: Proposals,
     configured: Configured,

@@ -135,6 +135,9 @@ impl Host {
 
     fn begin_rebuilding(&mut self) {
         self.record.add_incarnation(self.incarnation());
+        // The damaged disk may have been removed while it joined.
+        self.resumes_join |= self.record.is_joining && self.record.added_disk.is_some();
+
         if let Some(observer) = &mut self.observer {
             self.main.group.report_to(Instant(0), observer.as_mut());
         }
