@@ -307,6 +307,12 @@ impl Transfers {
         }
     }
 
+    /// Reports that a connection that carried chunks to `peer` has ended, so that the transfer does
+    /// not wait for those that were in flight.
+    pub fn connection_lost(&mut self, now: Instant, peer: NodeId) {
+        self.step_sender(now, peer, SenderInput::ConnectionLost);
+    }
+
     /// Processes the result of a file operation.
     pub fn report(&mut self, now: Instant, report: FileReport) {
         let input = match report {

@@ -266,6 +266,12 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.replica.step(now, input)
     }
 
+    /// Reports that a connection with `peer` has ended, as [`Transfers::connection_lost`] does. This
+    /// causes no task, and changes no deadline.
+    pub fn connection_lost(&mut self, now: Instant, peer: NodeId) {
+        self.transfers.connection_lost(now, peer);
+    }
+
     /// Processes an event. Several events may precede one [`Server::poll`], which batches their
     /// writes and messages.
     ///

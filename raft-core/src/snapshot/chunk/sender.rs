@@ -40,6 +40,10 @@ pub enum SenderInput {
     Term(Term),
     /// Aborts the transfer.
     Cancel,
+    /// Reports that a connection that carried chunks has ended. The sender then sends the unconfirmed
+    /// ones again at the next reply. Without this report, it can take an outage for a slow link,
+    /// and wait for up to twice [`ChunkOptions::idle_ns`].
+    ConnectionLost,
 }
 
 /// Work that a [`ChunkSender`] asks its driver to do.
@@ -105,7 +109,7 @@ pub struct ChunkSender {
     to: NodeId,
     stream: StreamId,
     meta: Box<SnapshotMeta>,
-    /// The receiver's session id, once it has replied.
+    /// The receiver's session id, once it has replied since the last lost connection.
     session: Option<u64>,
     /// The number of bytes that the receiver has acknowledged.
     confirmed: u64,
@@ -214,6 +218,10 @@ impl ChunkSender {
             SenderInput::Term(term) if term != self.stream.term => self.cancel(SendFailure::Failed),
             SenderInput::Term(_) => {}
             SenderInput::Cancel => self.cancel(SendFailure::Failed),
+            SenderInput::ConnectionLost => {
+                self.session = None;
+                self.delivery = Delivery::InFlight;
+            }
         }
     }
 
@@ -281,7 +289,7 @@ impl ChunkSender {
                 self.session = None;
                 self.offer();
             }
-            // A new offer has already been sent.
+            // A new offer has already been sent, or follows at the next timeout.
             ChunkRefusal::Unknown => {}
             ChunkRefusal::Overloaded => self.end(SendFailure::Overloaded),
             _ => self.end(SendFailure::Failed),

@@ -631,6 +631,24 @@ fn a_new_session_at_the_same_offset_is_not_progress() {
 }
 
 #[test]
+fn chunks_that_were_lost_with_their_connection_are_sent_again_at_the_next_reply() {
+    let mut pair = Pair::new();
+    let stream = pair.sender.stream();
+    let want = |offset| SenderInput::Message(ChunkMessage::Want { stream, session: 1, offset });
+    pair.step_sender(want(0));
+    for (offset, len) in std::mem::take(&mut pair.reads) {
+        pair.step_sender(SenderInput::Read { offset, bytes: vec![7; len as usize].into() });
+    }
+
+    // Only the first chunk has arrived before the outage.
+    pair.step_sender(SenderInput::ConnectionLost);
+    pair.now = pair.now.plus(3_000 * MS);
+    pair.step_sender(want(64));
+
+    assert_eq!(pair.reads, [(64, 64), (128, 64), (192, 64), (256, 64)]);
+}
+
+#[test]
 fn forged_chunks_are_bounded_and_change_nothing() {
     let mut pair = Pair::new();
     pair.drain();

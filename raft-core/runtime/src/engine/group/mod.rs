@@ -123,6 +123,9 @@ pub(super) trait Group: Any + Send {
     fn on_peer_frame(&mut self, now: Instant, from: NodeId, frame: BytesMut)
     -> Result<(), Failure>;
 
+    /// Tells a snapshot transfer to `peer` that its chunks may be lost. The group needs no turn for that.
+    fn on_connection_lost(&mut self, now: Instant, peer: NodeId);
+
     /// Handles an encoded request.
     fn on_request(&mut self, now: Instant, from: Caller, frame: BytesMut) -> Result<(), Failure>;
 

@@ -1,6 +1,6 @@
 //! Sending and receiving the messages of the Raft protocol.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raft_core::{
@@ -11,7 +11,7 @@ use raft_core::{
 use super::peers::{Lane, Peers};
 use crate::{
     engine::{
-        Settings,
+        ConnectionId, Settings,
         network::{
             Network,
             frame::{kind, write_frame},
@@ -24,6 +24,8 @@ pub(super) struct Messages {
     codec: wire::Peers,
     /// For each peer, the time before which it needs no further urgent heartbeat.
     heartbeat_at: BTreeMap<NodeId, Instant>,
+    /// The open connections on which this host has sent frames of a snapshot transfer.
+    pub(super) chunk_carriers: BTreeSet<ConnectionId>,
     /// The number of messages that no connection could take.
     pub(super) dropped: u64,
     /// Whether this host or another live one has many named groups awake.
@@ -39,6 +41,7 @@ impl Messages {
         Self {
             codec: wire::Peers::new(level).with_limits(limits),
             heartbeat_at: BTreeMap::new(),
+            chunk_carriers: BTreeSet::new(),
             dropped: 0,
             is_crowded: false,
         }

@@ -107,6 +107,10 @@ impl HostedReplica {
         self.group.step(self.clock(now), input).is_ok()
     }
 
+    pub(super) fn on_connection_lost(&mut self, now: Instant, peer: NodeId) {
+        self.group.on_connection_lost(self.clock(now), peer);
+    }
+
     /// Makes the replica an initial member. Returns `false` if a leader has contacted it first, and
     /// will send it the initial state.
     pub(super) fn bootstrap(
@@ -158,6 +162,7 @@ impl HostedReplica {
                 if is_named(self.id) {
                     frame = Route { group: self.id, channel: 0 }.wrap(&frame);
                 }
+                services.messages.chunk_carriers.extend(services.peers.connection(to, Lane::Bulk));
                 let is_sent = services.send(to, Lane::Bulk, &frame);
                 if !is_sent {
                     services.messages.dropped += 1;

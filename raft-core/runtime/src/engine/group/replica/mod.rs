@@ -325,6 +325,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.server.step(now, input).map(drop)
     }
 
+    fn on_connection_lost(&mut self, now: Instant, peer: NodeId) {
+        self.server.connection_lost(now, peer);
+    }
+
     fn on_peer_frame(
         &mut self,
         now: Instant,

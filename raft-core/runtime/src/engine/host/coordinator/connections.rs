@@ -240,6 +240,15 @@ impl Host {
             self.main.step(now, Input::Unreachable(node));
         }
 
+        if self.resources.messages.chunk_carriers.remove(connection)
+            && let Some(node) = peer
+        {
+            self.main.on_connection_lost(now, node);
+            if let Some(groups) = &mut self.named {
+                groups.on_connection_lost(now, node);
+            }
+        }
+
         let remote = peer.map_or_else(|| address.clone(), |node| format!("{node} at {address}"));
         self.note_failure(&remote, failure);
     }

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use raft_core::{
-    AppendResult, Envelope, GroupId, Message, NodeId,
+    AppendResult, Envelope, GroupId, Instant, Message, NodeId,
     client::{
         Answer,
         protocol::{Frame, Operate, Operated},
@@ -89,6 +89,13 @@ impl Groups {
     /// Records that a connection with `node` has opened or closed, which can lose or reorder signals.
     pub(in crate::engine::host) fn on_link_changed(&mut self, node: NodeId) {
         self.shared.liveness.change_own_epoch(node);
+    }
+
+    /// Tells the snapshot transfers to `node` that their chunks may be lost.
+    pub(in crate::engine::host) fn on_connection_lost(&mut self, now: Instant, node: NodeId) {
+        for member in self.table.entries.values_mut().filter_map(|entry| entry.member_mut()) {
+            member.replica.on_connection_lost(now, node);
+        }
     }
 
     /// Handles work that has finished after the end of the host.
