@@ -12,8 +12,8 @@ use raft_runtime::{
 };
 use tokio::{runtime::Builder, task::JoinSet};
 
-/// Timers allocate too, for example to publish the metrics each second, and they fire more often per
-/// write on a slow machine. Only the cheapest of this many short rounds therefore counts.
+/// The number of measurements. The test checks the lowest, because timers also allocate, for example
+/// to publish the metrics, and they fire more often per write on a slow machine.
 const ROUNDS: usize = 16;
 
 /// Returns the servers of a new cluster, with the leader first.

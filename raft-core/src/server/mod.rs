@@ -266,8 +266,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         self.replica.step(now, input)
     }
 
-    /// Reports that a connection with `peer` has ended, as [`Transfers::connection_lost`] does. This
-    /// causes no task, and changes no deadline.
+    /// Reports that a connection that carried chunks to `peer` has ended, as
+    /// [`Transfers::connection_lost`] does. This causes no task, and changes no deadline.
     pub fn connection_lost(&mut self, now: Instant, peer: NodeId) {
         self.transfers.connection_lost(now, peer);
     }

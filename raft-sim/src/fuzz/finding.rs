@@ -228,8 +228,8 @@ impl Findings {
         self.known_counts.join_details(muted, details);
     }
 
-    /// Returns the entries of the known-findings file that have matched a run or a schedule of the
-    /// corpus.
+    /// Returns the entries of the known-findings file for which a run or a schedule of the corpus
+    /// was counted.
     pub(crate) fn occurred_known(&self) -> impl Iterator<Item = &Muted> {
         self.muted().iter().filter(|muted| self.known_counts.has_count(muted))
     }

@@ -80,8 +80,8 @@ pub(in crate::engine) struct Host {
     record: HostRecord,
     saved_record: HostRecord,
     bootstrap: Option<PendingBootstrap>,
-    /// Whether this node may still enter its cluster automatically. That ends when it has run as a member,
-    /// so that it does not undo an operator's removal.
+    /// Whether this node may still enter its cluster automatically. That ends when it has run as a member
+    /// or its repair has a role, so that it does not undo an operator's removal.
     may_enter: bool,
     /// Whether an earlier run or disk has asked to join, and a removal since must keep this node out.
     resumes_join: bool,
