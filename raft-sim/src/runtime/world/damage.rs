@@ -73,6 +73,16 @@ impl Server {
         self.disk.crash();
     }
 
+    pub(super) fn may_have_lost_record(&self) -> bool {
+        let has_record = self
+            .disk
+            .fork()
+            .mount()
+            .list()
+            .is_ok_and(|names| names.iter().any(|name| name == "MEMBERS"));
+        !has_record || self.damage.as_ref().is_some_and(|damage| damage.has_damaged_members)
+    }
+
     /// Returns whether corruption has left the directory without a log, an intact `MEMBERS` and an
     /// intact `FORMAT`. Nothing then shows that it is a data directory, so no repair touches it.
     pub(super) fn is_unrecognizable(&self) -> bool {
@@ -210,6 +220,7 @@ impl<A: Application> World<'_, A> {
             damage.noticed_at.get_or_insert(self.highest_commit);
         }
 
+        self.note_early_damage(host);
         self.groups.on_repair(host);
         self.record(servers::check_corruption(id, is_damaged, claim));
     }

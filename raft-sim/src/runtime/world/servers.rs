@@ -69,6 +69,10 @@ pub(super) struct Server {
     pub(super) is_lost: bool,
     /// Whether the operator has asked for that removal before.
     pub(super) is_removal_requested: bool,
+    /// Whether the latest such call has yet to return.
+    pub(super) is_removal_pending: bool,
+    /// Whether this replacement has reported damage before the removal of the lost disk was complete.
+    pub(super) is_damaged_too_early: bool,
     /// Whether the server has been told to join, and must therefore become a voter.
     pub(super) must_join: bool,
     /// Set while the server is shutting down.
@@ -121,6 +125,8 @@ impl Server {
             is_held: false,
             is_lost: false,
             is_removal_requested: false,
+            is_removal_pending: false,
+            is_damaged_too_early: false,
             must_join: false,
             restart: None,
             uncommitted: None,

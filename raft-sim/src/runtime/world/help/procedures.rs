@@ -93,7 +93,32 @@ impl<A: Application> World<'_, A> {
                 server.is_held = false;
                 server.is_removal_requested = false;
                 self.push_after(0, Event::Start { host });
+            } else if server.is_damaged_too_early && !server.is_removal_pending {
+                self.check_early_replacement(host, &configuration);
             }
+        }
+    }
+
+    /// Notes whether the damaged server on `host` is a replacement that a removal can still hit.
+    ///
+    /// Without `MEMBERS`, it cannot be told from the lost member, so it is repaired in that member's
+    /// place. The removal then applies to it, as it must if an operator retires a damaged server.
+    pub(in crate::runtime::world) fn note_early_damage(&mut self, host: usize) {
+        let server = &mut self.servers[host];
+        let is_early = server.is_lost || server.is_removal_pending;
+        server.is_damaged_too_early |= is_early && server.may_have_lost_record();
+    }
+
+    /// Starts the replacement on `host` on an empty directory again, if the removal has left it out.
+    fn check_early_replacement(&mut self, host: usize, configuration: &Configuration) {
+        let server = &mut self.servers[host];
+        if configuration.is_voter(server.id) || !server.must_join {
+            server.is_damaged_too_early = false;
+        } else if !configuration.is_member(server.id) {
+            self.begin_event("operator", host);
+            self.count(Point::HelpReplaceDisk);
+            self.kill(host, 0);
+            self.replace_disk(host);
         }
     }
 
@@ -102,6 +127,10 @@ impl<A: Application> World<'_, A> {
         let operator =
             self.caller(self.operator()).filter(|caller| !caller.tasks.has(Duty::Repair));
         let Some(admin) = operator.map(|operator| operator.admin()) else { return };
+        for server in &mut self.servers {
+            server.is_removal_pending = false;
+        }
+
         let configuration = self.settled_configuration();
         let is_healed = self.phase != Some(Phase::Chaos);
         let is_listed =
@@ -158,6 +187,7 @@ impl<A: Application> World<'_, A> {
         let action = ConfigAction::Remove { node };
         let is_repeated = mem::replace(&mut self.servers[host].is_removal_requested, true);
         let force = self.needs_force.take();
+        self.servers[host].is_removal_pending = true;
 
         // The earlier call may still succeed, and the replacement may then take the id.
         let call = if is_repeated || force {
