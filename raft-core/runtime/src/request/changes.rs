@@ -199,6 +199,8 @@ impl<'a> PendingChange<'a> {
     /// to [`PendingChange::give_up`] unless another call of this method follows.
     pub(crate) async fn submit(&mut self) -> Result<LogIndex> {
         let Self { port, deadline, force, .. } = *self;
+        let is_removal = matches!(self.action, ConfigAction::Remove { .. });
+
         loop {
             let expect = Some(ConfigExpect::Index(self.base.index));
             let change = ConfigChange { expect, action: self.action.clone(), force };
@@ -207,9 +209,16 @@ impl<'a> PendingChange<'a> {
                 Ok(Reply::Committed(index)) => {
                     return port.void_copies(&change, deadline).await.map(|()| index);
                 }
+                // A removal ends only the repairs that had begun at its base, and a later one may
+                // have taken the node out for a moment.
+                Ok(Reply::Unchanged(index)) if is_removal && index > self.base.index => {
+                    self.is_in_doubt = true;
+                    self.base.index = index;
+                }
                 Ok(Reply::Unchanged(index)) => {
-                    // The client may have repeated the request after it had taken effect.
-                    self.is_in_doubt |= index > self.base.index;
+                    // The client may have repeated the request after it had taken effect, and the
+                    // leader records even the removal of a non-member.
+                    self.is_in_doubt |= is_removal || index > self.base.index;
                     if port.renew(Some(index), deadline).await? {
                         return Ok(index);
                     }

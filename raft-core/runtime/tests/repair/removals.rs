@@ -2,42 +2,26 @@
 
 use std::{fs, thread::sleep};
 
-use raft_core::{Configuration, NodeId};
-use raft_runtime::{Config, Health};
+use raft_core::{ConfigAction, ConfigChange, ConfigExpect};
+use raft_runtime::Health;
 
 use crate::{
     cluster::{Cluster, ELECTION_TIMEOUT, Kind, lose_manifest, wait_until},
     list::List,
-    space::Full,
+    steps::{
+        AUTO_JOIN, Configure, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out,
+        configuration, remove, repair_up_to_gate, start, start_as_stuck_learner,
+        stop_before_addition,
+    },
 };
 
-const REMOVED: NodeId = NodeId(3);
-
-fn configuration(cluster: &Cluster<List>) -> Configuration {
-    cluster.server(1).admin().configuration().wait().unwrap().configuration
-}
-
-fn remove(cluster: &Cluster<List>) {
-    cluster.server(1).admin().remove(REMOVED).wait().unwrap();
-}
-
 /// Returns a cluster in which a repair has added the new disk of node 3, which cannot catch up.
-fn half_repaired(configure: fn(Config) -> Config) -> Cluster<List> {
+fn half_repaired(configure: Configure) -> Cluster<List> {
     let mut cluster = Cluster::running(Kind::Files, 40);
     cluster.stop(&[3]);
     lose_manifest(&cluster, 3);
     start_as_stuck_learner(&mut cluster, configure);
     cluster
-}
-
-fn start_as_stuck_learner(cluster: &mut Cluster<List>, configure: fn(Config) -> Config) {
-    let config = cluster.config_without_directory(3).fs(Full::new(cluster.directory(3)));
-    cluster.start_with(3, configure(config)).unwrap();
-
-    wait_until("node 3 was a learner", || {
-        let members = configuration(cluster);
-        members.is_member(REMOVED) && !members.is_voter(REMOVED)
-    });
 }
 
 fn start_damaged(cluster: &mut Cluster<List>) {
@@ -46,17 +30,10 @@ fn start_damaged(cluster: &mut Cluster<List>) {
     wait_until("the files were set aside", || cluster.health(3) != Health::Damaged);
 }
 
-#[track_caller]
-fn assert_stays_out(cluster: &mut Cluster<List>) {
-    sleep(10 * ELECTION_TIMEOUT);
-    cluster.write(1);
-    assert!(!configuration(cluster).is_member(REMOVED), "node 3 has been added again");
-}
-
 #[test]
 fn a_claim_whose_end_a_member_has_missed_does_not_undo_a_removal() {
     for leader in [1, 2] {
-        let mut cluster = half_repaired(|config| config);
+        let mut cluster = half_repaired(PLAIN);
         cluster.start_with(4, cluster.config(4).peers([(4, "d")]).join(["a"])).unwrap();
         wait_until("node 4 had joined", || cluster.health(4) == Health::Ready);
 
@@ -77,7 +54,7 @@ fn a_claim_whose_end_a_member_has_missed_does_not_undo_a_removal() {
 
 #[test]
 fn a_server_that_is_removed_during_its_repair_stays_out_until_it_is_added() {
-    let mut cluster = half_repaired(|config| config);
+    let mut cluster = half_repaired(PLAIN);
     remove(&cluster);
     assert_stays_out(&mut cluster);
 
@@ -85,15 +62,15 @@ fn a_server_that_is_removed_during_its_repair_stays_out_until_it_is_added() {
     cluster.start(&[3]);
     assert_stays_out(&mut cluster);
 
-    cluster.server(1).admin().add_learner(REMOVED).wait().unwrap();
+    cluster.server(1).admin().add_learner(REPAIRED).wait().unwrap();
     cluster.wait_until_healed();
-    assert!(!configuration(&cluster).is_voter(REMOVED));
+    assert!(!configuration(&cluster).is_voter(REPAIRED));
 }
 
 #[test]
 fn a_half_repaired_server_that_was_removed_while_it_was_down_stays_out() {
     for is_damaged_again in [false, true] {
-        let mut cluster = half_repaired(|config| config);
+        let mut cluster = half_repaired(PLAIN);
         cluster.stop(&[3]);
         remove(&cluster);
 
@@ -108,21 +85,21 @@ fn a_half_repaired_server_that_was_removed_while_it_was_down_stays_out() {
 
 #[test]
 fn a_half_repaired_server_that_joins_automatically_returns_at_its_next_start() {
-    let mut cluster = half_repaired(Config::auto_join);
+    let mut cluster = half_repaired(AUTO_JOIN);
     remove(&cluster);
     assert_stays_out(&mut cluster);
 
     cluster.stop(&[3]);
     cluster.start_with(3, cluster.config(3).auto_join()).unwrap();
     cluster.wait_until_healed();
-    assert!(configuration(&cluster).is_voter(REMOVED));
+    assert!(configuration(&cluster).is_voter(REPAIRED));
 }
 
 #[test]
 fn a_server_that_joins_automatically_and_has_resumed_its_repair_accepts_a_removal() {
-    let mut cluster = half_repaired(Config::auto_join);
+    let mut cluster = half_repaired(AUTO_JOIN);
     cluster.stop(&[3]);
-    start_as_stuck_learner(&mut cluster, Config::auto_join);
+    start_as_stuck_learner(&mut cluster, AUTO_JOIN);
     cluster.server(3).read(()).wait().unwrap();
     sleep(10 * ELECTION_TIMEOUT);
 
@@ -136,7 +113,7 @@ fn a_server_that_was_removed_while_it_joined_stays_out_after_damage() {
     remove(&cluster);
     cluster.stop(&[3]);
     fs::remove_dir_all(cluster.directory(3)).unwrap();
-    start_as_stuck_learner(&mut cluster, |config| config.join(["a"]));
+    start_as_stuck_learner(&mut cluster, JOIN);
     cluster.stop(&[3]);
     remove(&cluster);
 
@@ -144,4 +121,81 @@ fn a_server_that_was_removed_while_it_joined_stays_out_after_damage() {
     cluster.start_with(3, cluster.config(3).join(["a"])).unwrap();
     wait_until("the files were set aside", || cluster.was_rebuilt(3));
     assert_stays_out(&mut cluster);
+}
+
+#[test]
+fn an_old_removal_does_not_promote_a_learner() {
+    let mut cluster = half_repaired(AUTO_JOIN);
+    remove(&cluster);
+    assert_stays_out(&mut cluster);
+    cluster.server(1).admin().add_learner(REPAIRED).wait().unwrap();
+
+    cluster.stop(&[3]);
+    cluster.start_with(3, cluster.config(3).auto_join()).unwrap();
+    cluster.wait_until_healed();
+    sleep(10 * ELECTION_TIMEOUT);
+    assert!(!configuration(&cluster).is_voter(REPAIRED), "the learner has become a voter");
+}
+
+#[test]
+fn an_old_removal_does_not_end_a_later_repair() {
+    let mut cluster = Cluster::running(Kind::Files, 40);
+    remove(&cluster);
+    cluster.server(1).admin().add(REPAIRED).wait().unwrap();
+
+    cluster.stop(&[3]);
+    start_damaged(&mut cluster);
+    cluster.wait_until_healed();
+    assert!(configuration(&cluster).is_voter(REPAIRED));
+}
+
+#[test]
+fn a_server_that_is_removed_while_it_sets_its_files_aside_stays_out() {
+    for configure in [PLAIN, JOIN, AUTO_JOIN] {
+        let mut cluster = Cluster::running(Kind::Files, 40);
+        let gate = repair_up_to_gate(&mut cluster, configure);
+        remove(&cluster);
+        gate.release();
+        assert_stays_out(&mut cluster);
+    }
+}
+
+#[test]
+fn a_server_that_is_removed_before_its_addition_returns_only_with_auto_join() {
+    let mut cluster = Cluster::running(Kind::Files, 40);
+    stop_before_addition(&mut cluster, PLAIN);
+    remove(&cluster);
+
+    for configure in [PLAIN, JOIN] {
+        start(&mut cluster, configure);
+        assert_stays_out(&mut cluster);
+        cluster.stop(&[3]);
+    }
+
+    start(&mut cluster, AUTO_JOIN);
+    assert_heals_as_voter(&cluster);
+}
+
+#[test]
+fn the_removal_of_a_non_member_ends_its_repair() {
+    let mut cluster = Cluster::running(Kind::Files, 40);
+    remove(&cluster);
+    let gate = repair_up_to_gate(&mut cluster, AUTO_JOIN);
+    remove(&cluster);
+    gate.release();
+    assert_stays_out(&mut cluster);
+}
+
+#[test]
+fn the_late_copy_of_a_removal_does_not_end_a_later_repair() {
+    let mut cluster = Cluster::<List>::running(Kind::Files, 40);
+    let base = cluster.server(1).admin().configuration().wait().unwrap().index;
+    remove(&cluster);
+    let gate = repair_up_to_gate(&mut cluster, AUTO_JOIN);
+
+    let action = ConfigAction::Remove { node: REPAIRED };
+    let copy = ConfigChange { expect: Some(ConfigExpect::Index(base)), action, force: false };
+    let _may_be_rejected = cluster.server(1).admin().change(copy).wait();
+    gate.release();
+    assert_heals_as_voter(&cluster);
 }

@@ -8,7 +8,10 @@ use std::mem;
 use raft_core::{LogIndex, Node, NodeId};
 
 use super::{peers::Peers, record::HostRecord};
-use crate::engine::network::frame::{Greeting, Removal, RepairStage};
+use crate::engine::network::{
+    frame::{Greeting, RepairStage},
+    removal::{self, Removal},
+};
 
 /// The most peers whose role a host remembers.
 const SEATS_MAX: usize = 64;
@@ -21,13 +24,14 @@ pub(super) fn remember_claim(
     record: &mut HostRecord,
 ) {
     let disk = greeting.hello.disks.get(&node).copied();
-    let is_removed = disk.is_some_and(|disk| record.has_removal(node, disk));
+    let extension = greeting.extension.as_ref();
+    let granted_at = extension.map_or(LogIndex::ZERO, |extension| extension.granted_at);
+    let is_removed = disk.is_some_and(|disk| record.ends_claim(node, disk, granted_at));
     let seats = &mut record.seats;
 
     let members = own.configuration_in_force_ref();
     let has_id_of_another = members.is_member(node) && disk != Some(members.incarnation(node));
 
-    let extension = greeting.extension.as_ref();
     let is_blank =
         extension.is_some_and(|extension| extension.configuration_index == LogIndex::ZERO);
     let join_claim = extension.and_then(|extension| extension.claim);
@@ -67,6 +71,7 @@ pub(super) fn record_removals(
     record: &mut HostRecord,
 ) {
     let earlier = mem::replace(&mut record.removals, removals.to_vec());
+    record.removal_bases = removal::bases(removals);
 
     for removal in removals {
         if !record.seats.contains_key(&removal.node) || earlier.contains(removal) {

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{ChangeError, Incarnation, Instant, Node, NodeId, Role};
+use raft_core::{
+    ChangeError, ConfigAction, ConfigChange, Incarnation, Instant, LogIndex, Node, NodeId, Role,
+};
 
 use super::{
     outbox::Outbox,
@@ -35,6 +37,10 @@ pub(super) struct DamagedPeers {
 struct DamagedPeer {
     incarnation: Incarnation,
     damage: Damage,
+    /// The index of the configuration in which the peer was granted the role that it claims.
+    granted_at: LogIndex,
+    /// Whether the peer asks the leader for a role despite earlier removals.
+    may_enter: bool,
     /// The latest reason why the leader could not take the next step.
     obstacle: Option<ChangeError>,
     probe: Probe,
@@ -58,6 +64,11 @@ impl DamagedPeer {
     }
 }
 
+/// Returns whether `own` can expect to have heard of every removal that its configuration shows.
+fn knows_removals(own: &Node) -> bool {
+    own.leader_hint().is_some() && own.configuration_index() <= own.commit()
+}
+
 impl DamagedPeers {
     pub(super) fn descriptions(&self) -> impl Iterator<Item = (NodeId, &str)> {
         self.peers.iter().map(|(node, peer)| (*node, peer.damage.description.as_str()))
@@ -70,7 +81,8 @@ impl DamagedPeers {
     /// Records the damage that the greeting of `node` reports, and logs it if it is new.
     pub(super) fn on_greeting(&mut self, node: NodeId, greeting: &Greeting, outbox: &mut Outbox) {
         let earlier = self.peers.remove(&node);
-        let damage = greeting.extension.as_ref().and_then(|extension| extension.damage.clone());
+        let extension = greeting.extension.as_ref();
+        let damage = extension.and_then(|extension| extension.damage.clone());
         let Some(mut damage) = damage else {
             if earlier.is_some() {
                 outbox.log(Level::Info, format!("{node} is no longer damaged"));
@@ -91,7 +103,15 @@ impl DamagedPeers {
         let incarnation = greeting.hello.disks.get(&node).copied().unwrap_or_default();
         let earlier = earlier.filter(|earlier| earlier.incarnation == incarnation);
         let probe = earlier.map(|earlier| earlier.probe).unwrap_or_default();
-        let peer = DamagedPeer { incarnation, damage, obstacle: None, probe, superseded_at: None };
+        let peer = DamagedPeer {
+            incarnation,
+            damage,
+            granted_at: extension.map_or(LogIndex::ZERO, |extension| extension.granted_at),
+            may_enter: extension.is_some_and(|extension| extension.may_enter),
+            obstacle: None,
+            probe,
+            superseded_at: None,
+        };
         self.peers.insert(node, peer);
     }
 
@@ -109,10 +129,10 @@ impl DamagedPeers {
             services.outbox.note(Defence::RoleForgotten);
         }
 
-        // A notice may be waiting for this node to find its leader.
+        // A notice may be waiting for this node to catch up.
         let has_claim = |peer: &NodeId| record.seats.contains_key(peer);
-        let awaits_leader = main.node().leader_hint().is_none() && self.peers.keys().any(has_claim);
-        let must_repeat = is_rebuilding || awaits_leader;
+        let is_waiting = !knows_removals(main.node()) && self.peers.keys().any(has_claim);
+        let must_repeat = is_rebuilding || is_waiting;
 
         for peer in self.begin_check(services.now, main.node(), services.peers, must_repeat) {
             if let Some(notice) = self.advance_peer(main, peer, record, services) {
@@ -150,15 +170,16 @@ impl DamagedPeers {
         let notice = |(node, peer): (&NodeId, &DamagedPeer)| {
             let seat = *record.seats.get(node)?;
             let has_forgotten = match peer.damage.stage {
-                // Without a leader, this node may have missed that an operator has removed the peer.
+                // Only the leader can tell such a peer whether it was removed before it started.
+                _ if peer.may_enter => false,
                 RepairStage::Rebuilding(None) => {
-                    own.leader_hint().is_some()
-                        && !own.configuration_in_force_ref().is_member(*node)
+                    knows_removals(own) && !own.configuration_in_force_ref().is_member(*node)
                 }
                 RepairStage::Rebuilding(Some(claimed)) => claimed.precedes(seat),
                 RepairStage::Stopping | RepairStage::Waiting => false,
             };
-            let roles = Roles { former: Some(seat), listed: None };
+            let roles =
+                Roles { former: Some(seat), listed: None, index: own.configuration_index() };
             has_forgotten.then_some((*node, Control::Rebuild(peer.incarnation, roles)))
         };
         self.peers.iter().filter_map(notice).collect()
@@ -185,22 +206,35 @@ impl DamagedPeers {
         }
 
         let configuration = group.node().configuration_in_force_ref();
+        let index = group.node().configuration_index();
         let listed = Seat::of(node, configuration);
-        let is_added = listed.is_some() && configuration.incarnation(node) == incarnation;
+
+        // Another server may have taken the id since a removal has ended this repair.
+        let is_removed = record.ends_claim(node, incarnation, peer.granted_at);
+        let was_listed = record.removals.iter().any(|removal| removal.names(node, incarnation));
+        let has_successor = is_removed && (was_listed || listed_disk > incarnation);
+        let has_predecessor = listed.is_some() && listed_disk != incarnation && !has_successor;
 
         let result = match peer.damage.stage {
-            RepairStage::Rebuilding(_) if record.has_removal(node, incarnation) => return None,
-            RepairStage::Rebuilding(Some(seat)) => {
+            RepairStage::Stopping => return None,
+            RepairStage::Rebuilding(Some(seat)) if !peer.may_enter => {
+                if is_removed {
+                    return None;
+                }
                 Claim { node, incarnation, seat }.advance(now, group, &mut peer.probe)
             }
-            RepairStage::Stopping => return None,
-            RepairStage::Rebuilding(None) if listed.is_none() || is_added => return None,
+            RepairStage::Rebuilding(None) if !peer.may_enter && !has_predecessor => return None,
+            // A role that is granted now would count as older than the latest removal.
+            _ if record.ends_claim(node, incarnation, index) => {
+                let action = ConfigAction::Refresh;
+                group.change(now, ConfigChange { expect: None, action, force: false })
+            }
             // The peer must know its role before the configuration forgets it.
-            RepairStage::Waiting | RepairStage::Rebuilding(None) => {
+            RepairStage::Waiting | RepairStage::Rebuilding(_) => {
                 let former = record.seats.get(&node).copied().or(listed);
                 let has_quorum = peer.probe.poll(now, group);
                 return has_quorum
-                    .then_some(Control::Rebuild(incarnation, Roles { former, listed }));
+                    .then_some(Control::Rebuild(incarnation, Roles { former, listed, index }));
             }
         };
 
@@ -225,6 +259,8 @@ mod tests {
         let mut peer = DamagedPeer {
             incarnation: Incarnation(5),
             damage: Damage { description: String::new(), stage },
+            granted_at: LogIndex::ZERO,
+            may_enter: false,
             obstacle: None,
             probe: Probe::default(),
             superseded_at: None,

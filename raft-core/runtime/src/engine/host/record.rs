@@ -3,12 +3,17 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{ClusterId, ConfigLevel, Incarnation, Node, NodeId, client::protocol::Book};
+use raft_core::{
+    ClusterId, ConfigLevel, Incarnation, LogIndex, Node, NodeId, client::protocol::Book,
+};
 use serde::{Deserialize, Serialize};
 
 use super::Replaced;
 use crate::{
-    engine::network::frame::{ConfiguredTimeouts, PendingRemovals, Removal, Seat},
+    engine::network::{
+        frame::{ConfiguredTimeouts, Seat},
+        removal::{self, PendingRemovals, Removal},
+    },
     store::{MachineType, RecordedTypes},
 };
 
@@ -59,6 +64,13 @@ pub(super) struct HostRecord {
     /// caught up, and an operator may remove it earlier.
     pub(super) added_disk: Option<Incarnation>,
     pub(super) pending_removals: Option<PendingRemovals>,
+    /// The bases of `removals`, which the encoding of that list omits.
+    pub(super) removal_bases: Vec<LogIndex>,
+    /// The index of the configuration in which the unfinished repair was granted its role, or 0. It is
+    /// kept when a removal takes that role away.
+    pub(super) granted_at: LogIndex,
+    /// Whether this record has been found to predate a repair, so that it cannot show this node's role.
+    pub(super) is_outdated: bool,
 }
 
 /// The durable state of a repair that is not complete.
@@ -76,7 +88,9 @@ impl HostRecord {
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         // The zeros stand for the fields that were appended after the record was written.
-        postcard::from_bytes(&[bytes, &[0; 32]].concat()).ok()
+        let mut record: Self = postcard::from_bytes(&[bytes, &[0; 32]].concat()).ok()?;
+        removal::set_bases(&mut record.removals, &record.removal_bases);
+        Some(record)
     }
 
     pub(super) fn recorded_types(&self) -> RecordedTypes {
@@ -94,9 +108,21 @@ impl HostRecord {
         !self.addresses.is_empty() && !has_claim
     }
 
-    /// Returns whether an operator's latest removal of `node` has named this `disk`.
-    pub(super) fn has_removal(&self, node: NodeId, disk: Incarnation) -> bool {
-        self.removals.iter().any(|removal| removal.node == node && removal.incarnation == disk)
+    /// Returns whether one of the removals [ends this claim](Removal::ends_claim).
+    pub(super) fn ends_claim(&self, node: NodeId, disk: Incarnation, granted_at: LogIndex) -> bool {
+        self.removals.iter().any(|removal| removal.ends_claim(node, disk, granted_at))
+    }
+
+    /// Returns whether the unfinished repair has been granted a role, even if it has lost that since.
+    pub(super) fn was_granted_seat(&self) -> bool {
+        let has_seat = self.repair.as_ref().is_some_and(|repair| repair.seat.is_some());
+        has_seat || self.granted_at != LogIndex::ZERO
+    }
+
+    pub(super) fn end_repair(&mut self) {
+        self.repair = None;
+        self.granted_at = LogIndex::ZERO;
+        self.is_outdated = false;
     }
 
     /// Follows the configuration of `node`, whose members have these `addresses`.

@@ -12,7 +12,8 @@
 use std::collections::BTreeMap;
 
 use raft_core::{
-    ConfigAction, ConfigLevel, Incarnation, Instant, LogIndex, LogPosition, Node, NodeId, Role,
+    ConfigAction, ConfigExpect, ConfigLevel, Incarnation, Instant, LogIndex, LogPosition, Node,
+    NodeId, Role,
     client::{Request, protocol::Frame},
 };
 
@@ -26,14 +27,15 @@ use crate::engine::{
     Access, ConnectionId, Identity,
     network::{
         Failure, FailureKind, Network,
-        frame::{self, Control, PendingRemovals, Removal},
+        frame::{self, Control},
+        removal::{PendingRemovals, Removal},
     },
 };
 
 /// The number of removed nodes that a cluster remembers.
 const REMOVALS_MAX: usize = 1_024;
 /// The number of removals that fit into a frame under the lowest frame limit.
-const REMOVALS_PER_FRAME: usize = 128;
+const REMOVALS_PER_FRAME: usize = 96;
 /// The time of a removal in a cluster without certificates. Such a removal revokes nothing.
 const UNDATED: u64 = 0;
 
@@ -67,7 +69,13 @@ fn merge(known: &mut Vec<Removal>, new: &[Removal]) -> bool {
     let order = |removal: &Removal| (removal.unix_ms, removal.node, removal.incarnation);
     let mut all = [known.as_slice(), new].concat();
     all.sort_unstable_by_key(order);
-    let latest: BTreeMap<_, _> = all.into_iter().map(|removal| (removal.node, removal)).collect();
+
+    let mut latest = BTreeMap::new();
+    for removal in all {
+        let merged = latest.entry(removal.node).or_insert(removal);
+        // The late copy of an old request has the later time, but the earlier base.
+        *merged = Removal { base: merged.base.max(removal.base), ..removal };
+    }
 
     let mut all: Vec<_> = latest.into_values().collect();
     all.sort_unstable_by_key(order);
@@ -134,6 +142,12 @@ impl Removals {
             _ => return None,
         };
 
+        // The late copy of a request must not end a claim that was granted after its base.
+        let base = match change.expect {
+            Some(ConfigExpect::Index(index)) => index.min(own.configuration_index()),
+            _ => own.configuration_index(),
+        };
+
         let removal = |node| {
             // The clock that dated the node's certificate may be ahead of this server's.
             let issued = peers.open_connections(node).map(|id| match network.access(id) {
@@ -144,7 +158,7 @@ impl Removals {
                 Some(started_ms) => issued.fold(started_ms + now.0 / 1_000_000, u64::max),
                 None => UNDATED,
             };
-            Removal { node, incarnation: self.latest_disk(own, node), unix_ms }
+            Removal { node, incarnation: self.latest_disk(own, node), unix_ms, base }
         };
         let removals = nodes.into_iter().map(removal).collect();
         Some(Requested { removals, configuration_index: own.configuration_index() })
@@ -172,7 +186,10 @@ impl Removals {
         let Requested { mut removals, configuration_index } = requested;
         let is_accepted = own.configuration_index() != configuration_index;
         removals.retain(|removal| {
-            is_accepted || !own.configuration_in_force_ref().is_member(removal.node)
+            let is_member = own.configuration_in_force_ref().is_member(removal.node);
+            // Such a copy would revoke a certificate that has been issued since.
+            let is_late_copy = removal.base < configuration_index && self.covers(removal);
+            is_accepted || !(is_member || is_late_copy)
         });
 
         // The removal of a non-member depends on no entry.
@@ -187,6 +204,11 @@ impl Removals {
             let entry = LogPosition { term, index };
             self.add_pending(own, &PendingRemovals { entry, removals });
         }
+    }
+
+    /// Returns whether a known removal of the same node has at least the base of `removal`.
+    fn covers(&self, removal: &Removal) -> bool {
+        self.known.iter().any(|known| known.node == removal.node && known.base >= removal.base)
     }
 
     /// Confirms or drops `new` if its index is committed, and otherwise keeps it unless it is outdated.
@@ -370,8 +392,12 @@ mod tests {
 
     #[test]
     fn the_latest_removals_are_kept_in_any_order_of_arrival() {
-        let removal =
-            |node, unix_ms| Removal { node: NodeId(node), incarnation: Incarnation(1), unix_ms };
+        let removal = |node, unix_ms| Removal {
+            node: NodeId(node),
+            incarnation: Incarnation(1),
+            unix_ms,
+            base: LogIndex(1),
+        };
         let many: Vec<_> = (1..=1_025).map(|node| removal(node, node)).collect();
         let mut first = Vec::new();
         let mut second = vec![removal(1, 2_000)];
@@ -384,5 +410,22 @@ mod tests {
         assert_eq!(first, second);
         assert_eq!(first.len(), REMOVALS_MAX);
         assert_eq!(first[0], removal(3, 3));
+    }
+
+    #[test]
+    fn the_late_copy_of_an_old_request_does_not_lower_the_base() {
+        let newer = Removal {
+            node: NodeId(1),
+            incarnation: Incarnation(1),
+            unix_ms: 5,
+            base: LogIndex(20),
+        };
+        let copy = Removal { unix_ms: 6, base: LogIndex(10), ..newer };
+
+        for [first, second] in [[newer, copy], [copy, newer]] {
+            let mut known = vec![first];
+            merge(&mut known, &[second]);
+            assert_eq!(known, [Removal { unix_ms: 6, ..newer }]);
+        }
     }
 }

@@ -14,7 +14,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft_core::{ClusterId, GroupId, HardState, Incarnation, Instant, NodeId, Options};
+use raft_core::{ClusterId, GroupId, HardState, Incarnation, Instant, LogIndex, NodeId, Options};
 use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -71,6 +71,13 @@ pub(super) fn blank_disk(
 enum Step {
     StandIn(Arc<StoreError>),
     SetAside,
+}
+
+/// A member's notice of this node's former role.
+pub(super) struct Notice {
+    pub(super) roles: Roles,
+    /// The disk that has this node's id in the sender's configuration.
+    pub(super) listed_disk: Option<Incarnation>,
 }
 
 /// The state that a host needs to replace its node.
@@ -194,47 +201,77 @@ impl Repair {
         self.is_stand_in = true;
     }
 
-    /// Handles a notice of this node's former role. A stand-in gets it only from a leader, and only once
-    /// the other members have a quorum. `listed` is the disk that has this node's id at the sender. A node
-    /// that `may_enter` becomes a voter if it has no role.
-    pub(super) fn on_rebuild(
-        &mut self,
-        roles: Roles,
-        listed: Option<Incarnation>,
-        may_enter: bool,
-        record: &mut HostRecord,
-    ) {
-        let Some(repair) = &mut record.repair else { return };
-
-        // The sender may have missed the end of a claim, which must not undo a later demotion.
-        let is_own_disk = listed.is_some_and(|disk| record.incarnations.contains(&disk));
-        let seat = roles.listed.filter(|_| self.was_settled && is_own_disk).or(roles.former);
-
-        // Without a record of its own, this node may have been told only how far its first repair had come.
-        if record.addresses.is_empty() {
-            repair.seat.take_if(|told| seat.is_some_and(|former| told.precedes(former)));
-        }
-
-        let seat = seat.or(may_enter.then_some(Seat::VOTER));
-
-        if !record.is_joining {
-            // A server that does not know that it has ever been a member has yet to join.
-            let is_new = self.joins && record.addresses.is_empty();
-            // After a second damage, the configuration shows only how far the first repair had come.
-            repair.seat = repair.seat.or(seat).or(is_new.then_some(Seat::VOTER));
-        } else if is_own_disk {
-            // A joining server may replace only its own disk. Otherwise it goes on asking to be added.
-            repair.seat = Some(Seat::VOTER);
-            record.is_joining = false;
-        } else if self.joins_automatically && seat.is_some() {
-            repair.seat = seat;
-            record.is_joining = false;
-        }
+    /// Handles a `notice`. A stand-in gets one only from a leader, and only once the other members have
+    /// a quorum. A node that `may_enter` becomes a voter if it has no role.
+    pub(super) fn on_rebuild(&mut self, notice: &Notice, may_enter: bool, record: &mut HostRecord) {
+        let Some(claimed) = record.repair.as_ref().map(|repair| repair.seat) else { return };
 
         if self.is_stand_in {
+            if notice.listed_disk.is_some_and(|disk| self.has_missed(disk, record)) {
+                record.is_outdated = true;
+                record.granted_at = LogIndex::ZERO;
+            }
+
             // The next disk starts without a vote, so it can be repaired too if it is damaged at once.
             record.is_voter = false;
             self.next = Some(Step::SetAside);
+        }
+
+        let Some(seat) = self.choose_seat(claimed, notice, may_enter, record) else { return };
+        if claimed.is_none() || may_enter || record.granted_at == LogIndex::ZERO {
+            record.granted_at = notice.roles.index;
+        }
+        if let Some(repair) = &mut record.repair {
+            repair.seat = Some(seat);
+        }
+        record.is_joining = false;
+    }
+
+    /// Returns whether `record` was written before this node got the disk that the leader has `listed`.
+    fn has_missed(&self, listed: Incarnation, record: &HostRecord) -> bool {
+        let Some(latest) = record.incarnations.last() else { return false };
+        let is_unknown = listed != Incarnation(0) && !record.incarnations.contains(&listed);
+
+        // During a repair or a join, the leader may still list a predecessor.
+        is_unknown && (self.was_settled || listed > *latest)
+    }
+
+    /// Returns the role to claim after `notice`, given the one that this node has `claimed` so far.
+    fn choose_seat(
+        &self,
+        claimed: Option<Seat>,
+        notice: &Notice,
+        may_enter: bool,
+        record: &HostRecord,
+    ) -> Option<Seat> {
+        let Roles { former, listed, .. } = notice.roles;
+        let is_own_disk =
+            notice.listed_disk.is_some_and(|disk| record.incarnations.contains(&disk));
+        let is_record_lost = record.addresses.is_empty();
+        let was_removed = claimed.is_none() && record.was_granted_seat();
+
+        // The sender may have missed the end of a claim, which must not undo a removal or a demotion.
+        let offered = if was_removed && !may_enter {
+            listed
+        } else if self.was_settled && is_own_disk && !record.is_outdated {
+            listed.or(former)
+        } else {
+            former
+        };
+        let offered = offered.or(may_enter.then_some(Seat::VOTER));
+
+        match claimed {
+            // A joining server may replace only its own disk. Otherwise it goes on asking to be added.
+            _ if record.is_joining && is_own_disk => Some(Seat::VOTER),
+            _ if record.is_joining => offered.filter(|_| self.joins_automatically),
+            // Such a node may have been told only how far its first repair had come.
+            Some(claimed) if is_record_lost || record.is_outdated => {
+                offered.filter(|offered| claimed.precedes(*offered)).or(Some(claimed))
+            }
+            Some(claimed) => Some(claimed),
+            // A server that does not know that it has ever been a member has yet to join.
+            None if self.joins && is_record_lost && !was_removed => offered.or(Some(Seat::VOTER)),
+            None => offered,
         }
     }
 
@@ -308,7 +345,7 @@ impl Repair {
 
         if claim.is_satisfied(main.node()) {
             assert!(!self.is_stand_in, "a stand-in receives no configuration");
-            record.repair = None;
+            record.end_repair();
             outbox.log(Level::Info, "the repair is complete".into());
         }
     }
@@ -333,9 +370,8 @@ mod tests {
         HostRecord { addresses, incarnations: vec![disk], ..HostRecord::default() }
     }
 
-    /// Returns the role that a node with `record` claims if the leader lists it as a learner, but
-    /// remembers its claim to a vote.
-    fn claim_after_damage(mut record: HostRecord) -> Option<Seat> {
+    /// Returns the repair of a node with `record` that has just found damage.
+    fn damaged(record: &mut HostRecord) -> Repair {
         let mut repair = Repair {
             is_enabled: true,
             options: Options::default(),
@@ -350,11 +386,37 @@ mod tests {
             next: None,
         };
         let damage = StoreError::Corrupt { file: "MANIFEST".into(), cause: "it is missing".into() };
-        repair.on_stand_in_started(&damage, &mut record, &mut Outbox::default());
+        repair.on_stand_in_started(&damage, record, &mut Outbox::default());
+        repair
+    }
 
-        let roles = Roles { former: Some(Seat::VOTER), listed: Some(LEARNER) };
-        repair.on_rebuild(roles, Some(LISTED_DISK), false, &mut record);
+    fn notice(former: Seat, listed: Option<Seat>) -> Notice {
+        let roles = Roles { former: Some(former), listed, index: LogIndex(9) };
+        Notice { roles, listed_disk: Some(LISTED_DISK) }
+    }
+
+    /// Returns the role that a node with `record` claims if the leader lists it as a learner, but
+    /// remembers its claim to a vote.
+    fn claim_after_damage(mut record: HostRecord) -> Option<Seat> {
+        let mut repair = damaged(&mut record);
+        repair.on_rebuild(&notice(Seat::VOTER, Some(LEARNER)), false, &mut record);
         record.repair?.seat
+    }
+
+    #[test]
+    fn a_follower_corrects_the_leader_only_if_the_record_is_lost_or_outdated() {
+        for (mut record, expected) in [
+            (HostRecord::default(), Seat::VOTER),
+            (member(Incarnation(6)), Seat::VOTER),
+            (member(LISTED_DISK), LEARNER),
+        ] {
+            let mut repair = damaged(&mut record);
+            repair.on_rebuild(&notice(LEARNER, Some(LEARNER)), false, &mut record);
+            repair.on_set_aside(&record, false, &mut Outbox::default());
+            repair.on_rebuild(&notice(Seat::VOTER, None), false, &mut record);
+
+            assert_eq!(record.repair.and_then(|repair| repair.seat), Some(expected));
+        }
     }
 
     #[test]

@@ -13,7 +13,11 @@ use raft_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Failure, FailureKind, comparison::ComparisonFrame};
+use super::{
+    Failure, FailureKind,
+    comparison::ComparisonFrame,
+    removal::{PendingRemovals, Removal, with_bases},
+};
 use crate::{
     engine::host::Replaced,
     request::command::{Command, CommandReply},
@@ -94,6 +98,10 @@ pub(in crate::engine) struct Extension {
     pub(in crate::engine) pending_removals: Option<PendingRemovals>,
     /// `None` from a client or an older server.
     pub(in crate::engine) serial: Option<GreetingSerial>,
+    /// The index of the configuration in which the sender's repair was granted its role, or 0.
+    pub(in crate::engine) granted_at: LogIndex,
+    /// Whether the sender is being repaired, and asks the leader for a role despite earlier removals.
+    pub(in crate::engine) may_enter: bool,
 }
 
 /// Orders the greetings of one run of a server, which can overtake each other on its two connections.
@@ -155,6 +163,8 @@ pub(in crate::engine) struct Roles {
     pub(in crate::engine) former: Option<Seat>,
     /// The role in the leader's configuration. Followers and older releases do not state it.
     pub(in crate::engine) listed: Option<Seat>,
+    /// The index of the sender's configuration, or 0 from an older release.
+    pub(in crate::engine) index: LogIndex,
 }
 
 /// The role of a member in a configuration.
@@ -219,7 +229,7 @@ pub(in crate::engine) enum Control {
     /// Asks the leader for an entry after this index, at which the sender can take a snapshot.
     NeedsEntryAfter(LogIndex),
     /// Lists some of the nodes that operators have removed.
-    Removed(Vec<Removal>),
+    Removed(#[serde(with = "with_bases")] Vec<Removal>),
     /// Responds to the request with this tag, which has named another interface, with the encoded one
     /// of the server. The request has had no effect.
     Interface(Tag, Bytes),
@@ -228,22 +238,6 @@ pub(in crate::engine) enum Control {
     Busy,
     /// A step in the comparison of a group's replicas.
     Comparison(ComparisonFrame),
-}
-
-/// An operator's removal of a node, which revokes the certificates that the node had until then.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::engine) struct Removal {
-    pub(in crate::engine) node: NodeId,
-    /// The removed disk. The removal has no effect while a configuration still lists that disk.
-    pub(in crate::engine) incarnation: Incarnation,
-    pub(in crate::engine) unix_ms: u64,
-}
-
-/// Removals whose configuration entry is not known to be committed or truncated.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::engine) struct PendingRemovals {
-    pub(in crate::engine) entry: LogPosition,
-    pub(in crate::engine) removals: Vec<Removal>,
 }
 
 /// Appends a frame of the given kind to `out`, unless `write_body` returns `false`.
@@ -409,7 +403,8 @@ impl Control {
                     control,
                     Self::Reply(_, CommandReply::Status(_, None))
                         | Self::Acknowledged(Acknowledged { matched_term: Term::ZERO, .. })
-                        | Self::Rebuild(_, Roles { listed: None, .. })
+                        | Self::Rebuild(_, Roles { index: LogIndex::ZERO, .. })
+                        | Self::Removed(_)
                 )
             })
         })
@@ -487,7 +482,7 @@ mod tests {
             panic!("the frame is not read as a notice for incarnation 9")
         };
 
-        assert_eq!(roles, Roles { former: Some(Seat::VOTER), listed: None });
+        assert_eq!(roles, Roles { former: Some(Seat::VOTER), listed: None, index: LogIndex::ZERO });
     }
 
     /// The variant numbers of `Control::Reply` and `CommandReply::Status`, around request id 7.

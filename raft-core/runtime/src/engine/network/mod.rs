@@ -5,6 +5,7 @@ pub(super) mod comparison;
 mod connection;
 pub(super) mod frame;
 mod memory;
+pub(super) mod removal;
 mod reservations;
 pub(super) mod routed;
 pub(super) mod typed;

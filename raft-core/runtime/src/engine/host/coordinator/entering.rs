@@ -6,7 +6,7 @@ use super::Host;
 use crate::engine::{
     Level,
     host::record::RepairRecord,
-    network::frame::{Greeting, Removal},
+    network::{frame::Greeting, removal::Removal},
 };
 
 impl Host {
@@ -40,13 +40,14 @@ impl Host {
         }
     }
 
-    /// Ends the claim of an unfinished repair if one of the committed `removals` names this node's disk.
+    /// Gives up the role of an unfinished repair if one of the committed `removals` ends that claim.
     /// They may come from any peer, because a blank node does not know the members.
     pub(super) fn give_up_removed_seat(&mut self, removals: &[Removal]) {
         let me = self.node().id();
         // For a stand-in, this is the damaged disk.
-        let disk = self.record.incarnations.last().copied();
-        let is_own = |removal: &Removal| removal.node == me && Some(removal.incarnation) == disk;
+        let disk = self.record.incarnations.last().copied().unwrap_or(self.incarnation());
+        let granted_at = self.record.granted_at;
+        let is_own = |removal: &Removal| removal.ends_claim(me, disk, granted_at);
 
         let Some(repair) = &mut self.record.repair else { return };
         // Once the files are to be set aside, the claim is that of the next disk.
@@ -54,10 +55,7 @@ impl Host {
             return;
         }
 
-        let had_seat = repair.seat.take().is_some();
-        if self.may_enter && !self.repair.is_stand_in() {
-            self.begin_return();
-        } else if had_seat {
+        if repair.seat.take().is_some() && !self.may_enter {
             let line = "this node has been removed during its repair; stop it, or see docs/operate/repair.md";
             self.log(Level::Warn, line.into());
         }
@@ -112,8 +110,7 @@ impl Host {
     /// Asks for a seat if the cluster turns out to lack this disk.
     pub(super) fn enter_automatically(&mut self, now: Instant) {
         if self.is_repairing() {
-            self.may_enter = !self.is_listed_by_majority();
-            return;
+            return; // The greeting asks the leader.
         }
 
         // A new disk passes its predecessor's removal while it catches up.
@@ -159,18 +156,6 @@ impl Host {
         let disk = greeting.and_then(|greeting| greeting.hello.disks.get(&me));
         leader == Some(me)
             || disk.is_some_and(|disk| [Incarnation(0), self.incarnation()].contains(disk))
-    }
-
-    /// Returns whether most members list this disk. A node under repair cannot use `is_listed`,
-    /// because it does not know the leader yet.
-    fn is_listed_by_majority(&self) -> bool {
-        let me = self.node().id();
-        let lists = self.resources.peers.connected().map(|(_, greeting)| &greeting.hello.disks);
-        let lists: Vec<_> =
-            lists.filter(|disks| disks.get(&me) == Some(&self.incarnation())).collect();
-
-        let agreeing = lists.len() + 1;
-        lists.iter().map(|disks| disks.len()).max().is_some_and(|members| 2 * agreeing > members)
     }
 
     /// Has the leader treat the other disk like a corrupt one. It then proves that the other members have a

@@ -240,15 +240,7 @@ impl Host {
             Control::Rebuild(incarnation, roles)
                 if incarnation == self.incarnation() && self.phase == Phase::Running =>
             {
-                let greeting = self.resources.peers.greeting(from);
-                let listed = greeting
-                    .and_then(|greeting| greeting.hello.disks.get(&self.node().id()).copied());
-                self.repair.on_rebuild(roles, listed, self.may_enter, &mut self.record);
-                // The node has its role now, and must not undo a later removal.
-                self.may_enter &= self.record.repair.is_none();
-                // A refresh repeats this host's own notices, so two hosts could keep each other busy.
-                self.needs_refresh |=
-                    self.repair.has_next_step() || self.record != self.saved_record;
+                self.on_rebuild(from, roles);
             }
             Control::Removed(removals) => {
                 self.removals.on_received(from, &removals);

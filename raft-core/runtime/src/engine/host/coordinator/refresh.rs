@@ -187,6 +187,8 @@ impl Host {
             claim: self.record.is_joining.then_some(Seat::VOTER),
             pending_removals: self.removals.pending().cloned(),
             serial: None,
+            granted_at: self.record.granted_at,
+            may_enter: self.may_enter && self.is_repairing(),
         };
         Greeting { hello, extension: Some(extension) }
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_core::Instant;
+use raft_core::{Instant, NodeId};
 
 use super::{Host, Phase};
 use crate::{
@@ -10,10 +10,14 @@ use crate::{
     engine::{
         Defence, Level,
         group::Group,
-        host::{record::HostRecord, repair::describe, services::Resources},
+        host::{
+            record::HostRecord,
+            repair::{Notice, describe},
+            services::Resources,
+        },
         network::{
             Failure, FailureKind, Network,
-            frame::{Damage, RepairStage},
+            frame::{Damage, RepairStage, Roles},
         },
     },
     store::StoreError,
@@ -78,6 +82,22 @@ impl Host {
         if let Some(observer) = &mut self.observer {
             observer.on_damage();
         }
+    }
+
+    /// Handles the notice of the `roles` that the member `from` knows for this node.
+    pub(super) fn on_rebuild(&mut self, from: NodeId, roles: Roles) {
+        let Some(greeting) = self.resources.peers.greeting(from) else { return };
+        let listed_disk = greeting.hello.disks.get(&self.node().id()).copied();
+        let notice = Notice { roles, listed_disk };
+        self.repair.on_rebuild(&notice, self.may_enter, &mut self.record);
+
+        if self.may_enter && self.is_repairing() {
+            // The node has its role now, and must not undo a later removal.
+            self.may_enter = false;
+            self.needs_refresh = true;
+        }
+        // A refresh repeats this host's own notices, so two hosts could keep each other busy.
+        self.needs_refresh |= self.repair.has_next_step() || self.record != self.saved_record;
     }
 
     /// Closes all connections, because the other ends know this server by its old incarnation.

@@ -233,8 +233,7 @@ impl Startup {
         }
 
         let is_repairing = saved_record.repair.is_some();
-        let has_seat = saved_record.repair.as_ref().is_some_and(|repair| repair.seat.is_some());
-        let is_new = is_blank && is_intact && !has_seat;
+        let is_new = is_blank && is_intact && !saved_record.was_granted_seat();
         let mut record = apply_settings(saved_record.clone(), own, is_new);
         record.record_types(types);
 
@@ -294,12 +293,14 @@ impl Startup {
 }
 
 /// Adjusts a stored `record` to the settings of this start. The node `is_new` if it is blank and
-/// intact, and has no former role to return to.
+/// intact, and no repair has granted it a role.
 fn apply_settings(mut record: HostRecord, own: &ServerSettings, is_new: bool) -> HostRecord {
     record.is_joining = match own.start {
+        // The leader gives such a node its role.
+        _ if own.joins_automatically && record.repair.is_some() => record.is_joining,
         Start::Join => is_new || record.is_joining,
-        // The earlier start may have found no cluster, so only a trace of one rules out a bootstrap.
-        _ if is_new => own.joins_automatically && record.repair.is_some(),
+        // The earlier start may have found no cluster, so this one may still bootstrap.
+        _ if is_new => false,
         _ => own.joins_automatically && record.is_joining,
     };
     record.is_returning &= own.joins_automatically;
