@@ -56,6 +56,19 @@ fn mismatch(CommittedConfiguration { index, configuration }: CommittedConfigurat
     Error::Rejected(Never::Change(Box::new(ChangeError::ConfigMismatch { index, configuration })))
 }
 
+/// Returns whether `change` may have had an effect, although a leader has found it unnecessary in the
+/// configuration at `index`. The client may have sent it more than once.
+fn may_have_taken_effect(change: &ConfigChange, index: LogIndex) -> bool {
+    match (&change.action, &change.expect) {
+        // A leader records even the removal of a non-member.
+        (ConfigAction::Remove { .. }, _) => true,
+        // New settings leave the index of the configuration as it is.
+        (ConfigAction::SetSettings(_), Some(ConfigExpect::Index(_))) => true,
+        (_, Some(ConfigExpect::Index(base))) => index != *base,
+        (_, expect) => *expect != Some(NEVER),
+    }
+}
+
 impl Port {
     /// Makes `change`, and returns the index of the entry that records the result.
     pub(crate) async fn change(&self, change: ConfigChange, deadline: Instant) -> Result<LogIndex> {
@@ -103,18 +116,24 @@ impl Port {
 
     /// Makes a change whose copies are harmless without a further precondition.
     async fn change_as_given(&self, change: ConfigChange, deadline: Instant) -> Result<LogIndex> {
-        loop {
-            match self.send_change(&change, deadline).await? {
-                Reply::Mismatch(current) => return Err(mismatch(current)),
-                Reply::Committed(index) => {
+        let mut is_in_doubt = false;
+        let error = loop {
+            match self.send_change(&change, deadline).await {
+                Ok(Reply::Committed(index)) => {
                     return self.void_copies(&change, deadline).await.map(|()| index);
                 }
-                Reply::Unchanged(index) if self.renew(Some(index), deadline).await? => {
-                    return Ok(index);
+                Ok(Reply::Unchanged(index)) => {
+                    is_in_doubt |= may_have_taken_effect(&change, index);
+                    if self.renew(Some(index), deadline).await? {
+                        return Ok(index);
+                    }
                 }
-                Reply::Unchanged(_) => {}
+                Ok(Reply::Mismatch(current)) => break mismatch(current),
+                Err(error) => break error,
             }
-        }
+        };
+
+        Err(if is_in_doubt { error.into_unknown() } else { error })
     }
 
     /// Voids the copies of a committed `change`, which new settings would leave valid.
@@ -216,9 +235,7 @@ impl<'a> PendingChange<'a> {
                     self.base.index = index;
                 }
                 Ok(Reply::Unchanged(index)) => {
-                    // The client may have repeated the request after it had taken effect, and the
-                    // leader records even the removal of a non-member.
-                    self.is_in_doubt |= is_removal || index > self.base.index;
+                    self.is_in_doubt |= may_have_taken_effect(&change, index);
                     if port.renew(Some(index), deadline).await? {
                         return Ok(index);
                     }
