@@ -12,4 +12,5 @@ mod removals;
 mod scenarios;
 mod space;
 mod steps;
+mod successors;
 mod sweep;

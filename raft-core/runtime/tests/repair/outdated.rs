@@ -106,6 +106,40 @@ fn a_voter_whose_record_goes_back_to_before_an_old_removal_gets_its_vote() {
 }
 
 #[test]
+fn a_voter_whose_record_goes_back_to_before_its_return_with_a_new_disk_gets_its_vote() {
+    let mut cluster = Cluster::running(Kind::Files, 40);
+    roll_back_members(&mut cluster, |cluster| {
+        cluster.stop(&[3]);
+        remove(cluster);
+        lose_manifest(cluster, 3);
+        start(cluster, AUTO_JOIN);
+        assert_heals_as_voter(cluster);
+        cluster.stop(&[3]);
+    });
+
+    start(&mut cluster, PLAIN);
+    assert_heals_as_voter(&cluster);
+}
+
+#[test]
+fn a_voter_whose_lost_record_comes_back_gets_its_vote() {
+    let mut cluster = Cluster::running(Kind::Files, 40);
+    remove(&cluster);
+    cluster.server(1).admin().add(REPAIRED).wait().unwrap();
+    roll_back_members(&mut cluster, |cluster| {
+        cluster.stop(&[3]);
+        fs::remove_file(cluster.directory(3).join("MEMBERS")).unwrap();
+        lose_manifest(cluster, 3);
+        start(cluster, PLAIN);
+        assert_heals_as_voter(cluster);
+        cluster.stop(&[3]);
+    });
+
+    start(&mut cluster, PLAIN);
+    assert_heals_as_voter(&cluster);
+}
+
+#[test]
 fn auto_join_does_not_promote_a_learner_whose_record_goes_back() {
     let mut cluster = Cluster::running(Kind::Files, 40);
     roll_back_members(&mut cluster, |cluster| {

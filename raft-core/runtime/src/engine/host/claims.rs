@@ -71,10 +71,11 @@ pub(super) fn record_removals(
     record: &mut HostRecord,
 ) {
     let earlier = mem::replace(&mut record.removals, removals.to_vec());
-    record.removal_bases = removal::bases(removals);
+    record.removal_extensions = removal::extensions(removals);
 
     for removal in removals {
-        if !record.seats.contains_key(&removal.node) || earlier.contains(removal) {
+        let is_same = |known: &Removal| known.is_same_request(removal);
+        if !record.seats.contains_key(&removal.node) || earlier.iter().any(is_same) {
             continue;
         }
 

@@ -41,6 +41,7 @@ struct DamagedPeer {
     granted_at: LogIndex,
     /// Whether the peer asks the leader for a role despite earlier removals.
     may_enter: bool,
+    first_disk: Incarnation,
     /// The latest reason why the leader could not take the next step.
     obstacle: Option<ChangeError>,
     probe: Probe,
@@ -49,6 +50,11 @@ struct DamagedPeer {
 }
 
 impl DamagedPeer {
+    /// Returns whether the roles that are known for `node` belong to a server that has replaced this peer.
+    fn is_replaced(&self, node: NodeId, record: &HostRecord) -> bool {
+        !self.may_enter && record.shows_successor(node, self.first_disk)
+    }
+
     /// Returns whether the report may be the last greeting of a disk that `listed` has replaced.
     ///
     /// Incarnations grow with the time. A clock can go back, however, so the report of an older disk
@@ -108,6 +114,7 @@ impl DamagedPeers {
             damage,
             granted_at: extension.map_or(LogIndex::ZERO, |extension| extension.granted_at),
             may_enter: extension.is_some_and(|extension| extension.may_enter),
+            first_disk: extension.map_or(Incarnation(0), |extension| extension.first_disk),
             obstacle: None,
             probe,
             superseded_at: None,
@@ -172,6 +179,7 @@ impl DamagedPeers {
             let has_forgotten = match peer.damage.stage {
                 // Only the leader can tell such a peer whether it was removed before it started.
                 _ if peer.may_enter => false,
+                _ if peer.is_replaced(*node, record) => false,
                 RepairStage::Rebuilding(None) => {
                     knows_removals(own) && !own.configuration_in_force_ref().is_member(*node)
                 }
@@ -207,7 +215,8 @@ impl DamagedPeers {
 
         let configuration = group.node().configuration_in_force_ref();
         let index = group.node().configuration_index();
-        let listed = Seat::of(node, configuration);
+        let is_replaced = peer.is_replaced(node, record);
+        let listed = Seat::of(node, configuration).filter(|_| !is_replaced);
 
         // Another server may have taken the id since a removal has ended this repair.
         let is_removed = record.ends_claim(node, incarnation, peer.granted_at);
@@ -231,7 +240,7 @@ impl DamagedPeers {
             }
             // The peer must know its role before the configuration forgets it.
             RepairStage::Waiting | RepairStage::Rebuilding(_) => {
-                let former = record.seats.get(&node).copied().or(listed);
+                let former = record.seats.get(&node).copied().filter(|_| !is_replaced).or(listed);
                 let has_quorum = peer.probe.poll(now, group);
                 return has_quorum
                     .then_some(Control::Rebuild(incarnation, Roles { former, listed, index }));
@@ -261,6 +270,7 @@ mod tests {
             damage: Damage { description: String::new(), stage },
             granted_at: LogIndex::ZERO,
             may_enter: false,
+            first_disk: Incarnation(5),
             obstacle: None,
             probe: Probe::default(),
             superseded_at: None,

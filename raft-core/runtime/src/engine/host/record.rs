@@ -12,7 +12,7 @@ use super::Replaced;
 use crate::{
     engine::network::{
         frame::{ConfiguredTimeouts, Seat},
-        removal::{self, PendingRemovals, Removal},
+        removal::{self, PendingRemovals, Removal, RemovalExtension},
     },
     store::{MachineType, RecordedTypes},
 };
@@ -64,13 +64,16 @@ pub(super) struct HostRecord {
     /// caught up, and an operator may remove it earlier.
     pub(super) added_disk: Option<Incarnation>,
     pub(super) pending_removals: Option<PendingRemovals>,
-    /// The bases of `removals`, which the encoding of that list omits.
-    pub(super) removal_bases: Vec<LogIndex>,
+    /// The extensions of `removals`, which the encoding of that list omits.
+    pub(super) removal_extensions: Vec<RemovalExtension>,
     /// The index of the configuration in which the unfinished repair was granted its role, or 0. It is
     /// kept when a removal takes that role away.
     pub(super) granted_at: LogIndex,
     /// Whether this record has been found to predate a repair, so that it cannot show this node's role.
     pub(super) is_outdated: bool,
+    /// The first incarnation in this directory, or 0 if damage has destroyed the record of it. It tells
+    /// a repaired server from another one that has taken its id.
+    pub(super) first_disk: Option<Incarnation>,
 }
 
 /// The durable state of a repair that is not complete.
@@ -89,7 +92,7 @@ impl HostRecord {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         // The zeros stand for the fields that were appended after the record was written.
         let mut record: Self = postcard::from_bytes(&[bytes, &[0; 32]].concat()).ok()?;
-        removal::set_bases(&mut record.removals, &record.removal_bases);
+        removal::set_extensions(&mut record.removals, &record.removal_extensions);
         Some(record)
     }
 
@@ -111,6 +114,11 @@ impl HostRecord {
     /// Returns whether one of the removals [ends this claim](Removal::ends_claim).
     pub(super) fn ends_claim(&self, node: NodeId, disk: Incarnation, granted_at: LogIndex) -> bool {
         self.removals.iter().any(|removal| removal.ends_claim(node, disk, granted_at))
+    }
+
+    /// Returns whether one of the removals [shows a successor](Removal::shows_successor).
+    pub(super) fn shows_successor(&self, node: NodeId, first_disk: Incarnation) -> bool {
+        self.removals.iter().any(|removal| removal.shows_successor(node, first_disk))
     }
 
     /// Returns whether the unfinished repair has been granted a role, even if it has lost that since.
@@ -148,6 +156,8 @@ impl HostRecord {
 
     /// Records that `incarnation` may write the database from now on.
     pub(super) fn add_incarnation(&mut self, incarnation: Incarnation) {
+        self.first_disk.get_or_insert(incarnation);
+
         if !self.incarnations.contains(&incarnation) {
             self.incarnations.push(incarnation);
         }

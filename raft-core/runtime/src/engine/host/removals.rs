@@ -8,6 +8,9 @@
 //! A removal is only *pending* until its entry commits, because a later repair would otherwise look like
 //! the completion of a removal that was truncated. Pending removals are shared and stored as well,
 //! because the entry may commit under another leader.
+//!
+//! The record of a removal also names the server that has held the id since. If that server is down, the
+//! repair of the removed one would otherwise take its place.
 
 use std::collections::BTreeMap;
 
@@ -28,14 +31,14 @@ use crate::engine::{
     network::{
         Failure, FailureKind, Network,
         frame::{self, Control},
-        removal::{PendingRemovals, Removal},
+        removal::{Holder, PendingRemovals, Removal, RemovalExtension},
     },
 };
 
 /// The number of removed nodes that a cluster remembers.
 const REMOVALS_MAX: usize = 1_024;
 /// The number of removals that fit into a frame under the lowest frame limit.
-const REMOVALS_PER_FRAME: usize = 96;
+const REMOVALS_PER_FRAME: usize = 64;
 /// The time of a removal in a cluster without certificates. Such a removal revokes nothing.
 const UNDATED: u64 = 0;
 
@@ -74,7 +77,7 @@ fn merge(known: &mut Vec<Removal>, new: &[Removal]) -> bool {
     for removal in all {
         let merged = latest.entry(removal.node).or_insert(removal);
         // The late copy of an old request has the later time, but the earlier base.
-        *merged = Removal { base: merged.base.max(removal.base), ..removal };
+        *merged = Removal { extension: merged.extension.merge(removal.extension), ..removal };
     }
 
     let mut all: Vec<_> = latest.into_values().collect();
@@ -147,6 +150,7 @@ impl Removals {
             Some(ConfigExpect::Index(index)) => index.min(own.configuration_index()),
             _ => own.configuration_index(),
         };
+        let extension = RemovalExtension { base, holder: Holder::default() };
 
         let removal = |node| {
             // The clock that dated the node's certificate may be ahead of this server's.
@@ -158,7 +162,7 @@ impl Removals {
                 Some(started_ms) => issued.fold(started_ms + now.0 / 1_000_000, u64::max),
                 None => UNDATED,
             };
-            Removal { node, incarnation: self.latest_disk(own, node), unix_ms, base }
+            Removal { node, incarnation: self.latest_disk(own, node), unix_ms, extension }
         };
         let removals = nodes.into_iter().map(removal).collect();
         Some(Requested { removals, configuration_index: own.configuration_index() })
@@ -188,7 +192,7 @@ impl Removals {
         removals.retain(|removal| {
             let is_member = own.configuration_in_force_ref().is_member(removal.node);
             // Such a copy would revoke a certificate that has been issued since.
-            let is_late_copy = removal.base < configuration_index && self.covers(removal);
+            let is_late_copy = removal.extension.base < configuration_index && self.covers(removal);
             is_accepted || !(is_member || is_late_copy)
         });
 
@@ -208,7 +212,8 @@ impl Removals {
 
     /// Returns whether a known removal of the same node has at least the base of `removal`.
     fn covers(&self, removal: &Removal) -> bool {
-        self.known.iter().any(|known| known.node == removal.node && known.base >= removal.base)
+        let base = removal.extension.base;
+        self.known.iter().any(|known| known.node == removal.node && known.extension.base >= base)
     }
 
     /// Confirms or drops `new` if its index is committed, and otherwise keeps it unless it is outdated.
@@ -257,6 +262,26 @@ impl Removals {
         merge(self.received.entry(from).or_default(), removals);
     }
 
+    /// Records the connected members that hold the id of a removed node.
+    fn update_holders(&mut self, own: &Node, peers: &Peers) {
+        let configuration = own.configuration_in_force_ref();
+        let listed_at = own.configuration_index();
+
+        for Removal { node, extension, .. } in &mut self.known {
+            let Some(greeting) = peers.greeting(*node) else { continue };
+            let is_listed = configuration.is_member(*node)
+                && greeting.hello.disks.get(node) == Some(&configuration.incarnation(*node));
+            let first_disk =
+                peers.extension(*node).map_or(Incarnation(0), |theirs| theirs.first_disk);
+
+            let known = extension.holder;
+            if is_listed && listed_at > known.listed_at && first_disk != known.first_disk {
+                extension.holder = Holder { listed_at, first_disk };
+                self.has_news = true;
+            }
+        }
+    }
+
     /// Adopts the records from members, and sends any news to all connected nodes. Returns whether
     /// the known removals have changed since the last call.
     pub(super) fn exchange(
@@ -273,6 +298,7 @@ impl Removals {
             }
             !is_member && peers.greeting(*from).is_some()
         });
+        self.update_holders(own, peers);
         if !self.has_news {
             return false;
         }
@@ -396,7 +422,7 @@ mod tests {
             node: NodeId(node),
             incarnation: Incarnation(1),
             unix_ms,
-            base: LogIndex(1),
+            extension: RemovalExtension::default(),
         };
         let many: Vec<_> = (1..=1_025).map(|node| removal(node, node)).collect();
         let mut first = Vec::new();
@@ -414,13 +440,14 @@ mod tests {
 
     #[test]
     fn the_late_copy_of_an_old_request_does_not_lower_the_base() {
+        let based_on = |base| RemovalExtension { base: LogIndex(base), holder: Holder::default() };
         let newer = Removal {
             node: NodeId(1),
             incarnation: Incarnation(1),
             unix_ms: 5,
-            base: LogIndex(20),
+            extension: based_on(20),
         };
-        let copy = Removal { unix_ms: 6, base: LogIndex(10), ..newer };
+        let copy = Removal { unix_ms: 6, extension: based_on(10), ..newer };
 
         for [first, second] in [[newer, copy], [copy, newer]] {
             let mut known = vec![first];

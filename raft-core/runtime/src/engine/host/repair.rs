@@ -197,6 +197,7 @@ impl Repair {
         self.was_settled = record.is_settled();
         let seat = record.repair.take().and_then(|earlier| earlier.seat);
         record.repair = Some(RepairRecord { description, seat });
+        record.first_disk.get_or_insert_default();
         record.may_be_accident = false; // The next disk is younger than its cluster.
         self.is_stand_in = true;
     }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Failure, FailureKind,
     comparison::ComparisonFrame,
-    removal::{PendingRemovals, Removal, with_bases},
+    removal::{PendingRemovals, Removal, with_extensions},
 };
 use crate::{
     engine::host::Replaced,
@@ -102,6 +102,8 @@ pub(in crate::engine) struct Extension {
     pub(in crate::engine) granted_at: LogIndex,
     /// Whether the sender is being repaired, and asks the leader for a role despite earlier removals.
     pub(in crate::engine) may_enter: bool,
+    /// The first incarnation in the sender's directory, or 0 if that is unknown.
+    pub(in crate::engine) first_disk: Incarnation,
 }
 
 /// Orders the greetings of one run of a server, which can overtake each other on its two connections.
@@ -229,7 +231,7 @@ pub(in crate::engine) enum Control {
     /// Asks the leader for an entry after this index, at which the sender can take a snapshot.
     NeedsEntryAfter(LogIndex),
     /// Lists some of the nodes that operators have removed.
-    Removed(#[serde(with = "with_bases")] Vec<Removal>),
+    Removed(#[serde(with = "with_extensions")] Vec<Removal>),
     /// Responds to the request with this tag, which has named another interface, with the encoded one
     /// of the server. The request has had no effect.
     Interface(Tag, Bytes),

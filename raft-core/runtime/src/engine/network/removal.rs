@@ -10,17 +10,33 @@ pub(in crate::engine) struct Removal {
     /// The removed disk. No certificate is revoked while a configuration still lists that disk.
     pub(in crate::engine) incarnation: Incarnation,
     pub(in crate::engine) unix_ms: u64,
-    /// The index of the configuration on which the request was based, or 0 if that is unknown. It is
-    /// encoded after the whole list, where 0.1.2 ignores it.
     #[serde(skip)]
+    pub(in crate::engine) extension: RemovalExtension,
+}
+
+/// The fields of a [`Removal`] that are encoded after the whole list, where 0.1.2 ignores them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::engine) struct RemovalExtension {
+    /// The index of the configuration on which the request was based, or 0 if that is unknown.
     pub(in crate::engine) base: LogIndex,
+    pub(in crate::engine) holder: Holder,
+}
+
+/// The latest server that has been seen as the member with a removed node's id.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::engine) struct Holder {
+    /// The index of a configuration that lists the server.
+    pub(in crate::engine) listed_at: LogIndex,
+    /// The first incarnation in the server's directory, which a repair does not change. It is 0 if
+    /// it is unknown.
+    pub(in crate::engine) first_disk: Incarnation,
 }
 
 /// Removals whose configuration entry is not known to be committed or truncated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct PendingRemovals {
     pub(in crate::engine) entry: LogPosition,
-    #[serde(with = "with_bases")]
+    #[serde(with = "with_extensions")]
     pub(in crate::engine) removals: Vec<Removal>,
 }
 
@@ -40,39 +56,60 @@ impl Removal {
         if granted_at == LogIndex::ZERO {
             self.names(node, disk)
         } else {
-            self.node == node && granted_at <= self.base
+            self.node == node && granted_at <= self.extension.base
         }
     }
-}
 
-pub(in crate::engine) fn bases(removals: &[Removal]) -> Vec<LogIndex> {
-    removals.iter().map(|removal| removal.base).collect()
-}
+    /// Returns whether a younger server has taken the id `node` from the one with this `first_disk`.
+    pub(in crate::engine) fn shows_successor(&self, node: NodeId, first_disk: Incarnation) -> bool {
+        let is_known = first_disk != Incarnation(0);
+        self.node == node && is_known && first_disk < self.extension.holder.first_disk
+    }
 
-pub(in crate::engine) fn set_bases(removals: &mut [Removal], bases: &[LogIndex]) {
-    for (removal, base) in removals.iter_mut().zip(bases) {
-        removal.base = *base;
+    /// Returns whether `other` records the same request, even if it knows another holder.
+    pub(in crate::engine) fn is_same_request(&self, other: &Self) -> bool {
+        self.names(other.node, other.incarnation)
+            && self.unix_ms == other.unix_ms
+            && self.extension.base == other.extension.base
     }
 }
 
-/// Encodes a list of removals, followed by the list of their bases.
-pub(super) mod with_bases {
+impl RemovalExtension {
+    /// Combines two records of the same node.
+    pub(in crate::engine) fn merge(self, other: Self) -> Self {
+        Self { base: self.base.max(other.base), holder: self.holder.max(other.holder) }
+    }
+}
+
+pub(in crate::engine) fn extensions(removals: &[Removal]) -> Vec<RemovalExtension> {
+    removals.iter().map(|removal| removal.extension).collect()
+}
+
+pub(in crate::engine) fn set_extensions(removals: &mut [Removal], extensions: &[RemovalExtension]) {
+    for (removal, extension) in removals.iter_mut().zip(extensions) {
+        removal.extension = *extension;
+    }
+}
+
+/// Encodes a list of removals, followed by the list of their extensions.
+pub(super) mod with_extensions {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use super::{LogIndex, Removal, bases, set_bases};
+    use super::{Removal, RemovalExtension, extensions, set_extensions};
 
     pub(in crate::engine) fn serialize<S: Serializer>(
         removals: &[Removal],
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        (removals, bases(removals)).serialize(serializer)
+        (removals, extensions(removals)).serialize(serializer)
     }
 
     pub(in crate::engine) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Vec<Removal>, D::Error> {
-        let (mut removals, bases) = <(Vec<Removal>, Vec<LogIndex>)>::deserialize(deserializer)?;
-        set_bases(&mut removals, &bases);
+        let (mut removals, extensions) =
+            <(Vec<Removal>, Vec<RemovalExtension>)>::deserialize(deserializer)?;
+        set_extensions(&mut removals, &extensions);
         Ok(removals)
     }
 }
@@ -84,9 +121,10 @@ mod tests {
 
     const NODE: NodeId = NodeId(3);
     const DISK: Incarnation = Incarnation(7);
+    const HOLDER: Holder = Holder { listed_at: LogIndex(22), first_disk: Incarnation(9) };
+    const EXTENSION: RemovalExtension = RemovalExtension { base: LogIndex(20), holder: HOLDER };
     const REMOVAL: Removal =
-        Removal { node: NODE, incarnation: DISK, unix_ms: 5, base: LogIndex(20) };
-    const OLD_REMOVAL: Removal = Removal { base: LogIndex::ZERO, ..REMOVAL };
+        Removal { node: NODE, incarnation: DISK, unix_ms: 5, extension: EXTENSION };
 
     #[test]
     fn a_removal_ends_the_earlier_claims_of_all_disks_of_its_node() {
@@ -102,12 +140,21 @@ mod tests {
     }
 
     #[test]
-    fn the_bases_follow_the_frame_of_the_previous_release() {
+    fn only_a_server_that_is_known_to_be_older_than_the_holder_has_a_successor() {
+        assert!(REMOVAL.shows_successor(NODE, DISK));
+        assert!(!REMOVAL.shows_successor(NODE, HOLDER.first_disk));
+        assert!(!REMOVAL.shows_successor(NODE, Incarnation(0)));
+        assert!(!REMOVAL.shows_successor(NodeId(2), DISK));
+    }
+
+    #[test]
+    fn the_extensions_follow_the_frame_of_the_previous_release() {
         let frame = Control::Removed(vec![REMOVAL]).encode();
         let (_, body) = split(&frame);
-        assert_eq!(body, [9, 1, 3, 7, 5, 1, 20]);
+        assert_eq!(body, [9, 1, 3, 7, 5, 1, 20, 22, 9]);
 
-        for (bytes, expected) in [(body, REMOVAL), (&body[..5], OLD_REMOVAL)] {
+        let old_removal = Removal { extension: RemovalExtension::default(), ..REMOVAL };
+        for (bytes, expected) in [(body, REMOVAL), (&body[..5], old_removal)] {
             let decoded = Control::decode(bytes);
             assert!(matches!(decoded, Some(Control::Removed(list)) if list == [expected]));
         }

@@ -27,12 +27,17 @@ impl Host {
     }
 
     /// Takes a removal of this disk as proof of its addition, whose confirmation may have been lost.
-    /// The removal of a disk that a repair has replaced counts too.
+    /// The removal of a disk that a repair has replaced counts too, even if a successor's removal has
+    /// overwritten its record.
     pub(super) fn note_own_removal(&mut self, removals: &[Removal]) {
         let me = self.node().id();
         let disk = self.incarnation();
         let is_own_disk = |removed| removed == disk || self.record.incarnations.contains(&removed);
-        let is_own = |removal: &Removal| removal.node == me && is_own_disk(removal.incarnation);
+        let first_disk = self.record.first_disk.unwrap_or_default();
+        let is_own = |removal: &Removal| {
+            let names_own_disk = removal.node == me && is_own_disk(removal.incarnation);
+            names_own_disk || (self.is_repairing() && removal.shows_successor(me, first_disk))
+        };
         let may_return = self.may_enter || self.record.is_returning;
 
         if self.record.is_joining && !may_return && removals.iter().any(is_own) {

@@ -189,6 +189,7 @@ impl Host {
             serial: None,
             granted_at: self.record.granted_at,
             may_enter: self.may_enter && self.is_repairing(),
+            first_disk: self.record.first_disk.unwrap_or_default(),
         };
         Greeting { hello, extension: Some(extension) }
     }

@@ -1,0 +1,169 @@
+//! A removed server does not take its id back from the server that has replaced it.
+
+use std::{fs, thread::sleep};
+
+use raft_core::Incarnation;
+use raft_runtime::Health;
+
+use crate::{
+    cluster::{Cluster, Contents, ELECTION_TIMEOUT, Kind, lose_manifest, wait_until},
+    list::List,
+    steps::{
+        AUTO_JOIN, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out, configuration,
+        remove, start,
+    },
+};
+
+/// The stopped server that has taken the id of node 3.
+struct Successor {
+    disk: Incarnation,
+    files: Contents,
+}
+
+/// Lets an empty server join in place of the stopped and removed node 3, and stops it again.
+fn join_successor(cluster: &mut Cluster<List>) -> Successor {
+    let predecessor = cluster.contents(3);
+    fs::remove_dir_all(cluster.directory(3)).unwrap();
+    start(cluster, JOIN);
+    assert_heals_as_voter(cluster);
+    cluster.stop(&[3]);
+
+    let disk = configuration(cluster).incarnation(REPAIRED);
+    let files = cluster.contents(3);
+    cluster.set_contents(3, &predecessor);
+    Successor { disk, files }
+}
+
+/// Returns a cluster whose node 3 has been stopped and removed.
+fn without_node_3() -> Cluster<List> {
+    let mut cluster = Cluster::running(Kind::Files, 40);
+    cluster.stop(&[3]);
+    remove(&cluster);
+    cluster
+}
+
+fn start_until_set_aside(cluster: &mut Cluster<List>) {
+    start(cluster, PLAIN);
+    wait_until("the files were set aside", || cluster.health(3) == Health::Repairing);
+}
+
+#[track_caller]
+fn assert_keeps_its_seat(cluster: &mut Cluster<List>, successor: &Successor) {
+    sleep(10 * ELECTION_TIMEOUT);
+    cluster.write(1);
+    assert_eq!(configuration(cluster).incarnation(REPAIRED), successor.disk);
+
+    cluster.stop(&[3]);
+    cluster.set_contents(3, &successor.files);
+    start(cluster, JOIN);
+    assert_heals_as_voter(cluster);
+}
+
+#[test]
+fn a_removed_server_that_is_damaged_does_not_displace_its_successor() {
+    let mut cluster = without_node_3();
+    let successor = join_successor(&mut cluster);
+
+    lose_manifest(&cluster, 3);
+    start_until_set_aside(&mut cluster);
+    assert_keeps_its_seat(&mut cluster, &successor);
+}
+
+#[test]
+fn a_removed_server_that_has_set_its_files_aside_does_not_displace_its_successor() {
+    for is_damaged_again in [false, true] {
+        let mut cluster = without_node_3();
+        lose_manifest(&cluster, 3);
+        start_until_set_aside(&mut cluster);
+        cluster.stop(&[3]);
+        let successor = join_successor(&mut cluster);
+
+        if is_damaged_again {
+            lose_manifest(&cluster, 3);
+        }
+        start_until_set_aside(&mut cluster);
+        assert_keeps_its_seat(&mut cluster, &successor);
+    }
+}
+
+#[test]
+fn a_removed_server_does_not_displace_the_second_of_two_successors() {
+    let mut cluster = without_node_3();
+    join_successor(&mut cluster);
+    remove(&cluster);
+    let successor = join_successor(&mut cluster);
+
+    lose_manifest(&cluster, 3);
+    start_until_set_aside(&mut cluster);
+    assert_keeps_its_seat(&mut cluster, &successor);
+}
+
+#[test]
+fn a_removed_server_does_not_displace_a_successor_that_was_removed_and_added_again() {
+    let mut cluster = without_node_3();
+    let predecessor = cluster.contents(3);
+    let mut successor = join_successor(&mut cluster);
+
+    cluster.set_contents(3, &successor.files);
+    start(&mut cluster, PLAIN);
+    remove(&cluster);
+    cluster.server(1).admin().add(REPAIRED).wait().unwrap();
+    cluster.stop(&[3]);
+    successor.files = cluster.contents(3);
+
+    cluster.set_contents(3, &predecessor);
+    lose_manifest(&cluster, 3);
+    start_until_set_aside(&mut cluster);
+    assert_keeps_its_seat(&mut cluster, &successor);
+}
+
+#[test]
+fn the_log_does_not_grow_while_a_removed_server_waits() {
+    let mut cluster = without_node_3();
+    join_successor(&mut cluster);
+    lose_manifest(&cluster, 3);
+    start_until_set_aside(&mut cluster);
+
+    let applied = || cluster.status(1).unwrap().applied.unwrap();
+    let before = applied();
+    sleep(40 * ELECTION_TIMEOUT);
+    // The limit leaves room for elections and keep-alives, but not for a probe in every timeout.
+    assert!(applied().0 < before.0 + 10, "the log has grown from {before} to {}", applied());
+}
+
+#[test]
+fn a_removed_server_does_not_return_when_its_successor_is_removed() {
+    let mut cluster = without_node_3();
+    join_successor(&mut cluster);
+    lose_manifest(&cluster, 3);
+    start_until_set_aside(&mut cluster);
+
+    remove(&cluster);
+    cluster.stop(&[3]);
+    start(&mut cluster, JOIN);
+    assert_stays_out(&mut cluster);
+}
+
+#[test]
+fn a_server_that_has_taken_its_id_back_with_auto_join_is_repaired() {
+    let mut cluster = without_node_3();
+    join_successor(&mut cluster);
+
+    for configure in [AUTO_JOIN, PLAIN] {
+        lose_manifest(&cluster, 3);
+        start(&mut cluster, configure);
+        assert_heals_as_voter(&cluster);
+        cluster.stop(&[3]);
+    }
+}
+
+#[test]
+fn a_damaged_successor_is_repaired() {
+    let mut cluster = without_node_3();
+    let successor = join_successor(&mut cluster);
+
+    cluster.set_contents(3, &successor.files);
+    lose_manifest(&cluster, 3);
+    start(&mut cluster, PLAIN);
+    assert_heals_as_voter(&cluster);
+}
