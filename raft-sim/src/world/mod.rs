@@ -399,10 +399,10 @@ impl<'s> World<'s> {
 
     /// Returns a schedule that lists every exceptional outcome of this run explicitly.
     fn materialise(&mut self) -> Schedule {
-        let mut schedule = self.schedule.clone();
-        schedule.drawn = false;
-        schedule.exceptions = self.fates.exceptions();
-        schedule.exceptions.extend(self.applied_steps());
+        let mut exceptions = self.fates.exceptions();
+        exceptions.extend(self.applied_steps());
+
+        let mut schedule = self.schedule.materialised(exceptions);
         self.list_recorded_steps(&mut schedule);
         schedule
     }

@@ -51,6 +51,18 @@ fn a_correct_system_passes_whichever_steps_are_removed() {
 }
 
 #[test]
+fn listing_the_outcomes_of_a_run_keeps_an_unknown_exception() {
+    let system = naive::systems()[0];
+    let mut schedule = swarm::schedule(swarm::plan("smoke", 1).unwrap(), 1, system.name);
+    let unknown = Exception::Unknown(serde_json::json!({"kind": "gamma-ray"}));
+    schedule.exceptions.push(unknown.clone());
+
+    let options = RunOptions { materialise: true, ..RunOptions::default() };
+    let listed = system.run(&schedule, &options).materialised.unwrap();
+    assert_eq!(listed.exceptions.iter().filter(|exception| **exception == unknown).count(), 1);
+}
+
+#[test]
 fn a_step_of_a_spare_node_has_no_effect_on_a_system_without_spares() {
     let system = naive::systems()[0];
     let mut schedule = swarm::schedule(swarm::plan("smoke", 1).unwrap(), 1, system.name);

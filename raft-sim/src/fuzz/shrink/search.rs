@@ -218,8 +218,6 @@ impl<'a> Search<'a> {
 
         let Attempt { fails, mut run, .. } = self.counted_attempt(&listed);
         if fails {
-            let unknown = self.best.materialised(Vec::new()).exceptions;
-            listed.exceptions.extend(unknown);
             prune(&mut listed, &mut run);
             self.fallback = Some(Fallback {
                 schedule: core::mem::replace(&mut self.best, listed),
