@@ -4,6 +4,8 @@
 //! goals of the run only if it heals by itself. Without such a quorum, a run is excused only by the
 //! damage that servers have reported together with the name of their directory.
 
+use std::io;
+
 use raft_core::{Configuration, LogIndex};
 
 use super::{World, servers::Server};
@@ -73,13 +75,13 @@ impl Server {
         self.disk.crash();
     }
 
+    pub(super) fn file_names(&self) -> io::Result<Vec<String>> {
+        self.disk.fork().mount().list()
+    }
+
     pub(super) fn may_have_lost_record(&self) -> bool {
-        let has_record = self
-            .disk
-            .fork()
-            .mount()
-            .list()
-            .is_ok_and(|names| names.iter().any(|name| name == "MEMBERS"));
+        let has_record =
+            self.file_names().is_ok_and(|names| names.iter().any(|name| name == "MEMBERS"));
         !has_record || self.damage.as_ref().is_some_and(|damage| damage.has_damaged_members)
     }
 
@@ -95,7 +97,7 @@ impl Server {
             name => name.starts_with("journal"),
         };
 
-        self.disk.fork().mount().list().is_ok_and(|names| !names.iter().any(is_evidence))
+        self.file_names().is_ok_and(|names| !names.iter().any(is_evidence))
     }
 
     /// Returns whether `configuration` gives this server's disk the role that it had before any

@@ -600,7 +600,7 @@ impl<A: Application> World<'_, A> {
         let Some(node) = server.node() else { return };
         let entries = node.last().index.since(node.log_base().index) + self.group_entries(host);
 
-        let mut names = server.disk.fork().mount().list().unwrap_or_default();
+        let mut names = server.file_names().unwrap_or_default();
         names.retain(|name| !name.starts_with("damaged.") && !name.starts_with(DATABASE_PREFIX));
         names.retain(|name| !name.starts_with("group-"));
         self.record(servers::check_files(server.id, &names, entries));
