@@ -54,7 +54,7 @@ pub struct Serve {
     /// The data directory [default: kv-nID]
     #[arg(long, env = "KV_DATA")]
     data: Option<PathBuf>,
-    /// The address to listen at [default: the advertised address, or 127.0.0.1:7001]
+    /// The address to listen at [default: from --peers or --advertise, or 127.0.0.1:7001]
     #[arg(long, env = "KV_LISTEN", value_name = "ADDRESS")]
     listen: Option<String>,
     /// The address at which other processes reach this node [default: from --peers or --listen]

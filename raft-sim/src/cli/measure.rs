@@ -58,10 +58,11 @@ pub struct MeasureArgs {
     #[arg(long, env = "RAFT_SIM_SEED", value_name = "SEED")]
     seed: Option<String>,
     /// Simulated time at which measuring starts (default: 2s, or the time of the first listed
-    /// fault if that is earlier).
+    /// fault if that is earlier; 0 for a script).
     #[arg(long, env = "RAFT_SIM_WARMUP", value_name = "TIME")]
     warmup: Option<String>,
-    /// Simulated time at which measuring ends (default: 10s, or the time at which the file heals).
+    /// Simulated time at which measuring ends (default: 10s, the time at which a schedule heals, or
+    /// the end of a script).
     #[arg(long, env = "RAFT_SIM_DURATION", value_name = "TIME")]
     duration: Option<String>,
     /// Longest wait of a client that counts as available.

@@ -58,7 +58,8 @@ struct RaftFlags {
     /// The interval between heartbeats [default: a fifth of the election timeout]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     heartbeat: Option<Duration>,
-    /// The time after which a connection without replies is closed [default: 3s]
+    /// The time after which a connection without replies is closed
+    /// [default: 3s, or six election timeouts if that is longer]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     link_timeout: Option<Duration>,
     /// The maximum number of client connections [default: 16384]

@@ -78,7 +78,7 @@ impl CommandReply {
     pub(crate) fn status(mut status: NodeStatus) -> Self {
         let health = status.health;
         if matches!(health, Some(Health::Diverged | Health::Degraded)) {
-            status.health = Some(Health::Damaged); // That is also live and not ready.
+            status.health = Some(Health::Damaged); // Older clients cannot decode these two.
         }
         Self::Status(status, Some(StatusExtension { health }))
     }
