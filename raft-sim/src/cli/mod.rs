@@ -10,7 +10,7 @@
 //! | `environment`, `resolve` | validation of arguments and conversion to settings |
 //! | `print`, `progress`, `interrupt` | output, progress display and signal handling |
 //! | `subject` | selection of a run from a file or a seed |
-//! | all others | one module per command, such as `run`, `fuzz`, `replay`, `shrink`, `explain` and `check` |
+//! | all others | one module per command or mode of a command, such as `fuzz` and `branch` |
 
 #[doc(hidden)]
 pub mod args;

@@ -1,9 +1,8 @@
 //! The host that drives a [`Raft`] core as a simulator process.
 //!
-//! The host passes one input to the core and completes all resulting work before it passes the
-//! next, as most Raft libraries require. It uses dynamic dispatch, so it is compiled only once. The
-//! core's decisions become visible to the oracles only when that work is done, because nothing can
-//! act on them earlier.
+//! The host passes one input (or one batch) to the core and completes all resulting work before it
+//! passes the next, as most Raft libraries require. It uses dynamic dispatch, so it is compiled
+//! only once. The module `observed` decides when the core's state becomes visible to the oracles.
 
 use std::{collections::VecDeque, rc::Rc};
 

@@ -586,9 +586,12 @@ pub trait Process: Clone + fmt::Debug + Sized + 'static {
 
     /// Returns the node's own report of its membership, settings and health, if it provides one.
     ///
-    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default. A leader
-    /// with a report must hand over a long replay of its log, and with check-quorum such nodes must
-    /// ignore vote requests while they have a leader, as `raft-core` does.
+    /// This is an [inspection hook](inspect). Adapters of other libraries keep the default, because
+    /// the simulator expects two behaviours of `raft-core` from a node that returns a report:
+    ///
+    /// - A leader that needs long to apply its log again transfers leadership to a voter that has
+    ///   already applied it.
+    /// - With check-quorum, the node ignores vote requests while it has a leader.
     fn standing(&self) -> Option<Standing> {
         None
     }

@@ -1,6 +1,6 @@
 //! Arguments as typed: one definition gives the parser, `--help` and the environment variables.
 //!
-//! The same flag is spelled the same in every command, because it is one struct.
+//! Groups of flags that several commands share are structs of their own, such as `PlanArgs`.
 //! Every flag of a visible command can also be given as `RAFT_SIM_` and its name in capitals.
 
 use std::path::PathBuf;

@@ -1,9 +1,9 @@
 //! The simulator's message type for `raft-core`: an envelope and, in mixed-version runs, its
 //! encoded frame.
 //!
-//! When all nodes have the same version, the envelope is delivered directly. Otherwise it is
-//! encoded as a driver would encode it for that peer. Fields that the older version lacks are then
-//! really lost, and a message that it cannot represent is not sent.
+//! In most runs, the envelope is delivered directly. In a mixed-version run, it is encoded as a
+//! driver would encode it for its receiver. Fields that an older version lacks are then really
+//! lost, and a message that this version cannot represent is not sent.
 
 use bytes::Bytes;
 use raft_core::{
