@@ -87,7 +87,8 @@ pub(crate) fn set_child_command(child: &str) {
 }
 
 impl Finding {
-    /// Returns whether the finding only shows that the cluster is slow or stuck.
+    /// Returns whether the finding comes from the `Live`, `Converges` or `Healthy` oracle, which
+    /// usually shows only that the cluster is slow or stuck.
     pub(crate) fn is_stall(&self) -> bool {
         use crate::oracle::OracleId::{Converges, Healthy, Live};
         matches!(self.cause, Cause::Oracle(Live | Converges | Healthy))
@@ -177,8 +178,8 @@ pub struct Findings {
     rates: Rates,
     /// The rules that were disabled individually. Oracles are in [`Finding::without`].
     disabled: RuleSet,
-    /// The reasons for insufficient coverage that `Vacuous` cannot express. They are kept here because
-    /// `CampaignResult` cannot grow either.
+    /// The reasons for insufficient coverage that `Vacuous` cannot express. They are kept here,
+    /// because a new field in `CampaignResult` would break the public API.
     pub(super) other_shortfalls: Vec<String>,
 }
 

@@ -181,8 +181,8 @@ pub fn needs_trace(violation: &Violation) -> bool {
     cause::needs_trace(violation) || kind_of(violation).is_empty()
 }
 
-/// Returns whether failures of `oracle` are distinguished by the current event rather than by their
-/// message.
+/// Returns whether the fingerprint of every failure of `oracle` needs the trace. Earlier versions
+/// distinguished these failures by their last event rather than by their message.
 pub(super) const fn is_named_by_event(oracle: OracleId) -> bool {
     matches!(
         oracle,
@@ -209,7 +209,7 @@ pub(super) const fn is_named_by_event(oracle: OracleId) -> bool {
 }
 
 /// Returns the leading words of the failure message, without numbers, up to the first later clause
-/// that contains a digit. Returns none for oracles that are distinguished by event.
+/// that contains a digit. Returns none if `is_named_by_event` holds for the oracle.
 fn kind_of(violation: &Violation) -> Vec<String> {
     if is_named_by_event(violation.oracle) {
         return Vec::new();

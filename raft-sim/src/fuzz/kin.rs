@@ -210,8 +210,8 @@ fn reason_prefix(finding: &Finding) -> (&'static str, Vec<&str>) {
 /// Groups `findings`, which must be sorted by lowest seed.
 ///
 /// Two findings are grouped if a variation of one produced the other, as recorded in `related`.
-/// Shrunk findings that are fingerprinted by event are also grouped if their invariant and the
-/// start of their message match. A stall is never grouped with another kind of failure.
+/// Shrunk findings of the oracles in `is_named_by_event` are also grouped if their invariant and
+/// the start of their message match. A stall is never grouped with another kind of failure.
 pub(super) fn groups<'a>(
     findings: &'a [Finding],
     related: &[(Fingerprint, Vec<Fingerprint>)],
@@ -224,7 +224,7 @@ pub(super) fn groups<'a>(
         };
         let linked =
             produces(a.fingerprint, b.fingerprint) || produces(b.fingerprint, a.fingerprint);
-        // If the fingerprint comes from the event, matching messages indicate one cause. If it
+        // If the fingerprint comes from the trace, matching messages indicate one cause. If it
         // comes from the message, different fingerprints already mean different causes.
         let by_event = matches!(a.cause, Cause::Oracle(id) if fingerprint::is_named_by_event(id));
         let both_probed = was_probed(a) && was_probed(b);
