@@ -54,9 +54,9 @@ id! {
 id! {
     /// The number that distinguishes successive disks of one node.
     ///
-    /// A node's first disk has incarnation 1. Whenever the node continues with a wiped or different
-    /// disk, it must use a number that it never used before, because it has forgotten its votes and
-    /// acknowledgements. In messages and configurations, 0 means "unknown".
+    /// A node's first disk may have any incarnation above 0. Whenever the node continues with a
+    /// wiped or different disk, it must use a number that it never used before, because it has
+    /// forgotten its votes and acknowledgements. In messages and configurations, 0 means "unknown".
     Incarnation, "i"
 }
 id! {

@@ -2,8 +2,9 @@
 //!
 //! The staleness is the time since the group's commit index was last at or below the index that
 //! the state machine has now applied. Two samples are kept: the newest one that the state machine
-//! has reached, and the next one that it is working towards. The result is never too low, and is
-//! at most twice the true value.
+//! has reached, and the next one that it is working towards. The result overestimates the
+//! staleness, because the samples are sparse. A follower dates a sample by its arrival, so its
+//! result leaves out the delay of the leader's message.
 
 use crate::{
     base::digest::digest_fields,
@@ -51,8 +52,8 @@ impl KnownCommit {
         }
     }
 
-    /// Returns an upper bound in nanoseconds on the staleness of the state at `applied`, or `None`
-    /// if no bound is known.
+    /// Returns an upper bound in nanoseconds on the staleness of the state at `applied`, not
+    /// counting message delay, or `None` if no bound is known.
     pub(crate) fn age_ns(&self, now: Instant, applied: LogIndex) -> Option<u64> {
         let at = if applied >= self.committed { self.next } else { self.held };
         (at > Instant(0)).then(|| now.since(at))

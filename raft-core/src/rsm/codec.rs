@@ -1,7 +1,7 @@
 //! A small binary serialization format that does not need serde.
 //!
-//! Integers are canonical varints, and lists are prefixed with their length. This module's own
-//! records use it, and so can state machines that want no further dependency.
+//! Integers of up to 64 bits are canonical varints, and lists are prefixed with their length. The
+//! records of `rsm` use this format, and so can state machines that want no further dependency.
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 

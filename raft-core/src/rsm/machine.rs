@@ -116,8 +116,8 @@ pub trait Machine {
     ///
     /// [`BlockingClient`](crate::client::BlockingClient) replaces an expired session without
     /// reporting an error if this was `false` for all of the session's commands. The runtime warns
-    /// of a plain write for which it is `true`, once `session_ended` has not reported
-    /// [`Applying::unchanged`].
+    /// of a plain write for which it is `true`, once a call of `session_ended` has reported a key
+    /// or has omitted [`Applying::unchanged`].
     fn binds_to_session(_command: &Self::Command) -> bool {
         true
     }

@@ -73,8 +73,8 @@ pub enum BootError {
     /// `Boot::terms` does not describe the log from `first` to `last`. It must start at `first`,
     /// increase strictly in both index and term, contain no term 0, and stay within the log.
     TermRuns {
-        /// The zero-based position of the invalid element. If the list is empty although the log is
-        /// not, or the reverse, this is the length of the list.
+        /// The zero-based position of the invalid element, or 0 if the list is empty although the
+        /// log is not.
         run: usize,
     },
     /// The log contains more than `max(Options::term_runs_max, 1024)` distinct terms after the
