@@ -161,7 +161,7 @@ impl<M: Replicated> Writer<M> {
         self.sessions.touch_all(|session| change(&mut session.client));
     }
 
-    /// Returns whether any session has a write whose caller waits, or will get one.
+    /// Returns whether any write is waiting in the backlog or is pending in a session.
     pub(super) fn has_writes(&self) -> bool {
         !self.backlog.is_empty() || !self.replies.is_empty()
     }

@@ -17,8 +17,8 @@ use crate::{
     },
 };
 
-/// The number of copies. A map with two entries has the same order in all of them with a probability
-/// of 2^-24.
+/// The number of copies. A map with two entries has the leader's order in all of them with a
+/// probability of 2^-24.
 const COPIES: usize = 24;
 
 pub(super) const NOT_REPRODUCIBLE: &str = "this server no longer compares the replicas \

@@ -77,8 +77,9 @@ impl Host {
 
         if dialed.is_some() {
             self.check_connection(network, connection)?;
-            // Only a connection that this server has dialed can stop it. A recovered copy of a
-            // directory, as in a drill, is therefore harmless at any address that is not a member's.
+            // A recovered cluster can stop this server only on a connection that this server has
+            // dialed. A recovered copy of a directory, as in a drill, is therefore harmless at any
+            // address that is not a member's.
             self.stop_if_replaced(network, connection, &theirs);
         } else {
             self.answer_handshake(now, network, connection, &theirs, handle_of.is_some())?;
