@@ -103,8 +103,8 @@ impl Cluster {
         booted.map_err(|error| format!("n{id} cannot boot from its own disk: {error}"))
     }
 
-    /// Tells the invariants that the test has replaced or edited the disk of server `id`, so that
-    /// its earlier votes no longer bind it.
+    /// Makes the safety checks forget the votes and the state of server `id`. Call it when the test
+    /// replaces or edits that server's disk.
     pub fn forget_disk(&mut self, id: u64) {
         self.safety.forget(id);
     }

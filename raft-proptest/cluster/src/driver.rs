@@ -259,7 +259,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Advances time by `nanos`, ticking the running nodes and delivering every message at once.
+    /// Advances time by `nanos`, ticking the running nodes and delivering messages without delay.
     ///
     /// # Errors
     /// Returns the first violated invariant.

@@ -18,8 +18,8 @@
 //! # Ok::<(), String>(())
 //! ```
 //!
-//! The [`script`] module runs scenario scripts on such a cluster. This package depends on
-//! `raft-core` only, so both the core's tests and the simulator can use it.
+//! The [`script`] module runs scenario scripts on such a cluster. This package's only dependency in
+//! the workspace is `raft-core`, so both the core's tests and the simulator can use it.
 
 mod cluster;
 mod disk;

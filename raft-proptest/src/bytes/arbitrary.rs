@@ -109,7 +109,7 @@ pub fn configuration(source: &mut Source<'_>) -> Configuration {
     Configuration::from_parts(parts).or_else(|_| Configuration::new(fallback)).unwrap_or_default()
 }
 
-/// Generates settings, which usually have the values of the default options.
+/// Generates settings with an arbitrary version. The other fields usually have their defaults.
 pub fn settings(source: &mut Source<'_>) -> Settings {
     let mut settings = Options::default().settings();
     settings.version = source.number();

@@ -53,7 +53,7 @@ fn arbitrary_boot(source: &mut Source<'_>) -> Boot {
         boot = boot.with_snapshot(arbitrary::meta(source, base));
     }
 
-    // The log is usually valid: its terms and indexes increase from the end of the snapshot.
+    // The log usually starts directly after the snapshot, and its terms usually increase from 1.
     let mut at = LogPosition::new(Term(source.near(1)), LogIndex(source.near(boot.first.0)));
     let mut terms = Vec::new();
     for _ in 0..source.below(6) {

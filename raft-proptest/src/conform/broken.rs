@@ -64,7 +64,8 @@ struct Texts {
 }
 
 impl Promise {
-    /// All guarantees that the kit checks for the parts around `raft-core`.
+    /// All guarantees except the four that apply only to the transports and the on-disk state
+    /// machines of `raft-runtime`.
     pub const ALL: [Self; 18] = [
         Self::SyncedIsKept,
         Self::NewestHardState,

@@ -33,7 +33,7 @@ pub enum Step {
     Truncate(u8, u8),
     /// Compacts all but this many entries.
     Compact(u8, u8),
-    /// Empties the log, which continues this many indexes after its end.
+    /// Empties the log. The next entry skips this many indexes after the old end of the log.
     Install(u8, u8),
     /// Removes the group.
     Remove(u8),

@@ -5,8 +5,8 @@
 //!
 //! - A reply reports the index up to which the log is known to match the current leader's log, not
 //!   the length of the log. The commit index advances only up to that index.
-//! - A vote request is ignored if the follower has recently received a message from a leader
-//!   (§4.2.3).
+//! - If `sticky` is set, a vote request is ignored while the follower has recently received a
+//!   message from a leader (§4.2.3).
 
 /// A log entry in the model: its term and its payload.
 pub type ModelEntry = (u64, Vec<u8>);

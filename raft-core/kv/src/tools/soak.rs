@@ -29,7 +29,7 @@ use crate::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// The number of lines after the keys have been created.
+/// The number of table rows that are printed after the row for creating the keys.
 const LINES: u64 = 20;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -1,9 +1,9 @@
 //! Formats node outputs, messages, notes, failure reasons and rejected inputs as lines of script
 //! output.
 //!
-//! The enums of `raft-core` are non-exhaustive, so each `match` ends in an arm that fails the
-//! script with an error that names this file. A new variant therefore cannot be silently omitted
-//! from the output.
+//! Each `match` on a non-exhaustive enum of `raft-core` ends in an arm that fails the script with
+//! an error that names this file. A new variant therefore cannot be silently omitted from the
+//! output.
 
 use raft_core::{
     AppendEntries, AppendReply, AppendResult, Apply, DeferredRefusal, Envelope, FetchPurpose,

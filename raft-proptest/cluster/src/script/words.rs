@@ -1,8 +1,8 @@
 //! Formats and parses the values in scripts: log positions, entries, configurations, settings,
 //! snapshots and durations.
 //!
-//! Input and output use the same notation, so a value can be copied from a line of output into a
-//! command.
+//! Positions, configurations and durations have the same notation in input and output, so they can
+//! be copied from a line of output into a command.
 
 use bytes::Bytes;
 use raft_core::{
