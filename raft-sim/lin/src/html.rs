@@ -221,8 +221,8 @@ impl Rows<'_> {
         }
     }
 
-    /// Returns the content of the "order" column: the position of `operation` in the longest valid
-    /// order, or a cross if it is the operation that cannot follow that order.
+    /// Returns the content of the "order" column: the position of `operation` in the explanation's
+    /// `prefix`, or a cross if it is the operation that cannot follow that order.
     fn order_mark(&self, operation: &Drawn) -> String {
         if self.is_stuck(operation) {
             return "✕".to_owned();

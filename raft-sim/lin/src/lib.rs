@@ -224,12 +224,13 @@ impl How {
 /// `Illegal`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The history is linearizable.
+    /// The history is linearizable, or satisfies the weaker level that was requested.
     Ok {
         /// The method that showed the history to be linearizable.
         how: How,
     },
-    /// The history is not linearizable, because the operations on some key have no valid order.
+    /// The history violates linearizability or the weaker level that was requested, because some of
+    /// its operations have no valid order.
     Illegal(Illegal),
     /// No violation was found, but the search for at least one key ended without a result.
     Unknown {
@@ -411,8 +412,8 @@ pub fn explain<M: Model>(
 /// Explains the violation `illegal` like [`explain()`], but returns structured data from which the
 /// caller can build its own description.
 ///
-/// The result also says which operations conflict, and which state the operation that cannot be
-/// placed would have seen.
+/// The result also contains the operations that conflict, and the state that the operation which
+/// cannot be placed would have seen.
 pub fn contradiction<M: Model>(
     model: &M,
     history: &[Operation<M::Call, M::Reply>],

@@ -11,7 +11,8 @@
 //! | `txn.rs` | transactions that append to and read lists |
 //! | `rw_register.rs` | transactions that write and read registers |
 //! | `bank.rs` | transfers between accounts and atomic reads of all balances |
-//! | `tree.rs`, `helpers.rs` | state-space support for the two key-value models |
+//! | `tree.rs` | the prefix tree of observed values, for the key-value and transaction models |
+//! | `helpers.rs` | the search for useful operations with an unknown outcome, for `kv.rs` |
 //! | `bounds.rs` | the bounds on a counter or a balance between two reads |
 //! | `cells.rs` | the state space for the transaction models |
 

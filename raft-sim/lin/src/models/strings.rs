@@ -170,7 +170,7 @@ impl<'a> Texts<'a> {
     /// of a value that `history` reads becomes a state. Operations with the same [`Step`] are
     /// interchangeable and share one class id.
     ///
-    /// `before` holds earlier operations on the key. They also get class ids, but the values that
+    /// `before` holds other operations on the key. They also get class ids, but the values that
     /// they read do not become states.
     fn new(
         history: &[&'a Operation<Call, Reply>],

@@ -2,11 +2,11 @@
 //!
 //! A read reveals the order of all earlier appends to its list, so each transaction's results
 //! determine which others it must follow and precede. Together with real-time order, these
-//! dependencies form a graph. If the graph is acyclic, any topological order explains every read.
+//! dependencies form a graph. A cycle proves a violation. Otherwise a topological order is
+//! replayed, and the general search decides if that order does not explain every read.
 //!
 //! The dependencies are those of Adya 1999, applied to lists as in Elle (Alvaro and Kingsbury
-//! 2020). This implementation also constrains appends that were never read, which makes the verdict
-//! exact.
+//! 2020). This implementation also constrains appends that were never read.
 
 use std::collections::BTreeMap;
 
