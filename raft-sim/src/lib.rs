@@ -67,8 +67,8 @@
 //!
 //! # Modules
 //!
-//! Each module uses only the modules listed below it. Modules without a link are internal, and are
-//! public only so that existing programs keep compiling.
+//! The table lists the main modules, roughly from the highest layer to the lowest. Modules without
+//! a link are internal. Some of them are public only so that existing programs keep compiling.
 //!
 //! | module | contents |
 //! | --- | --- |
@@ -82,9 +82,9 @@
 //! | `script` | Schedules for scenario scripts, and the comparison of their output. |
 //! | [`trace`] | The file formats of schedules and traces. |
 //! | [`pipe`] | Systems under test that run as a child process. |
-//! | `world`, `tape`, [`system`] | The execution of one run. |
+//! | `world`, `tape`, [`system`] | The execution of one run on a simulated disk and network. |
 //! | [`oracle`], [`outcome`] | The rules that are checked, and the result of a run. |
-//! | [`process`], [`host`], [`layer`], `disk`, `net`, `fault`, [`naive`] | Systems under test, and the simulated disk and network. |
+//! | [`process`], [`host`], [`layer`], [`naive`] | Systems under test. |
 //! | [`schedule`] | Plans and schedules, and their generation from a seed. |
 //! | [`lin`], [`workload`] | The linearizability checker (the package `raft-lin`), and the simulated clients. |
 //! | [`random`], [`digest`], [`units`], `collections`, `files` | Deterministic randomness and small utilities. |

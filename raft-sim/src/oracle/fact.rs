@@ -21,7 +21,7 @@ pub(crate) enum Fact<'a> {
     Started,
     /// The node lost its disk, or a script wiped it.
     DiskLost,
-    /// A sample of the node's steps. Only reported in strict runs.
+    /// The node took a step that was chosen for periodic checks. Only reported in strict runs.
     Sampled,
     /// The node's view changed. Only reported in strict runs.
     ViewChanged(Changed),

@@ -12,7 +12,7 @@ use crate::{
     workload::reads::Level,
 };
 
-/// The phases of a run, in order.
+/// The phases of a run, in order. The system `runtime` runs `FinalReads` before `Quiesce`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Phase {
     /// Faults are injected while clients run their operations.

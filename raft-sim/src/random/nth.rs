@@ -2,7 +2,7 @@
 //!
 //! Injected outcomes depend on what a message or operation contains, not on its position in the
 //! run. Two with the same contents are distinguished by a counter that resets when the node
-//! restarts or changes role.
+//! restarts. The counter for messages also resets when the node changes role.
 
 use crate::collections::FixedMap;
 

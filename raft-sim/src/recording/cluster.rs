@@ -36,7 +36,7 @@ use crate::{
 const FAULT_EVENT_CODE: u64 = 9;
 /// The maximum assumed clock skew between hosts, in nanoseconds.
 const CLOCK_SKEW_MAX_NS: Ns = 100_000_000;
-/// The oracles that are disabled if the recordings start in the middle of the group's history.
+/// The rules that are disabled if the recordings start in the middle of the group's history.
 const NEED_FULL_HISTORY: [Rule; 5] = [
     Rule::TermRespected,
     Rule::LeaderHoldsDurableQuorum,
@@ -44,7 +44,7 @@ const NEED_FULL_HISTORY: [Rule; 5] = [
     Rule::LeaseBound,
     Rule::LeaderCompleteness,
 ];
-/// The oracles that are disabled if some voter has no recording.
+/// The rules that are disabled if some voter has no recording.
 const NEED_ALL_VOTERS: [Rule; 6] = [
     Rule::TermRespected,
     Rule::LeaderHoldsDurableQuorum,

@@ -6,7 +6,9 @@
 //! | `fs`, `stream` | the simulated data directories and connections |
 //! | `application`, `sample` | the interface to a state machine, and the one that `raft-sim` ships |
 //! | `probe`, `ledger` | the end-to-end oracles |
+//! | `stored` | a simulated state machine on disk |
 //! | `world` | the execution of a schedule |
+//! | `cluster`, `simulation` | `Cluster` and `Simulation`, which test a user's state machine |
 
 mod application;
 pub(crate) mod cluster;

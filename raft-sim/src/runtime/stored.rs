@@ -1,4 +1,4 @@
-//! A simulated state machine on disk, for the profile `on-disk`.
+//! A simulated state machine on disk, for one of the named groups of a run.
 //!
 //! Its open transaction is a state machine in memory, which a crash discards. A commit replaces one
 //! file on the server's simulated disk, so it can fail, be torn or be interrupted like any write.

@@ -136,7 +136,7 @@ pub struct Shrunk {
 }
 
 impl Shrunk {
-    /// Returns a one-sentence summary.
+    /// Returns a summary of three lines: how shrinking ended, and the sizes before and after.
     #[must_use]
     pub fn told(&self) -> String {
         let end = match self.ended {

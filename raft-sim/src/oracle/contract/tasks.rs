@@ -1,4 +1,4 @@
-//! The mistakes that a host sees in the tasks of a node.
+//! The violations that the host detects in a node that runs as async tasks.
 
 use raft_core::NodeId;
 

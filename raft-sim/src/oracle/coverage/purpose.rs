@@ -1,4 +1,4 @@
-//! The points that count help and lost data.
+//! Distinguishes coverage goals from the points that count an operator's help or lost data.
 
 use super::Point;
 

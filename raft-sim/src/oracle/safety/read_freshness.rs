@@ -91,7 +91,7 @@ impl ReadFreshness {
     }
 
     /// Checks the index and staleness with which `node` reports a read as ready. `age` is the true
-    /// time since its last contact with a leader or quorum, or `None` if it never had any.
+    /// time since its last contact with a leader or quorum, or `None` if none is on record.
     pub(crate) fn on_ready(
         &mut self,
         contacts: &Contacts,

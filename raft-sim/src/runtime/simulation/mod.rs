@@ -223,7 +223,8 @@ where
     ///
     /// # Panics
     /// Panics with an explanation at the first seed that fails, and saves that failure in the
-    /// temporary directory. Also panics if no commands were given, or if none was ever applied.
+    /// temporary directory. Also panics if no commands were given, if no usable workload can be
+    /// generated, or if no command was ever applied.
     #[track_caller]
     pub fn check(&self, seeds: Range<u64>) {
         let Some(commands) = self.commands.as_deref() else {
