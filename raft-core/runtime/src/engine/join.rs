@@ -24,7 +24,8 @@ use crate::{
     },
 };
 
-/// The pause after an attempt, unless that has made the node a learner or was postponed.
+/// The pause after an attempt, unless the attempt has fetched the configuration, has made the node
+/// a learner, or was postponed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after an attempt that has only waited for the disk, or for a connection with a member.
 const POSTPONEMENT: Duration = Duration::from_millis(100);

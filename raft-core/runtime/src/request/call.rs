@@ -1,4 +1,4 @@
-//! The future that every method of a handle returns.
+//! The future that the calls of a handle return.
 
 use std::{
     fmt,

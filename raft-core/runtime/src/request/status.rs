@@ -100,6 +100,7 @@ pub struct NodeStatus {
     pub version: Option<u32>,
     /// The entry at which the server's state machine has failed, if it has.
     pub failed_entry: Option<FailedEntry>,
-    /// The corrupt files of this server and of its peers that are not repaired yet, for humans.
+    /// The unrepaired corruption of this server and of its peers, and this server's lost or faulty
+    /// named replicas, for humans.
     pub damage: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! The data directory of a stopped node, which only a recovery changes.
+//! The data directory of a stopped node. Only a recovery changes its log.
 
 use std::{mem, sync::Arc};
 

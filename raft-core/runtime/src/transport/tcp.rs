@@ -31,8 +31,8 @@ impl Transport for Tcp {
         let mut result = Err(ErrorKind::AddrNotAvailable.into());
         for address in address.to_socket_addrs()? {
             result = bind(address);
-            // Only an address that this host lacks is skipped. Otherwise two servers could share
-            // a name and a port, one with IPv4 and one with IPv6.
+            // An address that is in use is not skipped, because two servers could then share a name
+            // and a port, one with IPv4 and one with IPv6.
             if !result.as_ref().is_err_and(|error| error.kind() != ErrorKind::AddrInUse) {
                 break;
             }

@@ -143,7 +143,7 @@ pub(super) struct Connection {
     pub(super) unsent_bytes: usize,
     /// The time under which the connection is listed in the network's timers.
     pub(super) timer: Instant,
-    /// The requests of a client of this server. Other connections have no such limit.
+    /// Limits the requests of a client of this server. `None` for any other connection.
     pub(super) admission: Option<Box<Admission>>,
     /// Whether the client is the handle of another server, and has a reserved place.
     pub(super) is_server_handle: bool,

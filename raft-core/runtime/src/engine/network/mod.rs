@@ -174,7 +174,7 @@ impl Network {
     }
 
     /// Treats `id` as a client of this server, whose requests wait while there is no memory for
-    /// their responses. A client that predates the runtime is not extended.
+    /// their responses. `is_extended` is `false` for a client that predates the runtime.
     pub(super) fn serve(&mut self, id: ConnectionId, is_extended: bool) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.admission = Some(Box::new(Admission::new(is_extended)));

@@ -10,7 +10,7 @@ use std::{
 use super::{Fs, FsFile, FsLock};
 use crate::store::memory::locked;
 
-/// A directory in memory that never fails. Clones share their files.
+/// A directory in memory, without disk faults. Clones share their files.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryFs {
     files: Arc<Mutex<BTreeMap<String, MemoryFile>>>,

@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// The question to all other hosts whether the group exists.
+/// The state of a replica that asks the other hosts whether its group exists.
 #[derive(Default)]
 pub(super) struct Inquiry {
     /// The responses in the current round.

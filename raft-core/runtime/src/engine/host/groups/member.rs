@@ -223,8 +223,8 @@ impl Member {
         self.replica.node().apply_halted().is_some() || self.is_diverged()
     }
 
-    /// Returns whether the group still waits for this replica after a restart. One without a leader does not
-    /// count, because that could take all hosts out of service.
+    /// Returns whether the group still waits for this replica after a restart. A replica without a
+    /// leader does not count, because that could make all hosts unready.
     pub(super) fn is_behind(&self) -> bool {
         let node = self.replica.node();
         self.was_stored
