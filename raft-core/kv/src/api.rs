@@ -1,7 +1,7 @@
 //! The operations that the command line and the HTTP API share, on a cluster of either version.
 //!
-//! A server of version 1 cannot decode the requests of version 2, so they are sent only after the
-//! cluster has shown its version.
+//! A server of version 1 cannot decode the requests of version 2, so reads and writes take the form
+//! that fits the cluster's version.
 
 use std::{
     fmt,

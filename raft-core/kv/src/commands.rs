@@ -1,5 +1,5 @@
-//! The client commands. They are methods of [`Group`], and each prints its result and returns the
-//! exit code.
+//! The client commands. They are methods of [`Group`] or variants of `KeyCommand`, and each prints
+//! its result and returns the exit code.
 
 mod admin;
 mod keys;

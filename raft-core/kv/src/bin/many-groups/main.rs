@@ -1,7 +1,8 @@
 //! A key space that is partitioned over many groups, and a benchmark of idle and busy groups.
 //!
-//! `table.rs` is the example. Without arguments, this program runs it on three hosts in one process:
-//! it writes keys, restarts the hosts, spreads the leaders evenly again, and reads the keys back.
+//! `table.rs` is the example. Without arguments, this program runs it on three hosts in one
+//! process: it writes keys, restarts the hosts, reads the keys back, and spreads the leaders evenly
+//! again.
 
 mod bench;
 mod table;

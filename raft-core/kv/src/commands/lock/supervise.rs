@@ -1,7 +1,7 @@
 //! Runs the command under a lock, and ends all its processes before the lock is released.
 //!
 //! This process must keep running while it holds the lock, because it renews the session. It
-//! therefore catches every signal that would end or stop it.
+//! therefore catches the signals that would end or stop it, where that is possible.
 
 mod processes;
 
