@@ -37,8 +37,8 @@ impl Node {
     ///
     /// # Errors
     /// Returns a [`BootstrapError`] if the node is not running, its disk is not empty, the
-    /// arguments are invalid, or this node is not a data voter in the configuration. The node is
-    /// unchanged.
+    /// arguments are invalid, this node is not a data voter in the configuration, or too many
+    /// operations are pending. The node is unchanged.
     pub fn bootstrap(
         &mut self,
         now: Instant,

@@ -136,8 +136,7 @@ pub struct Node {
     peers: Vec<Peer>,
     snapshots: Box<Snapshots>,
     counters: Lazy<Counters>,
-    /// The allocation of the latest append message, which is reused for the reply. An idle node has
-    /// none.
+    /// The allocation of an append message, which is kept until the next reply reuses it.
     spare: Cached<Option<Box<Envelope>>>,
     role: RoleState,
     leader: Option<NodeId>,

@@ -1,8 +1,8 @@
 //! The queue of outputs that wait to be polled.
 //!
-//! The outbox is filled only when it is empty, so it is a plain vector instead of a ring buffer,
-//! and both cursors reset when the last output is taken. Outputs are constructed in place, because
-//! copying one would stall on the preceding stores to its fields.
+//! The outbox is normally filled only when it is empty, so it is a plain vector instead of a ring
+//! buffer, and both cursors reset when the last output is taken. Outputs are constructed in place,
+//! because copying one would stall on the preceding stores to its fields.
 
 use alloc::vec::Vec;
 

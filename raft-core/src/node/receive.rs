@@ -1,8 +1,9 @@
 //! Validation of incoming envelopes and dispatch of their messages (thesis §3.3, §4.2.3).
 //!
 //! A message with a higher term makes the node a follower in that term, except for pre-votes and
-//! for vote requests that arrive while a leader is active. A request with a lower term gets a reply
-//! that carries the current term, and a reply with a lower term is dropped.
+//! for vote requests that arrive while a leader is active. A vote request, append or snapshot with
+//! a lower term gets a reply that carries the current term. Most other messages with a lower term
+//! are dropped.
 
 use alloc::boxed::Box;
 

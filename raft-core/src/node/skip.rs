@@ -2,7 +2,7 @@
 //!
 //! A command that deterministically crashes the state machine crashes it on every node, so the
 //! group has to agree to skip it. While its state machine has failed, a node still votes, leads and
-//! replicates, but rejects reads and proposals.
+//! replicates, but rejects proposals and linearizable reads.
 //!
 //! When the skip commits, such a node halts with [`HaltReason::SkipDecided`]. The driver rebuilds
 //! the state machine from the newest snapshot and boots with `Boot::applied` at that snapshot. A

@@ -6,7 +6,7 @@
 //!
 //! A stalled leader transfers leadership, but only to a member that has made the progress that it
 //! cannot make. If the storage is slow for all members, the leader stays. A stalled follower does
-//! not campaign until a write or apply completes.
+//! not campaign until a write or apply completes, unless it may be the only node that can win.
 
 use crate::{
     base::{
@@ -201,7 +201,7 @@ pub(crate) struct Watchdog {
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(super) giving_way: Cached<GivingWay>,
     /// The expected latency of the slower of disk and state machine in nanoseconds, or 0 if neither
-    /// is slow. The stall timeout of each is at least twice its own expected latency.
+    /// is slow.
     longest_ns: u64,
     /// The time at which the latency estimates expire, unless another slow item extends it.
     #[cfg_attr(feature = "serde", serde(default))]

@@ -3,8 +3,8 @@
 //! When building outputs, the slow path checks about two dozen conditions for elections, membership
 //! changes, reads, snapshots and transfers, all of which are false in steady state. After a
 //! slow-path pass finds that, the node sets a flag and skips the checks. Any event that could
-//! affect one of the conditions clears the flag. New entries, append replies, completed writes and
-//! applied indexes cannot affect them.
+//! affect one of the conditions clears the flag. New commands, append replies, completed writes and
+//! applied indexes normally affect none of them.
 //!
 //! The fast path is purely an optimization and produces the same outputs as the slow path. The
 //! tests in `twin.rs` compare the two.

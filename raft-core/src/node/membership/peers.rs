@@ -138,7 +138,8 @@ impl Node {
         }
     }
 
-    /// Returns the heartbeat round that precedes the current one, if this node leads.
+    /// Returns the heartbeat round that precedes the current one, or `None` if this node does not
+    /// lead or runs the first revision.
     fn last_ended_round(&self) -> Option<u64> {
         let RoleState::Leader(leader) = &self.role else { return None };
         (self.options.revision > Revision::First).then_some(leader.round.saturating_sub(1))

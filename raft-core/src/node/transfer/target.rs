@@ -58,7 +58,7 @@ impl Node {
     }
 
     fn transfer_refusal(&self, request: TimeoutNow) -> Option<TransferRefusal> {
-        // A successor of priority 0 tries to hand leadership back at once.
+        // A node with priority 0 declines, because it would try to hand leadership back.
         let is_eligible =
             self.may_campaign() && self.options.priority > 0 && !self.has_given_way_when_full();
         if !is_eligible || self.campaign_term().is_none() {
