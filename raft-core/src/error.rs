@@ -517,7 +517,7 @@ pub enum HaltReason {
     },
     /// A new leader's entry would exceed `max(Options::term_runs_max, 1024)` terms in the log.
     TooManyTerms,
-    /// The term or the log index reached its maximum value.
+    /// The node had to start an election, but the term has reached its maximum value.
     NumberRange,
     /// The driver sent `Input::Shutdown`.
     Shutdown,
@@ -664,7 +664,7 @@ pub enum OperationFailure {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum NoLease {
-    /// This node is not the leader.
+    /// This node is not the leader, or has halted.
     NotLeader,
     /// Leases are not enabled in the group's settings, or this node's `check_quorum` is off.
     SwitchedOff,

@@ -130,9 +130,9 @@ pub enum Input {
     /// Reports that the state machine failed while applying the entry at this index, having applied
     /// all earlier entries and no later one.
     ///
-    /// The node continues to vote and replicate, but rejects reads and proposals. If the index is
-    /// that of a pending `Output::InstallSnapshot`, the report instead means that the install
-    /// failed or was lost, and the node emits it again.
+    /// The node continues to vote and replicate, but rejects proposals and linearizable reads. If
+    /// the index is that of a pending `Output::InstallSnapshot`, the report instead means that the
+    /// install failed or was lost, and the node emits it again.
     ApplyFailed(LogIndex),
     /// Asks the whole group to skip the entry that this leader's state machine failed to apply.
     SkipEntry {

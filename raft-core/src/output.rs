@@ -328,8 +328,7 @@ impl Apply {
     /// Iterates over the commands that the state machine must execute, each with its ticket if it
     /// was proposed on this node.
     ///
-    /// Skipped commands and internal entries (no-ops, configurations, settings and reads) are left
-    /// out.
+    /// Skipped commands and internal entries, such as no-ops and configurations, are left out.
     pub fn commands(&self) -> impl Iterator<Item = (Option<Ticket>, EntryRef<'_>)> {
         let entries = self.entries.iter().zip(0_u64..).filter(|_| !self.skipped);
         entries.filter(|(item, _)| item.entry.kind == EntryKind::COMMAND).map(|(entry, offset)| {

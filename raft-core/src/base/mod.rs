@@ -1,7 +1,7 @@
 //! Low-level utilities used throughout the crate.
 //!
-//! None of them is specific to Raft: containers that are cheap while empty, a deterministic random
-//! number generator, and byte encoding and decoding.
+//! They include containers that are cheap while empty, a deterministic random number generator,
+//! hashing, byte encoding and decoding, and the text of shared error messages.
 
 pub(crate) mod cached;
 pub(crate) mod cursor;

@@ -203,7 +203,7 @@ impl<C, Q> Request<C, Q> {
     pub fn is_read(&self) -> bool {
         match self {
             Self::Write(_) => false,
-            // No configuration is without voters, so the leader only responds with its own.
+            // This precondition never holds, so the leader changes nothing and only responds.
             Self::Change(change) => change.expect == Some(ConfigExpect::Voters(Vec::new())),
             _ => true,
         }

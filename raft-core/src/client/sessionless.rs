@@ -232,8 +232,9 @@ where
 {
     /// Creates a client of the servers in `peers`.
     ///
-    /// The client retries a request after `timeout_ns` without a response. If responses arrive
-    /// later than that, it extends the timeout to at most `8 * timeout_ns`.
+    /// An attempt times out after `timeout_ns` without a response, and the client retries the
+    /// request if that is safe. If responses arrive later than that, the client extends the timeout
+    /// to at most `8 * timeout_ns`.
     #[must_use]
     pub const fn new(peers: Peers, timeout_ns: u64) -> Self {
         Self {

@@ -2,7 +2,7 @@
 //! itself.
 //!
 //! A configuration takes effect when appended, and settings take effect when committed. Both are
-//! tracked here until they are committed, and are discarded if the log is truncated first.
+//! tracked here at least until they are committed, and are discarded if the log is truncated first.
 
 use alloc::{collections::VecDeque, vec::Vec};
 

@@ -1,7 +1,7 @@
 //! The requests that a node accepts, their errors, and the tracking of pending requests.
 //!
-//! A rejected request has no effect. An accepted request gets a ticket, and each ticket ends
-//! exactly once.
+//! A rejected request has no effect. An accepted request whose result is reported later gets a
+//! ticket, and each ticket ends exactly once.
 
 pub(crate) mod backlog;
 pub(crate) mod deferred;

@@ -1,9 +1,9 @@
 //! Proposal tickets, which ensure that every accepted proposal ends exactly once (thesis §6.3).
 //!
 //! Within one term as leader, a ticket is the log index plus a constant, so pending proposals are
-//! tracked as a few ranges. A proposal ends when its index is committed: it succeeded if the
-//! committed entry has the same term, and was superseded otherwise. Truncation does not end a
-//! proposal, because another voter may still have the entry and become leader.
+//! tracked as a few ranges. A proposal succeeds when its entry is emitted for applying, and is
+//! superseded once the committed log rules that entry out. Truncation does not end a proposal,
+//! because another voter may still have the entry and become leader.
 
 use alloc::collections::VecDeque;
 
