@@ -207,8 +207,8 @@ impl Plan {
 }
 
 impl Schedule {
-    /// Checks that the schedule can be run: values are in range, node and client references exist,
-    /// and ids are unique.
+    /// Checks that the schedule can be run: values are in range, the clients and the targets of
+    /// faults exist, and ids are unique.
     ///
     /// # Errors
     /// Returns the first invalid field.

@@ -31,8 +31,8 @@ pub struct PlanExtension {
     /// Whether faults continue until the time of healing even if all clients have finished.
     #[serde(skip_serializing_if = "is_default")]
     pub until_heal: bool,
-    /// Whether clients send every read to the presumed leader. Otherwise one read in four goes to
-    /// a random node, to expose stale reads.
+    /// Whether clients send every read without `ReadHow::anywhere` to the presumed leader.
+    /// Otherwise one such read in four goes to a random node, to expose stale reads.
     #[serde(skip_serializing_if = "is_default")]
     pub reads_at_leader: bool,
     /// Whether the hosts of named groups run without a catalogue. Otherwise a run with corruption has a

@@ -111,7 +111,7 @@ pub enum Fault {
         node: u64,
     },
     /// Enough nodes are lost that the survivors have no quorum, and an operator recovers the
-    /// survivors with a recovery plan. The lost nodes never rejoin.
+    /// survivors with a recovery plan. The lost nodes never join the recovered group.
     LoseMajority {
         /// The nodes that are lost.
         #[serde(with = "target")]
@@ -182,8 +182,9 @@ pub enum Fault {
         /// How the node differs.
         how: Oddity,
     },
-    /// An operator request that is issued after all faults are healed. These requests run one at a time,
-    /// under a stable leader. The system `runtime` issues them at fixed intervals instead.
+    /// An operator request that a strict run issues after all faults are healed. These requests run
+    /// one at a time, under a stable leader. The system `runtime` issues them in any run, at fixed
+    /// intervals.
     Upkeep {
         /// The node that receives the request, or 0 for the current leader.
         #[serde(default, skip_serializing_if = "is_default", with = "target")]

@@ -196,7 +196,8 @@ pub struct VersionPlan {
     /// existing entries, and skip an entry while some node does not support skips.
     pub hostile: bool,
     /// Whether all nodes are upgraded to the newest protocol version when fault injection ends.
-    /// Otherwise they are upgraded only if some log requires it.
+    /// Otherwise they are upgraded only if an older version could keep the cluster from recovering,
+    /// for example because a log contains an entry that needs the newest.
     pub finish: bool,
 }
 
@@ -310,9 +311,9 @@ pub struct ConditionPlan {
 /// exists when the run starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundingPlan {
-    /// The index at which the group's log starts.
+    /// The index of the initial snapshot, after which the group's log starts.
     pub index: u64,
-    /// The term in which the group's log starts.
+    /// The term of the initial snapshot.
     pub term: u64,
     /// The maximum delay between a node's start and its bootstrap by an operator, in nanoseconds.
     pub late_max_ns: Ns,

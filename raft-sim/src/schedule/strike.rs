@@ -16,7 +16,8 @@ pub enum Moment {
     Elected,
     /// The node writes a configuration entry.
     ChangeWritten,
-    /// The node accepts a change of membership or settings, or a leadership transfer.
+    /// The node accepts an operator's request. In the system `runtime`, only a change of membership
+    /// or settings and a leadership transfer count.
     OperationAccepted,
     /// The node accepts a client command.
     ProposalAccepted,

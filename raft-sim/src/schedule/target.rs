@@ -1,6 +1,6 @@
 //! Faults that name "the leader" instead of a node id.
 //!
-//! In a file, every field of a fault that holds a node id also accepts the string `"leader"`. In
+//! In a file, a fault other than `unlike` accepts the string `"leader"` in place of any node id. In
 //! memory that is the id [`Fault::LEADER`], which the simulator replaces when the fault starts.
 
 use core::fmt;

@@ -80,7 +80,7 @@ pub struct Footer {
     /// The digest after every 256th event, each as 16 hex digits.
     #[serde(default)]
     pub checkpoints: Vec<String>,
-    /// The final digest as 16 hex digits. It covers the last event and everything after it.
+    /// The final digest as 16 hex digits. It covers all events and anything after the last one.
     pub digest: String,
     /// Fields that this version does not know. They are preserved when the trace is written.
     #[serde(flatten)]

@@ -1,4 +1,4 @@
-//! The key-value state machine that every system replicates in the simulator, and its commands.
+//! The simulator's key-value state machine, and its commands.
 //!
 //! Keys are small numbers. Each key holds a list of 64-bit values, which a put replaces and an
 //! append extends. Every write uses a unique value, so a history shows which writes a read

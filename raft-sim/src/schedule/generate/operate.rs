@@ -34,8 +34,8 @@ pub(super) fn sample_conditions(random: &mut Stream, election_ns: Ns) -> Conditi
     }
 }
 
-/// Samples the position at which a bootstrapped group's log starts, and the maximum delay before a
-/// node is bootstrapped.
+/// Samples the position after which a bootstrapped group's log starts, and the maximum delay before
+/// a node is bootstrapped.
 pub(super) fn sample_founding(random: &mut Stream, election_ns: Ns) -> FoundingPlan {
     FoundingPlan {
         index: random.between(1, 5),

@@ -57,8 +57,8 @@ const FOCUSED_INCIDENTS: [(Incident, u64, u64); 13] = [
     (Incident::ForbiddenRequest, 20, 8),
 ];
 
-/// Drops the kinds of fault that do not apply to the runtime, and makes those more frequent that
-/// concern its files.
+/// Drops the kinds of fault that do not apply to the runtime, and makes snapshots, full stores and
+/// mixed versions more frequent.
 pub(super) fn adjust_axes(axes: &mut Vec<Axis>, has_named_groups: bool, seed: u64) {
     let mut random = Stream::new(seed, Purpose::RUNTIME_AXES);
     let frequent = [(Axis::Snapshots, 6), (Axis::StorePressure, 1), (Axis::MixedVersions, 1)];
