@@ -78,7 +78,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Returns how much longer a phase that usually takes `timeout` may last. `needs_all` says whether
+    /// Returns how much longer a phase that usually takes `timeout` may last. `needs_all` is set if
     /// it waits for every member. The entries are finite, so the extensions end.
     fn extension(&self, now: Ns, election: Ns, timeout: Ns, needs_all: bool) -> Option<Ns> {
         self.advanced_at.filter(|at| now.saturating_sub(*at) <= election)?;

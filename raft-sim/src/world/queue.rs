@@ -60,7 +60,7 @@ impl PartialOrd for Key {
     }
 }
 
-/// The maximum number of keys in the short list, which is kept sorted by insertion.
+/// The maximum number of keys in the short list, which an insertion sort keeps in order.
 const NEAR_MAX: usize = 32;
 
 /// A priority queue of events with bodies of type `T`.

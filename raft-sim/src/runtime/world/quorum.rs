@@ -15,7 +15,7 @@ impl<A: Application> World<'_, A> {
             is_bootstrapped && server.damage.is_none() && self.has_first_disk(server.id)
         };
 
-        // Skipping a command needs the consent of all members.
+        // After a poison command, progress also depends on the operator's skip.
         plan.heal_quorum_only
             && !plan.members_change()
             && self.ledger.lock().poisoned.is_empty()

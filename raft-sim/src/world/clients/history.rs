@@ -67,8 +67,8 @@ pub(crate) enum ClientResult {
     /// The request was rejected and will never take effect. Holds the host index of the leader, if
     /// known.
     Refused(Option<u8>),
-    /// The request was appended, but another entry was committed at its index, so it will never
-    /// take effect.
+    /// The request was appended, but will never take effect, because another entry was committed at
+    /// its index or the group skipped it.
     Superseded,
     /// The request may or may not have taken effect.
     Unknown,

@@ -25,7 +25,7 @@ const PROGRESS_FIELDS: Changed = Changed::COMMIT.and(Changed::APPLIED).and(Chang
 
 impl World<'_> {
     /// Passes `input` to node `n` and executes the resulting outputs. `request` is the client
-    /// request behind the input, if any.
+    /// request that caused the input, if any.
     ///
     /// Returns whether the node rejected the input.
     pub(crate) fn step(

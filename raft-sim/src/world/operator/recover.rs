@@ -171,7 +171,7 @@ impl World<'_> {
         (self.family.plan_recovery)(&starts, plan_id)
     }
 
-    /// Plans the recovery a second time while the first plan has reached only some of the disks, as
+    /// Plans the recovery a second time while the first plan has not reached all of the disks, as
     /// an operator would after an interruption. A failure is a violation, and a plan is discarded.
     pub(crate) fn try_replanning(&mut self) {
         let Some(plan) = &self.recovery.plan else { return };

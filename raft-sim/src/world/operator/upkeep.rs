@@ -103,8 +103,8 @@ impl World<'_> {
 
     /// Drops the maintenance requests that a responsible operator would no longer make.
     fn drop_unsafe_requests(&mut self, leader: Option<u64>) {
-        // After the loss of a majority, skip membership requests, because they cannot readmit the
-        // lost nodes.
+        // After the loss of a majority, keep only the requests for snapshots and settings, because
+        // a membership change cannot readmit the lost nodes.
         let changes_members = |request: &Operation| {
             !matches!(request, Operation::TakeSnapshot | Operation::Settings { .. })
         };

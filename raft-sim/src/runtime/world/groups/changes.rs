@@ -20,7 +20,7 @@ const CLOSED_ROUNDS_MAX: u64 = 40;
 pub(in crate::runtime::world) enum Stage {
     Serving,
     AddingLearner(usize),
-    /// The first step of a move, in which the new replica asks for a vote.
+    /// The first step of a move, in which the new replica asks to become a voter.
     Joining {
         from: usize,
         to: usize,

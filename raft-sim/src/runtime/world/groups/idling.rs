@@ -11,7 +11,7 @@ pub(super) struct Observed {
     last: LogPosition,
     is_idle: bool,
     running_since: Ns,
-    /// When the replica last woke or changed its log. A leader's current offer is newer.
+    /// When the replica last woke or changed its log. A leader's offer to go idle is newer.
     active_at: Ns,
 }
 

@@ -1,4 +1,4 @@
-//! The named groups of the profiles `groups` and `groups-corruption`.
+//! The named groups of the profiles `groups` and `groups-corruption`, and of the theme `groups`.
 //!
 //! The servers are the hosts of a `Runtime`, whose common group replicates the catalogue. In some
 //! runs that group replicates the application instead, so that the hosts behave as they do before
@@ -438,7 +438,7 @@ impl<'a, A: Application> World<'a, A> {
         }
     }
 
-    /// Checks that no idle replica on `host` caches more entries than the host allows for all.
+    /// Checks that no idle replica on `host` caches more bytes than the host allows for all.
     pub(super) fn check_caches(&mut self, host: usize) {
         let id = self.servers[host].id;
         let budget = self.sizes.storage.cache_bytes;

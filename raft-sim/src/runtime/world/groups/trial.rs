@@ -170,7 +170,7 @@ impl<A: Application> World<'_, A> {
             *host != leader && self.servers[*host].damage.is_some() && self.node(*host).is_none()
         };
         let is_disturbed = experiment.has_seen_repair || members.iter().any(has_stopped);
-        // Neither is the group to blame if its client knows only the address of the failed host.
+        // The group is not to blame either if its client knows only the address of the failed host.
         if is_disturbed || self.is_stranded(self.operator()) {
             self.end_experiment(leader);
             return None;
