@@ -2,7 +2,7 @@
 
 use std::{fs, thread::sleep};
 
-use raft_core::Incarnation;
+use raft_core::{ConfigAction, ConfigChange, Incarnation};
 use raft_runtime::Health;
 
 use crate::{
@@ -28,9 +28,14 @@ fn join_successor(cluster: &mut Cluster<List>) -> Successor {
     assert_heals_as_voter(cluster);
     cluster.stop(&[3]);
 
+    exchange_for(cluster, &predecessor)
+}
+
+/// Puts the files of `predecessor` in place of those of the stopped member 3.
+fn exchange_for(cluster: &Cluster<List>, predecessor: &Contents) -> Successor {
     let disk = configuration(cluster).incarnation(REPAIRED);
     let files = cluster.contents(3);
-    cluster.set_contents(3, &predecessor);
+    cluster.set_contents(3, predecessor);
     Successor { disk, files }
 }
 
@@ -45,6 +50,15 @@ fn without_node_3() -> Cluster<List> {
 fn start_until_set_aside(cluster: &mut Cluster<List>) {
     start(cluster, PLAIN);
     wait_until("the files were set aside", || cluster.health(3) == Health::Repairing);
+}
+
+/// Repairs the stopped node 3 after the loss of its log and its file `MEMBERS`, and stops it again.
+fn repair_without_record(cluster: &mut Cluster<List>) {
+    fs::remove_file(cluster.directory(3).join("MEMBERS")).unwrap();
+    lose_manifest(cluster, 3);
+    start(cluster, PLAIN);
+    assert_heals_as_voter(cluster);
+    cluster.stop(&[3]);
 }
 
 #[track_caller]
@@ -102,16 +116,15 @@ fn a_removed_server_does_not_displace_the_second_of_two_successors() {
 fn a_removed_server_does_not_displace_a_successor_that_was_removed_and_added_again() {
     let mut cluster = without_node_3();
     let predecessor = cluster.contents(3);
-    let mut successor = join_successor(&mut cluster);
+    let successor = join_successor(&mut cluster);
 
     cluster.set_contents(3, &successor.files);
     start(&mut cluster, PLAIN);
     remove(&cluster);
     cluster.server(1).admin().add(REPAIRED).wait().unwrap();
     cluster.stop(&[3]);
-    successor.files = cluster.contents(3);
 
-    cluster.set_contents(3, &predecessor);
+    let successor = exchange_for(&cluster, &predecessor);
     lose_manifest(&cluster, 3);
     start_until_set_aside(&mut cluster);
     assert_keeps_its_seat(&mut cluster, &successor);
@@ -165,5 +178,84 @@ fn a_damaged_successor_is_repaired() {
     cluster.set_contents(3, &successor.files);
     lose_manifest(&cluster, 3);
     start(&mut cluster, PLAIN);
+    assert_heals_as_voter(&cluster);
+}
+
+#[test]
+fn a_successor_that_once_lost_its_record_is_not_displaced() {
+    let mut cluster = without_node_3();
+    let predecessor = cluster.contents(3);
+    let successor = join_successor(&mut cluster);
+    cluster.set_contents(3, &successor.files);
+    repair_without_record(&mut cluster);
+
+    let successor = exchange_for(&cluster, &predecessor);
+    lose_manifest(&cluster, 3);
+    start_until_set_aside(&mut cluster);
+    assert_keeps_its_seat(&mut cluster, &successor);
+}
+
+#[test]
+fn a_server_that_lost_its_record_before_its_removal_does_not_displace_its_successor() {
+    let mut cluster = Cluster::running(Kind::Files, 40);
+    cluster.stop(&[3]);
+    repair_without_record(&mut cluster);
+    remove(&cluster);
+    let successor = join_successor(&mut cluster);
+
+    lose_manifest(&cluster, 3);
+    start_until_set_aside(&mut cluster);
+    assert_keeps_its_seat(&mut cluster, &successor);
+}
+
+#[test]
+fn a_removed_server_does_not_displace_an_older_one_that_was_added_since() {
+    let mut cluster = without_node_3();
+    let younger = join_successor(&mut cluster);
+    remove(&cluster);
+    start(&mut cluster, PLAIN);
+    sleep(5 * ELECTION_TIMEOUT);
+    cluster.server(1).admin().add(REPAIRED).wait().unwrap();
+    cluster.stop(&[3]);
+
+    let older = exchange_for(&cluster, &younger.files);
+    lose_manifest(&cluster, 3);
+    start_until_set_aside(&mut cluster);
+    assert_keeps_its_seat(&mut cluster, &older);
+}
+
+#[test]
+fn a_removed_server_that_was_added_again_while_it_was_down_is_repaired() {
+    let mut cluster = Cluster::<List>::running(Kind::Files, 40);
+    let incarnation = configuration(&cluster).incarnation(REPAIRED);
+    cluster.stop(&[3]);
+    remove(&cluster);
+    join_successor(&mut cluster);
+    remove(&cluster);
+
+    let action = ConfigAction::AddLearner { node: REPAIRED, incarnation, witness: false };
+    let change = ConfigChange { expect: None, action, force: false };
+    cluster.server(1).admin().change(change).wait().unwrap();
+
+    lose_manifest(&cluster, 3);
+    start(&mut cluster, PLAIN);
+    cluster.wait_until_healed();
+}
+
+#[test]
+fn an_older_spare_that_was_never_added_joins_after_damage() {
+    let mut cluster = Cluster::running(Kind::Files, 40);
+    cluster.stop(&[3]);
+    fs::remove_dir_all(cluster.directory(3)).unwrap();
+    start(&mut cluster, JOIN);
+    sleep(10 * ELECTION_TIMEOUT);
+    cluster.stop(&[3]);
+
+    remove(&cluster);
+    join_successor(&mut cluster);
+    remove(&cluster);
+
+    lose_manifest(&cluster, 3);
+    start(&mut cluster, JOIN);
     assert_heals_as_voter(&cluster);
 }

@@ -50,9 +50,21 @@ struct DamagedPeer {
 }
 
 impl DamagedPeer {
-    /// Returns whether the roles that are known for `node` belong to a server that has replaced this peer.
-    fn is_replaced(&self, node: NodeId, record: &HostRecord) -> bool {
-        !self.may_enter && record.shows_successor(node, self.first_disk)
+    /// Returns the roles that `leader` knows for this peer, whose id is `node`. A removed server has
+    /// none while another server has its id.
+    fn roles(&self, node: NodeId, leader: &Node, record: &HostRecord) -> Roles {
+        let configuration = leader.configuration_in_force_ref();
+        let index = leader.configuration_index();
+
+        let removal = record.removal_with_holder(node, configuration.incarnation(node));
+        if !self.may_enter && removal.is_some_and(|removal| removal.has_replaced(self.first_disk)) {
+            return Roles { index, ..Roles::default() };
+        }
+
+        let listed = Seat::of(node, configuration);
+        let former = record.seats.get(&node).copied().or(listed);
+        let holder = removal.map(|removal| removal.extension.holder).unwrap_or_default();
+        Roles { former, listed, index, first_disk: holder.first_disk }
     }
 
     /// Returns whether the report may be the last greeting of a disk that `listed` has replaced.
@@ -179,15 +191,14 @@ impl DamagedPeers {
             let has_forgotten = match peer.damage.stage {
                 // Only the leader can tell such a peer whether it was removed before it started.
                 _ if peer.may_enter => false,
-                _ if peer.is_replaced(*node, record) => false,
                 RepairStage::Rebuilding(None) => {
                     knows_removals(own) && !own.configuration_in_force_ref().is_member(*node)
                 }
                 RepairStage::Rebuilding(Some(claimed)) => claimed.precedes(seat),
                 RepairStage::Stopping | RepairStage::Waiting => false,
             };
-            let roles =
-                Roles { former: Some(seat), listed: None, index: own.configuration_index() };
+            let index = own.configuration_index();
+            let roles = Roles { former: Some(seat), index, ..Roles::default() };
             has_forgotten.then_some((*node, Control::Rebuild(peer.incarnation, roles)))
         };
         self.peers.iter().filter_map(notice).collect()
@@ -213,16 +224,14 @@ impl DamagedPeers {
             return None;
         }
 
-        let configuration = group.node().configuration_in_force_ref();
-        let index = group.node().configuration_index();
-        let is_replaced = peer.is_replaced(node, record);
-        let listed = Seat::of(node, configuration).filter(|_| !is_replaced);
+        let roles = peer.roles(node, group.node(), record);
 
         // Another server may have taken the id since a removal has ended this repair.
         let is_removed = record.ends_claim(node, incarnation, peer.granted_at);
         let was_listed = record.removals.iter().any(|removal| removal.names(node, incarnation));
         let has_successor = is_removed && (was_listed || listed_disk > incarnation);
-        let has_predecessor = listed.is_some() && listed_disk != incarnation && !has_successor;
+        let has_predecessor =
+            roles.listed.is_some() && listed_disk != incarnation && !has_successor;
 
         let result = match peer.damage.stage {
             RepairStage::Stopping => return None,
@@ -234,16 +243,14 @@ impl DamagedPeers {
             }
             RepairStage::Rebuilding(None) if !peer.may_enter && !has_predecessor => return None,
             // A role that is granted now would count as older than the latest removal.
-            _ if record.ends_claim(node, incarnation, index) => {
+            _ if record.ends_claim(node, incarnation, roles.index) => {
                 let action = ConfigAction::Refresh;
                 group.change(now, ConfigChange { expect: None, action, force: false })
             }
             // The peer must know its role before the configuration forgets it.
             RepairStage::Waiting | RepairStage::Rebuilding(_) => {
-                let former = record.seats.get(&node).copied().filter(|_| !is_replaced).or(listed);
                 let has_quorum = peer.probe.poll(now, group);
-                return has_quorum
-                    .then_some(Control::Rebuild(incarnation, Roles { former, listed, index }));
+                return has_quorum.then_some(Control::Rebuild(incarnation, roles));
             }
         };
 

@@ -71,8 +71,8 @@ pub(super) struct HostRecord {
     pub(super) granted_at: LogIndex,
     /// Whether this record has been found to predate a repair, so that it cannot show this node's role.
     pub(super) is_outdated: bool,
-    /// The first incarnation in this directory, or 0 if damage has destroyed the record of it. It tells
-    /// a repaired server from another one that has taken its id.
+    /// The earliest incarnation that this record has seen. Repairs keep it, so it tells a repaired server
+    /// from another one that has taken its id. It is 0 during the repair of a server that has lost it.
     pub(super) first_disk: Option<Incarnation>,
 }
 
@@ -116,15 +116,27 @@ impl HostRecord {
         self.removals.iter().any(|removal| removal.ends_claim(node, disk, granted_at))
     }
 
-    /// Returns whether one of the removals [shows a successor](Removal::shows_successor).
-    pub(super) fn shows_successor(&self, node: NodeId, first_disk: Incarnation) -> bool {
-        self.removals.iter().any(|removal| removal.shows_successor(node, first_disk))
+    /// Returns the removal of `node`, if that knows which server has the `listed` disk.
+    pub(super) fn removal_with_holder(
+        &self,
+        node: NodeId,
+        listed: Incarnation,
+    ) -> Option<&Removal> {
+        let removal = self.removals.iter().find(|removal| removal.node == node)?;
+        (removal.extension.holder.disk == listed).then_some(removal)
     }
 
     /// Returns whether the unfinished repair has been granted a role, even if it has lost that since.
     pub(super) fn was_granted_seat(&self) -> bool {
         let has_seat = self.repair.as_ref().is_some_and(|repair| repair.seat.is_some());
         has_seat || self.granted_at != LogIndex::ZERO
+    }
+
+    /// Takes `disk` as the first one, if damage has destroyed the record of that.
+    pub(super) fn restore_first_disk(&mut self, disk: Incarnation) {
+        if self.first_disk == Some(Incarnation(0)) {
+            self.first_disk = Some(disk);
+        }
     }
 
     pub(super) fn end_repair(&mut self) {

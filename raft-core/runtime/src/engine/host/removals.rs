@@ -38,7 +38,7 @@ use crate::engine::{
 /// The number of removed nodes that a cluster remembers.
 const REMOVALS_MAX: usize = 1_024;
 /// The number of removals that fit into a frame under the lowest frame limit.
-const REMOVALS_PER_FRAME: usize = 64;
+const REMOVALS_PER_FRAME: usize = 56;
 /// The time of a removal in a cluster without certificates. Such a removal revokes nothing.
 const UNDATED: u64 = 0;
 
@@ -269,14 +269,17 @@ impl Removals {
 
         for Removal { node, extension, .. } in &mut self.known {
             let Some(greeting) = peers.greeting(*node) else { continue };
-            let is_listed = configuration.is_member(*node)
-                && greeting.hello.disks.get(node) == Some(&configuration.incarnation(*node));
+            let disk = configuration.incarnation(*node);
+            if disk == Incarnation(0) || greeting.hello.disks.get(node) != Some(&disk) {
+                continue;
+            }
+
             let first_disk =
                 peers.extension(*node).map_or(Incarnation(0), |theirs| theirs.first_disk);
-
+            let holder = Holder { listed_at, disk, first_disk };
             let known = extension.holder;
-            if is_listed && listed_at > known.listed_at && first_disk != known.first_disk {
-                extension.holder = Holder { listed_at, first_disk };
+            if holder > known && (disk != known.disk || first_disk != known.first_disk) {
+                extension.holder = holder;
                 self.has_news = true;
             }
         }

@@ -225,6 +225,7 @@ impl Repair {
         if let Some(repair) = &mut record.repair {
             repair.seat = Some(seat);
         }
+        record.restore_first_disk(notice.roles.first_disk);
         record.is_joining = false;
     }
 
@@ -346,6 +347,7 @@ impl Repair {
 
         if claim.is_satisfied(main.node()) {
             assert!(!self.is_stand_in, "a stand-in receives no configuration");
+            record.restore_first_disk(main.incarnation());
             record.end_repair();
             outbox.log(Level::Info, "the repair is complete".into());
         }
@@ -392,7 +394,7 @@ mod tests {
     }
 
     fn notice(former: Seat, listed: Option<Seat>) -> Notice {
-        let roles = Roles { former: Some(former), listed, index: LogIndex(9) };
+        let roles = Roles { former: Some(former), listed, index: LogIndex(9), ..Roles::default() };
         Notice { roles, listed_disk: Some(LISTED_DISK) }
     }
 

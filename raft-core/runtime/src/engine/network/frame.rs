@@ -102,7 +102,7 @@ pub(in crate::engine) struct Extension {
     pub(in crate::engine) granted_at: LogIndex,
     /// Whether the sender is being repaired, and asks the leader for a role despite earlier removals.
     pub(in crate::engine) may_enter: bool,
-    /// The first incarnation in the sender's directory, or 0 if that is unknown.
+    /// Identifies the sender's directory across repairs, or is 0 while that record is lost.
     pub(in crate::engine) first_disk: Incarnation,
 }
 
@@ -159,7 +159,7 @@ pub(in crate::engine) enum RepairStage {
 }
 
 /// The roles that a member knows for a damaged peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) struct Roles {
     /// The role that the peer has claimed during an earlier repair or join, or else its listed one.
     pub(in crate::engine) former: Option<Seat>,
@@ -167,6 +167,8 @@ pub(in crate::engine) struct Roles {
     pub(in crate::engine) listed: Option<Seat>,
     /// The index of the sender's configuration, or 0 from an older release.
     pub(in crate::engine) index: LogIndex,
+    /// The `first_disk` of the listed member, for a peer that has lost it, or 0 if it is unknown.
+    pub(in crate::engine) first_disk: Incarnation,
 }
 
 /// The role of a member in a configuration.
@@ -399,7 +401,7 @@ impl Control {
         }
         postcard::from_bytes(body).ok().or_else(|| {
             // The zeros stand for the last fields of these frames, which older releases omit.
-            let padded = postcard::from_bytes(&[body, &[0, 0]].concat()).ok();
+            let padded = postcard::from_bytes(&[body, &[0, 0, 0]].concat()).ok();
             padded.filter(|control| {
                 matches!(
                     control,
@@ -484,7 +486,8 @@ mod tests {
             panic!("the frame is not read as a notice for incarnation 9")
         };
 
-        assert_eq!(roles, Roles { former: Some(Seat::VOTER), listed: None, index: LogIndex::ZERO });
+        let expected = Roles { former: Some(Seat::VOTER), ..Roles::default() };
+        assert_eq!(roles, expected);
     }
 
     /// The variant numbers of `Control::Reply` and `CommandReply::Status`, around request id 7.

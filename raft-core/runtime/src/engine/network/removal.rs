@@ -27,8 +27,9 @@ pub(in crate::engine) struct RemovalExtension {
 pub(in crate::engine) struct Holder {
     /// The index of a configuration that lists the server.
     pub(in crate::engine) listed_at: LogIndex,
-    /// The first incarnation in the server's directory, which a repair does not change. It is 0 if
-    /// it is unknown.
+    /// The incarnation that this configuration lists.
+    pub(in crate::engine) disk: Incarnation,
+    /// The `first_disk` of the server's greeting.
     pub(in crate::engine) first_disk: Incarnation,
 }
 
@@ -60,10 +61,12 @@ impl Removal {
         }
     }
 
-    /// Returns whether a younger server has taken the id `node` from the one with this `first_disk`.
-    pub(in crate::engine) fn shows_successor(&self, node: NodeId, first_disk: Incarnation) -> bool {
-        let is_known = first_disk != Incarnation(0);
-        self.node == node && is_known && first_disk < self.extension.holder.first_disk
+    /// Returns whether the server with this `first_disk` had the id at the time of the removal or
+    /// earlier, and another server has held it since.
+    pub(in crate::engine) fn has_replaced(&self, first_disk: Incarnation) -> bool {
+        let holder = self.extension.holder.first_disk;
+        let are_known = first_disk != Incarnation(0) && holder != Incarnation(0);
+        are_known && first_disk <= self.incarnation && first_disk != holder
     }
 
     /// Returns whether `other` records the same request, even if it knows another holder.
@@ -121,7 +124,8 @@ mod tests {
 
     const NODE: NodeId = NodeId(3);
     const DISK: Incarnation = Incarnation(7);
-    const HOLDER: Holder = Holder { listed_at: LogIndex(22), first_disk: Incarnation(9) };
+    const HOLDER: Holder =
+        Holder { listed_at: LogIndex(22), disk: Incarnation(10), first_disk: Incarnation(9) };
     const EXTENSION: RemovalExtension = RemovalExtension { base: LogIndex(20), holder: HOLDER };
     const REMOVAL: Removal =
         Removal { node: NODE, incarnation: DISK, unix_ms: 5, extension: EXTENSION };
@@ -140,18 +144,18 @@ mod tests {
     }
 
     #[test]
-    fn only_a_server_that_is_known_to_be_older_than_the_holder_has_a_successor() {
-        assert!(REMOVAL.shows_successor(NODE, DISK));
-        assert!(!REMOVAL.shows_successor(NODE, HOLDER.first_disk));
-        assert!(!REMOVAL.shows_successor(NODE, Incarnation(0)));
-        assert!(!REMOVAL.shows_successor(NodeId(2), DISK));
+    fn only_a_server_that_is_known_to_predate_the_removal_has_been_replaced() {
+        assert!(REMOVAL.has_replaced(DISK));
+        assert!(!REMOVAL.has_replaced(HOLDER.first_disk));
+        assert!(!REMOVAL.has_replaced(Incarnation(8)));
+        assert!(!REMOVAL.has_replaced(Incarnation(0)));
     }
 
     #[test]
     fn the_extensions_follow_the_frame_of_the_previous_release() {
         let frame = Control::Removed(vec![REMOVAL]).encode();
         let (_, body) = split(&frame);
-        assert_eq!(body, [9, 1, 3, 7, 5, 1, 20, 22, 9]);
+        assert_eq!(body, [9, 1, 3, 7, 5, 1, 20, 22, 10, 9]);
 
         let old_removal = Removal { extension: RemovalExtension::default(), ..REMOVAL };
         for (bytes, expected) in [(body, REMOVAL), (&body[..5], old_removal)] {

@@ -34,9 +34,10 @@ impl Host {
         let disk = self.incarnation();
         let is_own_disk = |removed| removed == disk || self.record.incarnations.contains(&removed);
         let first_disk = self.record.first_disk.unwrap_or_default();
+        let was_member = self.is_repairing() && !self.record.addresses.is_empty();
         let is_own = |removal: &Removal| {
-            let names_own_disk = removal.node == me && is_own_disk(removal.incarnation);
-            names_own_disk || (self.is_repairing() && removal.shows_successor(me, first_disk))
+            let has_successor = was_member && removal.has_replaced(first_disk);
+            removal.node == me && (is_own_disk(removal.incarnation) || has_successor)
         };
         let may_return = self.may_enter || self.record.is_returning;
 
