@@ -2,7 +2,7 @@
 //! worst-case scenarios.
 //!
 //! The tests measure allocations instead of the queue lengths in the status, so they also catch
-//! collections that the status does not report. Each scenario runs for thousands of rounds and then
+//! collections that the status does not report. Most scenarios run for thousands of rounds and then
 //! for four times as many, and the peak must not grow. This is a separate test binary because it
 //! installs a counting allocator.
 
@@ -391,7 +391,7 @@ fn a_follower_whose_disk_never_acknowledges() {
         world.append(1);
         world.read();
         if world.round.is_multiple_of(50) {
-            // A new leader truncates the log and appends entries of a new term.
+            // The leader appends entries of a new term.
             world.append(1 + world.round / 50);
         }
     });

@@ -1,8 +1,8 @@
 //! Tests the memory bounds of decoding. This is a separate test binary because it installs a
 //! counting allocator.
 //!
-//! `docs/reference/wire.md` specifies the bounds: at most 32 times the frame size plus 1 KiB, one allocation
-//! for all payloads of a message, and none for a rejected frame.
+//! `docs/reference/wire.md` specifies the bounds: at most 32 times the frame size plus 1 KiB, one
+//! allocation for payloads of similar size, and none before the checksum is verified.
 
 use bytes::Bytes;
 use raft_core::{

@@ -1,6 +1,6 @@
 //! Mutation testing for `raft-core`. Run `cargo run -p raft-mutants -- --help` for the options.
 //!
-//! Each mutant breaks one rule of the protocol in one line. The scenario scripts run against it,
+//! Each mutant breaks one rule of the protocol in one place. The scenario scripts run against it,
 //! followed by the unit tests if no script fails. A mutant that survives points to a rule that no
 //! test checks.
 

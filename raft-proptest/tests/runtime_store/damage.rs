@@ -65,7 +65,7 @@ fn read_all(kind: &dyn OpenStore, disk: &Disk) -> Result<Vec<Group>, StoreError>
     Ok(groups)
 }
 
-/// Fills a store. Returns its files after each save and restart.
+/// Fills a store. Returns its files at the start, after each round and after each shutdown.
 fn history(kind: &dyn OpenStore, id: u64, exit: Exit) -> Vec<Contents> {
     let disk = Disk::default();
     let mut store = create(kind, &disk, id);

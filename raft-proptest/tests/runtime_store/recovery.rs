@@ -47,7 +47,7 @@ fn survivors() -> [Contents; 2] {
     let servers = [1, 2, 3, 4].map(start);
 
     servers[0].write(CounterCommand::Add(3)).wait().unwrap();
-    // Only a server that has the log can lead.
+    // Make n1 the leader, which proves that it has the first write.
     while servers[0].admin().members().wait().unwrap()[0] != NodeId(1) {
         let _repeated = servers[0].admin().transfer_to(1).wait();
     }

@@ -11,7 +11,8 @@ const RECORD_BEFORE_REPAIR: &str = "before";
 const RECORD_AFTER_REPAIR: &str = "after";
 /// A file that does not belong to the store.
 const UNRELATED_FILE: &str = "notes";
-/// A file that an earlier repair has set aside, and that the next repair does not overwrite.
+/// A file that an earlier repair has set aside. The next repair must remove it, although it sets
+/// no file of that name aside.
 const STALE_FILE: &str = "damaged.snapshot-1";
 
 /// Opens the directory as a server does. Only with a `kind` may the server create a store.
