@@ -4,7 +4,7 @@ use raft_sim::schedule::plan::Plan;
 
 const NS_PER_MS: u64 = 1_000_000;
 
-/// The settings that a plan varies. All others keep openraft's defaults.
+/// The settings that a plan varies in both versions of openraft.
 pub struct Settings {
     pub election_min_ms: u64,
     pub election_max_ms: u64,

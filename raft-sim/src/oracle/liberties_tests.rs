@@ -1,5 +1,5 @@
 //! Tests that each legal but unusual behaviour that an implementation can declare (`Liberties`)
-//! suppresses exactly one false alarm, and that unsafe behaviour is still detected.
+//! suppresses its false alarms, and that unsafe behaviour is still detected.
 
 use raft_core::{LogIndex, LogPosition, NodeId, Role, Term};
 

@@ -213,7 +213,7 @@ fn an_interrupt_leaves_a_valid_report_of_the_finished_runs() {
 
         let killed = Command::new("sh")
             .arg("-c")
-            // Send the signal twice, as `timeout` does: once to the process and once to its group.
+            // Send the signal twice, because `timeout` signals both the process and its group.
             .arg(format!("kill -{signal} {0}; kill -{signal} {0} || true", child.id()))
             .status()
             .unwrap();

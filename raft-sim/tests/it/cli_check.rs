@@ -10,7 +10,7 @@ const STALE: &str = "{:process 0, :type :invoke, :f :write, :value 1}\n\
                      {:process 1, :type :invoke, :f :read, :value nil}\n\
                      {:process 1, :type :ok, :f :read, :value nil}\n";
 
-/// A sample history in each format, as its file name, expected model, expected format and contents.
+/// Sample histories, each as its file name, expected model, expected format and contents.
 const FILES: [(&str, &str, &str, &str); 10] = [
     (
         "counter.edn",

@@ -69,7 +69,7 @@ fn a_directory_resolves_to_its_only_finding() {
     assert!(several.err.contains(listed), "{several:?}");
 }
 
-/// `RAFT_SIM_OUT` applies to every command, so `export` must accept a directory too.
+/// `RAFT_SIM_OUT` also names the output directory of other commands, so `export` must accept one.
 #[test]
 fn export_accepts_a_directory() {
     let dir = tempfile::tempdir().unwrap();

@@ -43,7 +43,7 @@ impl Script {
     }
 }
 
-/// Returns operations on a register with five values, of which every fifth write times out.
+/// Returns operations on a register with five values. About one write in five times out.
 fn register(operations: usize) -> Script {
     let mut script = Script::default();
     let mut dice = Dice::new(1);

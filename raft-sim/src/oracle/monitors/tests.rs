@@ -1,4 +1,4 @@
-//! Each rule passes a correct cluster and fails a cluster that differs from it in one respect.
+//! Tests of the monitors' rules on a fake cluster that is correct except in one respect.
 
 use bytes::Bytes;
 use raft_core::{

@@ -1,12 +1,13 @@
-//! Checks that, within `raft-core`, only the `node` module depends on `Node`.
+//! Checks that the parts from which `raft-core` builds its `Node` do not depend on `Node`.
 
 use super::tree::Tree;
 
 /// The pieces of source text that show a dependency on `Node`.
 const MARKERS: [&str; 4] = ["impl Node ", "crate::Node", "crate::node", " node::"];
 
-/// Reports `impl Node` blocks and imports of `Node` or its module, except in `raft-core/src/node/`,
-/// `lib.rs` and tests.
+/// Reports each line that contains one of the `MARKERS`, except in `raft-core/src/node/`, in
+/// `lib.rs` and after a file's first `#[cfg(test)]`. An import such as `use crate::{Node, Term}`
+/// contains no marker.
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
     let mut problems = Vec::new();
     for (path, text) in tree.with_extension("rs") {

@@ -85,8 +85,8 @@ fn is_separator(c: char) -> bool {
     !c.is_ascii_alphanumeric() && c != '_'
 }
 
-/// Returns the top-level modules and items that `text` imports, ignoring comments, tests and `pub use`
-/// re-exports.
+/// Returns the top-level modules and items that `text` imports before its first `#[cfg(test)]`,
+/// ignoring comments and `pub use` re-exports.
 fn imports(text: &str) -> Vec<&str> {
     let code = text.split("#[cfg(test)]").next().unwrap_or(text);
     let mut found = Vec::new();

@@ -24,8 +24,8 @@ fn workspace_root() -> PathBuf {
 }
 
 impl Tree {
-    /// Reads the repository in which this test was compiled, skipping the names listed in
-    /// `.gitignore`.
+    /// Reads the repository in which this test was compiled, skipping the paths listed in
+    /// `.gitignore` and every `target` directory.
     pub(crate) fn read() -> Self {
         let root = workspace_root();
         let ignored: Vec<String> = fs::read_to_string(root.join(".gitignore"))
@@ -88,7 +88,7 @@ impl Tree {
         self.files.iter().filter_map(|(path, text)| Some((path.as_str(), text.as_deref()?)))
     }
 
-    /// Returns the path and text of every file with the given extension.
+    /// Returns the path and text of every text file with the given extension.
     pub(crate) fn with_extension(&self, extension: &str) -> impl Iterator<Item = (&str, &str)> {
         let end = format!(".{extension}");
         self.texts().filter(move |(path, _)| path.ends_with(&end))
