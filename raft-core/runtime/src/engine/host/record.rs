@@ -52,8 +52,8 @@ pub(super) struct HostRecord {
     pub(super) incarnations: Vec<Incarnation>,
     /// Whether this node is known to have become a learner after it has asked to join.
     pub(super) was_added: bool,
-    /// Whether this node has bootstrapped its cluster without data, at a start that allowed a bootstrap like
-    /// all starts since.
+    /// Whether this node has bootstrapped its cluster without a backup, and every later start has
+    /// also allowed a bootstrap.
     pub(super) may_be_accident: bool,
     /// A member of an older cluster that has shown the bootstrap to be an accident.
     pub(super) rival: Option<NodeId>,
