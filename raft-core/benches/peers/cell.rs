@@ -27,7 +27,7 @@ impl Cell {
         self.window > 1
     }
 
-    /// Returns whether this cell has the smallest cluster and payload, for which goals are set.
+    /// Returns whether this cell has the smallest cluster and payload.
     pub(crate) fn has_base_size(self) -> bool {
         self.nodes == 3 && self.bytes == 16
     }

@@ -125,7 +125,7 @@ fn compare_succeeds_only_if_every_member_agrees() {
 fn a_node_joins_by_a_snapshot_and_another_leaves() {
     let mut group = Group::start(&[]);
     let client = group.client();
-    // More entries than a leader keeps before a snapshot.
+    // More entries than the log retains below a snapshot.
     for number in 0..1_500 {
         client
             .write(KvCommand::put(format!("{}", number % 100), format!("{number}")))

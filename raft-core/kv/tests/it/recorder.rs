@@ -117,7 +117,8 @@ fn disks_that_lose_synced_writes_are_named() {
     assert!(explanation.contains("BROKEN"), "{explanation}");
 }
 
-/// The recordings of two servers end early, so one of three attempts leaves the leader's alone.
+/// Each of three imports has one complete recording and two that end early. In one import, only the
+/// leader's recording therefore has the last write.
 #[test]
 fn a_commit_is_not_blamed_for_copies_that_a_kill_has_kept_out_of_the_recordings() {
     let dir = tempfile::tempdir().unwrap();

@@ -107,7 +107,7 @@ fn an_interrupted_snapshot_transfer_resumes_after_a_restart() {
         random.fill_bytes(&mut value);
         put(&leader, key, value.clone());
     }
-    // More entries than a leader keeps before a snapshot.
+    // More entries than the log retains below a snapshot.
     (0..1_100).for_each(|_| put(&leader, "small", "x"));
     let (_, backup) = leader.admin().backup_to(std::io::sink()).wait().unwrap();
     let size = backup.size_bytes;

@@ -21,6 +21,7 @@ struct Successor {
 }
 
 /// Lets an empty server join in place of the stopped and removed node 3, and stops it again.
+/// The directory of node 3 then has its earlier files back.
 fn join_successor(cluster: &mut Cluster<List>) -> Successor {
     let predecessor = cluster.contents(3);
     fs::remove_dir_all(cluster.directory(3)).unwrap();

@@ -12,7 +12,7 @@ use raft_runtime::store::{Fs, FsFile, FsLock, MemoryFs};
 
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
-    /// Each sync waits for this lock.
+    /// Each sync of a file waits for this lock.
     pub(crate) syncs: Mutex<()>,
     pub(crate) is_slow: AtomicBool,
     pub(crate) is_nearly_full: AtomicBool,

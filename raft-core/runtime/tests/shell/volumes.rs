@@ -20,7 +20,7 @@ fn start_ready(config: Config) -> Handle<Queue> {
     server
 }
 
-/// Returns n2 and n3, which have joined n1 before that has stopped.
+/// Lets n2 and n3 join n1, stops n1, and returns n2 and n3.
 fn survivors_of_the_first_server(network: &InProcess) -> [Handle<Queue>; 2] {
     let first = start_ready(config(network, 1));
     first.write(enqueue("a")).wait().unwrap();

@@ -111,7 +111,7 @@ pub(crate) struct World {
     options: Options,
     net: Vec<Packet>,
     requests: u64,
-    /// For each pending read, the number of commands that were acknowledged before it started and
+    /// For each read, the number of commands that were acknowledged before it started and
     /// that it must therefore see.
     reads: BTreeMap<u64, usize>,
     pub(crate) crashes: u32,
@@ -453,7 +453,7 @@ impl World {
         }
     }
 
-    /// Restarts all servers and runs without faults until all state machines are equal.
+    /// Restarts the servers that are down, and runs without faults until all have caught up.
     pub(crate) fn settle(&mut self) {
         for at in 0..3 {
             if !self.hosts[at].up {

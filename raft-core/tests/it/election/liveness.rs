@@ -441,7 +441,7 @@ fn the_low_priority_quota_is_released_entry_by_entry() {
         let accepted = rig.at(1).node.propose_with(now, low);
         assert!(accepted.is_ok(), "{round}: {accepted:?}");
 
-        // The replies for the previous proposal are still in flight when the next proposal arrives.
+        // The followers get only the previous proposal, because n1 has not sent the new one yet.
         rig.deliver(|e| e.to.0 != 1);
         rig.drain(1);
         rig.deliver(|e| e.to.0 == 1);

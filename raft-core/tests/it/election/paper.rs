@@ -1,7 +1,6 @@
-//! Tests of the thesis's rules on terms and elections (§3.3, §3.4, §3.6.1), one test per rule.
+//! Tests of the thesis's rules on terms and elections, mainly those of §3.3, §3.4 and §3.6.1.
 //!
-//! The tests follow the order of the thesis: Ongaro, *Consensus: Bridging Theory and Practice*
-//! (2014).
+//! The thesis is Ongaro, *Consensus: Bridging Theory and Practice* (2014).
 
 use std::collections::BTreeSet;
 
