@@ -384,7 +384,8 @@ impl Rig {
 
     // Network.
 
-    /// Delivers one message. The applied index is not available in replies at protocol level 0.
+    /// Delivers one message. A receiver at protocol level 0 gets no applied index in a successful
+    /// append reply, because that level's wire format has no field for it.
     pub(crate) fn receive(&mut self, envelope: Envelope) -> Result<Accepted, Rejected> {
         self.cluster.receive(envelope).unwrap()
     }

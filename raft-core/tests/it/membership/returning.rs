@@ -327,7 +327,7 @@ fn a_voter_that_has_its_promotion_but_has_not_caught_up_is_not_counted() {
     rig.begin_change(1, ConfigAction::Refresh);
     starve(&mut rig, 1);
 
-    // n3 acknowledges the entry that adds it but reports applied index 0, which is how a node
+    // n3 acknowledges the entry that promotes it but reports applied index 0, which is how a node
     // signals that it cannot vote yet.
     let mut behind = envelope(3, 1, 1, matched(promotion, 1));
     behind.from_incarnation = Incarnation(999);

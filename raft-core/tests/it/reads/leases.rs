@@ -542,7 +542,8 @@ fn a_promise_is_sent_only_once_it_is_durable() {
 /// The scenario comes from another Raft implementation: WARaft.
 #[test]
 fn a_restarted_voter_keeps_the_promise_it_may_have_given() {
-    // The leaseholder is partitioned from n2, n3 restarts, and n2 campaigns (see cockroach #23105).
+    // The leaseholder is partitioned from both followers, and n3 restarts. Neither follower may be
+    // elected before the lease ends (see cockroach #23105).
     let mut rig = leased_group();
     rig.tick(1);
     rig.deliver_all();

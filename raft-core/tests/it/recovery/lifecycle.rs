@@ -210,7 +210,7 @@ fn only_equal_bootstrap_arguments_produce_the_same_cluster_id() {
     rig.deliver_all();
     assert_eq!((1..=3).map(|id| rig.commit(id)).collect::<Vec<_>>(), [3, 3, 3]);
 
-    // Every bootstrap argument affects the cluster id.
+    // Every bootstrap argument except `stage` affects the cluster id.
     let others: [fn(&mut Bootstrap); 6] = [
         |b| b.configuration = bootstrap_request(&[1, 2]).configuration,
         |b| b.position = at(2, 1),

@@ -1,7 +1,5 @@
 //! Tests that a restarted node recovers everything that it knew and had agreed to from its own
 //! disk.
-//!
-//! No leader is running after the restarts, so a node cannot relearn anything from a peer.
 
 use bytes::Bytes;
 use raft_core::{

@@ -287,7 +287,7 @@ fn an_entry_that_left_memory_is_read_back_for_its_digest() {
 
 #[test]
 fn a_replica_does_not_apply_an_entry_while_its_skip_is_uncommitted() {
-    // n3 was down, so its state machine never sees the failing entry.
+    // n3 restarts with a fresh state machine, which has not seen the failing entry.
     let mut rig = poisoned();
     rig.crash(3, 0);
     rig.restart(3);

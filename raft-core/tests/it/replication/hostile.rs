@@ -1,8 +1,8 @@
 //! Tests that hostile or incorrect input is rejected and counted, and never causes a panic.
 //!
 //! A node either handles a peer's message according to the protocol, or rejects it with a reason
-//! and stays unchanged, which the test harness verifies. A node halts only on a contradiction with
-//! its own storage or with a committed entry, not because of any other mistake by a peer.
+//! and stays unchanged, which the test harness verifies. A message halts a node only in rare
+//! cases, for example if it contradicts a committed entry or carries an unreadable control entry.
 
 use raft_core::{
     AppendEntries, AppendReply, AppendResult, BootId, ClusterId, Envelope, GroupId, HaltReason,

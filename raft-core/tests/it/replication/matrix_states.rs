@@ -1,7 +1,7 @@
 //! The node states of the message matrix. Each state is reached through ordinary inputs.
 //!
 //! A state combines a role, a membership and a lifecycle state. The completeness check matches
-//! exhaustively on all three, so a new variant does not compile until some state covers it. Thesis
+//! exhaustively on all three, so a new variant does not compile until the check lists it. Thesis
 //! Fig. 3.3, §4.2.1.
 
 use raft_core::{

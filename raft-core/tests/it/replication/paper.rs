@@ -185,7 +185,7 @@ fn a_late_refusal_is_ignored() {
 /// Tests a rule from §3.5 of the Raft thesis.
 #[test]
 fn every_log_of_figure_3_6_becomes_the_leaders() {
-    // Each conflicting term may cost at most one rejection.
+    // Each term in the follower's log may cost at most one rejection.
     let leader = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
     let followers: [&[u64]; 6] = [
         &[1, 1, 1, 4, 4, 5, 5, 6, 6],
@@ -244,8 +244,8 @@ fn one_probe_until_the_match_is_known() {
 /// openraft d60f1e85, async-raft #143.
 #[test]
 fn the_commit_index_is_the_highest_index_on_a_majority() {
-    // Try each combination of match indexes, including silent followers (see hashicorp/raft
-    // 163a55f).
+    // Try up to 243 combinations of match indexes for each group size, including followers that
+    // have no entry (see hashicorp/raft 163a55f).
     for n in [1, 2, 3, 4, 5, 7] {
         for code in 0..3_u64.pow(n as u32 - 1).min(243) {
             let mut rig = Rig::new(n);

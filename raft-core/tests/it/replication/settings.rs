@@ -112,7 +112,7 @@ fn a_shorter_timeout_does_not_shorten_a_promise_already_given() {
     });
     rig.begin_change(1, action);
     rig.deliver_all();
-    // The last message that n2 receives is the heartbeat that commits the new settings.
+    // Run until n2 has learned that the new settings are committed.
     rig.run(20 * MS);
     assert_eq!(rig.node(2).options().election_min_ns, 40 * MS);
     assert!(rig.at(2).disk.hard.promise_ns >= promise, "the stored promise is not shortened");

@@ -669,7 +669,7 @@ fn forged_chunks_are_bounded_and_change_nothing() {
     pair.deliver(ChunkMessage::Cancel { stream: other });
     assert_eq!(pair.receiver, before, "a node cannot cancel another leader's stream");
 
-    // Chunks far ahead of the expected offset are not buffered.
+    // Chunks that follow a gap are not written.
     for offset in 1..200 {
         let bytes = Bytes::from(vec![7; 1]);
         let checksum = SnapshotDigest::of_chunk(offset, &bytes);

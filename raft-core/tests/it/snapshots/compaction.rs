@@ -129,8 +129,8 @@ fn the_compacted_part_of_an_append_is_ignored() {
     rig.lose_all();
     assert_eq!(rig.node(2).log_base().index.0, 9);
 
-    // The cases are a duplicate of the first append, appends that end before the compaction point,
-    // and one that spans it.
+    // The cases are an append that ends at the compaction point, two that end before it, and one
+    // that spans it.
     let cases = [
         ((0, 0), vec![1; 9], 9),
         ((1, 1), vec![1; 4], 9),

@@ -74,8 +74,7 @@ fn a_snapshot_at_or_below_the_commit_index_is_discarded() {
 /// Tests a rule from §5.1 of the Raft thesis.
 #[test]
 fn the_suffix_stays_exactly_if_the_log_holds_the_position() {
-    // The example from the thesis: the log has entries 1 to 10, the commit index is 4, and the
-    // snapshot is at index 6.
+    // The log has entries 1 to 10, the commit index is 4, and the snapshot is at index 6.
     let log = [1, 1, 2, 2, 2, 2, 2, 2, 2, 2];
     for (term, kept) in [(2, true), (3, false)] {
         let mut rig = Rig::new(3);
@@ -171,8 +170,8 @@ fn only_entries_after_an_installed_snapshot_are_applied() {
 /// Tests a rule from §5.1 of the Raft thesis.
 #[test]
 fn a_snapshot_is_accepted_by_its_term_in_every_role() {
-    // A snapshot from an older term is rejected with the node's term, and any other is accepted.
-    // The node must keep working afterwards.
+    // A snapshot from an older term is rejected with the node's term, and a leader rejects one from
+    // its own term. Any other is accepted. The node must keep working afterwards.
     for role in [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader] {
         for term in [3, 4, 5, 9] {
             let mut options = basic_options();
@@ -276,7 +275,7 @@ fn settings_of_the_group_need_not_suit_a_nodes_own_options() {
 
 #[test]
 fn a_snapshot_is_acknowledged_and_installed_only_once_it_is_durable() {
-    // A single write contains the snapshot, the log entries and the hard state.
+    // One write contains the snapshot and the hard state. Entry 7 follows in a second write.
     let mut rig = follower(&[1, 1, 2], 2);
     rig.at(3).slow_disk = true;
     rig.stage(3, image(4, 6), 1, 6).unwrap();

@@ -197,7 +197,7 @@ impl Soak {
         let request = ReadRequest { level: ReadLevel::Lease, ..ReadRequest::default() };
         for id in self.cluster.up() {
             let node = &self.cluster.server(id)?.node;
-            // A node judges its lease by the clock at the time of the read, so a copy is asked.
+            // Only a read checks the lease against the current clock, so try one on a clone.
             let may_hold = node.role() == Role::Leader || node.lease().is_ok();
             if !may_hold || node.clone().read_with(self.cluster.clock(id)?, request).is_err() {
                 continue;

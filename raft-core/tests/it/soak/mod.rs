@@ -1,8 +1,9 @@
 //! The soak test: long seeded runs of random requests and faults.
 //!
 //! A run picks each event by the weights of its [`Profile`], and checks the invariants after every
-//! event. At the end all faults are healed, and the members must converge. Each test also requires
-//! that its runs reached the situations that the profile exists for.
+//! event. At the end all faults are healed, and the members must converge unless a disk was
+//! replaced. The tests also require that the runs reached the situations that the profile exists
+//! for.
 
 mod checks;
 mod events;
