@@ -65,8 +65,8 @@ fn queries_change_no_state_at_any_replica() {
     assert!(world.assert_equal() == before);
 }
 
-/// Every client numbers its requests from 1, so cached replies must be keyed by session as well as
-/// by number.
+/// Two sessions may use the same serial, so cached replies must be keyed by session as well as by
+/// serial.
 #[test]
 fn equal_serials_of_two_sessions_do_not_collide() {
     let mut world = World::new(1, Options::default(), || Plain(Sum(0)));

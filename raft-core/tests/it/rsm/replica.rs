@@ -590,7 +590,7 @@ impl raft_core::rsm::Codec for Sum {
     }
 }
 
-/// Tests each row of the table in the documentation of `Serde`.
+/// Tests the serde attributes that the postcard encoding does not support.
 mod serde_attributes {
     use super::*;
     use raft_core::{
@@ -706,8 +706,8 @@ mod serde_attributes {
         let read = Serde::<MachineOf<Grown>>::read_command(&mut Reader::new(&older.into()));
         assert_eq!(read, Err(CursorError::Short.into()), "there is no default");
 
-        // These values decode incorrectly, because the bytes after an omitted field are read in its
-        // place.
+        // These values decode incorrectly, because an omitted field shifts the later bytes, and a
+        // skipped variant shifts the numbers of the later variants.
         assert_ne!(
             round_trip(&Skipping { gone: None, a: 0, b: 7 }).ok(),
             Some(Skipping { gone: None, a: 0, b: 7 })

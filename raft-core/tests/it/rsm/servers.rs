@@ -107,7 +107,7 @@ impl<M: Format> Host<M> {
     }
 }
 
-/// Node 1 bootstraps the cluster and leads it. All other nodes are learners.
+/// Node 1 bootstraps the cluster and leads it. Other nodes join as learners.
 pub(crate) struct Cluster<M: Format> {
     pub(crate) hosts: BTreeMap<u64, Host<M>>,
     pub(crate) now: Instant,

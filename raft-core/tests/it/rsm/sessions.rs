@@ -235,7 +235,7 @@ fn clock_skew_expires_no_session() {
         world.hosts[at].skew_ns = skew;
     }
 
-    // The nodes observe the clock jump, and the current leader loses leadership.
+    // The nodes observe the clock jump and elect a leader before the session is opened.
     world.wait(2 * SECOND);
     let session = open(&mut world, 7);
     for serial in 1..=6 {

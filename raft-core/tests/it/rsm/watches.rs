@@ -43,7 +43,7 @@ fn a_watch_fires_once_at_the_first_change_that_affects_its_query() {
     let (on_range, _) = service.watch(0, range);
     let (on_count, _) = service.watch(1, KvQuery::Count);
 
-    // Neither a failed change nor a key outside the watched range fires a watch.
+    // Neither a failed change nor the deletion of a missing key fires a watch.
     let missed = KvCommand::cas(Expect::Present, Change::put("a", "x"));
     assert!(matches!(service.call(1, missed), KvReply::Mismatch { current: None }));
     service.call(1, KvCommand::delete("a"));
