@@ -50,7 +50,7 @@ fn modules_of_the_simulator_and_the_runtime_use_only_those_below_them() {
 }
 
 #[test]
-fn only_the_node_module_depends_on_the_node() {
+fn the_parts_of_the_node_do_not_depend_on_it() {
     assert_none(
         &layers::check(&Tree::read()),
         "move the method to raft-core/src/node/, or pass what it needs instead of the node",

@@ -3,7 +3,7 @@
 use super::tree::Tree;
 
 /// The modules from lowest to highest. Each may import only those before it.
-const ORDER: [&str; 5] = ["wire", "driver", "rsm", "client", "server"];
+pub(crate) const ORDER: [&str; 5] = ["wire", "driver", "rsm", "client", "server"];
 
 /// The driver re-exports the server's types under their original paths, but does not use them.
 const RE_EXPORT: &str = "pub use crate::server::";

@@ -85,10 +85,20 @@ fn is_separator(c: char) -> bool {
     !c.is_ascii_alphanumeric() && c != '_'
 }
 
-/// Returns the top-level modules and items that `text` imports before its first `#[cfg(test)]`,
-/// ignoring comments and `pub use` re-exports.
-fn imports(text: &str) -> Vec<&str> {
-    let code = text.split("#[cfg(test)]").next().unwrap_or(text);
+/// Returns the part of `text` before its inline module of tests.
+pub(crate) fn without_tests(text: &str) -> &str {
+    let opens_module = |at: &usize| {
+        let item = text[*at..].lines().nth(1).unwrap_or("");
+        item.contains("mod ") && item.ends_with('{')
+    };
+    let start = text.match_indices("#[cfg(test)]").map(|(at, _)| at).find(opens_module);
+    &text[..start.unwrap_or(text.len())]
+}
+
+/// Returns the top-level modules and items that `text` imports, ignoring comments, tests and
+/// `pub use` re-exports.
+pub(crate) fn imports(text: &str) -> Vec<&str> {
+    let code = without_tests(text);
     let mut found = Vec::new();
     for (at, _) in code.match_indices("crate::") {
         let line = code[..at].rsplit('\n').next().unwrap_or("");
@@ -172,6 +182,12 @@ fn an_import_through_the_root_of_a_package_counts_for_its_origin() {
         |text| check(&Tree::of(&[lib, ("raft-core/runtime/src/engine/a.rs", text)])).len();
     assert_eq!(problems_in("use crate::{Error, request::call};"), 0);
     assert_eq!(problems_in("use crate::{Error, Handle};"), 1);
+}
+
+#[test]
+fn only_an_inline_module_of_tests_ends_the_imports() {
+    assert_eq!(imports("#[cfg(test)]\nmod tests;\nuse crate::world;"), ["world"]);
+    assert!(imports("#[cfg(test)]\nmod tests {\nuse crate::world;").is_empty());
 }
 
 #[test]
