@@ -442,7 +442,8 @@ mod tests {
         let update = Control::Greeting(greeting.clone().into()).encode();
         let body = split(&update).1;
 
-        let decoded = Control::decode(&body[..body.len() - 7]);
+        // Each of the ten fields from `schema` on takes one byte here.
+        let decoded = Control::decode(&body[..body.len() - 10]);
         assert!(matches!(decoded, Some(Control::Greeting(found)) if *found == greeting));
     }
 
