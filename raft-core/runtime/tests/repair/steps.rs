@@ -109,7 +109,11 @@ pub(crate) fn start(cluster: &mut Cluster<List>, configure: Configure) {
 pub(crate) fn repair_up_to_gate(cluster: &mut Cluster<List>, configure: Configure) -> Arc<Gate> {
     cluster.stop(&[3]);
     lose_manifest(cluster, 3);
+    start_up_to_gate(cluster, configure)
+}
 
+/// Starts the damaged node 3, and blocks its repair when it sets the files aside.
+pub(crate) fn start_up_to_gate(cluster: &mut Cluster<List>, configure: Configure) -> Arc<Gate> {
     let dir = OsFs::new(cluster.directory(3)).unwrap();
     let gate = Arc::new(Gate { dir, is_reached: false.into(), is_open: false.into() });
     let config = cluster.config_without_directory(3).fs(gate.clone());

@@ -10,7 +10,7 @@ use crate::{
     list::List,
     steps::{
         AUTO_JOIN, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out, configuration,
-        remove, start,
+        remove, start, start_up_to_gate,
     },
 };
 
@@ -259,4 +259,49 @@ fn an_older_spare_that_was_never_added_joins_after_damage() {
     lose_manifest(&cluster, 3);
     start(&mut cluster, JOIN);
     assert_heals_as_voter(&cluster);
+}
+
+#[test]
+fn a_server_that_was_removed_while_no_disk_of_it_was_listed_does_not_displace_its_successor() {
+    let mut cluster = Cluster::running(Kind::Files, 40);
+    cluster.stop(&[3]);
+    fs::remove_dir_all(cluster.directory(3)).unwrap();
+    start(&mut cluster, JOIN);
+    sleep(10 * ELECTION_TIMEOUT);
+    cluster.stop(&[3]);
+    remove(&cluster);
+
+    // The second removal ends a repair, and can only name the disk that the first one has removed.
+    lose_manifest(&cluster, 3);
+    let gate = start_up_to_gate(&mut cluster, AUTO_JOIN);
+    remove(&cluster);
+    gate.release();
+    assert_stays_out(&mut cluster);
+    cluster.stop(&[3]);
+    let successor = join_successor(&mut cluster);
+
+    lose_manifest(&cluster, 3);
+    start_until_set_aside(&mut cluster);
+    assert_keeps_its_seat(&mut cluster, &successor);
+}
+
+#[test]
+fn a_removed_server_does_not_get_the_role_that_its_successor_has_claimed() {
+    let mut cluster = without_node_3();
+    let predecessor = cluster.contents(3);
+
+    // Without a quorum, node 1 hears the claim, but cannot add the successor.
+    cluster.stop(&[2]);
+    sleep(10 * ELECTION_TIMEOUT);
+    fs::remove_dir_all(cluster.directory(3)).unwrap();
+    start(&mut cluster, JOIN);
+    sleep(10 * ELECTION_TIMEOUT);
+    cluster.stop(&[3]);
+    cluster.start(&[2]);
+    assert_stays_out(&mut cluster);
+
+    cluster.set_contents(3, &predecessor);
+    lose_manifest(&cluster, 3);
+    start_until_set_aside(&mut cluster);
+    assert_stays_out(&mut cluster);
 }

@@ -50,19 +50,34 @@ struct DamagedPeer {
 }
 
 impl DamagedPeer {
-    /// Returns the roles that `leader` knows for this peer, whose id is `node`. A removed server has
-    /// none while another server has its id.
-    fn roles(&self, node: NodeId, leader: &Node, record: &HostRecord) -> Roles {
-        let configuration = leader.configuration_in_force_ref();
-        let index = leader.configuration_index();
+    /// Returns whether this peer has lost the id `node`, so that any role which is listed or remembered
+    /// for that id is another server's.
+    fn has_lost_id(&self, node: NodeId, own: &Node, record: &HostRecord) -> bool {
+        if self.may_enter {
+            return false;
+        }
 
-        let removal = record.removal_with_holder(node, configuration.incarnation(node));
-        if !self.may_enter && removal.is_some_and(|removal| removal.has_replaced(self.first_disk)) {
+        let configuration = own.configuration_in_force_ref();
+        if configuration.is_member(node) {
+            // An operator may have added this peer again while it was down.
+            let removal = record.removal_with_holder(node, configuration.incarnation(node));
+            removal.is_some_and(|removal| removal.has_replaced(self.first_disk))
+        } else {
+            record.removal_of(node).is_some_and(|removal| removal.excludes(self.first_disk))
+        }
+    }
+
+    /// Returns the roles that `leader` knows for this peer, whose id is `node`.
+    fn roles(&self, node: NodeId, leader: &Node, record: &HostRecord) -> Roles {
+        let index = leader.configuration_index();
+        if self.has_lost_id(node, leader, record) {
             return Roles { index, ..Roles::default() };
         }
 
+        let configuration = leader.configuration_in_force_ref();
         let listed = Seat::of(node, configuration);
         let former = record.seats.get(&node).copied().or(listed);
+        let removal = record.removal_with_holder(node, configuration.incarnation(node));
         let holder = removal.map(|removal| removal.extension.holder).unwrap_or_default();
         Roles { former, listed, index, first_disk: holder.first_disk }
     }
@@ -191,6 +206,7 @@ impl DamagedPeers {
             let has_forgotten = match peer.damage.stage {
                 // Only the leader can tell such a peer whether it was removed before it started.
                 _ if peer.may_enter => false,
+                _ if peer.has_lost_id(*node, own, record) => false,
                 RepairStage::Rebuilding(None) => {
                     knows_removals(own) && !own.configuration_in_force_ref().is_member(*node)
                 }

@@ -116,14 +116,17 @@ impl HostRecord {
         self.removals.iter().any(|removal| removal.ends_claim(node, disk, granted_at))
     }
 
+    pub(super) fn removal_of(&self, node: NodeId) -> Option<&Removal> {
+        self.removals.iter().find(|removal| removal.node == node)
+    }
+
     /// Returns the removal of `node`, if that knows which server has the `listed` disk.
     pub(super) fn removal_with_holder(
         &self,
         node: NodeId,
         listed: Incarnation,
     ) -> Option<&Removal> {
-        let removal = self.removals.iter().find(|removal| removal.node == node)?;
-        (removal.extension.holder.disk == listed).then_some(removal)
+        self.removal_of(node).filter(|removal| removal.extension.holder.disk == listed)
     }
 
     /// Returns whether the unfinished repair has been granted a role, even if it has lost that since.

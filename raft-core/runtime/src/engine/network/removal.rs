@@ -61,12 +61,20 @@ impl Removal {
         }
     }
 
-    /// Returns whether the server with this `first_disk` had the id at the time of the removal or
-    /// earlier, and another server has held it since.
-    pub(in crate::engine) fn has_replaced(&self, first_disk: Incarnation) -> bool {
+    /// Returns whether the server with this `first_disk` is known to predate the removal or the holder,
+    /// and is not the holder.
+    ///
+    /// The removed disk alone does not show that, because no disk is listed in the middle of a repair.
+    pub(in crate::engine) fn excludes(&self, first_disk: Incarnation) -> bool {
         let holder = self.extension.holder.first_disk;
-        let are_known = first_disk != Incarnation(0) && holder != Incarnation(0);
-        are_known && first_disk <= self.incarnation && first_disk != holder
+        let is_older = first_disk <= self.incarnation.max(holder);
+        first_disk != Incarnation(0) && is_older && first_disk != holder
+    }
+
+    /// Returns whether this removal [excludes](Self::excludes) the server with this `first_disk`, and
+    /// another server has held the id since.
+    pub(in crate::engine) fn has_replaced(&self, first_disk: Incarnation) -> bool {
+        self.extension.holder.first_disk != Incarnation(0) && self.excludes(first_disk)
     }
 
     /// Returns whether `other` records the same request, even if it knows another holder.
@@ -144,11 +152,21 @@ mod tests {
     }
 
     #[test]
-    fn only_a_server_that_is_known_to_predate_the_removal_has_been_replaced() {
+    fn only_a_server_that_is_known_to_predate_the_removal_or_the_holder_has_been_replaced() {
         assert!(REMOVAL.has_replaced(DISK));
+        assert!(REMOVAL.has_replaced(Incarnation(8)));
         assert!(!REMOVAL.has_replaced(HOLDER.first_disk));
-        assert!(!REMOVAL.has_replaced(Incarnation(8)));
+        assert!(!REMOVAL.has_replaced(Incarnation(11)));
         assert!(!REMOVAL.has_replaced(Incarnation(0)));
+    }
+
+    #[test]
+    fn a_removed_server_is_excluded_before_it_has_been_replaced() {
+        let removal = Removal { extension: RemovalExtension::default(), ..REMOVAL };
+
+        assert!(removal.excludes(DISK));
+        assert!(!removal.has_replaced(DISK));
+        assert!(!removal.excludes(Incarnation(8)));
     }
 
     #[test]
