@@ -359,6 +359,7 @@ impl<'a, A: Application> World<'a, A> {
         server.is_held = !is_eager;
         server.must_join = true;
         server.is_damaged_too_early = false;
+        server.has_reported_removal = false;
 
         self.push_after(0, Event::Start { host });
     }

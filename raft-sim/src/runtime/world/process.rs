@@ -414,6 +414,7 @@ impl<'a, A: Application> World<'a, A> {
 
     fn on_log(&mut self, host: usize, level: Level, line: &str) {
         self.read_log(host, line);
+        self.note_reported_removal(host, line);
 
         // A dial to a server that has not started yet times out in its handshake.
         let is_lost = line.starts_with("closed the connection") && !line.contains("handshake");

@@ -73,6 +73,8 @@ pub(super) struct Server {
     pub(super) is_removal_pending: bool,
     /// Whether this replacement has reported damage before the removal of the lost disk was complete.
     pub(super) is_damaged_too_early: bool,
+    /// Whether such a replacement has logged that its repair has no role to restore.
+    pub(super) has_reported_removal: bool,
     /// Whether the server has been told to join, and must therefore become a voter.
     pub(super) must_join: bool,
     /// Set while the server is shutting down.
@@ -127,6 +129,7 @@ impl Server {
             is_removal_requested: false,
             is_removal_pending: false,
             is_damaged_too_early: false,
+            has_reported_removal: false,
             must_join: false,
             restart: None,
             uncommitted: None,

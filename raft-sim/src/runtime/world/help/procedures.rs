@@ -109,12 +109,26 @@ impl<A: Application> World<'_, A> {
         server.is_damaged_too_early |= is_early && server.may_have_lost_record();
     }
 
+    /// Notes whether the log `line` of an early replacement says that its repair will not add it.
+    pub(in crate::runtime::world) fn note_reported_removal(&mut self, host: usize, line: &str) {
+        if let Some(server) = self.servers.get_mut(host)
+            && server.is_damaged_too_early
+        {
+            server.has_reported_removal |=
+                line.contains("removed during its repair") || line.contains("waits to be added");
+        }
+    }
+
     /// Starts the replacement on `host` on an empty directory again, if the removal has left it out.
     fn check_early_replacement(&mut self, host: usize, configuration: &Configuration) {
         let server = &mut self.servers[host];
+        // A repair itself takes the server out of the configuration for a moment.
+        let may_return = server.is_being_repaired && !server.has_reported_removal;
+
         if configuration.is_voter(server.id) || !server.must_join {
             server.is_damaged_too_early = false;
-        } else if !configuration.is_member(server.id) {
+            server.has_reported_removal = false;
+        } else if !configuration.is_member(server.id) && !may_return {
             self.begin_event("operator", host);
             self.count(Point::HelpReplaceDisk);
             self.kill(host, 0);
