@@ -51,8 +51,8 @@ pub use crate::{error, exit};
 
 use std::process::ExitCode;
 
-use args::{Arguments, Command};
-use clap::{ArgMatches, FromArgMatches};
+use args::{Command, LaterCommand};
+use clap::{ArgMatches, FromArgMatches, Subcommand};
 use error::CliError;
 use exit::Exit;
 
@@ -113,15 +113,13 @@ fn parse_and_run(mut systems: Vec<System>) -> Result<Exit, clap::Error> {
         matches = args::command_with_default_system(systems[0].name).try_get_matches()?;
     }
 
-    let arguments = Arguments::from_arg_matches(&matches)?;
     disable_rules(&mut systems, &matches);
 
-    let handles_signals =
-        matches!(arguments.command, Command::Fuzz(_) | Command::Replay(_) | Command::Shrink(_));
+    let handles_signals = matches!(matches.subcommand_name(), Some("fuzz" | "replay" | "shrink"));
     if args::command_line(&matches).is_some() && !handles_signals {
         interrupt::exit_on_first_signal();
     }
-    Ok(dispatch(&systems, &arguments.command, &matches)?.unwrap_or_else(report_error))
+    Ok(dispatch(&systems, &matches)?.unwrap_or_else(report_error))
 }
 
 fn report_error(error: CliError) -> Exit {
@@ -129,14 +127,17 @@ fn report_error(error: CliError) -> Exit {
     error.exit()
 }
 
-/// Runs `command`. The outer error comes from clap, for flags that are parsed separately from the
-/// command's struct.
+/// Runs the command that `matches` selects. The outer error comes from clap.
 fn dispatch(
     systems: &[System],
-    command: &Command,
     matches: &ArgMatches,
 ) -> Result<Result<Exit, CliError>, clap::Error> {
-    Ok(match command {
+    if matches.subcommand_name().is_some_and(LaterCommand::has_subcommand) {
+        let LaterCommand::Scenarios(args) = LaterCommand::from_arg_matches(matches)?;
+        return Ok(scenarios::run(systems, &args));
+    }
+
+    Ok(match &Command::from_arg_matches(matches)? {
         Command::Run(args) => {
             let more: args::RunMore = args::more(matches)?;
             match &more.script {
@@ -153,7 +154,6 @@ fn dispatch(
                 None => replay::run(systems, args),
             }
         }
-        Command::Scenarios(args) => scenarios::run(systems, args),
         Command::Shrink(args) => shrink::run(systems, args),
         Command::Explain(args) => explain::run(systems, args),
         Command::Diff(args) => diff::run(systems, args),

@@ -43,8 +43,6 @@ pub struct Arguments {
 pub enum Command {
     /// Simulate one seed or scenario script, and print its key events and its result.
     Run(RunArgs),
-    /// Run the classic scenarios and the known incidents on a system, and print a table of results.
-    Scenarios(super::scenarios::ScenariosArgs),
     /// Simulate many seeds, and save a shrunk reproducer for each distinct failure.
     Fuzz(FuzzArgs),
     /// Visit every state of a small cluster of raft-core nodes, and write a shortest violation as a
@@ -83,6 +81,13 @@ pub enum Command {
     /// child process.
     #[command(hide = true)]
     Digest(DigestArgs),
+}
+
+/// The subcommands that [`Command`] cannot gain, because programs match it exhaustively.
+#[derive(Debug, Subcommand)]
+pub(super) enum LaterCommand {
+    /// Run the classic scenarios and the known incidents on a system, and print a table of results.
+    Scenarios(super::scenarios::ScenariosArgs),
 }
 
 /// Flags that select the system under test and the faults to inject.
@@ -337,10 +342,12 @@ pub struct DigestArgs {
     pub runs: u64,
 }
 
-/// Returns the whole command line: [`Arguments`] and the flags that are defined outside it.
+/// Returns the whole command line: [`Arguments`], and the commands and flags that are defined
+/// outside it.
 #[must_use]
 pub fn command() -> clap::Command {
-    let command = Arguments::command().mut_subcommand("fuzz", with_extra_args::<FuzzMore>);
+    let command = extend(Arguments::command(), LaterCommand::augment_subcommands);
+    let command = command.mut_subcommand("fuzz", with_extra_args::<FuzzMore>);
     let command = command.mut_subcommand("run", with_extra_args::<RunMore>);
     let command = command.mut_subcommand("replay", with_extra_args::<ReplayMore>);
 
@@ -381,10 +388,14 @@ pub(super) fn command_line(matches: &ArgMatches) -> Option<String> {
 }
 
 fn with_extra_args<T: Args>(command: clap::Command) -> clap::Command {
-    // `augment_args` would replace the help text with the doc comment of `T`.
+    extend(command, T::augment_args)
+}
+
+/// Applies `augment` but keeps the help text, which it replaces with the doc comment of its type.
+fn extend(command: clap::Command, augment: fn(clap::Command) -> clap::Command) -> clap::Command {
     let about = command.get_about().cloned();
     let long = command.get_long_about().cloned();
-    T::augment_args(command).about(Resettable::from(about)).long_about(Resettable::from(long))
+    augment(command).about(Resettable::from(about)).long_about(Resettable::from(long))
 }
 
 /// Parses the additional flags `T` of the selected subcommand.
@@ -400,18 +411,16 @@ pub fn more<T: Args>(matches: &ArgMatches) -> Result<T, clap::Error> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
-    use super::Arguments;
+    use super::command;
 
     #[test]
     fn the_definition_is_consistent() {
-        Arguments::command().debug_assert();
+        command().debug_assert();
     }
 
     #[test]
     fn every_flag_is_an_environment_variable_of_its_name() {
-        for command in Arguments::command().get_subcommands().filter(|c| !c.is_hide_set()) {
+        for command in command().get_subcommands().filter(|c| !c.is_hide_set()) {
             for flag in command.get_arguments().filter(|a| a.get_long().is_some()) {
                 let long = flag.get_long().unwrap();
                 if ["help", "version"].contains(&long) {
