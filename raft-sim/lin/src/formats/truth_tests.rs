@@ -136,3 +136,18 @@ fn an_unrelated_failure_keeps_the_hint_about_the_initial_value() {
     let hints = check(ModelName::Register, &[write("write", 3, "fail"), read("read", 4)]).hints;
     assert!(matches!(&hints[..], [hint] if hint.contains("--initial 4")), "{hints:?}");
 }
+
+#[test]
+fn a_sum_at_the_limit_of_its_type_gets_a_verdict() {
+    let max = i128::MAX;
+    let transfer = write("transfer", "{:from 0, :to 1, :amount 5}", "ok");
+    let balances = read("read", format!("{{0 {max}, 1 {max}}}"));
+
+    for (model, steps) in [
+        (ModelName::Counter, vec![write("add", -1, "ok"), read("read", max)]),
+        (ModelName::Bank, vec![balances.clone(), transfer.clone(), balances.clone()]),
+        (ModelName::Bank, vec![transfer, balances, read("read", "{0 1, 1 1}")]),
+    ] {
+        assert!(check(model, &steps).violation.is_some(), "{model}: {steps:?}");
+    }
+}

@@ -86,6 +86,11 @@ impl Bank {
     }
 }
 
+/// Returns the sum of `balances`. Like each balance, it wraps around at the limits of its type.
+pub(crate) fn total(balances: &Balances) -> i128 {
+    balances.values().copied().fold(0, i128::wrapping_add)
+}
+
 /// The maximum number of accounts whose balances `refute` checks.
 const ACCOUNTS_MAX: usize = 100;
 
@@ -113,8 +118,10 @@ impl Model for Bank {
         match (call, reply) {
             (&Call::Transfer { from, to, amount, .. }, None | Some(Reply::Done)) => {
                 let (Accounts::Hold(balances) | Accounts::Gained(balances)) = state;
-                *balances.entry(from).or_default() -= i128::from(amount);
-                *balances.entry(to).or_default() += i128::from(amount);
+                for (account, gain) in [(from, -i128::from(amount)), (to, i128::from(amount))] {
+                    let balance = balances.entry(account).or_default();
+                    *balance = balance.wrapping_add(gain);
+                }
                 true
             }
             (Call::Read { .. }, None) => true,
@@ -144,8 +151,6 @@ impl Model for Bank {
         }
 
         let reads = || (0..).zip(history).filter_map(|(at, op)| Some((at, balances(op)?)));
-        let total =
-            |all: &Balances| all.values().fold(0, |sum: i128, balance| sum.wrapping_add(*balance));
 
         let (first, first_balances) = reads().next()?;
         for (at, all) in reads() {
@@ -232,7 +237,10 @@ fn initial_balances_from_quiet_reads(
                     && !initial.contains_key(&key)
                 {
                     let before = |(account, now): (&u64, &i128)| {
-                        (*account, now + losses.get(account).copied().unwrap_or_default())
+                        (
+                            *account,
+                            now.wrapping_add(losses.get(account).copied().unwrap_or_default()),
+                        )
                     };
                     initial.insert(key, all.iter().map(before).collect());
                 }

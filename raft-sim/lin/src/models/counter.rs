@@ -60,8 +60,8 @@ impl Model for Counter {
 
     fn apply(&self, state: &mut i128, call: &Call, reply: Option<&Reply>) -> bool {
         if let Call::Add { by, .. } = *call {
-            // This cannot overflow, because there are at most 2^30 additions of 64-bit values.
-            *state += i128::from(by);
+            // The initial value may be near a limit. Unlike saturation, wrapping commutes.
+            *state = state.wrapping_add(by.into());
         }
         match reply {
             None => true,
@@ -111,7 +111,7 @@ impl Model for Counter {
         })?;
 
         let Some(Reply::Sum(sum)) = history[position].reply else { return None };
-        let first = sum - added;
+        let first = sum.wrapping_sub(added);
         (first != 0).then_some((position as u32, first))
     }
 }

@@ -6,7 +6,7 @@ use super::super::{
     codec::{Codec, OUTCOME_UNKNOWN, Tokens, format_value, unknown_name, wrong_kind},
     datum::Datum,
 };
-use crate::models::bank::{Accounts, Balances, Bank, Call, Reply};
+use crate::models::bank::{self, Accounts, Balances, Bank, Call, Reply};
 
 /// A codec for the bank model. It accepts `transfer` with an argument such as
 /// `{:from 1, :to 2, :amount 5}`, and `read`, which returns all balances.
@@ -140,8 +140,8 @@ impl Codec for BankCodec {
         }
 
         // Mention the totals if they differ, because created or lost money is the clearest symptom.
-        let read_total: i128 = read.values().sum();
-        let actual_total: i128 = actual.values().sum();
+        let read_total = bank::total(read);
+        let actual_total = bank::total(actual);
         if read_total == actual_total {
             return plain;
         }
