@@ -4,6 +4,7 @@
 
 mod cluster;
 mod database;
+mod groups;
 mod list;
 mod maintenance;
 mod mistakes;

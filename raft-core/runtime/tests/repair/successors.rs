@@ -9,8 +9,8 @@ use crate::{
     cluster::{Cluster, Contents, ELECTION_TIMEOUT, Kind, lose_manifest, wait_until},
     list::List,
     steps::{
-        AUTO_JOIN, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out, configuration,
-        remove, start, start_up_to_gate,
+        AUTO_JOIN, Configure, JOIN, PLAIN, REPAIRED, assert_heals_as_voter, assert_stays_out,
+        configuration, remove, start, start_up_to_gate,
     },
 };
 
@@ -46,6 +46,24 @@ fn without_node_3() -> Cluster<List> {
     cluster.stop(&[3]);
     remove(&cluster);
     cluster
+}
+
+/// Lets an empty server ask for the id of the stopped node 3 for a while, and returns its files.
+fn try_to_join(cluster: &mut Cluster<List>) -> Contents {
+    fs::remove_dir_all(cluster.directory(3)).unwrap();
+    start(cluster, JOIN);
+    sleep(10 * ELECTION_TIMEOUT);
+    cluster.stop(&[3]);
+    cluster.contents(3)
+}
+
+/// Starts the damaged node 3, removes it once it has been granted a role, and stops it again.
+fn remove_during_repair(cluster: &mut Cluster<List>, configure: Configure) {
+    let gate = start_up_to_gate(cluster, configure);
+    remove(cluster);
+    gate.release();
+    assert_stays_out(cluster);
+    cluster.stop(&[3]);
 }
 
 fn start_until_set_aside(cluster: &mut Cluster<List>) {
@@ -247,10 +265,7 @@ fn a_removed_server_that_was_added_again_while_it_was_down_is_repaired() {
 fn an_older_spare_that_was_never_added_joins_after_damage() {
     let mut cluster = Cluster::running(Kind::Files, 40);
     cluster.stop(&[3]);
-    fs::remove_dir_all(cluster.directory(3)).unwrap();
-    start(&mut cluster, JOIN);
-    sleep(10 * ELECTION_TIMEOUT);
-    cluster.stop(&[3]);
+    try_to_join(&mut cluster);
 
     remove(&cluster);
     join_successor(&mut cluster);
@@ -261,23 +276,51 @@ fn an_older_spare_that_was_never_added_joins_after_damage() {
     assert_heals_as_voter(&cluster);
 }
 
-#[test]
-fn a_server_that_was_removed_while_no_disk_of_it_was_listed_does_not_displace_its_successor() {
+/// Returns a cluster in which a removal has ended a repair of node 3, but names an earlier server's
+/// disk. Also returns the files of a spare that is older than the removed server.
+fn removed_while_unlisted() -> (Cluster<List>, Contents) {
     let mut cluster = Cluster::running(Kind::Files, 40);
     cluster.stop(&[3]);
-    fs::remove_dir_all(cluster.directory(3)).unwrap();
-    start(&mut cluster, JOIN);
-    sleep(10 * ELECTION_TIMEOUT);
-    cluster.stop(&[3]);
+    let spare = try_to_join(&mut cluster);
+    try_to_join(&mut cluster);
     remove(&cluster);
 
-    // The second removal ends a repair, and can only name the disk that the first one has removed.
     lose_manifest(&cluster, 3);
-    let gate = start_up_to_gate(&mut cluster, AUTO_JOIN);
-    remove(&cluster);
-    gate.release();
-    assert_stays_out(&mut cluster);
+    remove_during_repair(&mut cluster, AUTO_JOIN);
+    (cluster, spare)
+}
+
+#[test]
+fn a_server_that_was_removed_while_it_was_not_listed_does_not_displace_its_successor() {
+    let (mut cluster, _) = removed_while_unlisted();
+    let successor = join_successor(&mut cluster);
+
+    lose_manifest(&cluster, 3);
+    start_until_set_aside(&mut cluster);
+    assert_keeps_its_seat(&mut cluster, &successor);
+}
+
+#[test]
+fn a_server_that_was_removed_while_it_was_not_listed_does_not_displace_an_older_spare() {
+    let (mut cluster, spare) = removed_while_unlisted();
+    let predecessor = cluster.contents(3);
+    cluster.set_contents(3, &spare);
+    start(&mut cluster, JOIN);
+    assert_heals_as_voter(&cluster);
     cluster.stop(&[3]);
+
+    let successor = exchange_for(&cluster, &predecessor);
+    start_until_set_aside(&mut cluster);
+    assert_keeps_its_seat(&mut cluster, &successor);
+}
+
+#[test]
+fn a_server_that_was_removed_during_a_repair_without_its_record_does_not_displace_its_successor() {
+    let mut cluster = Cluster::running(Kind::Files, 40);
+    cluster.stop(&[3]);
+    fs::remove_file(cluster.directory(3).join("MEMBERS")).unwrap();
+    lose_manifest(&cluster, 3);
+    remove_during_repair(&mut cluster, PLAIN);
     let successor = join_successor(&mut cluster);
 
     lose_manifest(&cluster, 3);
@@ -287,21 +330,54 @@ fn a_server_that_was_removed_while_no_disk_of_it_was_listed_does_not_displace_it
 
 #[test]
 fn a_removed_server_does_not_get_the_role_that_its_successor_has_claimed() {
-    let mut cluster = without_node_3();
-    let predecessor = cluster.contents(3);
+    for was_successor_itself in [false, true] {
+        let mut cluster = without_node_3();
+        if was_successor_itself {
+            let successor = join_successor(&mut cluster);
+            cluster.set_contents(3, &successor.files);
+            remove(&cluster);
+        }
+        let predecessor = cluster.contents(3);
 
-    // Without a quorum, node 1 hears the claim, but cannot add the successor.
-    cluster.stop(&[2]);
-    sleep(10 * ELECTION_TIMEOUT);
-    fs::remove_dir_all(cluster.directory(3)).unwrap();
-    start(&mut cluster, JOIN);
-    sleep(10 * ELECTION_TIMEOUT);
-    cluster.stop(&[3]);
-    cluster.start(&[2]);
-    assert_stays_out(&mut cluster);
+        // Without a quorum, node 1 records the claim, but cannot add the successor.
+        cluster.stop(&[2]);
+        sleep(10 * ELECTION_TIMEOUT);
+        try_to_join(&mut cluster);
+        cluster.start(&[2]);
+        assert_stays_out(&mut cluster);
 
-    cluster.set_contents(3, &predecessor);
-    lose_manifest(&cluster, 3);
-    start_until_set_aside(&mut cluster);
-    assert_stays_out(&mut cluster);
+        cluster.set_contents(3, &predecessor);
+        lose_manifest(&cluster, 3);
+        start_until_set_aside(&mut cluster);
+        assert_stays_out(&mut cluster);
+    }
+}
+
+#[test]
+fn a_role_that_was_granted_after_a_removal_survives_a_lost_or_outdated_record() {
+    for is_record_lost in [false, true] {
+        let mut cluster = without_node_3();
+        let earlier = cluster.contents(3);
+
+        // Without a quorum, node 1 records the claim, but cannot add the new disk.
+        lose_manifest(&cluster, 3);
+        let gate = start_up_to_gate(&mut cluster, AUTO_JOIN);
+        cluster.stop(&[2]);
+        sleep(10 * ELECTION_TIMEOUT);
+        gate.release();
+        sleep(10 * ELECTION_TIMEOUT);
+        cluster.stop(&[3]);
+        cluster.start(&[2]);
+        assert_stays_out(&mut cluster);
+
+        let record = cluster.directory(3).join("MEMBERS");
+        if is_record_lost {
+            fs::remove_file(record).unwrap();
+        } else {
+            fs::write(record, &earlier["MEMBERS"]).unwrap();
+        }
+        lose_manifest(&cluster, 3);
+        start(&mut cluster, PLAIN);
+        assert_heals_as_voter(&cluster);
+    }
 }

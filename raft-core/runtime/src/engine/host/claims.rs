@@ -5,7 +5,7 @@
 
 use std::mem;
 
-use raft_core::{LogIndex, Node, NodeId};
+use raft_core::{Incarnation, LogIndex, Node, NodeId};
 
 use super::{peers::Peers, record::HostRecord};
 use crate::engine::network::{
@@ -27,7 +27,7 @@ pub(super) fn remember_claim(
     let extension = greeting.extension.as_ref();
     let granted_at = extension.map_or(LogIndex::ZERO, |extension| extension.granted_at);
     let is_removed = disk.is_some_and(|disk| record.ends_claim(node, disk, granted_at));
-    let seats = &mut record.seats;
+    let first_disk = extension.map_or(Incarnation(0), |extension| extension.first_disk);
 
     let members = own.configuration_in_force_ref();
     let has_id_of_another = members.is_member(node) && disk != Some(members.incarnation(node));
@@ -45,7 +45,7 @@ pub(super) fn remember_claim(
         None => join_claim,
         // A leader that has missed the peer's first repair may have taken it for a learner.
         Some(RepairStage::Rebuilding(Some(seat))) => {
-            seats.get(&node).copied().filter(|known| seat.precedes(*known)).or(Some(seat))
+            record.seat_of(node, first_disk).filter(|known| seat.precedes(*known)).or(Some(seat))
         }
         // A node that was not a member when it set its files aside goes on to join by itself.
         Some(RepairStage::Rebuilding(None)) if join_claim.is_some() && !has_id_of_another => {
@@ -54,12 +54,12 @@ pub(super) fn remember_claim(
         Some(_) => return,
     };
 
-    seats.remove(&node);
+    record.remove_seat(node);
     if let Some(seat) = claim
         && !is_removed
-        && seats.len() < SEATS_MAX
+        && record.seats.len() < SEATS_MAX
     {
-        seats.insert(node, seat);
+        record.insert_seat(node, seat, first_disk);
     }
 }
 
@@ -79,7 +79,7 @@ pub(super) fn record_removals(
             continue;
         }
 
-        record.seats.remove(&removal.node);
+        record.remove_seat(removal.node);
         // The news may be so late that the peer already claims a role for another disk.
         if let Some(greeting) = peers.greeting(removal.node) {
             remember_claim(own, removal.node, greeting, record);

@@ -18,7 +18,10 @@ use super::{
 use crate::engine::{
     Defence, Level,
     group::Group,
-    network::frame::{Control, Damage, Greeting, RepairStage, Roles, Seat},
+    network::{
+        frame::{Control, Damage, Greeting, RepairStage, Roles, Seat},
+        removal::Removal,
+    },
 };
 
 /// The maximum length of a peer's description of its damage, in characters.
@@ -50,34 +53,26 @@ struct DamagedPeer {
 }
 
 impl DamagedPeer {
-    /// Returns whether this peer has lost the id `node`, so that any role which is listed or remembered
-    /// for that id is another server's.
-    fn has_lost_id(&self, node: NodeId, own: &Node, record: &HostRecord) -> bool {
-        if self.may_enter {
-            return false;
-        }
-
-        let configuration = own.configuration_in_force_ref();
-        if configuration.is_member(node) {
-            // An operator may have added this peer again while it was down.
-            let removal = record.removal_with_holder(node, configuration.incarnation(node));
-            removal.is_some_and(|removal| removal.has_replaced(self.first_disk))
-        } else {
-            record.removal_of(node).is_some_and(|removal| removal.excludes(self.first_disk))
-        }
+    /// Returns whether this peer has lost the id `node` to the holder that `removal` names.
+    fn is_replaced(&self, node: NodeId, removal: &Removal) -> bool {
+        let is_removed = removal.ends_claim(node, self.incarnation, self.granted_at);
+        let has_successor = is_removed && removal.has_other_holder(self.first_disk);
+        !self.may_enter && (has_successor || removal.has_replaced(self.first_disk))
     }
 
-    /// Returns the roles that `leader` knows for this peer, whose id is `node`.
+    /// Returns the roles that `leader` knows for this peer, whose id is `node`. A removed server has
+    /// none while another server has its id.
     fn roles(&self, node: NodeId, leader: &Node, record: &HostRecord) -> Roles {
+        let configuration = leader.configuration_in_force_ref();
         let index = leader.configuration_index();
-        if self.has_lost_id(node, leader, record) {
+
+        let removal = record.removal_with_holder(node, configuration.incarnation(node));
+        if removal.is_some_and(|removal| self.is_replaced(node, removal)) {
             return Roles { index, ..Roles::default() };
         }
 
-        let configuration = leader.configuration_in_force_ref();
         let listed = Seat::of(node, configuration);
-        let former = record.seats.get(&node).copied().or(listed);
-        let removal = record.removal_with_holder(node, configuration.incarnation(node));
+        let former = record.seat_of(node, self.first_disk).or(listed);
         let holder = removal.map(|removal| removal.extension.holder).unwrap_or_default();
         Roles { former, listed, index, first_disk: holder.first_disk }
     }
@@ -202,11 +197,10 @@ impl DamagedPeers {
     /// for a repair. Any member may send them, because the leader may never have learned that role.
     fn forgotten_seats(&self, own: &Node, record: &HostRecord) -> Vec<(NodeId, Control)> {
         let notice = |(node, peer): (&NodeId, &DamagedPeer)| {
-            let seat = *record.seats.get(node)?;
+            let seat = record.seat_of(*node, peer.first_disk)?;
             let has_forgotten = match peer.damage.stage {
                 // Only the leader can tell such a peer whether it was removed before it started.
                 _ if peer.may_enter => false,
-                _ if peer.has_lost_id(*node, own, record) => false,
                 RepairStage::Rebuilding(None) => {
                     knows_removals(own) && !own.configuration_in_force_ref().is_member(*node)
                 }

@@ -74,6 +74,8 @@ pub(super) struct HostRecord {
     /// The earliest incarnation that this record has seen. Repairs keep it, so it tells a repaired server
     /// from another one that has taken its id. It is 0 during the repair of a server that has lost it.
     pub(super) first_disk: Option<Incarnation>,
+    /// The `first_disk` of each peer that has claimed one of the `seats`, or 0 if that is unknown.
+    pub(super) claimants: BTreeMap<NodeId, Incarnation>,
 }
 
 /// The durable state of a repair that is not complete.
@@ -116,7 +118,26 @@ impl HostRecord {
         self.removals.iter().any(|removal| removal.ends_claim(node, disk, granted_at))
     }
 
-    pub(super) fn removal_of(&self, node: NodeId) -> Option<&Removal> {
+    /// Returns the role that has been claimed for `node`, unless that id has changed hands and the
+    /// claim is not that of the server with this `first_disk`.
+    pub(super) fn seat_of(&self, node: NodeId, first_disk: Incarnation) -> Option<Seat> {
+        let claimant = self.claimants.get(&node).copied().unwrap_or_default();
+        let are_known = claimant != Incarnation(0) && first_disk != Incarnation(0);
+        let is_foreign = are_known && claimant != first_disk && self.removal_of(node).is_some();
+        self.seats.get(&node).copied().filter(|_| !is_foreign)
+    }
+
+    pub(super) fn insert_seat(&mut self, node: NodeId, seat: Seat, claimant: Incarnation) {
+        self.seats.insert(node, seat);
+        self.claimants.insert(node, claimant);
+    }
+
+    pub(super) fn remove_seat(&mut self, node: NodeId) {
+        self.seats.remove(&node);
+        self.claimants.remove(&node);
+    }
+
+    fn removal_of(&self, node: NodeId) -> Option<&Removal> {
         self.removals.iter().find(|removal| removal.node == node)
     }
 

@@ -61,20 +61,19 @@ impl Removal {
         }
     }
 
-    /// Returns whether the server with this `first_disk` is known to predate the removal or the holder,
-    /// and is not the holder.
-    ///
-    /// The removed disk alone does not show that, because no disk is listed in the middle of a repair.
-    pub(in crate::engine) fn excludes(&self, first_disk: Incarnation) -> bool {
-        let holder = self.extension.holder.first_disk;
-        let is_older = first_disk <= self.incarnation.max(holder);
-        first_disk != Incarnation(0) && is_older && first_disk != holder
+    /// Returns whether the holder is known to be another server than the one with this `first_disk`.
+    pub(in crate::engine) fn has_other_holder(&self, first_disk: Incarnation) -> bool {
+        ![Incarnation(0), first_disk].contains(&self.extension.holder.first_disk)
     }
 
-    /// Returns whether this removal [excludes](Self::excludes) the server with this `first_disk`, and
-    /// another server has held the id since.
+    /// Returns whether another server holds the id, and the one with this `first_disk` is known to
+    /// predate the removal or that holder.
+    ///
+    /// The removed disk alone does not show that, because no disk is listed in the middle of a repair.
     pub(in crate::engine) fn has_replaced(&self, first_disk: Incarnation) -> bool {
-        self.extension.holder.first_disk != Incarnation(0) && self.excludes(first_disk)
+        let latest = self.incarnation.max(self.extension.holder.first_disk);
+        let is_older = first_disk != Incarnation(0) && first_disk <= latest;
+        is_older && self.has_other_holder(first_disk)
     }
 
     /// Returns whether `other` records the same request, even if it knows another holder.
@@ -158,15 +157,6 @@ mod tests {
         assert!(!REMOVAL.has_replaced(HOLDER.first_disk));
         assert!(!REMOVAL.has_replaced(Incarnation(11)));
         assert!(!REMOVAL.has_replaced(Incarnation(0)));
-    }
-
-    #[test]
-    fn a_removed_server_is_excluded_before_it_has_been_replaced() {
-        let removal = Removal { extension: RemovalExtension::default(), ..REMOVAL };
-
-        assert!(removal.excludes(DISK));
-        assert!(!removal.has_replaced(DISK));
-        assert!(!removal.excludes(Incarnation(8)));
     }
 
     #[test]

@@ -61,7 +61,10 @@ impl Host {
             return;
         }
 
-        if repair.seat.take().is_some() && !self.may_enter {
+        let had_seat = repair.seat.take().is_some();
+        self.record.restore_first_disk(disk);
+
+        if had_seat && !self.may_enter {
             let line = "this node has been removed during its repair; stop it, or see docs/operate/repair.md";
             self.log(Level::Warn, line.into());
         }
