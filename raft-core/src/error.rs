@@ -65,9 +65,9 @@ pub enum Rejected {
     Malformed,
     /// The write acknowledgement belongs to a different store, node or boot.
     ForeignAck,
-    /// `Applied` or `ApplyFailed` names an index that was never emitted for applying, or that the
-    /// state machine cannot have reached because it has failed. `ApplyFailed` is also rejected for an
-    /// index that is already applied.
+    /// `Applied` or `ApplyFailed` names an index that was never emitted for applying. `Applied` is
+    /// also rejected for an index that the state machine cannot have reached because it has failed,
+    /// and `ApplyFailed` for one that is already applied.
     AppliedTooFar,
     /// The node has an empty disk and belongs to no group yet, or it was removed from its group.
     NotInGroup,

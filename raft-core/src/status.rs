@@ -49,7 +49,7 @@ pub struct PeerStatus {
     /// When the peer last replied in this leader's term or, in a quiescent group, was last known to
     /// be alive.
     pub answered_at: Option<Instant>,
-    /// The number of unacknowledged append messages.
+    /// The number of unacknowledged append messages with entries. Probes do not count.
     pub inflight: u64,
     /// The payload bytes of the unacknowledged append messages.
     pub inflight_bytes: u64,

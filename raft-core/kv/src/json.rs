@@ -84,7 +84,8 @@ pub(crate) fn event(event: &Event, id: EventId) -> Value {
     change(kind, &event.key, event.written.as_ref(), Some(id))
 }
 
-/// Returns the state of a key when its watch starts, in the form of an event.
+/// Returns the state of a key in the form of an event. A watch prints that when it starts, and for
+/// every value on a cluster at version 1.
 pub(crate) fn state(key: &[u8], written: Option<&(u64, Bytes)>, at: Option<EventId>) -> Value {
     change(if written.is_some() { "present" } else { "absent" }, key, written, at)
 }

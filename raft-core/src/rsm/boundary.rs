@@ -9,7 +9,7 @@ impl Boundary {
     /// The boundary that lets panics through.
     pub(super) const OPEN: Self = Self(|call| call());
 
-    /// Returns the result of `call`, or `None` if it has panicked.
+    /// Returns the result of `call`, or `None` if this boundary has caught its panic.
     #[inline]
     pub(crate) fn call<T>(self, mut call: impl FnMut() -> T) -> Option<T> {
         let mut result = None;

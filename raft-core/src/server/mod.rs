@@ -520,7 +520,8 @@ impl<M: Format, C: Clone> Server<M, C> {
         Ok(())
     }
 
-    /// Logs `event` if it reports a fault of the state machine, and remembers a failed snapshot.
+    /// Logs `event` if it reports a fault of the state machine other than a failed query, and
+    /// remembers a failed snapshot.
     fn on_machine_fault(&mut self, event: &Event<M>) {
         match event {
             Event::Stopped(why) => self.log(format!("the state machine has stopped: {why}")),

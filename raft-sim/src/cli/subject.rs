@@ -192,8 +192,8 @@ pub(super) fn stored(
     Ok(Subject { system, schedule, options, name: path.display().to_string() })
 }
 
-/// Returns the schedule in `directory`, or that of the only finding below it. Fails if there is
-/// none or there are several.
+/// Returns the schedule in `directory`, or that of the only finding at most [`DEPTH_MAX`] levels
+/// below it. Fails if there is none or there are several.
 fn only_run_in(directory: &Path) -> Result<PathBuf, CliError> {
     let mut found = Vec::new();
     find_runs(directory, DEPTH_MAX, &mut found);

@@ -399,7 +399,8 @@ impl Mirrors {
         self.leaderships.contains_key(&term)
     }
 
-    /// Returns whether the node at `slot` has ever been the leader of `term`.
+    /// Returns whether the node at `slot` was the first leader of `term` since the latest unsafe
+    /// recovery.
     pub(super) fn has_led(&self, slot: usize, term: Term) -> bool {
         self.leaderships.get(&term).is_some_and(|leadership| leadership.slot == slot)
     }

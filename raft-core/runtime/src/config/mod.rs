@@ -242,8 +242,8 @@ impl Config {
         self
     }
 
-    /// Sets the log store. By default, an existing directory keeps its store and a new one gets
-    /// [`Files`](crate::store::Files).
+    /// Sets the log store. By default, a new directory gets [`Files`](crate::store::Files), and an
+    /// existing one keeps its store if that is built in. Set a custom store at every start.
     pub fn store(mut self, store: impl OpenStore + 'static) -> Self {
         self.store = Some(Box::new(store));
         self

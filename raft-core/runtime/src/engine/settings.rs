@@ -88,7 +88,7 @@ pub struct ServerSettings {
     pub repairs: bool,
     /// Whether the first leader of a new cluster raises the application version to its own.
     pub starts_at_newest_version: bool,
-    /// The interval at which a leader compares the states of its group's replicas, if it does.
+    /// The interval of a leader's periodic comparison of its replicas' states, if there is one.
     pub compare_interval: Option<Duration>,
     /// Whether a leader also compares serde states on its own, as commands are applied.
     pub compares_automatically: bool,

@@ -79,8 +79,9 @@ impl<M: Replicated> Session<M> {
 
     /// Closes the session, and waits until the cluster has released everything that it owned.
     ///
-    /// The call fails if the session has expired instead. After a timeout, the error is
-    /// [`Error::Unknown`], and the session is still closed in the background or expires.
+    /// The call fails if the client has already found the session expired. After a timeout, the error
+    /// is [`Error::Unknown`], and the session is still closed in the background or expires. If an
+    /// operator skips the request, the call succeeds, but the session may remain until it expires.
     pub fn close(self) -> Call<()> {
         let port = self.handle.0.port.clone();
         let ended = self.ended();

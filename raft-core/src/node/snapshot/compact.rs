@@ -80,7 +80,7 @@ impl Node {
     ///
     /// While a lagging peer is what limits compaction, each step must drop at least an eighth of
     /// the otherwise compactable entries. This avoids a compaction for every acknowledgement, and
-    /// exceeds the retention limit by at most a seventh.
+    /// keeps at most a seventh more entries than the retention limits allow.
     #[inline]
     pub(crate) fn compact_if_due(&mut self) {
         if self.snapshots.newest.is_some() {

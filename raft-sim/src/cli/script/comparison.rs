@@ -18,7 +18,7 @@ use crate::{
 #[derive(Default)]
 pub(in crate::cli) struct Comparison {
     pub(in crate::cli) differences: Vec<String>,
-    /// The reason why the test runner could not perform a command.
+    /// The reason why the test runner could not perform a command that only prints.
     pub(in crate::cli) failed: Option<String>,
     /// The lines that were printed but have no expected counterpart, each with its command.
     pub(super) uncompared: Vec<String>,

@@ -44,7 +44,7 @@ pub(super) enum Kind {
     Stop,
     /// A node stops with state that is not durable.
     Loss,
-    /// A fault is injected.
+    /// A fault begins or ends, an operator acts, or a note has no kind of its own.
     Fault,
     /// A script describes its next steps.
     Caption,

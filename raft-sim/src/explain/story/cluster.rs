@@ -116,7 +116,8 @@ impl Cluster {
         self.nodes.get(&n).cloned().unwrap_or_default()
     }
 
-    /// Returns the nodes whose votes `candidate` has received in `term`, including its own.
+    /// Returns the nodes whose votes `candidate` has received in `term`. Its own vote counts only
+    /// while it is in that term.
     #[must_use]
     pub fn voters(&self, candidate: u64, term: u64) -> Vec<u64> {
         let own = self.node(candidate);

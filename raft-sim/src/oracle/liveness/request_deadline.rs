@@ -60,7 +60,8 @@ impl Hangs {
         self.current = hang;
     }
 
-    /// Returns the longest hang that may have held up a request that was accepted at `accepted_at`.
+    /// Returns an upper bound on the time for which hangs may have delayed a request that was
+    /// accepted at `accepted_at`.
     fn longest_since(&self, accepted_at: Ns) -> Ns {
         self.earlier.range(accepted_at..).map(|(_, hang)| *hang).fold(self.current, Ns::max)
     }

@@ -52,7 +52,8 @@ pub(crate) struct Client {
     pub(crate) turn: u64,
     /// The current backoff before the next attempt.
     pub(crate) backoff_ns: Ns,
-    /// The highest log index that the client has seen in a response.
+    /// The highest log index that the client has seen in a response. An unsafe recovery lowers it to
+    /// the end of the recovered log.
     pub(crate) seen: LogIndex,
     /// The operation in progress, if any.
     pub(crate) pending: Option<PendingOperation>,

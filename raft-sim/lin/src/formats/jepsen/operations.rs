@@ -230,7 +230,7 @@ impl Interval {
     }
 }
 
-/// An invocation or a completion. The order of the fields is the order of the events.
+/// An invocation or a completion. The events of a history are sorted by these fields, in this order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Endpoint {
     time: Time,
