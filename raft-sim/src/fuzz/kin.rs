@@ -209,21 +209,21 @@ fn reason_prefix(finding: &Finding) -> (&'static str, Vec<&str>) {
 
 /// Groups `findings`, which must be sorted by lowest seed.
 ///
-/// Two findings are grouped if a variation of one produced the other, as recorded in `related`.
-/// Shrunk findings of the oracles in `is_named_by_event` are also grouped if their invariant and
-/// the start of their message match. A stall is never grouped with another kind of failure.
+/// `probes` returns the results of [`related_fingerprints`] that were recorded for a finding.
+///
+/// Two findings are grouped if a variation of one produced the other. Shrunk findings of the
+/// oracles in `is_named_by_event` are also grouped if their invariant and the start of their
+/// message match. A stall is never grouped with another kind of failure.
 pub(super) fn groups<'a>(
     findings: &'a [Finding],
-    related: &[(Fingerprint, Vec<Fingerprint>)],
+    probes: impl Fn(&Finding) -> &'a [Vec<Fingerprint>],
 ) -> Vec<Group<'a>> {
-    let was_probed =
-        |finding: &Finding| related.iter().any(|(probed, _)| *probed == finding.fingerprint);
+    let was_probed = |finding: &Finding| !probes(finding).is_empty();
     let share_cause = |a: &Finding, b: &Finding| {
-        let produces = |a: Fingerprint, b: Fingerprint| {
-            related.iter().any(|(probed, others)| *probed == a && others.contains(&b))
+        let produces = |a: &Finding, b: &Finding| {
+            probes(a).iter().any(|related| related.contains(&b.fingerprint))
         };
-        let linked =
-            produces(a.fingerprint, b.fingerprint) || produces(b.fingerprint, a.fingerprint);
+        let linked = produces(a, b) || produces(b, a);
         // If the fingerprint comes from the trace, matching messages indicate one cause. If it
         // comes from the message, different fingerprints already mean different causes.
         let by_event = matches!(a.cause, Cause::Oracle(id) if fingerprint::is_named_by_event(id));
