@@ -200,6 +200,11 @@ fn oracles(schedule: &Schedule, options: &RunOptions, ignored: RuleSet) -> Oracl
     Oracles::new(setup).with_step_rules().ignoring(ignored)
 }
 
+/// Returns the index of the server that runs `node`. Node IDs start at 1.
+const fn host_of(node: NodeId) -> usize {
+    node.0 as usize - 1
+}
+
 /// Creates the hosts, and gives each client of the schedule its own process or that of a voter.
 fn create_hosts<'a, A: Application>(schedule: &'a Schedule, fates: &Fates) -> Vec<Host<'a, A>> {
     let plan = &schedule.plan;

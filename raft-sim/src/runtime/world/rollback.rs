@@ -1,11 +1,16 @@
-//! Follows a replica that has started from a rolled-back directory.
+//! Rolls a data directory back to an old copy, and tracks the replica that starts from the copy.
 //!
-//! Nothing in such a directory shows the loss, so only a leader's reminder can stop the replica. The
-//! oracles of Raft take the replica for down meanwhile, and the run goes on if the reminder works.
+//! The copy is consistent, so the replica cannot detect that it has lost durable writes. Only a
+//! peer can: when a node connects, a server that has been the leader sends it a *reminder* of the
+//! entries that the node has acknowledged. A node that lacks them treats its disk as corrupt.
+//!
+//! Until then the replica is a [`Suspect`], which the Raft oracles treat as down. The run continues
+//! if a reminder stops the replica. It ends if the replica takes part in a quorum first, because
+//! Raft then guarantees nothing.
 
 use raft_core::{Incarnation, LogIndex, Message, Node, NodeId, Output, Role};
 
-use super::{Event, World, damage::Damage, tapes::RecordedStep};
+use super::{Event, World, damage::Damage, host_of, tapes::RecordedStep};
 use crate::{
     oracle::{Phase, servers},
     runtime::{Application, fs::Disk},
@@ -15,7 +20,9 @@ use crate::{
 
 /// A running replica that has lost durable writes, and does not know it.
 pub(super) struct Suspect {
+    /// A copy of the running node, on which its steps are replayed without the oracles.
     replica: Replica,
+    /// A description of the lost writes, for the verdict of the run.
     loss: String,
 }
 
@@ -24,12 +31,16 @@ impl Suspect {
         Self { replica: Replica::new(node, tape::Disk::default()), loss }
     }
 
-    /// Repeats `steps` until the replica first counts towards a quorum. Returns the node that counts it.
-    pub(super) fn follow(&mut self, steps: Vec<RecordedStep>) -> Option<NodeId> {
+    /// Replays `steps` until the replica first takes part in a quorum: it replies to an append,
+    /// grants a vote or votes for itself.
+    ///
+    /// Returns the leader or candidate that may count the replica towards its quorum, or `None` if
+    /// no step had such an effect.
+    pub(super) fn replay_until_counted(&mut self, steps: Vec<RecordedStep>) -> Option<NodeId> {
         for step in steps {
             let outputs = step.repeat_on(&mut self.replica).outputs;
-            if let Some(supported) = outputs.iter().find_map(supported_node) {
-                return Some(supported);
+            if let Some(recipient) = outputs.iter().find_map(vote_or_append_reply_recipient) {
+                return Some(recipient);
             }
 
             let node = &self.replica.node;
@@ -42,7 +53,8 @@ impl Suspect {
     }
 }
 
-fn supported_node(output: &Output) -> Option<NodeId> {
+/// Returns the recipient of `output`, if `output` sends a granted vote or any reply to an append.
+fn vote_or_append_reply_recipient(output: &Output) -> Option<NodeId> {
     let Output::Send(envelope) = output else { return None };
     match &envelope.message {
         Message::AppendReply(_) => Some(envelope.to),
@@ -60,7 +72,10 @@ pub(super) struct OldCopy {
 }
 
 impl<A: Application> World<'_, A> {
-    /// Copies the directory on `host`, in order to put the copy back after `age_ns`.
+    /// Copies the data directory on `host`, and schedules a rollback to the copy after `age_ns`.
+    ///
+    /// Returns whether the rollback was scheduled. It is not if the server has never started from
+    /// its disk, has corrupt files or is being repaired.
     pub(super) fn copy_directory(&mut self, host: usize, age_ns: Ns) -> bool {
         let server = &self.servers[host];
         if server.damage.is_some() || server.is_being_repaired {
@@ -74,6 +89,14 @@ impl<A: Application> World<'_, A> {
         true
     }
 
+    /// Kills the server on `host`, and replaces its data directory with `copy`.
+    ///
+    /// Does nothing unless all of these conditions hold:
+    ///
+    /// - Faults are still being injected.
+    /// - The server still has the disk that was copied, and that disk is not corrupt.
+    /// - The cluster tolerates the loss of that disk.
+    /// - The leader has an acknowledgement from the server for an entry that the copy lacks.
     pub(super) fn roll_back(&mut self, host: usize, copy: OldCopy) {
         let server = &self.servers[host];
         let id = server.id;
@@ -97,12 +120,16 @@ impl<A: Application> World<'_, A> {
         self.servers[host].damage = Some(Damage::hidden_rollback());
     }
 
-    /// Ends the run, because `suspect` has taken part in the protocol for the node `supported`.
-    pub(super) fn on_unnoticed_rollback(&mut self, suspect: &Suspect, supported: Option<&Node>) {
+    /// Ends the run, because `suspect` has taken part in a quorum without its durable writes.
+    ///
+    /// `counted_by` is the node that [`Suspect::replay_until_counted`] has returned, if it is still
+    /// running. The run fails if that node is a leader whose reminder should have stopped
+    /// `suspect`, and is excused otherwise.
+    pub(super) fn on_unnoticed_rollback(&mut self, suspect: &Suspect, counted_by: Option<&Node>) {
         let node = &suspect.replica.node;
-        self.begin_event("stopped", node.id().0 as usize - 1);
-        if let Some(leader) = supported {
-            self.record(servers::check_reminder(leader, node));
+        self.begin_event("stopped", host_of(node.id()));
+        if let Some(counted_by) = counted_by {
+            self.record(servers::check_reminder(counted_by, node));
         }
         self.excuse_rollback(node.id(), &suspect.loss);
     }

@@ -14,6 +14,7 @@ use super::{
     damage::{Damage, MemberRole},
     faults::{Trigger, is_moment, moment_of_input},
     groups::FIRST_GROUP,
+    host_of,
     mistakes::Misconfiguration,
     process::Started,
     rollback::Suspect,
@@ -410,10 +411,10 @@ impl<A: Application> World<'_, A> {
         let server = &mut self.servers[host];
         let steps = server.tape.take_steps();
         if let Some(suspect) = &mut server.suspect {
-            let supported = suspect.follow(steps)?;
+            let counted_by = suspect.replay_until_counted(steps)?;
             let suspect = server.suspect.take()?;
-            let supported = self.node(supported.0 as usize - 1).cloned();
-            self.on_unnoticed_rollback(&suspect, supported.as_ref());
+            let counted_by = self.node(host_of(counted_by)).cloned();
+            self.on_unnoticed_rollback(&suspect, counted_by.as_ref());
             return None;
         }
 

@@ -3,7 +3,7 @@
 use raft_core::{Incarnation, LogIndex, Node, NodeId, driver::MemoryLog};
 use serde_json::json;
 
-use super::super::{World, oracles, rollback::Suspect, tapes::Tape};
+use super::super::{World, host_of, oracles, rollback::Suspect, tapes::Tape};
 use crate::{
     explain::evidence::Evidence,
     oracle::{Observation, Oracles, coverage::Point, servers},
@@ -138,8 +138,8 @@ impl<A: Application> World<'_, A> {
         let steps = followed.tape.take_steps();
 
         if let Some(suspect) = &mut followed.suspect {
-            if let Some(supported) = suspect.follow(steps) {
-                self.on_unnoticed_group_rollback(group_index, host, supported);
+            if let Some(counted_by) = suspect.replay_until_counted(steps) {
+                self.on_unnoticed_group_rollback(group_index, host, counted_by);
             }
         } else {
             let Checker { watch, reporter, replicas } = self.checker(group_index, generation);
@@ -158,11 +158,11 @@ impl<A: Application> World<'_, A> {
         }
     }
 
-    fn on_unnoticed_group_rollback(&mut self, group_index: usize, host: usize, supported: NodeId) {
+    fn on_unnoticed_group_rollback(&mut self, group_index: usize, host: usize, counted_by: NodeId) {
         let followed = self.followed_mut(group_index, host).take();
         let Some(suspect) = followed.and_then(|followed| followed.suspect) else { return };
-        let supported = self.replica_node(group_index, host_of(supported)).cloned();
-        self.on_unnoticed_rollback(&suspect, supported.as_ref());
+        let counted_by = self.replica_node(group_index, host_of(counted_by)).cloned();
+        self.on_unnoticed_rollback(&suspect, counted_by.as_ref());
     }
 
     fn stop_following(&mut self, group_index: usize, host: usize) {
@@ -208,9 +208,4 @@ impl<A: Application> World<'_, A> {
         broken.reason.push_str(&format!(", in group {name}"));
         self.watch.report(&broken.in_group(name));
     }
-}
-
-/// Returns the index of the server that runs `node`. Node IDs start at 1.
-const fn host_of(node: NodeId) -> usize {
-    node.0 as usize - 1
 }
