@@ -195,8 +195,9 @@ impl World {
         self.step(Input::ReadWith(ReadRequest { level, ..ReadRequest::default() }));
     }
 
-    /// Delivers an append from the leader n2 that matches the end of the follower's log.
-    fn append(&mut self, term: u64) {
+    /// Delivers an append from the leader n2 that matches the end of the follower's log, and
+    /// returns whether the follower accepted the message.
+    fn append(&mut self, term: u64) -> bool {
         let previous = self.node().last();
         let entry = || Entry {
             kind: EntryKind::COMMAND,
@@ -212,7 +213,7 @@ impl World {
             round: self.round,
             void_transfer: 0,
         };
-        self.receive(2, term, Message::AppendEntries(append));
+        self.receive(2, term, Message::AppendEntries(append))
     }
 }
 
@@ -388,11 +389,16 @@ fn a_leader_whose_disk_never_acknowledges() {
 fn a_follower_whose_disk_never_acknowledges() {
     assert_bounded(World::new, |world| {
         world.server().slow_disk = world.round >= 3;
-        world.append(1);
+        // The leader starts a new term every 50 rounds, which needs a write of the hard state.
+        let term = 1 + world.round / 50;
+        assert!(world.append(term), "the append of round {} was rejected", world.round);
+        assert_eq!(world.node().term(), Term(term), "the append was stale");
         world.read();
-        if world.round.is_multiple_of(50) {
-            // The leader appends entries of a new term.
-            world.append(1 + world.round / 50);
+
+        if world.round >= 50 {
+            let cached = world.node().queues().tail_bytes;
+            let limit = world.node().options().tail_bytes_max;
+            assert!(cached + PAYLOAD > limit, "only {cached} of {limit} bytes are cached");
         }
     });
 }

@@ -8,7 +8,7 @@ use raft_core::{Message, NodeId, Options, Rejected, Role, RoundId};
 
 use crate::rig::*;
 
-/// Returns vote, append and Pre-Vote messages, as sent by a peer in `term` whose log ends at `last`.
+/// Returns vote, append and Pre-Vote messages from a peer in `term` whose log ends at `last`.
 fn one_of_each(term: u64, last: (u64, u64)) -> Vec<Message> {
     let round = RoundId { number: 1, ..RoundId::default() };
     vec![
@@ -320,12 +320,17 @@ fn a_vote_restarts_the_election_timer_once_it_is_durable() {
     // The timer restarts when the vote is persisted and sent, not when it is granted in memory.
     let mut rig = Rig::new(3);
     rig.at(1).slow_disk = true;
-    rig.forge(2, 1, 1, request_vote(0, 0)).unwrap();
-    let before = rig.node(1).deadline().unwrap();
-    rig.advance_clock(100 * MS);
-    assert_eq!(rig.node(1).deadline(), Some(before));
+    let first_deadline = rig.node(1).deadline().unwrap();
 
+    rig.advance_clock(100 * MS);
+    rig.forge(2, 1, 1, request_vote(0, 0)).unwrap();
+    assert_eq!(rig.election_state(1), follower_in_term(1).voted_for(2));
+    assert_eq!(rig.node(1).deadline(), Some(first_deadline), "the vote is not durable yet");
+
+    // The write completes 1 ns before the first deadline, so only a restart leaves a full timeout.
+    rig.advance_clock(first_deadline.since(rig.now) - 1);
     rig.ack(1);
+    assert_eq!(rig.only_reply(1), vote(true));
     assert!(rig.node(1).deadline().unwrap().since(rig.now) >= rig.options.election_min_ns);
 }
 
@@ -363,7 +368,11 @@ fn a_request_states_the_last_position() {
         let mut rig = Rig::new(3);
         rig.boot_with_log(1, 3, None, log);
         rig.expire(1);
-        for envelope in rig.take(is_request) {
+
+        let requests = rig.take(is_request);
+        let recipients: Vec<_> = requests.iter().map(|envelope| envelope.to.0).collect();
+        assert_eq!(recipients, [2, 3]);
+        for envelope in requests {
             assert_eq!((envelope.from.0, envelope.term.0), (1, 4));
             assert!(matches!(envelope.message, Message::RequestVote(r) if r.last == want));
         }

@@ -632,12 +632,13 @@ fn a_restart_uses_the_newest_configuration_in_the_log() {
 
 #[test]
 fn configurations_are_reported_as_effective_before_committed() {
+    // Entry 2 adds n4 as a learner, and entry 3 promotes it. A report is `(index, is_committed)`.
     let mut rig = with_two_outside();
     rig.complete_change(1, add_voter(4));
     for id in [1, 2, 3, 4] {
         let reported = rig.reported_configs(id);
         let uncommitted = reported.iter().filter(|(_, committed)| !committed).count();
-        assert_eq!(reported.last(), Some(&(3, true)), "n{id}: {reported:?}");
+        assert!(reported.ends_with(&[(3, false), (3, true)]), "n{id}: {reported:?}");
         assert!(reported.windows(2).all(|pair| pair[0] < pair[1]), "n{id}: {reported:?}");
         assert!(uncommitted <= 2);
     }

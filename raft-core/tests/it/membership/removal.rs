@@ -2,11 +2,20 @@
 //! (thesis §4.2.2, §4.2.3).
 
 use raft_core::{
-    AppendEntries, ChangeError, ConfigAction, Configuration, Input, Lifecycle, LogIndex,
-    Membership, Message, NodeId, NotMember, Rejected, Role,
+    AppendEntries, ChangeError, ConfigAction, Configuration, Entries, Entry, EntryKind, Input,
+    Lifecycle, LogIndex, Membership, Message, NodeId, NotMember, Rejected, Role,
 };
 
 use crate::{membership::changes::*, rig::*};
+
+/// The maximum number of non-members that a node remembers without replicating to them.
+const NON_MEMBERS_MAX: usize = 8;
+
+/// Returns the length of the peer list of node `id`. Only the debug output shows the whole list.
+/// Compare the result for equality, so that a change of that output fails the test.
+fn remembered_peers(rig: &Rig, id: u64) -> usize {
+    format!("{:?}", rig.node(id)).matches("Peer {").count()
+}
 
 fn not_member(commit: u64, configuration_index: u64) -> Message {
     Message::NotMember(NotMember {
@@ -310,39 +319,32 @@ fn removing_one_of_two_voters_needs_only_the_remaining_voter() {
 
 #[test]
 fn a_node_remembers_a_bounded_number_of_former_members() {
-    // A node remembers only a bounded number of former members, however many come and go.
-    let mut rig = Rig::new(3);
-    rig.elect(1);
-    for round in 0..40 {
-        let node = 100 + round;
-        let mut copy = rig.node(2).clone();
-        let kind = raft_core::EntryKind::CONFIGURATION;
-        let with = Configuration::new([1, 2, 3, node].map(NodeId)).unwrap();
-        let without = Configuration::new([1, 2, 3].map(NodeId)).unwrap();
-
-        let base = copy.last().index.0;
-        let entry = |index, configuration: &Configuration| {
-            let payload = configuration.encode();
-            (at(1, index), raft_core::Entry { kind, payload, ..Default::default() })
-        };
-        let entries =
-            raft_core::Entries::collect([entry(base + 1, &with), entry(base + 2, &without)]);
-        let append = Message::AppendEntries(AppendEntries {
-            previous: at(1, base),
-            entries: entries.unwrap(),
-            commit: LogIndex(base),
-            round: 1_000 + round,
+    let append_configuration = |rig: &mut Rig, voters: &[u64]| {
+        let previous = rig.node(2).last();
+        let payload = Configuration::new(voters.iter().copied().map(NodeId)).unwrap().encode();
+        let entry = Entry { kind: EntryKind::CONFIGURATION, payload, ..Entry::default() };
+        let append = AppendEntries {
+            previous,
+            entries: Entries::collect([(at(1, previous.index.0 + 1), entry)]).unwrap(),
+            commit: previous.index,
+            round: 1,
             void_transfer: 0,
-        });
+        };
 
-        let envelope = Box::new(envelope(1, 2, 1, append));
-        copy.step(rig.now, Input::Receive(envelope.clone())).unwrap();
-        rig.step(2, Input::Receive(envelope)).unwrap();
+        rig.forge(1, 2, 1, Message::AppendEntries(append)).unwrap();
         rig.lose_all();
+        assert_eq!(rig.voters_at(2), Voters::simple(voters));
+    };
+
+    // Each configuration arrives in its own append, so that it becomes active on n2 and the added
+    // node becomes a peer.
+    let mut rig = led();
+    for node in 100..140 {
+        append_configuration(&mut rig, &[1, 2, 3, node]);
+        append_configuration(&mut rig, &[1, 2, 3]);
     }
 
-    let remembered = format!("{:?}", rig.node(2)).matches("Peer {").count();
-    assert!(remembered <= 2 + 8 + 1, "{remembered}");
+    assert_eq!(remembered_peers(&rig, 2), 2 + NON_MEMBERS_MAX, "n1, n3 and the former members");
 }
 
 #[test]
@@ -369,14 +371,17 @@ fn a_node_whose_addition_was_lost_learns_of_it_in_an_idle_group() {
 
 #[test]
 fn a_leader_remembers_a_bounded_number_of_non_members() {
+    // Each non-member reports a log that is longer than the committed one, which is a reason for
+    // the leader to replicate to it. The leader does so for only one non-member at a time.
     let mut rig = led();
-    rig.propose(1, "secret");
+    rig.propose(1, "x");
     rig.run(100 * MS);
     for non_member in 100..140 {
         rig.forge(non_member, 1, 1, pre_vote(1, 1, 1, (1, 99))).unwrap();
     }
 
-    let remembered = format!("{:?}", rig.node(1)).matches("Peer {").count();
-    let sent = rig.take(|e| e.to.0 >= 100 && is_append(e)).len();
-    assert!(remembered <= 2 + 8 + 1, "{remembered} peers, and {sent} appends to them");
+    let appends = rig.take(|e| e.to.0 >= 100 && is_append(e));
+    let recipients: Vec<u64> = appends.iter().map(|envelope| envelope.to.0).collect();
+    assert_eq!(recipients, [100]);
+    assert_eq!(remembered_peers(&rig, 1), 3 + NON_MEMBERS_MAX, "n2, n3, n100 and the others");
 }

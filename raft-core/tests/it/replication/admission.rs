@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 
 use raft_cluster::Random;
 use raft_core::{
-    Capacity, DeferredRefusal, DisableReason, HaltReason, Input, Issued, LogIndex, NodeId, Options,
-    Outcome, Priority, Proposal, ProposeError, ReadError, Rejected, Role, Ticket, UnknownReason,
+    AppendEntries, Capacity, DeferredRefusal, DisableReason, Entries, Entry, EntryKind, HaltReason,
+    Input, Issued, LogIndex, Message, NodeId, Options, Outcome, Priority, Proposal, ProposeError,
+    ReadError, Rejected, Role, Ticket, UnknownReason,
 };
 
 use crate::rig::*;
@@ -557,11 +558,40 @@ fn a_label_carries_over_to_later_entries_and_leaders() {
 fn a_truncation_discards_the_labels_of_the_truncated_entries() {
     let mut rig = Rig::new(3);
     rig.boot_with_log(1, 1, None, &[1, 1]);
-    rig.at(1).disk.log[0].1.label = 5;
+    rig.at(1).disk.log[1].1.label = 5;
     rig.restart(1);
-    assert_eq!(rig.node(1).last_label(), Some(0));
+    assert_eq!(rig.node(1).last_label(), Some(5));
+
     rig.forge(2, 1, 3, append((0, 0), &[2], 0, 1)).unwrap();
+    assert_eq!(rig.log(1), [2]);
     assert_eq!(rig.node(1).last_label(), Some(0), "the label is that of the leader's entry");
+}
+
+#[test]
+fn a_truncation_without_a_replacement_restores_the_label_of_the_preceding_entry() {
+    // The log fills the term table, and has two entries of its last term. The follower can then
+    // truncate the last entry, but has no room for a replacement of a new term.
+    let mut options = basic_options();
+    options.term_runs_max = 1_024;
+    let mut rig = Rig::with(3, options);
+    let terms: Vec<u64> = (1..=1_024).collect();
+    rig.forge(2, 1, 1_024, append((0, 0), &terms[..1_023], 0, 1)).unwrap();
+
+    let labelled = |index, label| {
+        (at(1_024, index), Entry { kind: EntryKind::COMMAND, label, ..Entry::default() })
+    };
+    let last_two = AppendEntries {
+        previous: at(1_023, 1_023),
+        entries: Entries::collect([labelled(1_024, 4), labelled(1_025, 5)]).unwrap(),
+        round: 1,
+        ..AppendEntries::default()
+    };
+    rig.forge(2, 1, 1_024, Message::AppendEntries(last_two)).unwrap();
+    assert_eq!(rig.node(1).last_label(), Some(5));
+
+    rig.forge(3, 1, 1_025, append((1_024, 1_024), &[1_025], 0, 1)).unwrap();
+    assert_eq!(rig.log(1), terms, "the last entry is truncated and not replaced");
+    assert_eq!(rig.node(1).last_label(), Some(4));
 }
 
 #[test]

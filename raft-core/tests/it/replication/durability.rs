@@ -11,17 +11,25 @@ use crate::rig::*;
 /// Tests a rule from §3.7 of the Raft thesis.
 #[test]
 fn a_dead_peer_gets_a_bounded_number_of_messages() {
-    let mut rig = led();
+    // The clock does not advance during the proposals, so no heartbeat or commit notice is due.
+    let mut options = basic_options();
+    options.commit_notice_ns = 5 * MS;
+    let window = options.inflight_messages_max as usize;
+    let mut rig = Rig::with(3, options);
+    rig.elect(1);
     rig.crash(3, 0);
 
     let mut sent = 0;
-    for _ in 0..200 {
+    for _ in 0..3 * window {
         rig.propose(1, "x");
-        sent += rig.take(|e| e.to.0 == 3).len();
-        rig.deliver_among(&[1, 2]);
+        while !rig.net.is_empty() {
+            sent += rig.take(|e| e.to.0 == 3).len();
+            rig.deliver(|_| true);
+        }
     }
-    assert!(sent <= rig.options.inflight_messages_max as usize + 200, "{sent}");
-    assert!(rig.node(1).peers().all(|p| p.inflight <= 64));
+    assert_eq!(rig.commit(1), rig.node(1).last().index.0, "n1 and n2 have committed every entry");
+    assert_eq!(sent, window, "n3 gets one window of appends and nothing more");
+    assert!(rig.node(1).peers().all(|peer| peer.inflight as usize <= window));
 
     rig.restart(3);
     rig.run(300 * MS);

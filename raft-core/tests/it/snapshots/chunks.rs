@@ -648,34 +648,78 @@ fn chunks_that_were_lost_with_their_connection_are_sent_again_at_the_next_reply(
     assert_eq!(pair.reads, [(64, 64), (128, 64), (192, 64), (256, 64)]);
 }
 
-#[test]
-fn forged_chunks_are_bounded_and_change_nothing() {
+/// Returns a pair whose receiver has accepted the offer, and the id of the offered stream.
+fn with_accepted_offer() -> (Pair, StreamId) {
     let mut pair = Pair::new();
     pair.drain();
     let stream = pair.sender.stream();
     let offer = pair.to_receiver.remove(0);
     pair.deliver(offer);
+    assert_eq!(pair.receiver.progress(), Some((stream, 0)));
+    (pair, stream)
+}
 
+/// Builds a chunk of `len` arbitrary bytes with a correct checksum.
+fn forged_chunk(stream: StreamId, offset: u64, len: usize) -> ChunkMessage {
+    let bytes = Bytes::from(vec![7; len]);
+    let checksum = SnapshotDigest::of_chunk(offset, &bytes);
+    ChunkMessage::Data { stream, offset, checksum, bytes }
+}
+
+#[test]
+fn invalid_chunks_change_nothing() {
+    let (mut pair, stream) = with_accepted_offer();
+    let assert_ignored = |pair: &mut Pair, case: &str, offset: u64, len: usize| {
+        // Advance the clock, so that even a restart of the idle timer changes the receiver.
+        pair.now = pair.now.plus(MS);
+        let before = pair.receiver.clone();
+        pair.deliver(forged_chunk(stream, offset, len));
+        assert_eq!(pair.receiver, before, "{case}");
+    };
+
+    assert_ignored(&mut pair, "an empty chunk", 0, 0);
+    assert_ignored(&mut pair, "a chunk longer than `chunk_bytes`", 0, 65);
+    assert_ignored(&mut pair, "a chunk more than two windows ahead", 640, 64);
+    assert_ignored(&mut pair, "a chunk whose end overflows", u64::MAX, 10);
+    assert_ignored(&mut pair, "a chunk that ends at the maximum offset", u64::MAX - 3, 3);
+
+    // With 512 bytes written, two windows reach offset 1,024, which is past the snapshot's end.
+    for offset in (0..512).step_by(64) {
+        pair.deliver(forged_chunk(stream, offset, 64));
+        pair.write_one();
+    }
+    assert_eq!(pair.receiver.progress(), Some((stream, 512)));
+    assert_ignored(&mut pair, "a chunk that ends after the snapshot", 990, 20);
+}
+
+#[test]
+fn a_node_cannot_cancel_the_stream_of_another_leader() {
+    let (mut pair, stream) = with_accepted_offer();
+    let stream_of_n3 = StreamId { leader: NodeId(3), ..stream };
     let before = pair.receiver.clone();
-    for (offset, len) in [(0, 0), (0, 65), (990, 20), (u64::MAX, 10), (640, 64), (u64::MAX - 3, 3)]
-    {
-        let bytes = Bytes::from(vec![7; len]);
-        let checksum = SnapshotDigest::of_chunk(offset, &bytes);
-        pair.deliver(ChunkMessage::Data { stream, offset, checksum, bytes });
-        assert_eq!(pair.receiver, before, "offset {offset} len {len}");
+
+    for (from, stream) in [(3, stream), (3, stream_of_n3), (1, stream_of_n3)] {
+        let message = ChunkMessage::Cancel { stream };
+        pair.step_receiver(ReceiverInput::Message { from: NodeId(from), message });
+        assert_eq!(pair.receiver, before, "n{from} cancels {stream:?}");
     }
 
-    let other = StreamId { leader: NodeId(3), ..stream };
-    pair.deliver(ChunkMessage::Cancel { stream: other });
-    assert_eq!(pair.receiver, before, "a node cannot cancel another leader's stream");
+    pair.deliver(ChunkMessage::Cancel { stream });
+    assert_eq!(pair.receiver.progress(), None, "the sender itself can cancel");
+}
 
-    // Chunks that follow a gap are not written.
+#[test]
+fn at_most_one_window_of_chunks_is_buffered_after_a_gap() {
+    let (mut pair, stream) = with_accepted_offer();
     for offset in 1..200 {
-        let bytes = Bytes::from(vec![7; 1]);
-        let checksum = SnapshotDigest::of_chunk(offset, &bytes);
-        pair.deliver(ChunkMessage::Data { stream, offset, checksum, bytes });
+        pair.deliver(forged_chunk(stream, offset, 1));
     }
-    assert_eq!(pair.writes.len(), 0);
+    assert_eq!(pair.writes.len(), 0, "chunks that follow a gap are not written");
+
+    // Filling the gap writes every buffered chunk, which shows that the receiver kept only four.
+    pair.deliver(forged_chunk(stream, 0, 1));
+    let offsets: Vec<u64> = pair.writes.iter().map(|(_, offset, _)| *offset).collect();
+    assert_eq!(offsets, [0, 1, 2, 3, 4]);
 }
 
 #[test]
