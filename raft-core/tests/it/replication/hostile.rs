@@ -3,34 +3,132 @@
 //! A node either handles a peer's message according to the protocol, or rejects it with a reason
 //! and stays unchanged, which the test harness verifies. A message halts a node only in rare
 //! cases, for example if it contradicts a committed entry or carries an unreadable control entry.
+//!
+//! The node under test is always n1, in a group of three.
 
 use raft_core::{
-    AppendEntries, AppendReply, AppendResult, BootId, ClusterId, Envelope, GroupId, HaltReason,
-    Incarnation, Input, LogIndex, LogPosition, Message, NodeId, Options, PreVote, RecoveryEpoch,
-    Rejected, RequestVote, Role, RoundId, Term,
+    Accepted, AppendEntries, AppendReply, AppendResult, BootId, ClusterId, Envelope, GroupId,
+    HaltReason, Incarnation, Input, LogIndex, LogPosition, Message, NodeId, Options, PreVote,
+    RecoveryEpoch, Rejected, RequestVote, Role, RoundId, Term,
 };
 
 use crate::rig::*;
 
 const EXTREMES: [u64; 6] = [0, 1, 5, 1 << 61, 1 << 62, u64::MAX];
 
+/// The node id and term in the envelope of a forged message.
+#[derive(Clone, Copy)]
+struct Sender {
+    node: u64,
+    term: u64,
+}
+
+impl Sender {
+    /// Returns a valid envelope that carries `message` to n1.
+    fn envelope(self, message: impl Into<Message>) -> Envelope {
+        envelope(self.node, 1, self.term, message.into())
+    }
+
+    /// Delivers `message` to n1.
+    fn send(self, rig: &mut Rig, message: impl Into<Message>) -> Result<Accepted, Rejected> {
+        rig.receive(self.envelope(message))
+    }
+}
+
+/// A log position.
+#[derive(Clone, Copy)]
+struct At {
+    term: u64,
+    index: u64,
+}
+
+const LOG_START: At = At { term: 0, index: 0 };
+
+/// An append of one command for each of `entry_terms`.
+#[derive(Clone, Copy)]
+struct Append {
+    previous: At,
+    entry_terms: &'static [u64],
+    commit: u64,
+    round: u64,
+}
+
+/// An append that matches every log. It supplies the fields that do not matter to a test.
+const HEARTBEAT: Append = Append { previous: LOG_START, entry_terms: &[], commit: 0, round: 1 };
+
+impl From<Append> for Message {
+    fn from(Append { previous, entry_terms, commit, round }: Append) -> Self {
+        append((previous.term, previous.index), entry_terms, commit, round)
+    }
+}
+
+/// A reply to an append.
+#[derive(Clone, Copy)]
+enum Reply {
+    Matched { index: u64, round: u64 },
+    Refused { previous_index: u64, hint: At, round: u64 },
+}
+
+impl From<Reply> for Message {
+    fn from(reply: Reply) -> Self {
+        match reply {
+            Reply::Matched { index, round } => matched(index, round),
+            Reply::Refused { previous_index, hint, round } => {
+                refused(previous_index, (hint.term, hint.index), round)
+            }
+        }
+    }
+}
+
+/// Builds the vote request of a candidate whose log ends at `last`.
+fn vote_request(last: At) -> Message {
+    request_vote(last.term, last.index)
+}
+
+/// Returns an append and a vote request that are valid in term 6.
+fn valid_requests() -> [Message; 2] {
+    let append = Append { entry_terms: &[5], commit: 1, ..HEARTBEAT };
+    [append.into(), vote_request(At { term: 1, index: 1 })]
+}
+
+/// Returns a vote reply and an append reply that are valid in term 6.
+fn valid_replies() -> [Message; 2] {
+    [vote(true), Reply::Matched { index: 1, round: 1 }.into()]
+}
+
+/// Boots n1 in `term`, without a vote, and with one entry for each of `entry_terms`.
+fn boot_in_term(rig: &mut Rig, term: u64, entry_terms: &[u64]) {
+    rig.boot_with_log(1, term, None, entry_terms);
+}
+
+/// Returns a group in which n1 has `role`.
+///
+/// | role | term | terms of the log | peers |
+/// |---|---|---|---|
+/// | follower | 5 | 1, 1, 3, 5 | n3 leads |
+/// | pre-candidate | 4 | 1, 1, 3 | |
+/// | candidate | 5 | 1, 1, 3 | |
+/// | leader, in round 1 | 5 | 1, 1, 3, 5 | n2 has the whole log, and n3 has not replied |
 fn in_role(role: Role) -> Rig {
     let options = with(|o| o.check_quorum = false);
     let mut rig = Rig::with(3, options);
-    rig.boot_with_log(1, 4, None, &[1, 1, 3]);
+    boot_in_term(&mut rig, 4, &[1, 1, 3]);
     if role == Role::Follower {
-        rig.forge(3, 1, 5, append((3, 3), &[5], 3, 1)).unwrap();
+        let previous = At { term: 3, index: 3 };
+        let append = Append { previous, entry_terms: &[5], commit: 3, round: 1 };
+        Sender { node: 3, term: 5 }.send(&mut rig, append).unwrap();
         return rig;
     }
 
     rig.expire(1);
     let round = RoundId { boot: BootId(1_001), number: 1 };
     if role != Role::PreCandidate {
-        rig.forge(2, 1, 4, pre_vote_reply(round, true)).unwrap();
+        Sender { node: 2, term: 4 }.send(&mut rig, pre_vote_reply(round, true)).unwrap();
     }
     if role == Role::Leader {
-        rig.forge(2, 1, 5, vote(true)).unwrap();
-        rig.forge(2, 1, 5, matched(4, 1)).unwrap();
+        let voter = Sender { node: 2, term: 5 };
+        voter.send(&mut rig, vote(true)).unwrap();
+        voter.send(&mut rig, Reply::Matched { index: 4, round: 1 }).unwrap();
     }
 
     assert_eq!(rig.node(1).role(), role);
@@ -98,7 +196,7 @@ fn no_message_panics_in_any_role_and_term() {
                 rig.at(1).disk = fresh.servers[0].disk.clone();
 
                 let log = rig.log(1);
-                let result = rig.forge(2, 1, term, message.clone());
+                let result = Sender { node: 2, term }.send(&mut rig, message.clone());
                 if term > u64::MAX >> 2 {
                     let is_pre_vote = matches!(message, Message::PreVote(_));
                     assert!(is_pre_vote || result == Err(Rejected::Malformed), "{message:?}");
@@ -127,9 +225,9 @@ fn a_misaddressed_envelope_is_rejected_with_the_reason() {
     ];
 
     for (corrupt, reason) in wrong {
-        for message in [append((0, 0), &[5], 1, 1), request_vote(1, 1), vote(true), matched(1, 1)] {
+        for message in valid_requests().into_iter().chain(valid_replies()) {
             let mut rig = Rig::new(3);
-            let mut envelope = envelope(2, 1, 6, message);
+            let mut envelope = Sender { node: 2, term: 6 }.envelope(message);
             corrupt(&mut envelope);
             // Deliver the envelope to n1, regardless of its recipient field.
             assert_eq!(rig.step(1, Input::Receive(Box::new(envelope))), Err(reason));
@@ -143,15 +241,16 @@ fn a_misaddressed_envelope_is_rejected_with_the_reason() {
 fn only_requests_are_accepted_from_a_non_member() {
     // A non-member may send appends and vote requests, because its configuration may be newer. Its
     // replies are rejected.
-    for (message, accepted) in [
-        (append((0, 0), &[5], 1, 1), true),
-        (request_vote(1, 1), true),
-        (vote(true), false),
-        (matched(1, 1), false),
-    ] {
-        let mut rig = Rig::new(3);
-        let result = rig.step(1, Input::Receive(Box::new(envelope(9, 1, 6, message))));
-        assert_eq!(result.err(), (!accepted).then_some(Rejected::UnknownSender));
+    let rejection_of = |message: &Message| {
+        let envelope = Sender { node: 9, term: 6 }.envelope(message.clone());
+        Rig::new(3).step(1, Input::Receive(Box::new(envelope))).err()
+    };
+
+    for request in valid_requests() {
+        assert_eq!(rejection_of(&request), None, "{request:?}");
+    }
+    for reply in valid_replies() {
+        assert_eq!(rejection_of(&reply), Some(Rejected::UnknownSender), "{reply:?}");
     }
 }
 
@@ -159,8 +258,9 @@ fn only_requests_are_accepted_from_a_non_member() {
 #[test]
 fn a_new_incarnation_is_not_counted_as_the_old_one() {
     let mut rig = Rig::new(3);
-    rig.forge(2, 1, 1, append((0, 0), &[], 0, 1)).unwrap();
-    let mut new_incarnation = envelope(2, 1, 1, append((0, 0), &[], 0, 2));
+    let leader = Sender { node: 2, term: 1 };
+    leader.send(&mut rig, HEARTBEAT).unwrap();
+    let mut new_incarnation = leader.envelope(Append { round: 2, ..HEARTBEAT });
     new_incarnation.from_incarnation = Incarnation(999);
     assert_eq!(rig.receive(new_incarnation.clone()), Err(Rejected::WrongIncarnation));
 
@@ -171,36 +271,49 @@ fn a_new_incarnation_is_not_counted_as_the_old_one() {
     rig.receive(new_incarnation).unwrap();
     assert_eq!(rig.sent_by(1)[0].to_incarnation, Incarnation(999));
 
-    let mut counted = envelope(2, 1, 2, matched(0, 0));
-    counted.from_incarnation = Incarnation(999);
-    assert_eq!(rig.receive(counted), Err(Rejected::WrongIncarnation));
+    let mut reply = Sender { node: 2, term: 2 }.envelope(Reply::Matched { index: 0, round: 0 });
+    reply.from_incarnation = Incarnation(999);
+    assert_eq!(rig.receive(reply), Err(Rejected::WrongIncarnation));
 }
 
 #[test]
 fn no_incarnation_is_learned_from_a_rejected_message() {
     let mut rig = Rig::new(3);
-    rig.boot_with_log(1, 5, None, &[]);
-    let mut spoof = envelope(2, 1, 4, vote(true));
-    spoof.from_incarnation = Incarnation(999);
-    assert_eq!(rig.receive(spoof), Err(Rejected::Stale));
-    rig.forge(2, 1, 5, append((0, 0), &[], 0, 1)).unwrap();
+    boot_in_term(&mut rig, 5, &[]);
+    let stale_vote = Sender { node: 2, term: 4 }.envelope(vote(true));
+    let spoofed = Envelope { from_incarnation: Incarnation(999), ..stale_vote.clone() };
+    assert_eq!(rig.receive(spoofed), Err(Rejected::Stale));
+
+    // If n1 had recorded incarnation 999 for n2, it would reject a reply from n2's real incarnation
+    // with `WrongIncarnation` before it compared the terms.
+    assert_eq!(rig.receive(stale_vote), Err(Rejected::Stale));
+    let result = Sender { node: 2, term: 5 }.send(&mut rig, HEARTBEAT);
+    assert_eq!(result.err(), None, "n1 accepts the real incarnation as its leader");
 }
 
 #[test]
 fn no_term_is_adopted_from_a_malformed_message() {
     let mut rig = in_role(Role::Leader);
-    let torn = Message::AppendEntries(AppendEntries {
-        previous: at(1, 2),
+    let sender = Sender { node: 2, term: 9 };
+    let append_with_gap = Message::AppendEntries(AppendEntries {
+        previous: LogPosition::new(Term(1), LogIndex(2)),
         entries: entries(7, &[9]),
         commit: LogIndex(0),
         round: 1,
         void_transfer: 0,
     });
-    let impossible_log = request_vote(9, 9);
+    let hint = At { term: 1, index: 5 };
 
-    for message in [torn, impossible_log, refused(3, (1, 5), 1)] {
-        assert_eq!(rig.forge(2, 1, 9, message), Err(Rejected::Malformed));
-        assert_eq!(rig.election_state(1), leader_in_term(5).voted_for(1));
+    for (case, message) in [
+        ("entry 8 directly follows entry 2", append_with_gap),
+        ("a candidate has an entry of its new term", vote_request(At { term: 9, index: 9 })),
+        (
+            "a conflict hint is after the rejected index",
+            Reply::Refused { previous_index: 3, hint, round: 1 }.into(),
+        ),
+    ] {
+        assert_eq!(sender.send(&mut rig, message), Err(Rejected::Malformed), "{case}");
+        assert_eq!(rig.election_state(1), leader_in_term(5).voted_for(1), "{case}");
     }
 }
 
@@ -208,21 +321,26 @@ fn no_term_is_adopted_from_a_malformed_message() {
 fn an_append_that_contradicts_the_same_leader_is_rejected() {
     // Regression test: this check was an assertion, so one forged append could crash the process.
     let mut rig = Rig::new(3);
-    rig.forge(2, 1, 5, append((0, 0), &[1, 1, 5, 5], 1, 1)).unwrap();
+    let leader = Sender { node: 2, term: 5 };
+    leader.send(&mut rig, Append { entry_terms: &[1, 1, 5, 5], commit: 1, ..HEARTBEAT }).unwrap();
 
-    for forged in [
-        append((1, 2), &[4, 5], 1, 2),
-        append((1, 2), &[5, 5, 5], 1, 2),
-        append((1, 1), &[1, 5, 5, 5], 1, 2),
-        append((4, 4), &[], 4, 2),
-        append((1, 3), &[5], 1, 2),
-        append((1, 1), &[4], 1, 2),
+    let after = |previous, entry_terms| Append { previous, entry_terms, commit: 1, round: 2 };
+    let accepted = Ok(());
+    let rejected = Err(Rejected::Malformed);
+    for (case, append, expected) in [
+        ("replaces entry 3", after(At { term: 1, index: 2 }, &[4, 5]), rejected),
+        ("repeats 3 and 4, adds 5", after(At { term: 1, index: 2 }, &[5, 5, 5]), accepted),
+        ("repeats entries 2 to 5", after(At { term: 1, index: 1 }, &[1, 5, 5, 5]), accepted),
+        (
+            "commits entry 4 with a wrong term",
+            Append { commit: 4, ..after(At { term: 4, index: 4 }, &[]) },
+            rejected,
+        ),
+        ("follows entry 3 with a wrong term", after(At { term: 1, index: 3 }, &[5]), rejected),
+        ("replaces entry 2", after(At { term: 1, index: 1 }, &[4]), rejected),
     ] {
-        let honest = forged == append((1, 2), &[5, 5, 5], 1, 2)
-            || forged == append((1, 1), &[1, 5, 5, 5], 1, 2);
-        let result = rig.forge(2, 1, 5, forged.clone());
-        assert_eq!(result.is_ok(), honest, "{forged:?}");
-        assert_eq!(rig.log(1)[..4], [1, 1, 5, 5]);
+        assert_eq!(leader.send(&mut rig, append).map(drop), expected, "an append that {case}");
+        assert_eq!(rig.log(1)[..4], [1, 1, 5, 5], "after an append that {case}");
     }
 
     assert_eq!(rig.log(1), [1, 1, 5, 5, 5]);
@@ -234,55 +352,96 @@ fn an_entry_of_term_0_is_rejected() {
     // Regression test: the fast path accepted an entry of term 0 into an empty log, after which the
     // node could not boot from its disk.
     let mut rig = Rig::with(3, Options::default());
+    let leader = Sender { node: 2, term: 1 };
     for round in 1..=2 {
-        rig.forge(1, 2, 1, append((0, 0), &[], 0, round)).unwrap();
+        leader.send(&mut rig, Append { round, ..HEARTBEAT }).unwrap();
     }
-    assert_eq!(rig.forge(1, 2, 1, append((0, 0), &[0], 0, 3)), Err(Rejected::Malformed));
-    assert!(rig.log(2).is_empty());
+
+    let append = Append { entry_terms: &[0], round: 3, ..HEARTBEAT };
+    assert_eq!(leader.send(&mut rig, append), Err(Rejected::Malformed));
+    assert!(rig.log(1).is_empty());
 }
 
 /// Tests a rule from §3.6.3 of the Raft thesis.
 #[test]
-fn a_committed_entry_is_never_removed() {
-    // A conflicting append from an older term is rejected, and one from the current term halts the
-    // node. In both cases the log is unchanged.
+fn an_append_of_an_older_term_does_not_remove_a_committed_entry() {
     let mut rig = Rig::new(3);
-    rig.boot_with_log(1, 5, None, &[1, 1, 5]);
-    rig.forge(2, 1, 6, append((5, 3), &[6], 3, 1)).unwrap();
+    boot_in_term(&mut rig, 5, &[1, 1, 5]);
+    let previous = At { term: 5, index: 3 };
+    let current = Append { previous, entry_terms: &[6], commit: 3, round: 1 };
+    Sender { node: 2, term: 6 }.send(&mut rig, current).unwrap();
     assert_eq!(rig.commit(1), 3);
-    rig.forge(2, 1, 5, append((1, 1), &[5], 3, 1)).unwrap();
-    assert_eq!(rig.node(1).halted(), None, "of an older term");
+    rig.lose_all();
 
-    let mut second = Rig::new(3);
-    for (forged, at) in [(append((1, 1), &[5], 3, 1), 2), (append((4, 3), &[6], 3, 1), 3)] {
-        second.boot_with_log(1, 5, None, &[1, 1, 5]);
-        second.forge(2, 1, 6, append((5, 3), &[], 3, 1)).unwrap();
-        second.forge(2, 1, 6, forged).unwrap();
-        let reason = HaltReason::CommittedConflict { index: LogIndex(at) };
-        assert_eq!(second.node(1).halted(), Some(reason));
-        assert_eq!(second.log(1), [1, 1, 5]);
-        assert_eq!(second.at(1).halted, Some(reason));
+    // The step succeeds, because n1 replies with its newer term. It ignores the entry, which
+    // conflicts with the committed entry 2.
+    let stale = Append { previous: At { term: 1, index: 1 }, entry_terms: &[5], ..current };
+    Sender { node: 2, term: 5 }.send(&mut rig, stale).unwrap();
+    assert_eq!(rig.only_reply(1), stale_term());
+    assert_eq!(rig.node(1).halted(), None);
+    assert_eq!(rig.log(1), [1, 1, 5, 6]);
+}
+
+/// Tests a rule from §3.6.3 of the Raft thesis.
+#[test]
+fn a_node_halts_instead_of_removing_a_committed_entry() {
+    let leader = Sender { node: 2, term: 6 };
+    let commit_all = Append { previous: At { term: 5, index: 3 }, commit: 3, ..HEARTBEAT };
+    let wrong_entry =
+        Append { previous: At { term: 1, index: 1 }, entry_terms: &[5], ..commit_all };
+    let wrong_previous =
+        Append { previous: At { term: 4, index: 3 }, entry_terms: &[6], ..commit_all };
+
+    for (append, conflict_index) in [(wrong_entry, 2), (wrong_previous, 3)] {
+        let mut rig = Rig::new(3);
+        boot_in_term(&mut rig, 5, &[1, 1, 5]);
+        leader.send(&mut rig, commit_all).unwrap();
+
+        // The step succeeds, because the node reports a halt as an output and not as a rejection.
+        leader.send(&mut rig, append).unwrap();
+        let reason = HaltReason::CommittedConflict { index: LogIndex(conflict_index) };
+        assert_eq!(rig.node(1).halted(), Some(reason));
+        assert_eq!(rig.at(1).halted, Some(reason), "the driver is notified");
+        assert_eq!(rig.log(1), [1, 1, 5]);
     }
 }
 
 #[test]
 fn an_append_from_a_second_leader_of_the_term_is_rejected() {
-    let mut rig = in_role(Role::Follower);
-    assert_eq!(rig.forge(2, 1, 5, append((5, 4), &[5], 4, 9)), Err(Rejected::Malformed));
+    let second_leader = Sender { node: 2, term: 5 };
+    let after = |previous| Append { previous, entry_terms: &[5], commit: 4, round: 9 };
 
+    // n1 follows n3 in term 5.
+    let mut rig = in_role(Role::Follower);
+    let append = after(At { term: 5, index: 4 });
+    assert_eq!(second_leader.send(&mut rig, append), Err(Rejected::Malformed));
+
+    // n1 leads term 5 itself.
     let mut rig = in_role(Role::Leader);
-    assert_eq!(rig.forge(2, 1, 5, append((1, 1), &[5], 4, 9)), Err(Rejected::Malformed));
+    let append = after(At { term: 1, index: 1 });
+    assert_eq!(second_leader.send(&mut rig, append), Err(Rejected::Malformed));
     assert_eq!(rig.node(1).role(), Role::Leader);
 }
 
 #[test]
-fn an_answer_that_claims_too_much_is_refused() {
+fn a_reply_to_an_append_that_the_leader_never_sent_is_rejected() {
+    // The leader's log ends at index 4, and its current heartbeat round is 1.
     let mut rig = in_role(Role::Leader);
+    let follower = Sender { node: 3, term: 5 };
     let commit = rig.commit(1);
-    for lie in [matched(5, 1), matched(4, 99), refused(9, (1, 1), 1)] {
-        assert_eq!(rig.forge(3, 1, 5, lie), Err(Rejected::Malformed));
+
+    let hint = At { term: 1, index: 1 };
+    for (case, reply) in [
+        ("a match after the log's end", Reply::Matched { index: 5, round: 1 }),
+        ("a round that has not started", Reply::Matched { index: 4, round: 99 }),
+        ("a mismatch after the log's end", Reply::Refused { previous_index: 9, hint, round: 1 }),
+    ] {
+        assert_eq!(follower.send(&mut rig, reply), Err(Rejected::Malformed), "{case}");
     }
-    assert_eq!(rig.forge(3, 1, 5, stale_term()), Err(Rejected::Stale), "reply to an earlier term");
+
+    // A `StaleTerm` reply that carries the leader's own term responds to an earlier term's append.
+    assert_eq!(follower.send(&mut rig, stale_term()), Err(Rejected::Stale));
+
     assert_eq!(rig.commit(1), commit);
     assert_eq!(rig.progress(1, 3).matched, 0);
 }
@@ -292,8 +451,10 @@ fn duplicated_rejections_keep_the_next_index_above_the_match_index() {
     // The scenario comes from toniq Raft and WARaft.
     let mut rig = in_role(Role::Leader);
     for n in 0..1_000 {
-        let _any = rig.forge(3, 1, 5, refused(n % 4, (0, 0), 1));
-        let _any = rig.forge(2, 1, 5, refused(n % 4, (0, 0), 1));
+        let rejection = Reply::Refused { previous_index: n % 4, hint: LOG_START, round: 1 };
+        for node in [3, 2] {
+            let _any = Sender { node, term: 5 }.send(&mut rig, rejection);
+        }
         rig.lose_all();
     }
 
@@ -308,6 +469,7 @@ fn an_entry_of_an_unknown_kind_disables_instead_of_being_skipped() {
         let entry = raft_core::Entry { kind: raft_core::EntryKind(200), ..Default::default() };
         (LogPosition::new(Term(1), LogIndex(index)), entry)
     };
+    let leader = Sender { node: 2, term: 1 };
 
     let mut rig = Rig::new(3);
     let message = Message::AppendEntries(AppendEntries {
@@ -317,7 +479,7 @@ fn an_entry_of_an_unknown_kind_disables_instead_of_being_skipped() {
         round: 1,
         void_transfer: 0,
     });
-    rig.forge(2, 1, 1, message).unwrap();
+    leader.send(&mut rig, message).unwrap();
     let reason = raft_core::DisableReason::UnsupportedEntry { index: LogIndex(1), kind: 200 };
     assert_eq!(rig.node(1).disabled(), Some(reason));
     assert_eq!(rig.log(1).len(), 0);
@@ -326,7 +488,8 @@ fn an_entry_of_an_unknown_kind_disables_instead_of_being_skipped() {
     rig.at(1).disk.log = vec![unknown_entry(1)];
     rig.at(1).disk.hard.term = Term(1);
     rig.restart(1);
-    rig.forge(2, 1, 1, append((1, 1), &[], 1, 1)).unwrap();
+    let commit_entry = Append { previous: At { term: 1, index: 1 }, commit: 1, ..HEARTBEAT };
+    leader.send(&mut rig, commit_entry).unwrap();
     assert_eq!(rig.node(1).disabled(), Some(reason));
     assert_eq!(rig.at(1).applies.len(), 0);
 }
@@ -349,7 +512,7 @@ fn invalid_settings_disable_the_follower() {
     });
 
     let mut rig = Rig::new(3);
-    rig.forge(2, 1, 1, message).unwrap();
+    Sender { node: 2, term: 1 }.send(&mut rig, message).unwrap();
     let reason = raft_core::DisableReason::UnsupportedEntry { index: LogIndex(1), kind: kind.0 };
     assert_eq!(rig.node(1).disabled(), Some(reason));
     assert_eq!(rig.log(1).len(), 0);
