@@ -87,9 +87,14 @@ fn entries_and_logs_round_trip() {
 
 #[test]
 fn a_slice_of_entries_serialises_only_its_own_entries() {
-    let whole = entries();
-    let middle = Entries::from(whole.runs()[0].clone());
-    assert!(!serde_json::to_string(&middle).unwrap().contains("\"first\":9"));
+    // The slice 6..=7 shares its storage with the whole run 5..=9.
+    let whole = run(2, 5, 5);
+    let slice = whole.suffix(LogIndex(6)).unwrap().prefix(LogIndex(7)).unwrap();
+    let middle = Entries::from(slice);
+
+    let expected = json!([{"term": 2, "first": 6, "entries": whole.as_slice()[1..3]}]);
+    assert_eq!(serde_json::to_value(&middle).unwrap(), expected);
+    assert_round_trip(&middle);
 }
 
 #[test]
@@ -366,9 +371,11 @@ mod errors {
 
     #[test]
     fn an_unknown_reason_is_not_taken_for_a_known_one() {
-        let error: ProposeError =
-            serde_json::from_value(json!("QuorumOfOne")).unwrap_or(ProposeError::Halted);
-        assert_eq!(error, ProposeError::Halted);
+        let decode = |reason: &str| serde_json::from_value::<ProposeError>(json!(reason));
+        assert_eq!(decode("Halted").unwrap(), ProposeError::Halted);
+
+        let error = decode("QuorumOfOne").unwrap_err().to_string();
+        assert!(error.contains("unknown variant `QuorumOfOne`"), "{error}");
     }
 
     #[test]
