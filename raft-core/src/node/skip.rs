@@ -245,7 +245,11 @@ impl Node {
     }
 
     /// Halts or disables the node if a committed skip targets an entry that its state machine
-    /// failed at or has applied. Called when the commit or applied index advances.
+    /// failed at or has applied.
+    ///
+    /// Otherwise marks the committed skips that the state machine has passed, and forgets those
+    /// whose target has been compacted. Called when the commit, applied or durable index advances,
+    /// and when the state machine fails.
     pub(crate) fn decide_skips(&mut self) {
         if self.skips.is_empty() || self.halted.is_some() || self.disabled().is_some() {
             return;
@@ -305,8 +309,9 @@ impl Node {
         if skipped > base && self.can_send_snapshot_past(skipped) { skipped } else { base }
     }
 
-    /// Returns whether a snapshot that covers the skipped entry at `index` exists or can be taken. If
-    /// not, a peer gets the log after all, because the next commit may need it.
+    /// Returns whether a snapshot that covers the skipped entry at `index` exists or can be taken.
+    /// If not, a lagging peer is sent the log, including that entry, because the next commit may
+    /// need the peer's acknowledgement.
     #[cold]
     fn can_send_snapshot_past(&self, index: LogIndex) -> bool {
         let can_take = self.machine.failed.is_none() && !self.is_blocked_by_second_skip();
@@ -314,28 +319,51 @@ impl Node {
         can_take || self.snapshots.newest_index() >= index
     }
 
-    /// Returns whether an uncommitted skip prevents a snapshot, and waiting for its commit is futile.
+    /// Returns whether a second, uncommitted skip prevents the snapshot that a committed skip calls
+    /// for, and this leader should not wait for the second skip to commit.
+    ///
+    /// For example, entry 4 skips entry 2 and is committed, so a peer whose log ends at 1 needs a
+    /// snapshot. Entry 6 skips entry 5 and is not committed. If this leader has already emitted
+    /// entry 5, it can take no snapshot until entry 6 commits, because no snapshot may end between
+    /// an entry and its skip. If that commit needs the peer, each waits for the other.
     fn is_blocked_by_second_skip(&self) -> bool {
-        // A new leader first gives the other voters time to commit the second skip. The peer waits
-        // for a snapshot meanwhile, so the newest one must be fit to send afterwards.
+        // The peer could apply the skipped entry if it got the log, so a new leader first gives the
+        // other voters one stall timeout to commit the second skip. That wait puts the peer in the
+        // snapshot state, where it may come to depend on the newest snapshot. The leader therefore
+        // does not wait if that snapshot ends between an entry and its skip, and so cannot be sent.
         let is_futile = self.is_overdue() || self.skips.straddle(self.snapshots.newest_index());
 
+        // `Revision::First` always waited, and its recordings must replay unchanged.
         is_futile
             && self.options.revision > Revision::First
             && self.skips.blocks_snapshot(self.machine.emitted, self.commit)
     }
 
-    /// Returns the commit index for an append to `peer` that ends at index `end`. That is 0 if the peer
-    /// would otherwise apply the target of a skip which it does not have yet.
+    /// Returns the commit index to put in an append to `peer` that ends at index `end`.
+    ///
+    /// A new leader withholds its commit index, by reporting 0, if the append ends between an entry
+    /// and its skip. For example, if entry 3 skips the committed entry 2, a peer whose log ends at
+    /// 2 would apply that entry on learning of its commit. Reporting 0 undoes no commit, because a
+    /// follower never lowers its commit index.
+    ///
+    /// In the cases below where the index cannot be withheld, the peer may apply the entry. It then
+    /// halts or disables itself in [`Self::decide_skips`] when the skip commits.
     pub(crate) fn commit_to_report(&self, peer: &Peer, end: LogIndex) -> LogIndex {
         let RoleState::Leader(leader) = &self.role else { return self.commit };
+        // `Revision::First` never withheld the index, and its recordings must replay unchanged.
         if !self.skips.straddle(end) || self.options.revision == Revision::First {
             return self.commit;
         }
 
-        // A new disk that has an entry of this term votes once it has reached the reported index.
+        // A peer that joined with an empty disk starts to vote once it has an entry of this term
+        // and its log reaches the reported commit index (see `update_newcomer`). With 0, it could
+        // vote while it lacks committed entries. An append that ends before `opening`, the first
+        // entry of this term, cannot cause that.
         let is_safe = end < leader.opening;
-        // A removed peer gets no further append, and a member may need a commit to make room.
+        // A removed peer may get no later append, because `on_round_ack` assumes that this one told
+        // it of the commit. A member waits for at most one stall timeout, because it may need the
+        // commit to reach the skip: a follower whose configuration history or term index is full
+        // accepts further entries only after it has applied or compacted earlier ones.
         let can_wait = peer.seat.is_member() && !self.is_overdue();
 
         if is_safe && can_wait { LogIndex::ZERO } else { self.commit }
