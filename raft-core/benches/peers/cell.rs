@@ -1,6 +1,8 @@
 //! The workload that every benchmarked system runs: the parameters of a table cell, the payloads,
 //! and a checksum to verify the result.
 
+use std::fmt;
+
 use bytes::Bytes;
 
 /// The number of entries committed in one measured run. The encoded systems commit a quarter.
@@ -23,6 +25,35 @@ pub(crate) struct Cell {
 }
 
 impl Cell {
+    /// Returns every cell of the results table, in the order in which they are measured.
+    pub(crate) fn all() -> Vec<Self> {
+        let mut cells = Vec::new();
+        for nodes in [3, 5] {
+            for bytes in [16, 256] {
+                cells.extend([
+                    Self { nodes, bytes, per_round: 1, window: 1 },
+                    Self { nodes, bytes, per_round: 64, window: 1 },
+                    Self { nodes, bytes, per_round: 1_024, window: 1 },
+                    Self { nodes, bytes, per_round: 1_024, window: PIPELINE },
+                ]);
+            }
+        }
+        cells
+    }
+
+    /// Parses `nodes/bytes/per_round`, with a trailing `p` for a pipelined cell. For example,
+    /// `3/16/1024p` has 3 nodes, payloads of 16 bytes, and pipelined rounds of 1,024 proposals.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (text, window) = match text.strip_suffix('p') {
+            Some(text) => (text, PIPELINE),
+            None => (text, 1),
+        };
+
+        let mut parts = text.split('/').map(str::parse);
+        let mut part = || parts.next()?.ok();
+        Some(Self { nodes: part()?, bytes: part()?, per_round: part()?, window })
+    }
+
     pub(crate) fn pipelined(self) -> bool {
         self.window > 1
     }
@@ -37,6 +68,14 @@ impl Cell {
     pub(crate) fn mode(self) -> String {
         let suffix = if self.pipelined() { " pipelined" } else { "" };
         format!("{}{suffix}", self.per_round)
+    }
+}
+
+/// Writes the cell in the form that [`Cell::parse`] reads.
+impl fmt::Display for Cell {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let suffix = if self.pipelined() { "p" } else { "" };
+        write!(f, "{}/{}/{}{suffix}", self.nodes, self.bytes, self.per_round)
     }
 }
 

@@ -78,7 +78,8 @@ fn replication(rounds: usize) -> Vec<Cost> {
     let goal = Some(2 * median(&replica));
     let sessions = cost("the same in a session", goal, rounds, || per_entry(in_session(TIMED)));
     let clients = [PER_ROUND, 4_096].map(|callers| {
-        let name = format!("the same from {callers} callers through `SessionClient` and `Desk`");
+        let name =
+            format!("the same from {callers} callers through `SessionClient` and `RequestHandler`");
         cost(&name, None, rounds, || per_entry(Group::elected().measure_clients(TIMED, callers)))
     });
 
@@ -114,7 +115,7 @@ fn data_structures(rounds: usize) -> [Cost; 3] {
 }
 
 /// Performs the writes of one benchmark and nothing else, for a profiler.
-pub(crate) fn once(benchmark: &str) -> Result<(), String> {
+pub(crate) fn profile_writes(benchmark: &str) -> Result<(), String> {
     // Reading the clock crashes under valgrind, which does not map the vDSO.
     let untimed: Timer = |work| {
         work();
@@ -272,7 +273,7 @@ impl Group {
         });
 
         let same = |server: &Server| server.replica.machine().0.0 == expected;
-        assert!(self.servers.iter().all(same), "all apply the same");
+        assert!(self.servers.iter().all(same), "a replica did not apply exactly the commands");
         nanos
     }
 
