@@ -37,13 +37,14 @@ impl Changed {
     /// Every part of the [`NodeView`].
     pub const ALL: Self = Self(u16::MAX);
 
-    /// Returns whether `self` and `other` have a bit in common.
+    /// Returns whether `self` contains at least one of the parts in `other`.
     #[must_use]
     pub const fn any(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 
-    /// Returns the union of `self` and `other`.
+    /// Returns the union of `self` and `other`, which is their bitwise OR. For example,
+    /// `Changed::TERM.and(Changed::VOTE)` contains both the term and the vote.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self(self.0 | other.0)
@@ -74,7 +75,7 @@ impl PeerView {
 }
 
 /// The queue sizes that a process guarantees to bound, each as a pair `(current, limit)`. The
-/// `bounded` oracle checks them.
+/// `bounded` oracle checks that `current <= limit` holds for every pair.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loads {
     /// The number of entries held in memory, and its limit.
@@ -135,8 +136,9 @@ pub struct NodeView {
     pub voters: Vec<NodeId>,
     /// The old voters while the configuration is joint, and otherwise empty.
     pub outgoing: Vec<NodeId>,
-    /// The incarnations that the configuration lists for its members. A member that is not listed
-    /// is taken to be in its first incarnation.
+    /// The pairs `(member, incarnation)` that the active configuration lists. An incarnation
+    /// identifies one disk of a member, and changes when that disk is wiped or replaced. A member
+    /// that is not listed is taken to be in its first incarnation.
     pub lives: Vec<(NodeId, Incarnation)>,
     /// All members that store data (that is, all but witnesses), in ascending order.
     pub members: Vec<NodeId>,
