@@ -24,6 +24,7 @@ mod own_model;
 mod own_raft;
 mod pipe;
 mod public_paths;
+mod python;
 mod recipes;
 #[cfg(feature = "recordings")]
 mod recordings;

@@ -1,6 +1,6 @@
 //! Tests of systems that run as a child process: the Python example, and processes that misbehave.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use raft_sim::{
     fuzz::fingerprint,
@@ -11,6 +11,8 @@ use raft_sim::{
     system::System,
 };
 
+use crate::python;
+
 fn run(system: &System, seed: u64) -> RunOutcome {
     let plan = swarm::plan("default", seed).unwrap();
     system.run(&swarm::schedule(plan, seed, system.name), &RunOptions::default())
@@ -18,7 +20,10 @@ fn run(system: &System, seed: u64) -> RunOutcome {
 
 /// Returns the Python example system with `flags`, or `None` if Python is not installed.
 fn toy(flags: &str) -> Option<System> {
-    Command::new("python3").arg("--version").output().ok()?;
+    if !python::is_available() {
+        return None;
+    }
+
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/toy.py");
     Some(pipe::system(&format!("python3 '{file}' {flags}")).unwrap())
 }
@@ -43,7 +48,10 @@ fn a_core_in_another_language_runs_like_any_other() {
 
 /// Returns the Python example with `old` replaced by `new`, or `None` if Python is not installed.
 fn edited_toy(directory: &Path, old: &str, new: &str) -> Option<System> {
-    Command::new("python3").arg("--version").output().ok()?;
+    if !python::is_available() {
+        return None;
+    }
+
     let source = include_str!("../../examples/toy.py");
     assert!(source.contains(old), "the example lacks `{old}`");
 

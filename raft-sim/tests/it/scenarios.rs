@@ -1,10 +1,13 @@
 //! Tests of `run SCRIPT` and `fuzz --from SCRIPT`, and of the scenarios that ship.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use tempfile::TempDir;
 
-use crate::cli_run::{CommandOutput, at, program, run};
+use crate::{
+    cli_run::{CommandOutput, at, program, run},
+    python,
+};
 
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
 pub(crate) const START: &str = "cluster nodes=(1,2,3) disk=auto; mute all";
@@ -91,7 +94,7 @@ fn every_scenario_shows_its_failure_with_the_flags_that_it_names() {
 
 #[test]
 fn the_classic_scenarios_decide_on_a_raft_in_another_language() {
-    if Command::new("python3").arg("--version").output().is_err() {
+    if !python::is_available() {
         return;
     }
 

@@ -80,14 +80,17 @@ fn input_that_cannot_be_shrunk_is_reported() {
 fn an_interrupt_leaves_the_best_result_of_a_child_process() {
     use std::{
         io::{BufRead, BufReader},
-        process::{Command, Stdio},
+        process::Stdio,
     };
 
     use rustix::process::{Pid, Signal, kill_process};
 
-    use crate::cli_run::{CommandOutput, program};
+    use crate::{
+        cli_run::{CommandOutput, program},
+        python,
+    };
 
-    if Command::new("python3").arg("--version").output().is_err() {
+    if !python::is_available() {
         return;
     }
 

@@ -5,7 +5,7 @@
 
 pub(crate) mod pictures;
 
-use std::{collections::BTreeMap, fs, process::Command};
+use std::{collections::BTreeMap, fs};
 
 use raft_sim::{
     naive::Bug,
@@ -19,7 +19,7 @@ use raft_sim::{
 };
 use serde_json::{Value, json};
 
-use crate::{cli_run::run, outages};
+use crate::{cli_run::run, outages, python};
 
 fn traced(system: &System, profile: &str, seed: u64) -> (Trace, Verdict) {
     let schedule = swarm::schedule(swarm::plan(profile, seed).unwrap(), seed, system.name);
@@ -237,7 +237,7 @@ fn every_picture_is_true_for_seeds_scripts_and_piped_systems() {
     let mut traces: Vec<Trace> = (0..2).map(|seed| traced(&core, "smoke", seed).0).collect();
     traces.push(with_overlong_faults(&core));
     traces.push(outages::play(outages::OUTDATED_HUB).0);
-    if Command::new("python3").arg("--version").output().is_ok() {
+    if python::is_available() {
         let toy = concat!("python3 '", env!("CARGO_MANIFEST_DIR"), "/examples/toy.py'");
         traces.push(with_overlong_faults(&pipe::system(toy).unwrap()));
     }
@@ -344,7 +344,7 @@ fn a_step_in_an_event_of_the_operator_belongs_to_the_node_that_took_it() {
 
 #[test]
 fn a_declared_deviation_is_not_a_wrong_step() {
-    if Command::new("python3").arg("--version").output().is_err() {
+    if !python::is_available() {
         return;
     }
 

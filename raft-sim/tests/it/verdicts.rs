@@ -1,12 +1,15 @@
 //! Checks that a typing mistake never passes, that irrelevant input never hides a verdict, and that
 //! the promised files and commands exist under every option.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::cli_run::{CommandOutput, at, program, run};
+use crate::{
+    cli_run::{CommandOutput, at, program, run},
+    python,
+};
 
 const SECOND: u64 = 1_000_000_000;
 const STALE_READ: &str = "write 1 1; write 2 2; read nil 1";
@@ -324,7 +327,7 @@ fn a_finding_from_the_corpus_of_another_system_is_reproducible() {
 
 #[test]
 fn a_merged_finding_of_a_child_process_is_reproducible() {
-    if Command::new("python3").arg("--version").output().is_err() {
+    if !python::is_available() {
         return;
     }
 
