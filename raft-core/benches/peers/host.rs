@@ -22,7 +22,8 @@ const KEEP_HEAP_VARIABLES: [(&str, &str); 3] = [
 
 /// Runs this executable as a child process with `arguments`, and returns its standard output.
 pub(crate) fn run_self(arguments: &[&str], heap: Heap) -> Result<String, String> {
-    let program = env::current_exe().map_err(|error| format!("where am I? {error}"))?;
+    let program = env::current_exe()
+        .map_err(|error| format!("cannot find the path of this program: {error}"))?;
     let mut command = Command::new(program);
     command.args(arguments);
     for (name, value) in KEEP_HEAP_VARIABLES {
@@ -32,7 +33,8 @@ pub(crate) fn run_self(arguments: &[&str], heap: Heap) -> Result<String, String>
         };
     }
 
-    let output = command.output().map_err(|error| format!("cannot run myself: {error}"))?;
+    let output =
+        command.output().map_err(|error| format!("cannot start a child process: {error}"))?;
     if !output.status.success() {
         let why = String::from_utf8_lossy(&output.stderr);
         return Err(format!("{} failed: {why}", arguments.join(" ")));

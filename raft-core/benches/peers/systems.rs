@@ -87,7 +87,7 @@ impl System {
             Self::FloorQueued => floor::measure(cell, payloads, true),
         };
 
-        assert_eq!(machines, vec![expected; cell.nodes], "{}: all apply the same", self.name());
+        assert_eq!(machines, vec![expected; cell.nodes], "{}: the replicas differ", self.name());
         nanos * 1_000 / self.entries() as u64
     }
 }
