@@ -8,7 +8,7 @@ use raft_core::{
 use raft_runtime::{Admin, Call, Error, Limits, engine::Start, store::restore_into};
 
 use super::{
-    Event, World, choose, oracles,
+    Event, World, choose, host_of, oracles,
     servers::{Restart, Server, blank_disk},
     settings::oddities,
     tasks::Duty,
@@ -51,7 +51,7 @@ impl<'a, A: Application> World<'a, A> {
 
     /// Returns the node of the server `id` as of its last step.
     pub(super) fn node_of(&self, id: NodeId) -> Option<&Node> {
-        self.servers[id.0 as usize - 1].node()
+        self.servers[host_of(id)].node()
     }
 
     /// Returns the host of the leader with the highest term.
@@ -93,7 +93,7 @@ impl<'a, A: Application> World<'a, A> {
             let node = self.node_of(**voter);
             **voter != id
                 && self.is_intact(configuration, **voter)
-                && self.servers[voter.0 as usize - 1].damage.is_none()
+                && self.servers[host_of(**voter)].damage.is_none()
                 && !configuration.is_witness(**voter)
                 && node.is_some_and(|node| node.configuration_in_force_ref() == configuration)
         };
@@ -184,7 +184,7 @@ impl<'a, A: Application> World<'a, A> {
         let action = change.action.clone();
         let call = match change.action {
             ConfigAction::AddVoter { node, witness: false, .. } if is_plain => {
-                let host = node.0 as usize - 1;
+                let host = host_of(node);
                 if word & 1 == 0 && self.node(host).is_some_and(|node| node.last().index.0 == 0) {
                     self.note(|| format!("{node} is restarted and told to join"));
                     self.servers[host].start = Start::Join;

@@ -3,7 +3,7 @@
 use raft_core::{Configuration, LogIndex, LogPosition, NodeId, Role};
 use raft_runtime::engine::Start;
 
-use super::{World, servers::Server};
+use super::{World, host_of, servers::Server};
 use crate::{
     oracle::{Phase, hung_leader, servers},
     runtime::Application,
@@ -53,7 +53,7 @@ impl<A: Application> World<'_, A> {
         };
 
         let disk_of = |id: NodeId| {
-            let server = self.servers.get(id.0 as usize - 1)?;
+            let server = self.servers.get(host_of(id))?;
             if server.damage.is_some() || !self.has_first_disk(id) {
                 return None;
             }

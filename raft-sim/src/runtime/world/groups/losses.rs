@@ -3,7 +3,7 @@
 use raft_core::{Configuration, Node, NodeId};
 
 use super::{
-    super::World,
+    super::{World, host_of},
     CHOOSE_CHANGE, Groups,
     changes::{Deletion, Stage},
 };
@@ -83,9 +83,9 @@ impl<A: Application> World<'_, A> {
         counts: impl Fn(Option<&Node>) -> bool,
     ) -> bool {
         let group = &self.groups.all[index];
-        let node_of = |id: NodeId| self.replica_node(index, id.0 as usize - 1);
+        let node_of = |id: NodeId| self.replica_node(index, host_of(id));
         let is_intact = |id: &&NodeId| {
-            let place = &group.places[id.0 as usize - 1];
+            let place = &group.places[host_of(**id)];
             let listed = configuration.incarnation(**id);
             let may_be_deleted = group.doomed.contains(&listed) && node_of(**id).is_none();
             place.replica.is_some_and(|replica| replica.incarnation == listed)
