@@ -237,10 +237,8 @@ fn initial_balances_from_quiet_reads(
                     && !initial.contains_key(&key)
                 {
                     let before = |(account, now): (&u64, &i128)| {
-                        (
-                            *account,
-                            now.wrapping_add(losses.get(account).copied().unwrap_or_default()),
-                        )
+                        let loss = losses.get(account).copied().unwrap_or_default();
+                        (*account, now.wrapping_add(loss))
                     };
                     initial.insert(key, all.iter().map(before).collect());
                 }

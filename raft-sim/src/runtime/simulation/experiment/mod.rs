@@ -1,7 +1,8 @@
 //! Experiments that run the log of a simulation on state machines alone, to isolate a defect.
 //!
 //! A cluster shows that something is wrong. Each experiment varies one thing between two state
-//! machines, A and B, so the first experiment that fails names the cause.
+//! machines, A and B, so the first experiment that fails identifies which variation exposes the
+//! defect.
 
 mod diagnose;
 mod scripts;
