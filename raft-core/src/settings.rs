@@ -19,7 +19,8 @@ const FORMAT: u8 = 1;
 /// A group starts with the settings of the node that bootstraps it or of its first leader. To
 /// change them, modify a copy of `Node::settings` and pass it to `Node::change` in
 /// `ConfigAction::SetSettings`. They take effect on each node when committed there, and override
-/// that node's own options, also after a restart.
+/// that node's own options, also after a restart. Before that, they can only make a leader send
+/// heartbeats more often, or make a follower wait longer for them.
 ///
 /// # Examples
 ///

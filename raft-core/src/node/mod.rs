@@ -20,6 +20,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod membership;
 pub(crate) mod operations;
 pub(crate) mod outbox;
+mod pace;
 pub(crate) mod read;
 pub(crate) mod receive;
 pub(crate) mod recording_digest;

@@ -246,7 +246,7 @@ impl Node {
             open_rounds: VecDeque::new(),
             quorum_round: 0,
             contact: self.now,
-            heartbeat_at: self.now.plus(self.options.heartbeat_ns),
+            heartbeat_at: self.now.plus(self.heartbeat_interval_ns()),
             notice_at: None,
             notice_due: false,
             transfer: None,

@@ -96,17 +96,17 @@ impl Node {
     /// the node's priority.
     #[inline(always)]
     pub(crate) fn restart_election_timer(&mut self) {
-        let options = &self.options;
-        let timeout_ns =
-            self.election.jitter.between(options.election_min_ns, options.election_max_ns);
+        let range = self.election_range();
+        let timeout_ns = self.election.jitter.between(range.min_ns, range.max_ns);
         self.election.at = self.now.plus(stretch(timeout_ns, self.options.priority));
     }
 
     /// Shortens the running election timer if the current priority has stretched it beyond any timeout
     /// of the `new_priority`.
     pub(crate) fn adapt_election_timer(&mut self, new_priority: u8) {
-        let longest_ns = stretch(self.options.election_max_ns, new_priority);
-        if longest_ns < stretch(self.options.election_max_ns, self.options.priority) {
+        let max_ns = self.election_range().max_ns;
+        let longest_ns = stretch(max_ns, new_priority);
+        if longest_ns < stretch(max_ns, self.options.priority) {
             self.election.at = self.election.at.min(self.now.plus(longest_ns));
         }
     }

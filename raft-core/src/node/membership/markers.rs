@@ -82,7 +82,11 @@ impl Node {
                 Ok(_) | Err(_) => self.halt(HaltReason::UnreadableEntry { index }),
             },
             EntryKind::SETTINGS => match Settings::of_entry(&entry.payload) {
-                Some(settings) => self.markers.settings.push((index, settings)),
+                Some(settings) => {
+                    self.change_pending_settings(|markers| {
+                        markers.settings.push((index, settings))
+                    });
+                }
                 None => self.halt(HaltReason::UnreadableEntry { index }),
             },
             EntryKind::SKIP => self.skip_appended(index, &entry.payload),
@@ -121,9 +125,11 @@ impl Node {
     /// Forgets the configuration, settings and skip entries at or above `from` after a log
     /// truncation, and reverts the configuration if necessary.
     pub(crate) fn markers_truncated(&mut self, from: LogIndex) {
-        if let Some(settings) = self.markers.settings.allocated() {
-            settings.retain(|(index, _)| *index < from);
-        }
+        self.change_pending_settings(|markers| {
+            if let Some(settings) = markers.settings.allocated() {
+                settings.retain(|(index, _)| *index < from);
+            }
+        });
         if let Some(places) = self.markers.places.allocated() {
             places.truncate_from(from);
         }

@@ -26,6 +26,7 @@ impl Node {
             return;
         }
 
+        let interval_ns = self.heartbeat_interval_ns();
         let RoleState::Leader(leader) = &mut self.role else { return };
         if leader.notice_at.is_some_and(|at| self.now >= at) {
             leader.notice_at = None;
@@ -33,7 +34,7 @@ impl Node {
         }
 
         if self.now >= leader.heartbeat_at {
-            leader.heartbeat_at = self.now.plus(self.options.heartbeat_ns);
+            leader.heartbeat_at = self.now.plus(interval_ns);
             self.detect_silent_peers();
             self.watch_for_stalls();
             self.throttle_for_catch_up();
@@ -160,7 +161,7 @@ impl Node {
 
         // A peer that receives messages but whose replies are lost must not time out. Probes are
         // therefore at most one heartbeat less than the minimum election timeout apart.
-        let heartbeats = self.options.election_min_ns.checked_div(self.options.heartbeat_ns);
+        let heartbeats = self.followers_election_min_ns().checked_div(self.heartbeat_interval_ns());
         let interval_max = heartbeats.unwrap_or(1).saturating_sub(1).max(1);
         let interval_max = u16::try_from(interval_max).unwrap_or(u16::MAX);
 

@@ -11,6 +11,7 @@ use alloc::boxed::Box;
 use crate::{
     error::{ReadFailure, UnknownReason},
     input::Changed,
+    membership::markers::Markers,
     node::Node,
     options::Options,
     output::{Outcome, Output},
@@ -99,10 +100,10 @@ impl Node {
     /// entries only if the log contains the snapshot's position (`log_matches`).
     fn adopt_configuration(&mut self, meta: &SnapshotMeta, log_matches: bool) {
         if log_matches {
-            self.markers.discard_settings_upto(meta.index());
+            self.change_pending_settings(|markers| markers.discard_settings_upto(meta.index()));
         } else {
             self.skips_truncated(LogIndex::ZERO);
-            self.markers.on_log_discarded();
+            self.change_pending_settings(Markers::on_log_discarded);
         }
 
         let upto = if log_matches { meta.index() } else { LogIndex(u64::MAX) };
