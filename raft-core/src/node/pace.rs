@@ -4,7 +4,9 @@
 //! than a follower's election timeout, the follower would depose it. With slow disks that happens
 //! before the leader can commit, so the members would never come to agree.
 
-use crate::{membership::markers::Markers, node::Node, options::Revision, settings::Settings};
+use crate::{
+    membership::markers::Markers, node::Node, options::Revision, settings::Settings, types::NodeId,
+};
 
 /// The shortest and the longest election timeout.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,6 +67,18 @@ impl Node {
         change(&mut self.markers);
         if self.election_range() != before {
             self.retime_election();
+        }
+    }
+
+    /// Sets the known leader. If this node has waited longer than usual for the previous one, the
+    /// wait now ends within its own timeouts.
+    pub(crate) fn set_leader(&mut self, leader: Option<NodeId>) {
+        let before = self.election_range();
+        self.leader = leader;
+        if self.election_range().min_ns < before.min_ns {
+            let old_deadline = self.election.at;
+            self.restart_election_timer();
+            self.election.at = self.election.at.min(old_deadline);
         }
     }
 

@@ -143,7 +143,7 @@ impl Node {
         }
 
         self.fail_forwarded_reads();
-        self.leader = leader;
+        self.set_leader(leader);
         self.answer.reset();
         self.changed(Changed::ROLE);
     }

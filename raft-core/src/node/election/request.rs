@@ -128,7 +128,7 @@ impl Node {
         self.promise.until = Instant(0);
         self.promise.stated_until = Instant(0);
         self.fail_forwarded_reads();
-        self.leader = None;
+        self.set_leader(None);
         self.answer.reset();
         self.changed(Changed::ROLE);
 
