@@ -385,8 +385,9 @@ pub struct Options {
     /// The maximum number of concurrent snapshot transfers from a leader. Default: 2.
     ///
     /// The limit keeps lagging peers from using the whole network; further peers wait their turn.
-    /// Transfers to learners do not block those to voters, so the total may temporarily be higher.
-    /// It must be above 0.
+    /// The total may temporarily be higher, because two kinds of transfer do not block those to
+    /// voters: transfers to learners, and, while no entry can commit without a snapshot, transfers
+    /// that have lasted ten times `election_max_ns`. It must be above 0.
     pub snapshot_sends_max: u32,
     /// How long a leadership transfer may take before it is abandoned, in nanoseconds. Default: 300
     /// ms.

@@ -231,7 +231,7 @@ digest_fields!(WatchedTransfer { ticket: whole, to, deadline });
 
 digest_fields!(Promise { ns, at });
 digest_fields!(Departure { index, decided_round, until, in_higher_term: whole });
-digest_fields!(OutgoingSnapshot { number, meta: whole, again_at });
+digest_fields!(OutgoingSnapshot { number, meta: whole, again_at, started_at });
 
 digest_fields!(Changes {
     open,

@@ -30,6 +30,7 @@ struct PeerHints {
     matched_since: (LogIndex, Instant),
     failed_transfer: u64,
     departs_in_higher_term: bool,
+    snapshot_started_at: Option<Instant>,
 }
 
 impl PeerHints {
@@ -41,6 +42,7 @@ impl PeerHints {
             matched_since: supply.matched_since.0,
             failed_transfer: supply.failed_transfer.0,
             departs_in_higher_term: peer.departs_in_higher_term(),
+            snapshot_started_at: peer.progress.sending.as_ref().map(|sending| sending.started_at.0),
         }
     }
 
@@ -48,6 +50,9 @@ impl PeerHints {
         peer.caught_up = Cached(self.caught_up);
         if let Some(Some(departure)) = peer.departing.allocated() {
             departure.in_higher_term = Cached(self.departs_in_higher_term);
+        }
+        if let Some(sending) = &mut peer.progress.sending {
+            sending.started_at = Cached(self.snapshot_started_at.unwrap_or_default());
         }
 
         let supply = &mut *peer.progress.supply;
@@ -87,13 +92,17 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
+    use alloc::boxed::Box;
+
     use super::*;
     use crate::{
-        Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation, NodeId, Options,
+        Boot, BootId, ClusterId, Configuration, GroupId, HardState, Incarnation, LogPosition,
+        NodeId, Options, SnapshotMeta,
         driver::{
             MemoryLog,
             recording::{Beginning, Checkpoint, Part},
         },
+        peer::supply::OutgoingSnapshot,
     };
 
     #[test]
@@ -101,6 +110,8 @@ mod tests {
         let hard_state = HardState::new(ClusterId(1), GroupId(1), NodeId(1), Incarnation(1));
         let voters = Configuration::new([NodeId(1), NodeId(2)]).unwrap();
         let disk = MemoryLog::new(hard_state.clone(), voters.clone());
+        let settings = Options::default().settings();
+        let snapshot = SnapshotMeta::empty(LogPosition::ZERO, voters.clone(), settings, 0);
         let boot = Boot::new(BootId(1), 7, hard_state, voters);
         let mut node = Node::boot(Options::default(), boot, Instant(0)).unwrap();
         let rivalry = Rivalry { is_outranked: true, window_ns: 8 };
@@ -115,6 +126,12 @@ mod tests {
         peer.progress.supply.applied_earlier.0 = LogIndex(9);
         peer.progress.supply.matched_since.0 = (LogIndex(4), Instant(6));
         peer.progress.supply.failed_transfer.0 = 3;
+        peer.progress.sending = Some(Box::new(OutgoingSnapshot {
+            number: 1,
+            meta: snapshot,
+            again_at: Instant(9),
+            started_at: Cached(Instant(2)),
+        }));
 
         let beginning = Beginning::Continued;
         let checkpoint = Checkpoint { node, now: Instant(0), unix_ns: 5, beginning, disk };
@@ -128,5 +145,6 @@ mod tests {
         assert_eq!(peer.highest_applied(), LogIndex(9));
         assert_eq!(peer.progress.supply.matched_since.0, (LogIndex(4), Instant(6)));
         assert_eq!(peer.progress.supply.failed_transfer.0, 3);
+        assert_eq!(peer.progress.sending.as_ref().unwrap().started_at.0, Instant(2));
     }
 }

@@ -107,6 +107,10 @@ pub(crate) struct OutgoingSnapshot {
     pub(crate) meta: SnapshotMeta,
     /// When to repeat the `SendSnapshot` output with the same id, in case the driver dropped it.
     pub(crate) again_at: Instant,
+    /// When the transfer began. It is not serialized, because the stored form of a node cannot gain
+    /// a field.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) started_at: Cached<Instant>,
 }
 
 impl OutgoingSnapshot {

@@ -8,7 +8,7 @@
 use alloc::boxed::Box;
 
 use crate::{
-    base::optional_instant::OptionalInstant,
+    base::{cached::Cached, optional_instant::OptionalInstant},
     error::Rejected,
     input::Changed,
     message::{AppendEntries, InstallMeta, Message},
@@ -152,11 +152,12 @@ impl Node {
         let max = u64::from(self.options.snapshot_sends_max);
         let is_receiving = |peer: &&Peer| peer.seat.is_member() && peer.progress.sending.is_some();
         let receivers = self.peers.iter().filter(is_receiving);
-        let to_voters = receivers.clone().filter(|peer| peer.seat.is_voter()).count() as u64;
+        let delays_voters = |peer: &&Peer| peer.seat.is_voter() && !self.is_transfer_overdue(peer);
+        let to_voters = receivers.clone().filter(delays_voters).count() as u64;
         let to_members = receivers.count() as u64;
 
-        // Snapshot transfers to learners do not count against the limit on concurrent transfers to
-        // voters.
+        // Transfers to learners and overdue ones do not count against the limit on concurrent
+        // transfers to voters.
         let mut for_voters = max.saturating_sub(to_voters);
         let mut for_others = max.saturating_sub(to_members);
 
@@ -188,6 +189,15 @@ impl Node {
                 node.send_snapshot_heartbeat(peer, round);
             }
         });
+    }
+
+    /// Returns whether the transfer to `peer` has lasted for a stall timeout, and commits wait for a
+    /// snapshot. The peer's disk may hang, while another voter could restore the quorum.
+    fn is_transfer_overdue(&self, peer: &Peer) -> bool {
+        let Some(sending) = &peer.progress.sending else { return false };
+        let duration_ns = self.now.since(sending.started_at.0);
+
+        duration_ns >= self.default_stall_timeout() && self.commit_awaits_snapshot()
     }
 
     /// Returns whether no entry can commit without a voter that is silent or needs a snapshot.
@@ -245,6 +255,7 @@ impl Node {
                         number,
                         meta: (*meta).clone(),
                         again_at,
+                        started_at: Cached(self.now),
                     }));
                     self.emit_send_snapshot(peer, number, *meta);
                 }
