@@ -236,15 +236,22 @@ fn lists_member(node: &NodeState<'_>, id: NodeId) -> bool {
     view.members.contains(&id) || view.voters.contains(&id) || view.outgoing.contains(&id)
 }
 
-/// Returns whether the removed `node`, or any peer that it knows, has a configuration without it.
-/// Otherwise the node has no peer to ask, and the group cannot call every former member forever.
+/// Returns whether the removed `node`, or any peer that it knows, has the configuration that removes
+/// it. Otherwise the node has no peer to ask, and the group cannot call every former member forever.
 fn can_learn_of_removal(cluster: &impl Cluster, node: &NodeState<'_>) -> bool {
-    let mut peers =
-        (0..cluster.size()).map(|n| cluster.node(n)).filter(|peer| lists_member(node, peer.id));
+    let nodes = (0..cluster.size()).map(|n| cluster.node(n));
+    let mut peers = nodes.filter(|peer| lists_member(node, peer.id));
     let holds_removal =
         |peer: NodeState<'_>| !peer.view.voters.is_empty() && !lists_member(&peer, node.id);
 
-    !lists_member(node, node.id) || peers.any(holds_removal)
+    // A joining node can have a configuration from before its addition, which omits it too.
+    let holds_addition = |peer: NodeState<'_>| {
+        peer.view.configuration > node.view.configuration && lists_member(&peer, node.id)
+    };
+    let is_joining = peers.clone().any(holds_addition);
+    let holds_own_removal = !lists_member(node, node.id) && !is_joining;
+
+    holds_own_removal || peers.any(holds_removal)
 }
 
 /// Checks that node `n` has no requests pending, and agrees with the leader about its membership.
