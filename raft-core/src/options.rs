@@ -386,8 +386,8 @@ pub struct Options {
     ///
     /// The limit keeps lagging peers from using the whole network; further peers wait their turn.
     /// The total may temporarily be higher, because two kinds of transfer do not block those to
-    /// voters: transfers to learners, and, while no entry can commit without a snapshot, transfers
-    /// that have lasted ten times `election_max_ns`. It must be above 0.
+    /// voters: transfers to learners, and, until the next commit, transfers during which the group has
+    /// been unable to commit for ten times `election_max_ns`. It must be above 0.
     pub snapshot_sends_max: u32,
     /// How long a leadership transfer may take before it is abandoned, in nanoseconds. Default: 300
     /// ms.

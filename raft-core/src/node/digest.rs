@@ -14,7 +14,7 @@ use crate::{
     options::Options,
     peer::{
         Departure, Peer, Promise,
-        supply::{OutgoingSnapshot, SnapshotSupply},
+        supply::{OutgoingSnapshot, SnapshotSupply, Standstill},
     },
     requests::{
         deferred::{Deferred, DeferredProposal, Queue},
@@ -132,6 +132,12 @@ impl Node {
         digest.add(writes);
         digest.add(machine);
         digest.add(snapshots);
+        // Backoffs that have ended are hashed alike, but their order decides who is served first.
+        digest.list(peers.iter(), |digest, peer| {
+            let after = peer.progress.supply.after;
+            let earlier = peers.iter().filter(|other| other.progress.supply.after < after);
+            digest.whole(&earlier.count());
+        });
         digest.add(requests);
         digest.add(changes);
         digest.add(watchdog);
@@ -231,7 +237,8 @@ digest_fields!(WatchedTransfer { ticket: whole, to, deadline });
 
 digest_fields!(Promise { ns, at });
 digest_fields!(Departure { index, decided_round, until, in_higher_term: whole });
-digest_fields!(OutgoingSnapshot { number, meta: whole, again_at, started_at });
+digest_fields!(OutgoingSnapshot { number, meta: whole, again_at, standstill });
+digest_fields!(Standstill { commit, since });
 
 digest_fields!(Changes {
     open,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     base::cached::Cached,
     node::{Node, transfer::full::GivingWay},
-    peer::Peer,
+    peer::{Peer, supply::Standstill},
     role::state::{Rivalry, RoleState},
     types::{Instant, LogIndex},
 };
@@ -30,7 +30,7 @@ struct PeerHints {
     matched_since: (LogIndex, Instant),
     failed_transfer: u64,
     departs_in_higher_term: bool,
-    snapshot_started_at: Option<Instant>,
+    standstill: Option<Standstill>,
 }
 
 impl PeerHints {
@@ -42,7 +42,7 @@ impl PeerHints {
             matched_since: supply.matched_since.0,
             failed_transfer: supply.failed_transfer.0,
             departs_in_higher_term: peer.departs_in_higher_term(),
-            snapshot_started_at: peer.progress.sending.as_ref().map(|sending| sending.started_at.0),
+            standstill: peer.progress.sending.as_ref().and_then(|sending| sending.standstill.0),
         }
     }
 
@@ -52,7 +52,7 @@ impl PeerHints {
             departure.in_higher_term = Cached(self.departs_in_higher_term);
         }
         if let Some(sending) = &mut peer.progress.sending {
-            sending.started_at = Cached(self.snapshot_started_at.unwrap_or_default());
+            sending.standstill = Cached(self.standstill);
         }
 
         let supply = &mut *peer.progress.supply;
@@ -126,11 +126,12 @@ mod tests {
         peer.progress.supply.applied_earlier.0 = LogIndex(9);
         peer.progress.supply.matched_since.0 = (LogIndex(4), Instant(6));
         peer.progress.supply.failed_transfer.0 = 3;
+        let standstill = Some(Standstill { commit: LogIndex(1), since: Instant(2) });
         peer.progress.sending = Some(Box::new(OutgoingSnapshot {
             number: 1,
             meta: snapshot,
             again_at: Instant(9),
-            started_at: Cached(Instant(2)),
+            standstill: Cached(standstill),
         }));
 
         let beginning = Beginning::Continued;
@@ -145,6 +146,6 @@ mod tests {
         assert_eq!(peer.highest_applied(), LogIndex(9));
         assert_eq!(peer.progress.supply.matched_since.0, (LogIndex(4), Instant(6)));
         assert_eq!(peer.progress.supply.failed_transfer.0, 3);
-        assert_eq!(peer.progress.sending.as_ref().unwrap().started_at.0, Instant(2));
+        assert_eq!(peer.progress.sending.as_ref().unwrap().standstill.0, standstill);
     }
 }

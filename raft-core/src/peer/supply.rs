@@ -107,16 +107,25 @@ pub(crate) struct OutgoingSnapshot {
     pub(crate) meta: SnapshotMeta,
     /// When to repeat the `SendSnapshot` output with the same id, in case the driver dropped it.
     pub(crate) again_at: Instant,
-    /// When the transfer began. It is not serialized, because the stored form of a node cannot gain
-    /// a field.
+    /// The current standstill, as far as it falls into this transfer. It is not serialized, because
+    /// the stored form of a node cannot gain a field.
     #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) started_at: Cached<Instant>,
+    pub(crate) standstill: Cached<Option<Standstill>>,
 }
 
 impl OutgoingSnapshot {
     pub(crate) const fn index(&self) -> LogIndex {
         self.meta.index()
     }
+}
+
+/// A period in which the commit index has stayed at `commit`, although entries were waiting or no
+/// quorum could have acknowledged any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub(crate) struct Standstill {
+    pub(crate) commit: LogIndex,
+    pub(crate) since: Instant,
 }
 
 /// The maximum number of times that the retry delay doubles.

@@ -9,6 +9,7 @@ pub(crate) mod receive;
 pub(crate) mod room;
 pub(crate) mod send;
 pub(crate) mod take;
+mod turns;
 
 use crate::{
     log::Run,

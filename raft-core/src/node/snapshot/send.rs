@@ -37,6 +37,11 @@ enum SnapshotDelivery {
     Wait,
 }
 
+/// Returns whether `peer` is a member that needs a snapshot.
+fn is_owed_snapshot(peer: &Peer) -> bool {
+    peer.needs_snapshot() && peer.seat.is_member()
+}
+
 impl Node {
     /// Handles a `NeedSnapshot` reply to `round` from a peer whose disk is empty, unrecognized or
     /// missing data. The peer needs a snapshot with an index greater than `above`.
@@ -148,29 +153,15 @@ impl Node {
 
         let round = leader.round;
         self.shorten_backoffs();
+        self.watch_for_standstill();
+        let receivers = self.next_receivers();
 
-        let max = u64::from(self.options.snapshot_sends_max);
-        let is_receiving = |peer: &&Peer| peer.seat.is_member() && peer.progress.sending.is_some();
-        let receivers = self.peers.iter().filter(is_receiving);
-        let delays_voters = |peer: &&Peer| peer.seat.is_voter() && !self.is_transfer_overdue(peer);
-        let to_voters = receivers.clone().filter(delays_voters).count() as u64;
-        let to_members = receivers.count() as u64;
-
-        // Transfers to learners and overdue ones do not count against the limit on concurrent
-        // transfers to voters.
-        let mut for_voters = max.saturating_sub(to_voters);
-        let mut for_others = max.saturating_sub(to_members);
-
-        // Peers that reply get snapshots first. Otherwise a few dead ones could take turns at
-        // exhausting the limit on concurrent transfers until theirs time out.
+        // Messages to peers that reply go out first.
         for silent in [false, true] {
             self.with_peers(|node, peer| {
-                if peer.needs_snapshot()
-                    && peer.seat.is_member()
-                    && peer.silence.is_silent() == silent
-                {
-                    let room = if peer.seat.is_voter() { &mut for_voters } else { &mut for_others };
-                    node.send_snapshot_to(peer, round, room);
+                if is_owed_snapshot(peer) && peer.silence.is_silent() == silent {
+                    let has_turn = receivers.contains(&peer.id);
+                    node.send_snapshot_to(peer, round, has_turn);
                 }
             });
         }
@@ -191,17 +182,16 @@ impl Node {
         });
     }
 
-    /// Returns whether the transfer to `peer` has lasted for a stall timeout, and commits wait for a
-    /// snapshot. The peer's disk may hang, while another voter could restore the quorum.
-    fn is_transfer_overdue(&self, peer: &Peer) -> bool {
-        let Some(sending) = &peer.progress.sending else { return false };
-        let duration_ns = self.now.since(sending.started_at.0);
-
-        duration_ns >= self.default_stall_timeout() && self.commit_awaits_snapshot()
+    /// Returns whether only the limit on concurrent transfers can delay a transfer to `peer`.
+    pub(super) fn is_ready_for_transfer(&self, peer: &Peer) -> bool {
+        is_owed_snapshot(peer)
+            && peer.progress.sending.is_none()
+            && self.now >= peer.progress.supply.after
+            && matches!(self.delivery_for(peer), SnapshotDelivery::Driver(_))
     }
 
     /// Returns whether no entry can commit without a voter that is silent or needs a snapshot.
-    fn commit_awaits_snapshot(&self) -> bool {
+    pub(super) fn commit_awaits_snapshot(&self) -> bool {
         let can_acknowledge = |peer: &Peer| !peer.needs_snapshot() && !peer.silence.is_silent();
         self.options.revision > Revision::First && !self.is_quorum(true, can_acknowledge)
     }
@@ -231,9 +221,9 @@ impl Node {
         }
     }
 
-    /// Starts or repeats the snapshot transfer to `peer`. `room` is the number of transfers that
-    /// may still be started.
-    fn send_snapshot_to(&mut self, peer: &mut Peer, round: u64, room: &mut u64) {
+    /// Starts or repeats the snapshot transfer to `peer`. A new transfer by the driver starts only
+    /// if the peer `has_turn`.
+    fn send_snapshot_to(&mut self, peer: &mut Peer, round: u64, has_turn: bool) {
         let again_at = self.now.plus(self.options.snapshot_retry());
 
         if let Some(sending) = &mut peer.progress.sending {
@@ -246,8 +236,7 @@ impl Node {
         } else if self.now >= peer.progress.supply.after {
             match self.delivery_for(peer) {
                 SnapshotDelivery::Message(meta) => self.send_meta(peer, meta, round),
-                SnapshotDelivery::Driver(meta) if *room > 0 => {
-                    *room = room.saturating_sub(1);
+                SnapshotDelivery::Driver(meta) if has_turn => {
                     let number = self.snapshots.mint();
                     peer.progress.supply.from = meta.index();
                     peer.progress.supply.sent = meta.index();
@@ -255,7 +244,7 @@ impl Node {
                         number,
                         meta: (*meta).clone(),
                         again_at,
-                        started_at: Cached(self.now),
+                        standstill: Cached(None),
                     }));
                     self.emit_send_snapshot(peer, number, *meta);
                 }
