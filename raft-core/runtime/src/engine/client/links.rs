@@ -34,7 +34,7 @@ use crate::{
 const WAITING_MAX: usize = 4_096;
 /// The maximum number of servers that a client remembers.
 const SERVERS_MAX: usize = 256;
-const SPARE_ADDRESSES_MAX: usize = 9;
+const SPARE_ADDRESSES_MAX: usize = 16;
 /// The attempts that a request needs if it is redirected to the leader once.
 const USUAL_ATTEMPTS: u32 = 2;
 /// How often a failed server may be tried within one link timeout.
@@ -132,19 +132,21 @@ impl Link {
     }
 }
 
-/// One further address for each of a few servers, which only searches use.
+/// Further addresses that only searches use, with the latest one first.
+///
+/// A server can have several, because an address book does not show which one is newer.
 #[derive(Default)]
-struct SpareAddresses(VecDeque<(NodeId, String)>);
+struct SpareAddresses(VecDeque<String>);
 
 impl SpareAddresses {
-    fn insert(&mut self, node: NodeId, address: String) {
-        self.0.retain(|(other, _)| *other != node);
-        self.0.push_front((node, address));
+    fn insert(&mut self, address: String) {
+        self.0.retain(|other| *other != address);
+        self.0.push_front(address);
         self.0.truncate(SPARE_ADDRESSES_MAX);
     }
 
     fn iter(&self) -> impl Iterator<Item = &String> {
-        self.0.iter().map(|(_, address)| address)
+        self.0.iter()
     }
 }
 
@@ -352,7 +354,7 @@ impl Links {
                 .any(|known| known == address);
 
             if !is_known {
-                self.unconfirmed.insert(*node, address.clone());
+                self.unconfirmed.insert(address.clone());
             }
         }
     }
@@ -657,11 +659,11 @@ impl Links {
     fn unlist_missing(&mut self, book: &Book, sender: Option<NodeId>, index: LogIndex) {
         // A book also has the non-members that are connected to its sender, so books of the same
         // configuration can differ. Only the server that has listed a node can then withdraw it.
-        for (node, link) in self.links.iter_mut().filter(|(node, _)| !book.contains_key(node)) {
+        for (_, link) in self.links.iter_mut().filter(|(node, _)| !book.contains_key(node)) {
             link.is_unlisted |=
                 index > self.book_index || index == self.book_index && link.listed_by == sender;
             if link.is_unlisted {
-                self.former.insert(*node, link.advertised.clone());
+                self.former.insert(link.advertised.clone());
             }
         }
         self.links.retain(|_, link| !link.is_obsolete());
@@ -674,13 +676,13 @@ impl Links {
         for (node, address) in book {
             if !is_current && sender != Some(*node) {
                 if self.links.get(node).is_none_or(|link| link.advertised != *address) {
-                    self.unconfirmed.insert(*node, address.clone());
+                    self.unconfirmed.insert(address.clone());
                 }
             } else if self.links.len() < SERVERS_MAX || self.links.contains_key(node) {
                 let link = self.links.entry(*node).or_default();
                 let earlier = mem::replace(&mut link.advertised, address.clone());
                 if !earlier.is_empty() && earlier != *address {
-                    self.former.insert(*node, earlier);
+                    self.former.insert(earlier);
                 }
                 if sender != Some(*node) {
                     link.listed_by = sender;
@@ -755,6 +757,21 @@ mod tests {
         adopt(links, 1, 1, 1, &[1, 2, 3]);
         assert_eq!(adopt(links, 1, 1, 2, &[1, 3]), [1, 3]);
         assert!(links.former.iter().eq(["2"]));
+    }
+
+    #[test]
+    fn an_outdated_address_does_not_displace_the_current_one() {
+        let links = &mut Links::new(&Settings::default(), None);
+        let book_with = |address: &str| Book::from([(NodeId(4), address.to_owned())]);
+
+        links.adopt_addresses(&book_with("current"), Some(NodeId(1)), LogIndex::ZERO);
+        links.adopt_addresses(&book_with("outdated"), Some(NodeId(2)), LogIndex::ZERO);
+        links.unlist_missing(&Book::new(), Some(NodeId(2)), LogIndex::ZERO);
+        assert!(links.former.iter().eq(["outdated", "current"]));
+
+        links.adopt_addresses(&book_with("current"), Some(NodeId(1)), LogIndex(1));
+        links.adopt_addresses(&book_with("outdated"), Some(NodeId(2)), LogIndex(1));
+        assert!(links.unconfirmed.iter().eq(["outdated", "current"]));
     }
 
     #[test]
