@@ -132,7 +132,7 @@ impl Link {
     }
 }
 
-/// Further addresses that only searches use, with the latest one first.
+/// Further addresses that only searches use, with the most recently inserted one first.
 ///
 /// A server can have several, because an address book does not show which one is newer.
 #[derive(Default)]
@@ -769,6 +769,8 @@ mod tests {
         links.unlist_missing(&Book::new(), Some(NodeId(2)), LogIndex::ZERO);
         assert!(links.former.iter().eq(["outdated", "current"]));
 
+        // Both senders now have an outdated configuration.
+        links.book_index = LogIndex(2);
         links.adopt_addresses(&book_with("current"), Some(NodeId(1)), LogIndex(1));
         links.adopt_addresses(&book_with("outdated"), Some(NodeId(2)), LogIndex(1));
         assert!(links.unconfirmed.iter().eq(["outdated", "current"]));
