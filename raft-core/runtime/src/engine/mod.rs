@@ -21,6 +21,7 @@ mod metrics;
 mod network;
 mod runtime;
 mod settings;
+mod spare_addresses;
 
 use std::{mem, sync::Arc, task::Waker};
 

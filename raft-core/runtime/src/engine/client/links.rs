@@ -1,8 +1,7 @@
-//! A client's connections to the servers, and its knowledge of their addresses.
+//! A client's connections to the servers.
 //!
-//! A client starts with seed addresses, and learns the others from the servers' greetings. Whenever
-//! a server cannot be reached or a request finds no leader, the client also dials some other address,
-//! in case its knowledge is outdated.
+//! A client starts with seed addresses, and learns the servers and their addresses from greetings.
+//! If that knowledge fails, it asks its [`Search`] for another address to dial.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -17,6 +16,7 @@ use raft_core::{
     },
 };
 
+use super::search::Search;
 use crate::{
     Error,
     engine::{
@@ -26,6 +26,7 @@ use crate::{
             frame::{Control, Extension, Greeting, HEADER_BYTES, LinkLimits},
             routed::Route,
         },
+        spare_addresses::SPARE_ADDRESSES_MAX,
     },
     util::nanos,
 };
@@ -34,15 +35,10 @@ use crate::{
 const WAITING_MAX: usize = 4_096;
 /// The maximum number of servers that a client remembers.
 const SERVERS_MAX: usize = 256;
-const SPARE_ADDRESSES_MAX: usize = 16;
 /// The attempts that a request needs if it is redirected to the leader once.
 const USUAL_ATTEMPTS: u32 = 2;
 /// How often a failed server may be tried within one link timeout.
 const RETRIES_PER_TIMEOUT: u64 = 30;
-/// The rate of searches while a server is connected and each seed has been tried.
-const SEARCHES_PER_TIMEOUT: u64 = 3;
-/// The rate of searches at other times.
-const URGENT_SEARCHES_PER_TIMEOUT: u64 = 12;
 /// An id that no server has. It stands in for the servers until one has been reached.
 const NO_SERVER: NodeId = NodeId(0);
 
@@ -81,12 +77,6 @@ enum Target {
     Server(NodeId),
     /// The address that a search has dialed. Only the handshake reveals its server.
     Search(String),
-}
-
-struct Seed {
-    address: String,
-    /// The reason why the latest search at this address has failed.
-    failure: Option<Failure>,
 }
 
 #[derive(Default)]
@@ -132,36 +122,12 @@ impl Link {
     }
 }
 
-/// Further addresses that only searches use, with the most recently inserted one first.
-///
-/// A server can have several, because an address book does not show which one is newer.
-#[derive(Default)]
-struct SpareAddresses(VecDeque<String>);
-
-impl SpareAddresses {
-    fn insert(&mut self, address: String) {
-        self.0.retain(|other| *other != address);
-        self.0.push_front(address);
-        self.0.truncate(SPARE_ADDRESSES_MAX);
-    }
-
-    fn iter(&self) -> impl Iterator<Item = &String> {
-        self.0.iter()
-    }
-}
-
 pub(super) struct Links {
     greeting: Greeting,
     /// The server in this process, which needs no connection.
     local: Option<NodeId>,
     pub(super) local_requests: Vec<Vec<u8>>,
     links: BTreeMap<NodeId, Link>,
-    /// The addresses that a book has replaced or omitted. They may still be right, because books are not
-    /// ordered by moves, and a repair removes a member for a moment.
-    former: SpareAddresses,
-    /// The differing addresses from servers with an outdated configuration, such as a new disk, and
-    /// from the peers of the local server.
-    unconfirmed: SpareAddresses,
     connections: BTreeMap<ConnectionId, Target>,
     /// The index of the newest configuration whose address book has been adopted.
     book_index: LogIndex,
@@ -171,11 +137,9 @@ pub(super) struct Links {
     book_term: Term,
     /// The latest address book from a remote server, until the local server has read it.
     pub(super) remote_book: Option<Book>,
-    seeds: Vec<Seed>,
-    is_searching: bool,
-    searches: usize,
-    /// The end of the pause after the latest search. The callers that still wait then ask again.
-    pause_until: Option<Instant>,
+    search: Search,
+    /// Whether the local server has asked for the next search, because it cannot find the cluster.
+    is_local_server_lost: bool,
     last_failure: Option<String>,
     timeout_ns: u64,
     /// This process's own limit, which applies to the servers that state none.
@@ -193,24 +157,19 @@ impl Links {
         let limits = LinkLimits { frame_bytes_max: settings.frame_bytes_max, timeout_ns };
         let extension =
             Extension { limits: Some(limits), handle_of: local, ..Extension::default() };
-        let new_seed = |address: &String| Seed { address: address.clone(), failure: None };
 
         Self {
             greeting: Greeting { hello, extension: Some(extension) },
             local,
             local_requests: Vec::new(),
             links: BTreeMap::new(),
-            former: SpareAddresses::default(),
-            unconfirmed: SpareAddresses::default(),
             connections: BTreeMap::new(),
             book_index: LogIndex::ZERO,
             book_source: None,
             book_term: Term::ZERO,
             remote_book: None,
-            seeds: settings.seeds.iter().map(new_seed).collect(),
-            is_searching: false,
-            searches: 0,
-            pause_until: None,
+            search: Search::new(settings),
+            is_local_server_lost: false,
             last_failure: None,
             timeout_ns,
             frame_bytes_max: settings.frame_bytes_max as usize,
@@ -333,7 +292,9 @@ impl Links {
     /// Returns whether a request could be sent to some server now. If not, starts a search for one.
     pub(super) fn ensure_connected(&mut self) -> bool {
         let is_connected = self.is_connected();
-        self.is_searching |= !is_connected;
+        if !is_connected {
+            self.search.request();
+        }
         is_connected
     }
 
@@ -342,26 +303,25 @@ impl Links {
             || self.links.values().any(|link| matches!(link.state, State::Open { .. }))
     }
 
-    /// Adds the new addresses in `book` to the searches. A server without a configuration does not
-    /// list its peers in its own book, although they may be its only way to the cluster.
-    pub(super) fn add_unconfirmed(&mut self, book: &Book) {
-        for (node, address) in book.iter().take(SPARE_ADDRESSES_MAX) {
-            let seeds = self.seeds.iter().map(|seed| &seed.address);
-            let advertised = self.links.get(node).map(|link| &link.advertised);
-            let is_known = seeds
-                .chain(advertised)
-                .chain(self.unconfirmed.iter())
-                .any(|known| known == address);
-
+    /// Requests a search that includes the `peers` of the local server. A server without a
+    /// configuration does not list them in its own book, although they may be its only way to the
+    /// cluster.
+    pub(super) fn search_for_local_server(&mut self, peers: &Book) {
+        for (node, address) in peers.iter().take(SPARE_ADDRESSES_MAX) {
+            let is_known = self.is_advertised(*node, address)
+                || self.search.is_seed(address)
+                || self.search.is_unconfirmed(address);
             if !is_known {
-                self.unconfirmed.insert(address.clone());
+                self.search.add_unconfirmed(*node, address.clone());
             }
         }
+
+        self.is_local_server_lost = true;
+        self.search.request();
     }
 
-    /// Dials a seed or a known address soon, to learn the current address book.
-    pub(super) const fn search(&mut self) {
-        self.is_searching = true;
+    fn is_advertised(&self, node: NodeId, address: &str) -> bool {
+        self.links.get(&node).is_some_and(|link| link.advertised == address)
     }
 
     /// Returns an error if no server has ever been reached and every seed has failed. With
@@ -370,18 +330,7 @@ impl Links {
         if self.is_connected() || !self.links.is_empty() {
             return None;
         }
-
-        let mut reasons = Vec::new();
-        for Seed { address, failure } in &self.seeds {
-            let failure = failure.as_ref()?;
-            if needs_permanent && !failure.is_permanent() {
-                return None;
-            }
-            reasons.push(format!("{address}: {failure}"));
-        }
-
-        let reasons = reasons.join("; ");
-        Some(Error::Unreachable(format!("no server responds ({reasons})")))
+        self.search.failure_of_seeds(needs_permanent)
     }
 
     /// Returns the most likely reason why calls time out.
@@ -433,10 +382,11 @@ impl Links {
         }
 
         // The known servers may all be reachable and yet outside the cluster.
-        self.is_searching |=
-            matches!(origin.sender, Sender::Call(tag) if tag.attempt > USUAL_ATTEMPTS);
+        if matches!(origin.sender, Sender::Call(tag) if tag.attempt > USUAL_ATTEMPTS) {
+            self.search.request();
+        }
         let Some(link) = self.links.get_mut(&to) else {
-            self.is_searching = true;
+            self.search.request();
             self.events.push_back(LinkEvent::NotSent(origin));
             return;
         };
@@ -481,44 +431,35 @@ impl Links {
     }
 
     pub(super) const fn deadline(&self) -> Option<Instant> {
-        self.pause_until
+        self.search.deadline()
     }
 
     /// Dials the next address if a search is due.
     pub(super) fn run_search(&mut self, now: Instant, network: &mut Network) {
         self.busy.retain(|_, until| now < *until);
-        if self.pause_until.is_some_and(|until| now < until) {
-            return;
-        }
-        self.pause_until = None;
-        if !self.is_searching {
-            return;
-        }
-        self.is_searching = false;
-
-        let mut addresses: Vec<&String> = self.seeds.iter().map(|seed| &seed.address).collect();
-        // The local server keeps its handle's address book current once it is a member.
-        if self.local.is_none() {
-            addresses.extend(self.links.values().map(|link| &link.advertised));
-            addresses.extend(self.former.iter());
-        }
-        addresses.extend(self.unconfirmed.iter());
-        if addresses.is_empty() {
-            return;
-        }
-        let address = addresses[self.searches % addresses.len()].clone();
-
-        self.searches += 1;
-        let is_first_round = self.searches < self.seeds.len();
-        let pause_ns = if is_first_round || !self.is_connected() {
-            self.timeout_ns / URGENT_SEARCHES_PER_TIMEOUT
-        } else {
-            self.timeout_ns / SEARCHES_PER_TIMEOUT
-        };
-        self.pause_until = Some(now.plus(pause_ns.max(1)));
+        let Some(address) = self.next_search_address(now) else { return };
 
         let connection = network.dial(now, Owner::Client, address.clone(), None);
         self.connections.insert(connection, Target::Search(address));
+    }
+
+    fn next_search_address(&mut self, now: Instant) -> Option<String> {
+        if !self.search.take_due(now) {
+            return None;
+        }
+        let is_local_server_lost = mem::take(&mut self.is_local_server_lost);
+
+        // A local server dials the members itself. While it is in touch with them, it also keeps
+        // this client's addresses current.
+        let mut known = Vec::new();
+        if self.local.is_none() {
+            known.extend(self.links.values().map(|link| link.advertised.clone()));
+        }
+        if self.local.is_none() || is_local_server_lost {
+            known.extend(self.search.former().cloned());
+        }
+
+        self.search.next_address(now, &known, self.is_connected())
     }
 
     pub(super) fn on_connected(
@@ -558,7 +499,7 @@ impl Links {
         }
 
         if let Some(route) = route
-            && self.seeds.iter().any(|seed| seed.address == route)
+            && self.search.is_seed(&route)
             && let Some(link) = self.link_to_open(node)
         {
             link.route = Some(route);
@@ -662,9 +603,14 @@ impl Links {
         for (_, link) in self.links.iter_mut().filter(|(node, _)| !book.contains_key(node)) {
             link.is_unlisted |=
                 index > self.book_index || index == self.book_index && link.listed_by == sender;
-            if link.is_unlisted {
-                self.former.insert(link.advertised.clone());
-            }
+        }
+        self.remove_obsolete_links();
+    }
+
+    /// Forgets the unlisted servers that have no connection. Only searches still use their addresses.
+    fn remove_obsolete_links(&mut self) {
+        for (node, link) in self.links.iter().filter(|(_, link)| link.is_obsolete()) {
+            self.search.add_former(*node, link.advertised.clone());
         }
         self.links.retain(|_, link| !link.is_obsolete());
     }
@@ -675,14 +621,14 @@ impl Links {
         let is_current = index == self.book_index;
         for (node, address) in book {
             if !is_current && sender != Some(*node) {
-                if self.links.get(node).is_none_or(|link| link.advertised != *address) {
-                    self.unconfirmed.insert(address.clone());
+                if !self.is_advertised(*node, address) {
+                    self.search.add_unconfirmed(*node, address.clone());
                 }
             } else if self.links.len() < SERVERS_MAX || self.links.contains_key(node) {
                 let link = self.links.entry(*node).or_default();
                 let earlier = mem::replace(&mut link.advertised, address.clone());
                 if !earlier.is_empty() && earlier != *address {
-                    self.former.insert(earlier);
+                    self.search.add_former(*node, earlier);
                 }
                 if sender != Some(*node) {
                     link.listed_by = sender;
@@ -699,11 +645,11 @@ impl Links {
         self.last_failure = Some(description.clone());
 
         let Target::Server(node) = target else {
-            self.on_search_failed(&address, failure);
+            self.search.on_failed(&address, failure);
             return;
         };
         let Some(link) = self.links.get_mut(&node) else {
-            self.on_search_failed(&address, failure);
+            self.search.on_failed(&address, failure);
             return;
         };
 
@@ -712,7 +658,7 @@ impl Links {
             State::Dialing(_, waiting) => {
                 link.attempt = link.attempt.wrapping_add(1);
                 link.dial_not_before = now.plus(self.timeout_ns / RETRIES_PER_TIMEOUT);
-                self.is_searching = true;
+                self.search.request();
                 self.events
                     .extend(waiting.into_iter().map(|(origin, _)| LinkEvent::NotSent(origin)));
             }
@@ -720,25 +666,16 @@ impl Links {
         }
 
         if link.is_obsolete() {
-            self.links.remove(&node);
+            self.remove_obsolete_links();
             self.events.push_back(LinkEvent::ServersChanged);
-        }
-    }
-
-    fn on_search_failed(&mut self, address: &str, failure: Failure) {
-        if let Some(seed) = self.seeds.iter_mut().find(|seed| seed.address == address) {
-            seed.failure = Some(failure);
-        }
-
-        // Try each seed once without delay.
-        if self.searches < self.seeds.len() {
-            self.pause_until = None;
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     /// Adopts the greeting of `sender`, and returns the servers that are known afterwards.
@@ -751,37 +688,93 @@ mod tests {
         links.servers().iter().map(|node| node.0).collect()
     }
 
+    fn book_with(address: &str) -> Book {
+        Book::from([(NodeId(4), address.to_owned())])
+    }
+
+    /// Returns the addresses that a long series of searches dials, each of which `request` starts.
+    fn searched(links: &mut Links, request: impl Fn(&mut Links)) -> Vec<String> {
+        let mut addresses = BTreeSet::new();
+        for _ in 0..100 {
+            request(links);
+            let now = links.deadline().unwrap_or_default();
+            addresses.extend(links.next_search_address(now));
+        }
+        addresses.into_iter().collect()
+    }
+
+    fn request_for_call(links: &mut Links) {
+        links.search.request();
+    }
+
     #[test]
     fn the_address_of_a_removed_member_is_kept_for_searches() {
         let links = &mut Links::new(&Settings::default(), None);
         adopt(links, 1, 1, 1, &[1, 2, 3]);
+
         assert_eq!(adopt(links, 1, 1, 2, &[1, 3]), [1, 3]);
-        assert!(links.former.iter().eq(["2"]));
+        assert_eq!(searched(links, request_for_call), ["1", "2", "3"]);
+    }
+
+    #[test]
+    fn the_address_of_an_unlisted_server_is_kept_when_its_connection_ends() {
+        let links = &mut Links::new(&Settings::default(), None);
+        let connection = ConnectionId::Dialed(7);
+        adopt(links, 1, 1, 1, &[1, 4]);
+        links.links.get_mut(&NodeId(4)).unwrap().state =
+            State::Open { connection, is_extended: true };
+        links.connections.insert(connection, Target::Server(NodeId(4)));
+
+        assert_eq!(adopt(links, 1, 1, 2, &[1]), [1, 4]);
+        links.adopt_addresses(&book_with("moved"), Some(NodeId(4)), LogIndex(1));
+
+        let failure = Failure::of_io(None);
+        let closed = Closed { connection, owner: Owner::Client, address: "4".into(), failure };
+        links.on_closed(Instant::default(), closed);
+
+        assert_eq!(links.servers(), [NodeId(1)]);
+        assert_eq!(searched(links, request_for_call), ["1", "4", "moved"]);
     }
 
     #[test]
     fn an_outdated_address_does_not_displace_the_current_one() {
         let links = &mut Links::new(&Settings::default(), None);
-        let book_with = |address: &str| Book::from([(NodeId(4), address.to_owned())]);
-
         links.adopt_addresses(&book_with("current"), Some(NodeId(1)), LogIndex::ZERO);
         links.adopt_addresses(&book_with("outdated"), Some(NodeId(2)), LogIndex::ZERO);
         links.unlist_missing(&Book::new(), Some(NodeId(2)), LogIndex::ZERO);
-        assert!(links.former.iter().eq(["outdated", "current"]));
 
-        // Both senders now have an outdated configuration.
-        links.book_index = LogIndex(2);
-        links.adopt_addresses(&book_with("current"), Some(NodeId(1)), LogIndex(1));
-        links.adopt_addresses(&book_with("outdated"), Some(NodeId(2)), LogIndex(1));
-        assert!(links.unconfirmed.iter().eq(["outdated", "current"]));
+        assert_eq!(links.servers(), []);
+        assert_eq!(searched(links, request_for_call), ["current", "outdated"]);
+    }
+
+    #[test]
+    fn the_addresses_from_all_outdated_configurations_are_kept_for_searches() {
+        let links = &mut Links::new(&Settings::default(), None);
+        adopt(links, 1, 1, 2, &[1]);
+        links.adopt_addresses(&book_with("current"), Some(NodeId(2)), LogIndex(1));
+        links.adopt_addresses(&book_with("outdated"), Some(NodeId(3)), LogIndex(1));
+
+        assert_eq!(searched(links, request_for_call), ["1", "current", "outdated"]);
+    }
+
+    #[test]
+    fn a_server_searches_former_addresses_only_while_it_is_lost() {
+        let links = &mut Links::new(&Settings::default(), Some(NodeId(9)));
+        let request_for_server = |links: &mut Links| links.search_for_local_server(&Book::new());
+        links.adopt_addresses(&book_with("current"), Some(NodeId(1)), LogIndex::ZERO);
+        links.adopt_addresses(&book_with("outdated"), Some(NodeId(2)), LogIndex::ZERO);
+
+        assert_eq!(searched(links, request_for_server), ["current"]);
+        assert!(searched(links, request_for_call).is_empty());
     }
 
     #[test]
     fn the_addresses_from_a_blank_server_are_kept_for_searches() {
         let links = &mut Links::new(&Settings::default(), None);
         adopt(links, 1, 1, 1, &[1, 2]);
+
         assert_eq!(adopt(links, 2, 0, 0, &[1, 2, 3]), [1, 2]);
-        assert!(links.unconfirmed.iter().eq(["3"]));
+        assert_eq!(searched(links, request_for_call), ["1", "2", "3"]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod links;
 mod named;
 mod operator;
 mod rejection;
+mod search;
 mod sessionless;
 mod sessions;
 mod watches;
@@ -167,10 +168,9 @@ impl Client {
         self.links.remote_book.take()
     }
 
-    /// Contacts a seed address soon, or one of the `peers` that the local server has met.
+    /// Looks for the cluster on behalf of the local server, which has met `peers`.
     pub(super) fn search(&mut self, peers: &Book) {
-        self.links.add_unconfirmed(peers);
-        self.links.search();
+        self.links.search_for_local_server(peers);
     }
 
     pub(super) fn on_local_greeting(&mut self, greeting: &Greeting) {

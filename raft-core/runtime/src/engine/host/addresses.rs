@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use raft_core::{LogIndex, NodeId, client::protocol::Book};
 
+use crate::engine::spare_addresses::SpareAddresses;
+
 /// The maximum number of addresses that are accepted from one reported book.
 const REPORTED_MAX: usize = 128;
 /// The maximum length of an address, which leaves room for any host name and port.
@@ -29,6 +31,8 @@ pub(super) struct Addresses {
     replays_until: Option<LogIndex>,
     /// The addresses that other nodes have reported.
     reported: Book,
+    /// The claims and reports that have been replaced, until the node repeats its claim.
+    contradicted: SpareAddresses,
 }
 
 impl Addresses {
@@ -48,13 +52,13 @@ impl Addresses {
     /// Returns the address to try at the given attempt. The configured one comes first, because it
     /// may be a route that works only from here.
     pub(super) fn candidate(&self, node: NodeId, attempt: usize) -> Option<&String> {
+        let books =
+            [&self.configured, &self.claimed, &self.replicated, &self.stored, &self.reported];
+        let listed = books.into_iter().filter_map(|book| book.get(&node));
+
         let mut candidates: Vec<&String> = Vec::new();
-        for book in
-            [&self.configured, &self.claimed, &self.replicated, &self.stored, &self.reported]
-        {
-            if let Some(address) = book.get(&node)
-                && !candidates.contains(&address)
-            {
+        for address in listed.chain(self.contradicted.of(node)) {
+            if !candidates.contains(&address) {
                 candidates.push(address);
             }
         }
@@ -90,25 +94,44 @@ impl Addresses {
         self.configured.keys().chain(self.reported.keys()).copied()
     }
 
+    /// Records the address in a greeting of `node`. One claim alone does not refute the others,
+    /// because the greeting of an earlier process can arrive after that of its successor.
     pub(super) fn claim(&mut self, node: NodeId, address: &str) {
-        if address.len() <= ADDRESS_BYTES_MAX {
-            self.claimed.insert(node, address.into());
+        if address.len() > ADDRESS_BYTES_MAX {
+            return;
+        }
+
+        match self.claimed.insert(node, address.into()) {
+            Some(earlier) if earlier == address => self.contradicted.retain(|other| other != node),
+            Some(earlier) => self.contradicted.insert(node, earlier),
+            None => {}
         }
     }
 
     pub(super) fn add_reported(&mut self, book: &Book) {
         let plausible = book.iter().filter(|(_, address)| address.len() <= ADDRESS_BYTES_MAX);
-        let plausible = plausible.take(REPORTED_MAX);
-        self.reported.extend(plausible.map(|(node, address)| (*node, address.clone())));
+
+        for (node, address) in plausible.take(REPORTED_MAX) {
+            let earlier = self.reported.insert(*node, address.clone());
+            if let Some(earlier) = earlier.filter(|earlier| earlier != address) {
+                self.contradicted.insert(*node, earlier);
+            }
+        }
     }
 
     /// Adopts a new replicated book. An address that has changed in it replaces the node's earlier
-    /// claim, unless the node is connected and can speak for itself.
+    /// claim, unless the node is connected and can speak for itself. The claim is still tried last,
+    /// because the book may have been proposed before the node's latest move.
     pub(super) fn replicate(&mut self, book: Arc<Book>, is_connected: impl Fn(NodeId) -> bool) {
-        let has_moved = |node: &NodeId| {
-            self.replicated.get(node).is_some_and(|old| Some(old) != book.get(node))
-        };
-        self.claimed.retain(|node, _| is_connected(*node) || !has_moved(node));
+        for (node, earlier) in self.replicated.iter() {
+            let has_moved = book.get(node) != Some(earlier);
+            if has_moved
+                && !is_connected(*node)
+                && let Some(claim) = self.claimed.remove(node)
+            {
+                self.contradicted.insert(*node, claim);
+            }
+        }
         self.replicated = book;
     }
 
@@ -117,6 +140,7 @@ impl Addresses {
         self.claimed.retain(|node, _| is_needed(*node));
         self.stored.retain(|node, _| is_needed(*node));
         self.reported.retain(|node, _| is_needed(*node));
+        self.contradicted.retain(is_needed);
     }
 }
 
@@ -163,5 +187,41 @@ mod tests {
             addresses.replicate(book("new").into(), |_| is_connected);
             assert_eq!(addresses.public(NODE).unwrap(), expected);
         }
+    }
+
+    fn tried(addresses: &Addresses) -> Vec<&String> {
+        (0..3).filter_map(|attempt| addresses.candidate(NODE, attempt)).collect()
+    }
+
+    #[test]
+    fn a_claim_is_still_tried_after_a_late_book_has_replaced_it() {
+        let mut addresses = Addresses::default();
+        addresses.replicate(book("first").into(), |_| false);
+        addresses.claim(NODE, "third");
+        addresses.replicate(book("second").into(), |_| false);
+
+        assert_eq!(tried(&addresses), ["second", "third", "second"]);
+    }
+
+    #[test]
+    fn contradicting_reports_are_all_tried_until_the_node_repeats_its_claim() {
+        let mut addresses = Addresses::default();
+        addresses.add_reported(&book("current"));
+        addresses.add_reported(&book("outdated"));
+        assert_eq!(tried(&addresses), ["outdated", "current", "outdated"]);
+
+        addresses.add_reported(&book("current"));
+        addresses.claim(NODE, "current");
+        addresses.claim(NODE, "current");
+        assert_eq!(tried(&addresses), ["current"; 3]);
+    }
+
+    #[test]
+    fn a_late_greeting_of_an_earlier_process_does_not_erase_the_new_address() {
+        let mut addresses = Addresses::default();
+        addresses.claim(NODE, "new");
+        addresses.claim(NODE, "old");
+
+        assert_eq!(tried(&addresses), ["old", "new", "old"]);
     }
 }
