@@ -33,6 +33,15 @@ pub(super) struct BackupFile {
     pub(super) index: LogIndex,
 }
 
+/// Returns whether `action` can remove `node` from the members.
+fn removes(action: &ConfigAction, node: NodeId) -> bool {
+    match action {
+        ConfigAction::Remove { node: removed } => *removed == node,
+        ConfigAction::ReplaceVoters { voters, .. } => !voters.contains(&node),
+        _ => false,
+    }
+}
+
 impl<'a, A: Application> World<'a, A> {
     /// Returns the host of the operator.
     pub(super) const fn operator(&self) -> usize {
@@ -172,6 +181,7 @@ impl<'a, A: Application> World<'a, A> {
         for server in &mut self.servers {
             server.must_join = false;
             server.role = None;
+            server.is_removal_requested |= removes(&change.action, server.id);
         }
         if let ConfigAction::AddVoter { node, witness: true, .. }
         | ConfigAction::AddLearner { node, witness: true, .. }

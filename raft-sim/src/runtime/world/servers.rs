@@ -68,9 +68,9 @@ pub(super) struct Server {
     pub(super) is_held: bool,
     /// Whether the operator still has to remove the server's lost disk from the cluster.
     pub(super) is_lost: bool,
-    /// Whether the operator has asked for that removal before.
+    /// Whether the operator has made a call that can remove this disk.
     pub(super) is_removal_requested: bool,
-    /// Whether the latest such call has yet to return.
+    /// Whether the latest call to remove a lost disk has yet to return.
     pub(super) is_removal_pending: bool,
     /// Whether this replacement has reported damage before the removal of the lost disk was complete.
     pub(super) is_damaged_too_early: bool,

@@ -1,6 +1,6 @@
 //! The procedures of `docs/operate/repair.md` for lost disks, failed state machines and tight limits.
 
-use core::{mem, time::Duration};
+use core::time::Duration;
 
 use raft_core::{ConfigAction, ConfigChange, ConfigExpect, Configuration, LogIndex, Node};
 use raft_runtime::{Admin, Limits, engine::Start, store::StoreError};
@@ -199,12 +199,16 @@ impl<A: Application> World<'_, A> {
     fn remove_lost_disk(&mut self, admin: &Admin, host: usize) {
         let node = self.servers[host].id;
         let action = ConfigAction::Remove { node };
-        let is_repeated = mem::replace(&mut self.servers[host].is_removal_requested, true);
         let force = self.needs_force.take();
-        self.servers[host].is_removal_pending = true;
 
-        // The earlier call may still succeed, and the replacement may then take the id.
-        let call = if is_repeated || force {
+        // An earlier call, or the repair of the lost disk, may remove the node first. The replacement
+        // can then take the id before this call reaches the leader.
+        let server = &mut self.servers[host];
+        let may_be_overtaken = server.is_removal_requested || server.is_being_repaired;
+        server.is_removal_requested = true;
+        server.is_removal_pending = true;
+
+        let call = if may_be_overtaken || force {
             let leader = self.leader().and_then(|leader| self.node(leader));
             let expect = leader.map(|leader| ConfigExpect::Index(leader.configuration_index()));
             admin.change(ConfigChange { expect, action: action.clone(), force })
