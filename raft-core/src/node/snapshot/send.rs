@@ -204,8 +204,7 @@ impl Node {
         let limits_responsive = self.options.revision > Revision::First;
         let is_commit_stuck = self.commit_awaits_snapshot();
 
-        let members = self.peers.iter_mut().filter(|peer| peer.seat.is_member());
-        for peer in members.filter(|peer| peer.needs_snapshot()) {
+        for peer in self.peers.iter_mut().filter(|peer| is_owed_snapshot(peer)) {
             let supply = &peer.progress.supply;
             let is_responsive = !peer.silence.is_silent();
             let has_progressed = supply.failures == 0;
