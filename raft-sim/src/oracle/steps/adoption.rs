@@ -112,10 +112,12 @@ impl Adoptions {
         }
 
         // The candidacy may have ended just before the message was read: by a timer that was due or, in a
-        // system that merges steps, by another message.
+        // system that merges steps, by another message. A system that waits for its disk shows a victory only
+        // in the step that reads the next message.
         let may_have_ended = match view.role {
             Role::Candidate => false,
             Role::PreCandidate => true,
+            Role::Leader if liberties.waits_for_disk => true,
             _ => liberties.late_votes || liberties.runs_tasks,
         };
         if node.role == Role::Candidate && may_have_ended && !is_append(notice.kind) {

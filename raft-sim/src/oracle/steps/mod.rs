@@ -169,10 +169,13 @@ fn needless_truncation(follower: NodeId, leader: NodeId, index: LogIndex) -> Che
 
 #[cfg(test)]
 mod tests {
-    use raft_core::Term;
+    use raft_core::{LogPosition, Term};
 
     use super::*;
-    use crate::oracle::{Rule, testkit::Kit};
+    use crate::{
+        oracle::{Rule, testkit::Kit},
+        process::Claim,
+    };
 
     #[test]
     fn a_snapshot_is_no_reason_to_remove_the_matching_entries_after_it() {
@@ -203,6 +206,30 @@ mod tests {
 
         // The node's message has shown that it is enabled again.
         assert_eq!(ignore_newer_term(&mut kit).unwrap_err().rule(), Rule::TermRespected);
+    }
+
+    #[test]
+    fn a_winner_that_waits_for_its_disk_may_ignore_a_vote_request() {
+        let ignore_request_as_winner = |waits_for_disk| {
+            let mut kit = Kit::settled(1);
+            let liberties = Liberties { waits_for_disk, no_leases: true, ..Default::default() };
+            kit.oracles = kit.oracles.with_liberties(liberties).with_step_rules();
+            kit.vote(2, 2, 2)?;
+            kit.vote(3, 2, 2)?;
+            kit.deliver_reply(3, 2, Claim::Vote(NodeId(2)))?;
+
+            // One step reads the request and shows the victory.
+            let newer = &MessageLabel::request_vote(Term(3), LogPosition::ZERO);
+            kit.observe(Observation::Delivered { node: NodeId(2), from: NodeId(1), label: newer })?;
+            kit.event -= 1;
+            kit.lead_without_votes(2)?;
+
+            let own = &MessageLabel::plain(MessageKind::HEARTBEAT, Term(2));
+            kit.observe(Observation::Sent { node: NodeId(2), to: NodeId(3), label: own })
+        };
+
+        ignore_request_as_winner(true).unwrap();
+        assert_eq!(ignore_request_as_winner(false).unwrap_err().rule(), Rule::TermRespected);
     }
 
     #[test]
