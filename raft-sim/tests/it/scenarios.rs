@@ -244,6 +244,35 @@ fn fuzzing_does_not_continue_with_a_timeout_that_no_message_can_meet() {
 }
 
 #[test]
+fn the_operator_does_not_rely_on_a_disk_that_the_script_has_wiped() {
+    let dir = shipped();
+
+    // These seeds would make the wiped node the only survivor, one of two voters by a removal and
+    // by an addition, and the only support of a leader whose other follower loses its disk. Seed
+    // 123 replaces the wiped disk, which makes the node usable again.
+    for seed in [67, 71, 123, 206, 818] {
+        let fuzz = format!("fuzz --from openraft-898-wiped-follower.txt --seed {seed} --runs 1");
+        assert_ends(&run(dir.path(), &fuzz), 0, "Result: clean");
+    }
+}
+
+#[test]
+fn a_wiped_node_need_not_catch_up() {
+    let wiped_earlier = "elect n1; probe 1s; boot n3 wiped; boot n3";
+    let wiped_while_empty = "boot n3 wiped; elect n1 with=n2";
+
+    for script in [wiped_earlier, wiped_while_empty] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("s.txt"), format!("{START}; {script}\n----\n")).unwrap();
+        let blessed = run(dir.path(), "run s.txt --bless");
+        assert_eq!(blessed.code, Some(0), "{blessed:?}");
+
+        let fuzz = "fuzz --from s.txt --profile smoke --runs 10";
+        assert_ends(&run(dir.path(), fuzz), 0, "Result: clean");
+    }
+}
+
+#[test]
 fn a_file_of_the_wrong_kind_gets_advice() {
     let dir = shipped();
     fs::write(dir.path().join("s.json"), r#"{"voters": 5}"#).unwrap();

@@ -16,6 +16,9 @@ const FOREVER: Ns = Ns::MAX;
 pub(crate) struct Condition {
     /// Whether the disk was wiped without a change of incarnation.
     pub(crate) emptied: bool,
+    /// Whether a script has wiped the node's disk or shortened its log. Raft does not promise that such a
+    /// node ever votes or catches up again.
+    pub(crate) lost_log: bool,
     /// Whether the operator has made the node a voter before it had data, by an immediate promotion
     /// or by a bootstrap that the node has not accepted.
     pub(crate) is_early_voter: bool,
@@ -53,10 +56,11 @@ impl Condition {
     }
 
     /// Records that the state machine was rebuilt, which clears its failure. An unrepaired node
-    /// that had such a failure counts as repaired, unless it also hangs indefinitely.
+    /// that had such a failure counts as repaired, unless it also hangs indefinitely or has lost
+    /// its log.
     pub(crate) const fn machine_replaced(&mut self) {
         let was_broken = core::mem::replace(&mut self.broken, false);
-        if was_broken && self.unrepaired && !self.hangs_forever() {
+        if was_broken && self.unrepaired && !self.hangs_forever() && !self.lost_log {
             self.unrepaired = false;
             self.end_hangs();
         }
@@ -261,11 +265,12 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_a_new_state_machine_stays_unrepaired_only_if_its_disk_hangs() {
+    fn a_new_state_machine_repairs_neither_a_hanging_disk_nor_a_lost_log() {
         let unrepaired = || Condition { unrepaired: true, ..Condition::default() };
         let with_hanging_disk = Condition { disk_hangs_until: FOREVER, ..unrepaired() };
 
         assert!(replace_broken_machine(with_hanging_disk).unrepaired);
+        assert!(replace_broken_machine(Condition { lost_log: true, ..unrepaired() }).unrepaired);
         assert!(!replace_broken_machine(unrepaired()).unrepaired);
     }
 

@@ -197,14 +197,16 @@ impl World<'_> {
     pub(crate) fn operate(&mut self, node: u64, operation: &Operation) -> bool {
         let Some(n) = self.operator_target(node) else { return false };
 
-        // The operator does not assign a role to a member whose disk is lost. It also does not name
-        // a node that is being replaced in a change that cannot carry the new incarnation.
+        // The operator does not assign a role to a member whose disk or log is lost. It also does not
+        // name a node that is being replaced in a change that cannot carry the new incarnation.
         let omits_incarnations =
             matches!(operation.unconditional(), Operation::ReplaceVoters { .. });
         let is_unavailable = |member: &u64| {
             let at = self.node_at(*member);
             at.is_some_and(|at| {
-                self.hosts[at].is_lost() || (omits_incarnations && self.replacement.is_of(at))
+                let host = &self.hosts[at];
+                let is_lost = host.is_lost() || host.condition.lost_log;
+                is_lost || (omits_incarnations && self.replacement.is_of(at))
             })
         };
         if self.hosts[n].paused_until > self.watch.now
@@ -213,9 +215,12 @@ impl World<'_> {
             return false;
         }
 
-        // A disk was lost recently, and the leader may not know yet that the change would break the
+        // After the loss of a disk or a log, the leader may not know that a change would break the
         // quorum.
-        if self.strict.on && self.replacement.is_in_progress() && !self.leaves_a_quorum(operation) {
+        let is_replacing = self.strict.on && self.replacement.is_in_progress();
+        let lacks_a_log = operation.unconditional().axis() == Axis::Membership
+            && self.hosts.iter().any(|host| host.condition.lost_log);
+        if (is_replacing || lacks_a_log) && !self.leaves_a_quorum(operation) {
             return false;
         }
 

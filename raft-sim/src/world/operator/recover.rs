@@ -119,12 +119,13 @@ impl World<'_> {
         }
 
         self.watch.begin(self.event_code, "given-up", 0);
-        // A survivor that is disabled cannot take part, so it counts as lost.
+        // A survivor that is disabled or has lost its log cannot take part, so it counts as lost.
         for n in 0..self.hosts.len() {
             if !self.is_lost(n) {
                 self.crash(n, false);
-                if self.hosts[n].disk.image.hard.disabled.is_some() {
-                    self.hosts[n].gone = true;
+                let host = &mut self.hosts[n];
+                if host.disk.image.hard.disabled.is_some() || host.condition.lost_log {
+                    host.gone = true;
                     self.recovery.lost.push(n);
                 }
             }

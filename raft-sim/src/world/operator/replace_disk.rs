@@ -89,7 +89,10 @@ impl World<'_> {
             plan.members_change() || self.replacement.is_in_progress() || self.recovery.has_begun();
         // An initial voter that missed the bootstrap cannot vote until a leader contacts it, so
         // count only nodes with a log.
-        let has_log = |other: &usize| self.hosts[*other].disk.image.last() > LogIndex::ZERO;
+        let has_log = |other: &usize| {
+            let host = &self.hosts[*other];
+            host.disk.image.last() > LogIndex::ZERO && !host.condition.lost_log
+        };
         let remaining = (0..self.voters.len()).filter(|other| *other != n).filter(has_log).count();
         let keeps_quorum = 2 * remaining > self.voters.len();
         if !is_supported || busy || !keeps_quorum || n >= self.voters.len() {
@@ -141,6 +144,10 @@ impl World<'_> {
         let host = &mut self.hosts[n];
         host.erase();
         host.condition.emptied = false;
+        // The replacement repairs a node whose log a script has taken.
+        if core::mem::take(&mut host.condition.lost_log) {
+            host.condition.unrepaired = false;
+        }
         host.incarnation += 1;
         host.gone = !host.overrides.restarts_unannounced;
         host.condition.end_hangs();

@@ -3,6 +3,8 @@
 //! Each event that the script left pending happens after a delay that depends on the seed: messages
 //! arrive, writes complete, partitions heal and stopped servers restart.
 
+use raft_core::LogIndex;
+
 use super::Player;
 use crate::{
     units::Ns,
@@ -55,9 +57,13 @@ impl Player<'_, '_> {
                 delay(outage_max, Class::World, event);
             }
 
-            // Raft does not promise to catch up a node that has lost what it had acknowledged.
             let host = &mut world.hosts[n];
-            host.condition.unrepaired |= host.disk.image.last() < self.servers[n].former_last;
+            let server = &self.servers[n];
+            let last = host.disk.image.last();
+            let is_still_empty = server.was_wiped && last == LogIndex::ZERO;
+            host.condition.lost_log =
+                host.condition.emptied || is_still_empty || last < server.former_last;
+            host.condition.unrepaired |= host.condition.lost_log;
 
             schedule_pending_writes(world, n);
             world.hosts[n].paused_until = world.hosts[n].paused_until.min(latest);

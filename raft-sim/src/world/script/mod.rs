@@ -126,8 +126,10 @@ struct Server {
     writes_due: BTreeMap<u64, Ns>,
     /// Whether the node has stopped by itself, and no command has acted on that.
     has_halted: bool,
-    /// The end of the log before the latest `boot`.
+    /// The end of the longest log that the node had before a `boot`.
     former_last: LogIndex,
+    /// Whether a `boot` has wiped the node's disk.
+    was_wiped: bool,
     /// The term that the node leads.
     leading_term: Option<Term>,
     /// A counter that grows whenever the server starts a round of Pre-Vote.
@@ -305,9 +307,10 @@ impl<'w, 's> Player<'w, 's> {
             }
             Step::PowerLoss { node, keep } => self.lose_power(host_index(node), keep),
             Step::Boot { node, .. } => {
-                self.lose_power(host_index(node), 0);
-                self.servers[host_index(node)].former_last =
-                    self.world.hosts[host_index(node)].disk.image.last();
+                let n = host_index(node);
+                self.lose_power(n, 0);
+                let last = self.world.hosts[n].disk.image.last();
+                self.servers[n].former_last = last.max(self.servers[n].former_last);
             }
             _ => {}
         }

@@ -60,6 +60,7 @@ impl Player<'_, '_> {
         }
 
         if arguments.is_wiped {
+            self.servers[n].was_wiped = true;
             host.erase();
             host.incarnation = incarnation;
             // Other systems get their voters at every start, so they have no blank state.
