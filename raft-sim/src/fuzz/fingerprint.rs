@@ -24,6 +24,7 @@ use crate::{
     fuzz::guard::Crash,
     oracle::{OracleId, Rule, Violation},
     outcome::Line,
+    story::Signature,
 };
 
 /// The trace fields that describe the context of a failure. Only string values are used.
@@ -39,9 +40,11 @@ pub struct Fingerprint {
     /// The fingerprint that was used until causes were taken into account. It is as broad as
     /// `former` for the safety rules, and comparisons ignore it too.
     previous: u32,
-    /// The fingerprint of 0.1.2, which also depends on the files that a server had not synced.
-    /// Comparisons ignore it.
-    with_files: u32,
+    /// The fingerprint of 0.1.2, which depends on more accidents of the run. Comparisons ignore it.
+    released: u32,
+    /// The fingerprint that 0.1.2 would compute if it left out the files that a server had not
+    /// synced. Comparisons ignore it too.
+    without_files: u32,
 }
 
 impl Fingerprint {
@@ -57,13 +60,14 @@ impl Fingerprint {
         [Self::of(self.previous), self.former()]
     }
 
-    /// Returns the fingerprint that 0.1.2 gave to the same failure, which is equal or narrower.
-    pub(super) const fn with_files(self) -> Self {
-        Self::of(self.with_files)
+    /// Returns the fingerprints of the same failure that 0.1.2 derived from its cause, with and
+    /// without the unsynced files.
+    pub(super) const fn released(self) -> [Self; 2] {
+        [Self::of(self.released), Self::of(self.without_files)]
     }
 
     const fn of(hash: u32) -> Self {
-        Self { hash, former: hash, previous: hash, with_files: hash }
+        Self { hash, former: hash, previous: hash, released: hash, without_files: hash }
     }
 
     /// Parses a fingerprint. Returns `None` unless `name` is eight hex digits.
@@ -113,8 +117,8 @@ impl fmt::Display for Fingerprint {
 #[must_use]
 pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
     let earlier = of_earlier_versions(violation, trace);
-    let cause::Description { words, files } = cause::describe(violation, trace);
-    if words.is_empty() && files.is_empty() {
+    let Signature { words, released, files } = cause::describe(violation, trace);
+    if words.is_empty() && released.is_empty() && files.is_empty() {
         return earlier;
     }
 
@@ -122,8 +126,9 @@ pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
     let rule = violation.rule();
     let rule = if Rule::OF_STEPS.contains(&rule) { Rule::of(rule.oracle()) } else { rule };
     let hash = of_cause(rule, &words);
-    let with_files = of_cause(rule, &[words, files].concat());
-    Fingerprint { hash, with_files, ..earlier }
+    let without_files = of_cause(rule, &released);
+    let released = of_cause(rule, &[released, files].concat());
+    Fingerprint { hash, released, without_files, ..earlier }
 }
 
 /// Returns the fingerprints that the first forbidden step before `violation` gets under each rule
@@ -340,6 +345,51 @@ mod tests {
         };
         assert_eq!(stopped("entry 7 is missing"), stopped("entry 12 is missing"));
         assert_ne!(stopped("entry 7 is missing"), stopped("snapshot 7 is too old"));
+    }
+
+    #[test]
+    fn a_change_at_a_restart_is_identified_by_what_changes_but_not_by_how() {
+        let changed = |property: &str, after: &str| {
+            let reason = format!(
+                "n1: a restart would change its {property}: Parts {{ voters: [1], learners: [] }} \
+                 before, Parts {{ {after} }} after"
+            );
+            let oracle = OracleId::SameAfterRestart;
+            of_violation(&Violation { oracle, reason, ..violation(0) }, &[])
+        };
+
+        let voters = changed("configuration", "voters: [2], learners: []");
+        let learners = changed("configuration", "voters: [1], learners: [2]");
+        assert_eq!(voters, learners);
+        assert_ne!(voters.released(), learners.released());
+        assert_ne!(voters, changed("settings", "voters: [2], learners: []"));
+    }
+
+    #[test]
+    fn a_failed_restart_is_identified_by_its_error() {
+        let failed = |error: &str| {
+            let reason = format!("restart would fail: {error}: n1 must start");
+            let oracle = OracleId::SameAfterRestart;
+            of_violation(&Violation { oracle, reason, ..violation(0) }, &[])
+        };
+
+        assert_ne!(failed("the log holds 9 terms"), failed("the state machine is at index 21"));
+    }
+
+    #[test]
+    fn damage_is_identified_by_the_kind_of_file() {
+        let lost = |damage: &str| {
+            let reason = format!("durable write lost: if n1 lost power now: {damage}");
+            let oracle = OracleId::PersistBeforeSend;
+            of_violation(&Violation { oracle, reason, ..violation(0) }, &[])
+        };
+
+        let empty_log = lost("/n3 is damaged: its log is empty");
+        let no_log = lost("/n1 is damaged: it contains snapshot-7, but the log is missing");
+        let journal = lost("/n1/journal-1-1 is damaged: the record at byte 64 is corrupt");
+        assert_eq!(empty_log, no_log);
+        assert_ne!(empty_log, journal);
+        assert_eq!(journal.released()[0].to_string(), "7ecd6682");
     }
 
     #[test]

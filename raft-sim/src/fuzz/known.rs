@@ -54,9 +54,9 @@ impl Known {
     }
 
     /// Returns the indexes of the entries that mute `fingerprint`, matching its current form or one
-    /// of an earlier version. The narrowest ID comes first.
+    /// of an earlier version. The broad IDs of 0.1.1 and before come last.
     fn positions(&self, fingerprint: Fingerprint) -> impl Iterator<Item = usize> {
-        let ids = [fingerprint.with_files(), fingerprint].into_iter().chain(fingerprint.earlier());
+        let ids = narrow_ids(fingerprint).chain(fingerprint.earlier());
         let names = ids.map(|id| id.to_string());
         names.filter_map(|name| self.0.iter().position(|entry| entry.fingerprint == name))
     }
@@ -65,6 +65,11 @@ impl Known {
     fn position(&self, fingerprint: Fingerprint) -> Option<usize> {
         self.positions(fingerprint).next()
     }
+}
+
+/// Returns the IDs of a failure with `fingerprint` that are derived from its cause.
+fn narrow_ids(fingerprint: Fingerprint) -> impl Iterator<Item = Fingerprint> {
+    fingerprint.released().into_iter().chain([fingerprint])
 }
 
 /// An entry of `known.toml` with the number of failures that it muted.
@@ -119,8 +124,7 @@ impl KnownCounts {
             return false;
         };
 
-        let narrow = [fingerprint, fingerprint.with_files()].map(|id| id.to_string());
-        if !narrow.contains(&muted.fingerprint) {
+        if narrow_ids(fingerprint).all(|id| id.to_string() != muted.fingerprint) {
             self.broad.entry(muted.fingerprint.clone()).or_default().insert(fingerprint);
         }
         muted.count += 1;
@@ -250,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_failure_counts_for_the_narrowest_id_that_mutes_it() {
-        let known = Known::parse("7ecd6682 = 'current'\na487f1d3 = 'with files'").unwrap();
+        let known = Known::parse("7ecd6682 = 'without files'\na487f1d3 = 'with files'").unwrap();
         let mut counts = KnownCounts::new(known);
         counts.count(lost_write("data in `journal-1-1`"), 0);
         counts.count(lost_write("data in `MANIFEST`, data in `journal-1-1`"), 1);
@@ -261,7 +265,7 @@ mod tests {
 
     #[test]
     fn an_entry_matches_a_failure_that_counts_for_a_narrower_one() {
-        let known = Known::parse("7ecd6682 = 'current'\na487f1d3 = 'with files'").unwrap();
+        let known = Known::parse("7ecd6682 = 'without files'\na487f1d3 = 'with files'").unwrap();
         let mut counts = KnownCounts::new(known);
         assert_eq!(counts.unmatched().count(), 2);
 

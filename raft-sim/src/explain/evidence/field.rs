@@ -70,6 +70,9 @@ impl fmt::Display for Field {
     }
 }
 
+/// The part of a [`Field::Replication`] that says that the peer has responded from another disk.
+pub(crate) const NEW_DISK_MARK: &str = ", marked as having a new disk";
+
 /// The meaning of the value of a [`Field`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Meaning {

@@ -33,7 +33,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub(crate) use self::{
-    field::{Field, FieldValue, Meaning},
+    field::{Field, FieldValue, Meaning, NEW_DISK_MARK},
     obstacle::{Obstacle, Obstacles},
 };
 pub(crate) use crate::subject::Topic;

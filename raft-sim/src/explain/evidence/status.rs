@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{HardState, Lifecycle, LogPosition, NoLease, Node, Options, Role, Status};
 
-use super::{Field, Topic, nodes, plain};
+use super::{Field, NEW_DISK_MARK, Topic, nodes, plain};
 use crate::{process::NodeView, units::time};
 
 /// The parts of a node's state, by name.
@@ -133,8 +133,7 @@ fn add_leadership(fields: &mut Fields, status: &Status) {
 
     for peer in &status.peers {
         let silent = if peer.silent { ", marked as silent" } else { "" };
-        let replaced =
-            if peer.replaced_by.is_some() { ", marked as having a new disk" } else { "" };
+        let replaced = if peer.replaced_by.is_some() { NEW_DISK_MARK } else { "" };
         let state = format!("in {} mode{silent}{replaced}", plain::words(&peer.state));
         fields.put(Field::Replication(peer.peer.0), state);
         fields.count(format!("applied index for {}", peer.peer), peer.applied.0);

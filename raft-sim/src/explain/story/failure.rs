@@ -38,10 +38,38 @@ pub struct Failure {
 pub(crate) enum Cause {
     /// The names of the mistakes in the first step that Raft does not allow.
     Step(BTreeSet<&'static str>),
-    /// Words that describe the circumstances, if no step is known to be wrong.
-    Circumstances(Vec<String>),
-    /// No step is known to be wrong, and the trace ends with a fact about files of these kinds.
-    Files(Vec<String>),
+    /// No step is known to be wrong.
+    Circumstances(Signature),
+}
+
+/// The words that identify a failure, from which its finding IDs are derived.
+#[derive(Debug, Default)]
+pub(crate) struct Signature {
+    pub(crate) words: Vec<String>,
+    /// The words of 0.1.2, apart from `files`. They must never change, because users have stored
+    /// the IDs.
+    pub(crate) released: Vec<String>,
+    /// The kinds of unsynced files that the end of the trace names. They do not identify the cause,
+    /// because a correct server also has such files at most times.
+    pub(crate) files: Vec<String>,
+}
+
+impl Signature {
+    pub(crate) const fn new(words: Vec<String>, released: Vec<String>) -> Self {
+        Self { words, released, files: Vec::new() }
+    }
+
+    /// Returns a signature that is the same as in 0.1.2.
+    pub(crate) fn unchanged(words: Vec<String>) -> Self {
+        Self::new(words.clone(), words)
+    }
+
+    pub(crate) fn followed_by(mut self, other: Self) -> Self {
+        self.words.extend(other.words);
+        self.released.extend(other.released);
+        self.files.extend(other.files);
+        self
+    }
 }
 
 impl Failure {
@@ -132,11 +160,11 @@ impl Failure {
             return Cause::Step(step.filter_map(|action| action.flaw).collect());
         }
 
-        self.circumstances(&narrator, &actions).unwrap_or(Cause::Circumstances(Vec::new()))
+        Cause::Circumstances(self.circumstances(&narrator, &actions).unwrap_or_default())
     }
 
     /// Returns what identifies a failure in which no step is known to be wrong.
-    fn circumstances(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Cause> {
+    fn circumstances(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Signature> {
         // The ID of a finding must be the same for its trace from an earlier release, which states no
         // subject.
         let focus = Focus::on(subject_in(self));
@@ -145,28 +173,44 @@ impl Failure {
                 .iter()
                 .rfind(|action| action.topic == Topic::Read && focus.has_entry(action))?;
             let (_, omission) = release.text.split_once(HAS_NOT)?;
-            return Some(Cause::Circumstances(vec![omission.to_owned()]));
+            return Some(Signature::unchanged(vec![omission.to_owned()]));
         }
 
         if self.is_stall() {
             if focus.group.is_some() {
                 return None;
             }
-            let stall = Stall::of(narrator, actions, &Excused::default())?;
-            return Some(Cause::Circumstances(stall.traits));
+            return self.stall_signature(narrator, actions);
         }
 
         if let Some(last) = actions.last()
             && last.kind == Kind::Output
             && last.topic == Topic::Files
         {
-            return Some(Cause::Files(words::file_kinds(&last.text)));
+            let files = words::file_kinds(&last.text);
+            return Some(Signature { files, ..Signature::default() });
         }
 
         if self.rule() != Some(Rule::ApplyOnceInOrder) {
             return None;
         }
-        self.named_entry(narrator).map(Cause::Circumstances)
+        self.named_entry(narrator).map(Signature::unchanged)
+    }
+
+    fn stall_signature(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Signature> {
+        let diagnose = |actions| Stall::of(narrator, actions, &Excused::default());
+        let mut signature = diagnose(actions)?.signature;
+
+        // No healing marks the start of a stall under faults. Progress from before the stall would
+        // hide the missing step, so look only at the second half of the time since the last commit.
+        if self.rule() == Some(Rule::ProgressUnderFaults)
+            && let Some(commit) = actions.iter().rfind(|action| action.kind == Kind::Commit)
+        {
+            let since = commit.at.midpoint(actions.last()?.at);
+            let stalled = &actions[actions.partition_point(|action| action.at < since)..];
+            signature.words = diagnose(stalled)?.signature.words;
+        }
+        Some(signature)
     }
 
     /// Returns the first words that describe the entry that the message names. A client's entry is

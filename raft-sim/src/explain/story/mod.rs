@@ -76,8 +76,8 @@ use cluster::NodeNow;
 use columns::Columns;
 pub(crate) use compose::Explanation;
 use compose::compose;
-pub(crate) use failure::Cause;
 pub use failure::Failure;
+pub(crate) use failure::{Cause, Signature};
 use sentences::{add, sentence};
 
 use crate::{

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::{
     actions::{Action, Kind, NO_NODE, Narrator},
     cluster::NodeNow,
+    failure::Signature,
     flaws::is_majority,
     history::History,
     logs,
@@ -17,7 +18,7 @@ use super::{
     words,
 };
 use crate::{
-    explain::evidence::{Field, Meaning, Obstacle, Topic},
+    explain::evidence::{Field, Meaning, NEW_DISK_MARK, Obstacle, Topic},
     units::Ns,
 };
 
@@ -65,7 +66,7 @@ pub(super) struct Stall {
     /// The steps that were due, one per line. It is empty if none is known.
     pub(super) expected: String,
     /// The circumstances that identify the stall. Finding IDs are derived from them.
-    pub(super) traits: Vec<String>,
+    pub(super) signature: Signature,
     /// The client operations that have been pending for long.
     pub(super) pending: Vec<u64>,
     /// The start of the second half of the time after healing, or of the run if it was not healed.
@@ -96,14 +97,14 @@ impl Stall {
         let recent = &actions[actions.partition_point(|action| action.at < since)..];
         let calls = pending_calls(actions, quiet, since);
 
-        let Diagnosis { nodes, expected, traits } = match leader {
+        let Diagnosis { nodes, expected, signature } = match leader {
             None => leaderless(narrator, excused)?,
             Some((n, leader)) => stuck_under_leader(narrator, *n, leader, recent, excused)
                 .unwrap_or_else(|| unanswered(*n, &calls)),
         };
 
         let pending = calls.iter().filter_map(|action| action.operation).collect();
-        Some(Self { nodes, expected, traits, pending, since, is_leaderless: leader.is_none() })
+        Some(Self { nodes, expected, signature, pending, since, is_leaderless: leader.is_none() })
     }
 
     /// Lists what the nodes kept doing from `since` on, with the last example of each action.
@@ -214,14 +215,14 @@ fn pending_calls(actions: &[Action], from: Ns, until: Ns) -> Vec<&Action> {
 struct Diagnosis {
     nodes: Vec<u64>,
     expected: String,
-    traits: Vec<String>,
+    signature: Signature,
 }
 
 /// Diagnoses a `leader` whose followers keep up, which leaves only the `pending` calls to blame.
 fn unanswered(leader: u64, pending: &[&Action]) -> Diagnosis {
     let lines: Vec<String> =
         pending.iter().map(|call| format!("this call had to end: {}", call.text)).collect();
-    Diagnosis { nodes: vec![leader], expected: lines.join("\n"), traits: Vec::new() }
+    Diagnosis { nodes: vec![leader], expected: lines.join("\n"), signature: Signature::default() }
 }
 
 /// Returns the unusual parts of the state of node `n`, without their numbers.
@@ -280,7 +281,35 @@ fn peers_by_lag<'a>(
 /// A step that is missing at `node`.
 struct MissingStep {
     node: u64,
+    /// The kind of step. Finding IDs are derived from it, so it must never be reworded.
+    name: &'static str,
     expected: String,
+}
+
+impl MissingStep {
+    /// Returns the words that identify this step under `leader`. They leave out probe mode and
+    /// replicate mode, because one lost message turns one into the other.
+    fn words(&self, narrator: &Narrator<'_>, leader: u64) -> Vec<String> {
+        let mut words = unusual(narrator, self.node);
+        words.push(self.name.to_owned());
+
+        let mode = narrator.known.meaning(leader, Field::Replication(self.node));
+        if mode == Meaning::NeedsSnapshot {
+            words.push("snapshot".to_owned());
+        }
+        if replication(narrator, leader, self.node).contains(NEW_DISK_MARK) {
+            words.push("new disk".to_owned());
+        }
+        words
+    }
+
+    /// Returns the words that identified this step under `leader` in 0.1.2.
+    fn released_words(&self, narrator: &Narrator<'_>, leader: u64) -> Vec<String> {
+        let mode = replication(narrator, leader, self.node).split(',').next().unwrap_or_default();
+        let mut words = unusual(narrator, self.node);
+        words.push(mode.to_owned());
+        words
+    }
 }
 
 /// Finds the first missing step under leader `n`: replication, then applying, then committing. A
@@ -300,12 +329,12 @@ fn missing_step(
         if peer.shared < last {
             let entries = words::entries(peer.shared + 1, last);
             let expected = format!("leader n{n} had to replicate {entries} to n{node}");
-            return Some(MissingStep { node, expected });
+            return Some(MissingStep { node, name: "replicate", expected });
         }
         if peer.matched.is_some_and(|matched| matched < last) {
             let expected =
                 format!("leader n{n} had to learn that n{node} has the entries up to {last}");
-            return Some(MissingStep { node, expected });
+            return Some(MissingStep { node, name: "acknowledge", expected });
         }
     }
 
@@ -313,14 +342,15 @@ fn missing_step(
     for (node, state) in followers.chain([(n, leader)]) {
         if state.applied < leader.commit && is_stuck(node, Kind::Apply) {
             let entries = words::entries(state.applied + 1, leader.commit);
-            return Some(MissingStep { node, expected: format!("n{node} had to apply {entries}") });
+            let expected = format!("n{node} had to apply {entries}");
+            return Some(MissingStep { node, name: "apply", expected });
         }
     }
 
     if leader.commit < last && is_stuck(n, Kind::Commit) {
         let entries = words::entries(leader.commit + 1, last);
         let expected = format!("leader n{n} had to commit {entries}");
-        return Some(MissingStep { node: n, expected });
+        return Some(MissingStep { node: n, name: "commit", expected });
     }
     None
 }
@@ -333,16 +363,25 @@ fn stuck_under_leader(
     recent: &[Action],
     excused: &Excused,
 ) -> Option<Diagnosis> {
-    let peers = peers_by_lag(narrator, n, leader, excused);
-    let MissingStep { node, expected } = missing_step(n, leader, &peers, recent)?;
+    let mut peers = peers_by_lag(narrator, n, leader, excused);
+    let step = missing_step(n, leader, &peers, recent)?;
 
-    // Of a value such as "in snapshot mode, marked as silent", only the mode identifies the stall.
-    let mode = narrator.known.field(n, Field::Replication(node)).split(',').next().unwrap_or("");
-    let mut traits = unusual(narrator, node);
-    traits.push(mode.to_owned());
+    // A peer that is silent or needs a snapshot may lag because of a fault, so a stuck peer in
+    // plain replicate mode says more about the cause.
+    let known = &narrator.known;
+    peers.retain(|peer| known.meaning(n, Field::Replication(peer.id)) == Meaning::Replicating);
+    let at_plain_peer = missing_step(n, leader, &peers, recent).filter(|step| step.node != n);
+    let words = at_plain_peer.as_ref().unwrap_or(&step).words(narrator, n);
+    let signature = Signature::new(words, step.released_words(narrator, n));
 
+    let MissingStep { node, expected, .. } = step;
     let nodes = if node == n { vec![n] } else { vec![n, node] };
-    Some(Diagnosis { nodes, expected, traits })
+    Some(Diagnosis { nodes, expected, signature })
+}
+
+/// Returns the state of the replication from `leader` to `peer`.
+fn replication<'a>(narrator: &'a Narrator<'_>, leader: u64, peer: u64) -> &'a str {
+    narrator.known.field(leader, Field::Replication(peer))
 }
 
 /// Diagnoses a cluster that has no leader.
@@ -366,8 +405,14 @@ fn leaderless(narrator: &Narrator<'_>, excused: &Excused) -> Option<Diagnosis> {
         "a node had to win an election; no reachable node has a more up-to-date log than n{n}"
     );
 
-    let mut traits = unusual(narrator, *n);
-    traits.push(known.field(*n, Field::Membership).to_owned());
-    traits.push(if best.role == "Follower" { "waits" } else { "campaigns" }.to_owned());
-    Some(Diagnosis { nodes: involved, expected, traits })
+    let mut state = unusual(narrator, *n);
+    state.push(known.field(*n, Field::Membership).to_owned());
+    state.push(if best.role == "Follower" { "waits" } else { "campaigns" }.to_owned());
+
+    let mut signature = Signature::unchanged(state);
+    let is_voter = known.meaning(*n, Field::Membership) == Meaning::Voter;
+    if is_voter && !known.voters(*n).concat().contains(n) {
+        signature.words.push("leaves".to_owned());
+    }
+    Some(Diagnosis { nodes: involved, expected, signature })
 }

@@ -4,29 +4,12 @@ use super::is_named_by_event;
 use crate::{
     oracle::{Defect, Rule, Violation},
     outcome::Line,
-    story::{Cause, Failure, words},
+    story::{Cause, Failure, Signature, words},
 };
 
 /// The number of words that are taken from each of the first clauses of a failure message. Later
 /// words tend to vary between runs, for example with the number of nodes in a list.
 const CLAUSE_WORDS: [usize; 4] = [8, 3, 3, 3];
-
-/// The cause of a violation, as its message and its trace show it.
-#[derive(Default)]
-pub(super) struct Description {
-    /// The words that identify the cause. The list is empty if the start of the message identifies
-    /// it, as it does for most errors of the system itself.
-    pub(super) words: Vec<String>,
-    /// The kinds of files that the end of the trace names. They do not identify the cause, because
-    /// a correct server also has unsynced files at most times.
-    pub(super) files: Vec<String>,
-}
-
-impl Description {
-    const fn of(words: Vec<String>) -> Self {
-        Self { words, files: Vec::new() }
-    }
-}
 
 fn failure(violation: &Violation) -> Failure {
     let Violation { oracle, event, reason, .. } = violation;
@@ -38,21 +21,24 @@ pub(super) fn needs_trace(violation: &Violation) -> bool {
     is_named_by_event(violation.oracle) || failure(violation).is_stall()
 }
 
-/// Describes the cause of `violation`.
-pub(super) fn describe(violation: &Violation, trace: &[Line]) -> Description {
+/// Describes the cause of `violation`. There are no words if the start of the message identifies
+/// the cause, as it does for most errors of the system itself.
+pub(super) fn describe(violation: &Violation, trace: &[Line]) -> Signature {
     let reason = crate::pipe::frozen_wording(&violation.reason);
     let is_defect = Defect::ALL.iter().any(|defect| defect.describes(&reason));
+
     if needs_trace(violation) {
         match failure(violation).cause(trace) {
-            Cause::Step(names) => Description::of(names.into_iter().map(str::to_owned).collect()),
-            Cause::Circumstances(words) => Description::of([outline(&reason), words].concat()),
-            Cause::Files(files) => Description { words: outline(&reason), files },
+            Cause::Step(names) => {
+                Signature::unchanged(names.into_iter().map(str::to_owned).collect())
+            }
+            Cause::Circumstances(signature) => outline(&reason).followed_by(signature),
         }
     } else if is_defect || violation.rule() == Rule::SameAfterRestart || has_numbered_error(&reason)
     {
-        Description::of(outline(&reason))
+        outline(&reason)
     } else {
-        Description::default()
+        Signature::default()
     }
 }
 
@@ -70,16 +56,47 @@ pub(super) fn forbidden_step(violation: &Violation, trace: &[Line]) -> Option<Ve
     Some(names.into_iter().map(str::to_owned).collect())
 }
 
-/// Returns the first words of the first clauses of `reason`, without numbers and plurals.
-fn outline(reason: &str) -> Vec<String> {
+/// Returns the words of the failure message `reason` that identify its cause.
+fn outline(reason: &str) -> Signature {
     let shown = words::evidence(reason);
     let claim = shown.split(['\n', ';', '{', '[']).next().unwrap_or_default();
     // A clause such as "if n1 lost power now" only says how the failure was noticed.
-    let clauses = (claim.split(": "))
-        .filter(|clause| !clause.starts_with("if ") && !words::without_numbers(clause).is_empty());
-    let clauses = clauses.zip(CLAUSE_WORDS).flat_map(|(clause, limit)| {
+    let clauses: Vec<&str> = (claim.split(": "))
+        .filter(|clause| !clause.starts_with("if ") && !words::without_numbers(clause).is_empty())
+        .collect();
+
+    Signature::new(identifying_words(&clauses), first_words(&clauses))
+}
+
+/// Returns the words that identify a cause in `clauses`. A clause that names a changed or damaged
+/// thing is the last to count, because the later ones describe accidents of the run.
+fn identifying_words(clauses: &[&str]) -> Vec<String> {
+    for (at, clause) in clauses.iter().enumerate() {
+        let mut words = first_words(&clauses[..=at]);
+        if clause.starts_with("a restart would change") {
+            return words;
+        }
+        if let Some(file) = damaged(clause) {
+            words.push(file.to_owned());
+            return words;
+        }
+    }
+    first_words(clauses)
+}
+
+/// Returns the kind of the file or directory that `clause` calls damaged, which is its name up to
+/// the first digit.
+fn damaged(clause: &str) -> Option<&str> {
+    let path = clause.strip_suffix(" is damaged")?;
+    let name = path.rsplit('/').next()?;
+    name.split(|c: char| c.is_ascii_digit()).next()
+}
+
+/// Returns the first words of the first `clauses`, without numbers and plurals.
+fn first_words(clauses: &[&str]) -> Vec<String> {
+    let words = clauses.iter().zip(CLAUSE_WORDS).flat_map(|(clause, limit)| {
         let start = clause.split(", ").next().unwrap_or(clause);
         words::without_numbers(start).into_iter().take(limit)
     });
-    clauses.map(|word| word.trim_end_matches('s').replace("entrie", "entry")).collect()
+    words.map(|word| word.trim_end_matches('s').replace("entrie", "entry")).collect()
 }
