@@ -23,6 +23,8 @@ pub(super) struct Adoptions(Vec<Receiver>);
 struct Receiver {
     /// The earliest message of this boot that the node has ignored, or else the latest that it had to obey.
     notice: Option<Notice>,
+    /// Whether the node has read another message since that of `notice`.
+    has_read_more: bool,
     /// Whether an operator has disabled the node since its last message, apart from those of snapshots.
     /// The node discards messages from the request on, which its disk may show only much later.
     may_be_disabled: bool,
@@ -77,17 +79,19 @@ impl Adoptions {
             received_at: at,
             received_as: node.role,
         };
+        let receiver = slot_of(&mut self.0, to);
+        receiver.has_read_more = true;
         if !notice.is_pending_at(node) || liberties.ignores_newer_terms {
             return;
         }
 
-        let receiver = slot_of(&mut self.0, to);
         if !receiver.notice.is_some_and(|earlier| earlier.is_pending_at(node))
             && !receiver.may_be_disabled
             && concerns(node.role, label.kind, liberties)
             && mirrors.are_peers(to, from)
         {
             receiver.notice = Some(notice);
+            receiver.has_read_more = false;
         }
     }
 
@@ -113,11 +117,11 @@ impl Adoptions {
 
         // The candidacy may have ended just before the message was read: by a timer that was due or, in a
         // system that merges steps, by another message. A system that waits for its disk shows a victory only
-        // in the step that reads the next message.
+        // in the step that reads the next message, and without a later vote it must have won before.
         let may_have_ended = match view.role {
             Role::Candidate => false,
             Role::PreCandidate => true,
-            Role::Leader if liberties.waits_for_disk => true,
+            Role::Leader if liberties.waits_for_disk && !receiver.has_read_more => true,
             _ => liberties.late_votes || liberties.runs_tasks,
         };
         if node.role == Role::Candidate && may_have_ended && !is_append(notice.kind) {

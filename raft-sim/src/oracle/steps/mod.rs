@@ -173,7 +173,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        oracle::{Rule, testkit::Kit},
+        oracle::{Rule, Violation, testkit::Kit},
         process::Claim,
     };
 
@@ -208,28 +208,35 @@ mod tests {
         assert_eq!(ignore_newer_term(&mut kit).unwrap_err().rule(), Rule::TermRespected);
     }
 
+    /// Makes n2 read the messages that `labels` describe, show its victory in term 2 at the time of
+    /// the last one, and send a heartbeat.
+    fn lead_after(labels: [&MessageLabel; 2], waits_for_disk: bool) -> Result<(), Violation> {
+        let mut kit = Kit::settled(1);
+        let liberties = Liberties { waits_for_disk, no_leases: true, ..Default::default() };
+        kit.oracles = kit.oracles.with_liberties(liberties).with_step_rules();
+        kit.vote(2, 2, 2)?;
+        kit.vote(3, 2, 2)?;
+
+        for label in labels {
+            kit.observe(Observation::Delivered { node: NodeId(2), from: NodeId(3), label })?;
+            // No time passes, as in a script.
+            kit.event -= 1;
+        }
+        kit.lead_without_votes(2)?;
+
+        let label = &MessageLabel::plain(MessageKind::HEARTBEAT, Term(2));
+        kit.observe(Observation::Sent { node: NodeId(2), to: NodeId(1), label })
+    }
+
     #[test]
     fn a_winner_that_waits_for_its_disk_may_ignore_a_vote_request() {
-        let ignore_request_as_winner = |waits_for_disk| {
-            let mut kit = Kit::settled(1);
-            let liberties = Liberties { waits_for_disk, no_leases: true, ..Default::default() };
-            kit.oracles = kit.oracles.with_liberties(liberties).with_step_rules();
-            kit.vote(2, 2, 2)?;
-            kit.vote(3, 2, 2)?;
-            kit.deliver_reply(3, 2, Claim::Vote(NodeId(2)))?;
+        let reply = MessageLabel::plain(MessageKind::VOTE_REPLY, Term(2));
+        let vote = &MessageLabel { claim: Claim::Vote(NodeId(2)), ..reply };
+        let request = &MessageLabel::request_vote(Term(3), LogPosition::ZERO);
 
-            // One step reads the request and shows the victory.
-            let newer = &MessageLabel::request_vote(Term(3), LogPosition::ZERO);
-            kit.observe(Observation::Delivered { node: NodeId(2), from: NodeId(1), label: newer })?;
-            kit.event -= 1;
-            kit.lead_without_votes(2)?;
-
-            let own = &MessageLabel::plain(MessageKind::HEARTBEAT, Term(2));
-            kit.observe(Observation::Sent { node: NodeId(2), to: NodeId(3), label: own })
-        };
-
-        ignore_request_as_winner(true).unwrap();
-        assert_eq!(ignore_request_as_winner(false).unwrap_err().rule(), Rule::TermRespected);
+        lead_after([vote, request], true).unwrap();
+        assert_eq!(lead_after([vote, request], false).unwrap_err().rule(), Rule::TermRespected);
+        assert_eq!(lead_after([request, vote], true).unwrap_err().rule(), Rule::TermRespected);
     }
 
     #[test]
