@@ -91,9 +91,10 @@ impl World<'_> {
             && self.healed_nodes().any(|host| campaigns(host) && !is_voter(&host.id))
     }
 
-    /// Returns those of `nodes` that were healed and able to boot.
+    /// Returns those of `nodes` that were healed and able to boot, and whose log no script has taken.
     fn healed_among(&self, nodes: &[NodeId]) -> impl Iterator<Item = &Host> {
-        self.healed_nodes().filter(|host| !host.boot_failed && nodes.contains(&host.id))
+        let is_usable = |host: &Host| !host.boot_failed && !host.condition.lost_log;
+        self.healed_nodes().filter(move |host| is_usable(host) && nodes.contains(&host.id))
     }
 
     fn intact_among(&self, nodes: &[NodeId]) -> impl Iterator<Item = &Host> {

@@ -273,6 +273,20 @@ fn a_wiped_node_need_not_catch_up() {
 }
 
 #[test]
+fn only_the_loss_of_a_majority_of_the_logs_excuses_a_stall() {
+    let fuzz = |wipes: &str, flags: &str| {
+        let dir = tempfile::tempdir().unwrap();
+        let script = format!("{START}; elect n1; stabilize; {wipes}\n----\n");
+        fs::write(dir.path().join("s.txt"), script).unwrap();
+        run(dir.path(), &format!("fuzz --from s.txt --profile smoke --shrink-events 0 {flags}"))
+    };
+
+    assert_ends(&fuzz("boot n2 wiped; boot n3 wiped", "--runs 5"), 0, "Excused    5 runs");
+    let bug = "--system naive+candidate-gives-up --runs 50 --fail-fast";
+    assert_ends(&fuzz("boot n3 wiped", bug), 1, "FOUND live");
+}
+
+#[test]
 fn a_file_of_the_wrong_kind_gets_advice() {
     let dir = shipped();
     fs::write(dir.path().join("s.json"), r#"{"voters": 5}"#).unwrap();
