@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_identified_by_the_kind_of_file() {
+    fn corruption_is_identified_by_the_kind_of_file() {
         let lost = |damage: &str| {
             let reason = format!("durable write lost: if n1 lost power now: {damage}");
             let oracle = OracleId::PersistBeforeSend;

@@ -287,7 +287,7 @@ struct MissingStep {
 }
 
 impl MissingStep {
-    /// Returns the words that identify this step under `leader`. They leave out probe mode and
+    /// Returns the words that identify this step under `leader`. They do not tell probe mode from
     /// replicate mode, because one lost message turns one into the other.
     fn words(&self, narrator: &Narrator<'_>, leader: u64) -> Vec<String> {
         let mut words = unusual(narrator, self.node);

@@ -68,7 +68,7 @@ fn outline(reason: &str) -> Signature {
     Signature::new(identifying_words(&clauses), first_words(&clauses))
 }
 
-/// Returns the words that identify a cause in `clauses`. A clause that names a changed or damaged
+/// Returns the words that identify a cause in `clauses`. A clause that names a changed or corrupt
 /// thing is the last to count, because the later ones describe accidents of the run.
 fn identifying_words(clauses: &[&str]) -> Vec<String> {
     for (at, clause) in clauses.iter().enumerate() {
@@ -76,7 +76,7 @@ fn identifying_words(clauses: &[&str]) -> Vec<String> {
         if clause.starts_with("a restart would change") {
             return words;
         }
-        if let Some(file) = damaged(clause) {
+        if let Some(file) = corrupt_file(clause) {
             words.push(file.to_owned());
             return words;
         }
@@ -84,9 +84,9 @@ fn identifying_words(clauses: &[&str]) -> Vec<String> {
     first_words(clauses)
 }
 
-/// Returns the kind of the file or directory that `clause` calls damaged, which is its name up to
+/// Returns the kind of the file or directory that `clause` reports as corrupt, which is its name up to
 /// the first digit.
-fn damaged(clause: &str) -> Option<&str> {
+fn corrupt_file(clause: &str) -> Option<&str> {
     let path = clause.strip_suffix(" is damaged")?;
     let name = path.rsplit('/').next()?;
     name.split(|c: char| c.is_ascii_digit()).next()
