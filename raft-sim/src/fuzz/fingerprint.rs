@@ -273,6 +273,11 @@ mod tests {
         }
     }
 
+    /// Returns the fingerprint of a violation that has no trace.
+    fn of_message(oracle: OracleId, reason: String) -> Fingerprint {
+        of_violation(&Violation { oracle, reason, ..violation(0) }, &[])
+    }
+
     fn line(i: u64, n: u64, rest: &serde_json::Value) -> Line {
         let rest = rest.as_object().unwrap().clone();
         Line { i, t: i * 7, n, ev: "deliver".into(), d: String::new(), rest }
@@ -354,8 +359,7 @@ mod tests {
                 "n1: a restart would change its {property}: Parts {{ voters: [1], learners: [] }} \
                  before, Parts {{ {after} }} after"
             );
-            let oracle = OracleId::SameAfterRestart;
-            of_violation(&Violation { oracle, reason, ..violation(0) }, &[])
+            of_message(OracleId::SameAfterRestart, reason)
         };
 
         let voters = changed("configuration", "voters: [2], learners: []");
@@ -369,8 +373,7 @@ mod tests {
     fn a_failed_restart_is_identified_by_its_error() {
         let failed = |error: &str| {
             let reason = format!("restart would fail: {error}: n1 must start");
-            let oracle = OracleId::SameAfterRestart;
-            of_violation(&Violation { oracle, reason, ..violation(0) }, &[])
+            of_message(OracleId::SameAfterRestart, reason)
         };
 
         assert_ne!(failed("the log holds 9 terms"), failed("the state machine is at index 21"));
@@ -380,8 +383,7 @@ mod tests {
     fn corruption_is_identified_by_the_kind_of_file() {
         let lost = |damage: &str| {
             let reason = format!("durable write lost: if n1 lost power now: {damage}");
-            let oracle = OracleId::PersistBeforeSend;
-            of_violation(&Violation { oracle, reason, ..violation(0) }, &[])
+            of_message(OracleId::PersistBeforeSend, reason)
         };
 
         let empty_log = lost("/n3 is damaged: its log is empty");
