@@ -249,6 +249,18 @@ impl Peer {
         self.applied.max(self.progress.supply.applied_earlier.0)
     }
 
+    /// Records that the peer has replied to `round` with an empty disk.
+    pub(crate) fn report_empty_disk(&mut self, round: u64) {
+        let empty_in_round = &mut self.progress.supply.empty_in_round.0;
+        *empty_in_round = round.max(*empty_in_round);
+    }
+
+    /// Returns whether the peer has reported an empty disk since the last round that it acknowledged.
+    /// If that reply was merely late, the next acknowledgement refutes it.
+    pub(crate) fn seems_wiped(&self) -> bool {
+        self.progress.supply.empty_in_round.0 > self.progress.acked_round
+    }
+
     /// Returns the incarnation of a replacement disk that has responded under this peer's id, while
     /// the peer itself is unresponsive.
     pub(crate) fn replaced_by(&self) -> Option<Incarnation> {

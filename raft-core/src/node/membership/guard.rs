@@ -39,10 +39,15 @@ impl Node {
             || (matched > supply.sent && matched >= self.commit.max(leader.opening))
     }
 
-    /// Whether a voter may have been promoted before it caught up, and so cannot vote yet. Such a
-    /// voter reports no applied index. A voter at protocol level 0 never reports one either, so a
-    /// voter is also trusted once it has acknowledged everything that is committed.
+    /// Whether a voter may be unable to vote, because its disk was wiped or because it was promoted
+    /// before it caught up. The latter reports no applied index. A voter at protocol level 0 never
+    /// reports one either, so a voter is also trusted once it has acknowledged everything that is
+    /// committed.
     fn may_lack_vote(&self, peer: &Peer) -> bool {
+        if peer.seems_wiped() {
+            return true;
+        }
+
         let configuration_index = self.markers.history.newest().index;
         let needed = if peer.caught_up.0 {
             configuration_index
@@ -83,7 +88,7 @@ impl Node {
         if supply.emptied && supply.former_incarnation == peer.incarnation {
             return Readiness::Emptied;
         }
-        if !self.replied_recently(peer) || peer.silence.is_silent() {
+        if !self.replied_recently(peer) || peer.silence.is_silent() || peer.seems_wiped() {
             return Readiness::Unheard;
         }
 
@@ -172,6 +177,7 @@ impl Node {
         // A voter that became a data member under this leader may still lack the data.
         let counts = after.is_witness(node) || peer.progress.matched >= peer.counts_from;
         self.replied_recently(peer)
+            && !peer.seems_wiped()
             && counts
             && self.can_peer_vote(peer)
             && (!becomes_data_voter || is_prepared)

@@ -54,6 +54,7 @@ impl Node {
         let configuration_index = self.markers.history.newest().index;
         let has_witnesses = !self.configuration.parts().witnesses.is_empty();
         let is_commit_stuck = self.commit_awaits_snapshot();
+        let revision = self.options.revision;
         let Some(peer) = self.peer_mut(peer) else { return };
 
         let supply = &peer.progress.supply;
@@ -69,15 +70,18 @@ impl Node {
         // would trigger another reply, without end.
         peer.mark_responsive(now, retry_ns);
 
-        // Ignore an outdated reply: a disk that has acknowledged entries in this incarnation is not
-        // empty. The exception is a former witness that has become a data member, which may have
-        // only stubs. Older protocol levels cannot report `above`, so for a non-voter the round
-        // decides whether the reply is outdated.
+        // A disk that has acknowledged entries in this incarnation gets no snapshot: either the reply
+        // is outdated, or the disk was wiped and has forgotten its votes. The exception is a former
+        // witness that has become a data member, which may have only stubs. Older protocol levels
+        // cannot report `above`, so for a non-voter the round decides whether the reply is outdated.
         let omits_index =
             above == LogIndex::ZERO && (has_listed_incarnation || !peer.seat.is_voter());
         let is_old_reply =
             (peer.seat.is_voter() && above == LogIndex::ZERO) || round <= peer.progress.acked_round;
         if peer.counted_match() > LogIndex::ZERO && above < peer.progress.matched && is_old_reply {
+            if above == LogIndex::ZERO && revision > Revision::First {
+                peer.report_empty_disk(round);
+            }
             return;
         }
 

@@ -2,8 +2,9 @@
 //! quorum may rely on their vote before they are able to vote.
 
 use raft_core::{
-    ChangeError, ConfigAction, Configuration, Incarnation, Input, Lifecycle, Membership, Message,
-    NodeId, OperationFailure, OperationTicket, Options, Readiness, Rejected, Role,
+    AppendReply, AppendResult, ChangeError, ConfigAction, Configuration, Incarnation, Input,
+    Lifecycle, Membership, Message, NodeId, OperationFailure, OperationTicket, Options, Readiness,
+    Rejected, Role,
 };
 
 use crate::{
@@ -11,6 +12,13 @@ use crate::{
     membership::changes::*,
     rig::*,
 };
+
+/// Empties the disk of the stopped server `id`, but keeps its incarnation.
+fn wipe(rig: &mut Rig, id: u64) {
+    let server = rig.at(id);
+    server.disk = Disk::empty(hard_state(id));
+    server.blank = true;
+}
 
 #[test]
 fn a_wiped_member_with_its_old_incarnation_does_not_campaign_before_catching_up() {
@@ -28,10 +36,7 @@ fn a_wiped_member_with_its_old_incarnation_does_not_campaign_before_catching_up(
     rig.run(300 * MS);
 
     rig.crash(1, 0);
-    let hard = hard_state(1);
-    let server = rig.at(1);
-    server.disk = Disk::empty(hard);
-    server.blank = true;
+    wipe(&mut rig, 1);
     rig.restart(1);
 
     rig.begin_change(2, add_voter(1));
@@ -67,9 +72,7 @@ fn readd_n3(wiped: bool) -> (Rig, OperationTicket) {
 
     rig.crash(3, 0);
     if wiped {
-        let server = rig.at(3);
-        server.disk = Disk::empty(hard_state(3));
-        server.blank = true;
+        wipe(&mut rig, 3);
     }
     rig.restart(3);
 
@@ -101,6 +104,55 @@ fn a_member_that_returns_is_refused_if_its_disk_was_emptied() {
     assert_eq!(rig.node(3).membership(), Membership::Voter);
 }
 
+/// Returns a group of three voters in which n3 has just told its leader n1 that its disk is empty.
+fn with_n3_wiped() -> Rig {
+    let mut options = Options::default();
+    options.check_quorum = false;
+    let mut rig = steady(options);
+
+    rig.crash(3, 0);
+    wipe(&mut rig, 3);
+    rig.restart(3);
+    rig.tick(1);
+    rig.deliver_all();
+    rig
+}
+
+#[test]
+fn a_removal_that_would_need_the_vote_of_a_wiped_disk_is_rejected() {
+    let would_break_quorum = Err(ChangeError::WouldBreakQuorum { responsive: 1, needed: 2 });
+    let mut rig = with_n3_wiped();
+    assert_eq!(rig.change(1, remove(2)), would_break_quorum);
+
+    // An unresponsive voter can usually be removed, but here it is the only one that can return.
+    rig.crash(2, 0);
+    rig.run(5_000 * MS);
+    assert_eq!(rig.change(1, remove(2)), would_break_quorum);
+}
+
+#[test]
+fn a_wiped_voter_is_not_ready_to_lead_and_can_be_removed() {
+    let mut rig = with_n3_wiped();
+
+    assert_eq!(rig.node(1).peer_readiness(NodeId(3)), Some(Readiness::Unheard));
+    rig.complete_change(1, remove(3));
+}
+
+#[test]
+fn an_acknowledgement_refutes_an_earlier_report_of_an_empty_disk() {
+    let mut rig = steady(Options::default());
+    let term = rig.node(1).term().0;
+    rig.tick(1);
+    let round = rig.current_round(1);
+    let reply = AppendReply { result: AppendResult::NeedSnapshot, round, ..AppendReply::default() };
+
+    rig.forge(3, 1, term, Message::AppendReply(reply)).unwrap();
+    assert!(rig.change(1, remove(2)).is_err());
+
+    rig.deliver_all();
+    rig.complete_change(1, remove(2));
+}
+
 #[test]
 fn an_acknowledgement_from_before_a_removal_is_still_ignored_after_catching_up() {
     let (mut rig, _) = readd_n3(false);
@@ -121,7 +173,7 @@ fn a_delayed_snapshot_request_does_not_mark_a_disk_as_emptied() {
 
     let requests_snapshot = |e: &raft_core::Envelope| match &e.message {
         Message::AppendReply(reply) => {
-            e.from.0 == third && reply.result == raft_core::AppendResult::NeedSnapshot
+            e.from.0 == third && reply.result == AppendResult::NeedSnapshot
         }
         _ => false,
     };
