@@ -284,6 +284,11 @@ fn only_the_loss_of_a_majority_of_the_logs_excuses_a_stall() {
     assert_ends(&fuzz("boot n2 wiped; boot n3 wiped", "--runs 5"), 0, "Excused    5 runs");
     let bug = "--system naive+candidate-gives-up --runs 50 --fail-fast";
     assert_ends(&fuzz("boot n3 wiped", bug), 1, "FOUND live");
+
+    // A log that a leader truncates after a `boot` is not lost.
+    let truncated = "propose n1 a; propose n1 b; propose n1 c; drop n1->n2; drop n1->n3; boot n1; \
+                     elect n2 with=n3; run 1s; boot n3 wiped";
+    assert_ends(&fuzz(truncated, bug), 1, "FOUND live");
 }
 
 #[test]

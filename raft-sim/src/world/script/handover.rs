@@ -62,7 +62,7 @@ impl Player<'_, '_> {
             let last = host.disk.image.last();
             let is_still_empty = server.was_wiped && last == LogIndex::ZERO;
             host.condition.lost_log =
-                host.condition.emptied || is_still_empty || last < server.former_last;
+                host.condition.emptied || is_still_empty || last < server.lost_upto;
             host.condition.unrepaired |= host.condition.lost_log;
 
             schedule_pending_writes(world, n);

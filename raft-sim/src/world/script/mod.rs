@@ -126,8 +126,8 @@ struct Server {
     writes_due: BTreeMap<u64, Ns>,
     /// Whether the node has stopped by itself, and no command has acted on that.
     has_halted: bool,
-    /// The end of the longest log that the node had before a `boot`.
-    former_last: LogIndex,
+    /// The end of the longest log that a `boot` has wiped or shortened.
+    lost_upto: LogIndex,
     /// Whether a `boot` has wiped the node's disk.
     was_wiped: bool,
     /// The term that the node leads.
@@ -306,12 +306,7 @@ impl<'w, 's> Player<'w, 's> {
                 return self.end_event().and_then(|()| self.require_up(node));
             }
             Step::PowerLoss { node, keep } => self.lose_power(host_index(node), keep),
-            Step::Boot { node, .. } => {
-                let n = host_index(node);
-                self.lose_power(n, 0);
-                let last = self.world.hosts[n].disk.image.last();
-                self.servers[n].former_last = last.max(self.servers[n].former_last);
-            }
+            Step::Boot { node, .. } => self.lose_power(host_index(node), 0),
             _ => {}
         }
         self.end_event()

@@ -60,7 +60,10 @@ impl Player<'_, '_> {
         }
 
         if arguments.is_wiped {
-            self.servers[n].was_wiped = true;
+            let server = &mut self.servers[n];
+            server.was_wiped = true;
+            server.lost_upto = server.lost_upto.max(host.disk.image.last());
+
             host.erase();
             host.incarnation = incarnation;
             // Other systems get their voters at every start, so they have no blank state.
@@ -90,6 +93,7 @@ impl Player<'_, '_> {
         image.hard.term = term.unwrap_or(image.hard.term);
         image.hard.vote = vote.unwrap_or(image.hard.vote);
         if let Some(log) = log {
+            let former_last = image.last();
             let described = log.iter().map(|at| entry_of(at.position, at.entry));
             let known = |entry: Entry| self.written.get(&entry.position).cloned().unwrap_or(entry);
             image.entries = described.map(known).collect();
@@ -98,6 +102,10 @@ impl Player<'_, '_> {
             disk.ids = image.entries.iter().map(Entry::id).collect();
             // The system's own part of the hard state may refer to the old log.
             disk.encoded_hard = None;
+
+            if image.last() < former_last {
+                self.servers[n].lost_upto = self.servers[n].lost_upto.max(former_last);
+            }
         }
 
         let host = &self.world.hosts[n];
