@@ -11,7 +11,7 @@ mod mount;
 mod tests;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     mem,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
@@ -260,8 +260,10 @@ impl State {
     /// Frees the files that are neither named nor open. All names must be durable.
     fn free_unreachable_files(&mut self) {
         let names = &self.names;
-        self.files
-            .retain(|inode, file| file.handles > 0 || names.values().any(|named| named == inode));
+        if self.files.len() > names.len() {
+            let named: BTreeSet<Inode> = names.values().copied().collect();
+            self.files.retain(|inode, file| file.handles > 0 || named.contains(inode));
+        }
         if let Some(history) = &mut self.history {
             history.retain(|name, _| names.contains_key(name));
         }

@@ -14,6 +14,9 @@ use crate::{
 
 /// One in this many disk jobs is followed by a rehearsal, if it changes the disk.
 const ONE_IN: u64 = 12;
+/// A rehearsal reads the whole log, so rehearsals become rarer with each multiple of this many entries.
+/// Otherwise the cost of a run would grow with the square of its length.
+const ENTRIES_AT_FULL_RATE: u64 = 2_048;
 
 impl<A: Application> World<'_, A> {
     /// May arrange a copy of the disk on `host` during its job number `job`. Returns the random number
@@ -22,7 +25,8 @@ impl<A: Application> World<'_, A> {
         let server = self.servers.get(host).filter(|server| server.damage.is_none())?;
         let key = (job << 24) | (self.hosts[host].boots << 8) | host as u64;
         let word = self.fates.choose(choose::REHEARSAL, key, u64::MAX);
-        if !word.is_multiple_of(ONE_IN) {
+        let stride = 1 + server.durable_entries() / ENTRIES_AT_FULL_RATE;
+        if !word.is_multiple_of(ONE_IN) || !(word >> 32).is_multiple_of(stride) {
             return None;
         }
 
