@@ -111,8 +111,8 @@ fn of_failure<'a>(
     let excused = Excused::at_end(&history);
     // A stall cannot be diagnosed in a named group whose steps the trace lacks.
     let needs_diagnosis = failure.is_stall() && focus.group.is_none();
-    let stall =
-        if needs_diagnosis { Stall::of(&history.narrator, actions, &excused) } else { None };
+    let diagnose = || Stall::of(&history.narrator, actions, failure.stall_start(actions), &excused);
+    let stall = needs_diagnosis.then(diagnose).flatten();
     let servers: Vec<u64> =
         answers::responses(&history, &focus).map(|(_, response)| response.value).collect();
     focus.nodes.extend(servers);

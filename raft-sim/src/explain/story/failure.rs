@@ -198,19 +198,18 @@ impl Failure {
     }
 
     fn stall_signature(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Signature> {
-        let diagnose = |actions| Stall::of(narrator, actions, &Excused::default());
-        let mut signature = diagnose(actions)?.signature;
+        let diagnose = |start| Stall::of(narrator, actions, start, &Excused::default());
+        let words = diagnose(self.stall_start(actions))?.signature.words;
+        // 0.1.2 measured every stall from the healing.
+        let released = diagnose(last_time_of(Kind::Heal, actions))?.signature.released;
+        Some(Signature::new(words, released))
+    }
 
-        // No healing marks the start of a stall under faults. Progress from before the stall would
-        // hide the missing step, so look only at the second half of the time since the last commit.
-        if self.rule() == Some(Rule::ProgressUnderFaults)
-            && let Some(commit) = actions.iter().rfind(|action| action.kind == Kind::Commit)
-        {
-            let since = commit.at.midpoint(actions.last()?.at);
-            let stalled = &actions[actions.partition_point(|action| action.at < since)..];
-            signature.words = diagnose(stalled)?.signature.words;
-        }
-        Some(signature)
+    /// Returns the time from which the cluster had to make the progress that is missing. Earlier
+    /// progress would hide the missing step.
+    pub(super) fn stall_start(&self, actions: &[Action]) -> Ns {
+        let is_under_faults = self.rule() == Some(Rule::ProgressUnderFaults);
+        last_time_of(if is_under_faults { Kind::Commit } else { Kind::Heal }, actions)
     }
 
     /// Returns the first words that describe the entry that the message names. A client's entry is
@@ -226,4 +225,9 @@ impl Failure {
             words::without_numbers(text).into_iter().take(ENTRY_WORDS).map(str::to_owned).collect(),
         )
     }
+}
+
+/// Returns the time of the last action of this `kind`, or 0 if there is none.
+fn last_time_of(kind: Kind, actions: &[Action]) -> Ns {
+    actions.iter().rfind(|action| action.kind == kind).map_or(0, |action| action.at)
 }

@@ -69,17 +69,18 @@ pub(super) struct Stall {
     pub(super) signature: Signature,
     /// The client operations that have been pending for long.
     pub(super) pending: Vec<u64>,
-    /// The start of the second half of the time after healing, or of the run if it was not healed.
+    /// The start of the second half of the time in which the cluster had to make progress.
     pub(super) since: Ns,
     pub(super) is_leaderless: bool,
 }
 
 impl Stall {
-    /// Diagnoses the cluster that `narrator` has reached through `actions`. Returns `None` if every
-    /// node is down or cut off.
+    /// Diagnoses the cluster that `narrator` has reached through `actions`, and that had to make
+    /// progress from `start` on. Returns `None` if every node is down or cut off.
     pub(super) fn of(
         narrator: &Narrator<'_>,
         actions: &[Action],
+        start: Ns,
         excused: &Excused,
     ) -> Option<Self> {
         let running = narrator
@@ -90,12 +91,10 @@ impl Stall {
         let leader =
             running.filter(|(_, node)| node.role == "Leader").max_by_key(|(_, node)| node.term);
 
-        // Leave out the first half of the quiet time, in which the faults still have effects.
-        let quiet =
-            actions.iter().rfind(|action| action.kind == Kind::Heal).map_or(0, |action| action.at);
-        let since = quiet + actions.last()?.at.saturating_sub(quiet) / 2;
+        // Leave out the first half of that time, in which earlier events still have effects.
+        let since = start + actions.last()?.at.saturating_sub(start) / 2;
         let recent = &actions[actions.partition_point(|action| action.at < since)..];
-        let calls = pending_calls(actions, quiet, since);
+        let calls = pending_calls(actions, start, since);
 
         let Diagnosis { nodes, expected, signature } = match leader {
             None => leaderless(narrator, excused)?,

@@ -84,12 +84,16 @@ pub(crate) fn without_numbers(text: &str) -> Vec<&str> {
     words.filter(|word| !is_unit(word) && !word.contains(|c: char| c.is_ascii_digit())).collect()
 }
 
-/// Returns the kinds of the files that `text` names in backticks, which are their names up to the
-/// first digit.
+/// Returns the kind of the file `name`, which is that name up to its first digit.
+pub(crate) fn file_kind(name: &str) -> &str {
+    name.split(|c: char| c.is_ascii_digit()).next().unwrap_or(name)
+}
+
+/// Returns the kinds of the files that `text` names in backticks.
 pub(super) fn file_kinds(text: &str) -> Vec<String> {
     let names = text.split('`').skip(1).step_by(2);
-    let kinds = names.filter_map(|name| name.split(|c: char| c.is_ascii_digit()).next());
-    kinds.map(str::to_owned).collect::<BTreeSet<_>>().into_iter().collect()
+    let kinds: BTreeSet<&str> = names.map(file_kind).collect();
+    kinds.into_iter().map(str::to_owned).collect()
 }
 
 /// Formats a role, given its name in traces.

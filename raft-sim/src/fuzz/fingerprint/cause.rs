@@ -84,12 +84,10 @@ fn identifying_words(clauses: &[&str]) -> Vec<String> {
     first_words(clauses)
 }
 
-/// Returns the kind of the file or directory that `clause` reports as corrupt, which is its name up to
-/// the first digit.
+/// Returns the kind of the file or directory that `clause` reports as corrupt.
 fn corrupt_file(clause: &str) -> Option<&str> {
     let path = clause.strip_suffix(" is damaged")?;
-    let name = path.rsplit('/').next()?;
-    name.split(|c: char| c.is_ascii_digit()).next()
+    path.rsplit('/').next().map(words::file_kind)
 }
 
 /// Returns the first words of the first `clauses`, without numbers and plurals.
