@@ -19,7 +19,7 @@ use crate::{
 pub enum Readiness {
     /// The peer is responsive and has caught up.
     Ready,
-    /// The peer has not responded recently.
+    /// The peer has not responded recently, or an empty or different disk responds in its place.
     Unheard,
     /// The peer has an empty disk, but uses an incarnation that previously acknowledged entries.
     /// Remove it, and add it with an incarnation that was never used before.

@@ -288,7 +288,7 @@ impl Digested for SnapshotSupply {
             applied_earlier,
             matched_since,
             failed_transfer,
-            empty_in_round,
+            proof_round,
         } = self;
 
         digest.whole(&(
@@ -303,7 +303,7 @@ impl Digested for SnapshotSupply {
             failures,
         ));
         let (matched, since) = &matched_since.0;
-        digest.whole(&(replaced_by, applied_earlier, failed_transfer, empty_in_round, matched));
+        digest.whole(&(replaced_by, applied_earlier, failed_transfer, proof_round, matched));
         digest.deadline(after);
         digest.unless_zero(since);
     }

@@ -29,7 +29,7 @@ struct PeerHints {
     applied_earlier: LogIndex,
     matched_since: (LogIndex, Instant),
     failed_transfer: u64,
-    empty_in_round: u64,
+    proof_round: u64,
     departs_in_higher_term: bool,
     standstill: Option<Standstill>,
 }
@@ -42,7 +42,7 @@ impl PeerHints {
             applied_earlier: supply.applied_earlier.0,
             matched_since: supply.matched_since.0,
             failed_transfer: supply.failed_transfer.0,
-            empty_in_round: supply.empty_in_round.0,
+            proof_round: supply.proof_round.0,
             departs_in_higher_term: peer.departs_in_higher_term(),
             standstill: peer.progress.sending.as_ref().and_then(|sending| sending.standstill.0),
         }
@@ -61,7 +61,7 @@ impl PeerHints {
         supply.applied_earlier = Cached(self.applied_earlier);
         supply.matched_since = Cached(self.matched_since);
         supply.failed_transfer = Cached(self.failed_transfer);
-        supply.empty_in_round = Cached(self.empty_in_round);
+        supply.proof_round = Cached(self.proof_round);
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
         peer.progress.supply.applied_earlier.0 = LogIndex(9);
         peer.progress.supply.matched_since.0 = (LogIndex(4), Instant(6));
         peer.progress.supply.failed_transfer.0 = 3;
-        peer.progress.supply.empty_in_round.0 = 5;
+        peer.progress.supply.proof_round.0 = 5;
         let standstill = Some(Standstill { commit: LogIndex(1), since: Instant(2) });
         peer.progress.sending = Some(Box::new(OutgoingSnapshot {
             number: 1,
@@ -150,7 +150,7 @@ mod tests {
         assert_eq!(peer.highest_applied(), LogIndex(9));
         assert_eq!(peer.progress.supply.matched_since.0, (LogIndex(4), Instant(6)));
         assert_eq!(peer.progress.supply.failed_transfer.0, 3);
-        assert_eq!(peer.progress.supply.empty_in_round.0, 5);
+        assert_eq!(peer.progress.supply.proof_round.0, 5);
         assert_eq!(peer.progress.sending.as_ref().unwrap().standstill.0, standstill);
     }
 }

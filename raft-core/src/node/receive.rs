@@ -17,6 +17,7 @@ use crate::{
     },
     options::Revision,
     peer::{Peer, progress::Progress},
+    role::state::RoleState,
     types::{BootId, ClusterId, Incarnation, NUMBER_MAX, NodeId, Role, Term},
 };
 
@@ -56,10 +57,7 @@ impl Node {
             return Ok(());
         }
         if self.is_from_replacement(&envelope) {
-            if let Some(peer) = self.peer_mut(envelope.from) {
-                peer.progress.supply.replaced_by = envelope.from_incarnation;
-            }
-            self.changed(Changed::PROGRESS);
+            self.on_replacement_heard(&envelope);
             return Ok(());
         }
 
@@ -77,6 +75,20 @@ impl Node {
         }
 
         self.accept_envelope(envelope)
+    }
+
+    /// Records that the sender of `envelope` has another disk than the configuration names.
+    fn on_replacement_heard(&mut self, envelope: &Envelope) {
+        let RoleState::Leader(leader) = &self.role else { return };
+        let round = leader.round;
+        let revision = self.options.revision;
+        let Some(peer) = self.peer_mut(envelope.from) else { return };
+
+        peer.progress.supply.replaced_by = envelope.from_incarnation;
+        if revision > Revision::First {
+            peer.doubt_disk(round);
+        }
+        self.changed(Changed::PROGRESS);
     }
 
     /// Handles the message of a validated envelope. If the message is accepted, also records what

@@ -217,6 +217,10 @@ impl Peer {
     /// Resets what is known about the peer when this node becomes leader at `now`, with a log that
     /// ends at `last`.
     pub(crate) fn begin_leadership(&mut self, last: LogIndex, now: Instant) {
+        if self.seems_wiped() {
+            self.forget_applied();
+        }
+
         let highest_applied = self.highest_applied();
         self.progress = Progress::start(last);
 
@@ -235,7 +239,7 @@ impl Peer {
         self.silence = Silence::start(now);
     }
 
-    /// Forgets all applied indexes, because the peer reported them as a witness.
+    /// Forgets all applied indexes, because the peer reported them as a witness or from a lost disk.
     pub(crate) fn forget_applied(&mut self) {
         self.applied = LogIndex::ZERO;
         if let Some(supply) = self.progress.supply.allocated() {
@@ -249,16 +253,16 @@ impl Peer {
         self.applied.max(self.progress.supply.applied_earlier.0)
     }
 
-    /// Records that the peer has replied to `round` with an empty disk.
-    pub(crate) fn report_empty_disk(&mut self, round: u64) {
-        let empty_in_round = &mut self.progress.supply.empty_in_round.0;
-        *empty_in_round = round.max(*empty_in_round);
+    /// Records that an empty or different disk has replied to `round` in the peer's place.
+    pub(crate) fn doubt_disk(&mut self, round: u64) {
+        let proof_round = &mut self.progress.supply.proof_round.0;
+        *proof_round = round.saturating_add(1).max(*proof_round);
     }
 
-    /// Returns whether the peer has reported an empty disk since the last round that it acknowledged.
-    /// If that reply was merely late, the next acknowledgement refutes it.
+    /// Returns whether the peer's disk is in doubt. The reply that raised the doubt may merely have
+    /// been late, so the acknowledgement of a later round ends it.
     pub(crate) fn seems_wiped(&self) -> bool {
-        self.progress.supply.empty_in_round.0 > self.progress.acked_round
+        self.progress.acked_round < self.progress.supply.proof_round.0
     }
 
     /// Returns the incarnation of a replacement disk that has responded under this peer's id, while

@@ -57,10 +57,10 @@ pub(crate) struct SnapshotSupply {
     /// It is not serialized.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) failed_transfer: Cached<u64>,
-    /// The latest round to which the peer has replied with an empty disk although it had acknowledged
-    /// entries, or 0. It is not serialized.
+    /// The round that the peer must acknowledge to show that it still has its disk, after an empty
+    /// or different disk has replied in its place. It is not serialized.
     #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) empty_in_round: Cached<u64>,
+    pub(crate) proof_round: Cached<u64>,
 }
 
 impl SnapshotSupply {
@@ -95,7 +95,7 @@ impl Empty for SnapshotSupply {
         replaced_by: Incarnation::NONE,
         applied_earlier: Cached(LogIndex::ZERO),
         failed_transfer: Cached(0),
-        empty_in_round: Cached(0),
+        proof_round: Cached(0),
         matched_since: Cached((LogIndex::ZERO, Instant(0))),
     };
 }

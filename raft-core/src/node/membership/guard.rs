@@ -13,6 +13,7 @@ use crate::{
         plan::leave,
     },
     node::Node,
+    options::Revision,
     peer::Peer,
     role::state::RoleState,
     types::{LogIndex, NodeId, Role},
@@ -192,7 +193,8 @@ impl Node {
 
         match before.voters().iter().find(|node| !has(after.voters(), **node)) {
             Some(removed) => !self.is_available(*removed, before, after) && self.can_elect(after),
-            None => true,
+            // The end of a joint configuration removes the old voters that are not among the new.
+            None => !before.is_joint() || self.options.revision == Revision::First,
         }
     }
 

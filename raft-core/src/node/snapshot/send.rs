@@ -66,6 +66,12 @@ impl Node {
             peer.progress.supply.emptied = true;
         }
 
+        let was_filled = peer.counted_match().max(peer.highest_applied()) > LogIndex::ZERO;
+        let seems_wiped = was_filled && above == LogIndex::ZERO && peer.seat.is_voter();
+        if seems_wiped && revision > Revision::First {
+            peer.doubt_disk(round);
+        }
+
         // Mark the peer as responsive. Otherwise each reply would trigger an immediate probe, which
         // would trigger another reply, without end.
         peer.mark_responsive(now, retry_ns);
@@ -79,9 +85,6 @@ impl Node {
         let is_old_reply =
             (peer.seat.is_voter() && above == LogIndex::ZERO) || round <= peer.progress.acked_round;
         if peer.counted_match() > LogIndex::ZERO && above < peer.progress.matched && is_old_reply {
-            if above == LogIndex::ZERO && revision > Revision::First {
-                peer.report_empty_disk(round);
-            }
             return;
         }
 

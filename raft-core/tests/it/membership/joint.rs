@@ -484,3 +484,18 @@ fn a_joint_change_can_be_reverted_only_when_that_is_safe() {
         assert_eq!(rig.voters_at(id), Voters::simple(&[1, 2, 3]), "n{id}");
     }
 }
+
+#[test]
+fn a_joint_configuration_is_not_left_for_voters_that_have_failed() {
+    let mut rig = joint(true);
+    rig.run(100 * MS);
+    rig.crash(5, 0);
+    rig.crash(6, 0);
+    rig.run(5_000 * MS);
+
+    let would_break_quorum = ChangeError::WouldBreakQuorum { responsive: 1, needed: 2 };
+    assert_eq!(rig.change(1, ConfigAction::LeaveJoint), Err(would_break_quorum));
+
+    rig.complete_change(1, replace(&[1, 2, 3], false));
+    assert_eq!(rig.voters_at(1), Voters::simple(&[1, 2, 3]));
+}

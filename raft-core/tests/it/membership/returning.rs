@@ -104,51 +104,95 @@ fn a_member_that_returns_is_refused_if_its_disk_was_emptied() {
     assert_eq!(rig.node(3).membership(), Membership::Voter);
 }
 
-/// Returns a group of three voters in which n3 has just told its leader n1 that its disk is empty.
-fn with_n3_wiped() -> Rig {
-    let mut options = Options::default();
-    options.check_quorum = false;
-    let mut rig = steady(options);
+/// Returns groups of three voters whose leader n1 has just heard from an empty disk of n3: in
+/// response to a heartbeat, in a round that n3 had acknowledged, and under a new incarnation.
+fn groups_with_n3_wiped() -> [Rig; 3] {
+    let stopped = || {
+        let mut rig = steady(basic_options());
+        rig.crash(3, 0);
+        wipe(&mut rig, 3);
+        rig
+    };
 
-    rig.crash(3, 0);
-    wipe(&mut rig, 3);
-    rig.restart(3);
-    rig.tick(1);
-    rig.deliver_all();
-    rig
+    let mut new_round = stopped();
+    new_round.restart(3);
+    new_round.tick(1);
+    new_round.deliver_all();
+
+    let mut same_round = stopped();
+    same_round.restart(3);
+    same_round.propose(1, "x");
+    same_round.deliver(|envelope| envelope.to.0 == 3);
+    same_round.deliver(|envelope| envelope.from.0 == 3);
+
+    let mut new_disk = stopped();
+    new_disk.restart_on_new_disk(3, Incarnation(999));
+    new_disk.tick(1);
+    new_disk.deliver_all();
+
+    [new_round, same_round, new_disk]
 }
 
 #[test]
 fn a_removal_that_would_need_the_vote_of_a_wiped_disk_is_rejected() {
     let would_break_quorum = Err(ChangeError::WouldBreakQuorum { responsive: 1, needed: 2 });
-    let mut rig = with_n3_wiped();
-    assert_eq!(rig.change(1, remove(2)), would_break_quorum);
 
-    // An unresponsive voter can usually be removed, but here it is the only one that can return.
-    rig.crash(2, 0);
-    rig.run(5_000 * MS);
-    assert_eq!(rig.change(1, remove(2)), would_break_quorum);
+    for mut rig in groups_with_n3_wiped() {
+        assert_eq!(rig.change(1, remove(2)), would_break_quorum);
+
+        // An unresponsive voter can usually be removed, but here it is the only one that can return.
+        rig.crash(2, 0);
+        rig.run(5_000 * MS);
+        assert_eq!(rig.change(1, remove(2)), would_break_quorum);
+    }
+}
+
+#[test]
+fn a_leader_does_not_trust_what_a_wiped_voter_applied_in_an_earlier_term() {
+    for replies_in_first_term in [true, false] {
+        let mut rig = steady(basic_options());
+        rig.crash(3, 0);
+        wipe(&mut rig, 3);
+        if replies_in_first_term {
+            rig.restart(3);
+            rig.run(200 * MS);
+            rig.crash(3, 0);
+        }
+
+        rig.elect_among(2, &[1, 2]);
+        rig.elect_among(1, &[1, 2]);
+        if !replies_in_first_term {
+            rig.restart(3);
+        }
+        rig.crash(2, 0);
+        rig.run(5_000 * MS);
+
+        let result = rig.change(1, remove(2));
+        assert!(matches!(result, Err(ChangeError::WouldBreakQuorum { .. })), "{result:?}");
+    }
 }
 
 #[test]
 fn a_wiped_voter_is_not_ready_to_lead_and_can_be_removed() {
-    let mut rig = with_n3_wiped();
-
-    assert_eq!(rig.node(1).peer_readiness(NodeId(3)), Some(Readiness::Unheard));
-    rig.complete_change(1, remove(3));
+    for mut rig in groups_with_n3_wiped() {
+        assert_eq!(rig.node(1).peer_readiness(NodeId(3)), Some(Readiness::Unheard));
+        rig.complete_change(1, remove(3));
+    }
 }
 
 #[test]
-fn an_acknowledgement_refutes_an_earlier_report_of_an_empty_disk() {
+fn a_later_acknowledgement_refutes_the_report_of_an_empty_disk() {
     let mut rig = steady(Options::default());
     let term = rig.node(1).term().0;
     rig.tick(1);
     let round = rig.current_round(1);
-    let reply = AppendReply { result: AppendResult::NeedSnapshot, round, ..AppendReply::default() };
+    rig.deliver_all();
 
+    let reply = AppendReply { result: AppendResult::NeedSnapshot, round, ..AppendReply::default() };
     rig.forge(3, 1, term, Message::AppendReply(reply)).unwrap();
     assert!(rig.change(1, remove(2)).is_err());
 
+    rig.tick(1);
     rig.deliver_all();
     rig.complete_change(1, remove(2));
 }
