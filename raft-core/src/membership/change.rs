@@ -119,7 +119,8 @@ pub enum ConfigAction {
         /// change.
         explicit_leave: bool,
     },
-    /// Leaves a joint configuration that was entered with `explicit_leave`.
+    /// Leaves a joint configuration that was entered with `explicit_leave`. Like any change, it is
+    /// rejected if too few of the remaining voters are available.
     LeaveJoint,
     /// Appends the current configuration to the log again, unchanged.
     Refresh,

@@ -178,14 +178,19 @@ impl Node {
         // A voter that became a data member under this leader may still lack the data.
         let counts = after.is_witness(node) || peer.progress.matched >= peer.counts_from;
         self.replied_recently(peer)
-            && !peer.seems_wiped()
             && counts
             && self.can_peer_vote(peer)
             && (!becomes_data_voter || is_prepared)
     }
 
-    /// Returns whether a simple change leaves the voters as they are, or only removes an
-    /// unavailable voter that no election needs.
+    /// Returns whether `node` is available and its disk is not in doubt. A doubt is a reason not to
+    /// rely on a voter, but no proof that the group can do without it.
+    fn is_reliable(&self, node: NodeId, before: &Configuration, after: &Configuration) -> bool {
+        self.is_available(node, before, after) && !self.peer(node).is_some_and(Peer::seems_wiped)
+    }
+
+    /// Returns whether a change to a configuration that is not joint leaves the voters as they are,
+    /// or only removes an unavailable voter that no election needs.
     fn keeps_available_voters(&self, before: &Configuration, after: &Configuration) -> bool {
         if after.voters().iter().any(|node| !has(before.voters(), *node)) {
             return false;
@@ -193,7 +198,7 @@ impl Node {
 
         match before.voters().iter().find(|node| !has(after.voters(), **node)) {
             Some(removed) => !self.is_available(*removed, before, after) && self.can_elect(after),
-            // The end of a joint configuration removes the old voters that are not among the new.
+            // Once a joint configuration has ended, its old voters can no longer take over again.
             None => !before.is_joint() || self.options.revision == Revision::First,
         }
     }
@@ -205,7 +210,7 @@ impl Node {
         after: &Configuration,
     ) -> Result<(), ChangeError> {
         let halves = [after.voters(), after.outgoing()];
-        let is_available = |node: &NodeId| self.is_available(*node, before, after);
+        let is_reliable = |node: &NodeId| self.is_reliable(*node, before, after);
 
         // With `witness_after_data_copy`, witnesses receive no entries while no second data voter
         // is available, so they do not help to form a quorum.
@@ -213,11 +218,11 @@ impl Node {
         let mut data_peers = halves.into_iter().flatten().filter(is_data_peer).peekable();
         let witnesses_starve = self.options.witness_after_data_copy
             && data_peers.peek().is_some()
-            && !data_peers.any(is_available);
+            && !data_peers.any(is_reliable);
 
         let is_doubtful = |peer: &Peer| self.may_lack_vote(peer) || peer.silence.is_silent();
         let helps = |node: &NodeId| {
-            is_available(node)
+            is_reliable(node)
                 && !self.peer(*node).is_some_and(is_doubtful)
                 && !(witnesses_starve && after.is_witness(*node))
         };
@@ -243,7 +248,7 @@ impl Node {
         let configuration_index = self.markers.history.newest().index;
         let can_store = |node: &&NodeId| {
             let peer = self.peer(**node);
-            self.is_available(**node, before, after)
+            self.is_reliable(**node, before, after)
                 && peer.is_none_or(|peer| peer.progress.matched >= configuration_index)
         };
 

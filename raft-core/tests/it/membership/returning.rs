@@ -180,21 +180,37 @@ fn a_wiped_voter_is_not_ready_to_lead_and_can_be_removed() {
     }
 }
 
-#[test]
-fn a_later_acknowledgement_refutes_the_report_of_an_empty_disk() {
-    let mut rig = steady(Options::default());
-    let term = rig.node(1).term().0;
+/// Runs a round of heartbeats, and then delivers a late reply from a time when n3 had no data.
+fn deliver_late_report_of_n3(rig: &mut Rig) {
     rig.tick(1);
     let round = rig.current_round(1);
     rig.deliver_all();
 
+    let term = rig.node(1).term().0;
     let reply = AppendReply { result: AppendResult::NeedSnapshot, round, ..AppendReply::default() };
     rig.forge(3, 1, term, Message::AppendReply(reply)).unwrap();
+}
+
+#[test]
+fn a_later_acknowledgement_refutes_the_report_of_an_empty_disk() {
+    let mut rig = steady(Options::default());
+    deliver_late_report_of_n3(&mut rig);
     assert!(rig.change(1, remove(2)).is_err());
 
     rig.tick(1);
     rig.deliver_all();
     rig.complete_change(1, remove(2));
+}
+
+#[test]
+fn a_late_report_of_an_empty_disk_does_not_allow_the_removal_of_a_needed_voter() {
+    let mut rig = steady(Options::default());
+    rig.crash(2, 0);
+    rig.run(5_000 * MS);
+    deliver_late_report_of_n3(&mut rig);
+
+    let would_break_quorum = ChangeError::WouldBreakQuorum { responsive: 1, needed: 2 };
+    assert_eq!(rig.change(1, remove(3)), Err(would_break_quorum));
 }
 
 #[test]
