@@ -41,7 +41,7 @@ pub struct ConfigChange {
     /// The change to make.
     pub action: ConfigAction,
     /// Skips the check that enough of the remaining voters are responsive, able to vote and have
-    /// the data. All other checks still apply.
+    /// the data, and that a new data voter can get it. All other checks still apply.
     ///
     /// Forcing a change onto voters that fail this check can leave the group unable to elect a
     /// leader or to commit. Only an unsafe recovery repairs that.

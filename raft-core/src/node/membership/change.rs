@@ -23,7 +23,7 @@ use crate::{
     peer::{Content, Peer},
     role::state::RoleState,
     settings::Settings,
-    types::{Instant, Lifecycle, LogPosition, NUMBER_MAX, Role, Term},
+    types::{Instant, Lifecycle, LogIndex, LogPosition, NUMBER_MAX, NodeId, Role, Term},
 };
 
 impl Node {
@@ -160,6 +160,7 @@ impl Node {
             if !change.force {
                 self.check_former_witnesses(current, after)?;
                 self.check_quorum_after(current, after)?;
+                self.check_snapshot_supply(current, after)?;
             }
         }
 
@@ -204,6 +205,30 @@ impl Node {
         if is_early && self.options.revision > Revision::First {
             let index = self.markers.history.newest().index;
             return Err(ChangeError::ChangeInProgress { index });
+        }
+        Ok(())
+    }
+
+    /// Rejects a change from `current` to `after` that gives a data vote to a node that may need a
+    /// snapshot, while this leader's state machine has failed. No snapshot can be taken until a skip
+    /// is committed, and that commit might in turn need the node.
+    fn check_snapshot_supply(
+        &self,
+        current: &Configuration,
+        after: &Configuration,
+    ) -> Result<(), ChangeError> {
+        if self.machine.failed.is_none() || self.options.revision == Revision::First {
+            return Ok(());
+        }
+
+        let gets_data_vote =
+            |node: &&NodeId| !current.is_voter(**node) && !after.is_witness(**node);
+        for node in after.voters().iter().filter(gets_data_vote) {
+            let member = self.peer(*node).filter(|peer| peer.seat.holds_data());
+            if member.is_none_or(|peer| peer.counted_match() == LogIndex::ZERO) {
+                let readiness = member.map_or(Readiness::Unheard, |peer| self.readiness(peer));
+                return Err(ChangeError::NotReady(readiness));
+            }
         }
         Ok(())
     }

@@ -217,3 +217,23 @@ fn a_former_witness_that_leads_sends_a_snapshot_where_its_log_has_stubs() {
     assert_eq!(rig.node(4).applied(), rig.node(3).commit());
     assert!(!kinds(&mut rig, 4).iter().any(|kind| kind.is_stub()));
 }
+
+#[test]
+fn a_leader_that_cannot_take_a_snapshot_gives_no_vote_to_a_former_witness() {
+    let mut rig = with_witness(basic_options());
+    for id in [1, 2] {
+        rig.at(id).poison = Some("poison");
+    }
+    rig.propose(1, "poison");
+    rig.run(100 * MS);
+    rig.complete_change(1, remove(3));
+    rig.complete_change(1, add_learner(3));
+    rig.run(100 * MS);
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined);
+
+    // If n2 failed now, the skip would wait for n3, and the snapshot for n3 would wait for the skip.
+    for action in [promote(3), replace(&[1, 2, 3], true)] {
+        let result = rig.change(1, action);
+        assert!(matches!(result, Err(ChangeError::NotReady(_))), "{result:?}");
+    }
+}
