@@ -41,7 +41,8 @@ pub struct ConfigChange {
     /// The change to make.
     pub action: ConfigAction,
     /// Skips the check that enough of the remaining voters are responsive, able to vote and have
-    /// the data, and that a new data voter can get it. All other checks still apply.
+    /// the data, and that a new voter waits for no snapshot that the leader cannot take. All other
+    /// checks still apply.
     ///
     /// Forcing a change onto voters that fail this check can leave the group unable to elect a
     /// leader or to commit. Only an unsafe recovery repairs that.
@@ -199,7 +200,8 @@ pub enum ChangeError {
     /// and the node has not responded. Without it, a wiped disk could vote in the node's place. Add
     /// the node as a learner first, and either specify its incarnation or wait until it responds.
     LifeUnknown(NodeId),
-    /// The node has not caught up. Retry later, or use `AddVoter`, which waits for it.
+    /// The node has not caught up. Retry later, or use `AddVoter`, which waits for it. If the
+    /// leader's state machine has failed at a command, skip that command first.
     NotReady(Readiness),
     /// `Remove`, `Demote` or `ToWitness` names the leader itself. Transfer leadership first.
     CannotRemoveLeader,

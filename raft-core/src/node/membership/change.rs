@@ -23,7 +23,7 @@ use crate::{
     peer::{Content, Peer},
     role::state::RoleState,
     settings::Settings,
-    types::{Instant, Lifecycle, LogIndex, LogPosition, NUMBER_MAX, NodeId, Role, Term},
+    types::{Instant, Lifecycle, LogIndex, LogPosition, NUMBER_MAX, Role, Term},
 };
 
 impl Node {
@@ -209,24 +209,35 @@ impl Node {
         Ok(())
     }
 
-    /// Rejects a change from `current` to `after` that gives a data vote to a node that may need a
-    /// snapshot, while this leader's state machine has failed. No snapshot can be taken until a skip
-    /// is committed, and that commit might in turn need the node.
+    /// Rejects a change from `current` to `after` that gives a vote to a node for which this leader
+    /// may be unable to take a snapshot. If the state machine fails first, that snapshot waits for the
+    /// commit of a skip, which might in turn need the node.
     fn check_snapshot_supply(
         &self,
         current: &Configuration,
         after: &Configuration,
     ) -> Result<(), ChangeError> {
-        if self.machine.failed.is_none() || self.options.revision == Revision::First {
+        if self.options.revision == Revision::First {
             return Ok(());
         }
 
-        let gets_data_vote =
-            |node: &&NodeId| !current.is_voter(**node) && !after.is_witness(**node);
-        for node in after.voters().iter().filter(gets_data_vote) {
-            let member = self.peer(*node).filter(|peer| peer.seat.holds_data());
-            if member.is_none_or(|peer| peer.counted_match() == LogIndex::ZERO) {
-                let readiness = member.map_or(Readiness::Unheard, |peer| self.readiness(peer));
+        let has_failed = self.machine.failed.is_some();
+        let configuration_index = self.markers.history.newest().index;
+        for node in after.voters().iter().filter(|node| !current.is_voter(**node)) {
+            let member = self.peer(*node).filter(|peer| peer.seat.is_member());
+            let peer = match member {
+                Some(peer) => peer,
+                None if has_failed => return Err(ChangeError::NotMember),
+                None => continue,
+            };
+
+            let matched = peer.progress.matched;
+            let needed = configuration_index.max(peer.counts_from);
+            let above = peer.progress.supply.above;
+            let asks_too_early =
+                peer.needs_snapshot() && above > LogIndex::ZERO && above >= self.machine.applied;
+            if matched < needed && (has_failed || asks_too_early) {
+                let readiness = Readiness::Lagging { matched, applied: peer.applied, needed };
                 return Err(ChangeError::NotReady(readiness));
             }
         }

@@ -218,22 +218,43 @@ fn a_former_witness_that_leads_sends_a_snapshot_where_its_log_has_stubs() {
     assert!(!kinds(&mut rig, 4).iter().any(|kind| kind.is_stub()));
 }
 
-#[test]
-fn a_leader_that_cannot_take_a_snapshot_gives_no_vote_to_a_former_witness() {
-    let mut rig = with_witness(basic_options());
-    for id in [1, 2] {
-        rig.at(id).poison = Some("poison");
+/// Returns a group with the voters n1 to n3 and the former witness n4, which is a learner and needs a
+/// snapshot that covers the command "poison". `prepare` keeps the voters from applying that command.
+fn with_unsupplied_learner(prepare: impl Fn(&mut Server)) -> Rig {
+    let mut rig = Rig::with_spares(3, 1, basic_options());
+    rig.elect_among(1, &[1, 2, 3]);
+    rig.complete_change(1, add_witness(4));
+    for id in [1, 2, 3] {
+        prepare(rig.at(id));
     }
+
     rig.propose(1, "poison");
     rig.run(100 * MS);
-    rig.complete_change(1, remove(3));
-    rig.complete_change(1, add_learner(3));
+    rig.complete_change(1, remove(4));
+    rig.complete_change(1, add_learner(4));
     rig.run(100 * MS);
-    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined);
+    assert_eq!(rig.node(4).lifecycle(), Lifecycle::Quarantined);
+    rig
+}
 
-    // If n2 failed now, the skip would wait for n3, and the snapshot for n3 would wait for the skip.
-    for action in [promote(3), replace(&[1, 2, 3], true)] {
-        let result = rig.change(1, action);
-        assert!(matches!(result, Err(ChangeError::NotReady(_))), "{result:?}");
-    }
+fn assert_not_ready(rig: &mut Rig, action: ConfigAction) {
+    let result = rig.change(1, action);
+    assert!(matches!(result, Err(ChangeError::NotReady(_))), "{result:?}");
+}
+
+#[test]
+fn a_failed_leader_gives_no_vote_to_a_node_that_may_need_a_snapshot() {
+    // After the loss of n2, the skip would wait for n4, and the snapshot for n4 would wait for the skip.
+    let mut rig = with_unsupplied_learner(|server| server.poison = Some("poison"));
+    assert_not_ready(&mut rig, promote(4));
+    assert_not_ready(&mut rig, replace(&[1, 2, 4], false));
+
+    rig.complete_change(1, remove(4));
+    assert_eq!(rig.change(1, replace(&[1, 2, 4], false)), Err(ChangeError::NotMember));
+}
+
+#[test]
+fn a_former_witness_gets_no_vote_before_the_leader_has_applied_its_stubs() {
+    let mut rig = with_unsupplied_learner(|server| server.slow_apply = true);
+    assert_not_ready(&mut rig, promote(4));
 }
