@@ -249,8 +249,8 @@ fn a_failed_leader_gives_no_vote_to_a_node_that_may_need_a_snapshot() {
     assert_not_ready(&mut rig, promote(4));
     assert_not_ready(&mut rig, replace(&[1, 2, 4], false));
 
-    rig.complete_change(1, remove(4));
-    assert_eq!(rig.change(1, replace(&[1, 2, 4], false)), Err(ChangeError::NotMember));
+    rig.complete_change(1, remove(3));
+    assert_eq!(rig.change(1, replace(&[1, 2, 3], false)), Err(ChangeError::NotMember));
 }
 
 #[test]
