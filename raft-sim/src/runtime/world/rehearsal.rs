@@ -25,7 +25,8 @@ impl<A: Application> World<'_, A> {
         let server = self.servers.get(host).filter(|server| server.damage.is_none())?;
         let key = (job << 24) | (self.hosts[host].boots << 8) | host as u64;
         let word = self.fates.choose(choose::REHEARSAL, key, u64::MAX);
-        let stride = 1 + server.durable_entries() / ENTRIES_AT_FULL_RATE;
+        let entries = server.durable_disk().map_or(0, tape::Disk::last);
+        let stride = 1 + entries / ENTRIES_AT_FULL_RATE;
         if !word.is_multiple_of(ONE_IN) || !(word >> 32).is_multiple_of(stride) {
             return None;
         }

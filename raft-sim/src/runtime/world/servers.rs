@@ -169,11 +169,6 @@ impl Server {
         self.replica.as_ref().map(|replica| &replica.disk)
     }
 
-    /// Returns how many entries are known to be durable, including those in a snapshot.
-    pub(super) fn durable_entries(&self) -> u64 {
-        self.replica.as_ref().map_or(0, |replica| replica.disk.last())
-    }
-
     /// Returns all contents that a crash may leave on the disk.
     pub(super) fn possible_disks(&self) -> Vec<tape::Disk> {
         self.replica.as_ref().map_or_else(Vec::new, Replica::possible_disks)
