@@ -192,7 +192,8 @@ pub enum ChangeError {
     /// The node was requested as a witness, but is already a voter with data. Use `ToWitness` to
     /// convert it.
     NotWitness,
-    /// The node named in the change is not a member.
+    /// The node named in the change is not a member. `ReplaceVoters` fails in this way if a new voter
+    /// must catch up as a learner first, such as a former witness.
     NotMember,
     /// The node named in the change is a learner, not a voter. Promote it first.
     NotVoter,

@@ -158,6 +158,7 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         incarnation_unlisted,
         declined_transfer,
         caught_up,
+        may_hold_stubs,
         progress,
         silence,
         applied,
@@ -178,6 +179,7 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         request_due,
         granted,
         incarnation_unlisted,
+        may_hold_stubs,
         replies,
     ));
     digest.add(departing);

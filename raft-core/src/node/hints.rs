@@ -26,6 +26,7 @@ pub(crate) struct Hints {
 #[derive(Debug, Serialize, Deserialize)]
 struct PeerHints {
     caught_up: bool,
+    may_hold_stubs: bool,
     applied_earlier: LogIndex,
     matched_since: (LogIndex, Instant),
     failed_transfer: u64,
@@ -39,6 +40,7 @@ impl PeerHints {
         let supply = &peer.progress.supply;
         Self {
             caught_up: peer.caught_up.0,
+            may_hold_stubs: peer.may_hold_stubs.0,
             applied_earlier: supply.applied_earlier.0,
             matched_since: supply.matched_since.0,
             failed_transfer: supply.failed_transfer.0,
@@ -50,6 +52,7 @@ impl PeerHints {
 
     fn restore(self, peer: &mut Peer) {
         peer.caught_up = Cached(self.caught_up);
+        peer.may_hold_stubs = Cached(self.may_hold_stubs);
         if let Some(Some(departure)) = peer.departing.allocated() {
             departure.in_higher_term = Cached(self.departs_in_higher_term);
         }
@@ -126,6 +129,7 @@ mod tests {
         let peer = &mut node.peers[0];
         peer.departing.set(Some(departure));
         peer.caught_up.0 = true;
+        peer.may_hold_stubs.0 = true;
         peer.progress.supply.applied_earlier.0 = LogIndex(9);
         peer.progress.supply.matched_since.0 = (LogIndex(4), Instant(6));
         peer.progress.supply.failed_transfer.0 = 3;
@@ -146,6 +150,7 @@ mod tests {
 
         let peer = &restored.node.peers[0];
         assert!(peer.caught_up.0);
+        assert!(peer.may_hold_stubs.0);
         assert!(peer.departs_in_higher_term());
         assert_eq!(peer.highest_applied(), LogIndex(9));
         assert_eq!(peer.progress.supply.matched_since.0, (LogIndex(4), Instant(6)));

@@ -113,6 +113,10 @@ pub(crate) struct Peer {
     /// can vote. It is not serialized, because the stored form of a node cannot gain a field.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) caught_up: Cached<bool>,
+    /// Whether the peer has been a witness, and has not acknowledged an entry to this node as a data
+    /// member since. Like `caught_up`, it is not serialized.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) may_hold_stubs: Cached<bool>,
     /// The replication progress. Valid only on a leader.
     pub(crate) progress: Progress,
     /// Whether the peer is responsive. Valid only on a leader.
@@ -173,6 +177,7 @@ impl Peer {
             promise: Lazy::default(),
             applied: LogIndex::ZERO,
             caught_up: Cached(false),
+            may_hold_stubs: Cached(false),
             replied_at: OptionalInstant::NONE,
             content: Content::Full,
             counts_from: LogIndex::ZERO,
@@ -314,8 +319,9 @@ impl Peer {
     /// Resets the peer for a new incarnation or a new membership under the same id. `incarnation` is
     /// [`Incarnation::NONE`] if the peer's disk is not known yet.
     ///
-    /// The only fact kept is which disk has acknowledged entries. If the peer later requests a
-    /// snapshot for an empty disk under that incarnation, the disk was wiped.
+    /// Two facts are kept. One is whether the peer may hold stubs. The other is which disk has
+    /// acknowledged entries: if the peer later requests a snapshot for an empty disk under that
+    /// incarnation, the disk was wiped.
     pub(crate) fn reset_for_incarnation(
         &mut self,
         incarnation: Incarnation,
@@ -323,7 +329,8 @@ impl Peer {
         revision: Revision,
     ) {
         let former = self.former_disk(revision);
-        *self = Self { incarnation, progress, ..Self::new(self.id, self.seat) };
+        let may_hold_stubs = self.may_hold_stubs;
+        *self = Self { incarnation, progress, may_hold_stubs, ..Self::new(self.id, self.seat) };
 
         let Some(former) = former else { return };
         // A disk with another incarnation is expected to be empty.

@@ -19,11 +19,9 @@ use crate::{
         plan::{NextStep, plan},
     },
     node::Node,
-    options::Revision,
-    peer::{Content, Peer},
     role::state::RoleState,
     settings::Settings,
-    types::{Instant, Lifecycle, LogIndex, LogPosition, NUMBER_MAX, Role, Term},
+    types::{Instant, Lifecycle, LogPosition, NUMBER_MAX, Role, Term},
 };
 
 impl Node {
@@ -156,9 +154,9 @@ impl Node {
             return Err(ChangeError::ChangeInProgress { index });
         }
         if let NextStep::Once(after) | NextStep::Joint(after) = &next {
-            self.check_new_voters(current, after)?;
+            self.check_wiped_voters(current, after)?;
             if !change.force {
-                self.check_former_witnesses(current, after)?;
+                self.check_uncommitted_stubs(current, after)?;
                 self.check_quorum_after(current, after)?;
                 self.check_snapshot_supply(current, after)?;
             }
@@ -171,77 +169,6 @@ impl Node {
             return Err(ChangeError::CommitStalled);
         }
         Ok(next)
-    }
-
-    /// Rejects a change from `current` to `after` that gives a vote to a peer whose disk was wiped.
-    fn check_new_voters(
-        &self,
-        current: &Configuration,
-        after: &Configuration,
-    ) -> Result<(), ChangeError> {
-        let emptied = |peer: &Peer| self.readiness(peer) == Readiness::Emptied;
-        let mut new_voters = after.voters().iter().filter(|node| !current.is_voter(**node));
-        if new_voters.any(|node| self.peer(*node).is_some_and(emptied)) {
-            return Err(ChangeError::NotReady(Readiness::Emptied));
-        }
-        Ok(())
-    }
-
-    /// Rejects a change from `current` to `after` that gives a data vote to a removed witness, while
-    /// that may hold stubs of uncommitted entries. It would need a snapshot of those entries, whose
-    /// commit might in turn need it.
-    fn check_former_witnesses(
-        &self,
-        current: &Configuration,
-        after: &Configuration,
-    ) -> Result<(), ChangeError> {
-        let returns_with_data = |peer: &&Peer| {
-            !current.is_member(peer.id) && after.is_voter(peer.id) && !after.is_witness(peer.id)
-        };
-        let may_hold_uncommitted_stubs =
-            |peer: &Peer| peer.content == Content::Stubs && peer.progress.next > self.commit.next();
-
-        let is_early = self.peers.iter().filter(returns_with_data).any(may_hold_uncommitted_stubs);
-        if is_early && self.options.revision > Revision::First {
-            let index = self.markers.history.newest().index;
-            return Err(ChangeError::ChangeInProgress { index });
-        }
-        Ok(())
-    }
-
-    /// Rejects a change from `current` to `after` that gives a vote to a node for which this leader
-    /// may be unable to take a snapshot. If the state machine fails first, that snapshot waits for the
-    /// commit of a skip, which might in turn need the node.
-    fn check_snapshot_supply(
-        &self,
-        current: &Configuration,
-        after: &Configuration,
-    ) -> Result<(), ChangeError> {
-        if self.options.revision == Revision::First {
-            return Ok(());
-        }
-
-        let has_failed = self.machine.failed.is_some();
-        let configuration_index = self.markers.history.newest().index;
-        for node in after.voters().iter().filter(|node| !current.is_voter(**node)) {
-            let member = self.peer(*node).filter(|peer| peer.seat.is_member());
-            let peer = match member {
-                Some(peer) => peer,
-                None if has_failed => return Err(ChangeError::NotMember),
-                None => continue,
-            };
-
-            let matched = peer.progress.matched;
-            let needed = configuration_index.max(peer.counts_from);
-            let above = peer.progress.supply.above;
-            let asks_too_early =
-                peer.needs_snapshot() && above > LogIndex::ZERO && above >= self.machine.applied;
-            if matched < needed && (has_failed || asks_too_early) {
-                let readiness = Readiness::Lagging { matched, applied: peer.applied, needed };
-                return Err(ChangeError::NotReady(readiness));
-            }
-        }
-        Ok(())
     }
 
     /// Returns whether the active configuration satisfies the `expect` condition of `change`.

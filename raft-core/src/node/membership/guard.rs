@@ -59,13 +59,17 @@ impl Node {
         peer.highest_applied() == LogIndex::ZERO && behind
     }
 
-    /// Records which peers have acknowledged everything that is committed. They stay able to vote when
-    /// they fall behind again.
-    pub(crate) fn note_caught_up(&mut self) {
+    /// Records what stays true of the peers when they fall behind again. A peer that has acknowledged
+    /// everything that is committed can vote. One that has acknowledged entries as a data member has
+    /// the data.
+    pub(crate) fn note_peer_progress(&mut self) {
         let RoleState::Leader(leader) = &self.role else { return };
         let needed = self.commit.max(leader.opening);
         for peer in &mut self.peers {
             peer.caught_up.0 |= peer.progress.matched >= needed;
+
+            let has_data = peer.seat.holds_data() && peer.counted_match() > LogIndex::ZERO;
+            peer.may_hold_stubs.0 &= !has_data;
         }
     }
 

@@ -67,6 +67,8 @@ impl Node {
 
         for peer in &mut self.peers {
             let old_seat = core::mem::replace(&mut peer.seat, configuration.seat(peer.id));
+            peer.may_hold_stubs.0 |= old_seat.is_witness();
+
             let seat = peer.seat;
             let listed = configuration.incarnation(peer.id);
             let observed = peer.incarnation;

@@ -45,7 +45,7 @@ impl Node {
             for peer in &mut self.peers {
                 peer.progress.probing = false;
             }
-            self.note_caught_up();
+            self.note_peer_progress();
             self.begin_round();
         }
     }

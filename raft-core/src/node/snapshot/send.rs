@@ -94,6 +94,7 @@ impl Node {
             // Entries that the peer acknowledged as a witness, under any leader, may lack their
             // payloads, so its state machine may never have executed them.
             peer.counts_from = peer.counts_from.max(above.next()).max(configuration_index);
+            peer.may_hold_stubs = Cached(true);
             peer.forget_applied();
         }
 

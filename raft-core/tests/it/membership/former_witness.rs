@@ -68,7 +68,7 @@ fn a_former_witness_votes_before_it_has_data() {
     rig.complete_change(1, remove(4));
 
     rig.at(1).slow_takes = true;
-    rig.begin_change(1, replace(&[1, 2, 3, 4], false));
+    rig.change_with(1, forced(replace(&[1, 2, 3, 4], false))).unwrap();
     rig.deliver_among(&[1, 2, 4]);
     assert_eq!(rig.node(4).lifecycle(), Lifecycle::Quarantined);
 
@@ -237,8 +237,8 @@ fn with_unsupplied_learner(prepare: impl Fn(&mut Server)) -> Rig {
     rig
 }
 
-fn assert_not_ready(rig: &mut Rig, action: ConfigAction) {
-    let result = rig.change(1, action);
+fn assert_not_ready(rig: &mut Rig, leader: u64, action: ConfigAction) {
+    let result = rig.change(leader, action);
     assert!(matches!(result, Err(ChangeError::NotReady(_))), "{result:?}");
 }
 
@@ -246,8 +246,8 @@ fn assert_not_ready(rig: &mut Rig, action: ConfigAction) {
 fn a_failed_leader_gives_no_vote_to_a_node_that_may_need_a_snapshot() {
     // After the loss of n2, the skip would wait for n4, and the snapshot for n4 would wait for the skip.
     let mut rig = with_unsupplied_learner(|server| server.poison = Some("poison"));
-    assert_not_ready(&mut rig, promote(4));
-    assert_not_ready(&mut rig, replace(&[1, 2, 4], false));
+    assert_not_ready(&mut rig, 1, promote(4));
+    assert_not_ready(&mut rig, 1, replace(&[1, 2, 4], false));
 
     rig.complete_change(1, remove(3));
     assert_eq!(rig.change(1, replace(&[1, 2, 3], false)), Err(ChangeError::NotMember));
@@ -256,5 +256,92 @@ fn a_failed_leader_gives_no_vote_to_a_node_that_may_need_a_snapshot() {
 #[test]
 fn a_former_witness_gets_no_vote_before_the_leader_has_applied_its_stubs() {
     let mut rig = with_unsupplied_learner(|server| server.slow_apply = true);
-    assert_not_ready(&mut rig, promote(4));
+    assert_not_ready(&mut rig, 1, promote(4));
+}
+
+/// Returns a group with the voters n1 to n3, which has removed its witness n4. That node is down.
+fn with_removed_witness() -> Rig {
+    let mut rig = Rig::with_spares(3, 1, basic_options());
+    rig.elect_among(1, &[1, 2, 3]);
+    rig.complete_change(1, add_witness(4));
+    rig.propose(1, "x");
+    rig.run(100 * MS);
+
+    rig.complete_change(1, remove(4));
+    rig.at(4).up = false;
+    rig
+}
+
+/// Has n1 add node `id` as a data learner, with the incarnation of its disk.
+fn add_known_disk(rig: &mut Rig, id: u64) {
+    let incarnation = rig.at(id).disk.hard.incarnation;
+    let action = ConfigAction::AddLearner { node: NodeId(id), incarnation, witness: false };
+    rig.complete_change(1, action);
+}
+
+#[test]
+fn a_removed_witness_must_be_a_learner_first_if_its_vote_would_weaken_the_group() {
+    let mut rig = with_removed_witness();
+    assert_eq!(rig.change(1, replace(&[1, 2, 3, 4], false)), Err(ChangeError::NotMember));
+}
+
+#[test]
+fn a_former_witness_that_has_not_replied_gets_no_vote_from_any_leader() {
+    // If a command then failed on all state machines and one voter was lost, the skip would wait for
+    // n4, and the snapshot for n4 would wait for the skip.
+    for leader in [1, 2] {
+        let mut rig = with_removed_witness();
+        add_known_disk(&mut rig, 4);
+        if leader == 2 {
+            rig.crash(1, 0);
+            rig.restart(1);
+            rig.elect_among(2, &[1, 2, 3]);
+        }
+
+        assert_not_ready(&mut rig, leader, promote(4));
+        assert_not_ready(&mut rig, leader, replace(&[1, 2, 3, 4], false));
+
+        rig.at(4).up = true;
+        rig.run(10_000 * MS);
+        rig.complete_change(leader, promote(4));
+        assert_same_data(&mut rig, 4, leader);
+    }
+}
+
+#[test]
+fn a_restarted_leader_finds_a_former_witness_in_its_log() {
+    let mut rig = with_witness(basic_options());
+    rig.complete_change(1, add_voter(4));
+    rig.at(3).up = false;
+    rig.complete_change(1, ConfigAction::Demote { node: NodeId(3) });
+    add_known_disk(&mut rig, 3);
+
+    rig.crash(1, 0);
+    rig.restart(1);
+    rig.elect_among(1, &[1, 2, 4]);
+    assert_not_ready(&mut rig, 1, promote(3));
+}
+
+#[test]
+fn a_former_witness_votes_at_once_where_the_group_had_no_voter_to_spare() {
+    let mut rig = with_witness(basic_options());
+    rig.propose(1, "x");
+    rig.run(100 * MS);
+    rig.complete_change(1, remove(3));
+
+    rig.complete_change(1, replace(&[1, 2, 3], false));
+    rig.run(10_000 * MS);
+    assert_same_data(&mut rig, 3, 1);
+}
+
+#[test]
+fn a_former_witness_that_has_the_data_is_treated_like_any_other_node() {
+    let mut rig = with_removed_witness();
+    rig.at(4).up = true;
+    rig.complete_change(1, add_learner(4));
+    rig.run(10_000 * MS);
+    rig.complete_change(1, remove(4));
+
+    rig.complete_change(1, replace(&[1, 2, 3, 4], false));
+    assert_same_data(&mut rig, 4, 1);
 }
