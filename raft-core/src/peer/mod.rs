@@ -113,8 +113,8 @@ pub(crate) struct Peer {
     /// can vote. It is not serialized, because the stored form of a node cannot gain a field.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) caught_up: Cached<bool>,
-    /// Whether the peer has been a witness, and has not acknowledged an entry to this node as a data
-    /// member since. Like `caught_up`, it is not serialized.
+    /// Whether a disk with this id has been a witness. A leader clears the flag at a heartbeat once the
+    /// peer has the data. Like `caught_up`, it is not serialized.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) may_hold_stubs: Cached<bool>,
     /// The replication progress. Valid only on a leader.

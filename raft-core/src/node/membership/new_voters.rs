@@ -1,8 +1,9 @@
 //! The leader's checks of the disks of nodes that a change gives a vote.
 //!
-//! A former witness acknowledges nothing until it has a snapshot that covers its stubs. That snapshot
-//! waits for the commit of those entries, and for the commit of a skip if the state machine fails
-//! first. If either commit needs the former witness, each waits for the other forever.
+//! A former witness acknowledges nothing as a data member until it has a snapshot that covers its
+//! stubs. That snapshot waits for the commit of those entries, and for the commit of a skip if the
+//! state machine fails first. If either commit needs the former witness, each waits for the other
+//! forever.
 
 use crate::{
     membership::{change::ChangeError, configuration::Configuration, guard::Readiness},
@@ -59,7 +60,7 @@ impl Node {
     }
 
     /// Rejects a change from `current` to `after` that gives a vote to a node for which this leader
-    /// may be unable to take a snapshot.
+    /// may be unable to take a snapshot, either now or after a failure of its state machine.
     pub(super) fn check_snapshot_supply(
         &self,
         current: &Configuration,
