@@ -17,6 +17,7 @@ use crate::{
     message::{AppendEntries, AppendReply, AppendResult, Message},
     node::{Node, replicate::log_end::LogEnd, validate::is_supported},
     note::Note,
+    options::Revision,
     storage::DisableReason,
     types::{LogIndex, LogPosition, NodeId, Role},
 };
@@ -158,8 +159,7 @@ impl Node {
         // too low until it commits an entry of its own term, and a message from an old round is
         // outdated.
         if round >= self.answer.round && self.log.is_of_last_term(self.hard.term, commit) {
-            // Messages can be reordered, so use the highest commit index received.
-            self.heard.record_sample(self.now, self.heard.commit, self.machine.applied);
+            self.heard.record_sample(self.now, self.commit_for_sample(), self.machine.applied);
         }
 
         self.give_promise();
@@ -168,6 +168,17 @@ impl Node {
             self.answer.round = round;
         }
         self.answer.refused = None;
+    }
+
+    /// Returns the highest index that this follower knows to be committed. The leader's latest message
+    /// may name a lower one, because other messages and snapshots can overtake it.
+    #[inline(always)]
+    fn commit_for_sample(&self) -> LogIndex {
+        // `Revision::First` overlooked snapshots, and its recordings must replay unchanged.
+        if self.commit > self.heard.commit && self.options.revision > Revision::First {
+            return self.commit;
+        }
+        self.heard.commit
     }
 
     /// Forces the next reply to report the match index, even if it has not advanced.
