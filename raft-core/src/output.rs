@@ -72,10 +72,10 @@ pub enum Output {
         term: Term,
         /// The read's consistency mode, such as linearizable, lease-based or local.
         level: ReadLevel,
-        /// For a local read, the staleness of the state machine: the nanoseconds since this node
-        /// last learned of a commit index that the state machine has now reached. `None` if
-        /// unknown, for example before any contact with a leader. Always `Some(0)` for other read
-        /// levels.
+        /// For a local read, the staleness of the state machine: an upper bound on the nanoseconds
+        /// since a leader confirmed that this state was current. On a follower, it leaves out the
+        /// delay of the leader's message. `None` if unknown, for example before any contact with a
+        /// leader. Always `Some(0)` for other read levels.
         staleness_ns: Option<u64>,
     },
     /// Reports that an accepted read has failed.

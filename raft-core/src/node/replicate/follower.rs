@@ -170,11 +170,12 @@ impl Node {
         self.answer.refused = None;
     }
 
-    /// Returns the highest index that this follower knows to be committed. The leader's latest message
-    /// may name a lower one, because other messages and snapshots can overtake it.
+    /// Returns the commit index against which this follower measures its staleness. The leader's
+    /// latest message may name a lower one, because it can arrive after newer messages, after a
+    /// snapshot or after a restart.
     #[inline(always)]
     fn commit_for_sample(&self) -> LogIndex {
-        // `Revision::First` overlooked snapshots, and its recordings must replay unchanged.
+        // `Revision::First` ignored the node's own index, and its recordings must replay unchanged.
         if self.commit > self.heard.commit && self.options.revision > Revision::First {
             return self.commit;
         }

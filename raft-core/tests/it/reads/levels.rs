@@ -405,6 +405,32 @@ fn a_delayed_append_does_not_reduce_the_reported_staleness() {
 }
 
 #[test]
+fn an_append_that_a_snapshot_has_overtaken_does_not_reduce_the_reported_staleness() {
+    let mut rig = idle_group();
+    rig.propose(1, "x");
+    let late = rig.take(|e| e.to.0 == 2);
+    assert!(!late.is_empty());
+
+    rig.deliver_among(&[1, 3]);
+    rig.step(1, Input::TakeSnapshot).unwrap();
+    let meta = rig.node(1).snapshot().unwrap().clone();
+    let image = rig.at(1).disk.image(&meta).unwrap();
+
+    rig.at(2).slow_apply = true;
+    rig.stage(2, image, 1, 1).unwrap();
+    assert!(rig.node(2).applied().0 < rig.commit(2));
+
+    rig.advance_clock(100 * MS);
+    for append in late {
+        rig.receive(append).unwrap();
+    }
+
+    read(&mut rig, 2, level(ReadLevel::Local)).unwrap();
+    let age = rig.at(2).freshness[0].1.unwrap();
+    assert!(age >= 100 * MS, "staleness {age} ignores a snapshot that is not installed");
+}
+
+#[test]
 fn a_node_without_data_rejects_reads() {
     let mut rig = Rig::with(4, Options::default());
     rig.voters = Configuration::from_parts(ConfigurationParts {
