@@ -60,12 +60,8 @@ fn a_former_witness_votes_before_it_has_data() {
     // Regression test: a former witness was becoming a data voter when another required disk
     // failed. Without its vote no leader could be elected, and the entry for which it wanted a
     // snapshot could not be committed.
-    let mut rig = Rig::with_spares(3, 1, basic_options());
-    rig.elect_among(1, &[1, 2, 3]);
-    rig.complete_change(1, add_witness(4));
-    rig.propose(1, "x");
-    rig.run(100 * MS);
-    rig.complete_change(1, remove(4));
+    let mut rig = with_removed_witness();
+    rig.at(4).up = true;
 
     rig.at(1).slow_takes = true;
     rig.change_with(1, forced(replace(&[1, 2, 3, 4], false))).unwrap();
