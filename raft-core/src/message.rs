@@ -219,8 +219,25 @@ pub struct AppendReply {
     pub promise_ns: u64,
     /// The follower's applied index, or 0 while it cannot vote after joining. With
     /// [`AppendResult::NeedSnapshot`], this is instead the index that the snapshot must exceed, or
-    /// 0 if any snapshot will do.
+    /// 0 if any snapshot will do. With [`AppendResult::StaleTerm`], see [`AppendReply::stored`].
     pub applied: LogIndex,
+}
+
+impl AppendReply {
+    /// Returns the index up to which this reply promises that the follower's log is durable and matches
+    /// the leader's, or `None` if it makes no such promise.
+    ///
+    /// Besides [`AppendResult::Matched`], that covers the report of a former witness that still lacks
+    /// its data. The report is a [`AppendResult::StaleTerm`] with a round and with the index in
+    /// `applied`, because leaders of earlier releases must ignore it.
+    #[must_use]
+    pub const fn stored(&self) -> Option<LogIndex> {
+        match self.result {
+            AppendResult::Matched { matched } => Some(matched),
+            AppendResult::StaleTerm if self.round > 0 => Some(self.applied),
+            _ => None,
+        }
+    }
 }
 
 /// The result of an [`AppendEntries`] request.
@@ -244,7 +261,8 @@ pub enum AppendResult {
     /// The follower cannot use log entries and needs a snapshot, for example because its disk is
     /// empty and has no configuration.
     NeedSnapshot,
-    /// The request's term was older than the follower's term, which is in this reply's envelope.
+    /// The request's term was older than the follower's term, which is in this reply's envelope. Such a
+    /// reply has round 0. With another round, see [`AppendReply::stored`].
     #[default]
     StaleTerm,
 }

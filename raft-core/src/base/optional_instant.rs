@@ -21,6 +21,12 @@ impl OptionalInstant {
     }
 }
 
+impl Default for OptionalInstant {
+    fn default() -> Self {
+        Self::NONE
+    }
+}
+
 #[cfg(feature = "serde")]
 impl From<Option<Instant>> for OptionalInstant {
     fn from(at: Option<Instant>) -> Self {

@@ -14,7 +14,7 @@ use crate::{
     options::Options,
     peer::{
         Departure, Peer, Promise,
-        supply::{OutgoingSnapshot, SnapshotSupply, Standstill},
+        supply::{OutgoingSnapshot, SnapshotSupply, Standstill, StoredLog},
     },
     requests::{
         deferred::{Deferred, DeferredProposal, Queue},
@@ -167,6 +167,7 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         replies,
         promise,
         departing,
+        notify_at,
         // This allocation only makes the node faster.
         spare: _,
     } = peer;
@@ -183,6 +184,7 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         replies,
     ));
     digest.add(departing);
+    digest.add(&notify_at.0.get());
     if is_leader {
         digest.whole(&(declined_transfer, caught_up, applied, counts_from));
         digest.add(progress);
@@ -241,6 +243,7 @@ digest_fields!(Promise { ns, at });
 digest_fields!(Departure { index, decided_round, until, in_higher_term: whole });
 digest_fields!(OutgoingSnapshot { number, meta: whole, again_at, standstill });
 digest_fields!(Standstill { commit, since });
+digest_fields!(StoredLog { index, replied_round, sent_round, standstill });
 
 digest_fields!(Changes {
     open,
@@ -291,6 +294,7 @@ impl Digested for SnapshotSupply {
             matched_since,
             failed_transfer,
             proof_round,
+            stored_log,
         } = self;
 
         digest.whole(&(
@@ -308,6 +312,7 @@ impl Digested for SnapshotSupply {
         digest.whole(&(replaced_by, applied_earlier, failed_transfer, proof_round, matched));
         digest.deadline(after);
         digest.unless_zero(since);
+        digest.add(&stored_log.0);
     }
 }
 

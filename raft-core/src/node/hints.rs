@@ -7,9 +7,12 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    base::cached::Cached,
+    base::{cached::Cached, optional_instant::OptionalInstant},
     node::{Node, transfer::full::GivingWay},
-    peer::{Peer, supply::Standstill},
+    peer::{
+        Peer,
+        supply::{Standstill, StoredLog},
+    },
     role::state::{Rivalry, RoleState},
     types::{Instant, LogIndex},
 };
@@ -27,10 +30,12 @@ pub(crate) struct Hints {
 struct PeerHints {
     caught_up: bool,
     may_hold_stubs: bool,
+    notify_at: OptionalInstant,
     applied_earlier: LogIndex,
     matched_since: (LogIndex, Instant),
     failed_transfer: u64,
     proof_round: u64,
+    stored_log: Option<StoredLog>,
     departs_in_higher_term: bool,
     standstill: Option<Standstill>,
 }
@@ -41,10 +46,12 @@ impl PeerHints {
         Self {
             caught_up: peer.caught_up.0,
             may_hold_stubs: peer.may_hold_stubs.0,
+            notify_at: peer.notify_at.0,
             applied_earlier: supply.applied_earlier.0,
             matched_since: supply.matched_since.0,
             failed_transfer: supply.failed_transfer.0,
             proof_round: supply.proof_round.0,
+            stored_log: supply.stored_log.0,
             departs_in_higher_term: peer.departs_in_higher_term(),
             standstill: peer.progress.sending.as_ref().and_then(|sending| sending.standstill.0),
         }
@@ -53,6 +60,7 @@ impl PeerHints {
     fn restore(self, peer: &mut Peer) {
         peer.caught_up = Cached(self.caught_up);
         peer.may_hold_stubs = Cached(self.may_hold_stubs);
+        peer.notify_at = Cached(self.notify_at);
         if let Some(Some(departure)) = peer.departing.allocated() {
             departure.in_higher_term = Cached(self.departs_in_higher_term);
         }
@@ -65,6 +73,7 @@ impl PeerHints {
         supply.matched_since = Cached(self.matched_since);
         supply.failed_transfer = Cached(self.failed_transfer);
         supply.proof_round = Cached(self.proof_round);
+        supply.stored_log = Cached(self.stored_log);
     }
 }
 
@@ -130,11 +139,14 @@ mod tests {
         peer.departing.set(Some(departure));
         peer.caught_up.0 = true;
         peer.may_hold_stubs.0 = true;
+        peer.notify_at.0 = OptionalInstant::some(Instant(7));
         peer.progress.supply.applied_earlier.0 = LogIndex(9);
         peer.progress.supply.matched_since.0 = (LogIndex(4), Instant(6));
         peer.progress.supply.failed_transfer.0 = 3;
         peer.progress.supply.proof_round.0 = 5;
         let standstill = Some(Standstill { commit: LogIndex(1), since: Instant(2) });
+        let log = StoredLog { index: LogIndex(3), replied_round: 2, sent_round: 1, standstill };
+        peer.progress.supply.stored_log.0 = Some(log);
         peer.progress.sending = Some(Box::new(OutgoingSnapshot {
             number: 1,
             meta: snapshot,
@@ -151,11 +163,13 @@ mod tests {
         let peer = &restored.node.peers[0];
         assert!(peer.caught_up.0);
         assert!(peer.may_hold_stubs.0);
+        assert_eq!(peer.notify_at.0.get(), Some(Instant(7)));
         assert!(peer.departs_in_higher_term());
         assert_eq!(peer.highest_applied(), LogIndex(9));
         assert_eq!(peer.progress.supply.matched_since.0, (LogIndex(4), Instant(6)));
         assert_eq!(peer.progress.supply.failed_transfer.0, 3);
         assert_eq!(peer.progress.supply.proof_round.0, 5);
+        assert_eq!(peer.progress.supply.stored_log.0, Some(log));
         assert_eq!(peer.progress.sending.as_ref().unwrap().standstill.0, standstill);
     }
 }

@@ -108,6 +108,9 @@ impl Node {
     }
 
     fn send_pending_messages(&mut self) {
+        if self.role() == Role::Leader {
+            self.send_removal_notices();
+        }
         self.send_requests();
         self.send_vote_replies();
         self.send_pre_vote_replies();

@@ -97,7 +97,7 @@ pub(crate) struct Peer {
     /// The form in which the peer is sent entries.
     #[cfg_attr(feature = "serde", serde(rename = "diet"))]
     pub(crate) content: Content,
-    /// Whether a vote or pre-vote request must be sent to the peer.
+    /// Whether a vote or pre-vote request must be sent to the peer or, by a leader, a removal notice.
     pub(crate) request_due: bool,
     /// The peer's response to the current vote or pre-vote request.
     pub(crate) granted: Option<bool>,
@@ -142,6 +142,10 @@ pub(crate) struct Peer {
     pub(crate) promise: Lazy<Promise>,
     /// Set while this leader replicates to a non-member, so that it learns of its removal.
     pub(crate) departing: Lazy<Option<Departure>>,
+    /// For a former member that has not confirmed its removal, the time from which a leader notifies it.
+    /// Like `caught_up`, it is not serialized.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) notify_at: Cached<OptionalInstant>,
 }
 
 impl Peer {
@@ -184,6 +188,7 @@ impl Peer {
             incarnation_unlisted: false,
             declined_transfer: false,
             departing: Lazy::default(),
+            notify_at: Cached::default(),
             silence: Silence::default(),
             spare: Cached::default(),
         }
@@ -319,9 +324,9 @@ impl Peer {
     /// Resets the peer for a new incarnation or a new membership under the same id. `incarnation` is
     /// [`Incarnation::NONE`] if the peer's disk is not known yet.
     ///
-    /// Two facts are kept. One is whether the peer may hold stubs. The other is which disk has
-    /// acknowledged entries: if the peer later requests a snapshot for an empty disk under that
-    /// incarnation, the disk was wiped.
+    /// The peer keeps whether it may hold stubs, and a non-member keeps its next removal notice. Which
+    /// disk has acknowledged entries is kept too: if the peer later requests a snapshot for an empty disk
+    /// under that incarnation, the disk was wiped.
     pub(crate) fn reset_for_incarnation(
         &mut self,
         incarnation: Incarnation,
@@ -330,7 +335,9 @@ impl Peer {
     ) {
         let former = self.former_disk(revision);
         let may_hold_stubs = self.may_hold_stubs;
-        *self = Self { incarnation, progress, may_hold_stubs, ..Self::new(self.id, self.seat) };
+        let notify_at = if self.seat.is_member() { Cached::default() } else { self.notify_at };
+        let fresh = Self::new(self.id, self.seat);
+        *self = Self { incarnation, progress, may_hold_stubs, notify_at, ..fresh };
 
         let Some(former) = former else { return };
         // A disk with another incarnation is expected to be empty.

@@ -25,7 +25,8 @@ pub enum ProgressState {
     Probe,
     /// The match point is known, and the leader pipelines entries.
     Replicate,
-    /// The peer needs a snapshot, and is sent no entries until it has one.
+    /// The peer needs a snapshot. Until it has one, it is sent entries only if it is a former witness
+    /// without which that snapshot could never be taken.
     Snapshot,
 }
 
@@ -114,7 +115,10 @@ impl Progress {
     pub(crate) fn allowance(&self, options: &Options) -> Option<(u64, u64)> {
         match self.state {
             ProgressState::Probe => (!self.probing).then_some((1, options.append_bytes_max)),
-            ProgressState::Snapshot => None,
+            // Only a former witness that the group needs for a commit is sent entries in this state.
+            ProgressState::Snapshot => {
+                (!self.probing).then_some((options.append_entries_max, options.append_bytes_max))
+            }
             ProgressState::Replicate => {
                 let window = self.window().min(u64::from(options.inflight_messages_max));
                 let bytes = options.tail_bytes_max.saturating_sub(self.inflight_bytes);

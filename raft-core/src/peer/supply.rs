@@ -61,6 +61,9 @@ pub(crate) struct SnapshotSupply {
     /// or different disk has replied in its place. It is not serialized.
     #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) proof_round: Cached<u64>,
+    /// The log that the peer has reported while it lacked data. It is not serialized.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) stored_log: Cached<Option<StoredLog>>,
 }
 
 impl SnapshotSupply {
@@ -96,6 +99,7 @@ impl Empty for SnapshotSupply {
         applied_earlier: Cached(LogIndex::ZERO),
         failed_transfer: Cached(0),
         proof_round: Cached(0),
+        stored_log: Cached(None),
         matched_since: Cached((LogIndex::ZERO, Instant(0))),
     };
 }
@@ -131,6 +135,20 @@ impl OutgoingSnapshot {
 pub(crate) struct Standstill {
     pub(crate) commit: LogIndex,
     pub(crate) since: Instant,
+}
+
+/// The leader's record of the log of a former witness that waits for its data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub(crate) struct StoredLog {
+    /// The highest index that is durable on the peer and matches the leader's log.
+    pub(crate) index: LogIndex,
+    /// The latest round in which the peer has reported its log.
+    pub(crate) replied_round: u64,
+    /// The latest round in which the peer was sent entries.
+    pub(crate) sent_round: u64,
+    /// The current standstill, as far as the peer's reports have seen it.
+    pub(crate) standstill: Option<Standstill>,
 }
 
 /// The maximum number of times that the retry delay doubles.

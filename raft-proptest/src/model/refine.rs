@@ -105,8 +105,8 @@ pub fn reply(message: &Message) -> Option<Reply> {
             AppendResult::Refused { previous, hint } => {
                 Reply::Refused { previous: previous.0, hint: pair(hint) }
             }
-            AppendResult::StaleTerm => Reply::StaleTerm,
-            AppendResult::NeedSnapshot => return None,
+            AppendResult::StaleTerm if reply.stored().is_none() => Reply::StaleTerm,
+            AppendResult::StaleTerm | AppendResult::NeedSnapshot => return None,
         },
         _ => return None,
     })

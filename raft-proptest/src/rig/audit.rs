@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use raft_cluster::Disk;
 use raft_core::{
-    Accepted, AppendResult, Apply, Envelope, Input, Instant, Issued, LogIndex, Message, Node,
-    Output, ReadTicket, Rejected, Settings, Ticket,
+    Accepted, Apply, Envelope, Input, Instant, Issued, LogIndex, Message, Node, Output, ReadTicket,
+    Rejected, Settings, Ticket,
 };
 
 /// The checker state for one boot of a node: the last index emitted for apply, the pending
@@ -208,12 +208,9 @@ fn check_send(envelope: &Envelope, disk: &Disk) -> Result<(), String> {
                 hard.vote == Some(hard.node) && disk.last().index >= request.last.index
             }
             Message::VoteReply(reply) => !reply.granted || hard.vote == Some(envelope.to),
-            Message::AppendReply(reply) => match reply.result {
-                AppendResult::Matched { matched } => disk.last().index >= matched,
-                AppendResult::Refused { .. }
-                | AppendResult::NeedSnapshot
-                | AppendResult::StaleTerm => true,
-            },
+            Message::AppendReply(reply) => {
+                reply.stored().is_none_or(|stored| disk.last().index >= stored)
+            }
             _ => true,
         };
     if !backed {

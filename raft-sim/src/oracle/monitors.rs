@@ -102,7 +102,10 @@ impl Monitors {
                 self.staleness.on_start(n);
                 self.supply.on_start(n);
             }
-            Fact::Started => violations.add(sole_voter::on_started(cluster, n)),
+            Fact::Started => {
+                self.healthy.removals.on_history_lost(cluster, n);
+                violations.add(sole_voter::on_started(cluster, n));
+            }
             Fact::DiskLost => {
                 self.roles.on_disk_lost(n);
                 self.status.on_disk_lost(n);
@@ -209,6 +212,9 @@ impl Monitors {
             Fact::SnapshotStored => self.snapshot_policy.on_stored(n),
             Fact::SnapshotPublished { meta, received } => {
                 self.snapshot_policy.on_published(n, meta.index(), received);
+                if received {
+                    self.healthy.removals.on_history_lost(cluster, n);
+                }
                 violations.add(self.roles.on_published(cluster, n, meta, self.highest_commit()));
             }
             Fact::StageMissing(stage) => {
@@ -289,6 +295,10 @@ impl Monitors {
             violations.add(membership_roles::check_copies(cluster, n));
             violations.add(membership_roles::check_step_down(cluster, n));
             violations.add(self.lagging.on_commit(cluster, n));
+        }
+
+        if changed.any(Changed::CONFIGURATION) {
+            self.healthy.removals.on_configuration(cluster, n);
         }
 
         // A node may report its right to vote only once it has persisted that.

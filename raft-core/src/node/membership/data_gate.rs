@@ -163,13 +163,16 @@ impl Node {
     }
 
     /// Returns whether the leader may commit the gated change because all data voters that lack the
-    /// log up to `gate` have been unresponsive, or have stored nothing, for the gate timeout.
-    /// Ordinary entries are also committed without such voters.
+    /// log up to `gate` have been unresponsive, or have stored nothing, for the gate timeout, or
+    /// can get no snapshot before the commit. Ordinary entries are also committed without such voters.
     fn may_commit_without_copies(&self, gate: LogIndex) -> bool {
         let timeout_ns = self.gate_timeout();
         let has_copy = |peer: &Peer| peer.counted_match() >= gate;
         let is_down = |peer: &Peer| {
             peer.silence.is_silent() && self.now.since(peer.silence.since) >= timeout_ns
+        };
+        let gets_no_copy = |peer: &Peer| {
+            is_down(peer) || self.stores_nothing(peer) || self.snapshot_awaits_commit(peer)
         };
 
         let is_data_voter = self.own_seat.may_lead();
@@ -182,7 +185,7 @@ impl Node {
 
         any_copy
             && (has_own_copy || !is_data_voter || is_own_disk_hung)
-            && data_voters.all(|peer| has_copy(peer) || is_down(peer) || self.stores_nothing(peer))
+            && data_voters.all(|peer| has_copy(peer) || gets_no_copy(peer))
             && self.config_before_data_drop().is_none_or(|before| {
                 // Do not revert if the future witness may have dropped its data already, because as
                 // a data voter it could not vote until it had the data again.

@@ -2,9 +2,11 @@
 
 pub(crate) mod change;
 pub(crate) mod data_gate;
+pub(crate) mod former_witness;
 pub(crate) mod guard;
 pub(crate) mod markers;
 pub(crate) mod new_voters;
+pub(crate) mod notices;
 pub(crate) mod peers;
 pub(crate) mod pending;
 pub(crate) mod quorum;

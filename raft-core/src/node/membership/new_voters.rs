@@ -2,8 +2,9 @@
 //!
 //! A former witness acknowledges nothing as a data member until it has a snapshot that covers its
 //! stubs. That snapshot waits for the commit of those entries, and for the commit of a skip if the
-//! state machine fails first. If either commit needs the former witness, each waits for the other
-//! forever.
+//! state machine fails first. If either commit needs the former witness, the leader can only
+//! [count it as a witness](super::former_witness), which an earlier release on that node does not allow.
+//! Until it has the data, such a node can also deny its vote to every node that could lead.
 
 use crate::{
     membership::{change::ChangeError, configuration::Configuration, guard::Readiness},

@@ -6,6 +6,7 @@
 use alloc::vec::Vec;
 
 use crate::{
+    base::{cached::Cached, optional_instant::OptionalInstant},
     input::Changed,
     membership::seat::Seat,
     message::{AppendReply, AppendResult},
@@ -59,7 +60,7 @@ impl Node {
         let is_leader = self.role() == Role::Leader;
         let revision = self.options.revision;
         let round = self.last_ended_round();
-        let departure = is_leader.then(|| self.departure(index));
+        let departure = self.departure(index);
         let start = || {
             let last = self.log.last_index();
             if is_leader { Progress::start(last) } else { Progress::default() }
@@ -96,7 +97,8 @@ impl Node {
                 peer.distrust_rounds_upto(round);
             }
             if old_seat.is_member() && !seat.is_member() {
-                peer.departing.set(departure);
+                peer.departing.set(is_leader.then_some(departure));
+                peer.notify_at = Cached(OptionalInstant::some(departure.until));
             }
 
             if is_leader && seat.holds_data() && (other_incarnation || !old_seat.holds_data()) {

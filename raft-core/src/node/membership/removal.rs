@@ -1,9 +1,10 @@
 //! How a node learns that it was removed, and how it behaves afterwards (thesis §4.2.2, §4.2.3).
 //!
 //! A node considers itself removed only on evidence. Either the removal is committed in its own
-//! log, for which the leader keeps replicating to it, or a member responds to its vote request with
-//! `NotMember`. A removed node never campaigns. It still responds to vote requests, because the
-//! candidate's configuration determines whose votes count.
+//! log, for which the leader keeps replicating to it, or it receives `NotMember`. Members send that
+//! in response to a vote request, and a leader also [unasked](super::notices). A removed node never
+//! campaigns. It still responds to vote requests, because the candidate's configuration determines
+//! whose votes count.
 
 use crate::{
     base::cached::Cached,
@@ -19,8 +20,8 @@ use crate::{
 };
 
 /// How long a leader keeps sending to an unresponsive removed peer, in maximum election timeouts.
-/// After that, the peer learns of its removal when it requests votes.
-const DEPARTURE_TIMEOUTS: u64 = 10;
+/// After that, the peer learns of its removal from a notice, or when it requests votes.
+pub(super) const DEPARTURE_TIMEOUTS: u64 = 10;
 
 /// Returns the value that the hard state stores for a removal as of `index`. The initial configuration
 /// has index 0, which there means "not removed".
@@ -412,13 +413,18 @@ impl Node {
         }
     }
 
+    /// Returns the message for a node that the committed configuration omits.
+    pub(super) fn removal_notice(&self) -> NotMember {
+        let configuration_index = self.markers.history.at(self.commit).index;
+        NotMember { commit: self.commit, configuration_index }
+    }
+
     pub(crate) fn send_not_member(&mut self) {
         if self.peers.iter().all(|peer| !peer.replies.not_member) {
             return;
         }
 
-        let configuration_index = self.markers.history.at(self.commit).index;
-        let notice = NotMember { commit: self.commit, configuration_index };
+        let notice = self.removal_notice();
         self.with_peers(|node, peer| {
             let Some(pending) = peer.replies.allocated() else { return };
             let is_due = core::mem::take(&mut pending.not_member);

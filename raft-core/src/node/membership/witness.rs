@@ -63,7 +63,7 @@ impl Node {
 
     /// Returns whether this node must hold the data but still depends on entries that it stored
     /// without payloads, as a witness. It then requests a full snapshot, and acknowledges nothing
-    /// until it has one.
+    /// as a data member until it has one.
     pub(crate) fn wants_data(&self) -> bool {
         self.changes.needs_data && self.lacks_data()
     }

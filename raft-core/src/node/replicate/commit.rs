@@ -7,6 +7,7 @@
 use crate::{
     input::Changed,
     node::Node,
+    peer::Peer,
     role::state::RoleState,
     types::{LogIndex, Role},
 };
@@ -25,10 +26,15 @@ impl Node {
     /// index.
     #[inline(always)]
     pub(crate) fn committable(&self) -> Option<LogIndex> {
+        self.committable_with(Peer::counted_match)
+    }
+
+    /// Like [`Node::committable`], but `stored` returns the index that counts for a peer.
+    #[inline(always)]
+    pub(crate) fn committable_with(&self, stored: impl Fn(&Peer) -> LogIndex) -> Option<LogIndex> {
         let durable = self.writes.durable();
         let commit = self.commit;
-        let mut reached =
-            LogIndex(self.reached_above(commit.0, durable.0, |peer| peer.counted_match().0)?);
+        let mut reached = LogIndex(self.reached_above(commit.0, durable.0, |peer| stored(peer).0)?);
         if let Some(gate) = self.changes.data_gate
             && reached >= gate
             && !self.is_gate_open(gate, reached)

@@ -71,7 +71,7 @@ impl Node {
     pub(crate) fn on_entries_for_peer(&mut self, peer: NodeId, first: LogIndex, entries: Entries) {
         let Some(peer) = self.peer_mut(peer) else { return };
         // Discard the entries if the peer's next index has changed since the read was requested.
-        if peer.progress.next == first && peer.progress.state == ProgressState::Replicate {
+        if peer.progress.next == first && peer.progress.state != ProgressState::Probe {
             peer.progress.fetched = Some(Box::new(entries));
         }
     }

@@ -486,6 +486,9 @@ impl Node {
         let Some(to) = self.peer(leader).map(|peer| peer.address(&reply)) else { return };
         self.send_to(to, reply);
 
+        if self.wants_data() && !disowned {
+            self.report_stored_log(leader);
+        }
         if matched > self.answer.told_matched && !needs_snapshot {
             // A rejection carries no match index, and a commit may be waiting for it, so send that
             // too.

@@ -103,7 +103,13 @@ impl Node {
 
     /// Sends `peer` the entries that it needs up to index `last`, or an empty append, or switches
     /// it to receiving a snapshot.
-    fn send_append_to(&mut self, peer: &mut Peer, last: LogIndex, round: u64, notify_commit: bool) {
+    pub(crate) fn send_append_to(
+        &mut self,
+        peer: &mut Peer,
+        last: LogIndex,
+        round: u64,
+        notify_commit: bool,
+    ) {
         if peer.progress.next <= self.log_floor() {
             // The entries that the peer needs are no longer available.
             peer.progress.become_snapshot();

@@ -29,8 +29,11 @@ impl Node {
             AppendResult::Matched { matched } => matched <= last,
             AppendResult::Refused { previous, .. } => previous <= last,
             AppendResult::NeedSnapshot => reply.applied <= last,
-            // This responds to an append that this node sent in an earlier term.
-            AppendResult::StaleTerm => return Err(Rejected::Stale),
+            AppendResult::StaleTerm => match reply.stored() {
+                Some(stored) if self.options.revision > Revision::First => stored <= last,
+                // This responds to an append that this node sent in an earlier term.
+                _ => return Err(Rejected::Stale),
+            },
         };
         if !is_valid || reply.round > leader.round {
             return Err(Rejected::Malformed);
@@ -52,7 +55,10 @@ impl Node {
                 }
                 return Ok(());
             }
-            AppendResult::StaleTerm => {}
+            AppendResult::StaleTerm => {
+                self.on_stored_log(from, reply.applied, reply.round);
+                return Ok(());
+            }
         }
 
         self.settle_aborted_transfers(from, &reply);

@@ -5,6 +5,7 @@
 //! lacks such confirmation for too long steps down. A peer that stops responding is only probed.
 
 use crate::{
+    base::cached::Cached,
     error::Rejected,
     input::Changed,
     node::Node,
@@ -46,6 +47,7 @@ impl Node {
                 peer.progress.probing = false;
             }
             self.note_peer_progress();
+            self.schedule_removal_notices();
             self.begin_round();
         }
     }
@@ -91,6 +93,7 @@ impl Node {
                 // The removed peer has its removal entry and knows that it is committed, so stop
                 // sending to it.
                 peer.departing.clear();
+                peer.notify_at = Cached::default();
             }
             self.update_quorum_round();
         }

@@ -162,6 +162,7 @@ impl Node {
         let round = leader.round;
         self.shorten_backoffs();
         self.watch_for_standstill();
+        self.send_log_to_former_witnesses(round);
         let receivers = self.next_receivers();
 
         // Messages to peers that reply go out first.
@@ -199,7 +200,7 @@ impl Node {
     }
 
     /// Returns whether no entry can commit without a voter that is silent or needs a snapshot.
-    pub(super) fn commit_awaits_snapshot(&self) -> bool {
+    pub(crate) fn commit_awaits_snapshot(&self) -> bool {
         let can_acknowledge = |peer: &Peer| !peer.needs_snapshot() && !peer.silence.is_silent();
         self.options.revision > Revision::First && !self.is_quorum(true, can_acknowledge)
     }
@@ -348,7 +349,7 @@ impl Node {
     /// Returns whether the snapshot `meta` suits `peer`. It must be above the index that the peer
     /// requested, must not be affected by a skip, and must not list the peer as a voter under an
     /// outdated incarnation, which would cost the peer its vote.
-    fn suits(&self, peer: &Peer, meta: &SnapshotMeta) -> bool {
+    pub(crate) fn suits(&self, peer: &Peer, meta: &SnapshotMeta) -> bool {
         let above = peer.progress.supply.above;
         let listed = self.configuration.incarnation(peer.id);
         let disowned = listed != Incarnation::NONE

@@ -7,4 +7,5 @@ pub(crate) mod joint;
 mod new_voters;
 pub(crate) mod removal;
 pub(crate) mod returning;
+mod voter_without_data;
 pub(crate) mod witness;

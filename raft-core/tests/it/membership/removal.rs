@@ -163,6 +163,68 @@ fn a_node_learns_of_a_missed_removal_when_it_requests_votes() {
     }
 }
 
+/// Returns a group that has removed n3 while it was down, and has given up replicating to it.
+fn with_missed_removal() -> Rig {
+    let mut rig = led();
+    rig.at(3).up = false;
+    rig.complete_change(1, remove(3));
+    rig.run(60_000 * MS);
+    rig
+}
+
+/// Runs the group for `duration_ms`, and returns how many `NotMember` messages were sent. All messages from
+/// n3 are lost, as if it knew none of the members.
+fn run_without_hearing_n3(rig: &mut Rig, duration_ms: u64) -> usize {
+    let mut notices = 0;
+    for _ in 0..duration_ms / 10 {
+        rig.advance_clock(10 * MS);
+        for id in [1, 2] {
+            rig.step(id, Input::Tick).unwrap();
+        }
+
+        notices += rig.net.iter().filter(|envelope| is_not_member(envelope)).count();
+        rig.deliver(|envelope| envelope.from.0 != 3);
+        rig.lose_all();
+    }
+    notices
+}
+
+#[test]
+fn any_leader_notifies_a_node_that_has_missed_its_removal() {
+    for leader in [1, 2] {
+        let mut rig = with_missed_removal();
+        if leader == 2 {
+            rig.crash(1, 0);
+            rig.restart(1);
+            rig.elect_among(2, &[1, 2]);
+        }
+        assert_eq!(rig.node(3).membership(), Membership::Voter);
+
+        rig.at(3).up = true;
+        run_without_hearing_n3(&mut rig, 10_000);
+        assert_eq!(rig.node(3).membership(), Membership::Removed, "n{leader} leads");
+    }
+}
+
+#[test]
+fn the_notices_to_a_node_that_is_gone_become_rarer() {
+    let mut rig = with_missed_removal();
+    let early = run_without_hearing_n3(&mut rig, 100_000);
+    rig.run(500_000 * MS);
+    let late = run_without_hearing_n3(&mut rig, 100_000);
+
+    assert!(late > 0 && 4 * late < early, "{early} notices at first, and {late} later");
+}
+
+#[test]
+fn a_node_that_has_confirmed_its_removal_gets_no_notice() {
+    let mut rig = led();
+    rig.complete_change(1, remove(3));
+    rig.run(200 * MS);
+
+    assert_eq!(run_without_hearing_n3(&mut rig, 60_000), 0);
+}
+
 #[test]
 fn a_node_believes_its_removal_only_on_evidence_newer_than_its_log() {
     // A node accepts `NotMember` only if the commit index in it is at least the index of the node's

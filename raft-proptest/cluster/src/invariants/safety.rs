@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    AppendResult, Apply, ConfigLevel, Entry, Envelope, LogIndex, LogPosition, Message, Node,
-    NodeId, Output, Role, SnapshotMeta, Term,
+    Apply, ConfigLevel, Entry, Envelope, LogIndex, LogPosition, Message, Node, NodeId, Output,
+    Role, SnapshotMeta, Term,
 };
 
 use super::NodeState;
@@ -298,12 +298,7 @@ fn check_backed_by_disk(server: &Server, envelope: &Envelope) -> Result<(), Stri
         _ if hard.term != envelope.term => false,
         Message::RequestVote(request) => hard.vote == Some(hard.node) && last >= request.last,
         Message::VoteReply(reply) => !reply.granted || hard.vote == Some(envelope.to),
-        Message::AppendReply(reply) => match reply.result {
-            AppendResult::Matched { matched } => last.index >= matched,
-            AppendResult::Refused { .. } | AppendResult::NeedSnapshot | AppendResult::StaleTerm => {
-                true
-            }
-        },
+        Message::AppendReply(reply) => reply.stored().is_none_or(|stored| last.index >= stored),
         _ => true,
     };
     if backed {

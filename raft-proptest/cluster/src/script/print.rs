@@ -196,7 +196,10 @@ fn append_reply(reply: &AppendReply, detail: bool) -> String {
         AppendResult::Matched { matched } => format!("match={matched}"),
         AppendResult::Refused { previous, hint } => format!("refused={previous} hint={hint}"),
         AppendResult::NeedSnapshot => "need-snapshot".to_owned(),
-        AppendResult::StaleTerm => "stale-term".to_owned(),
+        AppendResult::StaleTerm => match reply.stored() {
+            Some(stored) => return format!("stored={stored} round={}", reply.round),
+            None => "stale-term".to_owned(),
+        },
     };
 
     text += &format!(" round={}", reply.round);

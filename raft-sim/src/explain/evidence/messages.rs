@@ -99,7 +99,7 @@ pub(crate) fn of_envelope(envelope: &Envelope) -> Message {
         }
         Core::AppendReply(reply) => {
             message.round = Some(reply.round);
-            message.accepts = Some(matches!(reply.result, AppendResult::Matched { .. }));
+            message.accepts = Some(reply.stored().is_some());
             match reply.result {
                 AppendResult::Matched { .. } if reply.promise_ns > 0 => {
                     format!("{text}, with a vote promise of {}", time(reply.promise_ns))
@@ -110,6 +110,9 @@ pub(crate) fn of_envelope(envelope: &Envelope) -> Message {
                     entry(hint)
                 ),
                 AppendResult::NeedSnapshot => "a request for a snapshot".to_owned(),
+                AppendResult::StaleTerm if reply.stored().is_some() => {
+                    format!("{text}, from a former witness that lacks its data")
+                }
                 AppendResult::StaleTerm => "a rejection of an outdated term".to_owned(),
             }
         }

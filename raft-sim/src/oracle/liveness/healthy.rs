@@ -7,7 +7,10 @@
 
 use raft_core::{LogIndex, Membership, NodeId, Term};
 
-use super::snapshot_policy::SnapshotPolicy;
+use super::{
+    removals::{Removals, lists_member},
+    snapshot_policy::SnapshotPolicy,
+};
 use crate::{
     oracle::{About, Broken, Check, Cluster, Defect, NodeState},
     process::Standing,
@@ -16,7 +19,7 @@ use crate::{
 };
 
 /// The number of rounds (`Strictness::round`) within which the group must become healthy.
-const DEADLINE_ROUNDS: u64 = 60;
+pub(super) const DEADLINE_ROUNDS: u64 = 60;
 /// The number of consecutive accepted requests without effect that is a violation. A leadership
 /// transfer gets at least one attempt for each other voter.
 const ATTEMPTS_MAX: u32 = 4;
@@ -52,6 +55,7 @@ pub(crate) struct Healthy {
     expected: Option<ExpectedRequest>,
     /// How often in a row an expected request had no effect.
     ineffective: u32,
+    pub(crate) removals: Removals,
 }
 
 impl Healthy {
@@ -151,7 +155,7 @@ impl Healthy {
         check_leadership(cluster, &leader, &status)?;
 
         let repaired = || healed().filter(|n| !cluster.node(*n).faults.unrepaired);
-        repaired().try_for_each(|n| check_member(cluster, n, &leader, &status))?;
+        repaired().try_for_each(|n| check_member(cluster, n, &self.removals, &leader, &status))?;
         for n in repaired() {
             let removed = !lists_member(&leader, cluster.node(n).id);
             let checks = [
@@ -230,34 +234,11 @@ fn check_leadership(cluster: &impl Cluster, leader: &NodeState<'_>, status: &Sta
     }
 }
 
-/// Returns whether the configuration of `node` lists `id` as a voter or as a member with data.
-fn lists_member(node: &NodeState<'_>, id: NodeId) -> bool {
-    let view = node.view;
-    view.members.contains(&id) || view.voters.contains(&id) || view.outgoing.contains(&id)
-}
-
-/// Returns whether the removed `node`, or any peer that it knows, has the configuration that removes
-/// it. Otherwise the node has no peer to ask, and the group cannot call every former member forever.
-fn can_learn_of_removal(cluster: &impl Cluster, node: &NodeState<'_>) -> bool {
-    let nodes = (0..cluster.size()).map(|n| cluster.node(n));
-    let mut peers = nodes.filter(|peer| lists_member(node, peer.id));
-    let holds_removal =
-        |peer: NodeState<'_>| !peer.view.voters.is_empty() && !lists_member(&peer, node.id);
-
-    // A joining node can have a configuration from before its addition, which omits it too.
-    let holds_addition = |peer: NodeState<'_>| {
-        peer.view.configuration > node.view.configuration && lists_member(&peer, node.id)
-    };
-    let is_joining = peers.clone().any(holds_addition);
-    let holds_own_removal = !lists_member(node, node.id) && !is_joining;
-
-    holds_own_removal || peers.any(holds_removal)
-}
-
 /// Checks that node `n` has no requests pending, and agrees with the leader about its membership.
 fn check_member(
     cluster: &impl Cluster,
     n: usize,
+    removals: &Removals,
     leader: &NodeState<'_>,
     leader_status: &Standing,
 ) -> Check {
@@ -299,7 +280,7 @@ fn check_member(
         _ if matches!(own, Membership::Removed | Membership::Blank | Membership::Witness) => {
             return Ok(());
         }
-        _ if !can_learn_of_removal(cluster, &node) => return Ok(()),
+        _ if !removals.can_be_told(cluster, leader, &node) => return Ok(()),
         _ => return Defect::RemovalUnnoticed.ending_in(own, id, details()),
     };
     if own != configured {

@@ -125,7 +125,11 @@ impl Messages {
             write_frame(out, kind::RAFT, |out| self.codec.encode(envelope, out).is_ok())
         };
         let connection = peers.connection(envelope.to, lane);
-        if !connection.is_some_and(|connection| network.send_with(now, connection, write)) {
+        let is_sent =
+            connection.is_some_and(|connection| network.send_with(now, connection, write));
+
+        // A leader keeps notifying its former members, most of which have been shut down.
+        if !is_sent && !matches!(envelope.message, Message::NotMember(_)) {
             self.dropped += 1;
         }
     }

@@ -48,13 +48,12 @@ pub(super) fn label_of(message: &Envelope) -> MessageLabel {
             label.kind = MessageKind::APPEND_REPLY;
             label.round = reply.round;
             label.promise = reply.promise_ns;
-            match reply.result {
-                AppendResult::Matched { matched } => {
-                    label.last = matched;
-                    label.claim = Claim::Match(matched);
-                }
-                AppendResult::Refused { previous, .. } => label.first = previous,
-                AppendResult::NeedSnapshot | AppendResult::StaleTerm => {}
+            if let Some(stored) = reply.stored() {
+                label.last = stored;
+                label.claim = Claim::Match(stored);
+            }
+            if let AppendResult::Refused { previous, .. } = reply.result {
+                label.first = previous;
             }
         }
         Message::TimeoutNow(request) => {

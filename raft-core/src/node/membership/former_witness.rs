@@ -1,0 +1,150 @@
+//! A former witness that votes as a data member before it has the data.
+//!
+//! Such a node needs a snapshot that covers its stubs, and normally acknowledges nothing until then.
+//! That snapshot may wait for a commit: of the stubs themselves, or of a skip if the state machine has
+//! failed. If that commit needs the node, each would wait for the other forever.
+//!
+//! The node therefore also reports how much of the log it has stored. As a last resort, the leader sends
+//! it the log and counts that report, as it would count a witness. The report never counts as a copy of
+//! the data.
+
+use alloc::vec::Vec;
+
+use crate::{
+    base::cached::Cached,
+    input::Changed,
+    message::{AppendReply, AppendResult, Message},
+    node::Node,
+    options::Revision,
+    peer::{
+        Peer,
+        supply::{Standstill, StoredLog},
+    },
+    types::{LogIndex, NodeId},
+};
+
+impl Node {
+    /// Tells the `leader` how much of its log this former witness has stored.
+    pub(crate) fn report_stored_log(&mut self, leader: NodeId) {
+        let round = self.answer.round;
+        // Protocol level 0 has no field for the index.
+        if round == 0 || self.options.level == 0 || self.options.revision == Revision::First {
+            return;
+        }
+
+        // Committed entries match every leader's log.
+        let stored = self.acknowledged().max(self.applicable());
+        let result = AppendResult::StaleTerm;
+        let reply = AppendReply { round, result, promise_ns: 0, applied: stored };
+        let reply = Message::AppendReply(reply);
+
+        let Some(to) = self.peer(leader).map(|peer| peer.address(&reply)) else { return };
+        self.send_to(to, reply);
+    }
+
+    /// Handles the report, in reply to `round`, that the former witness `from` has stored the log up to
+    /// `index`.
+    pub(crate) fn on_stored_log(&mut self, from: NodeId, index: LogIndex, round: u64) {
+        let fresh = Standstill { commit: self.commit, since: self.now };
+        let is_commit_awaited = self.log.last_index() > self.commit;
+        let Some(peer) = self.peer_mut(from) else { return };
+
+        let before = peer.progress.supply.stored_log.0.unwrap_or_default();
+        let ongoing = before.standstill.filter(|earlier| earlier.commit == fresh.commit);
+        peer.progress.supply.stored_log = Cached(Some(StoredLog {
+            index: before.index.max(index),
+            replied_round: before.replied_round.max(round),
+            sent_round: before.sent_round,
+            standstill: is_commit_awaited.then_some(ongoing.unwrap_or(fresh)),
+        }));
+
+        if self.peer(from).is_some_and(|peer| self.needed_log(peer).is_some()) {
+            self.leave_fast_path();
+            self.snapshots.supply_due = true;
+            self.changed(Changed::PROGRESS);
+            self.commit_with_former_witnesses();
+        }
+    }
+
+    /// Returns whether `peer` is a former witness whose snapshot cannot exist before the next commit.
+    pub(crate) fn snapshot_awaits_commit(&self, peer: &Peer) -> bool {
+        let supply = &peer.progress.supply;
+        let lacks_data =
+            peer.needs_snapshot() && supply.stored_log.0.is_some() && supply.above > LogIndex::ZERO;
+        if !lacks_data || peer.progress.sending.is_some() {
+            return false;
+        }
+
+        let has_snapshot =
+            self.snapshots.newest.as_ref().is_some_and(|meta| self.suits(peer, meta));
+        let awaits_skip = self.skips.known.iter().any(|skip| skip.at > self.commit);
+        !has_snapshot
+            && (self.commit <= supply.above || self.machine.failed.is_some() || awaits_skip)
+    }
+
+    /// Returns the log of `peer` if that is a former witness without which no entry can commit, although
+    /// its snapshot waits for a commit.
+    fn needed_log(&self, peer: &Peer) -> Option<StoredLog> {
+        let log = peer.progress.supply.stored_log.0?;
+        if !peer.seat.is_voter() || !self.snapshot_awaits_commit(peer) {
+            return None;
+        }
+
+        // A voter whose disk hangs still responds, so only time shows that it is of no help.
+        let is_overdue = log.standstill.is_some_and(|standstill| {
+            let has_lasted = self.now.since(standstill.since) >= self.default_stall_timeout();
+            standstill.commit == self.commit && has_lasted
+        });
+        (self.commit_awaits_snapshot() || is_overdue).then_some(log)
+    }
+
+    /// Advances the commit index, counting the logs of the former witnesses that the group needs.
+    fn commit_with_former_witnesses(&mut self) {
+        // The peer may have received later entries before this leader knew that it lacks data.
+        let limit = self.witness_limit();
+        let stored = |peer: &Peer| match self.needed_log(peer) {
+            Some(log) => log.index.min(limit),
+            None => peer.counted_match(),
+        };
+
+        if let Some(commit) = self.committable_with(stored) {
+            self.set_commit(commit);
+        }
+    }
+
+    /// Sends the next entries to each former witness that the group needs, one append at a time.
+    pub(crate) fn send_log_to_former_witnesses(&mut self, round: u64) {
+        let is_due = |log: &StoredLog| log.replied_round > log.sent_round;
+        let awaits_entries = |peer: &&Peer| {
+            !peer.silence.is_silent() && self.needed_log(peer).as_ref().is_some_and(is_due)
+        };
+        let receivers: Vec<NodeId> =
+            self.peers.iter().filter(awaits_entries).map(|peer| peer.id).collect();
+
+        let limit = self.witness_limit();
+        self.with_peers(|node, peer| {
+            if receivers.contains(&peer.id) {
+                node.send_log_to(peer, limit, round);
+            }
+        });
+    }
+
+    /// Sends the former witness `peer` the entries that follow its stored log, up to index `last`.
+    fn send_log_to(&mut self, peer: &mut Peer, last: LogIndex, round: u64) {
+        let Some(log) = peer.progress.supply.stored_log.0 else { return };
+        if log.index < self.log_floor() {
+            // The peer's log differs from the compacted entries, so an older snapshot will replace it.
+            peer.progress.supply.above = LogIndex::ZERO;
+            return;
+        }
+
+        peer.progress.next = log.index.max(peer.progress.matched).next();
+        peer.progress.probing = false;
+        self.send_append_to(peer, last, round, false);
+
+        let has_sent_entries = peer.progress.probing;
+        if has_sent_entries {
+            peer.progress.supply.stored_log = Cached(Some(StoredLog { sent_round: round, ..log }));
+        }
+    }
+}
