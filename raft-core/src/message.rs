@@ -234,7 +234,7 @@ impl AppendReply {
     pub const fn stored(&self) -> Option<LogIndex> {
         match self.result {
             AppendResult::Matched { matched } => Some(matched),
-            AppendResult::StaleTerm if self.round > 0 => Some(self.applied),
+            AppendResult::StaleTerm if self.round > 0 && self.applied.0 > 0 => Some(self.applied),
             _ => None,
         }
     }
@@ -261,8 +261,8 @@ pub enum AppendResult {
     /// The follower cannot use log entries and needs a snapshot, for example because its disk is
     /// empty and has no configuration.
     NeedSnapshot,
-    /// The request's term was older than the follower's term, which is in this reply's envelope. Such a
-    /// reply has round 0. With another round, see [`AppendReply::stored`].
+    /// The request's term was older than the follower's term, which is in this reply's envelope. The
+    /// other fields of such a reply are 0. If they are not, see [`AppendReply::stored`].
     #[default]
     StaleTerm,
 }

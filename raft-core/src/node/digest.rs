@@ -243,7 +243,7 @@ digest_fields!(Promise { ns, at });
 digest_fields!(Departure { index, decided_round, until, in_higher_term: whole });
 digest_fields!(OutgoingSnapshot { number, meta: whole, again_at, standstill });
 digest_fields!(Standstill { commit, since });
-digest_fields!(StoredLog { index, replied_round, sent_round, standstill });
+digest_fields!(StoredLog { index, sent, resend_at, standstill });
 
 digest_fields!(Changes {
     open,

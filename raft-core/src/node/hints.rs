@@ -145,7 +145,8 @@ mod tests {
         peer.progress.supply.failed_transfer.0 = 3;
         peer.progress.supply.proof_round.0 = 5;
         let standstill = Some(Standstill { commit: LogIndex(1), since: Instant(2) });
-        let log = StoredLog { index: LogIndex(3), replied_round: 2, sent_round: 1, standstill };
+        let log =
+            StoredLog { index: LogIndex(3), sent: LogIndex(4), resend_at: Instant(8), standstill };
         peer.progress.supply.stored_log.0 = Some(log);
         peer.progress.sending = Some(Box::new(OutgoingSnapshot {
             number: 1,

@@ -164,12 +164,22 @@ impl Progress {
     #[inline(always)]
     pub(crate) fn on_sent(&mut self, last: LogIndex, bytes: u64) {
         match self.state {
-            ProgressState::Probe | ProgressState::Snapshot => self.probing = true,
+            ProgressState::Probe => self.probing = true,
+            ProgressState::Snapshot => self.on_sent_before_snapshot(last),
             ProgressState::Replicate => {
                 self.next = last.next();
                 self.inflight.push((last, bytes));
                 self.inflight_bytes = self.inflight_bytes.saturating_add(bytes);
             }
+        }
+    }
+
+    /// Records that a former witness was sent the entries up to `last` while it needs a snapshot.
+    #[cold]
+    fn on_sent_before_snapshot(&mut self, last: LogIndex) {
+        self.probing = true;
+        if let Some(log) = &mut self.supply.stored_log.0 {
+            log.sent = last;
         }
     }
 

@@ -143,10 +143,10 @@ pub(crate) struct Standstill {
 pub(crate) struct StoredLog {
     /// The highest index that is durable on the peer and matches the leader's log.
     pub(crate) index: LogIndex,
-    /// The latest round in which the peer has reported its log.
-    pub(crate) replied_round: u64,
-    /// The latest round in which the peer was sent entries.
-    pub(crate) sent_round: u64,
+    /// The last index of the latest entries that the peer was sent while it needed a snapshot.
+    pub(crate) sent: LogIndex,
+    /// The time from which those entries count as lost.
+    pub(crate) resend_at: Instant,
     /// The current standstill, as far as the peer's reports have seen it.
     pub(crate) standstill: Option<Standstill>,
 }

@@ -8,7 +8,7 @@
 //!
 //! No later entry can commit in the meantime, so losing a disk that was to hold the data would
 //! block the group forever. After a timeout, the leader therefore reverts the change or proceeds
-//! without that copy.
+//! without that copy. It does not wait for a voter whose snapshot needs that very commit.
 
 use crate::{
     base::cached::Cached,

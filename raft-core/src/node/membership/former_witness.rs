@@ -11,7 +11,6 @@
 use alloc::vec::Vec;
 
 use crate::{
-    base::cached::Cached,
     input::Changed,
     message::{AppendReply, AppendResult, Message},
     node::Node,
@@ -27,36 +26,32 @@ impl Node {
     /// Tells the `leader` how much of its log this former witness has stored.
     pub(crate) fn report_stored_log(&mut self, leader: NodeId) {
         let round = self.answer.round;
-        // Protocol level 0 has no field for the index.
-        if round == 0 || self.options.level == 0 || self.options.revision == Revision::First {
-            return;
-        }
-
         // Committed entries match every leader's log.
         let stored = self.acknowledged().max(self.applicable());
         let result = AppendResult::StaleTerm;
         let reply = AppendReply { round, result, promise_ns: 0, applied: stored };
-        let reply = Message::AppendReply(reply);
 
+        // Protocol level 0 has no field for the index.
+        let can_report = self.options.level > 0 && self.options.revision > Revision::First;
+        if !can_report || reply.stored().is_none() {
+            return;
+        }
+
+        let reply = Message::AppendReply(reply);
         let Some(to) = self.peer(leader).map(|peer| peer.address(&reply)) else { return };
         self.send_to(to, reply);
     }
 
-    /// Handles the report, in reply to `round`, that the former witness `from` has stored the log up to
-    /// `index`.
-    pub(crate) fn on_stored_log(&mut self, from: NodeId, index: LogIndex, round: u64) {
+    /// Handles the report that the former witness `from` has stored the log up to `index`.
+    pub(crate) fn on_stored_log(&mut self, from: NodeId, index: LogIndex) {
         let fresh = Standstill { commit: self.commit, since: self.now };
         let is_commit_awaited = self.log.last_index() > self.commit;
         let Some(peer) = self.peer_mut(from) else { return };
 
-        let before = peer.progress.supply.stored_log.0.unwrap_or_default();
-        let ongoing = before.standstill.filter(|earlier| earlier.commit == fresh.commit);
-        peer.progress.supply.stored_log = Cached(Some(StoredLog {
-            index: before.index.max(index),
-            replied_round: before.replied_round.max(round),
-            sent_round: before.sent_round,
-            standstill: is_commit_awaited.then_some(ongoing.unwrap_or(fresh)),
-        }));
+        let log = peer.progress.supply.stored_log.0.get_or_insert_default();
+        let ongoing = log.standstill.filter(|earlier| earlier.commit == fresh.commit);
+        log.standstill = is_commit_awaited.then_some(ongoing.unwrap_or(fresh));
+        log.index = log.index.max(index);
 
         if self.peer(from).is_some_and(|peer| self.needed_log(peer).is_some()) {
             self.leave_fast_path();
@@ -98,10 +93,15 @@ impl Node {
         (self.commit_awaits_snapshot() || is_overdue).then_some(log)
     }
 
+    /// Returns the highest index that may be sent to a former witness. It cannot wait for its own copy.
+    fn former_witness_limit(&self) -> LogIndex {
+        self.witness_limit_among(|peer| !self.snapshot_awaits_commit(peer))
+    }
+
     /// Advances the commit index, counting the logs of the former witnesses that the group needs.
     fn commit_with_former_witnesses(&mut self) {
         // The peer may have received later entries before this leader knew that it lacks data.
-        let limit = self.witness_limit();
+        let limit = self.former_witness_limit();
         let stored = |peer: &Peer| match self.needed_log(peer) {
             Some(log) => log.index.min(limit),
             None => peer.counted_match(),
@@ -114,14 +114,14 @@ impl Node {
 
     /// Sends the next entries to each former witness that the group needs, one append at a time.
     pub(crate) fn send_log_to_former_witnesses(&mut self, round: u64) {
-        let is_due = |log: &StoredLog| log.replied_round > log.sent_round;
+        let is_due = |log: &StoredLog| log.index >= log.sent || self.now >= log.resend_at;
         let awaits_entries = |peer: &&Peer| {
             !peer.silence.is_silent() && self.needed_log(peer).as_ref().is_some_and(is_due)
         };
         let receivers: Vec<NodeId> =
             self.peers.iter().filter(awaits_entries).map(|peer| peer.id).collect();
 
-        let limit = self.witness_limit();
+        let limit = self.former_witness_limit();
         self.with_peers(|node, peer| {
             if receivers.contains(&peer.id) {
                 node.send_log_to(peer, limit, round);
@@ -133,7 +133,7 @@ impl Node {
     fn send_log_to(&mut self, peer: &mut Peer, last: LogIndex, round: u64) {
         let Some(log) = peer.progress.supply.stored_log.0 else { return };
         if log.index < self.log_floor() {
-            // The peer's log differs from the compacted entries, so an older snapshot will replace it.
+            // The peer needs the compacted entries first, from a snapshot that does not cover its stubs.
             peer.progress.supply.above = LogIndex::ZERO;
             return;
         }
@@ -143,8 +143,8 @@ impl Node {
         self.send_append_to(peer, last, round, false);
 
         let has_sent_entries = peer.progress.probing;
-        if has_sent_entries {
-            peer.progress.supply.stored_log = Cached(Some(StoredLog { sent_round: round, ..log }));
+        if has_sent_entries && let Some(log) = &mut peer.progress.supply.stored_log.0 {
+            log.resend_at = self.now.plus(self.options.request_timeout());
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The notices that a leader sends to former members that may have missed their removal.
 //!
-//! Such a node may know no peer that could tell it. Every node therefore remembers which of its peers
-//! were members, and a leader sends them `NotMember` without being asked. That message has no reply, so
-//! the notices continue unless this leader has seen the node confirm its removal.
+//! Such a node may know no peer that could tell it. A leader therefore sends `NotMember`, without
+//! being asked, to the former members that are still in its list of peers. That message has no reply,
+//! so the notices end only if this leader has seen the node confirm its removal.
 
 use core::mem::take;
 

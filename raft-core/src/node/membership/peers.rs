@@ -99,6 +99,9 @@ impl Node {
             if old_seat.is_member() && !seat.is_member() {
                 peer.departing.set(is_leader.then_some(departure));
                 peer.notify_at = Cached(OptionalInstant::some(departure.until));
+            } else if let Some(at) = peer.notify_at.0.get() {
+                // The interval between removal notices starts to grow again.
+                peer.notify_at = Cached(OptionalInstant::some(at.min(departure.until)));
             }
 
             if is_leader && seat.holds_data() && (other_incarnation || !old_seat.holds_data()) {

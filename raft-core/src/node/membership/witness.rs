@@ -72,11 +72,12 @@ impl Node {
     /// normally the commit index, but may be lower for a former witness that needs the data.
     #[must_use]
     pub fn snapshot_above(&self) -> LogIndex {
-        if !self.wants_data() {
-            return self.commit;
-        }
+        // A snapshot between the commit index and the last stub helps if it replaces the log.
+        if self.wants_data() { self.data_needed_above().min(self.commit) } else { self.commit }
+    }
 
-        // The snapshot must cover the last entry that is stored without its payload.
+    /// Returns the index that a snapshot must exceed to cover the stubs of this former witness.
+    pub(crate) fn data_needed_above(&self) -> LogIndex {
         let needed = self.changes.stubs.max(self.machine.emitted);
         needed.max(self.snapshots.newest_index().next()).prev()
     }
@@ -85,7 +86,7 @@ impl Node {
     /// former witness lacks.
     pub(crate) fn fills_stubs(&self, at: LogPosition) -> bool {
         self.wants_data()
-            && at.index > self.snapshot_above()
+            && at.index > self.data_needed_above()
             && self.snapshots.incoming().is_none_or(|incoming| at.index > incoming)
             && self.log.matches(at)
             && self.writes.has_issued_upto(at.index)
@@ -195,6 +196,11 @@ impl Node {
     /// forever deny its vote to every node that can lead. A leader that is being removed does not
     /// count as a copy, because its disk leaves with it.
     pub(crate) fn witness_limit(&self) -> LogIndex {
+        self.witness_limit_among(|_| true)
+    }
+
+    /// Like [`Node::witness_limit`], but treats only the peers that `can_store` data as data voters.
+    pub(crate) fn witness_limit_among(&self, can_store: impl Fn(&Peer) -> bool) -> LogIndex {
         // A copy counts only if its holder could campaign with it. For example, a learner that lacks
         // the entry that promotes it stays a learner if this leader loses that entry in a crash.
         let electable_copy = |peer: &Peer| {
@@ -202,7 +208,8 @@ impl Node {
             let known = &self.markers.history.at(copy).configuration;
             if known.seat(peer.id).may_lead() { copy } else { LogIndex::ZERO }
         };
-        let data = self.peers.iter().filter(|peer| peer.seat.may_lead()).map(electable_copy);
+        let data_voters = self.peers.iter().filter(|peer| peer.seat.may_lead() && can_store(peer));
+        let data = data_voters.map(electable_copy);
         let own = self.own_seat.may_lead().then(|| self.writes.durable());
 
         let mut highest = None;

@@ -459,7 +459,7 @@ impl Node {
             self.answer.refused = None;
             // A node that the configuration does not recognize accepts any snapshot that might
             // change that.
-            applied = if self.wants_data() { self.snapshot_above() } else { LogIndex::ZERO };
+            applied = if self.wants_data() { self.data_needed_above() } else { LogIndex::ZERO };
             AppendResult::NeedSnapshot
         } else if let Some(refused) = self.answer.refused.take() {
             let (previous, hint) = *refused;

@@ -56,7 +56,7 @@ impl Node {
                 return Ok(());
             }
             AppendResult::StaleTerm => {
-                self.on_stored_log(from, reply.applied, reply.round);
+                self.on_stored_log(from, reply.applied);
                 return Ok(());
             }
         }

@@ -214,6 +214,9 @@ fn the_notices_to_a_node_that_is_gone_become_rarer() {
     let late = run_without_hearing_n3(&mut rig, 100_000);
 
     assert!(late > 0 && 4 * late < early, "{early} notices at first, and {late} later");
+
+    rig.complete_change(1, ConfigAction::Demote { node: NodeId(2) });
+    assert!(run_without_hearing_n3(&mut rig, 10_000) > 1, "a change resets the interval");
 }
 
 #[test]

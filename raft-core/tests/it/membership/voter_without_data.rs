@@ -1,18 +1,18 @@
 //! Tests of a former witness that votes as a data member while its snapshot waits for a commit.
 
-use raft_core::{ChangeError, HaltReason, Lifecycle, Options, Role};
+use raft_core::{ChangeError, Envelope, HaltReason, Lifecycle, Message, Options, Role};
 
 use crate::{
     membership::{
         changes::*,
         joint::replace,
-        witness::{assert_same_data, with_witness},
+        witness::{assert_same_data, kinds, with_witness},
     },
     rig::*,
 };
 
-/// Returns a group in which the state machines of n1 and n2 have failed at a command. The third voter,
-/// n3, stored that command as a witness, and so needs a snapshot that nobody can take.
+/// Returns a group in which the state machines of n1 and n2 have failed at a command. The voter n3
+/// stored that command as a witness, and so needs a snapshot that no node can take.
 fn with_unsupplied_voter(options: Options) -> Rig {
     let mut rig = with_witness(options);
     for id in [1, 2, 3] {
@@ -177,4 +177,65 @@ fn the_log_of_a_former_witness_is_no_copy_of_the_data() {
 
     let result = rig.change(1, replace(&[3], false));
     assert!(matches!(result, Err(ChangeError::WouldBreakQuorum { .. })), "{result:?}");
+}
+
+#[test]
+fn a_former_witness_does_not_wait_for_itself_as_the_second_copy() {
+    let mut rig = with_unsupplied_voter(with(|o| o.witness_after_data_copy = true));
+    rig.at(2).up = false;
+    rig.change_with(1, forced(remove(2))).unwrap();
+    append_skip(&mut rig);
+
+    assert_recovers(&mut rig);
+}
+
+#[test]
+fn a_former_witness_with_a_slow_disk_is_not_flooded() {
+    let mut rig = with_unsupplied_voter(basic_options());
+    rig.at(2).up = false;
+    rig.at(3).slow_disk = true;
+    append_skip(&mut rig);
+
+    let carries_entries = |envelope: &&Envelope| match &envelope.message {
+        Message::AppendEntries(append) => envelope.to.0 == 3 && !append.entries.is_empty(),
+        _ => false,
+    };
+    let start = rig.now;
+    let mut appends = 0;
+    for _ in 0..100 {
+        rig.tick(1);
+        for (from, to) in [(1, 3), (3, 1)] {
+            appends += rig.net.iter().filter(carries_entries).count() as u64;
+            for envelope in rig.take(|e| (e.from.0, e.to.0) == (from, to)) {
+                rig.receive(envelope).unwrap();
+            }
+        }
+        rig.take(|e| e.to.0 == 2);
+    }
+
+    let timeouts = rig.now.since(start) / rig.node(1).options().election_min_ns;
+    assert!((1..=timeouts + 1).contains(&appends), "{appends} appends in {timeouts} timeouts");
+}
+
+#[test]
+fn a_former_witness_accepts_a_snapshot_that_may_replace_its_uncommitted_stubs() {
+    let mut rig = with_witness(basic_options());
+    rig.propose(1, "x");
+    rig.run(100 * MS);
+
+    // Only n3 receives the entries after its removal, which therefore stay uncommitted.
+    rig.begin_change(1, remove(3));
+    rig.deliver_among(&[1, 2]);
+    rig.at(2).up = false;
+    for command in ["y", "z"] {
+        rig.propose(1, command);
+    }
+    rig.run(100 * MS);
+    rig.change_with(1, forced(add_learner(3))).unwrap();
+    rig.run(100 * MS);
+
+    assert_eq!(rig.node(3).lifecycle(), Lifecycle::Quarantined);
+    let commit = rig.commit(3) as usize;
+    assert_eq!(kinds(&mut rig, 3)[commit..].iter().filter(|kind| kind.is_stub()).count(), 2);
+    assert_eq!(rig.node(3).snapshot_above().0, rig.commit(3));
 }

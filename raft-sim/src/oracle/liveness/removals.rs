@@ -18,7 +18,7 @@ const REMEMBERED_MAX: usize = 8;
 /// The interval between a leader's notices may grow to the age of its configuration, divided by this.
 const NOTICE_DIVISOR: u64 = 16;
 
-/// What a node has learned from its configurations since it last started or received a snapshot.
+/// The record of the configurations that a node has used since it last started or received a snapshot.
 #[derive(Debug, Default)]
 struct Memory {
     members: BTreeSet<NodeId>,

@@ -20,7 +20,7 @@ impl Io<'_> {
     }
 
     /// Returns whether most voters greet this host with a newer configuration that lacks its disk. The
-    /// core's notice may never come, because a new leader may not remember this host.
+    /// core's notice may never come, because a leader does not dial a former member.
     fn has_missed_removal(&self) -> bool {
         let omits_this_disk = |voter: &&NodeId| {
             let Some(greeting) = self.peers.greeting(**voter) else { return false };
