@@ -413,6 +413,23 @@ fn a_healed_group_has_no_outdated_promise_and_no_snapshot_due() {
 }
 
 #[test]
+fn a_removed_node_without_peers_must_be_notified_by_a_leader_that_has_known_it() {
+    let mut rig = Rig::new(&[]);
+    rig.observe(Fact::Started).unwrap();
+
+    let (members, removed) = VOTERS.split_at(2);
+    for (node, voters) in rig.cluster.nodes.iter_mut().zip([members, members, removed]) {
+        node.view.voters = voters.to_vec();
+        node.view.members = voters.to_vec();
+    }
+    assert_violation(rig.health(), Rule::Healthy, "a removed member still acts as a Voter");
+
+    // A restarted leader need not remember the node.
+    rig.observe(Fact::Started).unwrap();
+    rig.health().unwrap();
+}
+
+#[test]
 fn only_entries_of_the_backlog_extend_the_deadline() {
     let mut rig = Rig::new(&[]);
     rig.node().view.commit = LogIndex(2);
