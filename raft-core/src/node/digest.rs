@@ -13,7 +13,7 @@ use crate::{
     },
     options::Options,
     peer::{
-        Departure, Peer, Promise,
+        Departure, Peer, Promise, Removal,
         supply::{OutgoingSnapshot, SnapshotSupply, Standstill, StoredLog},
     },
     requests::{
@@ -166,8 +166,7 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         counts_from,
         replies,
         promise,
-        departing,
-        notify_at,
+        removal,
         // This allocation only makes the node faster.
         spare: _,
     } = peer;
@@ -183,7 +182,8 @@ fn add_peer(digest: &mut Digest, peer: &Peer, is_leader: bool) {
         may_hold_stubs,
         replies,
     ));
-    digest.add(departing);
+    let Removal { departure, notify_at } = &**removal;
+    digest.add(departure);
     digest.add(&notify_at.0.get());
     if is_leader {
         digest.whole(&(declined_transfer, caught_up, applied, counts_from));

@@ -46,7 +46,7 @@ impl PeerHints {
         Self {
             caught_up: peer.caught_up.0,
             may_hold_stubs: peer.may_hold_stubs.0,
-            notify_at: peer.notify_at.0,
+            notify_at: peer.removal.notify_at.0,
             applied_earlier: supply.applied_earlier.0,
             matched_since: supply.matched_since.0,
             failed_transfer: supply.failed_transfer.0,
@@ -60,8 +60,8 @@ impl PeerHints {
     fn restore(self, peer: &mut Peer) {
         peer.caught_up = Cached(self.caught_up);
         peer.may_hold_stubs = Cached(self.may_hold_stubs);
-        peer.notify_at = Cached(self.notify_at);
-        if let Some(Some(departure)) = peer.departing.allocated() {
+        peer.removal.notify_at = Cached(self.notify_at);
+        if let Some(departure) = peer.departure_mut() {
             departure.in_higher_term = Cached(self.departs_in_higher_term);
         }
         if let Some(sending) = &mut peer.progress.sending {
@@ -136,10 +136,10 @@ mod tests {
         departure.in_higher_term.0 = true;
 
         let peer = &mut node.peers[0];
-        peer.departing.set(Some(departure));
+        peer.removal.departure = Some(departure);
         peer.caught_up.0 = true;
         peer.may_hold_stubs.0 = true;
-        peer.notify_at.0 = OptionalInstant::some(Instant(7));
+        peer.removal.notify_at.0 = OptionalInstant::some(Instant(7));
         peer.progress.supply.applied_earlier.0 = LogIndex(9);
         peer.progress.supply.matched_since.0 = (LogIndex(4), Instant(6));
         peer.progress.supply.failed_transfer.0 = 3;
@@ -164,7 +164,7 @@ mod tests {
         let peer = &restored.node.peers[0];
         assert!(peer.caught_up.0);
         assert!(peer.may_hold_stubs.0);
-        assert_eq!(peer.notify_at.0.get(), Some(Instant(7)));
+        assert_eq!(peer.removal.notify_at.0.get(), Some(Instant(7)));
         assert!(peer.departs_in_higher_term());
         assert_eq!(peer.highest_applied(), LogIndex(9));
         assert_eq!(peer.progress.supply.matched_since.0, (LogIndex(4), Instant(6)));

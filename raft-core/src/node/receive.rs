@@ -431,7 +431,7 @@ impl Node {
             Some(peer)
                 if !peer.seat.is_member()
                     && !envelope.message.may_come_from_unknown()
-                    && (peer.departing.is_none() || envelope.term != hard.term) =>
+                    && (peer.removal.departure.is_none() || envelope.term != hard.term) =>
             {
                 return Err(Rejected::UnknownSender);
             }

@@ -273,7 +273,7 @@ impl Node {
             hash.word(peer.content as u64);
             hash.word(peer.counts_from.0);
 
-            if let Some(departure) = *peer.departing {
+            if let Some(departure) = peer.removal.departure {
                 hash.word(departure.index.0);
                 hash.word(if departure.decided_round == Departure::UNDECIDED {
                     u64::MAX

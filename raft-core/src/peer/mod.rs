@@ -8,6 +8,7 @@ pub(crate) mod silence;
 pub(crate) mod supply;
 
 use alloc::boxed::Box;
+use core::mem::take;
 
 use crate::{
     base::{
@@ -140,12 +141,8 @@ pub(crate) struct Peer {
     /// Of the peer's promises not to elect another leader, the one that expires last. It counts
     /// from the start of the heartbeat round that the peer acknowledged.
     pub(crate) promise: Lazy<Promise>,
-    /// Set while this leader replicates to a non-member, so that it learns of its removal.
-    pub(crate) departing: Lazy<Option<Departure>>,
-    /// For a former member that has not confirmed its removal, the time from which a leader notifies it.
-    /// Like `caught_up`, it is not serialized.
-    #[cfg_attr(feature = "serde", serde(skip))]
-    pub(crate) notify_at: Cached<OptionalInstant>,
+    #[cfg_attr(feature = "serde", serde(rename = "departing"))]
+    pub(crate) removal: Lazy<Removal>,
 }
 
 impl Peer {
@@ -187,8 +184,7 @@ impl Peer {
             counts_from: LogIndex::ZERO,
             incarnation_unlisted: false,
             declined_transfer: false,
-            departing: Lazy::default(),
-            notify_at: Cached::default(),
+            removal: Lazy::default(),
             silence: Silence::default(),
             spare: Cached::default(),
         }
@@ -284,13 +280,25 @@ impl Peer {
 
     /// Returns whether this is a removed peer that is known to be in a higher term than its leader.
     pub(crate) fn departs_in_higher_term(&self) -> bool {
-        self.departing.copied().is_some_and(|departure| departure.in_higher_term.0)
+        self.removal.departure.is_some_and(|departure| departure.in_higher_term.0)
+    }
+
+    /// Returns the departure for mutation, without allocating if there is none.
+    pub(crate) fn departure_mut(&mut self) -> Option<&mut Departure> {
+        self.removal.allocated()?.departure.as_mut()
+    }
+
+    /// Stops replicating to a removed peer. Its next removal notice stays scheduled.
+    pub(crate) fn end_departure(&mut self) {
+        if let Some(removal) = self.removal.allocated() {
+            removal.departure = None;
+        }
     }
 
     /// Returns whether a leader sends to this peer, because it is a member or is still being told
     /// of its removal.
     pub(crate) fn is_replicated_to(&self) -> bool {
-        self.seat.is_member() || self.departing.is_some()
+        self.seat.is_member() || self.removal.departure.is_some()
     }
 
     /// Returns the match index that counts towards quorums, which is 0 until the peer has the
@@ -335,9 +343,10 @@ impl Peer {
     ) {
         let former = self.former_disk(revision);
         let may_hold_stubs = self.may_hold_stubs;
-        let notify_at = if self.seat.is_member() { Cached::default() } else { self.notify_at };
+        self.end_departure();
+        let removal = if self.seat.is_member() { Lazy::default() } else { take(&mut self.removal) };
         let fresh = Self::new(self.id, self.seat);
-        *self = Self { incarnation, progress, may_hold_stubs, notify_at, ..fresh };
+        *self = Self { incarnation, progress, may_hold_stubs, removal, ..fresh };
 
         let Some(former) = former else { return };
         // A disk with another incarnation is expected to be empty.
@@ -435,6 +444,23 @@ struct FormerDisk {
     incarnation: Incarnation,
     /// The latest heartbeat round that the disk acknowledged.
     acked_round: u64,
+}
+
+/// How a former member is told of its removal. Only the departure is serialized, because the stored form
+/// of a node cannot gain a field.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
+pub(crate) struct Removal {
+    /// Set while this leader replicates to the peer.
+    pub(crate) departure: Option<Departure>,
+    /// The time from which a leader notifies the peer, unless the peer has confirmed its removal.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub(crate) notify_at: Cached<OptionalInstant>,
+}
+
+impl Empty for Removal {
+    const EMPTY: &'static Self =
+        &Self { departure: None, notify_at: Cached(OptionalInstant::NONE) };
 }
 
 /// The state of a removed peer that the leader keeps replicating to until it knows of its removal.

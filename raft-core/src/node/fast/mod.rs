@@ -104,7 +104,7 @@ impl Node {
     /// change is pending, and no peer is departing or awaits a message. A peer that needs a
     /// snapshot is checked at each heartbeat round, which leaves the fast path.
     fn is_membership_settled(&self) -> bool {
-        let idle = |peer: &Peer| !peer.has_pending_messages() && peer.departing.is_none();
+        let idle = |peer: &Peer| !peer.has_pending_messages() && peer.removal.departure.is_none();
         self.markers.is_settled(self.commit)
             && !self.configuration.is_joint()
             && !self.configuration.is_blank()

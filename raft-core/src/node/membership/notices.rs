@@ -27,7 +27,8 @@ impl Node {
         let RoleState::Leader(leader) = &self.role else { return };
         let now = self.now;
         let is_due = |peer: &Peer| {
-            peer.notify_at.0.get().is_some_and(|at| now >= at) && !peer.is_replicated_to()
+            let notify_at = peer.removal.notify_at.0.get();
+            notify_at.is_some_and(|at| now >= at) && !peer.is_replicated_to()
         };
         if !self.peers.iter().any(is_due) || self.options.revision == Revision::First {
             return;
@@ -40,7 +41,7 @@ impl Node {
         let interval_ns = shortest_ns.max(now.since(leader.configuration_since) / INTERVAL_DIVISOR);
         for peer in self.peers.iter_mut().filter(|peer| is_due(peer)) {
             peer.request_due = true;
-            peer.notify_at = Cached(OptionalInstant::some(now.plus(interval_ns)));
+            peer.removal.notify_at = Cached(OptionalInstant::some(now.plus(interval_ns)));
         }
         self.leave_fast_path();
     }

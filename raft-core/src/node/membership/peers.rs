@@ -97,11 +97,11 @@ impl Node {
                 peer.distrust_rounds_upto(round);
             }
             if old_seat.is_member() && !seat.is_member() {
-                peer.departing.set(is_leader.then_some(departure));
-                peer.notify_at = Cached(OptionalInstant::some(departure.until));
-            } else if let Some(at) = peer.notify_at.0.get() {
+                peer.removal.departure = is_leader.then_some(departure);
+                peer.removal.notify_at = Cached(OptionalInstant::some(departure.until));
+            } else if let Some(at) = peer.removal.notify_at.0.get() {
                 // The interval between removal notices starts to grow again.
-                peer.notify_at = Cached(OptionalInstant::some(at.min(departure.until)));
+                peer.removal.notify_at = Cached(OptionalInstant::some(at.min(departure.until)));
             }
 
             if is_leader && seat.holds_data() && (other_incarnation || !old_seat.holds_data()) {

@@ -218,7 +218,8 @@ impl Node {
             return changes;
         }
 
-        let departures = self.peers.iter().filter_map(|peer| Some((*peer.departing)?.until)).min();
+        let departures =
+            self.peers.iter().filter_map(|peer| Some(peer.removal.departure?.until)).min();
         earliest(changes, departures)
     }
 
@@ -241,7 +242,7 @@ impl Node {
     /// other leader knows about it. On a halt, all changes end.
     pub(crate) fn change_leadership_ends(&mut self) {
         for peer in &mut self.peers {
-            peer.departing.clear();
+            peer.end_departure();
         }
 
         let reason = match *self.halted {
@@ -317,7 +318,7 @@ impl Node {
 
         let round = leader.round;
         for peer in &mut self.peers {
-            let departure = peer.departing.allocated().and_then(|departure| departure.as_mut());
+            let departure = peer.departure_mut();
             if let Some(departure) = departure.filter(|departure| departure.index <= commit) {
                 departure.decided_round = departure.decided_round.min(round);
             }

@@ -56,14 +56,14 @@ impl Node {
         let renewed = self.removed_voters_need_heartbeats().then(|| self.departure(index));
 
         for peer in &mut self.peers {
-            let Some(departure) = *peer.departing else { continue };
+            let Some(departure) = peer.removal.departure else { continue };
             if self.now < departure.until {
                 continue;
             }
 
             match renewed {
-                Some(renewed) if departure.index == index => peer.departing.set(Some(renewed)),
-                _ => peer.departing.clear(),
+                Some(renewed) if departure.index == index => peer.removal.departure = Some(renewed),
+                _ => peer.end_departure(),
             }
         }
     }
@@ -86,7 +86,7 @@ impl Node {
         for peer in &mut self.peers {
             if !peer.seat.is_member() && before.seat(peer.id).may_lead() {
                 peer.content = Content::Full;
-                peer.departing.set(Some(departure));
+                peer.removal.departure = Some(departure);
             }
         }
     }
@@ -342,7 +342,7 @@ impl Node {
         }
 
         let Some(peer) = self.peer_mut(from) else { return };
-        if let Some(Some(departure)) = peer.departing.allocated() {
+        if let Some(departure) = peer.departure_mut() {
             departure.in_higher_term = Cached(true);
             peer.progress.become_probe(last.index.next());
         }
@@ -409,7 +409,7 @@ impl Node {
             // removal.
             peer.progress.on_matched(matched);
             peer.silence = Silence::start(now);
-            peer.departing.set(Some(departing));
+            peer.removal.departure = Some(departing);
         }
     }
 

@@ -5,7 +5,6 @@
 //! lacks such confirmation for too long steps down. A peer that stops responding is only probed.
 
 use crate::{
-    base::cached::Cached,
     error::Rejected,
     input::Changed,
     node::Node,
@@ -86,14 +85,13 @@ impl Node {
         let Some(peer) = self.peer_mut(from) else { return };
         if round > peer.progress.acked_round {
             peer.progress.acked_round = round;
-            if let Some(departure) = *peer.departing
+            if let Some(departure) = peer.removal.departure
                 && round > departure.decided_round
                 && peer.progress.matched >= departure.index
             {
                 // The removed peer has its removal entry and knows that it is committed, so stop
                 // sending to it.
-                peer.departing.clear();
-                peer.notify_at = Cached::default();
+                peer.removal.clear();
             }
             self.update_quorum_round();
         }
