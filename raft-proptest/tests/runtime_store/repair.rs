@@ -47,10 +47,14 @@ fn repair(disk: &Disk) -> Result<(), StoreError> {
     start(&mut storage, 1).map(drop)
 }
 
-/// Asserts that a crash has left a host record, and that a second repair succeeds.
+/// Asserts that a crash has left a host record, which is the new one if files may have moved, and that a
+/// second repair succeeds.
 fn assert_repair_resumes(disk: &Disk, case: &str) {
     let record = open_as_server(disk, None).unwrap().host_record();
     assert!(record.is_some(), "{case}: the peers are forgotten");
+    if contents(disk).contains_key("DAMAGED.moving") {
+        assert_eq!(record, Some(RECORD_AFTER_REPAIR.into()), "{case}");
+    }
 
     repair(disk).unwrap_or_else(|error| panic!("{case}: {error}"));
 }

@@ -3,13 +3,13 @@
 //! 1. The server runs on a stand-in in memory, and leaves the corrupt files as they are. If it has
 //!    found the corruption while it was running, the file `DAMAGED` records that, because a start
 //!    might not find it again.
-//! 2. Once the other members have shown that they have a quorum, [`Storage::set_aside`] creates
-//!    `DAMAGED.moving`, gives the files the prefix `damaged.`, creates an empty store, and removes
-//!    the markers.
+//! 2. Once the other members have shown that they have a quorum, [`Storage::set_aside`] rewrites
+//!    `MEMBERS`, creates `DAMAGED.moving`, gives the files the prefix `damaged.`, creates an empty
+//!    store, and removes the markers.
 //!
 //! A directory with either marker counts as corrupt, so a crash in step 2 leads back to step 1.
 
-use std::sync::Arc;
+use std::{mem::replace, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::driver::NOTE_FILE;
@@ -18,13 +18,14 @@ use super::{
     Files, Fs, Memory, MemoryFs, OpenStore, Store, StoreError, Update,
     backup::RESTORED_FILE,
     dir::{Dir, PIECE_BYTES, unless_busy},
-    files::SegmentName,
+    files::{SegmentName, salvage_state},
     format::{FORMAT_FILE, FormatFile, NEXT_FORMAT_FILE},
     groups::split_name,
     manifest::MANIFEST_FILE,
     migrate::SINGLE_FILE,
     storage::{
         HOST, Storage, StorageOptions, create_store, is_of_store, is_snapshot, kind_of, open_store,
+        opening,
     },
 };
 
@@ -99,10 +100,25 @@ impl Storage {
         let (dir, store) = in_memory(self.options)?;
         self.dir = dir;
         self.store = store;
-        self.host_record = read_copy(&self.home)?;
+        self.replaced_record = replace(&mut self.host_record, read_copy(&self.home)?);
         self.damage = Some(damage);
         self.has_ended = false;
         Ok(())
+    }
+
+    /// Returns the host record in the log for which this storage stands in, if it can still be read.
+    pub(crate) fn salvage_host_record(&self) -> Option<Bytes> {
+        self.damage.as_ref()?;
+        if self.replaced_record.is_some() {
+            return self.replaced_record.clone();
+        }
+
+        match FormatFile::read(&self.home, FORMAT_FILE) {
+            Ok(Some(FormatFile::Current(format))) if format.store == Files.name() => {
+                salvage_state(&opening(&self.home, &format, false, self.options), HOST).ok()?
+            }
+            _ => None,
+        }
     }
 
     /// Replaces the stand-in with an empty store in the directory, which holds only `host_record`.
@@ -113,11 +129,17 @@ impl Storage {
         };
 
         let home = &self.home;
-        if home.find(MOVING_FILE)?.is_none() {
+        let is_resumed = home.find(MOVING_FILE)?.is_some();
+        if !is_resumed {
             for name in home.list()?.iter().filter(|name| is_set_aside(name)) {
                 home.remove(name)?;
             }
             home.sync()?;
+        }
+
+        // The earlier copy may be outdated, and from the marker on the log cannot correct it.
+        write_copy(home, &host_record)?;
+        if !is_resumed {
             write_marker(home, MOVING_FILE, damage)?;
         }
 
@@ -131,7 +153,6 @@ impl Storage {
         }
         home.sync()?;
 
-        write_copy(home, &host_record)?;
         let mut store = create_store(home, kind, self.options)?;
         store.save(&[Update { state: Some(host_record.clone()), ..Update::new(HOST) }])?;
 

@@ -76,6 +76,8 @@ pub struct Storage {
     pub(super) store: Box<dyn Store>,
     pub(super) options: StorageOptions,
     pub(super) host_record: Option<Bytes>,
+    /// The host record of the store that a stand-in has replaced, if that store could be opened.
+    pub(super) replaced_record: Option<Bytes>,
     pub(super) damage: Option<Arc<StoreError>>,
     pub(super) repairable_kind: Option<&'static dyn OpenStore>,
     /// Whether the store was closed or has failed, so that it must not be written again.
@@ -110,6 +112,7 @@ impl Storage {
             store,
             options,
             host_record,
+            replaced_record: None,
             damage: None,
             repairable_kind: None,
             has_ended: false,
@@ -386,7 +389,12 @@ pub(super) fn kind_of<'a>(
         .ok_or_else(|| StoreError::OtherStore { dir: dir.0.path(), found: found.into() })
 }
 
-fn opening(dir: &Dir, format: &Format, is_new: bool, options: StorageOptions) -> Opening {
+pub(super) fn opening(
+    dir: &Dir,
+    format: &Format,
+    is_new: bool,
+    options: StorageOptions,
+) -> Opening {
     Opening {
         fs: dir.0.clone(),
         id: format.id,

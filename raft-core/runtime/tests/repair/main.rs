@@ -15,3 +15,4 @@ mod space;
 mod steps;
 mod successors;
 mod sweep;
+mod two_servers;

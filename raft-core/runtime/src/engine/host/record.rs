@@ -113,6 +113,11 @@ impl HostRecord {
         !self.addresses.is_empty() && !has_claim
     }
 
+    /// Returns whether this node is a voter with at most one other member, so that every quorum needs it.
+    pub(super) fn is_in_every_quorum(&self) -> bool {
+        self.is_voter && self.addresses.len() <= 2
+    }
+
     /// Returns whether one of the removals [ends this claim](Removal::ends_claim).
     pub(super) fn ends_claim(&self, node: NodeId, disk: Incarnation, granted_at: LogIndex) -> bool {
         self.removals.iter().any(|removal| removal.ends_claim(node, disk, granted_at))

@@ -7,6 +7,7 @@ mod filler;
 mod index;
 mod record;
 mod recover;
+mod salvage;
 mod segment;
 mod upkeep;
 
@@ -17,7 +18,6 @@ use raft_core::{Entries, GroupId, LogIndex, wire::decode_entries};
 
 use super::{
     OpenStore, Opening, Store, StoreError, Update,
-    dir::Dir,
     entries::EntryCollector,
     manifest::{Extent, Manifest},
 };
@@ -25,6 +25,7 @@ use filler::Filler;
 use index::{Index, Location, Span};
 use record::{Change, HEADER_BYTES, Save};
 use recover::{Recovered, recover};
+pub(super) use salvage::salvage_state;
 pub(super) use segment::SegmentName;
 use segment::{RECORDS_START, Segment, Series};
 use upkeep::ScrubPosition;
@@ -50,11 +51,7 @@ impl OpenStore for Files {
     }
 
     fn open(&self, opening: &Opening) -> Result<Box<dyn Store>, StoreError> {
-        let series = Series {
-            dir: Dir(opening.fs.clone()),
-            id: opening.id,
-            series: if opening.is_migrated { SegmentName::MIGRATED_SERIES } else { 1 },
-        };
+        let series = Series::of(opening);
         let segment_bytes = opening.segment_bytes.clamp(SECTOR_BYTES, SEGMENT_BYTES_MAX);
         if opening.is_new {
             create(&series, segment_bytes)?;

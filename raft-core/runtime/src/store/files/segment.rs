@@ -9,7 +9,7 @@ use super::{
     record::{Header, Record},
 };
 use crate::store::{
-    StoreError,
+    Opening, StoreError,
     dir::{Dir, File, seal, unseal},
 };
 
@@ -58,6 +58,11 @@ pub(super) struct Segment {
 }
 
 impl Series {
+    pub(super) fn of(opening: &Opening) -> Self {
+        let series = if opening.is_migrated { SegmentName::MIGRATED_SERIES } else { 1 };
+        Self { dir: Dir(opening.fs.clone()), id: opening.id, series }
+    }
+
     pub(super) fn name(&self, number: u64) -> String {
         SegmentName { series: self.series, number }.to_string()
     }

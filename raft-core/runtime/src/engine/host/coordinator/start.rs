@@ -354,9 +354,25 @@ fn start_server<F: Format>(
 
 fn read_record(storage: &Storage) -> Result<HostRecord> {
     let Some(bytes) = storage.host_record() else { return Ok(HostRecord::default()) };
-    HostRecord::decode(&bytes).ok_or_else(|| {
+    let record = HostRecord::decode(&bytes).ok_or_else(|| {
         Error::Halted("the stored address book has an unknown format; start a newer release".into())
-    })
+    })?;
+    Ok(repairable_alternative(storage, &record).unwrap_or(record))
+}
+
+/// Returns the record in the log of a damaged directory, if only the `copy` in `MEMBERS` says that every
+/// quorum needs this node.
+///
+/// Damage can return either file to an older version. To wait for a repair is safe in both cases,
+/// because a repair begins only once the other members have shown that they have a quorum.
+fn repairable_alternative(storage: &Storage, copy: &HostRecord) -> Option<HostRecord> {
+    if !copy.is_in_every_quorum() || copy.has_sole_voter {
+        return None;
+    }
+
+    let logged = HostRecord::decode(&storage.salvage_host_record()?)?;
+    let knows_members = logged.cluster == copy.cluster && !logged.addresses.is_empty();
+    (knows_members && !logged.is_in_every_quorum()).then_some(logged)
 }
 
 /// Returns the arguments for a bootstrap, with the backup that a restore has left, if any.
