@@ -446,8 +446,8 @@ struct FormerDisk {
     acked_round: u64,
 }
 
-/// How a former member is told of its removal. Only the departure is serialized, because the stored form
-/// of a node cannot gain a field.
+/// The state with which a leader tells a former member of its removal. Only the departure is serialized,
+/// because the stored form of a node cannot gain a field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
 pub(crate) struct Removal {
