@@ -10,7 +10,9 @@ use std::{
     path::PathBuf,
 };
 
-use raft_core::{Input, LogIndex, NodeId, Output, driver::recording::Checkpoint};
+use raft_core::{
+    Envelope, Input, LogIndex, Message, NodeId, Output, driver::recording::Checkpoint,
+};
 
 use super::{
     Imported,
@@ -36,6 +38,9 @@ use crate::{
 const FAULT_EVENT_CODE: u64 = 9;
 /// The maximum assumed clock skew between hosts, in nanoseconds.
 const CLOCK_SKEW_MAX_NS: Ns = 100_000_000;
+/// The longest time by which the receipt of a message may seem to precede its sending. This exceeds the
+/// skew, because a process can be paused between reading its clock and reading a message.
+const RECEIPT_LEAD_MAX_NS: Ns = 10_000_000_000;
 /// The rules that are disabled if the recordings start in the middle of the group's history.
 const NEED_FULL_HISTORY: [Rule; 5] = [
     Rule::TermRespected,
@@ -59,8 +64,8 @@ const NEED_ALL_VOTERS: [Rule; 6] = [
 const NEED_LAST_STEPS: [Rule; 3] =
     [Rule::CommittedDurable, Rule::PersistBeforeSend, Rule::OnlyVotersCount];
 
-/// The key of a message: its sender, its receiver, and its kind, term, index range and round.
-type MessageKey = (NodeId, NodeId, [u64; 5]);
+/// The key of a message: its sender, its receiver, and its kind, term, index range, round and commit index.
+type MessageKey = (NodeId, NodeId, [u64; 6]);
 
 struct Cluster {
     replays: Vec<ReplayNode>,
@@ -185,6 +190,9 @@ impl Cluster {
 
             match self.replays[n].take() {
                 Some(NextStep::Turn { now, input, polls }) => {
+                    if let Some(Input::Receive(message)) = &input {
+                        self.on_receipt(message);
+                    }
                     let step = self.replays[n].step(now, input, polls);
                     self.report(n, unix, &step);
                 }
@@ -222,7 +230,7 @@ impl Cluster {
         else {
             return false;
         };
-        let raft_core::Message::AppendEntries(append) = &envelope.message else { return false };
+        let Message::AppendEntries(append) = &envelope.message else { return false };
 
         let could_send = |node: &raft_core::Node| {
             node.id() == envelope.from
@@ -242,13 +250,25 @@ impl Cluster {
             return false;
         };
 
-        let key = message_key(message.from, replay.id(), &MessageLabel::from(&**message));
+        if self.in_flight.contains_key(&message_key(message)) {
+            return false;
+        }
+
         let sender = self.replays.iter().find(|sender| sender.id() == message.from);
-        let next = sender.and_then(ReplayNode::peek);
-        !self.in_flight.contains_key(&key)
-            && next.is_some_and(|(then, next)| {
-                then < at.saturating_add(CLOCK_SKEW_MAX_NS) && matches!(next, NextStep::Turn { .. })
-            })
+        let Some((then, next)) = sender.and_then(ReplayNode::peek) else { return false };
+
+        // Most messages of a sender that is down count as its last, unrecorded ones.
+        if let NextStep::End(restart) | NextStep::Start(restart) = next
+            && !is_vote_after(message, restart)
+        {
+            return false;
+        }
+
+        // A long wait for a message that no recording shows as sent would distort the times.
+        let may_predate_run = at < self.start.saturating_add(CLOCK_SKEW_MAX_NS);
+        let may_be_unrecorded = may_predate_run || self.awaits_extra_heartbeat(n);
+        let lead_max_ns = if may_be_unrecorded { CLOCK_SKEW_MAX_NS } else { RECEIPT_LEAD_MAX_NS };
+        then < at.saturating_add(lead_max_ns)
     }
 
     /// Reports the boot of node `n`, either for a real start or for a node that is already running
@@ -299,7 +319,22 @@ impl Cluster {
         self.watch.now = self.watch.now.max(unix.saturating_sub(self.start));
     }
 
-    /// Reports one step of node `n`, and keeps track of its messages.
+    /// Takes `message` out of those in flight, or notes that no recording shows it as sent.
+    fn on_receipt(&mut self, message: &Envelope) {
+        if let Entry::Occupied(mut count) = self.in_flight.entry(message_key(message)) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        } else if self.has_ended(message.from) {
+            // The message was sent after the last step in the sender's recording.
+            let label = MessageLabel::from(message);
+            let index = if let Claim::Match(index) = label.claim { index } else { label.last };
+            self.unrecorded_messages = self.unrecorded_messages.max(Some(index));
+        }
+    }
+
+    /// Reports one step of node `n`, and keeps track of the messages that it sends.
     fn report(&mut self, n: usize, unix: u64, step: &Step) {
         let node = &self.replays[n].replica.node;
         let unrecorded = |voter: &&NodeId| self.replays.iter().all(|replay| replay.id() != **voter);
@@ -308,24 +343,9 @@ impl Cluster {
             self.unrecorded = node.log_base().index;
         }
 
-        if let Some((from, label)) = &step.received {
-            let key = message_key(*from, node.id(), label);
-            if let Entry::Occupied(mut count) = self.in_flight.entry(key) {
-                *count.get_mut() -= 1;
-                if *count.get() == 0 {
-                    count.remove();
-                }
-            } else if self.has_ended(*from) {
-                // The message was sent after the last step in the sender's recording.
-                let index = if let Claim::Match(index) = label.claim { index } else { label.last };
-                self.unrecorded_messages = self.unrecorded_messages.max(Some(index));
-            }
-        }
-
         for output in &step.outputs {
             if let Output::Send(message) = output {
-                let key = message_key(node.id(), message.to, &MessageLabel::from(&**message));
-                *self.in_flight.entry(key).or_default() += 1;
+                *self.in_flight.entry(message_key(message)).or_default() += 1;
             }
         }
 
@@ -378,9 +398,23 @@ impl Cluster {
     }
 }
 
-fn message_key(from: NodeId, to: NodeId, label: &MessageLabel) -> MessageKey {
-    let MessageLabel { kind, term, first, last, round, .. } = label;
-    (from, to, [u64::from(kind.0), term.0, first.0, last.0, *round])
+fn message_key(envelope: &Envelope) -> MessageKey {
+    let MessageLabel { kind, term, first, last, round, .. } = MessageLabel::from(envelope);
+    // Otherwise a heartbeat that was never delivered would pass for a later one of the same round.
+    let commit = match &envelope.message {
+        Message::AppendEntries(append) => append.commit,
+        _ => LogIndex::ZERO,
+    };
+    (envelope.from, envelope.to, [u64::from(kind.0), term.0, first.0, last.0, round, commit.0])
+}
+
+/// Returns whether `envelope` grants a vote that its sender had not yet persisted at its `restart`.
+fn is_vote_after(envelope: &Envelope, restart: &Checkpoint) -> bool {
+    let is_granted = matches!(&envelope.message, Message::VoteReply(reply) if reply.granted);
+    let hard = restart.disk.hard_state();
+    let has_voted =
+        hard.term > envelope.term || (hard.term == envelope.term && hard.vote.is_some());
+    is_granted && !has_voted
 }
 
 /// Describes the entries, term or vote that were durable in `durable` but are missing from `found`. A

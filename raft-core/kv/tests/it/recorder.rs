@@ -4,9 +4,10 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
+    slice,
 };
 
-use raft_core::{NodeId, rsm::machines::KvCommand};
+use raft_core::{NodeId, driver::recording::Part, rsm::machines::KvCommand};
 use raft_kv::{children::Children, client::retry};
 use raft_sim::{
     oracle::{OracleId, OracleLevel},
@@ -19,12 +20,17 @@ use rustix::process::Signal;
 
 use crate::{KV, TIMEOUT, client_of};
 
-/// Runs three recording servers, kills them twice, and imports their recordings. While the servers
-/// are down, `tamper` is called with the number of the round and with each data directory.
+/// Imports the recordings of [`record`].
 fn recorded(tamper: impl Fn(u32, &Path)) -> Imported {
     let dir = tempfile::tempdir().unwrap();
-    let recordings: PathBuf = dir.path().join("recordings");
-    let mut servers = Children::new(KV.into(), dir.path(), 3).unwrap();
+    import(&[record(dir.path(), tamper)], &[], OracleLevel::Safety).unwrap()
+}
+
+/// Runs three recording servers in `dir`, kills them twice, and returns the directory of their recordings.
+/// While the servers are down, `tamper` is called with the number of the round and with each data directory.
+fn record(dir: &Path, tamper: impl Fn(u32, &Path)) -> PathBuf {
+    let recordings: PathBuf = dir.join("recordings");
+    let mut servers = Children::new(KV.into(), dir, 3).unwrap();
     let book = servers.book.clone();
     let record = ["--record", recordings.to_str().unwrap()];
     for id in book.keys() {
@@ -52,8 +58,22 @@ fn recorded(tamper: impl Fn(u32, &Path)) -> Imported {
         client.write(KvCommand::put("y", format!("{number}"))).wait().unwrap();
     }
     await_recorders(&recordings);
-    drop(servers);
-    import(&[recordings], &[], OracleLevel::Safety).unwrap()
+    recordings
+}
+
+/// Moves the wall clock in all recordings of `node` by `ms` milliseconds.
+fn shift_clock(recordings: &Path, node: NodeId, ms: i64) {
+    for path in fs::read_dir(recordings).unwrap().map(|file| file.unwrap().path()) {
+        let bytes = fs::read(&path).unwrap();
+        let (mut checkpoint, _) = Part::open(bytes.clone().into()).unwrap().unwrap();
+        if checkpoint.node.id() != node {
+            continue;
+        }
+
+        let steps = &bytes[checkpoint.encode().len()..];
+        checkpoint.unix_ns = checkpoint.unix_ns.checked_add_signed(ms * 1_000_000).unwrap();
+        fs::write(path, [&checkpoint.encode(), steps].concat()).unwrap();
+    }
 }
 
 /// Waits until the recorder of each of three servers has written several times, as heartbeats cause
@@ -89,6 +109,22 @@ fn a_group_that_is_killed_replays_to_the_same_digests_and_keeps_every_rule() {
         explanation.contains("wins term") && explanation.contains("No rule was broken"),
         "{explanation}"
     );
+}
+
+/// The largest shifts stand for a process that is paused after it has read its clock.
+#[test]
+fn times_that_put_a_receipt_before_its_sending_break_no_rule() {
+    let dir = tempfile::tempdir().unwrap();
+    let recordings = record(dir.path(), |_, _| {});
+
+    for node in [1, 2, 3].map(NodeId) {
+        for ms in [-1_000, -300, -90, -10, 10, 90, 300, 1_000] {
+            shift_clock(&recordings, node, ms);
+            let imported = import(slice::from_ref(&recordings), &[], OracleLevel::Safety).unwrap();
+            assert_eq!(imported.outcome.verdict, Verdict::Clean, "{node} is shifted by {ms} ms");
+            shift_clock(&recordings, node, -ms);
+        }
+    }
 }
 
 /// All disks lose the whole second round, so neither a store nor a peer can notice the loss.
@@ -145,7 +181,7 @@ fn a_commit_is_not_blamed_for_copies_that_a_kill_has_kept_out_of_the_recordings(
         early.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
         fs::write(longest, bytes).unwrap();
 
-        let imported = import(std::slice::from_ref(&recordings), &[], OracleLevel::Safety).unwrap();
+        let imported = import(slice::from_ref(&recordings), &[], OracleLevel::Safety).unwrap();
         verdicts.push(imported.outcome.verdict);
     }
     assert_eq!(verdicts, [Verdict::Clean, Verdict::Clean, Verdict::Clean]);
@@ -181,7 +217,7 @@ fn any_part_replays_alone() {
     assert!(parts.len() > 1 && size < 24 << 20, "{} parts, {size} bytes", parts.len());
 
     for part in &parts {
-        let alone = import(std::slice::from_ref(part), &[], OracleLevel::None).unwrap();
+        let alone = import(slice::from_ref(part), &[], OracleLevel::None).unwrap();
         assert_eq!(alone.nodes[0].astray, None, "{}", alone.nodes[0]);
     }
     let all = import(&[recordings], &[], OracleLevel::Safety).unwrap();
