@@ -107,6 +107,44 @@ fn an_id_mutes_only_its_own_cause_and_a_broad_one_comes_with_a_warning() {
 }
 
 #[test]
+fn two_stalls_that_shared_an_id_are_muted_one_by_one_and_both_by_that_id() {
+    let dir = tempfile::tempdir().unwrap();
+    let fuzz = |bug: &str| {
+        let flags = "--no-vacuity-gate --shrink-events 0 --json --quiet";
+        run(dir.path(), &format!("fuzz --system naive+{bug} {flags}"))
+    };
+    let mute = |id: &str| fs::write(dir.path().join("known.toml"), format!("{id} = 'known'"));
+    let rejects_all = "sticky-for-ever --seeds 3..4";
+    let ignores_term = "pre-vote-term-ignored --seeds 14..15";
+
+    let report = fuzz(rejects_all).json();
+    mute(at(&report, "/findings/0/fingerprint").as_str().unwrap()).unwrap();
+    assert_eq!(fuzz(rejects_all).code, Some(0));
+    assert_eq!(fuzz(ignores_term).code, Some(1));
+
+    mute("4d797b15").unwrap();
+    assert_eq!(fuzz(rejects_all).code, Some(0));
+    assert_eq!(fuzz(ignores_term).code, Some(0));
+}
+
+#[test]
+fn the_former_id_of_a_win_without_a_majority_mutes_each_of_its_kinds() {
+    let dir = tempfile::tempdir().unwrap();
+    let args = "fuzz --system naive+half-is-majority --seeds 0..3 --shrink-events 0 --json --quiet";
+    let count_ids = || {
+        let report = run(dir.path(), args).json();
+        let findings = at(&report, "/findings").as_array().unwrap();
+        findings.iter().filter(|finding| finding["rule"] == "leader-holds-durable-quorum").count()
+    };
+
+    // In the last run the candidate has also received a rejection, which it could have counted.
+    assert_eq!(count_ids(), 2);
+
+    fs::write(dir.path().join("known.toml"), "c43d6384 = 'known'").unwrap();
+    assert_eq!(count_ids(), 0);
+}
+
+#[test]
 fn symptoms_of_one_bug_are_listed_with_their_ids_and_count_once() {
     let dir = tempfile::tempdir().unwrap();
     // The rule for the step itself would report every failure.

@@ -99,7 +99,9 @@ fn of_failure<'a>(
 ) -> Explanation<'a> {
     let mut focus = Focus::on(failure.subject(lines));
     let mut lines = Cow::Borrowed(lines);
-    if let Some(extracted) = lines_of_group(&focus, failure, &lines) {
+    if let Some(name) = &focus.group
+        && let Some(extracted) = groups::at_failure(&lines, name, failure)
+    {
         lines = Cow::Owned(extracted);
         focus.switch_to_group();
     }
@@ -154,13 +156,6 @@ fn of_failure<'a>(
 
     let account = Account { setup: describe_setup(schedule), sentences, conclusion };
     Explanation { account, lines, outages }
-}
-
-/// Returns the lines of the named group in `focus`, if there is one and the trace has its steps.
-fn lines_of_group(focus: &Focus, failure: &Failure, lines: &[Line]) -> Option<Vec<Line>> {
-    let name = focus.group.as_ref()?;
-    let generation = *groups::traced(failure.past(lines)).get(name)?;
-    Some(groups::extract(lines, name, generation))
 }
 
 /// Explains the outage in which a stalled run has ended. Other outages rarely cause a failure, so

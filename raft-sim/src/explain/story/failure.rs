@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     actions::{Action, Kind, Narrator},
     facts::HAS_NOT,
+    flaws,
     focus::Focus,
     logs,
     mentions::subject_in,
@@ -20,7 +21,7 @@ use crate::{
 
 /// The number of election timeouts by which the detection of a lack of progress can lag.
 const LATE_FAULT_TIMEOUTS: u64 = 4;
-/// The number of words about an entry that go into a finding ID.
+/// The number of words about an entry that went into a finding ID of 0.1.2.
 const ENTRY_WORDS: usize = 4;
 
 /// The failure that an explanation leads up to.
@@ -37,7 +38,7 @@ pub struct Failure {
 /// What a trace reveals about the cause of its failure.
 pub(crate) enum Cause {
     /// The names of the mistakes in the first step that Raft does not allow.
-    Step(BTreeSet<&'static str>),
+    Step(Signature),
     /// No step is known to be wrong.
     Circumstances(Signature),
 }
@@ -157,7 +158,9 @@ impl Failure {
             self.past(lines).iter().flat_map(|line| narrator.next(line)).collect();
         if let Some(first) = actions.iter().find(|action| action.flaw.is_some()) {
             let step = actions.iter().filter(|action| action.position == first.position);
-            return Cause::Step(step.filter_map(|action| action.flaw).collect());
+            let names = step.filter_map(|action| action.flaw);
+            let released = names.clone().map(flaws::released_name);
+            return Cause::Step(Signature::new(sorted(names), sorted(released)));
         }
 
         Cause::Circumstances(self.circumstances(&narrator, &actions).unwrap_or_default())
@@ -194,7 +197,7 @@ impl Failure {
         if self.rule() != Some(Rule::ApplyOnceInOrder) {
             return None;
         }
-        self.named_entry(narrator).map(Signature::unchanged)
+        Some(Signature::new(Vec::new(), self.named_entry(narrator)?))
     }
 
     fn stall_signature(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Signature> {
@@ -212,8 +215,9 @@ impl Failure {
         last_time_of(if is_under_faults { Kind::Commit } else { Kind::Heal }, actions)
     }
 
-    /// Returns the first words that describe the entry that the message names. A client's entry is
-    /// left out, because a difference between replicas shows at whichever request comes next.
+    /// Returns the first words that describe the entry that the message names, unless it is a
+    /// client's. Only the IDs of 0.1.2 depend on them, because a difference between replicas shows
+    /// at whichever entry comes next.
     fn named_entry(&self, narrator: &Narrator<'_>) -> Option<Vec<String>> {
         let index = *subject_in(self).entries.first()?;
         let term = logs::term_at(&narrator.known.committed, index);
@@ -225,6 +229,12 @@ impl Failure {
             words::without_numbers(text).into_iter().take(ENTRY_WORDS).map(str::to_owned).collect(),
         )
     }
+}
+
+/// Returns each of the `names` once, in alphabetical order.
+fn sorted(names: impl Iterator<Item = &'static str>) -> Vec<String> {
+    let names: BTreeSet<&str> = names.collect();
+    names.into_iter().map(str::to_owned).collect()
 }
 
 /// Returns the time of the last action of this `kind`, or 0 if there is none.

@@ -11,6 +11,10 @@ use super::{
 };
 use crate::explain::evidence::{Field, Message};
 
+const WIN_WITH_MINORITY: &str = "win-with-minority";
+const WIN_WITHOUT_JOINT_MAJORITY: &str = "win-without-joint-majority";
+const WIN_WITH_REJECTION: &str = "win-with-rejection";
+
 /// A step that Raft does not allow.
 pub(super) struct Flaw {
     /// The kind of mistake. Finding IDs are derived from it, so it must never be reworded.
@@ -21,6 +25,16 @@ pub(super) struct Flaw {
 
 fn flaw(name: &'static str, clause: String) -> Option<Flaw> {
     Some(Flaw { name, clause })
+}
+
+/// Returns the name that 0.1.2 gave to the mistake `name`.
+pub(super) fn released_name(name: &'static str) -> &'static str {
+    match name {
+        WIN_WITH_MINORITY | WIN_WITHOUT_JOINT_MAJORITY | WIN_WITH_REJECTION => {
+            "win-without-majority"
+        }
+        _ => name,
+    }
 }
 
 pub(super) fn is_majority(voters: &[Vec<u64>], nodes: &[u64]) -> bool {
@@ -128,7 +142,6 @@ impl Step<'_> {
 
         let (durable, pending): (Vec<u64>, Vec<u64>) =
             votes.iter().partition(|voter| self.known.is_vote_durable(**voter, term, n));
-        let voters = self.known.voters(n);
         let mistake = if !self.is_checkable() || self.is_enough(&durable) {
             None
         } else if self.is_enough(&votes) {
@@ -139,12 +152,32 @@ impl Step<'_> {
                 clause,
             )
         } else {
-            let is_voter = |vote: &u64| voters.iter().flatten().any(|voter| voter == vote);
-            let all_count = votes.iter().all(is_voter);
-            let name = if all_count { "win-without-majority" } else { "win-with-non-voter" };
-            flaw(name, format!(", which is no majority: {}", describe_voters(&voters)))
+            Some(self.win_without_majority(&votes))
         };
         (text, mistake)
+    }
+
+    /// Works out why the node has become leader although its `votes` are no majority.
+    fn win_without_majority(&self, votes: &[u64]) -> Flaw {
+        let voters = self.known.voters(self.n);
+        let clause = format!(", which is no majority: {}", describe_voters(&voters));
+
+        if !votes.iter().all(|vote| voters.concat().contains(vote)) {
+            return Flaw { name: "win-with-non-voter", clause };
+        }
+
+        if voters.chunks(1).any(|half| is_majority(half, votes)) {
+            let clause = format!("{clause}; it needs a majority of both");
+            return Flaw { name: WIN_WITHOUT_JOINT_MAJORITY, clause };
+        }
+
+        let rejections = self.known.rejections(self.n, self.now.term);
+        if self.is_enough(&[votes, &rejections].concat()) {
+            let rejecting = words::nodes(&rejections);
+            let clause = format!("{clause}; {rejecting} responded, but rejected the request");
+            return Flaw { name: WIN_WITH_REJECTION, clause };
+        }
+        Flaw { name: WIN_WITH_MINORITY, clause }
     }
 
     /// Describes the evidence by which a leader committed new entries, and checks it.

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::{Map, json};
 
 use super::{
+    Failure,
     actions::{NO_NODE, timed},
     mentions::group_in,
     notes,
@@ -82,6 +83,13 @@ pub(super) fn extract(lines: &[Line], name: &str, generation: usize) -> Vec<Line
         }
     }
     extracted
+}
+
+/// Returns the lines of the generation of the group `name` that existed at the `failure`, if
+/// `lines` has its steps.
+pub(super) fn at_failure(lines: &[Line], name: &str, failure: &Failure) -> Option<Vec<Line>> {
+    let generation = *traced(failure.past(lines)).get(name)?;
+    Some(extract(lines, name, generation))
 }
 
 fn remark(line: &Line, at: Ns) -> Line {

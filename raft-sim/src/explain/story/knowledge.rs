@@ -42,12 +42,16 @@ pub(super) struct Knowledge {
     durable_votes: BTreeSet<Vote>,
     /// The voters whose votes were delivered, by candidate and term.
     votes_received: BTreeMap<(u64, u64), BTreeSet<u64>>,
+    /// The voters whose rejections were delivered, by candidate and term.
+    rejections_received: BTreeMap<(u64, u64), BTreeSet<u64>>,
     /// The term and index of the candidate's last entry in the latest request for each vote.
     pub(super) candidacies: BTreeMap<Vote, (u64, u64)>,
     /// The descriptions of entries, by index and term.
     pub(super) entries: BTreeMap<(u64, u64), (Topic, String)>,
     /// When each numbered message was sent.
     pub(super) sent: BTreeMap<u64, Moment>,
+    /// The highest term of a rejected pre-vote that was delivered, by candidate.
+    rejecting_terms: BTreeMap<u64, u64>,
     /// When each node last received a response to an append.
     pub(super) last_response: BTreeMap<u64, Ns>,
     /// The terms of the entries that any node has committed, as first reported.
@@ -98,6 +102,13 @@ impl Knowledge {
         match message.kind.as_str() {
             "vote-reply" if message.accepts == Some(true) => {
                 self.votes_received.entry((n, message.term)).or_default().insert(peer);
+            }
+            "vote-reply" if message.accepts == Some(false) => {
+                self.rejections_received.entry((n, message.term)).or_default().insert(peer);
+            }
+            "pre-vote-reply" if message.accepts == Some(false) => {
+                let newest = self.rejecting_terms.entry(n).or_default();
+                *newest = message.term.max(*newest);
             }
             "append-reply" => {
                 self.last_response.insert(n, at);
@@ -174,6 +185,18 @@ impl Knowledge {
     pub(super) fn votes(&self, candidate: u64, term: u64) -> Vec<u64> {
         let voters = self.votes_received.get(&(candidate, term)).into_iter().flatten();
         voters.copied().filter(|voter| *voter != candidate).collect()
+    }
+
+    /// Returns the nodes whose rejections, and no votes, `candidate` has received in `term`.
+    pub(super) fn rejections(&self, candidate: u64, term: u64) -> Vec<u64> {
+        let votes = self.votes(candidate, term);
+        let voters = self.rejections_received.get(&(candidate, term)).into_iter().flatten();
+        voters.copied().filter(|voter| !votes.contains(voter)).collect()
+    }
+
+    /// Returns the highest term of the rejected pre-votes that `candidate` has received, or 0.
+    pub(super) fn rejecting_term(&self, candidate: u64) -> u64 {
+        self.rejecting_terms.get(&candidate).copied().unwrap_or(0)
     }
 
     /// Returns whether the vote of `voter` for `candidate` in `term` has ever been durable, or a

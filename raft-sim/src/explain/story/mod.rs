@@ -20,7 +20,7 @@
 //! | `outage` | explains the periods in which no write could commit |
 //! | `stall`, `unfinished`, `requests`, `ignored`, `internals` | diagnose a lack of progress |
 //! | `answers` | names the nodes that served an operation |
-//! | `failure` | derives the cause that identifies a failure |
+//! | `failure`, `circumstance` | derive the cause that identifies a failure |
 //! | `focus` | follows the facts of a failure back to their causes |
 //! | `choose` | selects the actions that involve those causes |
 //! | `conclusion` | states the rule, the cause and the final state |
@@ -36,6 +36,7 @@ mod actions;
 mod answers;
 mod changes;
 mod choose;
+mod circumstance;
 mod clients;
 pub mod cluster;
 mod columns;
@@ -72,6 +73,7 @@ use serde_json::Value;
 
 pub use account::{Account, Sentence};
 use actions::{Action, Kind, Narrator};
+pub(crate) use circumstance::Circumstance;
 use cluster::NodeNow;
 use columns::Columns;
 pub(crate) use compose::Explanation;

@@ -97,7 +97,7 @@ impl Stall {
         let calls = pending_calls(actions, start, since);
 
         let Diagnosis { nodes, expected, signature } = match leader {
-            None => leaderless(narrator, excused)?,
+            None => leaderless(narrator, actions, excused)?,
             Some((n, leader)) => stuck_under_leader(narrator, *n, leader, recent, excused)
                 .unwrap_or_else(|| unanswered(*n, &calls)),
         };
@@ -384,34 +384,52 @@ fn replication<'a>(narrator: &'a Narrator<'_>, leader: u64, peer: u64) -> &'a st
 }
 
 /// Diagnoses a cluster that has no leader.
-fn leaderless(narrator: &Narrator<'_>, excused: &Excused) -> Option<Diagnosis> {
+fn leaderless(narrator: &Narrator<'_>, actions: &[Action], excused: &Excused) -> Option<Diagnosis> {
     let nodes = &narrator.cluster.nodes;
     let known = &narrator.known;
-    let is_witness = |n: u64| known.meaning(n, Field::Membership) == Meaning::Witness;
     let running = nodes.iter().filter(|(n, node)| node.up && !excused.cut_off.contains(n));
-    let (n, best) = running.max_by_key(|(n, node)| {
-        (logs::end(&node.log), node.role != "Follower", !is_witness(**n))
-    })?;
 
-    let mut involved = vec![*n];
-    involved.extend(
-        nodes
-            .iter()
-            .filter(|(peer, node)| *peer != n && node.up && node.term > 0)
-            .map(|(peer, _)| *peer),
-    );
+    let has_role = |n: u64, role: Meaning| known.meaning(n, Field::Membership) == role;
+    let claim = |n: u64, node: &NodeNow| {
+        (logs::end(&node.log), node.role != "Follower", !has_role(n, Meaning::Witness))
+    };
+    // Among equals, a voter had to win. 0.1.2 could also blame a learner or a removed node.
+    let (&n, best) = (running.clone())
+        .max_by_key(|(n, node)| (claim(**n, node), has_role(**n, Meaning::Voter)))?;
+    let (&released_n, released_best) = running.max_by_key(|(n, node)| claim(**n, node))?;
+
+    let is_leaving = has_role(n, Meaning::Voter) && !known.voters(n).concat().contains(&n);
+    let is_term_ignored =
+        nodes.iter().any(|(n, node)| node.up && known.rejecting_term(*n) > node.term);
+    let circumstances = [is_leaving, is_term_ignored, has_fruitless_terms(best, actions)];
+
+    let mut words = standing(narrator, n, best);
+    words.extend(circumstances.map(|holds| holds.to_string()));
+    let signature = Signature::new(words, standing(narrator, released_n, released_best));
+
+    let others = nodes.iter().filter(|(peer, node)| **peer != n && node.up && node.term > 0);
+    let involved = core::iter::once(n).chain(others.map(|(peer, _)| *peer)).collect();
     let expected = format!(
         "a node had to win an election; no reachable node has a more up-to-date log than n{n}"
     );
-
-    let mut state = unusual(narrator, *n);
-    state.push(known.field(*n, Field::Membership).to_owned());
-    state.push(if best.role == "Follower" { "waits" } else { "campaigns" }.to_owned());
-
-    let mut signature = Signature::unchanged(state);
-    let is_voter = known.meaning(*n, Field::Membership) == Meaning::Voter;
-    if is_voter && !known.voters(*n).concat().contains(n) {
-        signature.words.push("leaves".to_owned());
-    }
     Some(Diagnosis { nodes: involved, expected, signature })
+}
+
+/// Returns the words that describe how `node`, whose id is `n`, takes part in elections.
+fn standing(narrator: &Narrator<'_>, n: u64, node: &NodeNow) -> Vec<String> {
+    let mut words = unusual(narrator, n);
+    words.push(narrator.known.field(n, Field::Membership).to_owned());
+    words.push(if node.role == "Follower" { "waits" } else { "campaigns" }.to_owned());
+    words
+}
+
+/// Returns whether the log of `node` ends with entries of several terms that no node has applied.
+/// The trouble has then begun before the elections started to fail.
+fn has_fruitless_terms(node: &NodeNow, actions: &[Action]) -> bool {
+    let applications = actions.iter().filter(|action| action.kind == Kind::Apply);
+    let ends = applications.filter_map(|action| Some(*action.entries.as_ref()?.end()));
+    let applied = ends.max().unwrap_or(0);
+
+    let unapplied = node.log.get(applied as usize..).unwrap_or_default();
+    unapplied.first() != unapplied.last()
 }

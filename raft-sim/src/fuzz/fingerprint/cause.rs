@@ -4,7 +4,7 @@ use super::is_named_by_event;
 use crate::{
     oracle::{Defect, Rule, Violation},
     outcome::Line,
-    story::{Cause, Failure, Signature, words},
+    story::{Cause, Circumstance, Failure, Signature, words},
 };
 
 /// The number of words that are taken from each of the first clauses of a failure message. Later
@@ -16,30 +16,39 @@ fn failure(violation: &Violation) -> Failure {
     Failure { oracle: Some(*oracle), event: *event, reason: reason.clone() }
 }
 
-/// Returns whether the cause of `violation` is found in its trace rather than in its message.
+/// Returns whether the description of the cause of `violation` depends on its trace.
 pub(super) fn needs_trace(violation: &Violation) -> bool {
+    has_cause_in_trace(violation) || Circumstance::relevant_to(&failure(violation)).is_some()
+}
+
+/// Returns whether the cause of `violation` is found in its trace rather than in its message.
+fn has_cause_in_trace(violation: &Violation) -> bool {
     is_named_by_event(violation.oracle) || failure(violation).is_stall()
 }
 
 /// Describes the cause of `violation`. There are no words if the start of the message identifies
 /// the cause, as it does for most errors of the system itself.
 pub(super) fn describe(violation: &Violation, trace: &[Line]) -> Signature {
+    let failure = failure(violation);
     let reason = crate::pipe::frozen_wording(&violation.reason);
     let is_defect = Defect::ALL.iter().any(|defect| defect.describes(&reason));
 
-    if needs_trace(violation) {
-        match failure(violation).cause(trace) {
-            Cause::Step(names) => {
-                Signature::unchanged(names.into_iter().map(str::to_owned).collect())
-            }
-            Cause::Circumstances(signature) => outline(&reason).followed_by(signature),
+    let mut found = if has_cause_in_trace(violation) {
+        match failure.cause(trace) {
+            Cause::Step(signature) => return signature,
+            Cause::Circumstances(signature) => signature,
         }
     } else if is_defect || violation.rule() == Rule::SameAfterRestart || has_numbered_error(&reason)
     {
-        outline(&reason)
-    } else {
         Signature::default()
+    } else {
+        return Signature::default();
+    };
+
+    if let Some(circumstance) = Circumstance::relevant_to(&failure) {
+        found.words.extend(circumstance.words(&failure, trace));
     }
+    outline(&reason).followed_by(found)
 }
 
 /// Returns whether a node has stopped with an error whose first clause contains a number. The
@@ -52,8 +61,8 @@ fn has_numbered_error(reason: &str) -> bool {
 
 /// Returns the words that identify the first step before `violation` that Raft does not allow.
 pub(super) fn forbidden_step(violation: &Violation, trace: &[Line]) -> Option<Vec<String>> {
-    let Cause::Step(names) = failure(violation).cause(trace) else { return None };
-    Some(names.into_iter().map(str::to_owned).collect())
+    let Cause::Step(signature) = failure(violation).cause(trace) else { return None };
+    Some(signature.words)
 }
 
 /// Returns the words of the failure message `reason` that identify its cause.

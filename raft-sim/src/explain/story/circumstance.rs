@@ -1,0 +1,276 @@
+//! The circumstances that tell apart the usual causes of one failure message.
+//!
+//! The finding ID of a failure depends on whether its circumstance holds. If that is an accident,
+//! one bug gets two IDs, and the shrinker preserves the accident. A failure therefore has at most one.
+
+use super::{
+    Failure,
+    actions::{Action, Kind, Narrator},
+    groups, logs,
+    mentions::nodes_in,
+};
+use crate::{
+    oracle::{Defect, Rule, Subject},
+    outcome::Line,
+};
+
+/// A fact about the nodes or the entries that a violation names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Circumstance {
+    /// The entry has replaced another one, whose client may have received its result.
+    Overwritten,
+    /// Two state machines took their next step at different entries, so one has skipped something.
+    OtherEntry,
+    /// One of two state machines was restored, which may have lost a part of its state.
+    Restored,
+    /// The entry is the first of its term, so its leader had only its log to go by.
+    OpensTerm,
+    /// The node has not applied all the entries that it has committed.
+    Unapplied,
+    /// A running voter of the leader's configuration does not know that it is a voter.
+    UninformedVoter,
+}
+
+impl Circumstance {
+    /// Returns the circumstance that would say something about the cause of `failure`.
+    pub(crate) fn relevant_to(failure: &Failure) -> Option<Self> {
+        let is = |defect: Defect| defect.describes(&failure.reason);
+        let compares_nodes = || nodes_in(&failure.claim()).len() > 1;
+
+        match failure.rule()? {
+            Rule::NothingLost => Some(Self::Overwritten),
+            Rule::ApplyOnceInOrder if is(Defect::ReplicasDiffer) => Some(Self::OtherEntry),
+            Rule::ApplyOnceInOrder if compares_nodes() => Some(Self::Restored),
+            Rule::LabelsMonotone => Some(Self::OpensTerm),
+            Rule::RequestedSnapshotTaken => Some(Self::Unapplied),
+            Rule::UnsafeChangeRejected if is(Defect::ChangeLosesQuorum) => {
+                Some(Self::UninformedVoter)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the words that say whether this circumstance holds for the `failure` in the trace
+    /// `lines`. There are words in either case, because the ID without them is that of 0.1.2, which
+    /// mutes both cases.
+    pub(crate) fn words(self, failure: &Failure, lines: &[Line]) -> [String; 2] {
+        [self.name().to_owned(), self.holds(failure, lines).to_string()]
+    }
+
+    /// Returns the name from which finding IDs are derived. It must never be changed.
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Overwritten => "overwritten",
+            Self::OtherEntry => "other entry",
+            Self::Restored => "restored",
+            Self::OpensTerm => "opens term",
+            Self::Unapplied => "unapplied",
+            Self::UninformedVoter => "uninformed voter",
+        }
+    }
+
+    fn holds(self, failure: &Failure, lines: &[Line]) -> bool {
+        let Subject { nodes, entries, group, .. } = failure.subject(lines);
+        let of_group = group.and_then(|name| groups::at_failure(lines, &name, failure));
+
+        let mut narrator = Narrator::new(None);
+        let steps = failure.past(of_group.as_deref().unwrap_or(lines));
+        let actions: Vec<Action> = steps.iter().flat_map(|line| narrator.next(line)).collect();
+
+        match self {
+            Self::Overwritten => entries.iter().any(|index| was_truncated(&actions, *index)),
+            Self::OtherEntry => entries.len() > 1,
+            Self::Restored => nodes.iter().any(|n| is_restored(&actions, *n)),
+            Self::OpensTerm => entries.iter().any(|index| opens_term(&narrator, *index)),
+            Self::Unapplied => nodes.iter().any(|n| has_unapplied(&narrator, *n)),
+            Self::UninformedVoter => {
+                nodes.first().is_some_and(|leader| has_uninformed_voter(&narrator, *leader))
+            }
+        }
+    }
+}
+
+fn was_truncated(actions: &[Action], index: u64) -> bool {
+    let truncations = actions.iter().filter(|action| action.kind == Kind::Truncate);
+    truncations.filter_map(|action| action.entries.as_ref()).any(|range| range.contains(&index))
+}
+
+/// Returns whether the state machine of node `n` descends from a snapshot or a checkpoint, rather
+/// than from the first entry.
+fn is_restored(actions: &[Action], n: u64) -> bool {
+    let newest_first = actions.iter().rev().filter(|action| action.node == n);
+    let mut first_applied = None;
+
+    for action in newest_first.take_while(|action| action.kind != Kind::Restart) {
+        if action.tag.installed_index().is_some() {
+            return true;
+        }
+        if action.kind == Kind::Apply {
+            first_applied = action.entries.as_ref().map(|range| *range.start());
+        }
+    }
+    first_applied.is_some_and(|index| index > 1)
+}
+
+fn opens_term(narrator: &Narrator<'_>, index: u64) -> bool {
+    let committed = &narrator.known.committed;
+    logs::term_at(committed, index) != logs::term_at(committed, index.saturating_sub(1))
+}
+
+fn has_unapplied(narrator: &Narrator<'_>, n: u64) -> bool {
+    narrator.cluster.nodes.get(&n).is_some_and(|node| node.applied < node.commit)
+}
+
+fn has_uninformed_voter(narrator: &Narrator<'_>, leader: u64) -> bool {
+    let known = &narrator.known;
+    let is_running = |n: &u64| narrator.cluster.nodes.get(n).is_some_and(|node| node.up);
+    let is_informed = |n: u64| known.voters(n).concat().contains(&n);
+
+    let voters = known.voters(leader).concat();
+    voters.into_iter().filter(is_running).any(|n| !is_informed(n))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Map, json};
+
+    use super::{Circumstance, Failure};
+    use crate::{
+        explain::evidence::{self, Evidence},
+        oracle::OracleId,
+        outcome::Line,
+    };
+
+    /// A trace that is built event by event.
+    #[derive(Default)]
+    struct Trace(Vec<Line>);
+
+    impl Trace {
+        fn event(mut self, n: u64, ev: &str, facts: &[Evidence]) -> Self {
+            let mut rest = Map::new();
+            for fact in facts {
+                evidence::append(&mut rest, fact);
+            }
+
+            let i = self.0.len() as u64;
+            self.0.push(Line { i, t: i, n, ev: ev.to_owned(), d: String::new(), rest });
+            self
+        }
+
+        /// Adds an event after which node `n` has entries of these `terms`, and has committed all
+        /// of them.
+        fn step(self, n: u64, ev: &str, terms: &[u64], applied: u64) -> Self {
+            let term = terms.last().copied().unwrap_or(0);
+            let last = format!("{term}/{}", terms.len());
+            let view = json!({
+                "role": "Follower", "term": term, "last": last, "commit": terms.len(), "applied": applied,
+            });
+
+            let log =
+                Evidence::Log { n, from: 1, terms: terms.iter().map(|term| (*term, 1)).collect() };
+            let mut trace = self.event(n, ev, &[log]);
+            trace.0.last_mut().unwrap().rest.insert("view".to_owned(), view);
+            trace
+        }
+
+        fn boot_with_voters(self, n: u64, voters: &str) -> Self {
+            let fields = [("voters".to_owned(), voters.to_owned())].into();
+            self.event(n, "boot", &[Evidence::Status { n, fields }])
+        }
+
+        /// Returns whether the `expected` circumstance holds for a violation at the end.
+        fn holds(&self, expected: Circumstance, oracle: OracleId, reason: &str) -> bool {
+            let event = self.0.len() as u64;
+            let failure = Failure { oracle: Some(oracle), event, reason: reason.to_owned() };
+            assert_eq!(Circumstance::relevant_to(&failure), Some(expected));
+            expected.holds(&failure, &self.0)
+        }
+    }
+
+    fn started() -> Trace {
+        Trace::default().step(1, "boot", &[], 0).step(2, "boot", &[], 0)
+    }
+
+    #[test]
+    fn a_lost_write_depends_on_whether_its_entry_was_overwritten() {
+        let trace = started().step(1, "deliver", &[1, 1], 0).step(1, "deliver", &[1, 2], 0);
+        let at = |index: u64| {
+            let reason = format!(
+                "operation 7 was acknowledged at index {index}, but no node has applied it"
+            );
+            trace.holds(Circumstance::Overwritten, OracleId::NothingLost, &reason)
+        };
+
+        assert!(at(2));
+        assert!(!at(1));
+    }
+
+    #[test]
+    fn different_steps_depend_on_whether_they_are_at_one_entry() {
+        let second_at = |index: u64| {
+            let reason = format!(
+                "state machines behave differently: from the same state, n1 applied the end of \
+                 session 3 at index 8, but n2 applied operation 7 at index {index}"
+            );
+            started().holds(Circumstance::OtherEntry, OracleId::ApplyOnceInOrder, &reason)
+        };
+
+        assert!(second_at(17));
+        assert!(!second_at(8));
+    }
+
+    #[test]
+    fn different_states_depend_on_whether_one_was_restored_or_replayed() {
+        let restarted_at = |applied: u64| {
+            let log = [1, 1, 1];
+            let trace = started()
+                .step(1, "apply-done", &log, 3)
+                .step(2, "apply-done", &log, 2)
+                .step(2, "boot", &log, applied)
+                .step(2, "apply-done", &log, 3);
+            let reason = "the state of n2 at 3 is another one than that of n1";
+            trace.holds(Circumstance::Restored, OracleId::ApplyOnceInOrder, reason)
+        };
+
+        assert!(restarted_at(2));
+        assert!(!restarted_at(0));
+    }
+
+    #[test]
+    fn a_lower_label_depends_on_whether_its_entry_opens_a_term() {
+        let trace = started().step(1, "deliver", &[1, 2, 2], 0);
+        let at = |index: u64| {
+            let reason =
+                format!("label decreased: n1 applied entry {index} with label 0 after label 24");
+            trace.holds(Circumstance::OpensTerm, OracleId::LaneOrder, &reason)
+        };
+
+        assert!(at(2));
+        assert!(!at(3));
+    }
+
+    #[test]
+    fn a_missing_snapshot_depends_on_whether_the_state_machine_lags() {
+        let with_applied = |applied: u64| {
+            let trace = started().step(1, "apply-done", &[1, 1], applied);
+            let reason = "requested snapshot not taken: n1 accepted a request for a snapshot";
+            trace.holds(Circumstance::Unapplied, OracleId::Healthy, reason)
+        };
+
+        assert!(with_applied(1));
+        assert!(!with_applied(2));
+    }
+
+    #[test]
+    fn a_lost_quorum_depends_on_whether_every_voter_knows_its_role() {
+        let known_to_n2 = |voters: &str| {
+            let trace =
+                Trace::default().boot_with_voters(1, "n1 and n2").boot_with_voters(2, voters);
+            let reason = "membership change loses the quorum: n1 agreed to take the vote from n3";
+            trace.holds(Circumstance::UninformedVoter, OracleId::LaneOrder, reason)
+        };
+
+        assert!(known_to_n2("n1"));
+        assert!(!known_to_n2("n1 and n2"));
+    }
+}
