@@ -40,7 +40,8 @@ pub struct Fingerprint {
     /// The fingerprint that was used until causes were taken into account. It is as broad as
     /// `former` for the safety rules, and comparisons ignore it too.
     previous: u32,
-    /// The fingerprint of 0.1.2, which depends on more accidents of the run. Comparisons ignore it.
+    /// The fingerprint of 0.1.2, which depends less on the cause and more on accidents of the run.
+    /// Comparisons ignore it.
     released: u32,
     /// The fingerprint that 0.1.2 would compute if it left out the files that a server had not
     /// synced. Comparisons ignore it too.

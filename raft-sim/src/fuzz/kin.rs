@@ -224,8 +224,8 @@ pub(super) fn groups<'a>(
             probes(a).iter().any(|related| related.contains(&b.fingerprint))
         };
         let linked = produces(a, b) || produces(b, a);
-        // If the fingerprint comes from the trace, matching messages indicate one cause. If it
-        // comes from the message, different fingerprints already mean different causes.
+        // If the fingerprint can come from a forbidden step, matching messages indicate one cause.
+        // Otherwise, different fingerprints already mean different causes.
         let by_event = matches!(a.cause, Cause::Oracle(id) if fingerprint::is_named_by_event(id));
         let both_probed = was_probed(a) && was_probed(b);
         let same_words = by_event && both_probed && reason_prefix(a) == reason_prefix(b);

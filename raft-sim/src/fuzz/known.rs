@@ -54,9 +54,10 @@ impl Known {
     }
 
     /// Returns the indexes of the entries that mute `fingerprint`, matching its current form or one
-    /// of an earlier version. The broad IDs of 0.1.1 and before come last.
+    /// of an earlier version. Newer IDs come first.
     fn positions(&self, fingerprint: Fingerprint) -> impl Iterator<Item = usize> {
-        let ids = narrow_ids(fingerprint).chain(fingerprint.earlier());
+        let ids =
+            [fingerprint].into_iter().chain(fingerprint.released()).chain(fingerprint.earlier());
         let names = ids.map(|id| id.to_string());
         names.filter_map(|name| self.0.iter().position(|entry| entry.fingerprint == name))
     }
@@ -65,11 +66,6 @@ impl Known {
     fn position(&self, fingerprint: Fingerprint) -> Option<usize> {
         self.positions(fingerprint).next()
     }
-}
-
-/// Returns the IDs of a failure with `fingerprint` that are derived from its cause.
-fn narrow_ids(fingerprint: Fingerprint) -> impl Iterator<Item = Fingerprint> {
-    fingerprint.released().into_iter().chain([fingerprint])
 }
 
 /// An entry of `known.toml` with the number of failures that it muted.
@@ -124,7 +120,7 @@ impl KnownCounts {
             return false;
         };
 
-        if narrow_ids(fingerprint).all(|id| id.to_string() != muted.fingerprint) {
+        if fingerprint.to_string() != muted.fingerprint {
             self.broad.entry(muted.fingerprint.clone()).or_default().insert(fingerprint);
         }
         muted.count += 1;
@@ -249,7 +245,25 @@ mod tests {
         let mut counts = KnownCounts::new(Known::parse("a487f1d3 = 'with files'").unwrap());
         assert!(counts.count(two_files, 0));
         assert!(!counts.count(one_file, 1));
-        assert_eq!(counts.broad_ids().count(), 0);
+    }
+
+    #[test]
+    fn an_id_of_0_1_2_comes_with_a_warning_and_yields_to_the_current_id() {
+        let current = lost_write("data in `journal-1-1`");
+        let count_with = |text: &str| {
+            let mut counts = KnownCounts::new(Known::parse(text).unwrap());
+            assert!(counts.count(current, 0));
+            counts
+        };
+
+        let only_old = count_with("7ecd6682 = 'old'");
+        let warning = only_old.broad_ids().next().unwrap();
+        assert!(warning.contains(&format!("it muted {current}")), "{warning}");
+
+        let both = count_with(&format!("7ecd6682 = 'old'\n{current} = 'new'"));
+        let counted = both.list().iter().find(|muted| muted.count > 0).unwrap();
+        assert_eq!(counted.why, "new");
+        assert_eq!(both.broad_ids().count(), 0);
     }
 
     #[test]

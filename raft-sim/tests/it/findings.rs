@@ -128,6 +128,19 @@ fn two_stalls_that_shared_an_id_are_muted_one_by_one_and_both_by_that_id() {
 }
 
 #[test]
+fn an_earlier_change_of_leader_does_not_give_a_bug_a_second_id() {
+    let dir = tempfile::tempdir().unwrap();
+    for (bug, seeds) in [("refused-though-open", "1..3"), ("pre-vote-term-ignored", "1..15")] {
+        let flags = "--no-vacuity-gate --shrink-events 0 --json --quiet";
+        let args = format!("fuzz --system naive+{bug} --seeds {seeds} {flags}");
+        let report = run(dir.path(), &args).json();
+
+        assert_eq!(count_at(&report, "/failed"), 2, "{bug}");
+        assert_eq!(count_at(&report, "/findings/0/count"), 2, "{bug}");
+    }
+}
+
+#[test]
 fn the_former_id_of_a_win_without_a_majority_mutes_each_of_its_kinds() {
     let dir = tempfile::tempdir().unwrap();
     let args = "fuzz --system naive+half-is-majority --seeds 0..3 --shrink-events 0 --json --quiet";

@@ -1,7 +1,11 @@
 //! The circumstances that tell apart the usual causes of one failure message.
 //!
 //! The finding ID of a failure depends on whether its circumstance holds. If that is an accident,
-//! one bug gets two IDs, and the shrinker preserves the accident. A failure therefore has at most one.
+//! one bug gets two IDs, and the shrinker preserves the accident. Only one circumstance is therefore
+//! checked for each failure.
+//!
+//! The nodes and entries come from the subject that the oracle states, so a change of that subject
+//! can change finding IDs.
 
 use super::{
     Failure,
@@ -17,13 +21,14 @@ use crate::{
 /// A fact about the nodes or the entries that a violation names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Circumstance {
-    /// The entry has replaced another one, whose client may have received its result.
+    /// A node has removed an entry at the index, so a client may have received the result of its
+    /// replacement.
     Overwritten,
     /// Two state machines took their next step at different entries, so one has skipped something.
     OtherEntry,
     /// One of two state machines was restored, which may have lost a part of its state.
     Restored,
-    /// The entry is the first of its term, so its leader had only its log to go by.
+    /// The entry is the first of its term, so its leader had to read the last label from its log.
     OpensTerm,
     /// The node has not applied all the entries that it has committed.
     Unapplied,
@@ -38,7 +43,9 @@ impl Circumstance {
         let compares_nodes = || nodes_in(&failure.claim()).len() > 1;
 
         match failure.rule()? {
-            Rule::NothingLost => Some(Self::Overwritten),
+            Rule::NothingLost if failure.reason.ends_with("no node has applied it") => {
+                Some(Self::Overwritten)
+            }
             Rule::ApplyOnceInOrder if is(Defect::ReplicasDiffer) => Some(Self::OtherEntry),
             Rule::ApplyOnceInOrder if compares_nodes() => Some(Self::Restored),
             Rule::LabelsMonotone => Some(Self::OpensTerm),

@@ -168,8 +168,7 @@ impl Failure {
 
     /// Returns what identifies a failure in which no step is known to be wrong.
     fn circumstances(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Signature> {
-        // The ID of a finding must be the same for its trace from an earlier release, which states no
-        // subject.
+        // The IDs of 0.1.2 were derived from the message, because its traces state no subject.
         let focus = Focus::on(subject_in(self));
         if self.rule() == Some(Rule::ReadFreshness) {
             let release = actions

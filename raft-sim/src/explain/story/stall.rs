@@ -398,14 +398,9 @@ fn leaderless(narrator: &Narrator<'_>, actions: &[Action], excused: &Excused) ->
         .max_by_key(|(n, node)| (claim(**n, node), has_role(**n, Meaning::Voter)))?;
     let (&released_n, released_best) = running.max_by_key(|(n, node)| claim(**n, node))?;
 
-    let is_leaving = has_role(n, Meaning::Voter) && !known.voters(n).concat().contains(&n);
-    let is_term_ignored =
-        nodes.iter().any(|(n, node)| node.up && known.rejecting_term(*n) > node.term);
-    let circumstances = [is_leaving, is_term_ignored, has_fruitless_terms(best, actions)];
-
-    let mut words = standing(narrator, n, best);
-    words.extend(circumstances.map(|holds| holds.to_string()));
-    let signature = Signature::new(words, standing(narrator, released_n, released_best));
+    let mut words = election_state(narrator, n, best);
+    words.push(election_obstacle(narrator, actions, n, best).to_owned());
+    let signature = Signature::new(words, election_state(narrator, released_n, released_best));
 
     let others = nodes.iter().filter(|(peer, node)| **peer != n && node.up && node.term > 0);
     let involved = core::iter::once(n).chain(others.map(|(peer, _)| *peer)).collect();
@@ -416,16 +411,40 @@ fn leaderless(narrator: &Narrator<'_>, actions: &[Action], excused: &Excused) ->
 }
 
 /// Returns the words that describe how `node`, whose id is `n`, takes part in elections.
-fn standing(narrator: &Narrator<'_>, n: u64, node: &NodeNow) -> Vec<String> {
+fn election_state(narrator: &Narrator<'_>, n: u64, node: &NodeNow) -> Vec<String> {
     let mut words = unusual(narrator, n);
     words.push(narrator.known.field(n, Field::Membership).to_owned());
     words.push(if node.role == "Follower" { "waits" } else { "campaigns" }.to_owned());
     words
 }
 
+/// Names the first known circumstance that may keep `node`, whose id is `n`, from winning. Finding
+/// IDs are derived from the name, so it must never be reworded.
+fn election_obstacle(
+    narrator: &Narrator<'_>,
+    actions: &[Action],
+    n: u64,
+    node: &NodeNow,
+) -> &'static str {
+    let known = &narrator.known;
+    let is_voter = known.meaning(n, Field::Membership) == Meaning::Voter;
+    let ignores_term =
+        |(n, node): (&u64, &NodeNow)| node.up && known.rejecting_term(*n) > node.term;
+
+    if is_voter && !known.voters(n).concat().contains(&n) {
+        "leaves"
+    } else if node.role == "Follower" && has_unapplied_terms(node, actions) {
+        "unapplied terms"
+    } else if narrator.cluster.nodes.iter().any(ignores_term) {
+        "ignored term"
+    } else {
+        "unknown"
+    }
+}
+
 /// Returns whether the log of `node` ends with entries of several terms that no node has applied.
-/// The trouble has then begun before the elections started to fail.
-fn has_fruitless_terms(node: &NodeNow, actions: &[Action]) -> bool {
+/// A node whose log has no room for another term does not campaign.
+fn has_unapplied_terms(node: &NodeNow, actions: &[Action]) -> bool {
     let applications = actions.iter().filter(|action| action.kind == Kind::Apply);
     let ends = applications.filter_map(|action| Some(*action.entries.as_ref()?.end()));
     let applied = ends.max().unwrap_or(0);
