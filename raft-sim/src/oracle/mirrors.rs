@@ -6,7 +6,7 @@
 
 use raft_core::{Incarnation, LogIndex, NodeId, Role, Term};
 
-use super::{chain::Chain, safety::epoch::KeptLog};
+use super::{chain::Chain, configurations::Configurations, safety::epoch::KeptLog};
 use crate::{
     collections::FixedMap,
     process::{EntryId, HardRecord, NodeView},
@@ -130,6 +130,7 @@ pub(super) struct Mirrors {
     initial: Quorum,
     /// The quorum that made the latest commit.
     pub(super) commit_quorum: Quorum,
+    pub(super) configurations: Configurations,
     /// The log of all committed entries, except those that an unsafe recovery gave up.
     pub(super) committed: Chain,
     /// The last index of the bootstrap prefix, which is committed without any quorum.
@@ -166,6 +167,7 @@ impl Mirrors {
         Self {
             initial,
             commit_quorum: initial,
+            configurations: Configurations::default(),
             nodes: ids.into_iter().map(|id| NodeMirror::new(id, initial)).collect(),
             committed: Chain::with_capacity(1024),
             bootstrap_index: LogIndex::ZERO,

@@ -8,6 +8,7 @@
 mod about;
 mod chain;
 mod cluster;
+mod configurations;
 mod contacts;
 mod contract;
 pub mod coverage;

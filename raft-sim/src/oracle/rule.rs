@@ -85,8 +85,8 @@ rules! {
         "A snapshot contains exactly the state that results from applying the committed log up to \
          its index.";
     ConfigurationSafety, "configuration-safety", ConfigurationSafety,
-        "The majorities of consecutive configurations overlap, and a leader starts a membership \
-         change only after the previous one is committed.";
+        "The majorities of consecutive configurations overlap, a leader starts a membership \
+         change only after the previous one is committed, and every node follows the change.";
     OnlyVotersCount, "only-voters-count", OnlyVotersCount,
         "A node wins an election or commits an entry only with replies from a majority of the \
          voters in its configuration.";

@@ -2,7 +2,7 @@
 
 use raft_core::NodeId;
 
-use crate::oracle::{About, Check, Cluster, Defect, Op};
+use crate::oracle::{About, Check, Cluster, Defect, Op, configurations::describe_voters};
 
 pub(crate) fn succeeded_unapplied(cluster: &impl Cluster, n: usize, op: u64) -> Check {
     let id = cluster.node(n).id;
@@ -21,8 +21,8 @@ pub(crate) fn other_voters(
     let index = node.view.configuration;
     let details = format!(
         "{id} uses the voters {}, but its newest configuration, at index {index}, has {}",
-        names(voters, outgoing),
-        names(&node.view.voters, &node.view.outgoing)
+        describe_voters(voters, outgoing),
+        describe_voters(&node.view.voters, &node.view.outgoing)
     );
     Defect::ConfigurationNotStored.at(id, details.about(&[&id, &index]))
 }
@@ -34,13 +34,4 @@ pub(crate) fn thread_used(cluster: &impl Cluster, n: usize) -> Check {
          repeat; run that work in a task"
     );
     Defect::ThreadUsed.at(id, details.about(&[&id]))
-}
-
-fn names(voters: &[NodeId], outgoing: &[NodeId]) -> String {
-    let list =
-        |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
-    match outgoing {
-        [] => list(voters),
-        _ => format!("{} (joint with {})", list(voters), list(outgoing)),
-    }
 }

@@ -13,7 +13,8 @@ use super::{
 use crate::{
     oracle::{
         About, Broken, Defect, Details, Observation, OracleId, OracleLevel, Phase, Published, Rule,
-        broken, contract::storage_requests,
+        broken, configurations::WrittenConfiguration, contract::storage_requests,
+        safety::configuration,
     },
     process::{Changed, EntryId, HardRecord, MessageKind, MessageLabel, NodeView},
     units::Ns,
@@ -74,7 +75,12 @@ impl Oracles {
             }
             Observation::ConfigurationWritten { entry, voters, outgoing, lives } => {
                 let quorum = self.mirrors.quorum_of(voters, outgoing, lives);
-                self.only_voters.on_configuration(entry, quorum);
+                self.mirrors.configurations.insert(WrittenConfiguration {
+                    entry,
+                    quorum,
+                    voters: voters.to_vec(),
+                    outgoing: outgoing.to_vec(),
+                });
             }
             Observation::ReadEntries { node, first, last } => self.on_read(node, first, last)?,
             Observation::AckedWritesLost { count, .. } => {
@@ -446,6 +452,9 @@ impl Oracles {
         }
         if self.is_on(OracleId::OnlyVotersCount) {
             self.only_voters.on_committed(&self.mirrors, slot, before, view, is_new)?;
+        }
+        if self.is_on(OracleId::ConfigurationSafety) {
+            configuration::check_adopted(&self.mirrors, slot, view)?;
         }
         if is_new && self.is_on(OracleId::LeaderCompleteness) {
             self.completeness.on_committed(&self.mirrors, view.commit, view.term)?;

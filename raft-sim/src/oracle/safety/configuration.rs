@@ -6,11 +6,16 @@
 //! configuration. It holds only for consecutive configurations, so each step must wait until the
 //! previous one is committed. Thesis §4.1–§4.3, and Ongaro's 2015 note on the bug in single-server
 //! changes.
+//!
+//! The steps are safe only if the nodes take them, so every node must also use a configuration
+//! that it has committed.
 
 use raft_core::{LogIndex, NodeId, Role};
 
 use crate::{
-    oracle::{About, Check, OracleId, broken, mirrors::Mirrors},
+    oracle::{
+        About, Check, Defect, OracleId, broken, configurations::describe_voters, mirrors::Mirrors,
+    },
     process::NodeView,
 };
 
@@ -45,6 +50,33 @@ fn reverts_witness_conversion(before: &NodeView, after: &NodeView) -> bool {
         && before.outgoing == after.outgoing
         && before.members.len() < after.members.len()
         && before.members.iter().all(kept)
+}
+
+/// Checks that the node at `slot` uses the newest configuration in its log, if it has committed it.
+/// An earlier adoption matters only on a leader, for which `only-voters-count` requires it.
+pub(crate) fn check_adopted(mirrors: &Mirrors, slot: usize, view: &NodeView) -> Check {
+    let node = &mirrors.nodes[slot];
+    let Some(newest) = mirrors.configurations.newest_in(node) else { return Ok(()) };
+    let position = newest.entry.position;
+    if view.voters.is_empty() || position.index > view.commit {
+        return Ok(());
+    }
+
+    // Quorums cannot be compared, because a node with a wiped disk has two slots.
+    let is_same =
+        |a: &[NodeId], b: &[NodeId]| a.len() == b.len() && a.iter().all(|id| b.contains(id));
+    if is_same(&view.voters, &newest.voters) && is_same(&view.outgoing, &newest.outgoing) {
+        return Ok(());
+    }
+
+    let id = node.id;
+    let details = format!(
+        "{id} uses the voters {}, but its newest configuration, at index {}, has {}",
+        describe_voters(&view.voters, &view.outgoing),
+        position.index,
+        describe_voters(&newest.voters, &newest.outgoing)
+    );
+    Defect::ConfigurationNotStored.at(id, details.about(&[&id, &position]))
 }
 
 impl ConfigurationSafety {
@@ -149,8 +181,11 @@ impl ConfigurationSafety {
 mod tests {
     use raft_core::{LogIndex, NodeId};
 
-    use crate::oracle::OracleId::ConfigurationSafety;
-    use crate::oracle::testkit::{Kit, Outcome};
+    use crate::oracle::{
+        Observation,
+        OracleId::ConfigurationSafety,
+        testkit::{Kit, Outcome, entry},
+    };
 
     fn nodes(ids: &[u64]) -> Vec<NodeId> {
         ids.iter().copied().map(NodeId).collect()
@@ -206,6 +241,44 @@ mod tests {
                 assert_eq!(super::majorities_overlap(&members(a), &members(b)), !can_split);
             }
         }
+    }
+
+    /// Returns a cluster in which leader n1 has committed entry 2, which removes n3. The follower
+    /// n2 stores that entry.
+    fn removal_committed() -> Kit {
+        let mut kit = Kit::new(3);
+        kit.elect(1, 1, &[2, 3]).unwrap();
+        for node in [1, 2, 3] {
+            kit.replicate(node, 1, 2).unwrap();
+        }
+        kit.commit(1, 1).unwrap();
+
+        let voters = nodes(&[1, 2]);
+        let entry = entry(1, 2);
+        let written =
+            Observation::ConfigurationWritten { entry, voters: &voters, outgoing: &[], lives: &[] };
+        kit.observe(written).unwrap();
+        kit.view(1, |view| view.voters = voters).unwrap();
+        kit.commit(1, 2).unwrap();
+        kit
+    }
+
+    #[test]
+    fn a_follower_that_ignores_a_committed_configuration_is_detected() {
+        let mut kit = removal_committed();
+        kit.view(2, |view| view.commit = LogIndex(1)).unwrap();
+
+        let outcome = kit.view(2, |view| view.commit = LogIndex(2));
+        let reason =
+            "n2 uses the voters n1, n2, n3, but its newest configuration, at index 2, has n1, n2";
+        kit.assert_violation(outcome, ConfigurationSafety, 2, reason);
+    }
+
+    #[test]
+    fn a_follower_may_list_its_voters_in_any_order() {
+        let mut kit = removal_committed();
+        kit.view(2, |view| view.voters = nodes(&[2, 1])).unwrap();
+        kit.view(2, |view| view.commit = LogIndex(2)).unwrap();
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::{
         About, Check, OracleId, broken,
         mirrors::{Mirrors, NODES_MAX, Quorum},
     },
-    process::{Claim, EntryId, MessageKind, MessageLabel, NodeView},
+    process::{Claim, MessageKind, MessageLabel, NodeView},
 };
 
 /// The replies that one node has received in its current term and boot.
@@ -63,13 +63,6 @@ impl Replies {
     }
 }
 
-/// A configuration entry that some node has written.
-#[derive(Clone, Copy, Debug)]
-struct WrittenConfiguration {
-    entry: EntryId,
-    quorum: Quorum,
-}
-
 /// The `only-voters-count` oracle.
 #[derive(Clone, Debug)]
 pub(crate) struct OnlyVoters {
@@ -87,8 +80,6 @@ pub(crate) struct OnlyVoters {
     earlier: Vec<Replies>,
     /// The highest index that any leader has committed on the basis of replies.
     backed: LogIndex,
-    /// All configuration entries of all logs, in ascending order of index.
-    configurations: Vec<WrittenConfiguration>,
 }
 
 impl Default for OnlyVoters {
@@ -101,7 +92,6 @@ impl Default for OnlyVoters {
             replies: vec![Replies::default(); NODES_MAX],
             earlier: Vec::new(),
             backed: LogIndex::ZERO,
-            configurations: Vec::new(),
         }
     }
 }
@@ -115,49 +105,6 @@ impl OnlyVoters {
     /// Forgets the replies that the node at `slot` received before its restart.
     pub(crate) fn on_boot(&mut self, slot: usize) {
         self.replies[slot] = Replies::default();
-    }
-
-    /// Records that some node has written the configuration `entry` with the given quorum.
-    pub(crate) fn on_configuration(&mut self, entry: EntryId, quorum: Quorum) {
-        let index = entry.position.index;
-        let at = self.configurations.partition_point(|known| known.entry.position.index < index);
-        let mut same = self.configurations[at..].iter();
-        if !same.any(|known| known.entry == entry) {
-            self.configurations.insert(at, WrittenConfiguration { entry, quorum });
-        }
-    }
-
-    /// Checks that the node at `slot` uses the newest configuration in its log, whether or not it
-    /// is committed. A configuration that has not been emitted for writing yet cannot be checked.
-    fn check_configuration(&self, mirrors: &Mirrors, slot: usize) -> Check {
-        let node = &mirrors.nodes[slot];
-        let in_log = |written: &&WrittenConfiguration| {
-            let entry = written.entry;
-            let link = node.memory.link(entry.position.index);
-            link.is_some_and(|link| link.hash == entry.hash && link.term == entry.position.term)
-        };
-        let newest = self.configurations.iter().rev().find(in_log);
-        let Some(WrittenConfiguration { entry, quorum }) = newest else {
-            return Ok(());
-        };
-        if *quorum == node.quorum || node.configuration > entry.position.index {
-            return Ok(());
-        }
-
-        let names = |quorum: Quorum| mirrors.names(quorum, quorum.all());
-        broken(
-            OracleId::OnlyVotersCount,
-            node.id,
-            format!(
-                "{} uses the voters {}, but the newest configuration in its log, at {}, has \
-                 {}",
-                node.id,
-                names(node.quorum),
-                entry.position,
-                names(*quorum)
-            )
-            .about(&[&node.id, &entry.position]),
-        )
     }
 
     /// Records that the node with index `slot` received a vote or acknowledgement from the node
@@ -209,7 +156,7 @@ impl OnlyVoters {
     /// Checks that the new leader of `term` at `slot` has received votes from a quorum.
     pub(crate) fn on_elected(&mut self, mirrors: &Mirrors, slot: usize, term: Term) -> Check {
         self.checks += 1;
-        self.check_configuration(mirrors, slot)?;
+        check_configuration(mirrors, slot)?;
 
         let node = &mirrors.nodes[slot];
         let own = mirrors.durable_votes(term, node.id) & (1 << slot);
@@ -271,7 +218,7 @@ impl OnlyVoters {
 
         self.checks += 1;
         if after.role == Role::Leader {
-            self.check_configuration(mirrors, slot)?;
+            check_configuration(mirrors, slot)?;
         }
 
         let holders = self.acknowledged_by(mirrors, slot, term, commit);
@@ -324,6 +271,26 @@ impl OnlyVoters {
         }
         holders
     }
+}
+
+/// Checks that the leader at `slot` uses the newest configuration in its log, whether or not it is
+/// committed.
+fn check_configuration(mirrors: &Mirrors, slot: usize) -> Check {
+    let node = &mirrors.nodes[slot];
+    let newest = mirrors.configurations.newest_in(node);
+    let Some(newest) = newest.filter(|newest| newest.quorum != node.quorum) else {
+        return Ok(());
+    };
+
+    let id = node.id;
+    let position = newest.entry.position;
+    let names = |quorum: Quorum| mirrors.names(quorum, quorum.all());
+    let details = format!(
+        "{id} uses the voters {}, but the newest configuration in its log, at {position}, has {}",
+        names(node.quorum),
+        names(newest.quorum)
+    );
+    broken(OracleId::OnlyVotersCount, id, details.about(&[&id, &position]))
 }
 
 /// Formats the nodes in `set` that replied but are not voters of `quorum`, for violation messages.
