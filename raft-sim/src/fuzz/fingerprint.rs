@@ -118,7 +118,7 @@ impl fmt::Display for Fingerprint {
 #[must_use]
 pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
     let earlier = of_earlier_versions(violation, trace);
-    let Signature { words, released, files } = cause::describe(violation, trace);
+    let Signature { words, twin_rule, released, files } = cause::describe(violation, trace);
     if words.is_empty() && released.is_empty() && files.is_empty() {
         return earlier;
     }
@@ -126,7 +126,7 @@ pub fn of_violation(violation: &Violation, trace: &[Line]) -> Fingerprint {
     // A forbidden step has the same fingerprint as the damage to which it leads.
     let rule = violation.rule();
     let rule = if Rule::OF_STEPS.contains(&rule) { Rule::of(rule.oracle()) } else { rule };
-    let hash = of_cause(rule, &words);
+    let hash = of_cause(twin_rule.unwrap_or(rule), &words);
     let without_files = of_cause(rule, &released);
     let released = of_cause(rule, &[released, files].concat());
     Fingerprint { hash, released, without_files, ..earlier }
@@ -260,7 +260,7 @@ mod tests {
 
     use super::{Crash, Fingerprint, of_panic, of_violation};
     use crate::{
-        oracle::{OracleId, Violation},
+        oracle::{OracleId, Rule, Violation},
         outcome::Line,
     };
 
@@ -393,6 +393,47 @@ mod tests {
         assert_eq!(empty_log, no_log);
         assert_ne!(empty_log, journal);
         assert_eq!(journal.released()[0].to_string(), "7ecd6682");
+    }
+
+    #[test]
+    fn a_corrupt_file_has_one_id_whether_a_real_or_a_trial_restart_finds_it() {
+        let damage = "/n1/journal-1-1 is damaged: the record at byte 64 is corrupt";
+        let of = |rule: Rule, reason: String| of_message(rule.oracle(), reason);
+
+        let trial = of(Rule::StoreDurable, format!("durable write lost: {damage}"));
+        let real = of(Rule::CorruptionReal, format!("intact disk reported as corrupt: {damage}"));
+        assert_eq!(trial, real);
+        assert_ne!(trial.released(), real.released());
+
+        let unspecified = "intact disk reported as corrupt: n1 waits for its repair";
+        assert_ne!(real, of(Rule::CorruptionReal, unspecified.to_owned()));
+    }
+
+    #[test]
+    fn the_name_of_a_group_does_not_count() {
+        let lost = |details: &str| {
+            of_message(Rule::StoreDurable.oracle(), format!("durable write lost: {details}"))
+        };
+
+        let forgotten = lost("n2 had persisted term 5, but started with term 3");
+        assert_eq!(forgotten, lost("in group users, n1 had persisted term 4, but started empty"));
+        assert_ne!(forgotten, lost("in group users, n1 would start with a new incarnation"));
+    }
+
+    #[test]
+    fn the_roles_of_a_member_that_ignores_its_configuration_do_not_count() {
+        let wrong = |headline: &str| {
+            let reason = format!("{headline}: n1 disagrees with the configuration at index 14");
+            of_message(OracleId::Healthy, reason)
+        };
+
+        let witness = wrong("a member that is configured as a Witness acts as a Voter");
+        let voter = wrong("a member that is configured as a Voter acts as a Learner");
+        let removed = wrong("a removed member still acts as a Voter");
+        assert_eq!(witness, voter);
+        assert_ne!(witness.released(), voter.released());
+        assert_ne!(witness, removed);
+        assert_eq!(removed, wrong("a removed member still acts as a Learner"));
     }
 
     #[test]

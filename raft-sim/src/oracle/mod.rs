@@ -54,6 +54,7 @@ pub(crate) use self::{
     rule::RuleSet,
     safety::{
         linearizable::{Linearizability, check as check_history},
+        nothing_lost::NEVER_APPLIED,
         restart::compare as compare_restart,
     },
     strictness::Strictness,

@@ -1,6 +1,6 @@
 //! Tests that each cause produces one finding, and that muting a known finding hides no other.
 
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use raft_sim::{
     fuzz::{
@@ -13,7 +13,7 @@ use raft_sim::{
 };
 use serde_json::Value;
 
-use crate::cli_run::{at, count_at, run};
+use crate::cli_run::{CommandOutput, at, count_at, run};
 
 /// Counts the fingerprints of the first `wanted` failures of `bug`.
 fn causes(bug: Bug, wanted: u64) -> BTreeMap<String, u64> {
@@ -106,13 +106,16 @@ fn an_id_mutes_only_its_own_cause_and_a_broad_one_comes_with_a_warning() {
     assert!(muted.err.contains("b5e593ff has a broad ID") && muted.err.contains(&id), "{muted:?}");
 }
 
+/// Fuzzes `naive` in `dir` without shrinking. `bug_and_seeds` is the name of a bug, followed by flags.
+fn fuzz_naive(dir: &Path, bug_and_seeds: &str) -> CommandOutput {
+    let flags = "--no-vacuity-gate --shrink-events 0 --json --quiet";
+    run(dir, &format!("fuzz --system naive+{bug_and_seeds} {flags}"))
+}
+
 #[test]
 fn two_stalls_that_shared_an_id_are_muted_one_by_one_and_both_by_that_id() {
     let dir = tempfile::tempdir().unwrap();
-    let fuzz = |bug: &str| {
-        let flags = "--no-vacuity-gate --shrink-events 0 --json --quiet";
-        run(dir.path(), &format!("fuzz --system naive+{bug} {flags}"))
-    };
+    let fuzz = |bug: &str| fuzz_naive(dir.path(), bug);
     let mute = |id: &str| fs::write(dir.path().join("known.toml"), format!("{id} = 'known'"));
     let rejects_all = "sticky-for-ever --seeds 3..4";
     let ignores_term = "pre-vote-term-ignored --seeds 14..15";
@@ -131,9 +134,7 @@ fn two_stalls_that_shared_an_id_are_muted_one_by_one_and_both_by_that_id() {
 fn an_earlier_change_of_leader_does_not_give_a_bug_a_second_id() {
     let dir = tempfile::tempdir().unwrap();
     for (bug, seeds) in [("refused-though-open", "1..3"), ("pre-vote-term-ignored", "1..15")] {
-        let flags = "--no-vacuity-gate --shrink-events 0 --json --quiet";
-        let args = format!("fuzz --system naive+{bug} --seeds {seeds} {flags}");
-        let report = run(dir.path(), &args).json();
+        let report = fuzz_naive(dir.path(), &format!("{bug} --seeds {seeds}")).json();
 
         assert_eq!(count_at(&report, "/failed"), 2, "{bug}");
         assert_eq!(count_at(&report, "/findings/0/count"), 2, "{bug}");
@@ -143,9 +144,8 @@ fn an_earlier_change_of_leader_does_not_give_a_bug_a_second_id() {
 #[test]
 fn the_former_id_of_a_win_without_a_majority_mutes_each_of_its_kinds() {
     let dir = tempfile::tempdir().unwrap();
-    let args = "fuzz --system naive+half-is-majority --seeds 0..3 --shrink-events 0 --json --quiet";
     let count_ids = || {
-        let report = run(dir.path(), args).json();
+        let report = fuzz_naive(dir.path(), "half-is-majority --seeds 0..3").json();
         let findings = at(&report, "/findings").as_array().unwrap();
         findings.iter().filter(|finding| finding["rule"] == "leader-holds-durable-quorum").count()
     };
@@ -155,6 +155,21 @@ fn the_former_id_of_a_win_without_a_majority_mutes_each_of_its_kinds() {
 
     fs::write(dir.path().join("known.toml"), "c43d6384 = 'known'").unwrap();
     assert_eq!(count_ids(), 0);
+}
+
+#[test]
+fn a_win_without_a_majority_has_one_id_under_both_rules_that_count_votes() {
+    let dir = tempfile::tempdir().unwrap();
+    let finding = |seeds: &str| {
+        let report = fuzz_naive(dir.path(), &format!("half-is-majority --seeds {seeds}")).json();
+        at(&report, "/findings/0").clone()
+    };
+
+    let not_received = finding("3..4");
+    let not_durable = finding("4..5");
+    assert_eq!(not_received["rule"], "only-voters-count");
+    assert_eq!(not_durable["rule"], "leader-holds-durable-quorum");
+    assert_eq!(not_received["fingerprint"], not_durable["fingerprint"]);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::{
     mentions::nodes_in,
 };
 use crate::{
-    oracle::{Defect, Rule, Subject},
+    oracle::{Defect, NEVER_APPLIED, Rule, Subject},
     outcome::Line,
 };
 
@@ -43,9 +43,7 @@ impl Circumstance {
         let compares_nodes = || nodes_in(&failure.claim()).len() > 1;
 
         match failure.rule()? {
-            Rule::NothingLost if failure.reason.ends_with("no node has applied it") => {
-                Some(Self::Overwritten)
-            }
+            Rule::NothingLost if failure.reason.contains(NEVER_APPLIED) => Some(Self::Overwritten),
             Rule::ApplyOnceInOrder if is(Defect::ReplicasDiffer) => Some(Self::OtherEntry),
             Rule::ApplyOnceInOrder if compares_nodes() => Some(Self::Restored),
             Rule::LabelsMonotone => Some(Self::OpensTerm),
@@ -131,10 +129,9 @@ fn has_unapplied(narrator: &Narrator<'_>, n: u64) -> bool {
 fn has_uninformed_voter(narrator: &Narrator<'_>, leader: u64) -> bool {
     let known = &narrator.known;
     let is_running = |n: &u64| narrator.cluster.nodes.get(n).is_some_and(|node| node.up);
-    let is_informed = |n: u64| known.voters(n).concat().contains(&n);
 
     let voters = known.voters(leader).concat();
-    voters.into_iter().filter(is_running).any(|n| !is_informed(n))
+    voters.into_iter().filter(is_running).any(|n| !known.counts_itself(n))
 }
 
 #[cfg(test)]

@@ -47,6 +47,9 @@ pub(crate) enum Cause {
 #[derive(Debug, Default)]
 pub(crate) struct Signature {
     pub(crate) words: Vec<String>,
+    /// The rule that goes into the current ID instead of the violated one. Two rules can report the
+    /// same fact, and an accident of the run decides which of them does so first.
+    pub(crate) twin_rule: Option<Rule>,
     /// The words of 0.1.2, apart from `files`. They must never change, because users have stored
     /// the IDs.
     pub(crate) released: Vec<String>,
@@ -57,7 +60,7 @@ pub(crate) struct Signature {
 
 impl Signature {
     pub(crate) const fn new(words: Vec<String>, released: Vec<String>) -> Self {
-        Self { words, released, files: Vec::new() }
+        Self { words, twin_rule: None, released, files: Vec::new() }
     }
 
     /// Returns a signature that is the same as in 0.1.2.
@@ -160,7 +163,12 @@ impl Failure {
             let step = actions.iter().filter(|action| action.position == first.position);
             let names = step.filter_map(|action| action.flaw);
             let released = names.clone().map(flaws::released_name);
-            return Cause::Step(Signature::new(sorted(names), sorted(released)));
+            let signature = Signature::new(sorted(names), sorted(released));
+
+            // One rule counts the votes that have arrived, and its twin those that are durable.
+            let lacks_votes = first.kind == Kind::Win && self.rule() == Some(Rule::OnlyVotersCount);
+            let twin_rule = lacks_votes.then_some(Rule::LeaderHoldsDurableQuorum);
+            return Cause::Step(Signature { twin_rule, ..signature });
         }
 
         Cause::Circumstances(self.circumstances(&narrator, &actions).unwrap_or_default())

@@ -167,6 +167,11 @@ impl Knowledge {
             .collect()
     }
 
+    /// Returns whether node `n` is a voter of its own configuration.
+    pub(super) fn counts_itself(&self, n: u64) -> bool {
+        self.voters(n).iter().any(|half| half.contains(&n))
+    }
+
     /// Returns the terms of the entries on the disk of node `n`.
     pub(super) fn disk(&self, n: u64) -> &[u64] {
         self.disks.get(&n).map_or(&[], Vec::as_slice)

@@ -431,7 +431,7 @@ fn election_obstacle(
     let ignores_term =
         |(n, node): (&u64, &NodeNow)| node.up && known.rejecting_term(*n) > node.term;
 
-    if is_voter && !known.voters(n).concat().contains(&n) {
+    if is_voter && !known.counts_itself(n) {
         "leaves"
     } else if node.role == "Follower" && has_unapplied_terms(node, actions) {
         "unapplied terms"

@@ -11,6 +11,9 @@ use crate::{
 /// words tend to vary between runs, for example with the number of nodes in a list.
 const CLAUSE_WORDS: [usize; 4] = [8, 3, 3, 3];
 
+/// The defects whose headlines end with the roles that the member happens to have.
+const ENDING_IN_ROLES: [Defect; 2] = [Defect::WrongMembership, Defect::RemovalUnnoticed];
+
 fn failure(violation: &Violation) -> Failure {
     let Violation { oracle, event, reason, .. } = violation;
     Failure { oracle: Some(*oracle), event: *event, reason: reason.clone() }
@@ -73,8 +76,30 @@ fn outline(reason: &str) -> Signature {
     let clauses: Vec<&str> = (claim.split(": "))
         .filter(|clause| !clause.starts_with("if ") && !words::without_numbers(clause).is_empty())
         .collect();
+    let released = first_words(&clauses);
 
-    Signature::new(identifying_words(&clauses), first_words(&clauses))
+    let mut clauses: Vec<&str> = clauses.into_iter().map(without_accidents).collect();
+    let mut twin_rule = None;
+    // A real restart reports a corrupt file under one rule, and a trial restart under another.
+    if let [headline, detail, ..] = clauses.as_mut_slice()
+        && Defect::FalseCorruption.describes(headline)
+        && corrupt_file(detail).is_some()
+    {
+        *headline = Defect::DurableWriteLost.headline();
+        twin_rule = Some(Defect::DurableWriteLost.rule());
+    }
+
+    Signature { twin_rule, ..Signature::new(identifying_words(&clauses), released) }
+}
+
+/// Returns `clause` without the name of a group at its start or the roles of a member at its end.
+fn without_accidents(clause: &str) -> &str {
+    if let Some(defect) = ENDING_IN_ROLES.iter().find(|defect| defect.describes(clause)) {
+        return defect.headline();
+    }
+
+    let in_group = clause.strip_prefix("in group ").and_then(|rest| rest.split_once(", "));
+    in_group.map_or(clause, |(_, rest)| rest)
 }
 
 /// Returns the words that identify a cause in `clauses`. A clause that names a changed or corrupt

@@ -10,6 +10,9 @@ use raft_core::{LogIndex, NodeId};
 
 use crate::oracle::{About, Check, Details, Op, OracleId, broken, ops::Ops};
 
+/// The words by which a message says that an acknowledged write has taken effect nowhere.
+pub(crate) const NEVER_APPLIED: &str = "no node has applied it";
+
 /// The `nothing-lost` oracle.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NothingLost {
@@ -118,7 +121,7 @@ impl NothingLost {
         if applied != Some(index) {
             let actual = match applied {
                 Some(other) => format!("it was applied at index {other}"),
-                None => "no node has applied it".to_owned(),
+                None => NEVER_APPLIED.to_owned(),
             };
             return violation(
                 None,
