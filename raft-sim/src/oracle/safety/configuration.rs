@@ -62,6 +62,11 @@ pub(crate) fn check_adopted(mirrors: &Mirrors, slot: usize, view: &NodeView) -> 
         return Ok(());
     }
 
+    // A hosted node shows the commit index of a snapshot before it shows the voters.
+    if view.commit <= view.base.index {
+        return Ok(());
+    }
+
     // Quorums cannot be compared, because a node with a wiped disk has two slots.
     let is_same =
         |a: &[NodeId], b: &[NodeId]| a.len() == b.len() && a.iter().all(|id| b.contains(id));
@@ -272,6 +277,23 @@ mod tests {
         let reason =
             "n2 uses the voters n1, n2, n3, but its newest configuration, at index 2, has n1, n2";
         kit.assert_violation(outcome, ConfigurationSafety, 2, reason);
+    }
+
+    #[test]
+    fn the_voters_of_a_snapshot_are_due_with_the_next_commit() {
+        let mut kit = removal_committed();
+        kit.replicate(1, 1, 1).unwrap();
+        kit.replicate(2, 1, 1).unwrap();
+        kit.commit(1, 3).unwrap();
+
+        kit.view(2, |view| {
+            view.base = entry(1, 2).position;
+            view.commit = LogIndex(2);
+        })
+        .unwrap();
+
+        let outcome = kit.view(2, |view| view.commit = LogIndex(3));
+        kit.assert_violation(outcome, ConfigurationSafety, 2, "voters differ from the log");
     }
 
     #[test]
