@@ -243,6 +243,18 @@ impl Rule {
         Self::ReadIndex,
     ];
 
+    /// Returns the other rule that can report the same fact as this one. Such failures have one
+    /// finding ID, because an accident of the run decides which of the two rules is first.
+    pub(crate) const fn twin(self) -> Option<Self> {
+        match self {
+            Self::OnlyVotersCount => Some(Self::LeaderHoldsDurableQuorum),
+            Self::LeaderHoldsDurableQuorum => Some(Self::OnlyVotersCount),
+            Self::CorruptionReal => Some(Self::StoreDurable),
+            Self::StoreDurable => Some(Self::CorruptionReal),
+            _ => None,
+        }
+    }
+
     /// Returns the rule with this id, if there is one.
     #[must_use]
     pub fn from_id(id: &str) -> Option<Self> {

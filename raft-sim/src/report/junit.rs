@@ -12,8 +12,8 @@ use quick_xml::{
 
 use super::{account::Account, brief, rate::seconds};
 use crate::{
-    fuzz::{CampaignResult, Stop, gate, kin::Group},
-    oracle::OracleId,
+    fuzz::{CampaignResult, Stop, finding::Finding, gate, kin::Group},
+    oracle::{OracleId, Rule},
 };
 
 /// The result of a test case.
@@ -143,6 +143,11 @@ fn cases(account: &Account<'_>) -> Vec<Case> {
             Outcome::Skipped("disabled with --without-oracle".to_owned())
         } else if *checks == 0 {
             Outcome::Skipped("no event occurred to which this rule applies".to_owned())
+        } else if let Some(twin) = findings.list().iter().find(|found| is_twin(found, *oracle)) {
+            Outcome::Skipped(format!(
+                "its violations may be counted in the finding {}",
+                twin.fingerprint
+            ))
         } else {
             Outcome::Passed
         };
@@ -155,6 +160,12 @@ fn cases(account: &Account<'_>) -> Vec<Case> {
     add("determinism".to_owned(), determinism(account.result));
     add("sufficient coverage".to_owned(), coverage(account));
     cases
+}
+
+/// Returns whether `finding` can also stand for failures of `oracle`.
+fn is_twin(finding: &Finding, oracle: OracleId) -> bool {
+    let twin = Rule::from_id(finding.rule_id()).and_then(Rule::twin);
+    twin.is_some_and(|twin| twin.oracle() == oracle)
 }
 
 fn finding_case(account: &Account<'_>, group: &Group<'_>) -> Case {

@@ -173,6 +173,19 @@ fn a_win_without_a_majority_has_one_id_under_both_rules_that_count_votes() {
 }
 
 #[test]
+fn junit_does_not_pass_a_rule_whose_violation_is_counted_under_its_twin() {
+    let dir = tempfile::tempdir().unwrap();
+    let report = fuzz_naive(dir.path(), "half-is-majority --seeds 3..5 --junit junit.xml").json();
+    assert_eq!(at(&report, "/findings/0/rule"), "only-voters-count");
+    assert_eq!(count_at(&report, "/findings/0/count"), 2);
+
+    let junit = fs::read_to_string(dir.path().join("junit.xml")).unwrap();
+    let (_, case) = junit.split_once(r#"name="leader-holds-durable-quorum""#).unwrap();
+    let (case, _) = case.split_once("<testcase").unwrap();
+    assert!(case.contains("<skipped"), "{case}");
+}
+
+#[test]
 fn symptoms_of_one_bug_are_listed_with_their_ids_and_count_once() {
     let dir = tempfile::tempdir().unwrap();
     // The rule for the step itself would report every failure.

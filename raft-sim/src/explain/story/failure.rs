@@ -47,8 +47,7 @@ pub(crate) enum Cause {
 #[derive(Debug, Default)]
 pub(crate) struct Signature {
     pub(crate) words: Vec<String>,
-    /// The rule that goes into the current ID instead of the violated one. Two rules can report the
-    /// same fact, and an accident of the run decides which of them does so first.
+    /// The [twin](Rule::twin) that goes into the current ID instead of the violated rule.
     pub(crate) twin_rule: Option<Rule>,
     /// The words of 0.1.2, apart from `files`. They must never change, because users have stored
     /// the IDs.
@@ -166,8 +165,9 @@ impl Failure {
             let signature = Signature::new(sorted(names), sorted(released));
 
             // One rule counts the votes that have arrived, and its twin those that are durable.
-            let lacks_votes = first.kind == Kind::Win && self.rule() == Some(Rule::OnlyVotersCount);
-            let twin_rule = lacks_votes.then_some(Rule::LeaderHoldsDurableQuorum);
+            let lacks_votes =
+                |rule: &Rule| first.kind == Kind::Win && *rule == Rule::OnlyVotersCount;
+            let twin_rule = self.rule().filter(lacks_votes).and_then(Rule::twin);
             return Cause::Step(Signature { twin_rule, ..signature });
         }
 

@@ -86,7 +86,7 @@ fn outline(reason: &str) -> Signature {
         && corrupt_file(detail).is_some()
     {
         *headline = Defect::DurableWriteLost.headline();
-        twin_rule = Some(Defect::DurableWriteLost.rule());
+        twin_rule = Defect::FalseCorruption.rule().twin();
     }
 
     Signature { twin_rule, ..Signature::new(identifying_words(&clauses), released) }
