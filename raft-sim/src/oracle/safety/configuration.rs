@@ -249,7 +249,7 @@ mod tests {
     }
 
     /// Returns a cluster in which leader n1 has committed entry 2, which removes n3. The follower
-    /// n2 stores that entry.
+    /// n2 stores that entry, but still uses the initial voters.
     fn removal_committed() -> Kit {
         let mut kit = Kit::new(3);
         kit.elect(1, 1, &[2, 3]).unwrap();
@@ -257,6 +257,7 @@ mod tests {
             kit.replicate(node, 1, 2).unwrap();
         }
         kit.commit(1, 1).unwrap();
+        kit.view(2, |view| view.voters = nodes(&[1, 2, 3])).unwrap();
 
         let voters = nodes(&[1, 2]);
         let entry = entry(1, 2);
