@@ -260,6 +260,7 @@ mod tests {
 
     use super::{Crash, Fingerprint, of_panic, of_violation};
     use crate::{
+        explain::evidence::{self, Evidence, Overdue},
         oracle::{OracleId, Rule, Violation},
         outcome::Line,
     };
@@ -341,6 +342,23 @@ mod tests {
             // All of these failures share one legacy fingerprint.
             assert_eq!(other.former().to_string(), "83d4cde7");
         }
+    }
+
+    #[test]
+    fn the_stalls_behind_a_dead_connection_have_one_id() {
+        let stall = |symptom: &str, keeps_dead_connection: bool| {
+            let overdue = Overdue { keeps_dead_connection, ..Overdue::default() };
+            let mut last = line(9, 1, &json!({}));
+            evidence::append(&mut last.rest, &Evidence::Overdue(overdue));
+
+            let reason = format!("no write committed after healing: {symptom}");
+            of_violation(&Violation { oracle: OracleId::Live, reason, ..violation(9) }, &[last])
+        };
+
+        let leaderless = stall("there is no leader", true);
+        assert_eq!(leaderless, stall("the members agree", true));
+        assert_ne!(leaderless, stall("there is no leader", false));
+        assert_eq!(leaderless.released(), stall("there is no leader", false).released());
     }
 
     #[test]

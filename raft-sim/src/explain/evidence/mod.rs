@@ -151,13 +151,16 @@ pub(crate) struct Overdue {
     pub(crate) node: Option<u64>,
     /// A sentence that names the goal. It is empty if the steps of the nodes reveal the goal.
     pub(crate) text: String,
+    /// Whether the goal is to close a connection that has long been dead.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) keeps_dead_connection: bool,
 }
 
 #[cfg(feature = "runtime")]
 impl Overdue {
     /// Returns the goal that node `n` takes `step`, which is a phrase such as "become a voter".
     pub(crate) fn of(n: u64, step: &str) -> Self {
-        Self { group: None, node: Some(n), text: format!("n{n} had to {step}") }
+        Self { node: Some(n), text: format!("n{n} had to {step}"), ..Self::default() }
     }
 }
 

@@ -28,6 +28,8 @@ pub(crate) enum Circumstance {
     OtherEntry,
     /// One of two state machines was restored, which may have lost a part of its state.
     Restored,
+    /// The node has installed a snapshot since its start, which may have replaced its configuration.
+    Installed,
     /// The entry is the first of its term, so its leader had to read the last label from its log.
     OpensTerm,
     /// The node has not applied all the entries that it has committed.
@@ -46,6 +48,9 @@ impl Circumstance {
             Rule::NothingLost if failure.reason.contains(NEVER_APPLIED) => Some(Self::Overwritten),
             Rule::ApplyOnceInOrder if is(Defect::ReplicasDiffer) => Some(Self::OtherEntry),
             Rule::ApplyOnceInOrder if compares_nodes() => Some(Self::Restored),
+            Rule::ConfigurationSafety if is(Defect::ConfigurationNotStored) => {
+                Some(Self::Installed)
+            }
             Rule::LabelsMonotone => Some(Self::OpensTerm),
             Rule::RequestedSnapshotTaken => Some(Self::Unapplied),
             Rule::UnsafeChangeRejected if is(Defect::ChangeLosesQuorum) => {
@@ -68,6 +73,7 @@ impl Circumstance {
             Self::Overwritten => "overwritten",
             Self::OtherEntry => "other entry",
             Self::Restored => "restored",
+            Self::Installed => "installed",
             Self::OpensTerm => "opens term",
             Self::Unapplied => "unapplied",
             Self::UninformedVoter => "uninformed voter",
@@ -86,6 +92,7 @@ impl Circumstance {
             Self::Overwritten => entries.iter().any(|index| was_truncated(&actions, *index)),
             Self::OtherEntry => entries.len() > 1,
             Self::Restored => nodes.iter().any(|n| is_restored(&actions, *n)),
+            Self::Installed => nodes.iter().any(|n| has_installed(&actions, *n)),
             Self::OpensTerm => entries.iter().any(|index| opens_term(&narrator, *index)),
             Self::Unapplied => nodes.iter().any(|n| has_unapplied(&narrator, *n)),
             Self::UninformedVoter => {
@@ -100,21 +107,22 @@ fn was_truncated(actions: &[Action], index: u64) -> bool {
     truncations.filter_map(|action| action.entries.as_ref()).any(|range| range.contains(&index))
 }
 
+/// Returns the actions of node `n` since its last start, the newest first.
+fn since_start(actions: &[Action], n: u64) -> impl Iterator<Item = &Action> {
+    let newest_first = actions.iter().rev().filter(move |action| action.node == n);
+    newest_first.take_while(|action| action.kind != Kind::Restart)
+}
+
+fn has_installed(actions: &[Action], n: u64) -> bool {
+    since_start(actions, n).any(|action| action.tag.installed_index().is_some())
+}
+
 /// Returns whether the state machine of node `n` descends from a snapshot or a checkpoint, rather
 /// than from the first entry.
 fn is_restored(actions: &[Action], n: u64) -> bool {
-    let newest_first = actions.iter().rev().filter(|action| action.node == n);
-    let mut first_applied = None;
-
-    for action in newest_first.take_while(|action| action.kind != Kind::Restart) {
-        if action.tag.installed_index().is_some() {
-            return true;
-        }
-        if action.kind == Kind::Apply {
-            first_applied = action.entries.as_ref().map(|range| *range.start());
-        }
-    }
-    first_applied.is_some_and(|index| index > 1)
+    let first_apply = since_start(actions, n).filter(|action| action.kind == Kind::Apply).last();
+    let first_applied = first_apply.and_then(|action| action.entries.as_ref());
+    has_installed(actions, n) || first_applied.is_some_and(|range| *range.start() > 1)
 }
 
 fn opens_term(narrator: &Narrator<'_>, index: u64) -> bool {

@@ -109,6 +109,11 @@ impl Failure {
         }
     }
 
+    /// Returns whether this is a stall in which the trace `lines` ends with a dead connection in use.
+    pub(crate) fn is_due_to_dead_connection(&self, lines: &[Line]) -> bool {
+        self.is_stall() && Self::overdue(lines).is_some_and(|overdue| overdue.keeps_dead_connection)
+    }
+
     /// Returns the failure message without the list of the states of all nodes that may follow it.
     pub(super) fn claim(&self) -> String {
         let shown = words::evidence(&self.reason);

@@ -26,6 +26,8 @@ use crate::{
 const LOOPS_MAX: usize = 14;
 /// The maximum number of pending client operations that are named.
 const PENDING_MAX: usize = 2;
+/// The number of words from the error of a call that go into a finding ID.
+const ERROR_WORDS: usize = 3;
 
 /// The nodes that a lasting fault keeps from making progress.
 #[derive(Debug, Default)]
@@ -99,7 +101,7 @@ impl Stall {
         let Diagnosis { nodes, expected, signature } = match leader {
             None => leaderless(narrator, actions, excused)?,
             Some((n, leader)) => stuck_under_leader(narrator, *n, leader, recent, excused)
-                .unwrap_or_else(|| unanswered(*n, &calls)),
+                .unwrap_or_else(|| unanswered(*n, &calls, recent)),
         };
 
         let pending = calls.iter().filter_map(|action| action.operation).collect();
@@ -217,11 +219,26 @@ struct Diagnosis {
     signature: Signature,
 }
 
-/// Diagnoses a `leader` whose followers keep up, which leaves only the `pending` calls to blame.
-fn unanswered(leader: u64, pending: &[&Action]) -> Diagnosis {
+/// Diagnoses a `leader` whose followers keep up, which leaves only the calls to blame: those that are
+/// `pending`, and those that fail in the `recent` actions.
+fn unanswered(leader: u64, pending: &[&Action], recent: &[Action]) -> Diagnosis {
     let lines: Vec<String> =
         pending.iter().map(|call| format!("this call had to end: {}", call.text)).collect();
-    Diagnosis { nodes: vec![leader], expected: lines.join("\n"), signature: Signature::default() }
+    let signature = Signature::new(usual_error(recent), Vec::new());
+    Diagnosis { nodes: vec![leader], expected: lines.join("\n"), signature }
+}
+
+/// Returns the first words of the most frequent reason for which calls fail in `actions`.
+fn usual_error(actions: &[Action]) -> Vec<String> {
+    let mut counts: BTreeMap<Vec<&str>, u64> = BTreeMap::new();
+    for action in actions.iter().filter(|action| action.tag == Tag::FailedCall) {
+        let reason = action.text.rsplit(": ").next().unwrap_or_default();
+        let start = words::without_numbers(reason).into_iter().take(ERROR_WORDS).collect();
+        *counts.entry(start).or_default() += 1;
+    }
+
+    let usual = counts.into_iter().max_by_key(|(_, count)| *count);
+    usual.into_iter().flat_map(|(start, _)| start).map(str::to_owned).collect()
 }
 
 /// Returns the unusual parts of the state of node `n`, without their numbers.

@@ -51,7 +51,13 @@ pub(super) fn describe(violation: &Violation, trace: &[Line]) -> Signature {
     if let Some(circumstance) = Circumstance::relevant_to(&failure) {
         found.words.extend(circumstance.words(&failure, trace));
     }
-    outline(&reason).followed_by(found)
+
+    let mut signature = outline(&reason).followed_by(found);
+    // The symptoms depend only on which connection has died.
+    if failure.is_due_to_dead_connection(trace) {
+        signature.words = vec!["dead connection".to_owned()];
+    }
+    signature
 }
 
 /// Returns whether a node has stopped with an error whose first clause contains a number. The

@@ -96,6 +96,17 @@ impl Net {
         }
     }
 
+    /// Returns the dialer and the acceptor of a [silenced](Self::silence) connection that the dialer
+    /// keeps open, although it began to send in vain before `time`.
+    pub(crate) fn kept_dead_connection(&self, time: u64) -> Option<(HostId, HostId)> {
+        self.connections.numbers().find_map(|number| {
+            let connection = self.connections.get(number)?;
+            let [dialer, acceptor] = &connection.ends;
+            let is_kept = dialer.phase == Phase::Open && connection.unanswered_since? < time;
+            is_kept.then_some((dialer.host, acceptor.host))
+        })
+    }
+
     pub(super) fn plug_in(&mut self, host: HostId) {
         if self.host(host).is_unplugged {
             self.host(host).is_unplugged = false;

@@ -14,6 +14,7 @@ use std::{
     io::ErrorKind,
 };
 
+use bytes::Bytes;
 use raft_runtime::engine::{Access, Action, ConnectionId, Event, Identity};
 
 use self::pipe::{Packet, Pipe};
@@ -98,6 +99,18 @@ struct Connection {
     ends: [End; 2],
     /// Whether all packets are lost from now on.
     is_silent: bool,
+    /// When the dialer first sent something after the connection had become silent.
+    unanswered_since: Option<u64>,
+}
+
+impl Connection {
+    /// Accepts `bytes` that `end` sends at time `now`.
+    fn queue(&mut self, now: u64, end: usize, bytes: Bytes) {
+        if self.is_silent && end == DIALER {
+            self.unanswered_since.get_or_insert(now);
+        }
+        self.ends[end].pipe.unsent.push_back(bytes);
+    }
 }
 
 /// The connections by their numbers, which are never reused. A packet needs many lookups, and
@@ -217,7 +230,7 @@ impl Net {
             Action::Send { connection, bytes } => {
                 let side = *self.sides.get(&(host, connection))?;
                 self.bytes_sent += bytes.len() as u64;
-                self.end(side)?.pipe.unsent.push_back(bytes);
+                self.connections.get_mut(side.connection)?.queue(now, side.end, bytes);
                 self.transmit(side, Transmission::Normal);
             }
             Action::Pause { connection, is_paused } => {
@@ -307,7 +320,7 @@ impl Net {
             pipe: Pipe::default(),
         };
         let ends = [end(from, id), end(to, ConnectionId::Accepted(number))];
-        self.connections.push(Connection { ends, is_silent: false });
+        self.connections.push(Connection { ends, is_silent: false, unanswered_since: None });
 
         let side = Side { connection: number, end: DIALER };
         self.sides.insert((from, id), side);

@@ -133,3 +133,15 @@ fn a_reset_reaches_both_ends_and_silence_reaches_neither() {
     net.heal(net.now);
     assert_eq!(drain(&mut net), Delivered::default());
 }
+
+#[test]
+fn a_dead_connection_counts_as_kept_only_after_its_dialer_has_sent_in_vain() {
+    let mut net = connected(Link::default());
+    send(&mut net, b"a");
+    net.silence(1, 2);
+    assert_eq!(net.kept_dead_connection(u64::MAX), None);
+
+    send(&mut net, b"b");
+    assert_eq!(net.kept_dead_connection(net.now), None);
+    assert_eq!(net.kept_dead_connection(net.now + 1), Some((1, 2)));
+}

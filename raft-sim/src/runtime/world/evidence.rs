@@ -8,6 +8,9 @@ use crate::{
     units::Ns,
 };
 
+/// The number of rounds after which a dead connection that is still in use is blamed for a stall.
+const DEAD_CONNECTION_ROUNDS: u64 = 30;
+
 impl<A: Application> World<'_, A> {
     /// Records the lasting effects of faults on the servers and on the links between them.
     #[cold]
@@ -41,7 +44,10 @@ impl<A: Application> World<'_, A> {
         } else {
             None
         };
-        let overdue = overdue.unwrap_or_default();
+        let mut overdue = overdue.unwrap_or_default();
+        if let Some(text) = self.overdue_close() {
+            overdue = Overdue { text, keeps_dead_connection: true, ..overdue };
+        }
 
         let node = |host: usize| match &overdue.group {
             Some(name) => Some(self.hosts[host].process.as_ref()?.engine.group_node(name)?.0),
@@ -51,6 +57,17 @@ impl<A: Application> World<'_, A> {
             (0..self.servers.len()).filter_map(node).filter_map(internals::of).collect();
         facts.push(Evidence::Overdue(overdue));
         self.watch.record_evidence(|| facts);
+    }
+
+    /// Returns a sentence about a dead connection that a server or client has not closed in time.
+    fn overdue_close(&self) -> Option<String> {
+        let limit_ns = self.sizes.round_ns.saturating_mul(DEAD_CONNECTION_ROUNDS);
+        let (dialer, acceptor) =
+            self.net.kept_dead_connection(self.now().saturating_sub(limit_ns))?;
+
+        let dialer = &self.hosts.get(dialer as usize)?.name;
+        let acceptor = &self.hosts.get(acceptor as usize)?.name;
+        Some(format!("{dialer} had to close its connection to {acceptor}, which loses all packets"))
     }
 
     /// Returns a server that lacks its role in the main group.
