@@ -1,6 +1,6 @@
 //! The configuration entries that the nodes have written, from which the voters of each log follow.
 
-use raft_core::NodeId;
+use raft_core::{LogIndex, NodeId};
 
 use super::mirrors::{NodeMirror, Quorum};
 use crate::process::EntryId;
@@ -42,8 +42,25 @@ impl Configurations {
     }
 }
 
-/// Formats `voters` for a message, together with the `outgoing` ones of a joint configuration.
-pub(super) fn describe_voters(voters: &[NodeId], outgoing: &[NodeId]) -> String {
+/// The voters of a configuration, and its outgoing voters if it is joint.
+type Halves<'a> = [&'a [NodeId]; 2];
+
+/// Returns the message that the voters `used` by node `id` are not those of its `newest`
+/// configuration, which is at `index`.
+pub(super) fn describe_mismatch(
+    id: NodeId,
+    used: Halves<'_>,
+    index: LogIndex,
+    newest: Halves<'_>,
+) -> String {
+    format!(
+        "{id} uses the voters {}, but its newest configuration, at index {index}, has {}",
+        describe_voters(used),
+        describe_voters(newest)
+    )
+}
+
+fn describe_voters([voters, outgoing]: Halves<'_>) -> String {
     let list =
         |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
     match outgoing {

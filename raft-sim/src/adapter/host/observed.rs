@@ -4,7 +4,7 @@
 //! is durable. The host therefore exposes new leadership and commits only after the necessary
 //! writes have completed. It exposes a loss of leadership immediately.
 
-use raft_core::{LogIndex, Role};
+use raft_core::{Configuration, LogIndex, NodeId, Role};
 
 use super::{Status, hosted::Host};
 use crate::process::{HardRecord, NodeView};
@@ -33,9 +33,15 @@ impl ObservedState {
         self.last_vote = hard;
     }
 
-    /// Raises the exposed commit index to `index`, the index of an installed snapshot.
-    pub(super) fn committed(&mut self, index: LogIndex) {
+    /// Exposes an installed snapshot up to `index`, together with the `newest` configuration in the
+    /// log. The library may adopt that configuration only after further writes.
+    pub(super) fn on_installed(&mut self, index: LogIndex, newest: &Configuration) {
         self.view.commit = self.view.commit.max(index);
+
+        // A library without membership changes reports no voters.
+        if !self.view.voters.is_empty() {
+            self.update_voters(newest.voters(), newest.outgoing());
+        }
     }
 
     /// Shows the simulator the full status of a node that has no work left. The commit index shown
@@ -46,14 +52,7 @@ impl ObservedState {
         self.view.commit = status.commit.max(snapshot_index);
         self.view.peers.clone_from(&status.peers);
         self.view.peers.sort_by_key(|peer| peer.peer);
-
-        self.view.voters.clone_from(&status.voters);
-        self.view.voters.sort_unstable();
-        self.view.outgoing.clone_from(&status.outgoing);
-        self.view.outgoing.sort_unstable();
-        self.view.members = [&self.view.voters[..], &self.view.outgoing[..]].concat();
-        self.view.members.sort_unstable();
-        self.view.members.dedup();
+        self.update_voters(&status.voters, &status.outgoing);
     }
 
     /// Shows the simulator the status of a node that is waiting for a disk write. `settled` is the
@@ -80,6 +79,17 @@ impl ObservedState {
         self.view.term = status.term.max(hard.term);
         self.view.vote = if term == self.view.term { vote } else { None };
         self.view.leader = status.leader;
+    }
+
+    fn update_voters(&mut self, voters: &[NodeId], outgoing: &[NodeId]) {
+        voters.clone_into(&mut self.view.voters);
+        self.view.voters.sort_unstable();
+        outgoing.clone_into(&mut self.view.outgoing);
+        self.view.outgoing.sort_unstable();
+
+        self.view.members = [voters, outgoing].concat();
+        self.view.members.sort_unstable();
+        self.view.members.dedup();
     }
 
     pub(super) fn fill(&self, host: &Host, view: &mut NodeView) {

@@ -45,10 +45,48 @@ impl Raft for SoleVoter {
     }
 }
 
+/// A fake Raft library whose timeout installs a snapshot with a second voter, and then saves its
+/// term. It never adopts that voter.
+struct Installer(Vec<Work>);
+
+impl Raft for Installer {
+    fn start(_: &Restart<'_>) -> Result<Self, String> {
+        Ok(Self(vec![Work::Wait(Wait::Election)]))
+    }
+
+    fn receive(&mut self, _: NodeId, _: &Message) {}
+
+    fn timeout(&mut self) {
+        self.0.push(Work::Install(Snapshot {
+            last: LogPosition::new(Term(1), LogIndex(5)),
+            voters: vec![NodeId(1), NodeId(2)],
+            outgoing: Vec::new(),
+            data: vec![0; 24].into(),
+        }));
+        self.0.push(Work::Save(Save::hard(Term(1), None)));
+    }
+
+    fn propose(&mut self, _: Bytes) -> Option<LogPosition> {
+        None
+    }
+
+    fn work(&mut self, work: &mut Vec<Work>) {
+        work.append(&mut self.0);
+    }
+
+    fn status(&self) -> Status {
+        Status { voters: vec![NodeId(1)], ..Status::default() }
+    }
+}
+
 /// Starts a fake single-voter node and fires its first election timeout. The node appends its first
 /// entry after the index `append_after`, which reaches it as its variant.
 fn campaigning(append_after: LogIndex) -> Hosted {
-    let variant = u8::try_from(append_after.0).unwrap();
+    timed_out::<SoleVoter>(u8::try_from(append_after.0).unwrap())
+}
+
+/// Starts the library `R` as the only voter, and fires its first election timeout.
+fn timed_out<R: Raft>(variant: u8) -> Hosted {
     let plan = swarm::plan("default", 0).unwrap();
     let image = DiskImage::default();
     let start = Start {
@@ -65,7 +103,7 @@ fn campaigning(append_after: LogIndex) -> Hosted {
         image: &image,
     };
 
-    let mut host = Hosted::boot_as(&kind::<SoleVoter>(variant), &start, &Told::default()).unwrap();
+    let mut host = Hosted::boot_as(&kind::<R>(variant), &start, &Told::default()).unwrap();
     host.step(0, Input::Tick);
     let due = host.deadline().expect("the node has no election timer");
     assert!(due >= plan.knobs.election_ns);
@@ -110,4 +148,16 @@ fn a_core_that_leaves_a_hole_in_its_log_is_halted() {
         "the node writes after index 3, but its log starts after position 0/0 and ends at index \
          0; write only after an index in that range"
     );
+}
+
+#[test]
+fn the_voters_of_a_snapshot_are_shown_with_its_commit_until_the_library_is_idle() {
+    let mut host = timed_out::<Installer>(0);
+
+    host.step(0, Input::Persisted(1));
+    assert_eq!(view(&host).commit, LogIndex(5));
+    assert_eq!(view(&host).voters, [NodeId(1), NodeId(2)]);
+
+    host.step(0, Input::Persisted(2));
+    assert_eq!(view(&host).voters, [NodeId(1)]);
 }

@@ -2,7 +2,7 @@
 
 use raft_core::NodeId;
 
-use crate::oracle::{About, Check, Cluster, Defect, Op, configurations::describe_voters};
+use crate::oracle::{About, Check, Cluster, Defect, Op, configurations::describe_mismatch};
 
 pub(crate) fn succeeded_unapplied(cluster: &impl Cluster, n: usize, op: u64) -> Check {
     let id = cluster.node(n).id;
@@ -19,11 +19,8 @@ pub(crate) fn other_voters(
     let node = cluster.node(n);
     let id = node.id;
     let index = node.view.configuration;
-    let details = format!(
-        "{id} uses the voters {}, but its newest configuration, at index {index}, has {}",
-        describe_voters(voters, outgoing),
-        describe_voters(&node.view.voters, &node.view.outgoing)
-    );
+    let newest = [&node.view.voters[..], &node.view.outgoing];
+    let details = describe_mismatch(id, [voters, outgoing], index, newest);
     Defect::ConfigurationNotStored.at(id, details.about(&[&id, &index]))
 }
 

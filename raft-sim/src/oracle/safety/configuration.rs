@@ -14,7 +14,7 @@ use raft_core::{LogIndex, NodeId, Role};
 
 use crate::{
     oracle::{
-        About, Check, Defect, OracleId, broken, configurations::describe_voters, mirrors::Mirrors,
+        About, Check, Defect, OracleId, broken, configurations::describe_mismatch, mirrors::Mirrors,
     },
     process::NodeView,
 };
@@ -62,11 +62,6 @@ pub(crate) fn check_adopted(mirrors: &Mirrors, slot: usize, view: &NodeView) -> 
         return Ok(());
     }
 
-    // A hosted node shows the commit index of a snapshot before it shows the voters.
-    if view.commit <= view.base.index {
-        return Ok(());
-    }
-
     // Quorums cannot be compared, because a node with a wiped disk has two slots.
     let is_same =
         |a: &[NodeId], b: &[NodeId]| a.len() == b.len() && a.iter().all(|id| b.contains(id));
@@ -75,12 +70,8 @@ pub(crate) fn check_adopted(mirrors: &Mirrors, slot: usize, view: &NodeView) -> 
     }
 
     let id = node.id;
-    let details = format!(
-        "{id} uses the voters {}, but its newest configuration, at index {}, has {}",
-        describe_voters(&view.voters, &view.outgoing),
-        position.index,
-        describe_voters(&newest.voters, &newest.outgoing)
-    );
+    let used = [&view.voters[..], &view.outgoing];
+    let details = describe_mismatch(id, used, position.index, [&newest.voters, &newest.outgoing]);
     Defect::ConfigurationNotStored.at(id, details.about(&[&id, &position]))
 }
 
@@ -281,19 +272,13 @@ mod tests {
     }
 
     #[test]
-    fn the_voters_of_a_snapshot_are_due_with_the_next_commit() {
+    fn a_follower_that_ignores_the_voters_of_a_snapshot_is_detected() {
         let mut kit = removal_committed();
-        kit.replicate(1, 1, 1).unwrap();
-        kit.replicate(2, 1, 1).unwrap();
-        kit.commit(1, 3).unwrap();
 
-        kit.view(2, |view| {
+        let outcome = kit.view(2, |view| {
             view.base = entry(1, 2).position;
             view.commit = LogIndex(2);
-        })
-        .unwrap();
-
-        let outcome = kit.view(2, |view| view.commit = LogIndex(3));
+        });
         kit.assert_violation(outcome, ConfigurationSafety, 2, "voters differ from the log");
     }
 
