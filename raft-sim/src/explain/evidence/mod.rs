@@ -149,7 +149,7 @@ pub(crate) struct Overdue {
     /// The named group that is stuck, or `None` for the main group.
     pub(crate) group: Option<String>,
     pub(crate) node: Option<u64>,
-    /// A sentence that names the goal. It is empty if the steps of the nodes reveal the goal.
+    /// A sentence for each goal, one per line. It is empty if the steps of the nodes reveal the goal.
     pub(crate) text: String,
     /// Whether the goal is to close a connection that has long been dead.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]

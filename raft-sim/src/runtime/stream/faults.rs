@@ -96,10 +96,13 @@ impl Net {
         }
     }
 
-    /// Returns the dialer and the acceptor of a [silenced](Self::silence) connection that the dialer
-    /// keeps open, although it began to send in vain before `time`.
-    pub(crate) fn kept_dead_connection(&self, time: u64) -> Option<(HostId, HostId)> {
-        self.connections.numbers().find_map(|number| {
+    /// Returns the dialer and the acceptor of each [silenced](Self::silence) connection that the
+    /// dialer keeps open, although it began to send in vain before `time`.
+    pub(crate) fn kept_dead_connections(
+        &self,
+        time: u64,
+    ) -> impl Iterator<Item = (HostId, HostId)> {
+        self.connections.numbers().filter_map(move |number| {
             let connection = self.connections.get(number)?;
             let [dialer, acceptor] = &connection.ends;
             let is_kept = dialer.phase == Phase::Open && connection.unanswered_since? < time;

@@ -139,9 +139,9 @@ fn a_dead_connection_counts_as_kept_only_after_its_dialer_has_sent_in_vain() {
     let mut net = connected(Link::default());
     send(&mut net, b"a");
     net.silence(1, 2);
-    assert_eq!(net.kept_dead_connection(u64::MAX), None);
+    assert_eq!(net.kept_dead_connections(u64::MAX).next(), None);
 
     send(&mut net, b"b");
-    assert_eq!(net.kept_dead_connection(net.now), None);
-    assert_eq!(net.kept_dead_connection(net.now + 1), Some((1, 2)));
+    assert_eq!(net.kept_dead_connections(net.now).next(), None);
+    assert_eq!(net.kept_dead_connections(net.now + 1).next(), Some((1, 2)));
 }

@@ -45,8 +45,9 @@ impl<A: Application> World<'_, A> {
             None
         };
         let mut overdue = overdue.unwrap_or_default();
-        if let Some(text) = self.overdue_close() {
-            overdue = Overdue { text, keeps_dead_connection: true, ..overdue };
+        if let Some(close) = self.overdue_close() {
+            overdue.keeps_dead_connection = true;
+            overdue.text = format!("{close}\n{}", overdue.text).trim_end().to_owned();
         }
 
         let node = |host: usize| match &overdue.group {
@@ -62,8 +63,14 @@ impl<A: Application> World<'_, A> {
     /// Returns a sentence about a dead connection that a server or client has not closed in time.
     fn overdue_close(&self) -> Option<String> {
         let limit_ns = self.sizes.round_ns.saturating_mul(DEAD_CONNECTION_ROUNDS);
-        let (dialer, acceptor) =
-            self.net.kept_dead_connection(self.now().saturating_sub(limit_ns))?;
+        let kept = self.net.kept_dead_connections(self.now().saturating_sub(limit_ns));
+
+        // The servers have the lowest numbers. Only their connections can prevent an election.
+        let (dialer, acceptor) = kept.min()?;
+        let is_client = dialer as usize >= self.servers.len();
+        if is_client && self.leader().is_none() {
+            return None;
+        }
 
         let dialer = &self.hosts.get(dialer as usize)?.name;
         let acceptor = &self.hosts.get(acceptor as usize)?.name;
