@@ -361,6 +361,40 @@ mod tests {
         assert_eq!(leaderless.released(), stall("there is no leader", false).released());
     }
 
+    /// Returns the fingerprint of a stall in which n1 leads and a call fails with `error`. Both
+    /// happen in the named `group`, if there is one.
+    fn of_failing_call(group: Option<&str>, error: &str) -> Fingerprint {
+        let view = json!({"role": "Leader", "term": 1, "last": "0/0", "commit": 0, "applied": 0});
+        let note = format!("call 7 operation 7 fails: {error}");
+        let boot = Line { ev: "boot".into(), ..line(0, 1, &json!({"view": view})) };
+        let mut trace = [boot, line(9, 1, &json!({"out": [note]}))];
+
+        if let Some(group) = group {
+            for outer in &mut trace {
+                let step = serde_json::to_value(&*outer).unwrap();
+                let step = Evidence::GroupStep { group: group.into(), generation: 0, line: step };
+                outer.rest.clear();
+                evidence::append(&mut outer.rest, &step);
+            }
+        }
+        let overdue = Overdue { group: group.map(str::to_owned), ..Overdue::default() };
+        evidence::append(&mut trace[1].rest, &Evidence::Overdue(overdue));
+
+        let reason = "final reads were not answered: the members agree".to_owned();
+        of_violation(&Violation { oracle: OracleId::Live, reason, ..violation(9) }, &trace)
+    }
+
+    #[test]
+    fn calls_that_keep_failing_are_told_apart_by_their_error_in_any_group() {
+        let timeout = of_failing_call(None, "n1 did not respond in time");
+        let expiry = of_failing_call(None, "the session has expired");
+        assert_ne!(timeout, expiry);
+
+        assert_eq!(timeout, of_failing_call(None, "n2 did not respond in time"));
+        assert_eq!(timeout, of_failing_call(Some("g0"), "n1 did not respond in time"));
+        assert_eq!(expiry, of_failing_call(Some("g0"), "the session has expired"));
+    }
+
     #[test]
     fn the_error_of_a_stopped_node_counts_even_if_it_contains_numbers() {
         let stopped = |error: &str| {

@@ -148,7 +148,7 @@ mod tests {
 
     use super::{Circumstance, Failure};
     use crate::{
-        explain::evidence::{self, Evidence},
+        explain::evidence::{self, Evidence, Topic},
         oracle::OracleId,
         outcome::Line,
     };
@@ -246,6 +246,22 @@ mod tests {
 
         assert!(restarted_at(2));
         assert!(!restarted_at(0));
+    }
+
+    #[test]
+    fn outdated_voters_depend_on_whether_a_snapshot_was_installed_since_the_start() {
+        let is_installed = |trace: &Trace| {
+            let reason = "voters differ from the log: n2 uses the voters n1, n2, n3";
+            trace.holds(Circumstance::Installed, OracleId::ConfigurationSafety, reason)
+        };
+        let text = "tells its state machine to install the snapshot at index 2".to_owned();
+        let install = Evidence::Output { n: 2, topic: Topic::Snapshot, text };
+
+        let installed = started().event(2, "deliver", &[install]);
+        assert!(is_installed(&installed));
+
+        let restarted = installed.step(2, "boot", &[1, 1], 2);
+        assert!(!is_installed(&restarted));
     }
 
     #[test]

@@ -7,14 +7,14 @@ use super::{
     facts::HAS_NOT,
     flaws,
     focus::Focus,
-    logs,
+    groups, logs,
     mentions::subject_in,
     stall::{Excused, Stall},
     words,
 };
 use crate::{
     explain::evidence::{self, Evidence, Overdue, Topic},
-    oracle::{OracleId, Rule, Subject},
+    oracle::{Defect, OracleId, Rule, Subject},
     outcome::Line,
     units::Ns,
 };
@@ -23,6 +23,9 @@ use crate::{
 const LATE_FAULT_TIMEOUTS: u64 = 4;
 /// The number of words about an entry that went into a finding ID of 0.1.2.
 const ENTRY_WORDS: usize = 4;
+/// The defects of idling, which are found while the group may still work. Their messages name the
+/// cause, and the state of the nodes is an accident.
+const FOUND_WHILE_WORKING: [Defect; 2] = [Defect::IdleWhileLagging, Defect::IdleGroupSlow];
 
 /// The failure that an explanation leads up to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -176,10 +179,13 @@ impl Failure {
             return Cause::Step(Signature { twin_rule, ..signature });
         }
 
+        if self.is_stall() {
+            return Cause::Circumstances(self.stall_signature(&narrator, &actions, lines));
+        }
         Cause::Circumstances(self.circumstances(&narrator, &actions).unwrap_or_default())
     }
 
-    /// Returns what identifies a failure in which no step is known to be wrong.
+    /// Returns what identifies a failure other than a stall in which no step is known to be wrong.
     fn circumstances(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Signature> {
         // The IDs of 0.1.2 were derived from the message, because its traces state no subject.
         let focus = Focus::on(subject_in(self));
@@ -189,13 +195,6 @@ impl Failure {
                 .rfind(|action| action.topic == Topic::Read && focus.has_entry(action))?;
             let (_, omission) = release.text.split_once(HAS_NOT)?;
             return Some(Signature::unchanged(vec![omission.to_owned()]));
-        }
-
-        if self.is_stall() {
-            if focus.group.is_some() {
-                return None;
-            }
-            return self.stall_signature(narrator, actions);
         }
 
         if let Some(last) = actions.last()
@@ -212,12 +211,40 @@ impl Failure {
         Some(Signature::new(Vec::new(), self.named_entry(narrator)?))
     }
 
-    fn stall_signature(&self, narrator: &Narrator<'_>, actions: &[Action]) -> Option<Signature> {
-        let diagnose = |start| Stall::of(narrator, actions, start, &Excused::default());
-        let words = diagnose(self.stall_start(actions))?.signature.words;
-        // 0.1.2 measured every stall from the healing.
-        let released = diagnose(last_time_of(Kind::Heal, actions))?.signature.released;
-        Some(Signature::new(words, released))
+    /// Returns what identifies the stall at the end of `lines`. The `narrator` has told the `actions`
+    /// of the main group.
+    fn stall_signature(
+        &self,
+        narrator: &Narrator<'_>,
+        actions: &[Action],
+        lines: &[Line],
+    ) -> Signature {
+        let words = match self.subject(lines).group {
+            Some(name) => self.stall_words_in_group(lines, &name).unwrap_or_default(),
+            None => diagnose(narrator, actions, self.stall_start(actions)).words,
+        };
+
+        // 0.1.2 measured every stall from the healing, and diagnosed none whose message names a
+        // group.
+        let released = match subject_in(self).group {
+            Some(_) => Vec::new(),
+            None => diagnose(narrator, actions, last_time_of(Kind::Heal, actions)).released,
+        };
+        Signature::new(words, released)
+    }
+
+    /// Returns the words that identify a stall of the group `name`, or `None` if its message is
+    /// enough or `lines` lacks its steps.
+    fn stall_words_in_group(&self, lines: &[Line], name: &str) -> Option<Vec<String>> {
+        if FOUND_WHILE_WORKING.iter().any(|defect| defect.describes(&self.reason)) {
+            return None;
+        }
+
+        let lines = groups::at_failure(lines, name, self)?;
+        let mut narrator = Narrator::new(None);
+        let actions: Vec<Action> =
+            self.past(&lines).iter().flat_map(|line| narrator.next(line)).collect();
+        Some(diagnose(&narrator, &actions, self.stall_start(&actions)).words)
     }
 
     /// Returns the time from which the cluster had to make the progress that is missing. Earlier
@@ -241,6 +268,12 @@ impl Failure {
             words::without_numbers(text).into_iter().take(ENTRY_WORDS).map(str::to_owned).collect(),
         )
     }
+}
+
+/// Returns what identifies the lack of progress since `start`.
+fn diagnose(narrator: &Narrator<'_>, actions: &[Action], start: Ns) -> Signature {
+    let stall = Stall::of(narrator, actions, start, &Excused::default());
+    stall.map(|stall| stall.signature).unwrap_or_default()
 }
 
 /// Returns each of the `names` once, in alphabetical order.
