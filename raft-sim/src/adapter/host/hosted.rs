@@ -399,9 +399,7 @@ impl Host {
         if let Some(meta) = self.installing.take() {
             self.last_emitted = meta.index();
             self.snapshot_index = meta.index();
-
-            let newest = self.members.at(self.durable);
-            self.observed.on_installed(meta.index(), &newest.configuration);
+            self.observed.on_installed(meta.index(), self.members.at(self.durable));
 
             let is_covered =
                 |proposal: &mut PendingProposal| proposal.position.index <= meta.index();

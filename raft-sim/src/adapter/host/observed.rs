@@ -4,9 +4,9 @@
 //! is durable. The host therefore exposes new leadership and commits only after the necessary
 //! writes have completed. It exposes a loss of leadership immediately.
 
-use raft_core::{Configuration, LogIndex, NodeId, Role};
+use raft_core::{LogIndex, NodeId, Role};
 
-use super::{Status, hosted::Host};
+use super::{Status, hosted::Host, members::IndexedConfiguration};
 use crate::process::{HardRecord, NodeView};
 
 #[derive(Debug, Default)]
@@ -35,12 +35,13 @@ impl ObservedState {
 
     /// Exposes an installed snapshot up to `index`, together with the `newest` configuration in the
     /// log. The library may adopt that configuration only after further writes.
-    pub(super) fn on_installed(&mut self, index: LogIndex, newest: &Configuration) {
+    pub(super) fn on_installed(&mut self, index: LogIndex, newest: &IndexedConfiguration) {
         self.view.commit = self.view.commit.max(index);
 
         // A library without membership changes reports no voters.
         if !self.view.voters.is_empty() {
-            self.update_voters(newest.voters(), newest.outgoing());
+            self.view.configuration = newest.index;
+            self.update_voters(newest.configuration.voters(), newest.configuration.outgoing());
         }
     }
 

@@ -57,11 +57,13 @@ impl Raft for Installer {
     fn receive(&mut self, _: NodeId, _: &Message) {}
 
     fn timeout(&mut self) {
+        // The data is the digest, the size and the index of the configuration.
+        let data = [0, 0, 4].map(u64::to_le_bytes).concat();
         self.0.push(Work::Install(Snapshot {
             last: LogPosition::new(Term(1), LogIndex(5)),
             voters: vec![NodeId(1), NodeId(2)],
             outgoing: Vec::new(),
-            data: vec![0; 24].into(),
+            data: data.into(),
         }));
         self.0.push(Work::Save(Save::hard(Term(1), None)));
     }
@@ -156,6 +158,7 @@ fn the_voters_of_a_snapshot_are_shown_with_its_commit_until_the_library_is_idle(
 
     host.step(0, Input::Persisted(1));
     assert_eq!(view(&host).commit, LogIndex(5));
+    assert_eq!(view(&host).configuration, LogIndex(4));
     assert_eq!(view(&host).voters, [NodeId(1), NodeId(2)]);
 
     host.step(0, Input::Persisted(2));
