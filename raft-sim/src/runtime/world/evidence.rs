@@ -45,7 +45,7 @@ impl<A: Application> World<'_, A> {
             None
         };
         let mut overdue = overdue.unwrap_or_default();
-        if let Some(close) = self.overdue_close() {
+        if let Some(close) = self.overdue_close(overdue.group.as_deref()) {
             overdue.keeps_dead_connection = true;
             overdue.text = format!("{close}\n{}", overdue.text).trim_end().to_owned();
         }
@@ -60,15 +60,20 @@ impl<A: Application> World<'_, A> {
         self.watch.record_evidence(|| facts);
     }
 
-    /// Returns a sentence about a dead connection that a server or client has not closed in time.
-    fn overdue_close(&self) -> Option<String> {
+    /// Returns a sentence about a dead connection that a server or client has not closed in time,
+    /// if it can explain a stall of the named `group` or else of the main one.
+    fn overdue_close(&self, group: Option<&str>) -> Option<String> {
         let limit_ns = self.sizes.round_ns.saturating_mul(DEAD_CONNECTION_ROUNDS);
         let kept = self.net.kept_dead_connections(self.now().saturating_sub(limit_ns));
 
         // The servers have the lowest numbers. Only their connections can prevent an election.
         let (dialer, acceptor) = kept.min()?;
         let is_client = dialer as usize >= self.servers.len();
-        if is_client && self.leader().is_none() {
+        let has_leader = match group {
+            Some(name) => self.group_has_leader(name),
+            None => self.leader().is_some(),
+        };
+        if is_client && !has_leader {
             return None;
         }
 

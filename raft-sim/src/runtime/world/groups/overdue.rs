@@ -23,6 +23,12 @@ impl<A: Application> World<'_, A> {
         Some(Overdue { group: Some(self.groups.all[group].name.clone()), ..overdue })
     }
 
+    /// Returns whether the group `name` has a leader.
+    pub(in crate::runtime::world) fn group_has_leader(&self, name: &str) -> bool {
+        let group = self.groups.all.iter().position(|group| group.name == name);
+        group.and_then(|group| self.group_leader(group)).is_some()
+    }
+
     fn missing_leader(&self, group: usize) -> Option<Overdue> {
         if matches!(self.groups.all[group].stage, Stage::Closing(_) | Stage::Deleting(_)) {
             let text = "the deletion of the group had to finish".to_owned();
