@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use futures_channel::oneshot;
 use raft_core::{Instant, ReadLevel};
 
 use super::blocking;
@@ -65,7 +66,7 @@ pub(crate) enum Effect {
 /// A call that has started.
 pub(crate) enum Pending<T> {
     /// The engine holds the [`Reply`]. The last field keeps the engine running.
-    Reply(oneshot::AsyncReceiver<Result<T>>, Effect, Arc<dyn Owner>),
+    Reply(oneshot::Receiver<Result<T>>, Effect, Arc<dyn Owner>),
     Future(Pin<Box<dyn Future<Output = Result<T>> + Send>>),
     Failed(Error),
 }
@@ -87,7 +88,7 @@ impl<T> Pending<T> {
         match submit(&owner, reply) {
             Ok(()) => {
                 blocking::note_effect(effect);
-                Self::Reply(receiver.into_future(), effect, owner)
+                Self::Reply(receiver, effect, owner)
             }
             Err(error) => Self::Failed(error),
         }
@@ -217,5 +218,59 @@ impl<T, Kind> Future for Call<T, Kind> {
 impl<T, Kind> fmt::Debug for Call<T, Kind> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Call").field("options", &self.options).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::Barrier, task::Waker, thread};
+
+    use super::*;
+
+    struct Engine;
+
+    impl Owner for Engine {
+        fn note_call(&self) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    /// Returns a call that is waiting for its result, and the channel that completes it.
+    fn waiting_call<T>() -> (Pending<T>, Reply<T>) {
+        let mut submitted = None;
+        let mut call = Pending::submit(Arc::new(Engine), Effect::None, |_, reply| {
+            submitted = Some(reply);
+            Ok(())
+        });
+
+        let mut context = Context::from_waker(Waker::noop());
+        assert!(Pin::new(&mut call).poll(&mut context).is_pending());
+        (call, submitted.unwrap())
+    }
+
+    #[test]
+    fn a_call_may_be_dropped_while_the_engine_completes_it() {
+        const ROUNDS: usize = 1_000;
+        const CALLS: usize = 2_000;
+        let result = Arc::new(());
+
+        for _ in 0..ROUNDS {
+            let (calls, replies): (Vec<_>, Vec<_>) = (0..CALLS).map(|_| waiting_call()).unzip();
+            let start = Barrier::new(2);
+
+            // The threads begin at opposite ends, so that they meet at some call.
+            thread::scope(|scope| {
+                scope.spawn(|| {
+                    start.wait();
+                    for reply in replies {
+                        complete(reply, Ok(Arc::clone(&result)));
+                    }
+                });
+                start.wait();
+                calls.into_iter().rev().for_each(drop);
+            });
+
+            assert_eq!(Arc::strong_count(&result), 1, "a result was not dropped exactly once");
+        }
     }
 }

@@ -106,7 +106,7 @@ impl Channel {
                 complete(reply, Ok(context.deadline(timeout)))
             }
             EngineRequest::Sleep(timeout, reply) => {
-                self.sleepers.make_room(|reply| !reply.is_closed());
+                self.sleepers.make_room(|reply| !reply.is_canceled());
                 if let Err(reply) = self.sleepers.push(context.deadline(timeout), reply) {
                     complete(reply, Err(Error::Overloaded));
                 }

@@ -308,7 +308,7 @@ impl<M: Replicated> Writer<M> {
     fn open_explicit(&mut self, context: &Context<'_>) -> bool {
         let mut has_opened = false;
         while let Some((deadline, (key, OpenSession { ttl, opened, ended }))) = self.to_open.pop() {
-            if !opened.is_closed() {
+            if !opened.is_canceled() {
                 let purpose = Purpose::Explicit { key, opened: Some(opened), ended };
                 let slot = self.new_session(context, nanos(ttl), deadline, purpose);
                 self.explicit.insert(key, slot);

@@ -28,7 +28,7 @@ struct ReportedTerm {
 impl LeadershipEvents {
     pub(super) fn wait(&mut self, reply: Reply<(Term, End)>) {
         if self.waiting.len() == self.waiting.capacity() {
-            self.waiting.retain(|reply| !reply.is_closed());
+            self.waiting.retain(|reply| !reply.is_canceled());
         }
         if self.waiting.len() < CALLS_MAX {
             self.waiting.push(reply);

@@ -161,7 +161,7 @@ impl Table {
     }
 
     pub(super) fn wait_for_wanted(&mut self, reply: Reply<Vec<String>>) {
-        self.waiting_callers.retain(|reply| !reply.is_closed());
+        self.waiting_callers.retain(|reply| !reply.is_canceled());
         if self.waiting_callers.len() < WAITING_CALLERS_MAX {
             self.waiting_callers.push(reply);
         } else {
