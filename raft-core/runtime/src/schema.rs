@@ -110,7 +110,7 @@ impl Schema {
         if !self.uses_postcard_at(self.version) {
             return Some(Bytes::new());
         }
-        Some(postcard::to_allocvec(&self.state).unwrap_or_default().into())
+        Some(postcard::to_vec(&self.state).unwrap_or_default().into())
     }
 
     /// Describes how this program has misread the snapshot that it has just loaded, and the remedy.
@@ -298,7 +298,7 @@ fn shape_of<T: DeserializeOwned>() -> Shape {
 }
 
 pub(crate) fn digest(value: &impl Serialize) -> u64 {
-    SnapshotDigest::of(&postcard::to_allocvec(value).unwrap_or_default())
+    SnapshotDigest::of(&postcard::to_vec(value).unwrap_or_default())
 }
 
 /// Encodes a description for another process. Its `shapes` are sent as unknown, in their order, until
@@ -311,7 +311,7 @@ fn encode_within<T: Clone + Serialize>(
     let bytes_max = SENT_BYTES_MAX.min(frame_bytes_max / 4);
     let mut description = description.clone();
     loop {
-        let bytes = postcard::to_allocvec(&description).unwrap_or_default();
+        let bytes = postcard::to_vec(&description).unwrap_or_default();
         match shapes(&mut description).into_iter().find(|shape| **shape != Shape::default()) {
             Some(shape) if bytes.len() > bytes_max => *shape = Shape::default(),
             _ => return bytes.into(),

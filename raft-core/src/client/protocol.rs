@@ -255,7 +255,7 @@ mod codec {
                 Self::Raft(bytes) => (RAFT, bytes.clone()),
                 Self::Chunk(bytes) => (CHUNK, bytes.clone()),
                 other => {
-                    let bytes = nesting::to_allocvec(other, DEPTH_MAX);
+                    let bytes = nesting::to_vec(other, DEPTH_MAX);
                     let bytes = bytes.map_err(|_| Garbage::Meaningless)?;
                     let kind = *bytes.first().ok_or(Garbage::Meaningless)?;
                     (kind, Bytes::from(bytes).slice(1..))

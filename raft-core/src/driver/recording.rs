@@ -18,6 +18,7 @@ use crate::{
     Node,
     log::{Entries, stub::stubs},
     options::Revision,
+    rsm::nesting::ReadError,
     types::Instant,
     wire::{RECORD_HEADER_BYTES, RecordError, has_corrupt_length, put_record, validate_record},
 };
@@ -109,7 +110,7 @@ fn encode_record(tag: u8, value: &impl Serialize) -> Vec<u8> {
     let mut out = Vec::new();
     put_record(tag, &mut out, |out| {
         // Serializing plain data into memory cannot fail.
-        out.extend(postcard::to_allocvec(value).unwrap_or_default());
+        out.extend(postcard::to_vec(value).unwrap_or_default());
         out.push(END);
     });
     out
@@ -243,7 +244,7 @@ impl Part {
 }
 
 /// Restores the state that follows a checkpoint. Older recordings end before some or all of it.
-fn restore_appended(node: &mut Node, mut appended: &[u8]) -> postcard::Result<()> {
+fn restore_appended(node: &mut Node, mut appended: &[u8]) -> Result<(), ReadError> {
     let options = node.restored_options();
     options.unique_incarnations = take_optional(&mut appended)?.unwrap_or(false);
     options.revision = take_optional(&mut appended)?.unwrap_or(Revision::First);
@@ -255,7 +256,7 @@ fn restore_appended(node: &mut Node, mut appended: &[u8]) -> postcard::Result<()
 }
 
 /// Takes a value from the start of `bytes`, unless they are empty.
-fn take_optional<T: DeserializeOwned>(bytes: &mut &[u8]) -> postcard::Result<Option<T>> {
+fn take_optional<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<Option<T>, ReadError> {
     if bytes.is_empty() {
         return Ok(None);
     }

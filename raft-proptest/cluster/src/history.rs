@@ -75,7 +75,7 @@ impl History {
             Output::ReadFailed { ticket, reason } => self.failed_reads.push((*ticket, *reason)),
             Output::Outcome { first, count, outcome } => self.ends.push((*first, *count, *outcome)),
             Output::RoleChanged { role, term } => self.roles.push((*role, term.0)),
-            Output::Note(note) => self.notes.push(Note::clone(note)),
+            Output::Note(note) => self.notes.push(**note),
             // These are visible in the network and in the server's own fields.
             Output::Send(_) | Output::ReadEntries(_) | Output::Halted(_) => {}
             other => {

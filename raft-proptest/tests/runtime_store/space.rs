@@ -91,7 +91,7 @@ impl FsFile for Metered<Box<dyn FsFile>> {
             let is_new =
                 self.inner.read_at(offset, &mut old).is_err() || old.iter().all(|byte| *byte == 0);
             let take = |freed: u64| freed.checked_sub(bytes.len() as u64);
-            if is_new && self.meter.freed.fetch_update(Relaxed, Relaxed, take).is_err() {
+            if is_new && self.meter.freed.try_update(Relaxed, Relaxed, take).is_err() {
                 return Err(ErrorKind::StorageFull.into());
             }
         }

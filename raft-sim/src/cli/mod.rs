@@ -62,7 +62,6 @@ use crate::{fuzz::finding, host::Raft, pipe, system::System};
 ///
 /// Each of `names` becomes one system. The first runs `R` as variant 0, the second as variant 1,
 /// and so on.
-#[must_use]
 pub fn main_of<R: Raft>(names: &[&'static str]) -> ExitCode {
     let systems = names.iter().zip(0..).map(|(name, variant)| System::hosted::<R>(name, variant));
     main(&systems.collect::<Vec<_>>())
@@ -78,7 +77,6 @@ pub fn main_of<R: Raft>(names: &[&'static str]) -> ExitCode {
 ///     raft_sim::cli::main(&raft_sim::systems())
 /// }
 /// ```
-#[must_use]
 pub fn main(systems: &[System]) -> ExitCode {
     let result = parse_and_run(systems.to_vec());
     pipe::end_all();

@@ -77,7 +77,7 @@ pub fn of(account: &Account<'_>) -> io::Result<String> {
         [("tests", &*tests), ("failures", &*failures), ("errors", &*errors), ("time", &*time)];
     let suite = xml_safe(&format!("raft-sim {}", account.subject.system));
 
-    let mut xml = Writer::new_with_indent(Vec::new(), b' ', 2);
+    let mut xml = Writer::new_with_indent(Vec::new(), ' ', 2);
     xml.write_event(Event::Decl(BytesDecl::new("1.0", Some("UTF-8"), None)))?;
     let root = xml.create_element("testsuites").with_attribute(("name", "raft-sim"));
     root.with_attributes(totals).write_inner_content(|xml| {

@@ -171,7 +171,7 @@ impl<const VERSION: u32> Machine for State<VERSION> {
     }
 
     fn to_older(&self, _version: u32) -> Option<Vec<u8>> {
-        postcard::to_allocvec(self).ok()
+        postcard::to_vec(self).ok()
     }
 }
 

@@ -77,7 +77,7 @@ impl<M: Format + Replicated + Send> DiskMachine for Stored<M> {
     fn commit(&mut self, checkpoint: &[u8]) -> DiskResult<()> {
         let state = self.machine.capture()?.collect::<Vec<_>>().concat();
         let commit = Commit { checkpoint: checkpoint.to_vec(), state };
-        let bytes = postcard::to_allocvec(&commit).map_err(|error| error.to_string())?;
+        let bytes = postcard::to_vec(&commit).map_err(|error| error.to_string())?;
 
         let next = format!("{}.new", self.file);
         let file = self.fs.create(&next)?;

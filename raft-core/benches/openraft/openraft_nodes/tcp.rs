@@ -52,7 +52,7 @@ impl Sender {
         for message in messages {
             frames.extend([0; LENGTH_BYTES]);
             let start = frames.len();
-            postcard::to_io(message, &mut frames).map_err(Error::other)?;
+            postcard::to_extend(message, &mut frames).map_err(Error::other)?;
 
             let length = (frames.len() - start) as u32;
             frames[start - LENGTH_BYTES..start].copy_from_slice(&length.to_be_bytes());

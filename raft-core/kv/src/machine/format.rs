@@ -30,14 +30,11 @@ struct Head {
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
     // Postcard fails only for sequences of unknown length, which these types do not have.
-    postcard::to_extend(value, Vec::with_capacity(64)).unwrap_or_default()
+    postcard::serialize_with_flavor(value, Vec::with_capacity(64)).unwrap_or_default()
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((value, [])) => Ok(value),
-        _ => Err(CursorError::Value.into()),
-    }
+    postcard::from_bytes_exact(bytes).map_err(|_| CursorError::Value.into())
 }
 
 /// Appends `value` with its length in front.

@@ -5,7 +5,7 @@ use std::{
     io::{Read, Write},
     net::TcpStream,
     path::Path,
-    process::{Command, Stdio},
+    process::{Command, ExitCode, Stdio},
 };
 
 use raft_core::{
@@ -24,6 +24,11 @@ use raft_kv::{
 use crate::{KV, TIMEOUT, result_of, run_kv, wait_for};
 
 const NODE: NodeId = NodeId(1);
+
+/// Writes the certificates of `nodes`, of a client and of an administrator to `dir`.
+pub fn make_certificates(dir: &Path, nodes: &[u64]) {
+    assert_eq!(tls::make(dir, nodes).unwrap(), ExitCode::SUCCESS);
+}
 
 /// Starts a cluster of one, and returns it with its address.
 pub fn single(dir: &Path, flags: &[&str], identity: Option<Identity>) -> (Children, String) {
@@ -114,9 +119,9 @@ fn only_certificates_of_the_cluster_are_accepted() {
     let dir = tempfile::tempdir().unwrap();
     let ours = dir.path().join("ours");
     let theirs = dir.path().join("theirs");
-    tls::make(&ours, &[1]).unwrap();
-    tls::make(&ours, &[2]).unwrap();
-    tls::make(&theirs, &[1]).unwrap();
+    make_certificates(&ours, &[1]);
+    make_certificates(&ours, &[2]);
+    make_certificates(&theirs, &[1]);
 
     let path = |dir: &Path, name: &str| dir.join(name).to_str().unwrap().to_owned();
     let client = Identity::read(&ours.join("client.pem")).unwrap();
@@ -146,7 +151,7 @@ fn only_certificates_of_the_cluster_are_accepted() {
 fn servers_with_certificates_replicate_and_survive_the_loss_of_the_leader() {
     let dir = tempfile::tempdir().unwrap();
     let certs = dir.path().join("certs");
-    tls::make(&certs, &[1, 2, 3]).unwrap();
+    make_certificates(&certs, &[1, 2, 3]);
     let mut servers = Children::new(KV.into(), dir.path(), 3).unwrap();
     servers.identity = Some(Identity::read(&certs.join("client.pem")).unwrap());
     let book = servers.book.clone();
@@ -168,7 +173,7 @@ fn servers_with_certificates_replicate_and_survive_the_loss_of_the_leader() {
 #[test]
 fn the_http_port_rejects_the_certificate_of_a_removed_node() {
     let dir = tempfile::tempdir().unwrap();
-    tls::make(dir.path(), &[1, 2]).unwrap();
+    make_certificates(dir.path(), &[1, 2]);
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let admin = Identity::read(path("admin.pem").as_ref()).unwrap();
     let http = free_addresses(1, []).unwrap().remove(0);

@@ -139,7 +139,7 @@ impl History {
     }
 
     fn encode(&self) -> Bytes {
-        postcard::to_allocvec(self).unwrap_or_default().into()
+        postcard::to_vec(self).unwrap_or_default().into()
     }
 
     /// Returns the shape that the state has had at application `version`, if it is known.

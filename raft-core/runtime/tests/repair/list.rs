@@ -115,7 +115,7 @@ impl DiskMachine for ListFile {
     fn commit(&mut self, checkpoint: &[u8]) -> DiskResult<()> {
         let commit = Commit { list: self.list.clone(), checkpoint: checkpoint.into() };
         let next = self.path.with_extension("new");
-        fs::write(&next, postcard::to_allocvec(&commit)?)?;
+        fs::write(&next, postcard::to_vec(&commit)?)?;
         Ok(fs::rename(next, &self.path)?)
     }
 
@@ -125,7 +125,7 @@ impl DiskMachine for ListFile {
 
     fn export(&self, _: u32) -> DiskResult<Self::Export> {
         let commit = Self::latest(&self.path).ok_or("there has been no commit")?;
-        Ok(std::iter::once(Ok(postcard::to_allocvec(&commit.list)?)))
+        Ok(std::iter::once(Ok(postcard::to_vec(&commit.list)?)))
     }
 
     fn import(&mut self, _: u32, export: &mut dyn Read) -> DiskResult<()> {

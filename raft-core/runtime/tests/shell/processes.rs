@@ -273,7 +273,7 @@ fn a_closed_or_full_standard_error_stops_nothing() {
         stderr.set_nonblocking(true).unwrap();
         while (&stderr).write(&[0; 4_096]).is_ok() {}
         stderr.set_nonblocking(false).unwrap();
-        let _reader = Some(reader).filter(|_| !is_closed);
+        let _reader = (!is_closed).then_some(reader);
 
         let output = directory.path().join("output");
         let mut command = Command::new(executable("queue"));

@@ -1,15 +1,15 @@
 //! Values in postcard, the encoding without names.
 
-use core::cell::Cell;
+use core::{cell::Cell, convert::Infallible};
 
-use postcard::ser_flavors::Flavor;
+use postcard::{DecodeError, ser_flavors::Flavor};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::sink::Sink;
 use crate::{
     rsm::{
         FormatError,
-        nesting::{self, Dialect, LOGGED_DEPTH_MAX, Nesting},
+        nesting::{self, Dialect, LOGGED_DEPTH_MAX, Nesting, ReadError},
     },
     wire::CursorError,
 };
@@ -33,20 +33,22 @@ struct Output<'a, S>(&'a mut S);
 
 impl<S: Sink> Flavor for Output<'_, S> {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.put_byte(byte);
         Ok(())
     }
 
     #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         self.0.put(bytes);
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }
@@ -56,10 +58,20 @@ pub(super) fn read<T: DeserializeOwned>(bytes: &[u8], levels: u32) -> Result<T, 
     match nesting::take_from_bytes(bytes, levels) {
         Ok((value, [])) => Ok(value),
         Ok(_) => Err(CursorError::Trailing.into()),
-        Err(postcard::Error::DeserializeUnexpectedEnd) => Err(CursorError::Short.into()),
-        Err(postcard::Error::WontImplement) => Err(FormatError::Unsupported),
+        Err(ReadError::Decode(DecodeError::Pop(_))) => Err(CursorError::Short.into()),
+        Err(error) if needs_self_description(&error) => Err(FormatError::Unsupported),
         Err(_) => Err(CursorError::Value.into()),
     }
+}
+
+/// Returns whether a type has failed because it needs an encoding that describes itself.
+fn needs_self_description(error: &ReadError) -> bool {
+    matches!(
+        error,
+        ReadError::UnsupportedDeserAny
+            | ReadError::UnsupportedDeserIdent
+            | ReadError::UnsupportedDeserIgnoredAny
+    )
 }
 
 /// Returns whether the type `T` itself may have written the command `bytes`, which it cannot read.
@@ -70,10 +82,9 @@ pub fn was_never_readable<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> bool
     let nesting = Nesting { levels: LOGGED_DEPTH_MAX, dialect: &has_unknown_variant };
 
     match nesting::take_in_dialect::<T>(bytes, nesting) {
-        // The type needs an encoding that describes itself.
-        Err(postcard::Error::WontImplement) => true,
+        Err(error) if needs_self_description(&error) => true,
         // The value is nested too deeply, or the type's own validation has rejected it.
-        Err(postcard::Error::SerdeDeCustom) if !has_unknown_variant.get() => true,
+        Err(ReadError::Custom(_)) if !has_unknown_variant.get() => true,
         _ => is_written_with_omitted_fields::<T>(bytes),
     }
 }
@@ -93,7 +104,7 @@ fn is_written_with_omitted_fields<T: Serialize + DeserializeOwned>(bytes: &[u8])
         let Ok((value, _)) = nesting::take_from_bytes::<T>(completed, LOGGED_DEPTH_MAX) else {
             return false;
         };
-        nesting::to_allocvec(&value, LOGGED_DEPTH_MAX).is_ok_and(|written| written == bytes)
+        nesting::to_vec(&value, LOGGED_DEPTH_MAX).is_ok_and(|written| written == bytes)
     };
 
     (0..=bytes.len().min(SEARCHED_BYTES_MAX)).any(|position| {

@@ -6,7 +6,9 @@
 //! every part of a value, so they also call the hooks of the encoding's [`Dialect`].
 
 use alloc::vec::Vec;
+use core::convert::Infallible;
 
+use postcard::{DeserializerError, SerializerError, UnexpectedEnd};
 use serde::{Serialize, de::DeserializeOwned};
 
 mod de;
@@ -104,16 +106,21 @@ pub(super) struct Nested<T, X> {
     nesting: Nesting<X>,
 }
 
-/// Like [`postcard::to_allocvec`], but fails with `SerdeSerCustom` beyond `levels` of nesting.
-pub(crate) fn to_allocvec(value: &impl Serialize, levels: u32) -> postcard::Result<Vec<u8>> {
-    postcard::to_allocvec(&Nesting { levels, dialect: () }.wrap(value))
+/// The error of postcard when it writes to a vector.
+type WriteError = SerializerError<Infallible, Infallible>;
+/// The error of postcard when it reads from a slice.
+pub(crate) type ReadError = DeserializerError<UnexpectedEnd, Infallible>;
+
+/// Like [`postcard::to_vec`], but fails with `Custom` beyond `levels` of nesting.
+pub(crate) fn to_vec(value: &impl Serialize, levels: u32) -> Result<Vec<u8>, WriteError> {
+    postcard::to_vec(&Nesting { levels, dialect: () }.wrap(value))
 }
 
-/// Like [`postcard::take_from_bytes`], but fails with `SerdeDeCustom` beyond `levels` of nesting.
+/// Like [`postcard::take_from_bytes`], but fails with `Custom` beyond `levels` of nesting.
 pub(crate) fn take_from_bytes<T: DeserializeOwned>(
     bytes: &[u8],
     levels: u32,
-) -> postcard::Result<(T, &[u8])> {
+) -> Result<(T, &[u8]), ReadError> {
     take_in_dialect(bytes, Nesting { levels, dialect: () })
 }
 
@@ -121,7 +128,7 @@ pub(crate) fn take_from_bytes<T: DeserializeOwned>(
 pub(super) fn take_in_dialect<T: DeserializeOwned>(
     bytes: &[u8],
     nesting: Nesting<impl Dialect>,
-) -> postcard::Result<(T, &[u8])> {
+) -> Result<(T, &[u8]), ReadError> {
     let mut deserializer = postcard::Deserializer::from_bytes(bytes);
     let value = T::deserialize(nesting.wrap(&mut deserializer))?;
     Ok((value, deserializer.finalize()?))
@@ -130,6 +137,7 @@ pub(super) fn take_in_dialect<T: DeserializeOwned>(
 #[cfg(test)]
 mod tests {
     use alloc::{boxed::Box, collections::BTreeMap, string::String, vec};
+    use core::{assert_matches, fmt};
 
     use serde::Deserialize;
 
@@ -152,12 +160,22 @@ mod tests {
         let map = Tree::Map(BTreeMap::from([(1, Tree::Leaf)]));
         let inner = Tree::Struct { name: "x".into(), children: vec![('y', map)] };
         let tree = Tree::Newtype(Box::new(Wrapper(Tree::Tuple(-5, Some(Box::new(inner))))));
-        let bytes = postcard::to_allocvec(&tree).unwrap();
+        let bytes = postcard::to_vec(&tree).unwrap();
 
         // Five enums, one `Some`, one sequence and one map.
-        assert_eq!(to_allocvec(&tree, 8), Ok(bytes.clone()));
-        assert_eq!(to_allocvec(&tree, 7), Err(postcard::Error::SerdeSerCustom));
-        assert_eq!(take_from_bytes::<Tree>(&bytes, 7), Err(postcard::Error::SerdeDeCustom));
+        assert_eq!(to_vec(&tree, 8), Ok(bytes.clone()));
+        assert_matches!(to_vec(&tree, 7), Err(WriteError::Custom(_)));
+        assert_matches!(take_from_bytes::<Tree>(&bytes, 7), Err(ReadError::Custom(_)));
         assert_eq!(take_from_bytes(&bytes, 8), Ok((tree, &[][..])));
+    }
+
+    #[test]
+    fn a_text_whose_formatting_fails_is_not_written_in_part() {
+        let text = fmt::from_fn(|out| {
+            out.write_str("the first half")?;
+            Err(fmt::Error)
+        });
+
+        assert_matches!(to_vec(&format_args!("{text}"), 1), Err(WriteError::Custom(_)));
     }
 }

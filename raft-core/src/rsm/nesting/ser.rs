@@ -1,7 +1,7 @@
 //! The nesting limit and the dialect for serialization.
 
-use alloc::string::ToString;
-use core::fmt;
+use alloc::string::String;
+use core::fmt::{self, Write};
 
 use serde::ser::{
     Error, Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant,
@@ -124,11 +124,11 @@ impl<S: Serializer, X: Dialect> Serializer for Nested<S, X> {
     }
 
     fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<S::Ok, S::Error> {
-        if X::IS_LIKE_JSON {
-            // A long text would otherwise be cut into chunks, unlike an equal `String`.
-            return self.inner.serialize_str(&value.to_string());
-        }
-        self.inner.collect_str(value)
+        // Postcard would ignore a failure to format and write a part of the text. CBOR would cut a
+        // long text into chunks, unlike an equal `String`.
+        let mut text = String::new();
+        write!(text, "{value}").map_err(S::Error::custom)?;
+        self.inner.serialize_str(&text)
     }
 
     fn is_human_readable(&self) -> bool {

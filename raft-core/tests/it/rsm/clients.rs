@@ -251,9 +251,9 @@ fn many_callers_of_many_clients_each_write_once_through_loss_and_restarts() {
 
     let mut submitted = 0;
     for round in 0..60 {
-        for client in 0..4 {
+        for client in &mut service.clients {
             for _ in 0..5 {
-                service.clients[client].write(submitted, 1, None);
+                client.write(submitted, 1, None);
                 submitted += 1;
             }
         }

@@ -36,7 +36,7 @@ fn encoded(depth: usize) -> Bytes {
 
 impl Codec for Chain {
     fn write(&self, out: &mut Vec<u8>) {
-        out.extend(postcard::to_allocvec(self).unwrap());
+        out.extend(postcard::to_vec(self).unwrap());
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CursorError> {

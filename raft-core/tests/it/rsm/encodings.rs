@@ -316,7 +316,7 @@ const CHECKED: u8 = 0;
 
 /// Returns whether a replica with the command type `T` stops at an entry with `command`.
 fn stops<T: Serialize + DeserializeOwned>(marker: u8, command: &impl Serialize) -> bool {
-    let payload = postcard::to_extend(command, vec![1, marker]).unwrap().into();
+    let payload = postcard::serialize_with_flavor(command, vec![1, marker]).unwrap().into();
     let entry = Entry { kind: EntryKind::COMMAND, payload, ..Entry::default() };
     let mut log = Entries::default();
     log.push(Run::seal(Term(1), LogIndex(1), vec![entry]).unwrap()).unwrap();

@@ -386,7 +386,7 @@ fn a_conflict_is_found_behind_generic_recursive_and_validated_types() {
 
 #[test]
 fn comparing_arbitrary_shapes_ends_without_a_panic() {
-    let intact = postcard::to_allocvec(&Shape::of::<BTreeMap<u32, (Command, Transfer)>>()).unwrap();
+    let intact = postcard::to_vec(&Shape::of::<BTreeMap<u32, (Command, Transfer)>>()).unwrap();
     let original: Shape = postcard::from_bytes(&intact).unwrap();
     let mut compared = 0;
 

@@ -84,7 +84,7 @@ impl Machine for New {
     }
 
     fn to_older(&self, _: u32) -> Option<Vec<u8>> {
-        postcard::to_allocvec(&Old { sum: self.sum }).ok()
+        postcard::to_vec(&Old { sum: self.sum }).ok()
     }
 }
 

@@ -127,7 +127,8 @@ impl Soak {
     }
 
     pub(super) fn transfer(&mut self, id: u64) -> Verdict {
-        let to = Some(NodeId(self.any_id())).filter(|_| self.random.flip());
+        let target = NodeId(self.any_id());
+        let to = self.random.flip().then_some(target);
         let request = TransferRequest { to, replace: self.random.flip() };
         let issued = self.step(id, Input::TransferLeader(request))?;
         self.count("transfer begun", issued.is_some().into());

@@ -266,7 +266,7 @@ impl<const FLAW: u8> Machine for Doubling<FLAW> {
         if FLAW != CORRECT {
             return None;
         }
-        postcard::to_allocvec(&self.sum).ok()
+        postcard::to_vec(&self.sum).ok()
     }
 }
 

@@ -54,7 +54,7 @@ pub(super) struct Position {
 
 /// Encodes a value for comparison.
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, Vec::with_capacity(64)).unwrap_or_default()
+    postcard::serialize_with_flavor(value, Vec::with_capacity(64)).unwrap_or_default()
 }
 
 /// Returns an encoded `T` as JSON.

@@ -155,7 +155,7 @@ impl<O: Replicated, F: Replicated> Adapter<O, F> {
         let size = self.shared.records().snapshots.entry(key).or_insert(snapshot).bytes.len();
 
         // The real size decides whether a transfer has several chunks.
-        let mut bytes = postcard::to_allocvec(&key).unwrap_or_default();
+        let mut bytes = postcard::to_vec(&key).unwrap_or_default();
         bytes.resize(bytes.len().max(size), 0);
         Ok((version, bytes.into()))
     }

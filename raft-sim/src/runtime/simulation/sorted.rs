@@ -185,11 +185,11 @@ mod tests {
     fn only_hash_tables_change_their_order() {
         let bytes = || {
             let map: HashMap<u8, HashSet<u8>> = (0..20).map(|n| (n, (0..n).collect())).collect();
-            postcard::to_allocvec(&Sorted(Some(vec![map]))).unwrap()
+            postcard::to_vec(&Sorted(Some(vec![map]))).unwrap()
         };
         assert_eq!(bytes(), bytes());
 
         let ordered: BTreeMap<u8, Vec<u8>> = (0..20).map(|n| (n, (0..n).collect())).collect();
-        assert_eq!(postcard::to_allocvec(&Sorted(&ordered)), postcard::to_allocvec(&ordered));
+        assert_eq!(postcard::to_vec(&Sorted(&ordered)), postcard::to_vec(&ordered));
     }
 }

@@ -44,8 +44,8 @@ fn member(session: SessionId) -> Bytes {
 }
 
 fn tokens(value: &Bytes) -> Vec<u64> {
-    let words = value.chunks_exact(8).filter_map(|word| word.first_chunk());
-    words.map(|word| u64::from_le_bytes(*word)).collect()
+    let (words, _) = value.as_chunks();
+    words.iter().map(|word| u64::from_le_bytes(*word)).collect()
 }
 
 fn value_of(token: u64) -> Bytes {

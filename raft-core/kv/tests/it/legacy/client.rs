@@ -9,10 +9,14 @@ use raft_kv::{
     children::Children,
     client::connect,
     connection::{self, Book, Frame, Hello},
-    tls::{self, Identity},
+    tls::Identity,
 };
 
-use crate::{KV, TIMEOUT, connections::single, kv};
+use crate::{
+    KV, TIMEOUT,
+    connections::{make_certificates, single},
+    kv,
+};
 
 #[test]
 fn the_client_survives_an_oversized_write_and_finds_a_leader_that_joined_later() {
@@ -38,7 +42,7 @@ fn the_client_survives_an_oversized_write_and_finds_a_leader_that_joined_later()
 fn a_connection_counts_as_a_node_only_with_the_certificate_of_that_node() {
     let dir = tempfile::tempdir().unwrap();
     let certs = dir.path().join("certs");
-    tls::make(&certs, &[1, 2]).unwrap();
+    make_certificates(&certs, &[1, 2]);
     let read = |name: &str| Identity::read(&certs.join(name)).unwrap();
     let own = certs.join("n1.pem");
     let flags = ["--certs", own.to_str().unwrap()];

@@ -85,7 +85,7 @@ impl Format for SharedCatalogue {
     type Capture = Once<Bytes>;
 
     fn write_command(update: &Update, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        out.extend(postcard::to_allocvec(update).map_err(|_| FormatError::Unsupported)?);
+        out.extend(postcard::to_vec(update).map_err(|_| FormatError::Unsupported)?);
         Ok(())
     }
 
@@ -102,7 +102,7 @@ impl Format for SharedCatalogue {
     }
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
-        let bytes = self.read(postcard::to_allocvec).map_err(|_| FormatError::Unsupported)?;
+        let bytes = self.read(postcard::to_vec).map_err(|_| FormatError::Unsupported)?;
         Ok(once(bytes.into()))
     }
 

@@ -149,7 +149,7 @@ impl Proposals {
 }
 
 fn propose_update(now: Instant, main: &mut dyn Group, update: &Update) -> bool {
-    let command = postcard::to_allocvec(update).unwrap_or_default();
+    let command = postcard::to_vec(update).unwrap_or_default();
     main.propose_command(now, command.into())
 }
 

@@ -88,7 +88,7 @@ pub(super) struct RepairRecord {
 
 impl HostRecord {
     pub(super) fn encode(&self) -> Bytes {
-        postcard::to_allocvec(self).unwrap_or_default().into()
+        postcard::to_vec(self).unwrap_or_default().into()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {

@@ -267,7 +267,7 @@ pub(in crate::engine) fn write_frame(
 pub(super) fn encode(kind: u8, body: &impl Serialize) -> Vec<u8> {
     let mut out = Vec::new();
     write_frame(&mut out, kind, |out| {
-        let Ok(bytes) = postcard::to_allocvec(body) else { return false };
+        let Ok(bytes) = postcard::to_vec(body) else { return false };
         out.extend(bytes);
         true
     });
@@ -524,7 +524,7 @@ mod tests {
 
     #[test]
     fn the_status_of_an_older_server_is_read_without_an_extension() {
-        let body = postcard::to_allocvec(&(STATUS_HEAD, status(Health::Damaged))).unwrap();
+        let body = postcard::to_vec(&(STATUS_HEAD, status(Health::Damaged))).unwrap();
         assert!(matches!(decode_reply(&body), CommandReply::Status(_, None)));
         assert_eq!(decode_reply(&body).into_status(), Some(status(Health::Damaged)));
     }

@@ -134,16 +134,7 @@ fn write_stamped<T: Serialize + DeserializeOwned>(
 }
 
 fn write_head(head: &impl Serialize, out: &mut Vec<u8>) -> Result<(), Never> {
-    postcard::to_extend(head, Appender(out)).map(drop).map_err(|_| Never::Unwritable)
-}
-
-/// Lets postcard extend a borrowed buffer.
-struct Appender<'a>(&'a mut Vec<u8>);
-
-impl Extend<u8> for Appender<'_> {
-    fn extend<I: IntoIterator<Item = u8>>(&mut self, bytes: I) {
-        self.0.extend(bytes);
-    }
+    postcard::to_extend(head, out).map_err(|_| Never::Unwritable)
 }
 
 fn write_value(write: impl FnOnce() -> Result<(), FormatError>) -> Result<(), Never> {

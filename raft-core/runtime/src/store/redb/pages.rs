@@ -88,8 +88,9 @@ fn checksum(page: &[u8]) -> Sum {
     crc32fast::hash(page).to_le_bytes()
 }
 
-fn whole_pages(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
+fn whole_pages(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (u64, &[u8; PAGE])> {
     let first = offset.div_ceil(PAGE_BYTES);
     let aligned = bytes.get((first * PAGE_BYTES - offset) as usize..).unwrap_or_default();
-    (first..).zip(aligned.chunks_exact(PAGE))
+    let (pages, _) = aligned.as_chunks();
+    (first..).zip(pages)
 }

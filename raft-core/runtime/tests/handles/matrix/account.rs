@@ -212,7 +212,7 @@ impl DiskMachine for Transaction {
     fn commit(&mut self, checkpoint: &[u8]) -> DiskResult<()> {
         let commit = Commit { account: self.account.clone(), checkpoint: checkpoint.into() };
         let temporary = self.database.path.with_extension("new");
-        fs::write(&temporary, postcard::to_allocvec(&commit)?)?;
+        fs::write(&temporary, postcard::to_vec(&commit)?)?;
         Ok(fs::rename(temporary, &self.database.path)?)
     }
 
@@ -222,7 +222,7 @@ impl DiskMachine for Transaction {
 
     fn export(&self, _: u32) -> DiskResult<Self::Export> {
         let commit = self.database.latest_commit().ok_or("there has been no commit")?;
-        Ok(iter::once(Ok(postcard::to_allocvec(&commit.account)?)))
+        Ok(iter::once(Ok(postcard::to_vec(&commit.account)?)))
     }
 
     fn import(&mut self, _: u32, export: &mut dyn Read) -> DiskResult<()> {

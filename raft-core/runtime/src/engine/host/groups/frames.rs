@@ -291,7 +291,7 @@ impl Io<'_> {
             return Some(batch.clone());
         }
 
-        let signal = Signal::Batch(postcard::to_allocvec(batch).ok()?.into());
+        let signal = Signal::Batch(postcard::to_vec(batch).ok()?.into());
         self.send_signal(leader, &signal);
         None
     }

@@ -76,7 +76,7 @@ impl Record {
 
     /// Returns the update that saves this record for the group `id`.
     pub(super) fn update(&self, id: GroupId) -> Update {
-        Update::of_record(id, postcard::to_allocvec(self).unwrap_or_default().into())
+        Update::of_record(id, postcard::to_vec(self).unwrap_or_default().into())
     }
 }
 

@@ -228,8 +228,7 @@ impl Registrar {
             && bytes < bytes_max
             && let Some(((id, _), change)) = self.queued.pop_first()
         {
-            bytes +=
-                postcard::to_allocvec(&(id, &change)).map_or(0, |encoded| encoded.len() as u64);
+            bytes += postcard::to_vec(&(id, &change)).map_or(0, |encoded| encoded.len() as u64);
             changes.push((id, change));
         }
 
