@@ -39,7 +39,7 @@ const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 const PAGE_KEYS_MAX: u64 = 1_000;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const LOCAL_TIMEOUT: Duration = Duration::from_millis(500);
-const TTL_MAX: Duration = Duration::from_secs(3_650 * 86_400);
+const TTL_MAX: Duration = Duration::from_hours(3_650 * 24);
 /// How often an idle watch advances its position, so that changes of other keys cannot push that
 /// position out of the history.
 pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

@@ -323,8 +323,7 @@ impl MemoryLog {
     pub(super) fn evict(&mut self, durable: LogIndex, cache_bytes: u64) {
         while self.runs.len() > 1
             && self.memory_bytes() > cache_bytes
-            && self.runs.front().is_some_and(|run| run.last() <= durable)
-            && let Some(run) = self.runs.pop_front()
+            && let Some(run) = self.runs.pop_front_if(|run| run.last() <= durable)
         {
             self.evicted.push(&run);
             self.subtract_bytes(Some(run));

@@ -604,10 +604,10 @@ mod tests {
                     other => panic!("{other:?}"),
                 }
 
-                for pair in steps.windows(2) {
-                    for a in (0..32).filter(|set| quorum(&pair[0], *set)) {
-                        for b in (0..32).filter(|set| quorum(&pair[1], *set)) {
-                            assert_ne!(a & b, 0, "{:?} {:?}", pair[0], pair[1]);
+                for [before, after] in steps.array_windows() {
+                    for a in (0..32).filter(|set| quorum(before, *set)) {
+                        for b in (0..32).filter(|set| quorum(after, *set)) {
+                            assert_ne!(a & b, 0, "{before:?} {after:?}");
                         }
                     }
                 }

@@ -216,8 +216,8 @@ impl Snapshots {
     /// Ends the publications up to index `durable`, and returns the newest of those snapshots.
     pub(crate) fn finish_publishing(&mut self, durable: LogIndex) -> Option<Box<SnapshotMeta>> {
         let mut newest = None;
-        while self.publishing.front().is_some_and(|meta| meta.index() <= durable) {
-            newest = self.publishing.pop_front();
+        while let Some(meta) = self.publishing.pop_front_if(|meta| meta.index() <= durable) {
+            newest = Some(meta);
             self.founding = false;
         }
         newest

@@ -148,10 +148,8 @@ impl Disk {
         *done = true;
         let ack = write.ack;
 
-        while self.pending.front().is_some_and(|(_, done)| *done) {
-            if let Some((write, _)) = self.pending.pop_front() {
-                self.publish(&write)?;
-            }
+        while let Some((write, _)) = self.pending.pop_front_if(|(_, done)| *done) {
+            self.publish(&write)?;
         }
         Ok(Some(ack))
     }

@@ -30,7 +30,7 @@ fn tcp_passes() -> Verdict {
 #[test]
 fn tls_passes() -> Verdict {
     let directory = tempfile::tempdir().unwrap();
-    create_certificates(&directory, [1, 2], Duration::from_secs(86_400)).unwrap();
+    create_certificates(&directory, [1, 2], Duration::from_hours(24)).unwrap();
     let tls = |name: &str| Tls::from_file(directory.path().join(name)).unwrap();
     let nodes = [(tls("n1.pem"), ANY_PORT), (tls("n2.pem"), ANY_PORT)];
     let client = tls("client.pem");

@@ -3,7 +3,6 @@
 //! simulator.
 
 use std::{
-    convert::Infallible,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::SeqCst},
@@ -48,25 +47,25 @@ impl StateMachine for Machine {
 struct Disk;
 
 impl Storage<Vec<u8>> for Disk {
-    type Error = Infallible;
+    type Error = !;
 
-    async fn recover(&mut self) -> Result<RecoveredState<Vec<u8>>, Infallible> {
+    async fn recover(&mut self) -> Result<RecoveredState<Vec<u8>>, !> {
         Ok(RecoveredState::default())
     }
 
-    async fn persist_hard_state(&mut self, _: StoredHardState) -> Result<(), Infallible> {
+    async fn persist_hard_state(&mut self, _: StoredHardState) -> Result<(), !> {
         Ok(())
     }
 
-    async fn append_log(&mut self, _: Vec<LogEntry<Vec<u8>>>) -> Result<(), Infallible> {
+    async fn append_log(&mut self, _: Vec<LogEntry<Vec<u8>>>) -> Result<(), !> {
         Ok(())
     }
 
-    async fn truncate_log(&mut self, _: LogIndex) -> Result<(), Infallible> {
+    async fn truncate_log(&mut self, _: LogIndex) -> Result<(), !> {
         Ok(())
     }
 
-    async fn persist_snapshot(&mut self, _: StoredSnapshot) -> Result<(), Infallible> {
+    async fn persist_snapshot(&mut self, _: StoredSnapshot) -> Result<(), !> {
         Ok(())
     }
 }
@@ -81,9 +80,9 @@ struct Link {
 }
 
 impl Transport<Vec<u8>> for Link {
-    type Error = Infallible;
+    type Error = !;
 
-    async fn send(&self, to: NodeId, message: Message<Vec<u8>>) -> Result<(), Infallible> {
+    async fn send(&self, to: NodeId, message: Message<Vec<u8>>) -> Result<(), !> {
         let partitioned = self.partitioned.load(SeqCst);
         if self.id.get() != partitioned && to.get() != partitioned {
             let incoming = Incoming { from: self.id, message };

@@ -257,11 +257,11 @@ pub fn validate<C, R>(history: &[Operation<C, R>]) -> Result<(), HistoryError> {
     }
 
     // Ids are usually ascending, which proves that they are unique without sorting.
-    if history.windows(2).any(|pair| pair[0].op >= pair[1].op) {
+    if history.array_windows().any(|[earlier, later]| earlier.op >= later.op) {
         let mut ids: Vec<u64> = history.iter().map(|operation| operation.op).collect();
         ids.sort_unstable();
-        if let Some(pair) = ids.windows(2).find(|pair| pair[0] == pair[1]) {
-            return Err(HistoryError::DuplicateOperation { op: pair[0] });
+        if let Some(&[op, _]) = ids.array_windows().find(|[a, b]| a == b) {
+            return Err(HistoryError::DuplicateOperation { op });
         }
     }
 
@@ -287,7 +287,7 @@ pub fn validate<C, R>(history: &[Operation<C, R>]) -> Result<(), HistoryError> {
     }
 
     endpoints.sort_unstable();
-    if let Some([first, second]) = endpoints.windows(2).find(|pair| pair[0].time == pair[1].time) {
+    if let Some([first, second]) = endpoints.array_windows().find(|[a, b]| a.time == b.time) {
         return Err(HistoryError::EndpointsTie { at: first.time, op: first.op, other: second.op });
     }
     Ok(())

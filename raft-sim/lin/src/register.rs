@@ -137,9 +137,9 @@ fn check_zones(clusters: &[Cluster]) -> Quick {
         clusters.iter().partition(|cluster| returned(cluster) < invoked(cluster));
 
     forward.sort_unstable_by_key(|cluster| returned(cluster));
-    for pair in forward.windows(2) {
-        if returned(pair[1]) < invoked(pair[0]) {
-            return Quick::Illegal(core(pair[0], pair[1]));
+    for &[earlier, later] in forward.array_windows() {
+        if returned(later) < invoked(earlier) {
+            return Quick::Illegal(core(earlier, later));
         }
     }
 

@@ -141,9 +141,9 @@ fn by_client<C, R>(history: &[Operation<C, R>]) -> Result<Vec<Vec<u32>>, History
     let mut order: Vec<u32> = (0..history.len() as u32).collect();
     order.sort_by_key(|&at| (history[at as usize].client, history[at as usize].invoked));
 
-    for pair in order.windows(2) {
-        let earlier = &history[pair[0] as usize];
-        let later = &history[pair[1] as usize];
+    for &[position, next] in order.array_windows() {
+        let earlier = &history[position as usize];
+        let later = &history[next as usize];
         if earlier.client == later.client
             && earlier.returned.is_none_or(|returned| returned > later.invoked)
         {

@@ -244,7 +244,7 @@ impl Schedule {
             in_range(*node, 1, nodes, "core")?;
         }
 
-        let ascending = self.core.windows(2).all(|pair| pair[0] < pair[1]);
+        let ascending = self.core.is_sorted_by(|a, b| a < b);
         ensure(ascending, "core", || {
             format!(
                 "the nodes to heal are {:?}; list them in ascending order without duplicates",

@@ -374,9 +374,7 @@ fn report_persisted(watch: &mut Watch, replica: &mut Replica, ack: PersistAck) {
         write.done = true;
     }
 
-    while replica.writes.front().is_some_and(|write| write.done)
-        && let Some(write) = replica.writes.pop_front()
-    {
+    while let Some(write) = replica.writes.pop_front_if(|write| write.done) {
         replica.disk.apply(&write);
         watch.see(Observation::PersistDurable {
             node: replica.node.id(),
@@ -395,9 +393,7 @@ fn report_applied(watch: &mut Watch, replica: &mut Replica, upto: LogIndex) {
         Work::Entry(entry) => entry.position.index <= upto,
         Work::Install(index) => *index <= upto,
     };
-    while replica.machine.front().is_some_and(is_done)
-        && let Some(work) = replica.machine.pop_front()
-    {
+    while let Some(work) = replica.machine.pop_front_if(|work| is_done(work)) {
         watch.see(match work {
             Work::Entry(entry) => Observation::Applied { node, entry, machine: 0 },
             Work::Install(index) => Observation::Installed { node, index, machine: None },

@@ -3,7 +3,7 @@
 //! A watcher normally gets its changes from the local replica. When it starts, and whenever it has
 //! missed some of those, it reads the history linearizably until it has caught up.
 
-use std::{collections::VecDeque, convert::Infallible, fmt::Write, sync::Arc, time::Duration};
+use std::{collections::VecDeque, fmt::Write, sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
@@ -99,7 +99,7 @@ pub(super) async fn watch(
     };
 
     let rest = watcher.into_stream();
-    let chunks = stream::iter([Bytes::from(ready)]).chain(rest).map(Ok::<_, Infallible>);
+    let chunks = stream::iter([Bytes::from(ready)]).chain(rest).map(Ok::<_, !>);
     let headers = [
         (header::CONTENT_TYPE, "text/event-stream; charset=utf-8"),
         (header::CACHE_CONTROL, "no-store"),

@@ -1,7 +1,5 @@
 //! The events that the network and the worker threads report.
 
-use std::convert::Infallible;
-
 use raft_core::{driver, rsm::machines::Kv};
 
 use crate::{commands::Trouble, connection::Outgoing};
@@ -19,7 +17,7 @@ pub enum Fact {
 }
 
 /// A server's event loop. The type has no public constructor, so it has no values.
-pub struct Driver(Infallible);
+pub struct Driver(!);
 
 impl Driver {
     /// Runs the event loop.

@@ -14,7 +14,7 @@ use crate::{
 pub(super) const DEFAULT_ADDRESS: &str = "127.0.0.1:7001";
 /// The range of every timeout. Timers have a resolution of one millisecond.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
-const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 86_400);
+const TIMEOUT_MAX: Duration = Duration::from_hours(365 * 24);
 const FRAME_BYTES_MIN: u32 = 4 << 10;
 const CLUSTER_NAME_BYTES_MAX: usize = 255;
 const VOTERS_MAX: usize = 9;

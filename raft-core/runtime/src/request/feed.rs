@@ -26,9 +26,9 @@ pub(crate) struct Feed<T>(Arc<Mutex<State<T>>>);
 pub(crate) struct FeedSender<T>(Arc<Mutex<State<T>>>);
 
 /// A feed that has no values, and therefore only reports its end.
-pub(crate) type End = Feed<std::convert::Infallible>;
+pub(crate) type End = Feed<!>;
 /// The sending end of an [`End`].
-pub(crate) type EndSender = FeedSender<std::convert::Infallible>;
+pub(crate) type EndSender = FeedSender<!>;
 
 pub(crate) fn feed<T>() -> (FeedSender<T>, Feed<T>) {
     let state = State { items: VecDeque::new(), end: None, wakers: Slab::new() };

@@ -12,7 +12,7 @@ use raft_runtime::{
 
 use crate::{Queue, enqueue, sample, single, wait_until};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 fn days_left(tls: &Tls) -> u64 {
     let left = tls.expires_at().unwrap().duration_since(SystemTime::now()).unwrap();

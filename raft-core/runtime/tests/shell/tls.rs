@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::{Queue, enqueue, single, start_error};
 
-const YEAR: Duration = Duration::from_secs(365 * 86_400);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 
 fn certificates() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
@@ -135,7 +135,7 @@ fn a_handshake_that_stalls_is_closed() {
 fn stalled_handshakes_make_room_at_the_limit() {
     let directory = certificates();
     let network = InProcess::new();
-    let hour = Duration::from_secs(3_600);
+    let hour = Duration::from_hours(1);
     let config = Config::new().in_memory().listener(network.listen("127.0.0.1:1").unwrap());
     let config = config.transport(tls(&directory, "n1.pem")).handshake_timeout(hour);
     let _server = start(config.clients_max(1), Queue::default()).unwrap();

@@ -72,8 +72,7 @@ impl Node {
         }
 
         follower.in_flight = false;
-        while follower.forwarded.front().is_some_and(|read| read.context == number) {
-            let Some(read) = follower.forwarded.pop_front() else { break };
+        while let Some(read) = follower.forwarded.pop_front_if(|read| read.context == number) {
             let Some(index) = reply.index else {
                 reads.failed.push((read.ticket, ReadFailure::NotConfirmed));
                 continue;

@@ -75,8 +75,9 @@ impl Node {
             self.release(ticket, index, level);
         }
         let applied = self.machine.applied;
-        while self.requests.reads.waiting.front().is_some_and(|read| read.index <= applied) {
-            let Some(read) = self.requests.reads.waiting.pop_front() else { break };
+        while let Some(read) =
+            self.requests.reads.waiting.pop_front_if(|read| read.index <= applied)
+        {
             self.release(read.ticket, read.index, read.level);
         }
         self.requests.reads.forget_deadline();

@@ -4,7 +4,7 @@
 //! apply another command than its peers, so [`read`] fails instead.
 
 use alloc::{string::String, vec::Vec};
-use core::{cell::Cell, convert::Infallible};
+use core::cell::Cell;
 
 use cbor4ii::{
     core::{dec, enc},
@@ -169,10 +169,10 @@ struct Output<'a, W> {
 }
 
 impl<W: Sink> enc::Write for Output<'_, W> {
-    type Error = Infallible;
+    type Error = !;
 
     #[inline]
-    fn push(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
+    fn push(&mut self, bytes: &[u8]) -> Result<(), !> {
         let open_somes = self.open_somes.take();
         if open_somes > 0 && is_blank(bytes) {
             for _ in 0..open_somes {
@@ -265,10 +265,10 @@ fn short_text(bytes: &[u8]) -> Option<&[u8]> {
 }
 
 impl<'de> dec::Read<'de> for &Input<'de> {
-    type Error = Infallible;
+    type Error = !;
 
     #[inline]
-    fn fill<'short>(&'short mut self, _: usize) -> Result<dec::Reference<'de, 'short>, Infallible> {
+    fn fill<'short>(&'short mut self, _: usize) -> Result<dec::Reference<'de, 'short>, !> {
         Ok(dec::Reference::Long(self.rest.get()))
     }
 

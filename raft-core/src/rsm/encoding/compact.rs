@@ -1,6 +1,6 @@
 //! Values in postcard, the encoding without names.
 
-use core::{cell::Cell, convert::Infallible};
+use core::cell::Cell;
 
 use postcard::{DecodeError, ser_flavors::Flavor};
 use serde::{Serialize, de::DeserializeOwned};
@@ -33,22 +33,22 @@ struct Output<'a, S>(&'a mut S);
 
 impl<S: Sink> Flavor for Output<'_, S> {
     type Output = ();
-    type PushError = Infallible;
-    type FinalizeError = Infallible;
+    type PushError = !;
+    type FinalizeError = !;
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
+    fn try_push(&mut self, byte: u8) -> Result<(), !> {
         self.0.put_byte(byte);
         Ok(())
     }
 
     #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), !> {
         self.0.put(bytes);
         Ok(())
     }
 
-    fn finalize(self) -> Result<(), Infallible> {
+    fn finalize(self) -> Result<(), !> {
         Ok(())
     }
 }

@@ -6,7 +6,6 @@
 //! every part of a value, so they also call the hooks of the encoding's [`Dialect`].
 
 use alloc::vec::Vec;
-use core::convert::Infallible;
 
 use postcard::{DeserializerError, SerializerError, UnexpectedEnd};
 use serde::{Serialize, de::DeserializeOwned};
@@ -107,9 +106,9 @@ pub(super) struct Nested<T, X> {
 }
 
 /// The error of postcard when it writes to a vector.
-type WriteError = SerializerError<Infallible, Infallible>;
+type WriteError = SerializerError<!, !>;
 /// The error of postcard when it reads from a slice.
-pub(crate) type ReadError = DeserializerError<UnexpectedEnd, Infallible>;
+pub(crate) type ReadError = DeserializerError<UnexpectedEnd, !>;
 
 /// Like [`postcard::to_vec`], but fails with `Custom` beyond `levels` of nesting.
 pub(crate) fn to_vec(value: &impl Serialize, levels: u32) -> Result<Vec<u8>, WriteError> {

@@ -66,8 +66,7 @@ fn refused(refusal: Refusal) -> AnswerOf<Machine> {
 fn assert_session_survives(mut client: Client, delay_ns: u64) {
     let mut in_flight = VecDeque::<(Instant, Tag, AnswerOf<Machine>)>::new();
     for now in (0..10 * SECOND).step_by(10 * MS as usize).map(Instant) {
-        while in_flight.front().is_some_and(|(at, ..)| *at <= now) {
-            let (_, tag, answer) = in_flight.pop_front().unwrap();
+        while let Some((_, tag, answer)) = in_flight.pop_front_if(|(at, ..)| *at <= now) {
             client.answer(now, tag, answer);
         }
         if now.0 % (100 * MS) == 0 {

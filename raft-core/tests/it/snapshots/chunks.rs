@@ -761,8 +761,8 @@ fn chunks_sent_over_a_slow_link(write_ns: u64, lost: &[usize]) -> usize {
             pair.step_sender(SenderInput::Message(message));
         } else if written_at.take_if(|at| *at <= pair.now).is_some() {
             pair.write_one();
-        } else if link.front().is_some_and(|(at, _)| *at <= pair.now) {
-            pair.deliver(link.pop_front().unwrap().1);
+        } else if let Some((_, message)) = link.pop_front_if(|(at, _)| *at <= pair.now) {
+            pair.deliver(message);
         } else {
             let due = [pair.sender.deadline(), written_at, link.front().map(|(at, _)| *at)];
             pair.now = due.into_iter().flatten().min().unwrap();

@@ -102,10 +102,10 @@ impl Datum {
     /// Creates a map. The map is invalid if a key occurs twice, because one value would be ignored.
     pub(super) fn map(mut entries: Vec<(Self, Self)>) -> Self {
         entries.sort();
-        let Some(pair) = entries.windows(2).find(|pair| pair[0].0 == pair[1].0) else {
+        let Some([(key, _), _]) = entries.array_windows().find(|[(a, _), (b, _)]| a == b) else {
             return Self::Map(entries);
         };
-        let key = start_of(&pair[0].0);
+        let key = start_of(key);
         Self::invalid("{…}", format!("a map contains the key {key} twice; remove one of them"))
     }
 

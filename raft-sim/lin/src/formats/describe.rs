@@ -272,7 +272,7 @@ impl<'a, 'm> Explainer<'a, 'm> {
             .filter(|&at| at == culprit || self.is_write(at))
             .filter(|&at| self.history[at].invoked <= end(culprit))
             .collect();
-        earlier.windows(2).any(|pair| self.history[pair[1]].invoked <= end(pair[0]))
+        earlier.array_windows().any(|&[first, next]| self.history[next].invoked <= end(first))
     }
 
     /// Diagnoses the removal, by the operation at index `culprit`, of a value that was never added

@@ -158,8 +158,7 @@ fn parse_bounded<T: DeserializeOwned>(
     let mut is_at_limit = false;
 
     loop {
-        let end = (prefix_len..text.len()).find(|&at| text.is_char_boundary(at));
-        let prefix = &text[..end.unwrap_or(text.len())];
+        let prefix = &text[..text.ceil_char_boundary(prefix_len)];
         let mut values = Deserializer::from_str(prefix).into_iter::<T>();
         let error = match values.next().ok_or(ParseError::Empty)? {
             Ok(value) => return Ok((value, values.byte_offset())),

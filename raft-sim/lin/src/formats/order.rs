@@ -120,7 +120,7 @@ fn tied_invocations(events: &[Event], times: &[u64]) -> Vec<usize> {
     }
 
     let has_several_clients = |invocations: &Vec<usize>| {
-        invocations.windows(2).any(|pair| events[pair[0]].client != events[pair[1]].client)
+        invocations.array_windows().any(|&[a, b]| events[a].client != events[b].client)
     };
     by_time.into_values().filter(has_several_clients).flatten().collect()
 }

@@ -273,8 +273,8 @@ fn connect(
     committed: &[bool],
 ) -> Result<(), Vec<u32>> {
     let writer = |value: u64| writers.get(&(key, value)).copied();
-    for pair in list.longest.windows(2) {
-        if let (Some(before), Some(after)) = (writer(pair[0]), writer(pair[1]))
+    for &[value, next] in list.longest.array_windows() {
+        if let (Some(before), Some(after)) = (writer(value), writer(next))
             && before != after
         {
             graph.edge(before, after);

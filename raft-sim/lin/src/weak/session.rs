@@ -353,8 +353,8 @@ impl Classified {
     fn causal_order(&self, clients: &[Vec<u32>]) -> Result<Vec<u32>, Vec<u32>> {
         let mut graph = Graph::new(self.kinds.len() as u32);
         for positions in clients {
-            for pair in positions.windows(2) {
-                graph.edge(pair[0], pair[1]);
+            for &[earlier, later] in positions.array_windows() {
+                graph.edge(earlier, later);
             }
         }
         for (position, kind) in self.kinds.iter().enumerate() {

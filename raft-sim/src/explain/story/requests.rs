@@ -55,13 +55,11 @@ pub(super) fn dropped(history: &History<'_>, n: u64) -> Vec<Unfinished> {
             Kind::Commit | Kind::ApplyRequest | Kind::Apply | Kind::Restart | Kind::Stop => true,
             _ => false,
         };
-        let is_silent = |pair: &&[Dated<FieldValue>]| {
-            count(&pair[1]) < count(&pair[0]) && !history.event(pair[1].position).any(is_outcome)
+        let is_silent = |[before, after]: &&[Dated<FieldValue>; 2]| {
+            count(after) < count(before) && !history.event(after.position).any(is_outcome)
         };
 
-        let [before, after] = history.values(n, queue).windows(2).rfind(is_silent)? else {
-            return None;
-        };
+        let [before, after] = history.values(n, queue).array_windows().rfind(is_silent)?;
         let text = format!(
             "at {}, the {queue} of n{n} fall from {} to {} in a step that reports no outcome; \
              n{n} was {} when the number last changed, and is {} after this step",

@@ -124,7 +124,7 @@ impl Finding {
         };
         let samples: Vec<_> = (0..SAMPLES).map(sample).collect();
         // The fraction of a second can wrap around.
-        if samples.windows(2).filter(|pair| pair[0] >= pair[1]).count() <= 2 {
+        if samples.array_windows().filter(|[earlier, later]| earlier >= later).count() <= 2 {
             Cause::Clock
         } else if samples.iter().collect::<BTreeSet<_>>().len() <= SAMPLES / 3 {
             Cause::HashChoice

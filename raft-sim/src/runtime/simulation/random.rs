@@ -1,7 +1,5 @@
 //! The random generator that closures receive.
 
-use std::convert::Infallible;
-
 use rand_chacha::rand_core::TryRng;
 
 use crate::random::stream::Stream;
@@ -25,17 +23,17 @@ impl Random {
 }
 
 impl TryRng for Random {
-    type Error = Infallible;
+    type Error = !;
 
-    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+    fn try_next_u32(&mut self) -> Result<u32, !> {
         Ok(self.0.word() as u32)
     }
 
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+    fn try_next_u64(&mut self) -> Result<u64, !> {
         Ok(self.0.word())
     }
 
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), !> {
         for chunk in bytes.chunks_mut(8) {
             chunk.copy_from_slice(&self.0.word().to_le_bytes()[..chunk.len()]);
         }

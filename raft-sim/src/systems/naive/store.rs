@@ -117,11 +117,9 @@ impl Store {
         if let Some(write) = self.open.iter_mut().find(|write| write.sequence == sequence) {
             write.done = true;
         }
-        while self.open.front().is_some_and(|write| write.done) {
-            if let Some(write) = self.open.pop_front() {
-                self.complete = write.sequence;
-                self.durable = write.mark;
-            }
+        while let Some(write) = self.open.pop_front_if(|write| write.done) {
+            self.complete = write.sequence;
+            self.durable = write.mark;
         }
         Ok(())
     }

@@ -96,7 +96,7 @@ impl Store for FileStore {
         }
 
         // A crash may have undone the removal of one segment but not that of a later one.
-        let gap = names.windows(2).rposition(|pair| pair[0].number + 1 != pair[1].number);
+        let gap = names.array_windows().rposition(|[name, next]| name.number + 1 != next.number);
         let mut all = Vec::new();
         for name in &names[gap.map_or(0, |at| at + 1)..] {
             all.resize(all.len().next_multiple_of(8), 0); // Records are aligned.

@@ -42,10 +42,10 @@ pub(super) struct Grant {
 /// Checks that no two grants overlap, and that their tokens increase.
 pub(super) fn check_grants(grants: &mut [Grant]) -> Result<(), String> {
     grants.sort_by_key(|grant| grant.from);
-    grants.windows(2).try_for_each(|pair| {
-        let first = pair[0].token;
-        let second = pair[1].token;
-        if pair[1].from < pair[0].until {
+    grants.array_windows().try_for_each(|[earlier, later]| {
+        let first = earlier.token;
+        let second = later.token;
+        if later.from < earlier.until {
             Err(format!("the lock had two holders, with the tokens {first} and {second}"))
         } else if second <= first {
             Err(format!("the lock's token went from {first} to {second}, and must increase"))

@@ -23,9 +23,9 @@ use super::{
 };
 use crate::{Error, Result};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 /// The lifetime of an authority, which is also the longest lifetime of an identity.
-const AUTHORITY_LIFETIME: Duration = Duration::from_secs(30 * 365 * 86_400);
+const AUTHORITY_LIFETIME: Duration = Duration::from_hours(30 * 365 * 24);
 const AUTHORITY_FILE: &str = "authority.pem";
 /// The authority's certificate without its key.
 const CA_FILE: &str = "ca.pem";

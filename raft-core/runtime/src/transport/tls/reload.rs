@@ -21,8 +21,8 @@ use crate::{Error, Result, transport::RELOAD_REQUESTS, util::lock};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The remaining lifetime below which a certificate gets warnings, and the time between them.
-const WARNING_PERIOD: Duration = Duration::from_secs(30 * 86_400);
-const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
+const WARNING_PERIOD: Duration = Duration::from_hours(30 * 24);
+const WARNING_INTERVAL: Duration = Duration::from_hours(1);
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The keys that a transport and its connections share.

@@ -138,10 +138,10 @@ pub(super) fn phases(history: &History<'_>, outage: Period) -> Vec<Period> {
     times.sort_unstable();
     times.dedup();
 
-    let phase = |ends: &[Ns]| Period {
-        from: ends[0],
-        until: ends[1],
-        is_over: outage.is_over || ends[1] < outage.until,
+    let phase = |&[from, until]: &[Ns; 2]| Period {
+        from,
+        until,
+        is_over: outage.is_over || until < outage.until,
     };
-    times.windows(2).map(phase).collect()
+    times.array_windows().map(phase).collect()
 }
