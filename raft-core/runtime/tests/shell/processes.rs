@@ -23,9 +23,10 @@ const PREFACE: &[u8] = b"raft-kv1";
 /// Returns an example's executable. `cargo test` builds it unless it runs only selected targets.
 pub(crate) fn executable(example: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let path = test.ancestors().nth(2).unwrap().join("examples").join(example);
-    assert!(path.exists(), "build the examples first: cargo build -p raft-runtime --examples");
-    path
+    // Cargo specifies where examples are, but not how far below that directory a test is.
+    let mut candidates = test.ancestors().map(|dir| dir.join("examples").join(example));
+    let found = candidates.find(|path| path.is_file());
+    found.expect("build the examples first: cargo build -p raft-runtime --examples")
 }
 
 pub(crate) fn free_addresses<const N: usize>() -> [String; N] {
