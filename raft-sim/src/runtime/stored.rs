@@ -53,7 +53,8 @@ impl<M: Format + Replicated + Send> Stored<M> {
 
         let mut bytes = vec![0; file.size()? as usize];
         file.read_at(0, &mut bytes)?;
-        Ok(Some(postcard::from_bytes(&bytes).map_err(|error| error.to_string())?))
+        let commit = postcard::from_bytes(&bytes).map_err(|_| "the stored state is corrupt")?;
+        Ok(Some(commit))
     }
 }
 
