@@ -18,7 +18,6 @@ use crate::{
     Node,
     log::{Entries, stub::stubs},
     options::Revision,
-    rsm::nesting::ReadError,
     types::Instant,
     wire::{RECORD_HEADER_BYTES, RecordError, has_corrupt_length, put_record, validate_record},
 };
@@ -186,16 +185,14 @@ impl Part {
         }
 
         let Some(body) = part.read_body(CHECKPOINT)? else { return Ok(None) };
-        let unknown = RecordingError::Unknown { at: 0 };
-        let (found, rest): (String, _) =
-            postcard::take_from_bytes(&body).map_err(|_| unknown.clone())?;
+        let mut rest = &body[..];
+        let found: String = take(&mut rest)?;
         if found != FORMAT {
             return Err(RecordingError::Release { found });
         }
 
-        let (mut checkpoint, appended): (Checkpoint, _) =
-            postcard::take_from_bytes(rest).map_err(|_| unknown.clone())?;
-        restore_appended(&mut checkpoint.node, appended).map_err(|_| unknown)?;
+        let mut checkpoint: Checkpoint = take(&mut rest)?;
+        restore_appended(&mut checkpoint.node, rest)?;
         Ok(Some((checkpoint, part)))
     }
 
@@ -244,7 +241,7 @@ impl Part {
 }
 
 /// Restores the state that follows a checkpoint. Older recordings end before some or all of it.
-fn restore_appended(node: &mut Node, mut appended: &[u8]) -> Result<(), ReadError> {
+fn restore_appended(node: &mut Node, mut appended: &[u8]) -> Result<(), RecordingError> {
     let options = node.restored_options();
     options.unique_incarnations = take_optional(&mut appended)?.unwrap_or(false);
     options.revision = take_optional(&mut appended)?.unwrap_or(Revision::First);
@@ -255,15 +252,20 @@ fn restore_appended(node: &mut Node, mut appended: &[u8]) -> Result<(), ReadErro
     Ok(())
 }
 
-/// Takes a value from the start of `bytes`, unless they are empty.
-fn take_optional<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<Option<T>, ReadError> {
+/// Takes a value from the start of `bytes`, which are the unread rest of a part's first record.
+fn take<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<T, RecordingError> {
+    let (value, rest) =
+        postcard::take_from_bytes(bytes).map_err(|_| RecordingError::Unknown { at: 0 })?;
+    *bytes = rest;
+    Ok(value)
+}
+
+/// Like [`take`], but returns `None` if `bytes` is empty.
+fn take_optional<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<Option<T>, RecordingError> {
     if bytes.is_empty() {
         return Ok(None);
     }
-
-    let (value, rest) = postcard::take_from_bytes(bytes)?;
-    *bytes = rest;
-    Ok(Some(value))
+    take(bytes).map(Some)
 }
 
 /// Returns the offset of the last byte of the record at the start of `bytes`, according to its

@@ -108,7 +108,7 @@ pub(super) struct Nested<T, X> {
 /// The error of postcard when it writes to a vector.
 type WriteError = SerializerError<!, !>;
 /// The error of postcard when it reads from a slice.
-pub(crate) type ReadError = DeserializerError<UnexpectedEnd, !>;
+pub(super) type ReadError = DeserializerError<UnexpectedEnd, !>;
 
 /// Like [`postcard::to_vec`], but fails with `Custom` beyond `levels` of nesting.
 pub(crate) fn to_vec(value: &impl Serialize, levels: u32) -> Result<Vec<u8>, WriteError> {
