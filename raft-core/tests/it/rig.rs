@@ -20,6 +20,7 @@ pub(crate) use crate::messages::*;
 
 /// One millisecond, in nanoseconds.
 pub(crate) const MS: u64 = 1_000_000;
+pub(crate) const SECOND: u64 = 1_000 * MS;
 
 /// A cluster of servers 1 to n. Tests forge messages and disks, so it checks only the invariants
 /// of single nodes.

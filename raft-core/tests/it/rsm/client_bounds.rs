@@ -11,12 +11,11 @@ use raft_core::{
 };
 
 use crate::{
-    rig::MS,
-    rsm::clients::{Service, opened, opened_for, sent_to},
+    rig::{MS, SECOND},
     rsm::replica::Sum,
+    rsm::scripted_client::{opened, opened_for, sent_to},
+    rsm::service::Service,
 };
-
-const SECOND: u64 = 1_000 * MS;
 
 type Client = SessionClient<Plain<Sum>, u64>;
 

@@ -15,9 +15,11 @@ use raft_core::{
     },
 };
 
-use crate::rsm::servers::{AnswerOf, Cluster, FRAME_BYTES};
+use crate::{
+    rig::SECOND,
+    rsm::servers::{AnswerOf, Cluster, FRAME_BYTES},
+};
 
-const SECOND: u64 = 1_000_000_000;
 const START: Instant = Instant(0);
 const NEVER: Instant = Instant(u64::MAX);
 const REPLY: AnswerOf<Kv> = Answer::Written(Response::Reply(KvReply::LimitsSet));

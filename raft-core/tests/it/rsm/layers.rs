@@ -10,13 +10,12 @@ use raft_core::{
 };
 
 use crate::{
-    rig::MS,
-    rsm::clients::{Service, fired, opened, sent_to},
+    rig::SECOND,
     rsm::replica::Sum,
+    rsm::scripted_client::{fired, opened, sent_to},
+    rsm::service::Service,
     rsm::world::World,
 };
-
-const SECOND: u64 = 1_000 * MS;
 
 /// A single-node group has no peers, so no feature may wait for a peer's reply.
 #[test]

@@ -17,9 +17,7 @@ use raft_core::{
     wire::CursorError,
 };
 
-use crate::rig::{MS, hard_state, with};
-
-const SECOND: u64 = 1_000 * MS;
+use crate::rig::{SECOND, hard_state, with};
 
 /// The command or query on which the state machine panics.
 const POISON: u64 = 13;

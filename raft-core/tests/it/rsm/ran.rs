@@ -7,9 +7,7 @@ use raft_core::{
     rsm::{Plain, Response, Write},
 };
 
-use crate::{rig::MS, rsm::replica::Sum, rsm::world::World};
-
-const SECOND: u64 = 1_000 * MS;
+use crate::{rig::SECOND, rsm::replica::Sum, rsm::world::World};
 
 fn world(repeat_count: usize) -> World<Plain<Sum>> {
     let mut world = World::new(3, Options::default(), || Plain(Sum(0)));

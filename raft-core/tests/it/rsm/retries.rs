@@ -15,10 +15,11 @@ use raft_core::{
     },
 };
 
-use crate::rsm::servers::{AnswerOf, Cluster};
+use crate::{
+    rig::{MS, SECOND},
+    rsm::servers::{AnswerOf, Cluster},
+};
 
-const MS: u64 = 1_000_000;
-const SECOND: u64 = 1_000 * MS;
 const START: Instant = Instant(0);
 const NEVER: Instant = Instant(u64::MAX);
 const ADD: CounterCommand = CounterCommand::Add(1);

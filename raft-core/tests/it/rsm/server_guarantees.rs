@@ -9,9 +9,10 @@ use raft_core::{
     },
 };
 
-use crate::rsm::servers::{AnswerOf, Cluster, FRAME_BYTES};
-
-const SECOND: u64 = 1_000_000_000;
+use crate::{
+    rig::SECOND,
+    rsm::servers::{AnswerOf, Cluster, FRAME_BYTES},
+};
 
 fn in_session<C, Q>(session: SessionId, serial: u64, command: C) -> Request<C, Q> {
     Request::Write(Write::InSession { session, serial, acknowledged: 0, command })

@@ -11,7 +11,7 @@ use raft_core::{
     },
 };
 
-use crate::{rig::MS, rsm::clients::Service, rsm::replica::Sum};
+use crate::{rig::MS, rsm::replica::Sum, rsm::service::Service};
 
 const TTL: u64 = 16_000 * MS;
 

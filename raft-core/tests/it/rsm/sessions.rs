@@ -11,12 +11,10 @@ use raft_core::{
 };
 
 use crate::{
-    rig::{MS, with},
+    rig::{SECOND, with},
     rsm::replica::Sum,
     rsm::world::World,
 };
-
-const SECOND: u64 = 1_000 * MS;
 
 type Counter = World<Plain<Sum>>;
 

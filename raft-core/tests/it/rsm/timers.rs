@@ -7,14 +7,12 @@ use raft_core::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    rig::{MS, with},
+    rig::{MS, SECOND, with},
     rsm::{
-        clients::{Firing, Service},
+        service::{Firing, Service},
         world::World,
     },
 };
-
-const SECOND: u64 = 1_000 * MS;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Alarm {

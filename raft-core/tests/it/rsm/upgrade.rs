@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     rig::with,
-    rsm::clients::Service,
+    rsm::service::Service,
     rsm::world::{Ended, World},
 };
 
@@ -255,9 +255,14 @@ fn a_command_that_the_groups_version_allows_is_never_rejected_permanently() {
         (0..3).for_each(|at| service.restart(at));
         assert_eq!(service.call(0, NewCommand::Reset), 0);
     }
-    assert_eq!(service.world.hosts[0].replica.machine().0.resets.max(20), 21);
+    assert_eq!(service.world.hosts[0].replica.machine().0.resets, 21);
+}
 
-    // A follower redirects to the leader instead of checking the version itself.
+#[test]
+fn a_follower_redirects_to_the_leader_instead_of_checking_the_version() {
+    let mut service = Service::new(Options::default(), 0, || Serde(New::default()));
+    assert_eq!(service.world.write(&Write::RaiseVersion(2)), Response::Set);
+
     let leader = service.world.leader();
     let other = (leader + 1) % 3;
     service.restart(other);

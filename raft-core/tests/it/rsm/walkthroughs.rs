@@ -15,7 +15,7 @@ use raft_core::{
 use crate::{
     recovery::lifecycle::bootstrap_request,
     rig::hard_state,
-    rsm::clients::{Firing, Service},
+    rsm::service::{Firing, Service},
     rsm::world::World,
 };
 

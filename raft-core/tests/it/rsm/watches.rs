@@ -10,12 +10,10 @@ use raft_core::{
 };
 
 use crate::{
-    rig::MS,
-    rsm::clients::{Firing, Service},
+    rig::{MS, SECOND},
+    rsm::service::{Firing, Service},
     rsm::world::World,
 };
-
-const SECOND: u64 = 1_000 * MS;
 
 fn service(clients: usize) -> Service<Kv> {
     let mut service = Service::new(Options::default(), clients, Kv::default);

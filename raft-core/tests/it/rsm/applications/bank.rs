@@ -8,7 +8,7 @@ use raft_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::rsm::clients::Service;
+use crate::rsm::service::Service;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Bank(BTreeMap<String, u64>);

@@ -8,7 +8,7 @@ use raft_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{rig::MS, rsm::clients::Service};
+use crate::{rig::MS, rsm::service::Service};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Jobs {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     rig::MS,
-    rsm::clients::{Firing, Service},
+    rsm::service::{Firing, Service},
 };
 
 #[derive(Default, Serialize, Deserialize)]
