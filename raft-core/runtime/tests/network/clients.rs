@@ -1,7 +1,7 @@
 //! Clients that send garbage, stall, or exceed the server's limit.
 
 use std::{
-    io::{Read, Write},
+    io::{ErrorKind, Read, Write},
     net::TcpStream,
 };
 
@@ -46,7 +46,10 @@ fn send(address: &str, bytes: &[u8]) -> TcpStream {
 }
 
 fn await_close(mut socket: TcpStream) {
-    let _may_be_reset = socket.read_to_end(&mut Vec::new());
+    // A server that closes a connection with unread bytes resets it.
+    if let Err(error) = socket.read_to_end(&mut Vec::new()) {
+        assert_eq!(error.kind(), ErrorKind::ConnectionReset, "the connection is still open");
+    }
 }
 
 #[test]
