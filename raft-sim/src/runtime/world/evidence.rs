@@ -45,7 +45,7 @@ impl<A: Application> World<'_, A> {
             None
         };
         let mut overdue = overdue.unwrap_or_default();
-        if let Some(close) = self.overdue_close(overdue.group.as_deref()) {
+        if let Some(close) = self.overdue_close(phase) {
             overdue.keeps_dead_connection = true;
             overdue.text = format!("{close}\n{}", overdue.text).trim_end().to_owned();
         }
@@ -61,19 +61,15 @@ impl<A: Application> World<'_, A> {
     }
 
     /// Returns a sentence about a dead connection that a server or client has not closed in time,
-    /// if it can explain a stall of the named `group` or else of the main one.
-    fn overdue_close(&self, group: Option<&str>) -> Option<String> {
+    /// if that connection can explain a stall in `phase`.
+    fn overdue_close(&self, phase: Phase) -> Option<String> {
         let limit_ns = self.sizes.round_ns.saturating_mul(DEAD_CONNECTION_ROUNDS);
         let kept = self.net.kept_dead_connections(self.now().saturating_sub(limit_ns));
 
         // The servers have the lowest numbers. Only their connections can prevent an election.
         let (dialer, acceptor) = kept.min()?;
         let is_client = dialer as usize >= self.servers.len();
-        let has_leader = match group {
-            Some(name) => self.group_has_leader(name),
-            None => self.leader().is_some(),
-        };
-        if is_client && !has_leader {
+        if is_client && self.lacks_leader(phase) {
             return None;
         }
 

@@ -33,6 +33,13 @@ pub(in crate::runtime::world) enum Stage {
     Deleting(Deletion),
 }
 
+impl Stage {
+    /// Returns whether this step is part of deleting the group.
+    pub(super) const fn is_deletion(self) -> bool {
+        matches!(self, Self::Closing(_) | Self::Deleting(_))
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::runtime::world) enum Deletion {
     /// With `Runtime::delete_group`.
@@ -53,10 +60,9 @@ impl Groups {
     /// Marks each deletion that depends on a host that leaves the cluster.
     pub(super) fn note_leaving_hosts(&mut self) {
         for group in &mut self.all {
-            let is_deleted = matches!(group.stage, Stage::Closing(_) | Stage::Deleting(_));
             let mut leftovers = group.hosts_with_leftovers().into_iter();
             group.has_lost_host |=
-                is_deleted && leftovers.any(|host| !self.pool.hosts.contains(&host));
+                group.stage.is_deletion() && leftovers.any(|host| !self.pool.hosts.contains(&host));
         }
     }
 }

@@ -105,8 +105,7 @@ impl<A: Application> World<'_, A> {
         let now = self.now();
         let is_lost = self.is_lost(index);
         let group = &mut self.groups.all[index];
-        let is_deleted = matches!(group.stage, Stage::Closing(_) | Stage::Deleting(_));
-        if !is_lost || is_deleted {
+        if !is_lost || group.stage.is_deletion() {
             group.lost_since = None;
             return None;
         }

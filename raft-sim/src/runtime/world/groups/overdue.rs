@@ -6,15 +6,13 @@ use crate::{explain::evidence::Overdue, oracle::Phase, runtime::Application};
 impl<A: Application> World<'_, A> {
     /// Returns the most basic goal of `phase` that a named group has not reached.
     pub(in crate::runtime::world) fn overdue_group(&self, phase: Phase) -> Option<Overdue> {
-        // The earlier phases wait only for the clients, which use the first group.
-        let is_last = phase == Phase::Quiesce;
-        if self.groups.is_empty() || (!is_last && !self.groups.has_catalogue) {
+        let awaited = self.awaited_groups(phase);
+        if awaited == 0 {
             return None;
         }
-        let awaited = if is_last { self.groups.all.len() } else { 1 };
 
         let searches = [Self::missing_leader, Self::missing_member, Self::missing_rest];
-        let searches = if is_last { &searches[..] } else { &searches[..2] };
+        let searches = if phase == Phase::Quiesce { &searches[..] } else { &searches[..2] };
         let found = searches
             .iter()
             .find_map(|search| (0..awaited).find_map(|group| Some((group, search(self, group)?))));
@@ -23,14 +21,27 @@ impl<A: Application> World<'_, A> {
         Some(Overdue { group: Some(self.groups.all[group].name.clone()), ..overdue })
     }
 
-    /// Returns whether the group `name` has a leader.
-    pub(in crate::runtime::world) fn group_has_leader(&self, name: &str) -> bool {
-        let group = self.groups.all.iter().position(|group| group.name == name);
-        group.and_then(|group| self.group_leader(group)).is_some()
+    /// Returns whether the main group, or a named group for which `phase` waits, has no leader. A group
+    /// that is being deleted needs none.
+    pub(in crate::runtime::world) fn lacks_leader(&self, phase: Phase) -> bool {
+        let needs_leader = |group: usize| {
+            !self.groups.all[group].stage.is_deletion() && self.group_leader(group).is_none()
+        };
+        self.leader().is_none() || (0..self.awaited_groups(phase)).any(needs_leader)
+    }
+
+    /// Returns the number of named groups, counted from the first, for which `phase` waits.
+    const fn awaited_groups(&self, phase: Phase) -> usize {
+        match phase {
+            Phase::Quiesce => self.groups.all.len(),
+            // The earlier phases wait only for the clients, which use the first group.
+            _ if self.groups.has_catalogue => 1,
+            _ => 0,
+        }
     }
 
     fn missing_leader(&self, group: usize) -> Option<Overdue> {
-        if matches!(self.groups.all[group].stage, Stage::Closing(_) | Stage::Deleting(_)) {
+        if self.groups.all[group].stage.is_deletion() {
             let text = "the deletion of the group had to finish".to_owned();
             return Some(Overdue { text, ..Overdue::default() });
         }
@@ -73,5 +84,62 @@ impl<A: Application> World<'_, A> {
         let mut replicas = (0..self.servers.len()).filter_map(|host| self.replica(group, host));
         let awake = replicas.find(|replica| !replica.is_idle)?.node;
         Some(Overdue::of(awake.id().0, "go idle"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::changes::Deletion, *};
+    use crate::{oracle::RuleSet, outcome::RunOptions, runtime::sample::Sample, schedule::swarm};
+
+    /// Runs named groups without faults until all have leaders, and then calls `test`.
+    fn with_leaders(test: impl FnOnce(&mut World<'_, Sample>)) {
+        let plan = swarm::plan("groups-corruption", 1).unwrap();
+        let mut schedule = swarm::schedule(plan, 1, "runtime");
+        schedule.faults.clear();
+        let sample = Sample { padding: 0, ballast: 0 };
+        let options = RunOptions::default();
+
+        let mut world = World::new(&sample, &schedule, &options, RuleSet::default());
+        world.queue_schedule();
+        for round in 1..=100 {
+            world.run_until(round * world.sizes.round_ns);
+            if !world.lacks_leader(Phase::Quiesce) {
+                return test(&mut world);
+            }
+        }
+        panic!("the groups have not elected leaders");
+    }
+
+    fn close_everywhere(world: &mut World<'_, Sample>, group: usize) {
+        for host in 0..world.servers.len() {
+            world.close_group(group, host);
+        }
+        while world.group_leader(group).is_some() {
+            let before = world.now();
+            world.run_until(before + 1);
+            assert!(world.now() > before, "the run has ended, but the group is still open");
+        }
+    }
+
+    #[test]
+    fn a_missing_leader_counts_only_in_the_phases_that_wait_for_its_group() {
+        with_leaders(|world| {
+            close_everywhere(world, 1);
+            assert!(world.lacks_leader(Phase::Quiesce));
+            assert!(!world.lacks_leader(Phase::Settle));
+
+            close_everywhere(world, 0);
+            assert!(world.lacks_leader(Phase::Settle));
+        });
+    }
+
+    #[test]
+    fn a_group_that_is_being_deleted_needs_no_leader() {
+        with_leaders(|world| {
+            close_everywhere(world, 1);
+            world.begin_deletion(1, Deletion::Everywhere);
+            assert!(!world.lacks_leader(Phase::Quiesce));
+        });
     }
 }
