@@ -98,7 +98,7 @@ fn role(step: &Step<'_>, received: Option<(u64, &Message)>) -> Option<Action> {
 
 fn log(step: &Step<'_>, is_snapshot: bool) -> Vec<Action> {
     let Step { before, now, .. } = *step;
-    let shared = logs::common(&before.log, &now.log) as u64;
+    let shared = logs::common_prefix_len(&before.log, &now.log) as u64;
     let old = before.log.len() as u64;
     let new = now.log.len() as u64;
 
@@ -210,7 +210,8 @@ impl IndexChange {
     /// Returns `None` if the index is unchanged, or if it has decreased in a `step` that truncates
     /// the log, because the truncation has its own action.
     fn of(step: &Step<'_>, old: u64, new: u64) -> Option<Self> {
-        let is_log_intact = logs::common(&step.before.log, &step.now.log) == step.before.log.len();
+        let is_log_intact =
+            logs::common_prefix_len(&step.before.log, &step.now.log) == step.before.log.len();
         let is_notable = new > old || (new < old && is_log_intact);
         is_notable.then_some(Self { old, new })
     }

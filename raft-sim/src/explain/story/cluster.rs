@@ -210,7 +210,7 @@ impl Cluster {
         let sent = self.sent.get_mut(&key)?.iter_mut().rfind(|sent| is_copy || !sent.arrived)?;
         sent.arrived = true;
         if let Some(entries) = &sent.entries {
-            logs::arrive(self.arrived.entry(line.n).or_default(), entries.clone());
+            logs::record_received(self.arrived.entry(line.n).or_default(), entries.clone());
         }
         Some(Origin { line: sent.line, took: line.t.saturating_sub(sent.at) })
     }
@@ -259,10 +259,10 @@ impl Cluster {
         node.commit = number("commit");
         node.applied = number("applied");
 
-        if logs::end(&node.log) != (last_term, last) {
+        if logs::last_position(&node.log) != (last_term, last) {
             let leads = node.role == "Leader" && node.term == last_term;
             let arrived = self.arrived.entry(n).or_default();
-            logs::end_with(&mut node.log, last_term, last, leads, arrived);
+            logs::infer_up_to(&mut node.log, last_term, last, leads, arrived);
         }
     }
 
@@ -277,9 +277,9 @@ impl Cluster {
                 let key =
                     MessageKey { from: n, to, kind: kind.to_owned(), term: own.term, first, last };
                 let entries = match kind {
-                    "append" => Some(logs::sent(&own.log, first, last)),
+                    "append" => Some(logs::entries_between(&own.log, first, last)),
                     // A snapshot covers all entries up to its last index.
-                    "snapshot" | "install-meta" => Some(logs::sent(&own.log, 1, last)),
+                    "snapshot" | "install-meta" => Some(logs::entries_between(&own.log, 1, last)),
                     _ => None,
                 };
                 let sent = SentMessage { line: position, at: line.t, arrived: false, entries };

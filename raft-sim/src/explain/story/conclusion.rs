@@ -156,7 +156,7 @@ fn state(n: u64, focus: &Focus, is_stall: bool, narrator: &Narrator<'_>) -> Opti
 
     let vote = if node.vote > 0 { format!(" (voted for n{})", node.vote) } else { String::new() };
     let role = words::role(&node.role);
-    let log = describe_end(logs::end(&node.log));
+    let log = describe_end(logs::last_position(&node.log));
     let mut parts = vec![format!(
         "n{n} is a {role} in term {}{vote}; its log {log}; persisted {}, committed {}, applied {}",
         node.term, node.durable, node.commit, node.applied

@@ -212,7 +212,7 @@ fn basis_of_read(
 /// Describes what the crash of node `n` lost, if it lost anything that it had in memory.
 pub(super) fn crash(n: u64, cluster: &Cluster, known: &Knowledge) -> Option<Action> {
     let node = cluster.nodes.get(&n)?;
-    let kept = logs::common(&node.log, known.disk(n)) as u64;
+    let kept = logs::common_prefix_len(&node.log, known.disk(n)) as u64;
     let last = node.log.len() as u64;
 
     let mut lost = Vec::new();

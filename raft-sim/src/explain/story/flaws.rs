@@ -100,7 +100,7 @@ impl Step<'_> {
     pub(super) fn vote(&self) -> Option<Flaw> {
         let vote = Vote { voter: self.n, term: self.now.term, candidate: self.now.vote };
         let theirs = *self.known.candidacies.get(&vote)?;
-        let own = logs::end(&self.before.log);
+        let own = logs::last_position(&self.before.log);
         if theirs >= own || !self.is_checkable() {
             return None;
         }
@@ -246,7 +246,7 @@ impl Step<'_> {
     /// follower has just stored or committed.
     pub(super) fn agreement(&self, last: u64, name: &'static str) -> Option<Flaw> {
         let (id, leader) = self.leader()?;
-        let index = logs::common(&self.now.log, &leader.log) as u64 + 1;
+        let index = logs::common_prefix_len(&self.now.log, &leader.log) as u64 + 1;
         let own = logs::term_at(&self.now.log, index);
         let theirs = logs::term_at(&leader.log, index);
         if index > last || own == 0 || theirs == 0 {
@@ -269,7 +269,7 @@ impl Step<'_> {
 
         let committed = &self.known.committed;
         let conflicts =
-            logs::common(&before.log, committed) < before.log.len().min(committed.len());
+            logs::common_prefix_len(&before.log, committed) < before.log.len().min(committed.len());
         if self.known.deviations.drops_conflicting_log && conflicts {
             return None;
         }
@@ -334,7 +334,8 @@ pub(super) fn claim(
                 return None;
             }
 
-            let clause = format!(", although its disk {}", describe_end(logs::end(known.disk(n))));
+            let clause =
+                format!(", although its disk {}", describe_end(logs::last_position(known.disk(n))));
             flaw("acknowledgement-before-write", clause)
         }
         _ => None,

@@ -93,7 +93,8 @@ impl Focus {
         if failure.oracle == Some(OracleId::LeaderCompleteness) {
             // The oracle names the last committed entry, but the first missing one is the cause.
             let log = self.nodes.first().map(|n| narrator.cluster.node(*n).log).unwrap_or_default();
-            self.entries = [logs::common(&log, &narrator.known.committed) as u64 + 1].into();
+            self.entries =
+                [logs::common_prefix_len(&log, &narrator.known.committed) as u64 + 1].into();
         }
 
         let writes = actions.iter().filter(|action| {

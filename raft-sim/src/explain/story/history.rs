@@ -54,7 +54,7 @@ pub(super) struct State {
 impl State {
     fn of(node: &NodeNow) -> Self {
         let NodeNow { term, vote, leader, durable, commit, applied, .. } = *node;
-        let (last_term, last) = logs::end(&node.log);
+        let (last_term, last) = logs::last_position(&node.log);
         let is_vote_durable = node.disk == (term, vote);
         let role = match node.role.as_str() {
             _ if !node.up => Role::Down,

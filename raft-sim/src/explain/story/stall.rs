@@ -279,7 +279,7 @@ fn peers_by_lag<'a>(
     for (&id, state) in &narrator.cluster.nodes {
         let is_excused = excused.cut_off.contains(&id) || excused.hanging.contains(&id);
         if state.up && id != n && members.contains(&id) && !is_excused {
-            let shared = logs::common(&state.log, &leader.log) as u64;
+            let shared = logs::common_prefix_len(&state.log, &leader.log) as u64;
             let matched = known.meaning(n, Field::MatchIndex(id)).number();
             peers.push(Peer { id, state, shared, matched });
         }
@@ -408,7 +408,7 @@ fn leaderless(narrator: &Narrator<'_>, actions: &[Action], excused: &Excused) ->
 
     let has_role = |n: u64, role: Meaning| known.meaning(n, Field::Membership) == role;
     let claim = |n: u64, node: &NodeNow| {
-        (logs::end(&node.log), node.role != "Follower", !has_role(n, Meaning::Witness))
+        (logs::last_position(&node.log), node.role != "Follower", !has_role(n, Meaning::Witness))
     };
     // Among equals, a voter had to win. 0.1.2 could also blame a learner or a removed node.
     let (&n, best) = (running.clone())
