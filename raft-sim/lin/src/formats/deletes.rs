@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 
 use super::{
+    classify::{is_acknowledgement, is_query, is_zero},
     codec::format_value,
     datum::Datum,
     events::{Event, Kind},
-    unused::{is_acknowledgement, is_query, is_zero},
 };
 use crate::history::HistoryError;
 

@@ -12,12 +12,13 @@ use operations::Operations;
 pub(super) use operations::is_operation;
 
 use super::{
+    classify::is_query,
     clock::{Clock, Time},
     datum::Datum,
     events::{Event, Kind},
     fields::{Clients, Fields, Name, is_steps},
     limits::{Meter, heap_bytes},
-    unused::{Unused, is_query},
+    unused::Unused,
 };
 use crate::history::HistoryError;
 

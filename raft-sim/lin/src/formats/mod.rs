@@ -12,6 +12,7 @@
 //! | `fields` | holds the fields of one event |
 //! | `jsonl`, `elle_json`, `jepsen_log` | parse the individual formats |
 //! | `jepsen` | converts maps of events, or of whole operations, to events |
+//! | `classify` | recognises unset values, acknowledgements and errors |
 //! | `clock`, `order` | parse timestamps, and compare their order with that of the lines |
 //! | `unused`, `limits` | report ignored input, and bound the memory and time for reading |
 //! | `deletes` | finds results of deletes that could change a verdict |
@@ -28,6 +29,7 @@
 //! | `write` | writes a history in another format |
 
 mod check;
+mod classify;
 mod clock;
 pub mod codec;
 mod codecs;

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    classify::{is_query, is_zero},
     datum::Datum,
     events::{Event, Kind},
-    unused::{is_query, is_zero},
 };
 use crate::Level;
 

@@ -5,9 +5,9 @@
 
 use super::operations::{Entries, Request};
 use crate::formats::{
+    classify::{is_error, is_zero},
     datum::Datum,
     events::Kind,
-    unused::{is_error, is_zero},
 };
 
 /// The warning for a file with such requests.

@@ -8,16 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     formats::{
+        classify::{
+            is_absence, is_acknowledgement, is_acknowledgement_text, is_error, is_query, is_zero,
+        },
         clock::Time,
         codec::format_value,
         datum::Datum,
         events::{Event, Kind},
         fields::{Fields, misspelling_of, plain_name},
         limits::heap_bytes,
-        unused::{
-            Unused, is_absence, is_acknowledgement, is_acknowledgement_text, is_error, is_query,
-            is_zero,
-        },
+        unused::Unused,
     },
     history::HistoryError,
 };

@@ -13,11 +13,11 @@ use interpret::Evidence;
 use super::{Parsed, etcd, extras::Extras};
 use crate::{
     formats::{
+        classify::{is_query, is_zero},
         clock::{Clock, Time},
         datum::Datum,
         events::{Event, Kind},
         fields::{Fields, Name, kind_named, plain_name},
-        unused::{is_query, is_zero},
     },
     history::HistoryError,
 };

@@ -12,14 +12,12 @@ use super::{
 };
 use crate::{
     formats::{
+        classify::{is_absence, is_acknowledgement, is_error, is_query, is_zero, may_be_absence},
         codec::{format_value, start_of, wrong_kind},
         datum::Datum,
         events::Kind,
         fields::operation_named,
-        unused::{
-            EMPTY_DELETE, is_absence, is_acknowledgement, is_error, is_query, is_zero,
-            may_be_absence,
-        },
+        unused::EMPTY_DELETE,
     },
     history::HistoryError,
 };
