@@ -55,7 +55,8 @@ pub(crate) struct FollowerReads {
 }
 
 impl FollowerReads {
-    pub(super) fn len(&self) -> usize {
+    /// Returns the number of this follower's own reads that wait for a read index.
+    pub(super) fn forwarded_len(&self) -> usize {
         self.forwarded.len()
     }
 
@@ -79,22 +80,30 @@ impl FollowerReads {
         self.due = false;
     }
 
-    pub(super) fn retain(&mut self, mut keep: impl FnMut(ReadTicket, Option<Instant>) -> bool) {
+    /// Drops this follower's own reads for which `keep` returns `false`.
+    pub(super) fn retain_forwarded(
+        &mut self,
+        mut keep: impl FnMut(ReadTicket, Option<Instant>) -> bool,
+    ) {
         self.forwarded.retain(|read| keep(read.ticket, Some(read.deadline)));
         self.in_flight &= !self.forwarded.is_empty();
     }
 
+    /// Returns whether a follower's request waits for this leader to start a heartbeat round.
     pub(super) fn wants_round(&self) -> bool {
         self.remote.iter().any(|read| read.round == 0)
     }
 
-    pub(super) fn assign(&mut self, round: u64) {
+    /// Lets the new heartbeat `round` confirm the requests that have no round yet.
+    pub(super) fn assign_round(&mut self, round: u64) {
         for read in self.remote.iter_mut().filter(|read| read.round == 0) {
             read.round = round;
         }
     }
 
-    pub(super) fn fold(&self, mut visit: impl FnMut(LogIndex, u64)) {
+    /// Passes the index of each pending read and reply to `visit`, together with one more number that
+    /// the state digest must include.
+    pub(super) fn visit_for_digest(&self, mut visit: impl FnMut(LogIndex, u64)) {
         for read in &self.forwarded {
             visit(read.min_index, u64::from(read.context == self.contexts));
         }

@@ -73,7 +73,7 @@ impl ReadQueue {
             self.waiting.len(),
             self.ready.len(),
             self.failed.len(),
-            self.follower.as_ref().map_or(0, |follower| follower.len()),
+            self.follower.as_ref().map_or(0, |follower| follower.forwarded_len()),
         ];
         parts.iter().fold(0, |sum, part| sum.saturating_add(*part as u64))
     }
@@ -150,7 +150,7 @@ impl ReadQueue {
             read(waiting.index, u64::MAX);
         }
         if let Some(follower) = &self.follower {
-            follower.fold(read);
+            follower.visit_for_digest(read);
         }
     }
 
@@ -160,7 +160,7 @@ impl ReadQueue {
             read.round = round;
         }
         if let Some(follower) = &mut self.follower {
-            follower.assign(round);
+            follower.assign_round(round);
         }
     }
 
@@ -193,7 +193,7 @@ impl ReadQueue {
         self.open.retain(|read| keep(read.ticket, read.deadline));
         self.waiting.retain(|read| keep(read.ticket, read.deadline));
         if let Some(follower) = &mut self.follower {
-            follower.retain(keep);
+            follower.retain_forwarded(keep);
         }
         self.deadline = next;
     }
