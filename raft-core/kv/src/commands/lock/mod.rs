@@ -6,7 +6,7 @@ mod supervise;
 use std::{
     ffi::{OsStr, OsString},
     os::unix::process::ExitStatusExt,
-    process::ExitCode,
+    process::{ExitCode, ExitStatus},
     time::Duration,
 };
 
@@ -44,6 +44,7 @@ impl Group {
                 signal.is_some()
             };
 
+            // A signal takes priority over an error. In that case the command has no status.
             let lock = Lock::acquire(api, name.as_encoded_bytes(), SESSION_TTL, &mut is_cancelled);
             if is_cancelled() {
                 return Ok(None);
@@ -58,8 +59,15 @@ impl Group {
         if let Some(signal) = signal {
             emulate_default_handler(signal)?;
         }
-        let code = status
-            .and_then(|status| status.code().or_else(|| Some(SIGNAL_EXIT_BASE + status.signal()?)));
-        Ok(ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)))
+        Ok(status.and_then(exit_code).unwrap_or(ExitCode::FAILURE))
     }
+}
+
+/// Returns the code with which a shell would report `status`, if that code fits into a byte.
+fn exit_code(status: ExitStatus) -> Option<ExitCode> {
+    let code = match status.signal() {
+        Some(signal) => SIGNAL_EXIT_BASE + signal,
+        None => status.code()?,
+    };
+    u8::try_from(code).ok().map(ExitCode::from)
 }
