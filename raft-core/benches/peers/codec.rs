@@ -1,8 +1,8 @@
 //! Serialization for the "encoded" benchmarks, which measure the cost when nodes share no memory.
 //!
 //! Every message is encoded into its own buffer, as if read from a socket, and then decoded again.
-//! raft-core uses the wire format of docs/reference/wire.md, which includes a checksum. The `raft` crate uses
-//! its protobuf encoding, which does not.
+//! raft-core uses the wire format of docs/reference/wire.md, which includes a checksum. The `raft`
+//! crate uses its protobuf encoding, which does not.
 
 use bytes::Bytes;
 use protobuf::Message as _;
@@ -17,10 +17,11 @@ pub(crate) struct Frames;
 impl Link for Frames {
     fn carry(&mut self, envelope: Box<Envelope>) -> Box<Envelope> {
         let mut frame = Vec::new();
-        wire::encode(&envelope, wire::VERSION_MAX, &mut frame).expect("every version says it");
+        wire::encode(&envelope, wire::VERSION_MAX, &mut frame)
+            .expect("the newest version encodes every message");
         drop(envelope);
-        let decoded = wire::decode(frame.into()).expect("what was encoded is read");
-        assert!(decoded.rest.is_empty(), "one message a frame");
+        let decoded = wire::decode(frame.into()).expect("an encoded message can be decoded");
+        assert!(decoded.rest.is_empty(), "a frame holds one message");
         Box::new(decoded.envelope)
     }
 }
@@ -28,7 +29,7 @@ impl Link for Frames {
 /// Encodes a message of the `raft` crate as protobuf and decodes it again. The decoded payloads are
 /// slices of the encoded buffer.
 pub(crate) fn protobuf(message: Message) -> Message {
-    let frame = Bytes::from(message.write_to_bytes().expect("it is complete"));
+    let frame = Bytes::from(message.write_to_bytes().expect("no required field is missing"));
     drop(message);
-    Message::parse_from_carllerche_bytes(&frame).expect("what was encoded is read")
+    Message::parse_from_carllerche_bytes(&frame).expect("an encoded message can be decoded")
 }

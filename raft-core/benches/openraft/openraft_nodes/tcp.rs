@@ -52,7 +52,8 @@ impl Sender {
         for message in messages {
             frames.extend([0; LENGTH_BYTES]);
             let start = frames.len();
-            postcard::to_extend(message, &mut frames).map_err(Error::other)?;
+            postcard::to_extend(message, &mut frames)
+                .map_err(|error| Error::other(format!("cannot encode a message: {error}")))?;
 
             let length = (frames.len() - start) as u32;
             frames[start - LENGTH_BYTES..start].copy_from_slice(&length.to_be_bytes());
@@ -79,7 +80,9 @@ impl Receiver {
         let length = self.socket.read_u32().await?;
         self.frame.resize(length as usize, 0);
         self.socket.read_exact(&mut self.frame).await?;
-        postcard::from_bytes(&self.frame).map_err(Error::other)
+        postcard::from_bytes(&self.frame).map_err(|error| {
+            Error::other(format!("cannot decode a frame of {length} bytes: {error}"))
+        })
     }
 
     fn into_stream<T: DeserializeOwned>(self) -> impl Stream<Item = Result<T>> {

@@ -53,7 +53,8 @@ impl Wal {
     ) -> Result<()> {
         let mut bytes = Vec::new();
         for entry in entries {
-            postcard::to_extend(entry, &mut bytes).map_err(Error::other)?;
+            postcard::to_extend(entry, &mut bytes)
+                .map_err(|error| Error::other(format!("cannot encode an entry: {error}")))?;
         }
         self.0.send(Record { bytes, flushed }).map_err(|_| Error::other("the log has failed"))
     }

@@ -167,7 +167,7 @@ fn check_package(tree: &Tree, root: &str, order: Order) -> Vec<String> {
             let is_module = layer_of(order, name).is_some();
             let module = if is_module { name } else { origin(lib, name).unwrap_or(name) };
             if module != own && layer_of(order, module).is_some_and(|other| other >= own_layer) {
-                problems.push(format!("{path}: {own} is below {module} and uses it"));
+                problems.push(format!("{path}: {own} uses {module}, which is not below it"));
             }
         }
     }
