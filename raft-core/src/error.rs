@@ -102,8 +102,8 @@ pub enum Rejected {
     /// This node has promised the leader not to help elect another node for some time, and that
     /// time has not passed yet.
     LeaseHeld,
-    /// The disk is not empty, or the initial configuration is invalid. `Node::bootstrap` returns
-    /// the detailed reason.
+    /// The node rejected the bootstrap, for example because its disk is not empty, the configuration
+    /// is invalid, or too many operations are pending. `Node::bootstrap` returns the detailed reason.
     BootstrapRefused,
     /// The recovery plan does not match this node's state. `Node::unsafe_recover` returns the
     /// detailed reason.

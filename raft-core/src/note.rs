@@ -63,7 +63,8 @@ pub enum Note {
         /// The number of terms in the log.
         runs: u64,
     },
-    /// The leader stepped down because no quorum responded within `check_quorum_ns`.
+    /// The leader stepped down because no quorum responded within
+    /// `max(check_quorum_ns, 2 * heartbeat_ns)`.
     QuorumLost {
         /// The term in which it was leader.
         term: Term,

@@ -165,7 +165,8 @@ pub struct Line {
     /// The remaining fields of the event. Unknown fields are preserved.
     #[serde(flatten)]
     pub rest: Map<String, Value>,
-    /// The rolling digest after this event, as 16 hex digits.
+    /// The rolling digest after this event, as 16 hex digits. The digest is empty in a line that is
+    /// not a simulated event, such as the `stopped` line of a named group.
     pub d: String,
 }
 

@@ -709,8 +709,8 @@ where
 
 /// The attempt number of a request that a client without a nonce first sends at `now`.
 ///
-/// It counts microseconds, so a later client with the same clock uses other numbers. The top bit
-/// stays clear to leave room for retries.
+/// The number is `1 + (microseconds mod 2^31)`, so a later client with the same clock starts at
+/// another number until the count wraps after 36 minutes. The higher numbers are left for retries.
 fn first_attempt_at(now: Instant) -> u32 {
     u32::try_from((now.0 / 1_000) & 0x7fff_ffff).unwrap_or_default().saturating_add(1)
 }

@@ -250,8 +250,9 @@ impl Node {
             && envelope.from_incarnation != Incarnation::NONE
     }
 
-    /// Resets the state of peer `from` for its new `incarnation`, because everything known so far
-    /// concerned the replaced disk.
+    /// Resets the state of peer `from` for its new `incarnation`, because its progress concerned the
+    /// replaced disk. The form in which the peer is sent entries, and the limits on which of its
+    /// acknowledgements count, still apply and are kept.
     fn reset_peer(&mut self, from: NodeId, incarnation: Incarnation) {
         let last = self.log.last_index();
         let revision = self.options.revision;
@@ -365,6 +366,7 @@ impl Node {
         match message {
             Message::RequestVote(_) if stale => {
                 if let Some(peer) = self.peer_mut(from) {
+                    // Queue a rejection, unless a grant is already waiting to be sent.
                     peer.replies.vote = Some(peer.replies.vote == Some(true));
                 }
                 Ok(())
@@ -403,6 +405,7 @@ impl Node {
             Message::InstallMeta(install) => self.on_install_meta(from, install),
             // Accept this from any term, because a committed configuration stays committed.
             Message::NotMember(notice) => self.on_not_member(from, notice),
+            // `on_rare_message` handles a pre-vote before it calls this method.
             Message::PreVote(_) => Ok(()),
         }
     }

@@ -108,8 +108,9 @@ pub struct Schedule {
     pub ops: Vec<ClientOp>,
     /// The faults and operator requests, with their start times.
     pub faults: Vec<TimedFault>,
-    /// The explicitly listed outcomes of individual messages, disk operations and power losses.
-    /// They apply whether or not `drawn` is set.
+    /// The explicitly listed outcomes of individual messages, disk operations and power losses,
+    /// together with changes of the run key and explicit steps. They apply whether or not `drawn` is
+    /// set.
     #[serde(default)]
     pub exceptions: Vec<Exception>,
     /// The other top-level fields: the plan extension, the script, and those that this version does not

@@ -357,7 +357,9 @@ pub struct Plan {
     pub chaos_ns: Ns,
     /// The number of events after which the run ends as inconclusive.
     pub events_max: u64,
-    /// Whether only a random quorum is healed after the fault phase, rather than all nodes.
+    /// Whether only a random quorum is healed after the fault phase, rather than all nodes. The
+    /// system `runtime` heals the other nodes once the quorum has made progress, or immediately if the
+    /// quorum may need them.
     pub heal_quorum_only: bool,
     /// Whether generated faults may start immediately, rather than after three election timeouts.
     pub chaos_from_start: bool,

@@ -56,6 +56,9 @@ use crate::{
 /// is dropped. Starting a server raises the process's soft limit on file descriptors to the hard
 /// limit.
 ///
+/// If `config` comes from [`Config::from_args`] and the command line has an operator's command, such
+/// as `status`, this function runs the command and exits the process instead of starting a server.
+///
 /// # Errors
 /// Returns an error if the configuration is invalid, if the data directory is locked, belongs to
 /// another node, or is corrupt and cannot be repaired from other members, if the address is in use,

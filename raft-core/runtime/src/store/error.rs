@@ -105,7 +105,8 @@ pub enum StoreError {
         dir: String,
         /// The name of the type that was given.
         machine: &'static str,
-        /// The first command that this type cannot decode.
+        /// The first command after the snapshot that prevents the start, because this type cannot
+        /// decode it.
         index: LogIndex,
         /// How an upgrade can keep the commands readable.
         advice: String,

@@ -112,8 +112,8 @@ impl Node {
         self.promise.until <= self.now.plus(promise) && !self.boot_promise_holds()
     }
 
-    /// Lowers the promise duration in the hard state to the current setting once any longer promise
-    /// has expired. Otherwise every restart would wait for the old, longer duration.
+    /// Lowers the promise duration in the hard state to the current setting once no earlier promise
+    /// outlasts a new one. Otherwise every restart would wait for the old, longer duration.
     pub(crate) fn settle_promise(&mut self) {
         let promise = self.options.election_min_ns;
         let recorded = self.hard.promise_ns;

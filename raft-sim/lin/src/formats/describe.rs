@@ -22,8 +22,8 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Violation {
-    /// The affected key as written in the file, or `None` if the operations are transactions or have
-    /// no key.
+    /// The affected key, formatted for display and truncated after 120 characters, or `None` if the
+    /// operations are transactions or have no key.
     pub key: Option<String>,
     /// A one-sentence summary that omits the key, such as `read "pear" after "plum" was written`.
     pub sentence: String,

@@ -95,7 +95,8 @@ impl<A: Application> World<'_, A> {
         self.servers[host].misconfiguration = mistake;
     }
 
-    /// Asks for a membership change with the certificate of the client on `host`.
+    /// Makes the client on `host` request a membership change that its certificate does not permit.
+    /// Returns `false` instead if the client is not restricted, as in a run without authentication.
     pub(super) fn administer_as_client(&mut self, host: usize) -> bool {
         if !self.is_restricted(host) {
             return false;

@@ -103,8 +103,13 @@ impl World<'_> {
         true
     }
 
-    /// Destroys the disk of node `n` if it is a member of the leader's current configuration and
-    /// the other voters are healthy. Returns whether it did.
+    /// Destroys the disk of node `n`, and returns `true`, if all of these conditions hold:
+    ///
+    /// - Node `n` is running, and is a member of the leader's configuration.
+    /// - That configuration is committed, is neither joint nor superseded, and has at least
+    ///   [`VOTERS_MIN`] voters.
+    /// - The other voters are healthy.
+    /// - The system supports operator requests, no disk is being replaced, and no recovery has begun.
     fn lose_disk_of_member(&mut self, n: usize) -> bool {
         let Some(leader) = self.operator_target(Fault::TO_LEADER) else { return false };
         let view = &self.hosts[leader].view;

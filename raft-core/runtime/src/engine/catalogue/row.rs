@@ -35,8 +35,9 @@ pub(in crate::engine) struct Row {
     pub(in crate::engine) is_split: bool,
     /// The backup from which the group has been created, or for which a restore has reserved the row.
     pub(in crate::engine) backup_id: Option<u64>,
-    /// The index of the newest configuration that a departed voter may have stored. A group changes its
-    /// members without the catalogue, so `members` is in doubt until it has reached this index.
+    /// The index that `configuration_index` must reach before `members` is reliable, because a group changes
+    /// its members without the catalogue. A departing voter raises this index to that of its newest
+    /// configuration, or to `configuration_index + 1` if that configuration is unknown.
     pub(super) departed_index: LogIndex,
     /// The latest replicas on each host that have been drained or replaced. The database of one may still
     /// be there, or may return with an old copy of the volume.

@@ -70,7 +70,8 @@ const fn deserves_log_line(count: u64) -> bool {
 struct Stage {
     /// The last index of each batch that has entered the stage, and when it did.
     batches: VecDeque<(LogIndex, Instant)>,
-    /// The highest index that has left the stage.
+    /// The highest index that has been measured or skipped. For example, a follower skips its whole log in the
+    /// commit stage.
     done: LogIndex,
     times: Histogram,
 }
