@@ -2,7 +2,7 @@
 
 use raft_core::{
     Instant, NodeId,
-    client::{Answer, Peers, SessionAction, SessionClient, Tag},
+    client::{Answer, Failure, Peers, SessionAction, SessionClient, Tag},
     rsm::{Fired, Plain, Response, SessionId},
 };
 
@@ -35,6 +35,19 @@ pub(crate) fn sent_to(client: &mut SessionClient<Plain<Sum>, u64>, now: Instant)
     match client.poll(now) {
         Some(SessionAction::Send { to, tag, .. }) => (to.0, tag),
         _ => panic!("the client sent no request"),
+    }
+}
+
+/// Polls the client for the end of the request of `caller`, and returns its result.
+#[track_caller]
+pub(crate) fn result_for(
+    client: &mut SessionClient<Plain<Sum>, u64>,
+    caller: u64,
+    now: Instant,
+) -> Result<Answer<u64, u64>, Failure> {
+    match client.poll(now) {
+        Some(SessionAction::Done { caller: done, result }) if done == caller => result,
+        _ => panic!("the request of caller {caller} did not complete"),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{
     rig::SECOND,
     rsm::{
         replica::Sum,
-        scripted_client::{fired, opened, sent_to},
+        scripted_client::{fired, opened, result_for, sent_to},
     },
 };
 
@@ -68,10 +68,7 @@ fn a_write_that_is_rejected_for_an_ended_session_ends_as_unknown() {
     let (_, tag) = sent_to(&mut client, now);
 
     client.answer(now, tag, Answer::Written(Response::Refused(Refusal::SessionEnded)));
-    let Some(SessionAction::Done { caller: 1, result }) = client.poll(now) else {
-        panic!("the write did not complete")
-    };
-    assert_eq!(result, Err(Failure::Unknown));
+    assert_eq!(result_for(&mut client, 1, now), Err(Failure::Unknown));
 }
 
 /// The response to closing a session may overtake the response to an earlier write, which must not
@@ -87,10 +84,7 @@ fn a_write_that_is_overtaken_by_the_close_is_not_reported_as_failed() {
 
     client.answer(now, close, Answer::Written(Response::Closed { was_live: true }));
     client.answer(now, write, Answer::Written(Response::Reply(5)));
-    let Some(SessionAction::Done { caller: 1, result }) = client.poll(now) else {
-        panic!("the write did not complete")
-    };
-    assert_ne!(result, Err(Failure::SessionOver));
+    assert_ne!(result_for(&mut client, 1, now), Err(Failure::SessionOver));
 }
 
 /// A late response from a former leader does not show which server holds the watch now.
@@ -108,10 +102,10 @@ fn a_watch_that_a_former_leader_armed_fires_with_a_leader_change() {
     let (to, tag) = sent_to(&mut client, now);
     assert_eq!(to, second);
     client.answer(now, tag, Answer::Written(Response::Reply(5)));
-    assert!(matches!(client.poll(now), Some(SessionAction::Done { caller: 2, .. })));
+    result_for(&mut client, 2, now).unwrap();
 
     client.answer(now, late, Answer::Read { answer: 0, index: LogIndex(3) });
-    assert!(matches!(client.poll(now), Some(SessionAction::Done { caller: 1, .. })));
+    result_for(&mut client, 1, now).unwrap();
 
     client.write(3, 5, None);
     let (_, tag) = sent_to(&mut client, now);

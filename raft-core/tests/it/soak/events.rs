@@ -3,7 +3,8 @@
 use raft_cluster::{Disk, hard_state};
 use raft_core::{Envelope, FetchFailure, FetchPurpose, Input, Issued, NodeId, SendFailure, Term};
 
-use super::{MS, Soak, Verdict};
+use super::{Soak, Verdict};
+use crate::rig::MS;
 
 /// The most messages that are kept for [`Event::DeliverOld`].
 const ARCHIVE_MAX: usize = 200;

@@ -2,9 +2,9 @@
 
 use raft_core::{Capacity, ConfigAction, ConfigLevel, Input, Lifecycle, Membership};
 
-use super::{MS, Soak, Verdict, profiles::Recovery, set_slow};
+use super::{Soak, Verdict, profiles::Recovery, set_slow};
+use crate::rig::SECOND;
 
-const SECOND: u64 = 1_000 * MS;
 /// A busy cluster that has converged keeps running until this many seconds have passed or its time is
 /// up, so that a removed node has time to disrupt it.
 const STABLE_SECONDS: u64 = 5;

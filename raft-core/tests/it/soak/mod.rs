@@ -17,8 +17,7 @@ use raft_cluster::{Checks, Cluster, Random, Server};
 use raft_core::{ConfigLevel, Envelope, Input};
 
 use self::{checks::Record, profiles::Profile};
-
-const MS: u64 = 1_000_000;
+use crate::rig::MS;
 
 /// Comparing all logs is slow, so it happens only once in this many events.
 const LOG_CHECK_INTERVAL: u64 = 128;

@@ -6,7 +6,8 @@ use raft_core::{
     LogIndex, NodeId, Priority, Proposal, ReadLevel, ReadRequest, Term, TransferRequest,
 };
 
-use super::{MS, Soak, Verdict, events::Event};
+use super::{Soak, Verdict, events::Event};
+use crate::rig::MS;
 
 /// A kind of configuration change. The node that it concerns is picked at random.
 #[derive(Clone, Copy, Debug)]
