@@ -38,8 +38,10 @@ impl Fixture {
         }
         fs::write(self.dir.path().join("job"), format!("ulimit -c 0; {DAEMON}\n{rest}")).unwrap();
 
-        let mut command = Command::new(program[0]);
-        command.args(&program[1..]).current_dir(&self.dir).env("KV_SERVERS", &self.address);
+        // The program would inherit ignored signals if the tests ran in the background or under `nohup`.
+        let mut command = Command::new("env");
+        command.arg("--default-signal").args(program);
+        command.current_dir(&self.dir).env("KV_SERVERS", &self.address);
         command.env("KV", KV).env("HISTFILE", "").env("SHELL", "/bin/sh");
         command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap()
     }
