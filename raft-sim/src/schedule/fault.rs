@@ -213,7 +213,7 @@ pub enum Fault {
     },
     /// Something happens around a server or client of `raft-runtime`. Other systems ignore it.
     Incident {
-        /// The affected node, or 0 if the incident concerns a client or the whole cluster.
+        /// The affected node, or 0 for none. An incident that needs a server then affects n1.
         #[serde(default, skip_serializing_if = "is_default", with = "target")]
         node: u64,
         /// The incident that occurs.

@@ -24,10 +24,10 @@ impl<A: Application> World<'_, A> {
     /// Returns whether the main group, or a named group for which `phase` waits, has no leader. A group
     /// that is being deleted needs none.
     pub(in crate::runtime::world) fn lacks_leader(&self, phase: Phase) -> bool {
-        let needs_leader = |group: usize| {
+        let is_leaderless = |group: usize| {
             !self.groups.all[group].stage.is_deletion() && self.group_leader(group).is_none()
         };
-        self.leader().is_none() || (0..self.awaited_groups(phase)).any(needs_leader)
+        self.leader().is_none() || (0..self.awaited_groups(phase)).any(is_leaderless)
     }
 
     /// Returns the number of named groups, counted from the first, for which `phase` waits.
