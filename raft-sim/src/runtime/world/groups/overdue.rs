@@ -34,8 +34,9 @@ impl<A: Application> World<'_, A> {
     const fn awaited_groups(&self, phase: Phase) -> usize {
         match phase {
             Phase::Quiesce => self.groups.all.len(),
-            // The earlier phases wait only for the clients, which use the first group.
-            _ if self.groups.has_catalogue => 1,
+            // The earlier phases wait only for the clients, which use the first group unless a
+            // minority is isolated.
+            _ if self.groups.has_catalogue && self.isolated.is_empty() => 1,
             _ => 0,
         }
     }
@@ -92,8 +93,8 @@ mod tests {
     use super::{super::changes::Deletion, *};
     use crate::{oracle::RuleSet, outcome::RunOptions, runtime::sample::Sample, schedule::swarm};
 
-    /// Runs named groups without faults until all have leaders, and then calls `test`.
-    fn with_leaders(test: impl FnOnce(&mut World<'_, Sample>)) {
+    /// Calls `test` with a cluster that has a catalogue and no faults, and has not run yet.
+    fn with_cluster(test: impl FnOnce(&mut World<'_, Sample>)) {
         let plan = swarm::plan("groups-corruption", 1).unwrap();
         let mut schedule = swarm::schedule(plan, 1, "runtime");
         schedule.faults.clear();
@@ -102,10 +103,14 @@ mod tests {
 
         let mut world = World::new(&sample, &schedule, &options, RuleSet::default());
         world.queue_schedule();
+        test(&mut world);
+    }
+
+    fn elect_leaders(world: &mut World<'_, Sample>) {
         for round in 1..=100 {
             world.run_until(round * world.sizes.round_ns);
             if !world.lacks_leader(Phase::Quiesce) {
-                return test(&mut world);
+                return;
             }
         }
         panic!("the groups have not elected leaders");
@@ -123,23 +128,53 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_leader_counts_only_in_the_phases_that_wait_for_its_group() {
-        with_leaders(|world| {
-            close_everywhere(world, 1);
-            assert!(world.lacks_leader(Phase::Quiesce));
-            assert!(!world.lacks_leader(Phase::Settle));
-
-            close_everywhere(world, 0);
+    fn the_main_group_needs_a_leader_although_no_named_group_is_awaited() {
+        with_cluster(|world| {
+            world.groups.has_catalogue = false;
             assert!(world.lacks_leader(Phase::Settle));
         });
     }
 
     #[test]
-    fn a_group_that_is_being_deleted_needs_no_leader() {
-        with_leaders(|world| {
+    fn only_the_last_phase_waits_for_the_last_group() {
+        with_cluster(|world| {
+            elect_leaders(world);
+            close_everywhere(world, world.groups.all.len() - 1);
+
+            assert!(world.lacks_leader(Phase::Quiesce));
+            assert!(!world.lacks_leader(Phase::Settle));
+        });
+    }
+
+    #[test]
+    fn the_first_group_needs_a_leader_only_while_the_clients_use_it() {
+        with_cluster(|world| {
+            elect_leaders(world);
+            close_everywhere(world, 0);
+            assert!(world.lacks_leader(Phase::Settle));
+
+            world.isolated.push(0);
+            assert!(!world.lacks_leader(Phase::Settle));
+
+            world.isolated.clear();
+            world.groups.has_catalogue = false;
+            assert!(!world.lacks_leader(Phase::Settle));
+        });
+    }
+
+    #[test]
+    fn a_group_needs_a_leader_for_a_move_but_not_for_its_deletion() {
+        with_cluster(|world| {
+            elect_leaders(world);
             close_everywhere(world, 1);
-            world.begin_deletion(1, Deletion::Everywhere);
-            assert!(!world.lacks_leader(Phase::Quiesce));
+
+            world.groups.all[1].stage = Stage::Removing(0);
+            assert!(world.lacks_leader(Phase::Quiesce));
+
+            for step in [Stage::Closing, Stage::Deleting] {
+                world.groups.all[1].stage = step(Deletion::Everywhere);
+                assert!(!world.lacks_leader(Phase::Quiesce));
+            }
         });
     }
 }
