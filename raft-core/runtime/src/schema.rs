@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use raft_core::{
     chunk::SnapshotDigest,
-    rsm::{Encoding, Format, Provenance, serde_format::Shape},
+    rsm::{Encoding, Format, Provenance, Syntax, serde_format::Shape},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -57,8 +57,7 @@ pub(crate) struct Interface {
 pub(crate) struct Agreement {
     /// The [`Interface::id`] of the server, or 0 in order to make the server state its interface.
     pub(crate) id: u64,
-    /// Either postcard or CBOR.
-    pub(crate) encoding: Encoding,
+    pub(crate) encoding: Syntax,
     pub(crate) write_conflict: Option<String>,
     pub(crate) read_conflict: Option<String>,
 }
@@ -217,15 +216,15 @@ impl Interface {
     pub(crate) fn assumed_agreement(&self) -> Agreement {
         // A server that predates CBOR states nothing, so a program that moves to CBOR begins with
         // postcard. No server has the id 0, so all newer servers reply with their interface.
-        let encoding = self.encoding.at(1);
-        let id = if encoding == self.encoding.at(u32::MAX) { self.id } else { 0 };
+        let encoding = self.encoding.syntax_at(1);
+        let id = if encoding == self.encoding.syntax_at(u32::MAX) { self.id } else { 0 };
         Agreement { id, encoding, write_conflict: None, read_conflict: None }
     }
 
     /// Returns the terms on which a client with this interface can use `server`.
     pub(crate) fn agree_with(&self, server: &Self) -> Agreement {
         let has_postcard = [self.encoding, server.encoding].contains(&Encoding::Postcard);
-        let encoding = if has_postcard { Encoding::Postcard } else { Encoding::Cbor };
+        let encoding = if has_postcard { Syntax::Postcard } else { Syntax::PrefixedCbor };
         let mut agreement =
             Agreement { id: server.id, encoding, write_conflict: None, read_conflict: None };
 

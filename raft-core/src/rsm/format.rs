@@ -9,6 +9,7 @@ use super::{
     checkpoint::Database,
     codec::{Codec, Reader},
     comparison::StateDigest,
+    encoding::Syntax,
     field_digests::FieldDigests,
     machine::{Applying, HostFailure, Machine, SessionId},
     pieces::Pieces,
@@ -103,47 +104,62 @@ pub trait Format: Machine + Sized {
         self.restore(version, state.rest()?)
     }
 
-    /// Like [`Format::write_command`], in the encoding of application `version`.
+    /// Like [`Format::write_command`], in `syntax` if serde encodes the commands.
     #[doc(hidden)]
     #[inline]
-    fn write_command_at(
-        _version: u32,
+    fn write_command_in(
+        _syntax: Syntax,
         command: &Self::Command,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
         Self::write_command(command, out)
     }
 
-    /// Like [`Format::read_command`], in the encoding of application `version`.
+    /// Like [`Format::read_command`], in `syntax` if serde encodes the commands.
     #[doc(hidden)]
     #[inline]
-    fn read_command_at(_version: u32, from: &mut Reader<'_>) -> Result<Self::Command, FormatError> {
+    fn read_command_in(
+        _syntax: Syntax,
+        from: &mut Reader<'_>,
+    ) -> Result<Self::Command, FormatError> {
         Self::read_command(from)
     }
 
-    /// Like [`Format::write_reply`], in the encoding of application `version`.
+    /// Like [`Format::write_reply`], in `syntax` if serde encodes the replies.
     #[doc(hidden)]
     #[inline]
-    fn write_reply_at(
-        _version: u32,
+    fn write_reply_in(
+        _syntax: Syntax,
         reply: &Self::Reply,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
         Self::write_reply(reply, out)
     }
 
-    /// Like [`Format::read_reply`], in the encoding of application `version`.
+    /// Like [`Format::read_reply`], in `syntax` if serde encodes the replies.
     #[doc(hidden)]
     #[inline]
-    fn read_reply_at(_version: u32, from: &mut Reader<'_>) -> Result<Self::Reply, FormatError> {
+    fn read_reply_in(_syntax: Syntax, from: &mut Reader<'_>) -> Result<Self::Reply, FormatError> {
         Self::read_reply(from)
     }
 
-    /// Checks that the replicas can decode a command that was just encoded for `version`.
+    /// Checks that the replicas can decode a command that was just encoded in `syntax`.
     #[doc(hidden)]
     #[inline]
-    fn check_command_at(version: u32, from: &mut Reader<'_>) -> Result<(), FormatError> {
-        Self::read_command_at(version, from).map(drop)
+    fn check_command_in(syntax: Syntax, from: &mut Reader<'_>) -> Result<(), FormatError> {
+        Self::read_command_in(syntax, from).map(drop)
+    }
+
+    /// Like [`Format::capture`], in `syntax` if serde encodes the state.
+    #[doc(hidden)]
+    fn capture_in(&self, _syntax: Syntax) -> Result<Self::Capture, FormatError> {
+        self.capture()
+    }
+
+    /// Like [`Format::capture_as`], for a group that stores the state of `version` in `syntax`.
+    #[doc(hidden)]
+    fn capture_older(&self, version: u32, _syntax: Syntax) -> Option<Self::Capture> {
+        self.capture_as(version)
     }
 
     /// Returns whether the code that proposed `command` may have failed to decode it too. This is

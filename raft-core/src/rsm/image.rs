@@ -161,11 +161,14 @@ impl<M: Format> Image<M> {
             return Err(FormatError::Corrupt);
         }
 
-        let older =
-            if state.version < M::VERSION { state.machine.capture_as(state.version) } else { None };
+        let older = if state.version < M::VERSION {
+            state.machine.capture_older(state.version, state.syntax_at(state.version))
+        } else {
+            None
+        };
         let (written_by, capture) = match older {
             Some(capture) => (state.version, capture),
-            None => (M::VERSION, state.machine.capture()?),
+            None => (M::VERSION, state.machine.capture_in(state.syntax_at(M::VERSION))?),
         };
 
         Ok(Self {
@@ -338,6 +341,7 @@ impl<M: Format> State<M> {
             if format == DESCRIBED { Some(from.read().map_err(damaged)?) } else { None };
         let sessions = Sessions::read(from).map_err(damaged)?;
 
+        from.syntax = Some(M::ENCODING.syntax_at(head.written_by));
         self.is_torn = true;
         restore(&mut self.machine, head.written_by, from).map_err(ImageError::State)?;
         if !from.drain_and_verify() {

@@ -139,6 +139,8 @@ pub use checkpoint::{Database, DatabaseError, DatabaseEvent};
 pub use codec::{Codec, Reader};
 pub use comparison::{ComparisonId, ComparisonPoint, DigestFailure, PendingDigest, StateDigest};
 pub use encoding::Encoding;
+#[doc(hidden)]
+pub use encoding::Syntax;
 pub use error::{ImageError, StartError, Stop};
 pub use event::{Event, Save};
 #[doc(hidden)]

@@ -7,6 +7,7 @@ use bytes::{Buf, Bytes};
 
 use super::{
     codec::{Codec, Reader},
+    encoding::Syntax,
     format::FormatError,
 };
 use crate::{snapshot::chunk::SnapshotDigest, wire::CursorError};
@@ -26,6 +27,8 @@ pub struct Pieces<'a> {
     /// Whether the state was given to [`Machine::from_older`](super::Machine::from_older), which
     /// has read it.
     pub(super) is_converted: bool,
+    /// The syntax of a serde state, if an image has stated it.
+    pub(super) syntax: Option<Syntax>,
 }
 
 enum Source<'a> {
@@ -83,7 +86,7 @@ impl<'a> Pieces<'a> {
             Some(bytes_left) => Source::Open { pieces, bytes_left, digest: SnapshotDigest::new() },
             None => Source::Corrupt,
         };
-        Self { buffer: Bytes::new(), source, is_converted: false }
+        Self { buffer: Bytes::new(), source, is_converted: false, syntax: None }
     }
 
     /// Returns the next piece, which is never empty, or `None` at the end of the state.
@@ -170,7 +173,7 @@ impl<'a> Pieces<'a> {
 
 impl From<Bytes> for Pieces<'_> {
     fn from(state: Bytes) -> Self {
-        Self { buffer: state, source: Source::Verified, is_converted: false }
+        Self { buffer: state, source: Source::Verified, is_converted: false, syntax: None }
     }
 }
 

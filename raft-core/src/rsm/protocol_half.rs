@@ -582,11 +582,11 @@ impl<M: Format> ProtocolHalf<M> {
         }
 
         let start = self.scratch.len();
-        M::write_command_at(self.version, command, &mut self.scratch)
-            .map_err(WriteError::Format)?;
+        let syntax = M::ENCODING.syntax_at(self.version);
+        M::write_command_in(syntax, command, &mut self.scratch).map_err(WriteError::Format)?;
         let payload = SmallPayload::payload(&mut self.scratch);
 
-        let check = M::check_command_at(self.version, &mut Reader::copying_from(&payload, start));
+        let check = M::check_command_in(syntax, &mut Reader::copying_from(&payload, start));
         Ok(check.is_ok().then_some(payload))
     }
 

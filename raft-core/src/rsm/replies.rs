@@ -155,7 +155,9 @@ impl Replies {
         let (cached, bytes) = self.get(serial)?;
         let decode = |version| {
             let bytes = Bytes::copy_from_slice(bytes);
-            let reply = boundary.call(|| M::read_reply_at(version, &mut Reader::new(&bytes)).ok());
+            let reply = boundary.call(|| {
+                M::read_reply_in(M::ENCODING.syntax_at(version), &mut Reader::new(&bytes)).ok()
+            });
             reply.flatten().map_or(Response::ReplyLost { digest: 0 }, Response::Replayed)
         };
 
@@ -187,7 +189,8 @@ impl Replies {
         let has_moved = M::ENCODING.has_moved_at(version);
         let cached = if has_moved { CachedReply::MovedReply } else { CachedReply::Reply };
 
-        let encoded = boundary.call(|| M::write_reply_at(version, reply, scratch));
+        let encoded =
+            boundary.call(|| M::write_reply_in(M::ENCODING.syntax_at(version), reply, scratch));
         if encoded != Some(Ok(())) {
             self.insert(serial, CachedReply::Lost(0), &[]);
         } else if used.saturating_add(scratch.len()) as u64 > bytes_max {

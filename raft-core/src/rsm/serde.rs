@@ -9,7 +9,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     codec::Reader,
     comparison::StateDigest,
-    encoding::Encoding,
+    encoding::{Encoding, Syntax},
     field_digests::FieldDigests,
     format::{Format, FormatError, convert_older, forward_machine},
     machine::{Applying, HostFailure, Machine, SessionId},
@@ -55,55 +55,61 @@ pub mod serde_format {
 macro_rules! serde_messages {
     () => {
         fn write_command(command: &Self::Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
-            Self::write_command_at(Self::VERSION, command, out)
+            Self::write_command_in(Self::ENCODING.new_syntax(Self::VERSION), command, out)
         }
 
         fn read_command(from: &mut Reader<'_>) -> Result<Self::Command, FormatError> {
-            Self::read_command_at(Self::VERSION, from)
+            Self::read_command_in(Self::ENCODING.new_syntax(Self::VERSION), from)
         }
 
         fn write_reply(reply: &Self::Reply, out: &mut Vec<u8>) -> Result<(), FormatError> {
-            Self::write_reply_at(Self::VERSION, reply, out)
+            Self::write_reply_in(Self::ENCODING.new_syntax(Self::VERSION), reply, out)
         }
 
         fn read_reply(from: &mut Reader<'_>) -> Result<Self::Reply, FormatError> {
-            Self::read_reply_at(Self::VERSION, from)
+            Self::read_reply_in(Self::ENCODING.new_syntax(Self::VERSION), from)
         }
 
-        fn write_command_at(
-            version: u32,
+        fn write_command_in(
+            syntax: $crate::rsm::Syntax,
             command: &Self::Command,
             out: &mut Vec<u8>,
         ) -> Result<(), FormatError> {
-            Self::ENCODING.at(version).write_request(serde_format::Role::Proposal, command, out)
+            syntax.write_request(serde_format::Role::Proposal, command, out)
         }
 
-        fn read_command_at(
-            version: u32,
+        fn read_command_in(
+            syntax: $crate::rsm::Syntax,
             from: &mut Reader<'_>,
         ) -> Result<Self::Command, FormatError> {
-            Self::ENCODING.at(version).read(serde_format::Role::Request, from.as_slice())
+            syntax.read(serde_format::Role::Request, from.as_slice())
         }
 
-        fn write_reply_at(
-            version: u32,
+        fn write_reply_in(
+            syntax: $crate::rsm::Syntax,
             reply: &Self::Reply,
             out: &mut Vec<u8>,
         ) -> Result<(), FormatError> {
-            Self::ENCODING.at(version).write(serde_format::Role::Result, reply, out)
+            syntax.write(serde_format::Role::Result, reply, out)
         }
 
-        fn read_reply_at(version: u32, from: &mut Reader<'_>) -> Result<Self::Reply, FormatError> {
-            Self::ENCODING.at(version).read(serde_format::Role::Result, from.as_slice())
+        fn read_reply_in(
+            syntax: $crate::rsm::Syntax,
+            from: &mut Reader<'_>,
+        ) -> Result<Self::Reply, FormatError> {
+            syntax.read(serde_format::Role::Result, from.as_slice())
         }
 
-        fn check_command_at(version: u32, from: &mut Reader<'_>) -> Result<(), FormatError> {
-            Self::ENCODING.at(version).check_command::<Self::Command>(from.as_slice())
+        fn check_command_in(
+            syntax: $crate::rsm::Syntax,
+            from: &mut Reader<'_>,
+        ) -> Result<(), FormatError> {
+            syntax.check_command::<Self::Command>(from.as_slice())
         }
 
         fn was_never_readable(command: &[u8]) -> bool {
             // Earlier releases had only postcard.
-            Self::ENCODING.at(1) == $crate::rsm::Encoding::Postcard
+            Self::ENCODING.syntax_at(1) == $crate::rsm::Syntax::Postcard
                 && serde_format::was_never_readable::<Self::Command>(command)
         }
 
@@ -123,17 +129,24 @@ where
     serde_format::messages!();
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
-        let encoding = M::ENCODING.at(M::VERSION);
-        let state = encoding.encode(&self.0)?;
-        encoding.check_state::<M>(&state)?;
+        self.capture_in(M::ENCODING.new_syntax(M::VERSION))
+    }
+
+    fn capture_in(&self, syntax: Syntax) -> Result<Self::Capture, FormatError> {
+        let state = syntax.encode(&self.0)?;
+        syntax.check_state::<M>(&state)?;
         Ok(once(state.into()))
     }
 
     fn capture_as(&self, version: u32) -> Option<Self::Capture> {
+        self.capture_older(version, M::ENCODING.new_syntax(version))
+    }
+
+    fn capture_older(&self, version: u32, syntax: Syntax) -> Option<Self::Capture> {
         let state = self.0.to_older(version)?;
 
         // This code must be able to start from the snapshot too, with the same state.
-        let converted = read_older::<M>(version, &state)?;
+        let converted = read_older::<M>(version, syntax, &state)?;
         let digest = value_digest(&converted);
         if digest == value_digest(&self.0) {
             return Some(once(state.into()));
@@ -146,7 +159,7 @@ where
         }
         let second_pass = converted.to_older(version)?;
         drop(converted);
-        let is_stable = value_digest(&read_older::<M>(version, &second_pass)?) == digest;
+        let is_stable = value_digest(&read_older::<M>(version, syntax, &second_pass)?) == digest;
         is_stable.then(|| once(state.into()))
     }
 
@@ -164,12 +177,13 @@ where
         pieces: &mut Pieces<'_>,
     ) -> Result<(), FormatError> {
         let state = pieces.rest()?;
+        let syntax = pieces.syntax.unwrap_or(M::ENCODING.new_syntax(version));
         let converted = convert_older(version, &state);
         pieces.is_converted = converted.is_some();
 
         self.0 = match converted {
             Some(machine) => machine,
-            None => M::ENCODING.at(version).decode(&state)?,
+            None => syntax.read(serde_format::Role::State, &state)?,
         };
         Ok(())
     }
@@ -192,18 +206,22 @@ where
 
     fn field_digests_via(&self, version: u32) -> Option<FieldDigests> {
         let state = self.0.to_older(version)?;
-        FieldDigests::of(&read_older::<M>(version, &state)?)
+        FieldDigests::of(&read_older::<M>(version, M::ENCODING.syntax_at(version), &state)?)
     }
 
     fn encode_copy(&self) -> Option<Vec<u8>> {
-        M::ENCODING.at(M::VERSION).encode(&self.0).ok()
+        M::ENCODING.new_syntax(M::VERSION).encode(&self.0).ok()
     }
 
     fn decode_copy(state: &[u8]) -> Option<Self> {
-        M::ENCODING.at(M::VERSION).decode(state).ok().map(Self)
+        M::ENCODING.new_syntax(M::VERSION).read(serde_format::Role::State, state).ok().map(Self)
     }
 }
 
-fn read_older<M: Machine + Serialize + DeserializeOwned>(version: u32, state: &[u8]) -> Option<M> {
-    convert_older(version, state).or_else(|| M::ENCODING.at(version).decode(state).ok())
+fn read_older<M: Machine + Serialize + DeserializeOwned>(
+    version: u32,
+    syntax: Syntax,
+    state: &[u8],
+) -> Option<M> {
+    convert_older(version, state).or_else(|| syntax.read(serde_format::Role::State, state).ok())
 }

@@ -10,6 +10,7 @@ use alloc::{collections::BTreeMap, string::String, sync::Arc};
 use bytes::Bytes;
 
 use super::{
+    encoding::Syntax,
     error::Stop,
     format::Format,
     image::Provenance,
@@ -86,6 +87,11 @@ impl<M: Format> State<M> {
             has_released_data: false,
             encoder: ReplyEncoder::new(),
         }
+    }
+
+    /// Returns the syntax in which the group writes the values of application `version`.
+    pub(super) const fn syntax_at(&self, version: u32) -> Syntax {
+        M::ENCODING.syntax_at(version)
     }
 
     /// Advances the index and the clock to those of a snapshot that has no data, so that applying

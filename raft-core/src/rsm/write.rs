@@ -253,7 +253,7 @@ impl EncodedCommand<'_> {
         }
 
         let start = self.from.clone();
-        M::read_command_at(self.needs.max(FIRST_VERSION), &mut self.from)
+        M::read_command_in(M::ENCODING.syntax_at(self.needs.max(FIRST_VERSION)), &mut self.from)
             .map_err(|error| Self::classify_error::<M>(self.needs, start.as_slice(), error))
     }
 

@@ -49,10 +49,41 @@ impl Encoding {
         }
     }
 
+    /// Returns the syntax in which every release reads the values of application `version`.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn syntax_at(self, version: u32) -> Syntax {
+        match self.at(version) {
+            Self::Postcard => Syntax::Postcard,
+            _ => Syntax::PrefixedCbor,
+        }
+    }
+
+    /// Returns the syntax of a group that starts at application `version`.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn new_syntax(self, version: u32) -> Syntax {
+        match self.at(version) {
+            Self::Postcard => Syntax::Postcard,
+            _ => Syntax::Cbor,
+        }
+    }
+
     /// Returns whether a group at application `version` has left the encoding that it started with.
     #[doc(hidden)]
     #[must_use]
     pub const fn has_moved_at(self, version: u32) -> bool {
         matches!(self, Self::CborSince(first) if first > 1 && version >= first)
     }
+}
+
+/// The bytes in which one value is written. A reader of either CBOR syntax accepts both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Syntax {
+    /// Postcard.
+    Postcard,
+    /// The CBOR of release 0.2.0, which starts with the tag "self-described CBOR".
+    PrefixedCbor,
+    /// The CBOR of later releases.
+    Cbor,
 }

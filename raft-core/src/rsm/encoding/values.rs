@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    Encoding, cbor, compact, defaults,
+    Encoding, Syntax, cbor, compact, defaults,
     sink::{Matcher, Sink},
 };
 use crate::rsm::{
@@ -43,9 +43,7 @@ impl Encoding {
     /// # Errors
     /// Returns [`FormatError::Unsupported`] if this encoding cannot represent `state`.
     pub fn encode(self, state: &impl Serialize) -> Result<Vec<u8>, FormatError> {
-        let mut bytes = Vec::new();
-        self.write(Role::State, state, &mut bytes)?;
-        Ok(bytes)
+        self.syntax_at(u32::MAX).encode(state)
     }
 
     /// Decodes a state, for [`Machine::from_older`](crate::rsm::Machine::from_older).
@@ -55,7 +53,16 @@ impl Encoding {
     /// Returns a [`FormatError`] if `bytes` is not a `T` in this encoding, or has a part that a `T`
     /// would drop.
     pub fn decode<T: Serialize + DeserializeOwned>(self, bytes: &[u8]) -> Result<T, FormatError> {
-        self.read(Role::State, bytes)
+        self.syntax_at(u32::MAX).read(Role::State, bytes)
+    }
+}
+
+impl Syntax {
+    /// Encodes a whole state.
+    pub(in crate::rsm) fn encode(self, state: &impl Serialize) -> Result<Vec<u8>, FormatError> {
+        let mut bytes = Vec::new();
+        self.write(Role::State, state, &mut bytes)?;
+        Ok(bytes)
     }
 
     /// Appends the encoding of `value` to `out`. After an error, `out` has a part of it.
@@ -70,7 +77,7 @@ impl Encoding {
         self.write_to(role, value, out)
     }
 
-    /// Like [`Encoding::write`], for a command or a query that older code may read.
+    /// Like [`Syntax::write`], for a command or a query that older code may read.
     #[doc(hidden)]
     #[inline]
     pub fn write_request<T: Serialize + DeserializeOwned>(

@@ -12,7 +12,7 @@ use raft_core::{
     Entries, Entry, EntryKind, LogIndex, Options, Run, Term,
     rsm::{
         Applying, Encoding, Format, FormatError, LogSurvey, Machine, Refusal, Response, Serde,
-        Write,
+        Syntax, Write,
         serde_format::{Role, value_digest},
     },
 };
@@ -77,7 +77,7 @@ fn a_request_is_not_written_if_an_omitted_field_would_take_another_value() {
 
     let write = |is_public, is_draft| {
         let posts = vec![Post { is_public, is_draft, title: None }];
-        Encoding::Cbor.write_request(Role::Request, &posts, &mut Vec::new())
+        Syntax::Cbor.write_request(Role::Request, &posts, &mut Vec::new())
     };
     assert_eq!(write(true, false), Ok(()));
     assert_eq!(write(false, false), Err(FormatError::Unreadable));
@@ -92,10 +92,10 @@ fn a_request_is_not_written_if_an_omitted_field_would_take_another_value() {
     for (is_public, expected) in [(true, Ok(())), (false, Err(FormatError::Unreadable))] {
         let page = Page { post: Post { is_public, is_draft: false, title: None } };
         let pages = BTreeMap::from([(1, Some(page))]);
-        assert_eq!(Encoding::Cbor.write_request(Role::Request, &pages, &mut Vec::new()), expected);
+        assert_eq!(Syntax::Cbor.write_request(Role::Request, &pages, &mut Vec::new()), expected);
 
         let views = BTreeMap::from([(Post { is_public, is_draft: false, title: None }, 1)]);
-        assert_eq!(Encoding::Cbor.write_request(Role::Request, &views, &mut Vec::new()), expected);
+        assert_eq!(Syntax::Cbor.write_request(Role::Request, &views, &mut Vec::new()), expected);
     }
 }
 
@@ -125,7 +125,7 @@ fn a_request_with_an_omitted_field_may_be_converted_to_another_variant() {
     }
 
     let order = Order::Old { note: None };
-    assert_eq!(Encoding::Cbor.write_request(Role::Request, &order, &mut Vec::new()), Ok(()));
+    assert_eq!(Syntax::Cbor.write_request(Role::Request, &order, &mut Vec::new()), Ok(()));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::{
 };
 
 use raft_core::rsm::{
-    Encoding, FieldDigests,
+    Encoding, FieldDigests, Syntax,
     serde_format::{Role, Shape},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -148,11 +148,11 @@ where
     New: Serialize + DeserializeOwned + PartialEq + Debug,
 {
     let mut bytes = Vec::new();
-    Encoding::Cbor.write_request(Role::Request, request, &mut bytes).unwrap();
-    Encoding::Cbor.check_command::<New>(&bytes).unwrap();
-    assert_eq!(&Encoding::Cbor.read::<New>(Role::Request, &bytes).unwrap(), request);
+    Syntax::Cbor.write_request(Role::Request, request, &mut bytes).unwrap();
+    Syntax::Cbor.check_command::<New>(&bytes).unwrap();
+    assert_eq!(&Syntax::Cbor.read::<New>(Role::Request, &bytes).unwrap(), request);
 
-    Encoding::Cbor.read::<Old>(Role::Request, &bytes).is_ok()
+    Syntax::Cbor.read::<Old>(Role::Request, &bytes).is_ok()
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn in_cbor_a_catch_all_variant_replaces_an_unknown_one_only_in_a_result() {
     for tier in [Tier::Legacy, Tier::AVariantWithAnUnusuallyLongName] {
         let bytes = Encoding::Cbor.encode(&tier).unwrap();
         assert_eq!(read::<_, Open>(&tier).cbor, None);
-        assert_eq!(Encoding::Cbor.read(Role::Result, &bytes), Ok(Open::Unknown));
+        assert_eq!(Syntax::Cbor.read(Role::Result, &bytes), Ok(Open::Unknown));
     }
 }
 

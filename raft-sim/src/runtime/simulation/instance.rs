@@ -189,8 +189,8 @@ pub(super) fn admit<F: Format + Replicated>(
 
     let logged = call("the serialization of the command", || {
         let mut entry = Vec::new();
-        F::write_command_at(version, &command, &mut entry)?;
-        F::read_command_at(version, &mut Reader::new(&entry.into()))
+        F::write_command_in(Wire::at::<F>(version).syntax(), &command, &mut entry)?;
+        F::read_command_in(Wire::at::<F>(version).syntax(), &mut Reader::new(&entry.into()))
     })?;
     logged.map_err(|error| {
         unreadable_at::<F>(version)
@@ -208,8 +208,8 @@ pub(super) fn encode_reply<F: Format + Replicated>(
     let error = call("the serialization of the reply", || {
         let mut bytes = Vec::new();
         // A reply that cannot be written is delivered without being cached.
-        F::write_reply_at(version, reply, &mut bytes).ok()?;
-        F::read_reply_at(version, &mut Reader::new(&bytes.into())).err()
+        F::write_reply_in(Wire::at::<F>(version).syntax(), reply, &mut bytes).ok()?;
+        F::read_reply_in(Wire::at::<F>(version).syntax(), &mut Reader::new(&bytes.into())).err()
     })?;
     let Some(error) = error else { return Ok(encoded) };
     Err(unreadable_at::<F>(version)

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use raft_core::{
-    rsm::{Encoding, FormatError, serde_format},
+    rsm::{Encoding, FormatError, Syntax, serde_format},
     wire::CursorError,
 };
 use raft_runtime::{Machine, Message};
@@ -30,16 +30,16 @@ impl Wire {
         Self::at::<M>(M::VERSION)
     }
 
-    const fn encoding(self) -> Encoding {
+    pub(super) const fn syntax(self) -> Syntax {
         match self {
-            Self::Postcard => Encoding::Postcard,
-            Self::Cbor => Encoding::Cbor,
+            Self::Postcard => Syntax::Postcard,
+            Self::Cbor => Syntax::Cbor,
         }
     }
 
     pub(super) fn encode(self, value: &impl Serialize) -> Result<Vec<u8>, FormatError> {
         let mut bytes = Vec::new();
-        self.encoding().write(serde_format::Role::Request, value, &mut bytes)?;
+        self.syntax().write(serde_format::Role::Request, value, &mut bytes)?;
         Ok(bytes)
     }
 
@@ -54,7 +54,7 @@ impl Wire {
             Role::Command | Role::Query => serde_format::Role::Request,
             Role::Reply | Role::Answer => serde_format::Role::Result,
         };
-        self.encoding().read(role, bytes).map_err(Undecodable)
+        self.syntax().read(role, bytes).map_err(Undecodable)
     }
 
     /// Returns the cause for a value that does not survive this encoding.

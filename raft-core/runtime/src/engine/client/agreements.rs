@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use raft_core::{
     NodeId,
     client::{Never, Request, Tag},
-    rsm::Encoding,
+    rsm::Syntax,
 };
 
 use super::{context::Context, links::Sender};
@@ -54,7 +54,7 @@ impl Agreements {
     }
 
     /// Returns the encoding of the responses from `node`.
-    pub(super) fn encoding(&self, node: Option<NodeId>) -> Encoding {
+    pub(super) fn encoding(&self, node: Option<NodeId>) -> Syntax {
         let stated = node.and_then(|node| self.stated.get(&node));
         stated.map_or(self.assumed.encoding, |stated| stated.agreement.encoding)
     }
@@ -103,7 +103,7 @@ impl Agreements {
         request: &RequestOf<M>,
     ) -> Result<RequestOf<M>, Never> {
         let mut frame = Vec::new();
-        let stamp = Stamp::unchecked(M::ENCODING.at(u32::MAX));
+        let stamp = Stamp::unchecked(M::ENCODING.syntax_at(u32::MAX));
         typed::encode_request(tag, request, stamp, &mut frame)?;
         check_size(request, &frame, context.network.frame_bytes_max())?;
 

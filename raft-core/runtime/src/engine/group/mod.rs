@@ -21,7 +21,7 @@ use raft_core::{
     ReadEntries,
     client::protocol::Book,
     driver::{Batch, Figure, SnapshotFile, StoredSnapshot},
-    rsm::{ComparisonId, Encoding},
+    rsm::{ComparisonId, Syntax},
 };
 
 use self::comparison::Comparer;
@@ -58,7 +58,7 @@ pub(super) struct Requester {
     caller: Caller,
     /// The encoding of the request. It is `None` from an older client, for an encoded request without
     /// a command or a query, and for a local read of this process's handle.
-    encoding: Option<Encoding>,
+    encoding: Option<Syntax>,
 }
 
 /// Something that a group needs from its host.

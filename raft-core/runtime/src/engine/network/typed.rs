@@ -8,7 +8,7 @@ use raft_core::{
         Answer, Never, Request, Tag,
         protocol::{Frame, FrameOf},
     },
-    rsm::{Encoding, FormatError, Machine, Response, Write, serde_format::Role},
+    rsm::{FormatError, Machine, Response, Syntax, Write, serde_format::Role},
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -35,7 +35,7 @@ const HEAD_BYTES_MAX: usize = 32;
 pub(crate) struct Stamp {
     /// The id of the server's interface, against which the client has checked its own types.
     pub(crate) interface: u64,
-    pub(crate) encoding: Encoding,
+    pub(crate) encoding: Syntax,
     /// Whether that interface is the client's own.
     pub(crate) is_own: bool,
 }
@@ -45,12 +45,12 @@ impl Stamp {
     const OWN: u8 = 2;
 
     /// Returns the stamp of a request that has not been checked against any interface.
-    pub(crate) const fn unchecked(encoding: Encoding) -> Self {
+    pub(crate) const fn unchecked(encoding: Syntax) -> Self {
         Self { interface: 0, encoding, is_own: false }
     }
 
     fn write(self, out: &mut Vec<u8>) {
-        let cbor = if self.encoding == Encoding::Postcard { 0 } else { Self::CBOR };
+        let cbor = if self.encoding == Syntax::Postcard { 0 } else { Self::CBOR };
         let own = if self.is_own { Self::OWN } else { 0 };
 
         out.extend_from_slice(&self.interface.to_le_bytes());
@@ -65,7 +65,11 @@ impl Stamp {
             let (content, interface) = rest.split_last_chunk()?;
             let stamp = Self {
                 interface: u64::from_le_bytes(*interface),
-                encoding: if flags & Self::CBOR == 0 { Encoding::Postcard } else { Encoding::Cbor },
+                encoding: if flags & Self::CBOR == 0 {
+                    Syntax::Postcard
+                } else {
+                    Syntax::PrefixedCbor
+                },
                 is_own: flags & Self::OWN != 0,
             };
             Some((content, Some(stamp)))
@@ -114,7 +118,7 @@ pub(crate) fn interface_request(tag: Tag) -> Vec<u8> {
     let mut out = Vec::new();
     write_frame(&mut out, kind::ASK, |out| {
         let is_written = write_head(&(tag, NO_REQUEST), out).is_ok();
-        Stamp::unchecked(Encoding::Postcard).write(out);
+        Stamp::unchecked(Syntax::Postcard).write(out);
         is_written
     });
     out
@@ -142,7 +146,7 @@ fn write_value(write: impl FnOnce() -> Result<(), FormatError>) -> Result<(), Ne
 }
 
 fn read_value<T: Serialize + DeserializeOwned>(
-    encoding: Encoding,
+    encoding: Syntax,
     role: Role,
     bytes: &[u8],
 ) -> Result<T, Never> {
@@ -152,7 +156,7 @@ fn read_value<T: Serialize + DeserializeOwned>(
 /// Decodes the content of a request, without its stamp. A command or a query must fill all of it.
 pub(crate) fn decode_request<M: Replicated>(
     content: &[u8],
-    encoding: Encoding,
+    encoding: Syntax,
 ) -> Result<RequestOf<M>, Never> {
     let head = postcard::take_from_bytes::<(Tag, Request<(), ()>)>(content);
     let ((_, head), value) = head.map_err(|_| Never::Unreadable)?;
@@ -192,7 +196,7 @@ pub(crate) fn blame(never: Never, content: &[u8], stamp: Option<Stamp>) -> Never
 pub(crate) fn command_of<M: Replicated>(frame: &[u8]) -> Option<M::Command> {
     let (Some(kind::ASK), body) = frame::split(frame) else { return None };
     let (content, stamp) = Stamp::split(body);
-    let encoding = stamp.map_or(Encoding::Postcard, |stamp| stamp.encoding);
+    let encoding = stamp.map_or(Syntax::Postcard, |stamp| stamp.encoding);
 
     match decode_request::<M>(content, encoding).ok()? {
         Request::Write(Write::Run(command) | Write::InSession { command, .. }) => Some(command),
@@ -203,7 +207,7 @@ pub(crate) fn command_of<M: Replicated>(frame: &[u8]) -> Option<M::Command> {
 /// How responses are encoded for one caller.
 #[derive(Clone, Copy)]
 pub(crate) struct Delivery {
-    pub(crate) encoding: Encoding,
+    pub(crate) encoding: Syntax,
     pub(crate) frame_bytes_max: usize,
 }
 
@@ -295,7 +299,7 @@ impl Delivery {
         out.extend_from_slice(variant);
 
         // Postcard's values follow in place. CBOR comes after the tail, because it has no length.
-        let is_in_place = self.encoding == Encoding::Postcard;
+        let is_in_place = self.encoding == Syntax::Postcard;
         if !is_in_place {
             write_head(tail, out)?;
         }
@@ -325,13 +329,13 @@ fn substitute<R, A, S, B>(answer: &Answer<R, A>, never: Never) -> Answer<S, B> {
 /// Decodes the frame of a response. If only its value cannot be decoded, the result says so instead.
 pub(crate) fn decode_answer<M: Replicated>(
     mut frame: BytesMut,
-    encoding: Encoding,
+    encoding: Syntax,
 ) -> Option<(Tag, AnswerOf<M>)> {
     let (Some(kind::ANSWER), body) = frame::split(&frame) else { return None };
     let (tag, content) = postcard::take_from_bytes(body).ok()?;
     let has_value = [REPLY, REPLAYED, READ].iter().any(|variant| content.starts_with(variant));
 
-    let decoded = if has_value && encoding != Encoding::Postcard {
+    let decoded = if has_value && encoding != Syntax::Postcard {
         decode_cbor_answer::<M>(content)
     } else {
         let is_read = content.starts_with(READ);
@@ -349,11 +353,11 @@ pub(crate) fn decode_answer<M: Replicated>(
 fn decode_cbor_answer<M: Replicated>(content: &[u8]) -> Result<AnswerOf<M>, Never> {
     let head = postcard::take_from_bytes::<Answer<(), ()>>(content);
     let (head, value) = head.map_err(|_| Never::Unreadable)?;
-    let reply = || read_value(Encoding::Cbor, Role::Result, value);
+    let reply = || read_value(Syntax::PrefixedCbor, Role::Result, value);
 
     let answer = match head {
         Answer::Read { index, .. } => {
-            let answer = read_value(Encoding::Cbor, Role::Result, value);
+            let answer = read_value(Syntax::PrefixedCbor, Role::Result, value);
             answer.map(|answer| Answer::Read { answer, index })
         }
         Answer::Written(Response::Replayed(())) => {
@@ -379,9 +383,9 @@ mod tests {
             Request::Write(Write::CloseOwn { session, acknowledged: u64::MAX });
 
         let mut frame = Vec::new();
-        encode_request(tag, &request, Stamp::unchecked(Encoding::Postcard), &mut frame).unwrap();
+        encode_request(tag, &request, Stamp::unchecked(Syntax::Postcard), &mut frame).unwrap();
         let (content, _) = Stamp::split(&frame[HEADER_BYTES..]);
-        assert_eq!(decode_request::<Kv>(content, Encoding::Postcard), Ok(request));
+        assert_eq!(decode_request::<Kv>(content, Syntax::Postcard), Ok(request));
 
         let older: (Tag, RequestOf<Kv>) = postcard::from_bytes(content).unwrap();
         assert_eq!(older, (tag, Request::Write(Write::Close { session })));

@@ -409,7 +409,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         for (tag, request) in requests.drain(..) {
             let is_local =
                 matches!(request, Request::Read(read, _) if read.level == ReadLevel::Local);
-            let encoding = (!is_local).then(|| F::ENCODING.at(u32::MAX));
+            let encoding = (!is_local).then(|| F::ENCODING.syntax_at(u32::MAX));
             let from = Requester { caller: Caller::Handle, encoding };
             self.ask(now, from, tag, request);
         }

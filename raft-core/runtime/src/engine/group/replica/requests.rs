@@ -6,7 +6,7 @@ use raft_core::{
         Answer, Never, Request, Tag,
         protocol::{Frame, FrameOf},
     },
-    rsm::{Encoding, Format, Limits, Response, Write},
+    rsm::{Format, Limits, Response, Syntax, Write},
 };
 
 use super::Replica;
@@ -43,7 +43,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         }
 
         let from = Requester { caller, encoding: stamp.map(|stamp| stamp.encoding) };
-        match typed::decode_request::<F>(content, from.encoding.unwrap_or(Encoding::Postcard)) {
+        match typed::decode_request::<F>(content, from.encoding.unwrap_or(Syntax::Postcard)) {
             Ok(request) => self.ask(now, from, tag, request),
             Err(never) if matches!(caller, Caller::Legacy(_)) => {
                 return Err(Failure::garbage(never));
@@ -176,8 +176,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
             self.comparer.on_command_applied();
         }
         let tag = self.retries.on_answer(caller, tag, &answer);
-        let delivery =
-            Delivery { encoding: encoding.unwrap_or(Encoding::Postcard), frame_bytes_max };
+        let delivery = Delivery { encoding: encoding.unwrap_or(Syntax::Postcard), frame_bytes_max };
 
         if caller == Caller::Handle {
             // Otherwise a call would succeed or fail depending on which server leads.
