@@ -88,6 +88,7 @@
 
 mod boundary;
 mod checkpoint;
+mod clock_entries;
 mod codec;
 mod comparison;
 mod encoding;

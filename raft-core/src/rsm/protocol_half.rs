@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use super::{
     boundary::Boundary,
+    clock_entries::ClockEntries,
     codec::{Codec, Reader},
     comparison::{ComparisonId, Splitter},
     format::{Format, FormatError},
@@ -25,9 +26,8 @@ use super::{
 };
 use crate::{
     Accepted, Bootstrap, BootstrapError, Change, ChangeError, ConfigChange, Input, Instant,
-    LogIndex, LogPosition, Node, OperationTicket, Output, Proposal, ProposeError, ReadError,
-    ReadRequest, ReadTicket, Rejected, Role, TakeSnapshotError, Term, Ticket, TransferError,
-    TransferRequest,
+    LogIndex, Node, OperationTicket, Output, Proposal, ProposeError, ReadError, ReadRequest,
+    ReadTicket, Rejected, Role, TakeSnapshotError, Term, Ticket, TransferError, TransferRequest,
     driver::Happened,
     message::{AppendEntries, Message},
 };
@@ -126,14 +126,7 @@ pub struct ProtocolHalf<M: Format> {
     leader_term: Option<Term>,
     applied: LogIndex,
     version: u32,
-    /// When to append a clock entry, which only advances replicated time so that sessions expire and
-    /// timers fire in an idle group.
-    clock_entry_at: Option<Instant>,
-    /// The report from which `clock_entry_at` was computed.
-    expiry: Expiry,
-    /// The position of the latest clock entry. No other is appended until it is applied or the term
-    /// ends.
-    clock_entry: Option<LogPosition>,
+    clock_entries: ClockEntries,
     /// While the node is ineligible to lead because its state machine has failed, the `can_lead`
     /// value to restore afterwards.
     saved_can_lead: Option<bool>,
@@ -153,14 +146,6 @@ struct PendingQuery<M: Format> {
     watch: Option<WatchRequest>,
 }
 
-/// When the state machine's next session or timer is due.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Expiry {
-    /// The replicated time of the last applied entry.
-    clock: u64,
-    remaining_ns: Option<u64>,
-}
-
 impl<M: Format> ProtocolHalf<M> {
     pub(super) const fn new(node: Node, now: Instant) -> Self {
         Self {
@@ -173,9 +158,7 @@ impl<M: Format> ProtocolHalf<M> {
             leader_term: None,
             applied: LogIndex::ZERO,
             version: FIRST_VERSION,
-            clock_entry_at: None,
-            expiry: Expiry { clock: 0, remaining_ns: None },
-            clock_entry: None,
+            clock_entries: ClockEntries::new(),
             saved_can_lead: None,
             splitter: Splitter::new(),
             now,
@@ -240,7 +223,7 @@ impl<M: Format> ProtocolHalf<M> {
                 return Err(Rejected::Malformed);
             }
             Input::Applied(upto) if upto > self.applied => return Err(Rejected::Malformed),
-            Input::Tick => self.tick_clock(now),
+            Input::Tick => self.clock_entries.tick(now, self.applied, &mut self.node),
             Input::Receive(mut envelope) if self.lacks_initial_state => {
                 self.decline_initial_snapshot(&mut envelope.message);
                 return self.node.step(now, Input::Receive(envelope));
@@ -285,13 +268,12 @@ impl<M: Format> ProtocolHalf<M> {
 
     /// Returns when a session or the state machine's timer needs a tick, on the leader only.
     pub(crate) fn clock_deadline(&self) -> Option<Instant> {
-        let at = self.clock_entry_at?;
-        (self.node.role() == Role::Leader).then_some(at)
+        self.clock_entries.deadline(&self.node)
     }
 
     /// Returns whether the node is quiescent, no query is running, and no session or timer can expire.
     pub(crate) fn is_quiescent(&self) -> bool {
-        self.expiry.remaining_ns.is_none()
+        !self.clock_entries.awaits_expiry()
             && self.queries_sent == self.queries_done
             && self.node.is_quiescent()
     }
@@ -305,7 +287,7 @@ impl<M: Format> ProtocolHalf<M> {
         let serving_term = self.serving_term();
         if serving_term != self.leader_term {
             self.leader_term = serving_term;
-            self.catch_up_clock();
+            self.clock_entries.catch_up(self.now, &mut self.node);
             return Some(Work::Job(Job(Task::SetLeaderTerm(serving_term))));
         }
         if let Some(watch) = self.cancelled.pop_front() {
@@ -352,14 +334,7 @@ impl<M: Format> ProtocolHalf<M> {
             let _halted = self.node.step(self.now, Input::Applied(report.applied));
         }
 
-        // Reset the timer only if the expiry changed. A read through the log does not advance the
-        // state machine's clock, and must not postpone session expiry.
-        let expiry = Expiry { clock: report.clock, remaining_ns: report.expires_in };
-        if expiry != self.expiry {
-            self.expiry = expiry;
-            self.clock_entry_at = report.expires_in.map(|left| self.now.plus(left));
-            self.catch_up_clock();
-        }
+        self.clock_entries.on_report(self.now, &report, &mut self.node);
 
         if let Some(id) = report.failed_snapshot {
             let _stale = self.node.step(self.now, Input::SnapshotFailed(id));
@@ -387,17 +362,6 @@ impl<M: Format> ProtocolHalf<M> {
         if !failure.may_be_poisoned && self.saved_can_lead.is_none() {
             self.saved_can_lead = Some(self.node.options().can_lead);
             self.set_can_lead(false);
-        }
-    }
-
-    /// Makes the leader's timestamps continue from the state machine's clock.
-    ///
-    /// A cluster that is restored from a backup starts its timestamps at 0, while the state machine
-    /// keeps the old cluster's clock. No session would expire until the timestamps had caught up.
-    fn catch_up_clock(&mut self) {
-        let clock = self.expiry.clock;
-        if self.node.stamps_below(clock) {
-            let _halted = self.node.step(self.now, Input::RaiseStamp(clock));
         }
     }
 
@@ -602,25 +566,6 @@ impl<M: Format> ProtocolHalf<M> {
             WriteError::Version { needs, version }
         } else {
             WriteError::VersionUnknown { needs }
-        }
-    }
-
-    /// Appends a clock entry if a session or timer may be due and no other entry has advanced
-    /// replicated time.
-    fn tick_clock(&mut self, now: Instant) {
-        if self.node.role() != Role::Leader || self.clock_entry_at.is_none_or(|at| now < at) {
-            return;
-        }
-
-        // The next report normally resets this timer. Until then, it retries an entry that was
-        // rejected or lost.
-        self.clock_entry_at = Some(now.plus(self.node.options().election_max_ns));
-
-        let is_in_flight = self
-            .clock_entry
-            .is_some_and(|entry| entry.term == self.node.term() && entry.index > self.applied);
-        if !is_in_flight && self.node.propose(now, clock_entry()).is_ok() {
-            self.clock_entry = Some(self.node.last());
         }
     }
 }
