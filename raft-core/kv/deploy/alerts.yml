@@ -59,7 +59,7 @@ groups:
         expr: kv_replicas_differ == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} reports that the replicas differ."
+          summary: "{{ $labels.instance }} reports that the replicas differ; see kv compare."
       - alert: KvQuotaNearlyUsed
         expr: kv_quota_used_bytes / kv_quota_bytes > 0.9
         for: 10m

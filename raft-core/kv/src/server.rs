@@ -86,7 +86,8 @@ pub struct Serve {
     /// Stop if the data is corrupt, instead of rebuilding it from the other members
     #[arg(long, env = "KV_NO_REPAIR", value_parser = BoolishValueParser::new())]
     no_repair: bool,
-    /// The interval at which the leader checks that all servers have the same state [default: never]
+    /// A fixed interval at which the leader checks that all servers have the same state [default: in
+    /// proportion to the writes]
     #[arg(long, env = "KV_COMPARE_INTERVAL", value_name = "TIME",
           value_parser = parse_time)]
     compare_interval: Option<Duration>,

@@ -134,6 +134,9 @@ pub enum Never {
     Incompatible(String),
     /// The leader has the client's types, and yet cannot decode the command.
     Malformed,
+    /// A comparison has found that the server's state is not that of a majority of the replicas. The
+    /// request may be submitted again once an operator has repaired that.
+    Diverged,
 }
 
 impl fmt::Display for Never {
@@ -175,6 +178,11 @@ impl fmt::Display for Never {
             Self::MachineFailed(why) => {
                 write!(f, "the state machine could not handle the request: {why}")
             }
+            Self::Diverged => f.write_str(
+                "the replicas differ, and no majority shares the state of this server, so its \
+                 results could be wrong; `Admin::compare` shows the replicas that differ, and \
+                 docs/operate/divergence.md describes the repair",
+            ),
             Self::Malformed => Refusal::Malformed.fmt(f),
             Self::Incompatible(difference) => write!(
                 f,

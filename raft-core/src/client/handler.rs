@@ -101,6 +101,19 @@ impl<M: Format, C: Clone> RequestHandler<M, C> {
         self.is_out_of_space = is_out_of_space;
     }
 
+    /// Rejects `write` with `never`. Within a session, the leader first appends an entry, so that no
+    /// duplicate of the command can run later. If an earlier attempt has run, its reply is the answer.
+    pub(crate) fn reject_write(
+        &mut self,
+        now: Instant,
+        replica: &mut ProtocolHalf<M>,
+        caller: C,
+        write: &Write<M::Command>,
+        never: Never,
+    ) {
+        self.track(caller, reject(now, replica, write, Answer::Never(never)));
+    }
+
     /// Submits a client request to `replica`. The answer for `caller` becomes available from
     /// [`Self::poll`], possibly immediately. Each request is answered once, and a registered watch
     /// is answered again when it fires.
@@ -126,7 +139,13 @@ impl<M: Format, C: Clone> RequestHandler<M, C> {
         caller: C,
         request: Request<M::Command, M::Query>,
     ) {
-        match self.submit(now, replica, request) {
+        let submitted = self.submit(now, replica, request);
+        self.track(caller, submitted);
+    }
+
+    #[inline]
+    fn track(&mut self, caller: C, submitted: Submitted<M>) {
+        match submitted {
             Submitted::Answered(answer) => self.answers.push_back((caller, answer)),
             Submitted::Pending(ticket, expectation) => {
                 if let Err(error) = self.callers.wait(ticket, (caller, expectation)) {

@@ -15,8 +15,8 @@ use super::{
     write::comparison_entry,
 };
 use crate::{
-    Apply, EntryKind, LogIndex, Node, Settings, SnapshotMeta, Term, chunk::SnapshotDigest,
-    log::EntryRef,
+    Apply, EntryKind, LogIndex, Node, Settings, SnapshotMeta, Term, base::rng::mix,
+    chunk::SnapshotDigest, log::EntryRef,
 };
 
 /// The result of [`Format::state_digest`]. `C` is the state machine's [`Format::Capture`].
@@ -76,17 +76,48 @@ impl<M: Format> PendingDigest<M> {
         matches!(self.state, Ok(StateDigest::Pieces(_)))
     }
 
-    pub fn finish(self) -> Result<u64, DigestFailure> {
-        let mut pieces = match self.state? {
-            StateDigest::Value(digest) => return Ok(digest),
+    pub fn finish(self) -> Result<FinishedDigest, DigestFailure> {
+        FinishedDigest::of_state::<M>(self.state?)
+    }
+}
+
+/// The digest of a state.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct FinishedDigest {
+    pub value: u64,
+    /// A digest of the same bytes in any order, for a state machine whose hash tables may show in its
+    /// bytes. A reload in place cannot reveal those, because a table that is cleared keeps its order.
+    pub unordered: Option<u64>,
+    /// The number of hashed bytes, which is 0 if the state machine has computed the digest itself.
+    pub bytes: u64,
+}
+
+impl FinishedDigest {
+    /// Reads the whole state of `machine`.
+    pub fn of<M: Format>(machine: &M) -> Result<Self, DigestFailure> {
+        Self::of_state::<M>(machine.state_digest()?)
+    }
+
+    fn of_state<M: Format>(state: StateDigest<M::Capture>) -> Result<Self, DigestFailure> {
+        let mut pieces = match state {
+            StateDigest::Value(value) => return Ok(Self { value, unordered: None, bytes: 0 }),
             StateDigest::Pieces(pieces) => pieces,
         };
 
         let mut digest = SnapshotDigest::new();
-        pieces.by_ref().for_each(|piece| digest.update(&piece));
+        let mut unordered = (!M::HAS_CANONICAL_DIGEST && !M::HAS_COPIES).then_some(0_u64);
+        for piece in pieces.by_ref() {
+            digest.update(&piece);
+            if let Some(sum) = &mut unordered {
+                *sum =
+                    piece.iter().fold(*sum, |sum, byte| sum.wrapping_add(mix(1, (*byte).into())));
+            }
+        }
+
         match M::capture_failure(&pieces) {
             Some(failure) => Err(DigestFailure::Failed(failure)),
-            None => Ok(digest.finish()),
+            None => Ok(Self { bytes: digest.len_bytes(), value: digest.finish(), unordered }),
         }
     }
 }
@@ -221,7 +252,7 @@ mod tests {
         for event in settle(&mut protocol) {
             match event {
                 Event::Written { ticket, response, .. } => replies.push((ticket, response)),
-                Event::Digest(digest) => digests.push(digest.finish().unwrap()),
+                Event::Digest(digest) => digests.push(digest.finish().unwrap().value),
                 _ => {}
             }
         }

@@ -32,6 +32,18 @@ pub trait Format: Machine + Sized {
     #[doc(hidden)]
     const IS_ON_DISK: bool = false;
 
+    /// Whether equal states always have the same [`Format::state_digest`], for example because the
+    /// capture lists a `BTreeMap`.
+    ///
+    /// A comparison of the replicas then trusts every difference. Otherwise it ignores the order of the
+    /// captured bytes, and restores the state in order to check a difference, which it does only for a
+    /// state of up to 16 MiB.
+    const HAS_CANONICAL_DIGEST: bool = false;
+
+    /// Whether [`Format::encode_copy`] and [`Format::decode_copy`] are implemented.
+    #[doc(hidden)]
+    const HAS_COPIES: bool = false;
+
     /// Appends the encoding of `command` to `out`.
     ///
     /// # Errors
@@ -208,7 +220,7 @@ pub trait Format: Machine + Sized {
         None
     }
 
-    /// Encodes the state for [`Format::decode_copy`], if serde encodes it.
+    /// Encodes the state for [`Format::decode_copy`].
     #[doc(hidden)]
     fn encode_copy(&self) -> Option<Vec<u8>> {
         None
@@ -220,11 +232,12 @@ pub trait Format: Machine + Sized {
         None
     }
 
-    /// Returns a digest of the current state, by which replicas are compared. Equal states must have
-    /// equal digests. Commands wait for this call, but not for the hashing of the pieces.
+    /// Returns a digest of the current state, by which replicas are compared. Commands wait for this
+    /// call, but not for the hashing of the pieces.
     ///
     /// The default hashes the result of [`Format::capture`]. Override it if equal states can have
-    /// different captures, for example because the capture follows the order of a hash map.
+    /// different captures, and set [`Format::HAS_CANONICAL_DIGEST`] once they cannot have different
+    /// digests.
     ///
     /// # Errors
     /// Returns a [`FormatError`] if the state cannot be serialized. The replica is then not compared.
@@ -381,6 +394,8 @@ where
 {
     type Capture = Once<Bytes>;
 
+    const HAS_COPIES: bool = true;
+
     fn write_command(command: &Self::Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
         command.write(out);
         Ok(())
@@ -415,6 +430,14 @@ where
     fn restore(&mut self, version: u32, state: Bytes) -> Result<(), FormatError> {
         self.0 = decode_plain(version, &state)?;
         Ok(())
+    }
+
+    fn encode_copy(&self) -> Option<Vec<u8>> {
+        Some(self.0.to_bytes())
+    }
+
+    fn decode_copy(state: &[u8]) -> Option<Self> {
+        Reader::copying(&Bytes::copy_from_slice(state)).last().ok().map(Self)
     }
 }
 

@@ -138,7 +138,9 @@ pub use checkpoint::{Checkpoint, Contents};
 pub(crate) use checkpoint::{Commit, Owner};
 pub use checkpoint::{Database, DatabaseError, DatabaseEvent};
 pub use codec::{Codec, Reader};
-pub use comparison::{ComparisonId, ComparisonPoint, DigestFailure, PendingDigest, StateDigest};
+pub use comparison::{
+    ComparisonId, ComparisonPoint, DigestFailure, FinishedDigest, PendingDigest, StateDigest,
+};
 pub use encoding::Encoding;
 #[doc(hidden)]
 pub use encoding::Syntax;

@@ -126,6 +126,8 @@ where
 {
     type Capture = Once<Bytes>;
 
+    const HAS_COPIES: bool = true;
+
     serde_format::messages!();
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {

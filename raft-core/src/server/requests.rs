@@ -4,10 +4,10 @@ use super::{Halted, Server, Todo, metrics::increment};
 use crate::{
     Instant,
     client::{
-        Answer, Request, Tag,
+        Answer, Never, Request, Tag,
         protocol::{Frame, FrameOf},
     },
-    rsm::{Event, Format, Machine, Report},
+    rsm::{Event, Format, Machine, Report, Write},
 };
 
 type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answer>;
@@ -48,6 +48,20 @@ impl<M: Format, C: Clone> Server<M, C> {
         }
 
         self.handler.ask_half(now, &mut self.replica, (from, tag), request);
+    }
+
+    /// Rejects `write` with `never`, unless an earlier attempt of it has been executed.
+    #[doc(hidden)]
+    pub fn reject_write(
+        &mut self,
+        now: Instant,
+        from: C,
+        tag: Tag,
+        write: &Write<M::Command>,
+        never: Never,
+    ) {
+        increment(&mut self.counters.requests);
+        self.handler.reject_write(now, &mut self.replica, (from, tag), write, never);
     }
 
     /// Handles the events and the progress report of the state machine.

@@ -171,6 +171,10 @@ impl Shared {
 
             count_while(&self.seconds_unready, !is_ready);
             count_while(&self.seconds_disabled, !is_ready && !may_recover);
+            // The watchers would otherwise keep getting the changes of a wrong state.
+            if health == Health::Diverged {
+                self.seconds_disabled.fetch_max(DISABLED_SECONDS, Relaxed);
+            }
         }
     }
 

@@ -97,6 +97,8 @@ fn encode_history(events: Vec<(u64, Arc<Event>)>) -> impl Iterator<Item = Bytes>
 impl Format for Keyspace {
     type Capture = Box<dyn Iterator<Item = Bytes> + Send>;
 
+    const HAS_CANONICAL_DIGEST: bool = true;
+
     fn write_command(command: &Command, out: &mut Vec<u8>) -> Result<(), FormatError> {
         write(command, out);
         Ok(())

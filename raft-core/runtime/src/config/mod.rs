@@ -425,10 +425,8 @@ impl Config {
         self
     }
 
-    /// Makes this server, while it leads, compare the states of all replicas at this interval. A
-    /// replica that differs is named in the health, the log and the metrics. This covers every kind
-    /// of state machine, whereas [automatic comparisons](Self::no_automatic_comparison) cover only
-    /// those of [`start`](crate::start) and [`Runtime::group`](crate::Runtime::group).
+    /// Makes this server, while it leads, compare the states of all replicas at this interval, in
+    /// addition to the [automatic comparisons](Self::no_automatic_comparison).
     pub const fn compare_interval(mut self, interval: Duration) -> Self {
         self.server.compare_interval = Some(interval);
         self
@@ -437,7 +435,7 @@ impl Config {
     /// Makes this server compare the replicas only at the [interval](Self::compare_interval), and
     /// when an operator asks.
     ///
-    /// By default, a leader also compares a state that serde encodes: about a second after its
+    /// By default, a leader also compares the replicas about a second after its
     /// election if it has applied a command, and then ever more rarely while commands continue.
     pub const fn no_automatic_comparison(mut self) -> Self {
         self.server.compares_automatically = false;

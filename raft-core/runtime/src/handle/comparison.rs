@@ -15,8 +15,8 @@ use crate::{
 
 impl Admin {
     /// Compares the states of all replicas at one log index, which follows every write that completed
-    /// before the call. A replica that differs from the majority gets
-    /// [`Health::Diverged`](crate::Health::Diverged) until a later comparison finds that it agrees.
+    /// before the call. A replica whose state no majority shares rejects calls, and has
+    /// [`Health::Diverged`](crate::Health::Diverged), until a later comparison finds that it agrees.
     ///
     /// A difference is not an error of the call, so check [`Comparison::has_difference`]. Each
     /// replica reads its whole state, so give a large state a longer timeout.

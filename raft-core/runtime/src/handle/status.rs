@@ -30,15 +30,20 @@ pub struct ServerStatus {
 
 impl<M: Replicated> Handle<M> {
     /// Returns the health of the server in this process. A handle from `connect` instead reports
-    /// [`Health::Ready`] if a leader responds before the timeout, and [`Health::NoLeader`] if not.
+    /// [`Health::Ready`] if a leader responds before the timeout, and [`Health::NoLeader`] if not. It
+    /// reports [`Health::Diverged`] if that leader rejects calls after a comparison.
     pub fn health(&self) -> Call<Health> {
         let admin = self.admin();
         let node = self.node();
 
         Call::steps(move |timeout| async move {
             let Some(node) = node else {
+                let timeout = Timeout::At(admin.port.deadline(timeout).await?);
                 return match admin.leader(timeout).await {
-                    Ok(_) => Ok(Health::Ready),
+                    Ok(leader) => match admin.health_of(leader, timeout).await {
+                        Ok(Health::Diverged) => Ok(Health::Diverged),
+                        _ => Ok(Health::Ready),
+                    },
                     Err(Error::TimedOut(_)) => Ok(Health::NoLeader),
                     Err(error) => Err(error),
                 };

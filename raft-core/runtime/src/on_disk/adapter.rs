@@ -191,6 +191,7 @@ impl<M: DiskMachine> Format for OnDisk<M> {
     type Capture = Export<M>;
 
     const IS_ON_DISK: bool = true;
+    const HAS_CANONICAL_DIGEST: bool = M::HAS_CANONICAL_DIGEST;
 
     serde_format::messages!();
 

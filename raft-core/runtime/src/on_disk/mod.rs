@@ -52,6 +52,14 @@ pub trait DiskMachine: Send + 'static {
     /// How serde encodes the commands, the queries and their results.
     const ENCODING: Encoding = Encoding::Postcard;
 
+    /// Whether equal states always have the same [`Self::export_for_comparison`], for example because
+    /// the export lists the rows in the order of their keys.
+    ///
+    /// A comparison of the replicas then trusts every difference. Otherwise it ignores the order of the
+    /// exported bytes, and imports the export in order to check a difference, which it does only for an
+    /// export of up to 16 MiB.
+    const HAS_CANONICAL_DIGEST: bool = false;
+
     /// Executes a command in the open transaction. Every replica must compute the same state and
     /// reply.
     fn apply(&mut self, at: &Applying, command: Self::Command) -> DiskResult<Self::Reply>;

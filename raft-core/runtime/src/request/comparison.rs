@@ -38,10 +38,11 @@ pub enum NotCompared {
     Unreachable,
     /// The member's server responds, but its replica is not open, is damaged or is still empty.
     NotRunning,
-    /// The member runs a release of this library that cannot compare replicas.
+    /// The member runs a release of this library that cannot compare replicas, or cannot check a
+    /// digest that no other member has.
     OlderRelease,
-    /// The member's code has another [`Machine::VERSION`](crate::Machine::VERSION) or other types
-    /// than that of the compared members, so an equal state could have another digest.
+    /// The member's code has another [`Machine::VERSION`](crate::Machine::VERSION) than
+    /// that of the compared members, so an equal state could have another digest.
     OtherCode,
     /// The member's state machine has stopped.
     Stopped,
@@ -49,7 +50,7 @@ pub enum NotCompared {
     Missed,
     /// The member took far longer than the others, or is still busy with an earlier comparison.
     Late,
-    /// Computing the digest has failed or panicked, with this message.
+    /// Computing the digest has failed or panicked, or a reload changes the digest. Contains the cause.
     Failed(String),
 }
 
@@ -116,8 +117,8 @@ impl fmt::Display for NotCompared {
             Self::Witness => "it is a witness",
             Self::Unreachable => "it does not respond to the leader",
             Self::NotRunning => "its replica is not open, is damaged or is still empty",
-            Self::OlderRelease => "it runs an older release that cannot compare",
-            Self::OtherCode => "its state machine has another version or other types",
+            Self::OlderRelease => "it runs an older release of the library",
+            Self::OtherCode => "its state machine has another version",
             Self::Stopped => "its state machine has stopped",
             Self::Missed => "it passed the index without a digest, for example by a snapshot",
             Self::Late => "it did not finish in time",

@@ -145,8 +145,8 @@ pub struct GroupStatus {
     pub role: Option<Role>,
     /// Whether the replica has stopped its timer, because the group has nothing to do.
     pub is_idle: bool,
-    /// Whether a [comparison](crate::Admin::compare) has found that the replica's state differs from
-    /// the majority's.
+    /// Whether a [comparison](crate::Admin::compare) has found that no majority shares the
+    /// replica's state, so that the replica rejects calls.
     pub is_diverged: bool,
     /// Whether the host has lost the replica's data, and has not got its role back yet. Open the
     /// group to rebuild the replica.

@@ -28,7 +28,8 @@ pub enum Health {
     Repairing,
     /// The server's disk or state machine has stopped making progress.
     Stalled,
-    /// A [comparison](crate::Admin::compare) has found that the server's state differs from the majority's.
+    /// A [comparison](crate::Admin::compare) has found that no majority of the replicas shares the
+    /// server's state. The server rejects calls, but keeps voting.
     Diverged,
     /// The host runs, but the replica of one of its named groups has failed or diverged.
     Degraded,
@@ -65,7 +66,7 @@ impl fmt::Display for Health {
             Self::Damaged => "damaged; waiting for a quorum of the other members",
             Self::Repairing => "being rebuilt from its peers",
             Self::Stalled => "the disk or the state machine has stalled",
-            Self::Diverged => "the state differs from that of the majority of replicas",
+            Self::Diverged => "no majority of the replicas shares this state",
             Self::Degraded => "the replica of a named group has failed or diverged",
         })
     }

@@ -2,10 +2,15 @@
 
 #![expect(clippy::disallowed_types, reason = "the order of a hash table is the subject")]
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
+use bytes::Bytes;
+use raft_core::rsm::{Codec, FormatError, Reader};
 use raft_runtime::{
-    Applying, Config, Encoding, Handle, Health, Machine, Replicated,
+    Applying, Config, Encoding, Format, Handle, Health, Machine, Plain, Replicated,
     machines::{Kv, KvCommand},
     start, start_with_format,
     transport::InProcess,
@@ -113,6 +118,103 @@ impl Machine for Tickets {
     fn query(&self, (): ()) {}
 }
 
+/// A custom format that lists a hash set, which a restore clears and so leaves in its order.
+#[derive(Default)]
+struct Listed<const HAS_CHECKSUM: bool> {
+    items: HashSet<u8>,
+    /// The first items in the order of the set, if a command has asked for them. This is a mistake.
+    picked: [u8; 8],
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+enum Listing {
+    Fill,
+    Pick,
+}
+
+impl<const HAS_CHECKSUM: bool> Machine for Listed<HAS_CHECKSUM> {
+    type Command = Listing;
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &Applying, listing: Listing) {
+        match listing {
+            Listing::Fill => self.items.extend(0..200),
+            Listing::Pick => {
+                self.picked.iter_mut().zip(&self.items).for_each(|(to, item)| *to = *item)
+            }
+        }
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+impl<const HAS_CHECKSUM: bool> Format for Listed<HAS_CHECKSUM> {
+    type Capture = std::iter::Once<Bytes>;
+
+    fn write_command(listing: &Listing, out: &mut Vec<u8>) -> Result<(), FormatError> {
+        out.push(*listing as u8);
+        Ok(())
+    }
+
+    fn read_command(from: &mut Reader<'_>) -> Result<Listing, FormatError> {
+        Ok(if from.rest()[0] == 0 { Listing::Fill } else { Listing::Pick })
+    }
+
+    fn write_reply((): &(), _: &mut Vec<u8>) -> Result<(), FormatError> {
+        Ok(())
+    }
+
+    fn read_reply(_: &mut Reader<'_>) -> Result<(), FormatError> {
+        Ok(())
+    }
+
+    fn capture(&self) -> Result<Self::Capture, FormatError> {
+        let items: Vec<u8> = self.items.iter().copied().collect();
+        let checksum = if HAS_CHECKSUM { raft_core::chunk::SnapshotDigest::of(&items) } else { 0 };
+        Ok(std::iter::once([&checksum.to_le_bytes()[..], &self.picked, &items].concat().into()))
+    }
+
+    fn restore(&mut self, _: u32, state: Bytes) -> Result<(), FormatError> {
+        if HAS_CHECKSUM {
+            self.items = HashSet::new();
+        }
+        self.items.clear();
+        self.items.extend(&state[16..]);
+        self.picked.copy_from_slice(&state[8..16]);
+        Ok(())
+    }
+}
+
+/// Keeps a list in the order of a hash set, which is a mistake.
+#[derive(Default)]
+struct Shuffled(Bytes);
+
+impl Codec for Shuffled {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.write(out);
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Self, raft_core::wire::CursorError> {
+        Bytes::read(from).map(Self)
+    }
+}
+
+impl Machine for Shuffled {
+    type Command = u64;
+    type Reply = u64;
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &Applying, count: u64) -> u64 {
+        self.0 = (0..count as u8).collect::<HashSet<_>>().into_iter().collect();
+        count
+    }
+
+    fn query(&self, (): ()) {}
+}
+
 /// Starts three servers on the thread of the test, so that [`Log`] captures their lines.
 pub(crate) fn start_here<M>(configure: fn(Config) -> Config) -> [Handle<M>; 3]
 where
@@ -148,6 +250,13 @@ async fn assert_no_alarm<M: Replicated>(servers: &[Handle<M>]) {
     }
 }
 
+/// Writes a command that gives each replica another state, and waits until all know that.
+fn await_split<M: Replicated + Default>(cluster: &Cluster<M>, command: M::Command) {
+    (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
+    cluster.server(1).write(command).wait().unwrap();
+    (1..=3).for_each(|id| cluster.await_health(id, Health::Diverged));
+}
+
 fn compared_index<M: Replicated>(server: &Handle<M>) -> u64 {
     server_metric(server, "compared_index")
 }
@@ -155,12 +264,7 @@ fn compared_index<M: Replicated>(server: &Handle<M>) -> u64 {
 #[test]
 fn one_command_that_depends_on_the_order_of_a_hash_table_is_noticed_by_default() {
     let cluster = Cluster::<Picker>::start(3, start);
-    (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
-    cluster.server(1).write(50).wait().unwrap();
-
-    for id in 1..=3 {
-        cluster.until(|| server_metric(&cluster.server(id), "replicas_differ") == 1);
-    }
+    await_split(&cluster, 50);
 }
 
 #[tokio::test]
@@ -174,15 +278,43 @@ async fn a_hash_table_that_is_written_as_a_list_raises_no_alarm() {
     assert_eq!(log.lines_with("replicas differ"), [""; 0]);
 }
 
-#[tokio::test]
-async fn a_difference_that_an_upgrade_could_explain_only_causes_a_warning() {
-    let log = Log::capture();
-    let servers = start_here::<Picker<Tagged>>(|config| config);
-    servers[0].write(50).await.unwrap();
+#[test]
+fn a_state_whose_types_are_not_completely_known_is_compared() {
+    let cluster = Cluster::<Picker<Tagged>>::start(3, start);
+    await_split(&cluster, 50);
+}
 
-    let line = await_line(&servers[0], &log, "the replicas differ").await;
-    assert!(line.contains("WARN") && line.contains("rolling upgrade"), "{line}");
-    assert_no_alarm(&servers).await;
+#[test]
+fn the_order_within_a_plain_state_is_compared() {
+    let cluster = Cluster::<Plain<Shuffled>>::start(3, start_with_format);
+    await_split(&cluster, 50);
+}
+
+#[test]
+fn a_custom_format_is_blamed_for_other_bytes_but_not_for_their_order() {
+    let cluster = Cluster::<Listed<false>>::start(3, start_with_format);
+    (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
+    cluster.server(1).write(Listing::Fill).wait().unwrap();
+    let filled = server_metric(&cluster.server(1), "applied_index");
+    cluster.until(|| compared_index(&cluster.server(1)) > filled);
+    assert_eq!(server_metric(&cluster.server(1), "replicas_differ"), 0);
+
+    await_split(&cluster, Listing::Pick);
+}
+
+#[test]
+fn not_even_an_operator_blames_a_format_whose_digest_changes_in_a_reload() {
+    let cluster = Cluster::<Listed<true>>::start(3, start_with_format);
+    (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
+    cluster.server(1).write(Listing::Fill).wait().unwrap();
+
+    cluster.until(|| {
+        let comparison = cluster.server(1).admin().compare().wait().unwrap();
+        assert!(!comparison.has_difference(), "{comparison}");
+        comparison.to_string().contains("equal states have different digests")
+    });
+    cluster.server(1).write(Listing::Fill).wait().unwrap();
+    (1..=3).for_each(|id| cluster.await_health(id, Health::Ready));
 }
 
 #[test]
@@ -212,7 +344,7 @@ fn a_replica_that_has_lost_a_field_in_a_restart_is_named_without_another_command
 }
 
 #[test]
-fn neither_a_custom_format_nor_a_server_that_opts_out_is_compared() {
+fn a_custom_format_is_compared_unless_its_server_opts_out() {
     let custom = Cluster::<Kv>::start(3, start_with_format);
     let opted_out = Cluster::<Picker>::start(3, |config, picker| {
         start(config.no_automatic_comparison(), picker)
@@ -223,7 +355,7 @@ fn neither_a_custom_format_nor_a_server_that_opts_out_is_compared() {
         opted_out.server(1).write(50).wait().unwrap();
         custom.server(1).sleep(AFTER_FIRST_PAUSE).wait().unwrap();
     }
-    assert_eq!(compared_index(&custom.server(1)), 0);
+    custom.until(|| compared_index(&custom.server(1)) > 0);
     assert_eq!(compared_index(&opted_out.server(1)), 0);
 }
 
@@ -264,7 +396,7 @@ fn a_named_group_is_compared_while_it_is_awake_and_is_not_woken_for_that() {
     };
     assert!((0..8).any(stays_idle));
 
-    hosts.until(|| pickers[0].write(50).wait().is_ok() && differing() == 1);
+    hosts.until(|| pickers[0].write(50).wait().is_err() && differing() == 1);
 }
 
 #[tokio::test]

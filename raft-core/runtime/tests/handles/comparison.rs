@@ -11,8 +11,8 @@ use std::{
 };
 
 use raft_runtime::{
-    Applying, Comparison, Config, ConfigAction, ConfigChange, GroupConfig, Handle, Health,
-    LogIndex, Machine, NodeId, NotCompared, ReadLevel, Replicated,
+    Applying, Comparison, Config, ConfigAction, ConfigChange, Error, GroupConfig, Handle, Health,
+    LogIndex, Machine, Never, NodeId, NotCompared, ReadLevel, Replicated,
     machines::{Kv, KvCommand},
     start, start_with_format,
     transport::InProcess,
@@ -26,6 +26,8 @@ use crate::{
 };
 
 const INTERVAL: Duration = Duration::from_millis(50);
+/// The item whose command undoes a drift.
+const RECOUNT: u64 = u64::MAX;
 
 /// Counts items. Its queries have a bug: they change the one replica that runs them.
 #[derive(Default, Serialize, Deserialize)]
@@ -60,6 +62,9 @@ impl<const VERSION: u32> Machine for Stock<VERSION> {
     const VERSION: u32 = VERSION;
 
     fn apply(&mut self, _: &Applying, item: u64) -> Self::Reply {
+        if item == RECOUNT {
+            self.drift.set(0);
+        }
         self.seen.insert(item);
         *self.counts.entry(item % 32).or_default() += 1;
         self.counts.clone()
@@ -76,6 +81,11 @@ impl<const VERSION: u32> Machine for Stock<VERSION> {
 
 fn inject<M: Replicated<Query = Bug>>(server: &Handle<M>, bug: Bug) {
     server.read(bug).level(ReadLevel::Local).wait().unwrap();
+}
+
+#[track_caller]
+fn assert_diverged<T: std::fmt::Debug>(result: raft_runtime::Result<T>) {
+    assert!(matches!(result, Err(Error::Rejected(Never::Diverged))), "{result:?}");
 }
 
 fn compare<M: Replicated>(handle: &Handle<M>) -> Comparison {
@@ -195,15 +205,15 @@ fn a_diverged_leader_is_named_and_steps_down_until_it_agrees_again() {
     assert_eq!(status.health, Some(Health::Diverged));
     assert!(status.summary.contains(&format!("the state of n{bad} differs")), "{status:?}");
 
-    inject(&cluster.server(bad), Bug::Drift(0));
+    cluster.server(bad).write(RECOUNT).wait().unwrap();
     assert!(!compare_all(&cluster.server(good)).has_difference());
     cluster.await_health(bad, Health::Ready);
     cluster.server(good).admin().transfer_to(bad).wait().unwrap();
 }
 
 #[test]
-fn a_diverged_follower_answers_only_local_reads() {
-    let cluster = stocked(start);
+fn a_diverged_follower_serves_no_read_but_keeps_voting() {
+    let mut cluster = stocked(start);
     cluster.server(1).admin().transfer_to(1).wait().unwrap();
     inject(&cluster.server(3), Bug::Drift(1));
     assert_eq!(compare_all(&cluster.server(1)).diverged(), [NodeId(3)]);
@@ -211,7 +221,14 @@ fn a_diverged_follower_answers_only_local_reads() {
 
     cluster.server(3).read(Bug::Check).wait().unwrap();
     cluster.client(3).read(Bug::Check).wait().unwrap();
-    cluster.server(3).read(Bug::Check).level(ReadLevel::Local).wait().unwrap_err();
+    cluster.client(3).read(Bug::Check).level(ReadLevel::Local).wait().unwrap();
+    assert_diverged(cluster.server(3).read(Bug::Check).level(ReadLevel::Local).wait());
+
+    // Without a majority of equal digests, the replica that is known to differ discredits no other.
+    cluster.stop(2).unwrap();
+    assert_eq!(compare(&cluster.server(1)).majority, None);
+    cluster.server(3).write(2).wait().unwrap();
+    cluster.await_health(1, Health::Ready);
 }
 
 #[test]
@@ -249,21 +266,76 @@ fn a_restart_does_not_hide_a_diverged_replica_and_a_new_disk_repairs_it() {
 }
 
 #[test]
-fn without_a_majority_the_difference_is_reported_and_all_keep_serving() {
+fn without_a_majority_all_reject_calls_even_after_a_restart_until_one_state_is_chosen() {
     // A comparison after the first change would find a majority.
-    let cluster = stocked(|config, stock| start(config.no_automatic_comparison(), stock));
-    (1..=3).for_each(|id| inject(&cluster.server(id), Bug::Drift(id)));
+    let mut cluster = stocked(|config, stock| start(config.no_automatic_comparison(), stock));
+    let client = cluster.client(1);
+    let session = client.session(LONG_TIMEOUT).wait().unwrap();
+    (1..=3).for_each(|id| inject(&cluster.server(id), Bug::Drift(id - 1)));
 
     let comparison = compare_all(&cluster.server(1));
     assert!(comparison.has_difference() && comparison.majority.is_none(), "{comparison}");
     for id in 1..=3 {
-        cluster.until(|| server_metric(&cluster.server(id), "replicas_differ") == 1);
-        cluster.await_health(id, Health::Ready);
+        cluster.await_health(id, Health::Diverged);
+        assert_diverged(cluster.server(id).read(Bug::Check).level(ReadLevel::Local).wait());
+        assert_diverged(cluster.server(id).write(2).wait());
+    }
+    assert_diverged(client.read(Bug::Check).wait());
+    assert_diverged(client.watch(Bug::Check).next().wait());
+    assert_diverged(session.write(2).wait());
+    assert_eq!(client.health().wait().unwrap(), Health::Diverged);
+
+    (1..=3).for_each(|id| cluster.stop(id).unwrap());
+    for id in 1..=3 {
+        cluster.run(id);
+        assert_diverged(cluster.server(id).read(Bug::Check).level(ReadLevel::Local).wait());
     }
 
-    (1..=3).for_each(|id| inject(&cluster.server(id), Bug::Drift(0)));
+    let admin = client.admin();
+    cluster.until(|| admin.transfer_to(1).wait().is_ok());
+    admin.raise_version().wait().unwrap();
+    admin.backup_to(Vec::new()).wait().unwrap();
+    for id in [3, 2] {
+        cluster.until(|| admin.remove(id).wait().is_ok());
+    }
     compare_all(&cluster.server(1));
-    cluster.until(|| server_metric(&cluster.server(2), "replicas_differ") == 0);
+    cluster.await_health(1, Health::Ready);
+    assert_eq!(session.write(2).wait().unwrap()[&2], 1, "no rejected write has had an effect");
+}
+
+#[test]
+fn a_voter_that_returns_decides_between_two_replicas_that_differ() {
+    let mut cluster = stocked(start);
+    cluster.stop(3).unwrap();
+    inject(&cluster.server(2), Bug::Drift(1));
+    cluster.until(|| compare(&cluster.server(1)).has_difference());
+    (1..=2).for_each(|id| cluster.await_health(id, Health::Diverged));
+
+    cluster.run(3);
+    [1, 3].into_iter().for_each(|id| cluster.await_health(id, Health::Ready));
+    assert_eq!(cluster.server(2).health().wait().unwrap(), Health::Diverged);
+    cluster.server(2).read(Bug::Check).wait().unwrap();
+}
+
+#[test]
+fn a_named_group_without_a_majority_rejects_calls_after_a_restart_of_all_hosts() {
+    let mut hosts = Hosts::start(2, Config::no_automatic_comparison);
+    let open = |hosts: &Hosts, id| hosts.host(id).group("stock", Stock::<1>::default()).unwrap();
+    let stocks = [1, 2].map(|id| open(&hosts, id));
+    compare_all(&stocks[0]);
+    inject(&stocks[1], Bug::Drift(1));
+    compare_all(&stocks[0]);
+    (1..=2).for_each(|id| hosts.until(|| hosts.has_health(id, Health::Degraded)));
+    assert_diverged(stocks[0].write(1).wait());
+
+    (1..=2).for_each(|id| hosts.stop(id));
+    (1..=2).for_each(|id| hosts.run(id));
+    let stocks = [1, 2].map(|id| open(&hosts, id));
+    assert_diverged(stocks[0].read(Bug::Check).wait());
+
+    // The restart has undone the drift.
+    assert!(!compare_all(&stocks[0]).has_difference());
+    hosts.until(|| stocks[1].write(1).wait().is_ok());
 }
 
 #[test]

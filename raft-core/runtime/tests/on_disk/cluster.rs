@@ -55,6 +55,11 @@ impl Cluster {
     }
 
     pub(crate) fn config_without_directory(&self, id: u64) -> Config {
+        // The tests count the commits and the exports, and make them fail.
+        self.config_with_comparisons(id).no_automatic_comparison()
+    }
+
+    pub(crate) fn config_with_comparisons(&self, id: u64) -> Config {
         let listener = |id: u64| &self.slot(id).listener;
         let address = |id| listener(id).local_addr().unwrap().to_string();
         let config = Config::new()

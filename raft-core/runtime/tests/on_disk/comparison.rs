@@ -82,6 +82,29 @@ fn a_changed_database_is_named_and_a_failed_export_stops_nothing() {
 }
 
 #[test]
+fn a_changed_database_is_found_by_default_and_the_check_keeps_the_others_intact() {
+    let cluster = Cluster::new(3);
+    let start = |id| {
+        let config = cluster.config_with_comparisons(id).data(cluster.path(id));
+        start_on_disk(config, cluster.disk(id).open()).unwrap()
+    };
+    let [first, second, third] = [1, 2, 3].map(start);
+    add(&first, 3);
+    compare_all(&first);
+
+    third.shutdown().wait().unwrap();
+    cluster.disk(3).lock().committed.as_mut().unwrap().total += 1;
+    let third = start(3);
+    until(&first, || third.health().wait().unwrap() == Health::Diverged);
+
+    assert!(cluster.disk(2).count("import") > 0);
+    second.shutdown().wait().unwrap();
+    let second = start(2);
+    assert_eq!(third.write(1).wait().unwrap(), 4);
+    await_total(&second, 4);
+}
+
+#[test]
 fn a_slow_export_delays_neither_writes_nor_the_result() {
     let cluster = Cluster::new(3);
     let [first, _second, third] = [1, 2, 3].map(|id| start(&cluster, id));

@@ -184,6 +184,12 @@ impl<M: Format> MachineHalf<M> {
         &self.state.machine
     }
 
+    /// Returns the state machine in order to restore its own capture, which must not change its state.
+    #[doc(hidden)]
+    pub const fn machine_to_reload(&mut self) -> &mut M {
+        &mut self.state.machine
+    }
+
     /// Returns the state machine, and drops its sessions and watches.
     #[must_use]
     pub fn into_machine(self) -> M {

@@ -346,6 +346,8 @@ impl Machine for Kv {
 impl Format for Kv {
     type Capture = Captured<Bytes, Item>;
 
+    const HAS_CANONICAL_DIGEST: bool = true;
+
     fn write_command(command: &KvCommand, out: &mut Vec<u8>) -> Result<(), FormatError> {
         command.write(out);
         Ok(())

@@ -107,6 +107,8 @@ impl Machine for Queue {
 impl Format for Queue {
     type Capture = Captured<u64, Bytes>;
 
+    const HAS_CANONICAL_DIGEST: bool = true;
+
     fn write_command(command: &QueueCommand, out: &mut Vec<u8>) -> Result<(), FormatError> {
         command.write(out);
         Ok(())

@@ -275,6 +275,9 @@ impl<A: Application> World<'_, A> {
             (1..).map(NodeId).zip(self.hosts[host].seeds.clone()).take(count).collect();
 
         settings.start = server.start;
+        // A digest would use up the injected failures of captures, and an application's capture is
+        // only the key of a snapshot.
+        settings.compares_automatically = false;
         settings.options = self.sizes.node(self.schedule, server.id.0);
         let word = self.schedule.key.k0;
         settings.apply_inline = (word >> 8).is_multiple_of(4);

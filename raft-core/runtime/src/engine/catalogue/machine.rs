@@ -84,6 +84,8 @@ impl Machine for SharedCatalogue {
 impl Format for SharedCatalogue {
     type Capture = Once<Bytes>;
 
+    const HAS_CANONICAL_DIGEST: bool = true;
+
     fn write_command(update: &Update, out: &mut Vec<u8>) -> Result<(), FormatError> {
         out.extend(postcard::to_vec(update).map_err(|_| FormatError::Unsupported)?);
         Ok(())

@@ -206,6 +206,9 @@ pub(super) trait Group: Any + Send {
     /// Sets how this replica checks its state machine without an operator's request.
     fn set_checks(&mut self, checks: Checks);
 
+    /// Resumes with the findings of comparisons that the host has stored before a restart.
+    fn restore_findings(&mut self, stored: &Bytes);
+
     /// Handles an operator's request for a new comparison, or for the result of `awaited`.
     fn compare(&mut self, awaited: Option<ComparisonId>) -> CommandReply;
 

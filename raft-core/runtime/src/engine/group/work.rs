@@ -12,7 +12,7 @@ use raft_core::{
 
 use super::{
     Requester,
-    comparison::{Digested, Verified},
+    comparison::{Digested, ReloadCheck},
     state_checks::{FinalState, check_loaded, check_older_format},
 };
 use crate::{
@@ -30,8 +30,8 @@ pub(super) enum Task<F: Format> {
     Core(MachineTask<F>),
     /// Starts to report the commands after this position.
     ReportCommands(LogPosition),
-    /// Encodes the state whose digest the previous task has computed for this comparison.
-    EncodeState(ComparisonId),
+    /// Begins to check the digest that the previous task has computed for this comparison.
+    CheckReload(ComparisonId),
     /// Describes the state with which the next start is compared.
     RecordState,
 }
@@ -54,7 +54,6 @@ pub(super) struct MachineWorker<F: Format> {
 pub(super) enum Done<F: Format> {
     Machine(Result<Progress<F>>),
     Digest(Digested),
-    Verified(Box<Verified>),
     File {
         fact: Option<Fact<F, Requester>>,
         response: Option<(Requester, u64, Operated)>,
@@ -68,8 +67,8 @@ pub(super) struct Progress<F: Format> {
     pub(super) addresses: Arc<Book>,
     pub(super) warnings: Vec<String>,
     pub(super) has_released_data: bool,
-    /// The result of [`Task::EncodeState`].
-    pub(super) compared_state: Option<(ComparisonId, Vec<u8>)>,
+    /// The result of [`Task::CheckReload`].
+    pub(super) reload_check: Option<(ComparisonId, ReloadCheck)>,
     /// The result of [`Task::RecordState`].
     pub(super) recorded_state: Option<FinalState>,
 }
@@ -106,7 +105,7 @@ impl<F: Format> MachineWorker<F> {
 
     fn run_tasks(&mut self, tasks: Vec<Task<F>>) -> Result<Progress<F>> {
         let has_older_version = self.machine.version() < F::VERSION;
-        let mut compared_state = None;
+        let mut reload_check = None;
         let mut recorded_state = None;
         for task in tasks {
             match task {
@@ -119,9 +118,8 @@ impl<F: Format> MachineWorker<F> {
                     self.machine.report_commands(COMMANDS_REPORTED_AGAIN, log_end);
                 }
                 Task::RecordState => recorded_state = self.final_state(),
-                Task::EncodeState(id) => {
-                    let state = contain(|| self.machine.machine().encode_copy());
-                    compared_state = state.ok().flatten().map(|state| (id, state));
+                Task::CheckReload(id) => {
+                    reload_check = Some((id, ReloadCheck::begin(&mut self.machine)?));
                 }
             }
         }
@@ -139,7 +137,7 @@ impl<F: Format> MachineWorker<F> {
             addresses: Arc::clone(self.machine.addresses()),
             warnings: mem::take(&mut self.warnings),
             has_released_data: self.machine.has_released_data(),
-            compared_state,
+            reload_check,
             recorded_state,
         })
     }

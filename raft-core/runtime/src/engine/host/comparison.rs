@@ -59,8 +59,8 @@ pub(super) fn metrics(main: &dyn Group) -> [Metric; 4] {
     [
         Metric::gauge(
             "diverged",
-            "1 while this node's state differs from that of the majority.",
-            alarm.is_diverged(node, node.id()).into(),
+            "1 while this node rejects calls, because no majority shares its state.",
+            alarm.distrusts_own_state(node).into(),
         ),
         Metric::per_peer(
             "peer_diverged",

@@ -37,7 +37,7 @@ pub(super) fn health_of(group: &dyn Group, is_disk_low: bool) -> Health {
         || status.stall == Some(Stall::Machine) && !is_installing
     {
         Health::Stalled
-    } else if group.comparer().alarm().is_diverged(node, node.id()) {
+    } else if group.comparer().alarm().distrusts_own_state(node) {
         Health::Diverged
     } else if health.stale || status.leader.is_none() {
         Health::NoLeader

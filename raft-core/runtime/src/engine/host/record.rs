@@ -76,6 +76,8 @@ pub(super) struct HostRecord {
     pub(super) first_disk: Option<Incarnation>,
     /// The `first_disk` of each peer that has claimed one of the `seats`, or 0 if that is unknown.
     pub(super) claimants: BTreeMap<NodeId, Incarnation>,
+    /// The differences that comparisons of the replicas have found, or nothing.
+    pub(super) findings: Bytes,
 }
 
 /// The durable state of a repair that is not complete.

@@ -409,6 +409,7 @@ impl Control {
                         | Self::Acknowledged(Acknowledged { matched_term: Term::ZERO, .. })
                         | Self::Rebuild(_, Roles { index: LogIndex::ZERO, .. })
                         | Self::Removed(_)
+                        | Self::Comparison(_)
                 )
             })
         })

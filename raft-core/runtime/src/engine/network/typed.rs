@@ -317,6 +317,11 @@ impl Delivery {
     }
 }
 
+/// Returns the frame of a rejection with the reason `newer`, for which earlier clients read `older`.
+pub(crate) fn encode_rejection(tag: Tag, older: Never, newer: Never) -> Vec<u8> {
+    frame::encode(kind::ANSWER, &(tag, Answer::<(), ()>::Never(older), newer))
+}
+
 /// Returns the response that replaces `answer`, whose value cannot be delivered because of `never`.
 fn substitute<R, A, S, B>(answer: &Answer<R, A>, never: Never) -> Answer<S, B> {
     match answer {
@@ -334,6 +339,10 @@ pub(crate) fn decode_answer<M: Replicated>(
     let (Some(kind::ANSWER), body) = frame::split(&frame) else { return None };
     let (tag, content) = postcard::take_from_bytes(body).ok()?;
     let has_value = [REPLY, REPLAYED, READ].iter().any(|variant| content.starts_with(variant));
+
+    if !has_value && let Ok((Answer::<(), ()>::Never(_), newer)) = postcard::from_bytes(content) {
+        return Some((tag, Answer::Never(newer)));
+    }
 
     let decoded = if has_value && encoding != Syntax::Postcard {
         decode_cbor_answer::<M>(content)

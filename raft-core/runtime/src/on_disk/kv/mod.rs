@@ -109,6 +109,8 @@ impl DiskMachine for DiskKv {
     type Answer = KvAnswer;
     type Export = Box<dyn Iterator<Item = DiskResult<Vec<u8>>> + Send>;
 
+    const HAS_CANONICAL_DIGEST: bool = true;
+
     fn apply(&mut self, at: &Applying, command: KvCommand) -> DiskResult<KvReply> {
         let limits = self.limits;
         if let KvCommand::SetLimits(new) = command {

@@ -1,17 +1,21 @@
 //! The differences that comparisons have found, and their effect on a replica.
 //!
-//! Findings are not stored. While there is a difference, all replicas send their findings to each
-//! other instead, so that a restart or a lost message does not hide it.
+//! Each replica stores the findings when they change. While there is a difference, all replicas also
+//! send their findings to each other, so that a lost message or a crash before the save does not hide it.
 
 use std::mem;
 
-use raft_core::{Instant, LogIndex, Node, NodeId, rsm::Format};
+use bytes::Bytes;
+use raft_core::{ClusterId, Instant, LogIndex, Node, NodeId, rsm::Format};
 
 use super::{Context, round::Finished};
-use crate::engine::{
-    Level,
-    group::GroupOutput,
-    network::comparison::{ComparisonMessage, Findings, ReplicaId},
+use crate::{
+    NotCompared,
+    engine::{
+        Level,
+        group::GroupOutput,
+        network::comparison::{ComparisonMessage, Findings, ReplicaId},
+    },
 };
 
 pub(super) const ADVICE: &str = "see docs/operate/divergence.md";
@@ -19,6 +23,8 @@ pub(super) const ADVICE: &str = "see docs/operate/divergence.md";
 #[derive(Default)]
 pub(in crate::engine) struct Alarm {
     findings: Findings,
+    /// The encoded findings at their latest change, or nothing if there has never been a difference.
+    stored: Bytes,
     /// When to send the findings again, while there is a difference.
     repeat_at: Instant,
     /// While this replica is diverged, the election priority that it had before.
@@ -29,6 +35,32 @@ impl Alarm {
     /// Returns the index of the latest comparison that this replica knows of.
     pub(in crate::engine) const fn compared_index(&self) -> LogIndex {
         self.findings.index
+    }
+
+    /// Returns the bytes that the host must keep for [`Alarm::restore`].
+    pub(in crate::engine) const fn stored(&self) -> &Bytes {
+        &self.stored
+    }
+
+    /// Resumes with the findings from before a restart, unless a recovery has begun a new cluster.
+    pub(super) fn restore(&mut self, node: &Node, stored: &Bytes) {
+        if let Ok((cluster, findings)) = postcard::from_bytes::<(ClusterId, Findings)>(stored)
+            && cluster == node.origin().cluster
+        {
+            self.findings = findings;
+            self.stored = stored.clone();
+        }
+    }
+
+    /// Returns whether the replicas differ while no state has a majority.
+    pub(in crate::engine) const fn is_split(&self) -> bool {
+        self.findings.is_split
+    }
+
+    /// Returns whether this replica must not serve its state, because no majority shares that state.
+    #[inline]
+    pub(in crate::engine) fn distrusts_own_state(&self, node: &Node) -> bool {
+        self.findings.is_split || self.is_diverged(node, node.id())
     }
 
     /// Returns the members whose state differs from that of the majority.
@@ -66,42 +98,72 @@ impl Alarm {
         finished: &Finished,
         context: &mut Context<'_, F>,
     ) {
-        let Finished { comparison, replicas, .. } = finished;
-        let usual_level = if finished.is_automatic { Level::Debug } else { Level::Info };
-        let level = if comparison.has_difference() { Level::Error } else { usual_level };
+        let comparison = &finished.comparison;
+        let is_repeated = finished.is_automatic && !self.would_blame(finished);
+        let level = match comparison.has_difference() {
+            _ if is_repeated => Level::Debug,
+            true => Level::Error,
+            false => Level::Info,
+        };
         context.log(level, comparison.to_string().replace('\n', "; "));
         if comparison.replicas.iter().all(|replica| replica.digest.is_err()) {
             return;
         }
+
+        self.adopt(self.findings_after(finished), context);
+        self.notify_members(context);
+    }
+
+    /// Returns whether adding `finished` would stop a replica that is still serving.
+    pub(super) fn would_blame(&self, finished: &Finished) -> bool {
+        let after = self.findings_after(finished);
+        let is_known = |replica| self.findings.diverged.contains(replica);
+        !self.findings.is_split && (after.is_split || !after.diverged.iter().all(is_known))
+    }
+
+    fn findings_after(&self, finished: &Finished) -> Findings {
+        let Finished { comparison, replicas, .. } = finished;
 
         // An earlier finding stays unless this comparison has checked the replica against a majority.
         let mut diverged = Vec::new();
         for (replica, result) in replicas.iter().zip(&comparison.replicas) {
             let differs = match (&result.digest, comparison.majority) {
                 (Ok(digest), Some(majority)) => *digest != majority,
+                (Err(NotCompared::Witness), _) => false,
+                (Err(_), Some(_)) if self.findings.is_split => true,
                 _ => self.findings.diverged.contains(replica),
             };
             if differs {
                 diverged.push(*replica);
             }
         }
-        let may_differ = comparison.has_difference() || self.findings.is_split;
+
+        // A replica that is already known to differ is no reason to doubt the others.
+        let mut others =
+            replicas.iter().zip(&comparison.replicas).filter_map(|(replica, result)| {
+                result.digest.as_ref().ok().filter(|_| !diverged.contains(replica))
+            });
+        let first = others.next();
+        let may_differ = self.findings.is_split || others.any(|digest| Some(digest) != first);
         let is_split = may_differ && comparison.majority.is_none();
 
-        self.adopt(Findings { index: comparison.index, diverged, is_split }, context);
-        self.notify_members(context);
+        Findings { index: comparison.index, diverged, is_split, is_verified: true }
     }
 
     pub(super) fn on_findings<F: Format>(
         &mut self,
         from: NodeId,
-        findings: Findings,
+        mut findings: Findings,
         context: &mut Context<'_, F>,
     ) {
         if !context.node().configuration_in_force_ref().is_member(from) {
             return;
         }
-        if findings.index > self.findings.index {
+
+        let rank = |findings: &Findings| (findings.index, findings.is_verified);
+        if rank(&findings) > rank(&self.findings) {
+            // A false alarm of 0.2.0 must not stop the whole group.
+            findings.is_split &= findings.is_verified || self.findings.is_split;
             self.adopt(findings, context);
         } else if findings.index < self.findings.index {
             context.send(from, ComparisonMessage::Findings(self.findings.clone()));
@@ -131,6 +193,8 @@ impl Alarm {
 
         if earlier.diverged != self.findings.diverged || earlier.is_split != self.findings.is_split
         {
+            let stored = (context.node().origin().cluster, &self.findings);
+            self.stored = postcard::to_vec(&stored).unwrap_or_default().into();
             context.outputs.push_back(GroupOutput::Changed);
         }
         self.update_priority(context);

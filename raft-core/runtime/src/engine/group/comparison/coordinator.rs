@@ -3,6 +3,8 @@
 //! An operator can request a comparison, and a configured interval starts periodic ones. Their
 //! results are kept for operators. The [`Schedule`] also starts automatic comparisons, which give way
 //! to an operator's request and may end without a result.
+//!
+//! A comparison that would stop a replica from serving is repeated first, with the check of `verification`.
 
 use std::time::Duration;
 
@@ -13,10 +15,15 @@ use raft_core::{
 
 use super::{
     Context,
+    alarm::Alarm,
     round::{Finished, Round},
-    schedule::Schedule,
+    schedule::{Previous, Schedule},
 };
-use crate::{engine::network::comparison::Outcome, request::command::CommandReply, util::nanos};
+use crate::{
+    engine::network::comparison::{Outcome, Reload},
+    request::command::CommandReply,
+    util::nanos,
+};
 
 #[derive(Default)]
 pub(super) struct Coordinator {
@@ -81,7 +88,8 @@ impl Coordinator {
 
         // The entry of a running comparison may precede writes that the operator has seen.
         if let Some(round) = &self.round
-            && (Some(round.id) == awaited || !round.has_proposed())
+            && (awaited.is_some_and(|id| id.term == round.id.term && id <= round.id)
+                || !round.has_proposed())
         {
             return CommandReply::Comparing(Some(round.id));
         }
@@ -103,21 +111,12 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn needs_state(&self, id: ComparisonId) -> bool {
-        self.round.as_ref().is_some_and(|round| round.id == id && round.is_automatic)
-    }
-
-    pub(super) fn keep_state(&mut self, id: ComparisonId, state: Vec<u8>) {
-        if let Some(round) = self.round.as_mut().filter(|round| round.id == id) {
-            round.leader_state = Some(state.into());
-        }
-    }
-
-    /// Starts or continues a comparison, and returns its result when it ends. `compared` is the index
-    /// of the group's latest comparison.
+    /// Starts or continues a comparison, and returns its result when it ends. `state_bytes` is the size
+    /// that the latest digest has measured.
     pub(super) fn advance<F: Format>(
         &mut self,
-        compared: LogIndex,
+        alarm: &Alarm,
+        state_bytes: u64,
         context: &mut Context<'_, F>,
     ) -> Option<Finished> {
         let now = context.now;
@@ -137,30 +136,42 @@ impl Coordinator {
         }
 
         if self.round.is_none() {
-            self.start_if_due(now, node, compared);
+            let previous =
+                Previous { index: alarm.compared_index(), state_bytes, is_split: alarm.is_split() };
+            self.start_if_due::<F>(now, node, previous);
         }
 
-        let finished = self.round.as_mut()?.advance(context)?;
+        let round = self.round.as_mut()?;
+        let finished = round.advance(context)?;
+        let is_unchecked = finished.reload == Reload::NotChecked && !round.checks_reload;
+        if is_unchecked && alarm.would_blame(&finished) {
+            self.start_round(now, context.node(), finished.is_automatic).checks_reload = true;
+            return None;
+        }
         self.finish_round(now, finished)
     }
 
-    fn start_if_due(&mut self, now: Instant, node: &Node, compared: LogIndex) {
+    fn start_if_due<F: Format>(&mut self, now: Instant, node: &Node, previous: Previous) {
         let is_periodic = self.deadline(node).is_some_and(|at| at <= now);
         let is_automatic = !self.is_requested && !is_periodic;
         if is_automatic {
-            if !self.schedule.take_due(now, node, compared) {
+            if !self.schedule.take_due::<F>(now, node, previous) {
                 return;
             }
-            if node.peers().next().is_none() {
+            if node.peers().next().is_none() && !previous.is_split {
                 self.is_record_due = true;
                 return;
             }
         }
 
         self.is_requested = false;
+        self.start_round(now, node, is_automatic);
+    }
+
+    fn start_round(&mut self, now: Instant, node: &Node, is_automatic: bool) -> &mut Round {
         self.started += 1;
         let id = ComparisonId { term: node.term(), number: self.started };
-        self.round = Some(Box::new(Round::new(id, now, node, is_automatic)));
+        self.round.insert(Box::new(Round::new(id, now, node, is_automatic)))
     }
 
     /// Ends the round. Returns `finished`, unless an automatic round has ended before its proposal.

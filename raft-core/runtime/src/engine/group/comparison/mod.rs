@@ -3,13 +3,14 @@
 //! 1. The leader asks each member to expect the entry of a comparison.
 //! 2. When all have responded or were given up, the leader appends that entry.
 //! 3. Each member computes a digest of its state at the entry, and sends it to the leader.
-//! 4. The leader sends its findings to all members.
+//! 4. If the digests differ, the leader repeats these steps, and each member also reloads its state.
+//! 5. The leader sends its findings to all members.
 //!
 //! | module | job |
 //! |---|---|
 //! | `coordinator` | when the leader compares, and the operators that wait for it |
 //! | `schedule` | when an automatic comparison is due |
-//! | `verification` | whether a difference that an automatic comparison has found is real |
+//! | `verification` | whether a digest survives a reload, without which a difference proves nothing |
 //! | `round` | the leader's view of one comparison, and its result |
 //! | `participant` | a replica's own digest |
 //! | `alarm` | the differences that are known, and their effect on this replica |
@@ -23,6 +24,7 @@ mod verification;
 
 use std::{collections::VecDeque, time::Duration};
 
+use bytes::Bytes;
 use raft_core::{
     Instant, LogIndex, Node, NodeId,
     rsm::{ComparisonId, Format, PendingDigest, ProtocolHalf},
@@ -34,13 +36,13 @@ use self::{
     participant::Participant,
     round::Finished,
 };
-pub(super) use self::{participant::Digested, verification::Verified};
+pub(super) use self::{participant::Digested, verification::ReloadCheck};
 use super::GroupOutput;
 use crate::{
     Replicated,
     engine::{
         Level,
-        network::comparison::{Code, ComparisonMessage, Findings},
+        network::comparison::{Code, ComparisonMessage, Findings, Reload},
     },
     request::command::CommandReply,
 };
@@ -82,11 +84,6 @@ pub(in crate::engine) struct Comparer {
     alarm: Alarm,
     /// Whether this replica has rebuilt its state from stored data, and has not notified a leader.
     has_loaded: bool,
-    /// Whether replicas with the same `Code` have the same types. Otherwise an automatic comparison
-    /// only warns, because a difference may be the harmless effect of a rolling upgrade.
-    code_shows_upgrades: bool,
-    /// Whether the latest automatic comparison has caused that warning.
-    has_warned: bool,
 }
 
 impl Comparer {
@@ -98,9 +95,13 @@ impl Comparer {
         self.coordinator.interval = interval;
     }
 
-    pub(super) const fn compare_automatically(&mut self, code_shows_upgrades: bool) {
-        self.code_shows_upgrades = code_shows_upgrades;
+    pub(super) const fn compare_automatically(&mut self) {
         self.coordinator.schedule.enable();
+    }
+
+    /// Resumes with the findings that the host has stored before a restart.
+    pub(super) fn restore(&mut self, node: &Node, stored: &Bytes) {
+        self.alarm.restore(node, stored);
     }
 
     /// Records that this replica has applied a client's command as the leader.
@@ -113,19 +114,19 @@ impl Comparer {
         self.has_loaded = true;
     }
 
-    /// Returns whether [`Comparer::keep_state`] must get the state at the entry of a comparison.
-    pub(super) fn needs_state(&self, id: ComparisonId) -> bool {
-        self.coordinator.needs_state(id)
+    /// Returns whether [`Comparer::on_reload_check`] must precede the digest of a comparison.
+    pub(super) fn checks_reload(&self, id: ComparisonId) -> bool {
+        self.participant.checks_reload(id)
+    }
+
+    pub(super) fn on_reload_check(&mut self, id: ComparisonId, check: ReloadCheck) {
+        self.participant.on_reload_check(id, check);
     }
 
     /// Returns whether to record the state now. An only member can compare it with nothing but its own
     /// state after a restart.
     pub(super) fn take_record_due(&mut self) -> bool {
         self.coordinator.take_record_due()
-    }
-
-    pub(super) fn keep_state(&mut self, id: ComparisonId, state: Vec<u8>) {
-        self.coordinator.keep_state(id, state);
     }
 
     /// Returns when [`Comparer::advance`] has work to do, even if the group is idle.
@@ -148,8 +149,9 @@ impl Comparer {
     }
 
     pub(super) fn advance<F: Format + Replicated>(&mut self, context: &mut Context<'_, F>) {
-        if let Some(finished) = self.coordinator.advance(self.alarm.compared_index(), context) {
-            self.on_finished(finished, context);
+        let state_bytes = self.participant.state_bytes;
+        if let Some(finished) = self.coordinator.advance(&self.alarm, state_bytes, context) {
+            self.on_finished(&finished, context);
         }
         self.participant.advance(context);
         self.alarm.advance(context);
@@ -162,52 +164,32 @@ impl Comparer {
         }
     }
 
-    fn on_finished<F: Format + Replicated>(
-        &mut self,
-        finished: Finished,
-        context: &mut Context<'_, F>,
-    ) {
-        let is_new_difference =
-            finished.comparison.has_difference() && !self.alarm.has_difference(context.node());
-        if !(finished.is_automatic && is_new_difference) {
-            self.has_warned = false;
-            self.alarm.on_comparison(&finished, context);
-            return;
+    fn on_finished<F: Format>(&mut self, finished: &Finished, context: &mut Context<'_, F>) {
+        let schedule = &mut self.coordinator.schedule;
+        let would_blame = self.alarm.would_blame(finished);
+        match finished.reload {
+            Reload::Changes => {
+                schedule.disable();
+                let line = "this server no longer compares the replicas automatically, because a \
+                            reload changes the digest of the state";
+                context.log(Level::Info, format!("{line}; {ADVICE}"));
+            }
+            // An operator who asks for a comparison vouches for the digests of such a state.
+            Reload::TooLarge if would_blame && finished.is_automatic => {
+                schedule.disable();
+                let line = "this server no longer compares the replicas automatically: their bytes \
+                            differ, and the state is too large to check whether that is harmless";
+                context.log(Level::Warn, format!("{line}; {ADVICE}"));
+            }
+            Reload::NotChecked if would_blame => schedule.retry(),
+            _ => {
+                self.alarm.on_comparison(finished, context);
+                // A replica that was absent may agree again.
+                if self.alarm.has_difference(context.node()) && !finished.comparison.is_complete() {
+                    schedule.retry();
+                }
+            }
         }
-        if self.has_warned {
-            self.warn(&finished, context);
-            return;
-        }
-
-        // The schedule waits for the result, so that at most one encoded state is in memory.
-        if verification::start(finished, context) {
-            self.coordinator.schedule.disable();
-        }
-    }
-
-    pub(super) fn on_verified<F: Format>(&mut self, done: Verified, context: &mut Context<'_, F>) {
-        if !done.is_reproducible {
-            context.log(Level::Info, verification::NOT_REPRODUCIBLE.into());
-            return;
-        }
-
-        self.coordinator.schedule.enable();
-        if !self.code_shows_upgrades {
-            self.warn(&done.finished, context);
-        } else if done.finished.comparison.index > self.alarm.compared_index() {
-            self.alarm.on_comparison(&done.finished, context);
-        }
-    }
-
-    fn warn<F: Format>(&mut self, finished: &Finished, context: &mut Context<'_, F>) {
-        self.has_warned = true;
-
-        let result = finished.comparison.to_string().replace('\n', "; ");
-        let line = format!(
-            "{result}. Unless a rolling upgrade is changing the types of the state, the replicas \
-             have diverged; {ADVICE}"
-        );
-        context.log(Level::Warn, line);
     }
 
     pub(super) fn on_message<F: Format + Replicated>(
@@ -217,8 +199,8 @@ impl Comparer {
         context: &mut Context<'_, F>,
     ) {
         match message {
-            ComparisonMessage::Request(id, index) => {
-                self.participant.on_request(from, id, index, context);
+            ComparisonMessage::Request(id, index, checks_reload) => {
+                self.participant.on_request(from, id, index, checks_reload, context);
             }
             ComparisonMessage::Response(id, outcome) => {
                 self.coordinator.on_response(context.now, from, id, outcome);
@@ -228,6 +210,9 @@ impl Comparer {
                 // Only a replica that has loaded its state sends findings without a comparison.
                 if findings.index == LogIndex::ZERO {
                     self.coordinator.schedule.on_member_loaded(context.now, context.node());
+                    if self.alarm.has_difference(context.node()) {
+                        self.coordinator.schedule.retry();
+                    }
                 }
                 self.alarm.on_findings(from, findings, context);
             }

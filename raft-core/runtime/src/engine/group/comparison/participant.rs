@@ -2,17 +2,17 @@
 
 use raft_core::{
     Instant, Lifecycle, LogIndex, NodeId,
-    rsm::{ComparisonId, DigestFailure, Format, HostFailure, PendingDigest},
+    rsm::{ComparisonId, DigestFailure, FinishedDigest, Format, HostFailure, PendingDigest},
 };
 
-use super::{Context, timeout_ns};
+use super::{Context, ReloadCheck, timeout_ns};
 use crate::{
     NotCompared, Replicated,
     boundary::{Panic, contain},
     engine::{
         Level, Queue, Work,
         group::{GroupOutput, work::Done},
-        network::comparison::{Code, ComparisonMessage, Digest, Outcome},
+        network::comparison::{Code, ComparisonMessage, Digest, Outcome, Reload},
     },
 };
 
@@ -25,12 +25,16 @@ pub(super) struct Participant {
     request: Option<Box<Request>>,
     /// Whether another thread is reading a copy of the state. There is at most one such copy.
     is_hashing: bool,
+    /// The size of the state at the latest digest that has hashed its bytes.
+    pub(super) state_bytes: u64,
 }
 
 struct Request {
     id: ComparisonId,
     leader: NodeId,
     repeated_at: Instant,
+    checks_reload: bool,
+    reload_check: Option<ReloadCheck>,
     outcome: Option<Outcome>,
 }
 
@@ -38,6 +42,7 @@ struct Request {
 pub(in crate::engine::group) struct Digested {
     id: ComparisonId,
     outcome: Outcome,
+    state_bytes: u64,
 }
 
 impl Participant {
@@ -49,12 +54,26 @@ impl Participant {
         self.is_pending() && self.request.as_ref().is_some_and(|request| request.id == id)
     }
 
+    pub(super) fn checks_reload(&self, id: ComparisonId) -> bool {
+        self.is_pending_for(id)
+            && self.request.as_ref().is_some_and(|request| request.checks_reload)
+    }
+
+    pub(super) fn on_reload_check(&mut self, id: ComparisonId, check: ReloadCheck) {
+        if self.is_pending_for(id)
+            && let Some(request) = &mut self.request
+        {
+            request.reload_check = Some(check);
+        }
+    }
+
     /// Handles a request of the leader. `index` is that of the comparison's entry, if it is known.
     pub(super) fn on_request<F: Format>(
         &mut self,
         leader: NodeId,
         id: ComparisonId,
         index: Option<LogIndex>,
+        checks_reload: bool,
         context: &mut Context<'_, F>,
     ) {
         let latest = self.request.as_ref().map(|request| request.id);
@@ -65,8 +84,14 @@ impl Participant {
         if Some(id) != latest {
             let outcome = self.is_hashing.then_some(Err(NotCompared::Late));
             context.protocol.expect_comparison(outcome.is_none().then_some(id));
-            self.request =
-                Some(Box::new(Request { id, leader, repeated_at: context.now, outcome }));
+            self.request = Some(Box::new(Request {
+                id,
+                leader,
+                repeated_at: context.now,
+                checks_reload: checks_reload && !F::HAS_CANONICAL_DIGEST,
+                reload_check: None,
+                outcome,
+            }));
         }
         let Some(request) = &mut self.request else { return };
         request.repeated_at = context.now;
@@ -98,20 +123,27 @@ impl Participant {
         if !self.is_pending_for(digest.point.id) {
             return;
         }
-        if !digest.is_slow() {
-            self.on_digested(compute(digest, code), context);
+
+        // The check has seen another state if the entry had to wait for a snapshot.
+        let check = self.request.as_mut().and_then(|request| request.reload_check.take());
+        let check = check.filter(|check| check.index == digest.point.index);
+        if !digest.is_slow() && !check.as_ref().is_some_and(ReloadCheck::is_slow) {
+            self.on_digested(compute(digest, check, code), context);
             return;
         }
 
         self.is_hashing = true;
         let group = context.node().origin().group;
-        let job = move || Done::<F>::Digest(compute(digest, code));
+        let job = move || Done::<F>::Digest(compute(digest, check, code));
         let work = Work::new(Queue::Files, Some(group), false, job);
         context.outputs.push_back(GroupOutput::Run(work));
     }
 
     pub(super) fn on_digested<F: Format>(&mut self, done: Digested, context: &mut Context<'_, F>) {
-        let Digested { id, outcome } = done;
+        let Digested { id, outcome, state_bytes } = done;
+        if outcome.is_ok() {
+            self.state_bytes = state_bytes;
+        }
         self.is_hashing = false;
         if let Err(NotCompared::Failed(reason)) = &outcome {
             let line =
@@ -143,19 +175,31 @@ fn reason_to_give_up<F: Format>(
     }
 }
 
-fn compute<F: Format>(digest: PendingDigest<F>, code: Code) -> Digested {
+fn compute<F: Format>(
+    digest: PendingDigest<F>,
+    check: Option<ReloadCheck>,
+    code: Code,
+) -> Digested {
     let point = digest.point;
     let panicked =
         |Panic(reason)| DigestFailure::Failed(HostFailure(format!("it panicked: {reason}")));
     let result = contain(|| digest.finish()).unwrap_or_else(|panic| Err(panicked(panic)));
 
+    let state_bytes = result.as_ref().map_or(0, |digest| digest.bytes);
     let outcome = match result {
-        Ok(value) => Ok(Digest { index: point.index, code, value }),
+        Ok(FinishedDigest { value, unordered, .. }) => {
+            let reload = match check {
+                Some(check) => check.finish::<F>(value),
+                None if F::HAS_CANONICAL_DIGEST => Reload::Survives,
+                None => Reload::NotChecked,
+            };
+            Ok(Digest { index: point.index, code, value, unordered, reload })
+        }
         Err(DigestFailure::Missed) => Err(NotCompared::Missed),
         Err(DigestFailure::Stopped) => Err(NotCompared::Stopped),
         Err(DigestFailure::Failed(failure)) => {
             Err(NotCompared::Failed(failure.0.chars().take(FAILURE_CHARS_MAX).collect()))
         }
     };
-    Digested { id: point.id, outcome }
+    Digested { id: point.id, outcome, state_bytes }
 }

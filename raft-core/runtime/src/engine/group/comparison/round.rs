@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use raft_core::{
     Incarnation, Instant, LogIndex, Node, NodeId,
     rsm::{ComparisonId, Format},
@@ -11,19 +10,22 @@ use raft_core::{
 use super::{Context, timeout_ns};
 use crate::{
     Comparison, NotCompared, ReplicaDigest,
-    engine::network::comparison::{Code, ComparisonMessage, Digest, Outcome, ReplicaId},
+    engine::network::comparison::{ComparisonMessage, Digest, Outcome, Reload, ReplicaId},
 };
 
 /// Once half of the digests have arrived, the others get this multiple of the time so far, in
 /// addition to the timeout.
 const SLOWER_FACTOR: u64 = 3;
 
+const NOT_REPRODUCIBLE: &str = "equal states have different digests, for example because the order \
+    of a hash table shows in them";
+
 pub(super) struct Round {
     pub(super) id: ComparisonId,
     /// Whether neither an operator nor the interval has asked for this comparison.
     pub(super) is_automatic: bool,
-    /// In an automatic comparison, the leader's encoded state at the entry.
-    pub(super) leader_state: Option<Bytes>,
+    /// Whether the members check that their digests survive a reload.
+    pub(super) checks_reload: bool,
     started_at: Instant,
     members: BTreeMap<NodeId, Member>,
     /// When to repeat the request to the members that have no outcome.
@@ -45,7 +47,8 @@ struct Member {
 pub(super) struct Finished {
     pub(super) id: ComparisonId,
     pub(super) is_automatic: bool,
-    pub(super) leader_state: Option<Bytes>,
+    /// The weakest result among the different digests.
+    pub(super) reload: Reload,
     pub(super) comparison: Comparison,
     /// The members at the start of the comparison, with their disks.
     pub(super) replicas: Vec<ReplicaId>,
@@ -68,7 +71,7 @@ impl Round {
         Self {
             id,
             is_automatic,
-            leader_state: None,
+            checks_reload: false,
             started_at: now,
             members,
             request_at: now,
@@ -106,7 +109,7 @@ impl Round {
             self.request_at = now.plus(context.node().options().heartbeat_ns);
             let index = self.index();
             for (to, _) in self.pending() {
-                context.send(*to, ComparisonMessage::Request(self.id, index));
+                context.send(*to, ComparisonMessage::Request(self.id, index, self.checks_reload));
             }
         }
 
@@ -117,12 +120,14 @@ impl Round {
     }
 
     /// Returns whether an automatic comparison ends before its entry, because a member runs an older
-    /// release or because fewer than two members can take part.
+    /// release or because the leader cannot reach any other member with a state.
     fn is_abandoned(&self) -> bool {
         let is_older = |member: &Member| member.outcome == Some(Err(NotCompared::OlderRelease));
+        let has_state = |member: &&Member| member.outcome != Some(Err(NotCompared::Witness));
+        let needed = self.members.values().filter(has_state).count().min(2);
         self.is_automatic
             && !self.has_proposed()
-            && (self.pending().count() < 2 || self.members.values().any(is_older))
+            && (self.pending().count() < needed || self.members.values().any(is_older))
     }
 
     fn pending(&self) -> impl Iterator<Item = (&NodeId, &Member)> {
@@ -174,21 +179,42 @@ impl Round {
         }
     }
 
-    /// Returns the code that most members run, or the newest of several such.
-    fn common_code(&self) -> Option<Code> {
-        let count = |code: Code| self.digests().filter(|digest| digest.code == code).count();
-        self.digests().map(|digest| digest.code).max_by_key(|code| (count(*code), *code))
+    /// Returns the application version of the code that most members run, or the newest of several such.
+    fn common_version(&self) -> Option<u32> {
+        let versions = || self.digests().map(|digest| digest.code.version);
+        versions()
+            .max_by_key(|version| (versions().filter(|other| other == version).count(), *version))
+    }
+
+    /// Returns the digest of `member` if it can be compared with the others.
+    fn comparable(&self, member: &Member) -> Outcome {
+        match member.outcome.clone().unwrap_or(Err(NotCompared::Late))? {
+            digest if Some(digest.index) != self.index() => Err(NotCompared::Missed),
+            digest if Some(digest.code.version) != self.common_version() => {
+                Err(NotCompared::OtherCode)
+            }
+            digest => Ok(digest),
+        }
     }
 
     /// Returns the result. Its index is `log_end` if no member has a digest.
     fn finish(&self, log_end: LogIndex) -> Finished {
         let index = self.index().unwrap_or(log_end);
-        let code = self.common_code();
-        let digest_of = |member: &Member| match member.outcome.clone() {
-            Some(Ok(digest)) if digest.index != index => Err(NotCompared::Missed),
-            Some(Ok(digest)) if Some(digest.code) != code => Err(NotCompared::OtherCode),
-            Some(outcome) => outcome.map(|digest| digest.value),
-            None => Err(NotCompared::Late),
+        let comparable = self.members.values().filter_map(|member| self.comparable(member).ok());
+        let current: Vec<_> =
+            comparable.filter(|digest| digest.reload != Reload::OlderRelease).collect();
+        let reload = weakest_reload(&current);
+
+        let digest_of = |member: &Member| {
+            // A member of 0.2.0 may run other types under the same version, so it can only confirm.
+            let value = self.comparable(member)?.value;
+            match current.iter().find(|digest| digest.value == value) {
+                None => Err(NotCompared::OlderRelease),
+                Some(_) if reload == Reload::Changes => {
+                    Err(NotCompared::Failed(NOT_REPRODUCIBLE.into()))
+                }
+                Some(digest) => Ok(compared_value(digest)),
+            }
         };
 
         // A voter without a digest counts against every state, because it might have another.
@@ -206,13 +232,31 @@ impl Round {
         }
 
         let comparison = Comparison { index, replicas: digests, majority };
-        Finished {
-            id: self.id,
-            is_automatic: self.is_automatic,
-            leader_state: self.leader_state.clone(),
-            comparison,
-            replicas,
-        }
+        Finished { id: self.id, is_automatic: self.is_automatic, reload, comparison, replicas }
+    }
+}
+
+fn compared_value(digest: &Digest) -> u64 {
+    digest.unordered.unwrap_or(digest.value)
+}
+
+/// Returns [`Reload::Survives`] if that holds for each distinct digest, and otherwise the obstacle.
+fn weakest_reload(digests: &[Digest]) -> Reload {
+    let survives = |digest: &Digest| {
+        let mut equal =
+            digests.iter().filter(|other| compared_value(other) == compared_value(digest));
+        equal.any(|other| other.reload == Reload::Survives)
+    };
+    let occurs = |reload| digests.iter().any(|digest| digest.reload == reload);
+
+    if occurs(Reload::Changes) {
+        Reload::Changes
+    } else if digests.iter().all(survives) {
+        Reload::Survives
+    } else if occurs(Reload::TooLarge) {
+        Reload::TooLarge
+    } else {
+        Reload::NotChecked
     }
 }
 
@@ -221,6 +265,7 @@ mod tests {
     use raft_core::Term;
 
     use super::*;
+    use crate::engine::network::comparison::Code;
 
     const CODE: Code = Code { version: 1, layout: 0 };
 
@@ -230,14 +275,20 @@ mod tests {
     }
 
     fn digest(value: u64) -> Digest {
-        Digest { index: LogIndex(7), code: CODE, value }
+        Digest {
+            index: LogIndex(7),
+            code: CODE,
+            value,
+            unordered: None,
+            reload: Reload::NotChecked,
+        }
     }
 
     fn round(members: impl IntoIterator<Item = Member>) -> Round {
         Round {
             id: ComparisonId { term: Term(1), number: 1 },
             is_automatic: false,
-            leader_state: None,
+            checks_reload: false,
             started_at: Instant(0),
             members: (1..).map(NodeId).zip(members).collect(),
             request_at: Instant(0),
@@ -282,10 +333,38 @@ mod tests {
     }
 
     #[test]
+    fn the_order_of_the_bytes_is_no_difference_and_an_older_release_confirms_a_digest() {
+        let unordered = |value| Digest { unordered: Some(9), ..digest(value) };
+        let older = Digest { reload: Reload::OlderRelease, ..digest(2) };
+        let comparison = compare([unordered(1), unordered(2), older].map(Ok).map(voter));
+        assert!(comparison.is_complete() && !comparison.has_difference());
+    }
+
+    #[test]
+    fn a_difference_is_established_only_if_the_digests_on_all_its_sides_survive_a_reload() {
+        use Reload::{Changes, NotChecked, Survives, TooLarge};
+
+        let cases = [
+            ([Survives, NotChecked, Survives], Survives),
+            ([Survives, Survives, NotChecked], NotChecked),
+            ([TooLarge, TooLarge, Survives], TooLarge),
+            ([Survives, Changes, Survives], Changes),
+        ];
+        for (reloads, expected) in cases {
+            let digests = [1, 1, 2].into_iter().zip(reloads);
+            let members =
+                digests.map(|(value, reload)| voter(Ok(Digest { reload, ..digest(value) })));
+            let finished = round(members).finish(LogIndex(9));
+            assert_eq!(finished.reload, expected);
+            assert_eq!(finished.comparison.has_difference(), expected != Changes);
+        }
+    }
+
+    #[test]
     fn a_digest_of_other_code_or_another_index_is_no_difference() {
         let others = [
             (Digest { code: Code { version: 2, ..CODE }, ..digest(2) }, NotCompared::OtherCode),
-            (Digest { code: Code { layout: 5, ..CODE }, ..digest(2) }, NotCompared::OtherCode),
+            (Digest { reload: Reload::OlderRelease, ..digest(2) }, NotCompared::OlderRelease),
             (Digest { index: LogIndex(8), ..digest(2) }, NotCompared::Missed),
         ];
         for (other, reason) in others {

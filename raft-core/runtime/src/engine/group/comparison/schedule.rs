@@ -4,7 +4,7 @@
 //! comparison, the end of a pause that doubles each time, and work that is proportional to the size
 //! of the state. The schedule has no timer, so it never wakes an idle named group.
 
-use raft_core::{Instant, LogIndex, Node, Term};
+use raft_core::{Instant, LogIndex, Node, Term, rsm::Format};
 
 use crate::store::is_named;
 
@@ -12,6 +12,10 @@ const FIRST_PAUSE_NS: u64 = 1_000_000_000;
 const PAUSE_NS_MAX: u64 = 600 * FIRST_PAUSE_NS;
 /// The shortest pause for a large state, which is one second per MB.
 const PAUSE_NS_PER_BYTE: u64 = 1_000;
+/// The shortest pause while no state has a majority, and the pause per byte then. No calls are served,
+/// so the cost hardly matters.
+const SPLIT_PAUSE_NS: u64 = 2 * FIRST_PAUSE_NS;
+const SPLIT_PAUSE_NS_PER_BYTE: u64 = 10;
 /// The size of a state for whose comparison one command is enough work, in bytes.
 const SMALL_STATE_BYTES: u64 = 1 << 20;
 /// The part of a larger state for which each entry pays, in bytes.
@@ -34,10 +38,19 @@ pub(super) struct Schedule {
     has_member_loaded: bool,
 }
 
+/// The facts of the earlier comparisons on which the next one depends.
+#[derive(Clone, Copy)]
+pub(super) struct Previous {
+    pub(super) index: LogIndex,
+    /// The size of the state, or 0 if no digest has measured it.
+    pub(super) state_bytes: u64,
+    pub(super) is_split: bool,
+}
+
 /// The measures of a group that decide whether a comparison is worth its cost.
 #[derive(Clone, Copy)]
 struct Growth {
-    /// An estimate of the state's size: the newest snapshot and the commands after it.
+    /// An estimate of the state's size: the newest snapshot or digest, and the later commands.
     state_bytes: u64,
     /// The number of entries since the previous comparison.
     entries: u64,
@@ -57,7 +70,7 @@ impl Schedule {
         self.has_changed = true;
     }
 
-    /// Repeats a comparison that has ended before its entry, after the next pause.
+    /// Repeats a comparison that has left a question open, after the next pause.
     pub(super) const fn retry(&mut self) {
         self.has_changed = true;
     }
@@ -73,24 +86,34 @@ impl Schedule {
         self.has_changed |= !is_named(node.origin().group);
     }
 
-    /// Returns whether the leader `node` should start a comparison now. `compared` is the index of the
-    /// group's latest comparison.
-    pub(super) fn take_due(&mut self, now: Instant, node: &Node, compared: LogIndex) -> bool {
+    /// Returns whether the leader `node` should start a comparison now.
+    pub(super) fn take_due<F: Format>(
+        &mut self,
+        now: Instant,
+        node: &Node,
+        previous: Previous,
+    ) -> bool {
         self.follow_term(now, node.term());
-        if !self.is_enabled || !self.has_changed || now < self.pause_ends_at {
+        let is_waiting = !self.has_changed || now < self.pause_ends_at;
+        if !self.is_enabled || is_waiting && !previous.is_split {
             return false;
         }
 
-        let compared = compared.max(self.compared_index);
-        let snapshot = node.snapshot();
-        let snapshot_bytes = snapshot.map_or(0, |meta| meta.size_bytes);
+        // The snapshot of a state on disk is only a commit, which has neither its size nor its cost.
+        let compared = previous.index.max(self.compared_index);
+        let snapshot = node.snapshot().filter(|_| !F::IS_ON_DISK);
+        let saved_bytes = snapshot.map_or(0, |meta| meta.size_bytes).max(previous.state_bytes);
         let growth = Growth {
-            state_bytes: snapshot_bytes.saturating_add(node.bytes_since_snapshot()),
+            state_bytes: saved_bytes.saturating_add(node.bytes_since_snapshot()),
             entries: node.applied().since(compared),
             has_new_snapshot: snapshot.is_some_and(|meta| meta.index() > compared),
         };
 
-        let is_due = self.decide(now, growth);
+        let is_due = if previous.is_split {
+            self.decide_in_split(now, growth)
+        } else {
+            self.decide(now, growth)
+        };
         if is_due {
             self.compared_index = node.applied();
         }
@@ -112,6 +135,16 @@ impl Schedule {
         self.compared_at = now;
         self.start_pause(now, PAUSE_NS_MAX.min(2 * self.pause_ns));
         true
+    }
+
+    /// Keeps comparing, because a voter that returns or a change of the members can restore a majority.
+    fn decide_in_split(&mut self, now: Instant, growth: Growth) -> bool {
+        let pause_ns = growth.state_bytes.saturating_mul(SPLIT_PAUSE_NS_PER_BYTE);
+        let is_due = now.since(self.compared_at) >= pause_ns.max(SPLIT_PAUSE_NS);
+        if is_due {
+            self.compared_at = now;
+        }
+        is_due
     }
 
     fn follow_term(&mut self, now: Instant, term: Term) {

@@ -32,8 +32,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
         };
 
         self.tasks.push(Task::Core(task));
-        if let Some(id) = comparison.filter(|id| self.comparer.needs_state(*id)) {
-            self.tasks.push(Task::EncodeState(id));
+        if let Some(id) = comparison.filter(|id| self.comparer.checks_reload(*id)) {
+            self.tasks.push(Task::CheckReload(id));
         }
     }
 
@@ -66,12 +66,12 @@ impl<F: Format + Replicated + Send> Replica<F> {
             addresses,
             warnings,
             has_released_data,
-            compared_state,
+            reload_check,
             recorded_state,
         } = progress;
         self.tasks.on_finished();
-        if let Some((id, state)) = compared_state {
-            self.comparer.keep_state(id, state);
+        if let Some((id, check)) = reload_check {
+            self.comparer.on_reload_check(id, check);
         }
 
         self.outputs.extend(warnings.into_iter().map(|line| GroupOutput::Log(Level::Warn, line)));

@@ -16,11 +16,11 @@ use raft_core::{
     Bootstrap, BootstrapError, ChangeError, ConfigChange, GroupId, HaltReason, Input, Instant,
     LogIndex, LogPosition, Node, NodeId, OperationTicket, Output, ReadLevel, Rejected,
     client::{
-        Request, Tag,
+        Never, Request, Tag,
         protocol::{Book, Frame, FrameOf},
     },
     driver::{Batch, Fact, Figure, Halted, Server, SnapshotFile, StoredSnapshot, Todo, Who},
-    rsm::{ComparisonId, Encoding, Event, Format, MachineHalf, Reader, Stop, Write},
+    rsm::{ComparisonId, Event, Format, MachineHalf, Reader, Stop, Write},
 };
 
 use self::subscribers::Subscribers;
@@ -260,6 +260,9 @@ impl<F: Format + Replicated + Send> Replica<F> {
             }
             Event::Ran(ran) => {
                 let subscribers = self.subscribers.get_or_insert_with(Subscribers::new);
+                if self.comparer.alarm().distrusts_own_state(self.server.node()) {
+                    subscribers.end(&Error::Rejected(Never::Diverged));
+                }
                 // After a panic, only the subscribers miss the command.
                 let _ = contain(|| subscribers.publish(*ran));
                 None
@@ -361,9 +364,6 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             }
             Done::Digest(done) => {
                 self.with_comparer(now, |comparer, context| comparer.on_digested(done, context))
-            }
-            Done::Verified(done) => {
-                self.with_comparer(now, |comparer, context| comparer.on_verified(*done, context));
             }
             Done::File { fact, response, warning } => {
                 if let Some(line) = warning {
@@ -545,17 +545,20 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     fn set_checks(&mut self, checks: Checks) {
         self.checks = checks;
         self.comparer.set_interval(checks.compare_interval);
-
-        // Equal states of any other kind may have different bytes.
-        let has_comparable_state = self.schema.has_serde_state() && size_of::<F>() > 0;
-        if checks.compares_automatically && has_comparable_state {
-            // Only CBOR lets a release change a part of the state that its shape does not show.
-            let shows_upgrades =
-                F::ENCODING == Encoding::Postcard || self.schema.state.is_complete();
-            self.comparer.compare_automatically(shows_upgrades);
+        if !checks.compares_automatically || size_of::<F>() == 0 {
+            return;
         }
-        if has_comparable_state && self.log_end_at_start.index > LogIndex::ZERO {
+
+        self.comparer.compare_automatically();
+        if self.log_end_at_start.index > LogIndex::ZERO {
             self.comparer.on_state_loaded();
+        }
+    }
+
+    fn restore_findings(&mut self, stored: &Bytes) {
+        self.comparer.restore(self.server.node(), stored);
+        if self.comparer.alarm().has_difference(self.server.node()) {
+            self.outputs.push_back(GroupOutput::Changed);
         }
     }
 

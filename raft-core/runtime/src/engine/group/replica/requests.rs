@@ -66,8 +66,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
         if is_redundant {
             return;
         }
-        if self.must_redirect(&request) {
-            self.queue_response(from, Frame::Answer(tag, not_leader(node).into()));
+        if self.comparer.alarm().distrusts_own_state(node) && needs_state(&request) {
+            self.refuse(now, from, tag, request);
             return;
         }
 
@@ -102,12 +102,50 @@ impl<F: Format + Replicated + Send> Replica<F> {
         self.server.ask(now, from, tag, request);
     }
 
-    /// Returns whether `request` expects the agreed state, which this follower is known not to have.
-    fn must_redirect(&self, request: &RequestOf<F>) -> bool {
+    /// Responds to a request that needs the agreed state, which this replica does not have.
+    #[cold]
+    fn refuse(&mut self, now: Instant, from: Requester, tag: Tag, request: RequestOf<F>) {
+        let answer = match (request, self.refusal(from)) {
+            (Request::Write(write), Answer::Never(never)) => {
+                self.server.reject_write(now, from, tag, &write, never);
+                return;
+            }
+            // The client then evaluates its watches again, and learns the reason.
+            (Request::CheckWatches(watches), Answer::Never(_)) => {
+                Answer::WatchesOver(watches.into_iter().map(|(watch, _)| watch).collect())
+            }
+            (_, answer) => answer,
+        };
+        self.queue_response(from, Frame::Answer(tag, answer.into()));
+    }
+
+    /// Returns the response of a replica without the agreed state. It sends the client to another
+    /// server whenever one could serve it.
+    fn refusal(&self, to: Requester) -> AnswerOf<F> {
         let node = self.server.node();
-        matches!(request, Request::Read(read, _) if read.level != ReadLevel::Local)
-            && node.role() != Role::Leader
-            && self.comparer.alarm().is_diverged(node, node.id())
+        let is_local_read = to.caller == Caller::Handle && to.encoding.is_none();
+        match node.role() {
+            _ if is_local_read => Answer::Never(Never::Diverged),
+            Role::Leader if self.comparer.alarm().is_split() => Answer::Never(Never::Diverged),
+            Role::Leader => Answer::OutOfService,
+            _ => not_leader(node),
+        }
+    }
+
+    /// Replaces a result of the distrusted state, for a request that was accepted before the finding.
+    #[cold]
+    fn withhold(&self, to: Requester, answer: AnswerOf<F>) -> AnswerOf<F> {
+        match answer {
+            Answer::Read { .. } => self.refusal(to),
+            Answer::Written(Response::Reply(_) | Response::Replayed(_)) => {
+                if self.comparer.alarm().is_split() {
+                    Answer::Written(Response::ReplyLost { digest: 0 })
+                } else {
+                    Answer::Unknown // The retry gets the reply of the next leader.
+                }
+            }
+            answer => answer,
+        }
     }
 
     pub(super) fn notice_at(&self) -> Option<Instant> {
@@ -175,6 +213,9 @@ impl<F: Format + Replicated + Send> Replica<F> {
         if matches!(answer, Answer::Written(Response::Reply(_))) {
             self.comparer.on_command_applied();
         }
+        if self.comparer.alarm().distrusts_own_state(self.server.node()) {
+            answer = self.withhold(to, answer);
+        }
         let tag = self.retries.on_answer(caller, tag, &answer);
         let delivery = Delivery { encoding: encoding.unwrap_or(Syntax::Postcard), frame_bytes_max };
 
@@ -197,6 +238,13 @@ impl<F: Format + Replicated + Send> Replica<F> {
             Answer::Never(Never::MachineFailed(_)) if encoding.is_none() => {
                 Answer::Never(Never::Unwritable)
             }
+            Answer::Never(never @ Never::Diverged) => {
+                let older = match encoding {
+                    Some(_) => Never::MachineFailed(never.to_string()),
+                    None => Never::Unwritable,
+                };
+                return Some(typed::encode_rejection(tag, older, never));
+            }
             answer => answer,
         };
         delivery.encode_answer::<F>(tag, answer)
@@ -207,6 +255,18 @@ impl<F: Format + Replicated + Send> Replica<F> {
             lock(&self.loopback).answers.append(&mut self.answers);
         }
     }
+}
+
+/// Returns whether the response to `request` depends on the state. Sessions and administration do not,
+/// so they outlast a divergence.
+const fn needs_state<C, Q>(request: &Request<C, Q>) -> bool {
+    matches!(
+        request,
+        Request::Read(..)
+            | Request::Watch(..)
+            | Request::CheckWatches(_)
+            | Request::Write(Write::Run(_) | Write::InSession { .. })
+    )
 }
 
 fn not_leader<R, A>(node: &Node) -> Answer<R, A> {

@@ -26,6 +26,13 @@ impl<F: Format + Replicated> Subscribers<F> {
         self.0
     }
 
+    /// Ends every subscription with `error`.
+    pub(super) fn end(&mut self, error: &Error) {
+        for subscriber in self.0.drain(..) {
+            subscriber.end(error.clone());
+        }
+    }
+
     /// Passes an applied command to every subscriber.
     pub(super) fn publish(&mut self, ran: Ran<F>) {
         let Ran { term, index, session, command, reply, .. } = ran;

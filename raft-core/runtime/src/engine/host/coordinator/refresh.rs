@@ -136,6 +136,7 @@ impl Host {
 
     fn save_record(&mut self, members: &[NodeId]) {
         let addresses = self.addresses.book_of(members.iter().copied(), self.node().id());
+        self.record.findings = self.main.group.comparer().alarm().stored().clone();
         self.record.follow(self.main.node(), self.main.incarnation(), addresses);
 
         if self.record != self.saved_record {

@@ -108,6 +108,7 @@ impl Host {
             own.apply_inline,
         );
         group.set_checks(own.checks());
+        group.restore_findings(&startup.record.findings);
         group.expect_state(&startup.record.final_state);
         if let Some(observer) = &mut own.observer
             && damage.is_none()

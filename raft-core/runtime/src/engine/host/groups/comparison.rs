@@ -25,13 +25,14 @@ impl Comparisons {
 
 impl Member {
     pub(super) fn is_diverged(&self) -> bool {
-        let node = self.replica.node();
-        self.replica.group.comparer().alarm().is_diverged(node, node.id())
+        self.replica.group.comparer().alarm().distrusts_own_state(self.replica.node())
     }
 
     /// Records whether the group's replicas differ, after a change of the findings or the members.
-    pub(super) fn record_difference(&self, io: &mut Io<'_>) {
-        if self.replica.group.comparer().alarm().has_difference(self.replica.node()) {
+    pub(super) fn record_difference(&mut self, io: &mut Io<'_>) {
+        let alarm = self.replica.group.comparer().alarm();
+        self.has_unsaved_findings = !alarm.stored().is_empty();
+        if alarm.has_difference(self.replica.node()) {
             io.shared.comparisons.differing.insert(self.id);
         } else {
             io.shared.comparisons.forget(self.id);
@@ -54,7 +55,7 @@ impl Groups {
         [
             Metric::gauge(
                 "diverged_groups",
-                "Named groups in which this host's state differs from that of the majority.",
+                "Named groups in which no majority shares this host's state.",
                 members.filter(|member| member.is_diverged()).count() as u64,
             ),
             Metric::gauge(

@@ -218,6 +218,11 @@ impl Entry {
             self.change_record(member.id, stored, io, |record| record.final_state = state);
         }
 
+        if mem::take(&mut member.has_unsaved_findings) {
+            let findings = member.replica.group.comparer().alarm().stored().clone();
+            self.change_record(member.id, stored, io, |record| record.findings = findings);
+        }
+
         self.leadership.update(member.replica.node());
         let claim = member.claimed_seat();
         let is_blank = member.replica.is_blank();

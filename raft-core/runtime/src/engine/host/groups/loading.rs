@@ -201,6 +201,7 @@ impl Table {
         entry.update(id, [boot], io);
         entry.change_record(id, &mut self.stored, io, |record| {
             group.expect_state(&record.final_state);
+            group.restore_findings(&record.findings);
             record.record_types(types);
             record.incarnation = group.incarnation();
             record.is_blank = group.node().configuration_in_force_ref().is_blank();

@@ -54,6 +54,8 @@ pub(super) struct Member {
     notified_term: Term,
     /// The digests of the state, until the end of the turn. They are saved unless the disk is low.
     pub(super) unsaved_state: Option<Bytes>,
+    /// Whether the findings of comparisons may differ from the saved ones.
+    pub(super) has_unsaved_findings: bool,
     pub(super) is_given_up: bool,
     /// Whether the replica or its row in the catalogue has changed since they were last compared.
     pub(super) must_check_row: bool,
@@ -100,6 +102,7 @@ impl Member {
             configured_since: timeouts.map_or(0, |timeouts| timeouts.since_version),
             notified_term: Term::ZERO,
             unsaved_state: None,
+            has_unsaved_findings: false,
             is_given_up: false,
             must_check_row: true,
             probes: BTreeMap::new(),

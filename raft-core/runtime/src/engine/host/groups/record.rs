@@ -47,6 +47,8 @@ pub(super) struct Record {
     /// The index of the replica's newest configuration, unless it is empty or that is unknown.
     pub(super) configuration_index: Option<LogIndex>,
     pub(super) learners: KnownLearners,
+    /// The differences that comparisons of the replicas have found, or nothing.
+    pub(super) findings: Bytes,
 }
 
 impl Record {
