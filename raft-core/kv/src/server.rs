@@ -256,6 +256,8 @@ impl Serve {
             .id(self.id())
             .cluster(&group.cluster)
             .call_timeout(group.patience())
+            // The largest value or transaction has 500 KiB, so no client needs a larger frame.
+            .frame_bytes_max(1 << 20)
             .start_at_newest_version()
             .administrative::<Keyspace>(machine::changes_limits)
             .metrics_prefix("kv")

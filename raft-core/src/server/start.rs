@@ -20,6 +20,8 @@ use crate::{
 
 /// The maximum framing overhead of a message, in bytes.
 const HEADER_BYTES: u32 = 1 << 10;
+/// The maximum size of a snapshot's chunk, which is small because heartbeats wait behind it.
+const CHUNK_BYTES_MAX: u32 = 256 << 10;
 
 impl<M: Format, C: Clone> Server<M, C> {
     /// Starts a server from its journal and data directory, with the node's clock at 0. Returns the
@@ -116,7 +118,7 @@ impl<M: Format, C: Clone> Server<M, C> {
         let mut server = Self {
             replica,
             journal,
-            transfers: transfers.sending_at_most(frame_bytes_max / 4),
+            transfers: transfers.sending_at_most(CHUNK_BYTES_MAX.min(frame_bytes_max / 4)),
             handler,
             duplicates: Duplicates::default(),
             downloads: Downloads::default(),

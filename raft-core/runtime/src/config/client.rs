@@ -23,7 +23,8 @@ impl ClientConfig {
     /// enough, because the client learns the others from it.
     pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let seeds = addresses.into_iter().map(Into::into).collect();
-        let settings = Settings { seeds, ..Settings::default() };
+        let frame_bytes_max = Settings::FRAME_BYTES_FORMER;
+        let settings = Settings { seeds, frame_bytes_max, ..Settings::default() };
         Self { settings, transport: Arc::new(Tcp), executor: None }
     }
 

@@ -341,7 +341,7 @@ impl Config {
     }
 
     /// Sets the maximum size of a request or a response. A command may have half of this size. The
-    /// default is 1 MiB. Clients adopt this limit. Servers with different limits work together, and
+    /// default is 16 MiB. Clients adopt this limit. Servers with different limits work together, and
     /// log a warning.
     pub const fn frame_bytes_max(mut self, bytes: u32) -> Self {
         self.common.settings.frame_bytes_max = bytes;

@@ -36,6 +36,11 @@ pub struct Settings {
 impl Settings {
     /// The highest value of [`Settings::frame_bytes_max`].
     pub(crate) const FRAME_BYTES_MAX: u32 = 1 << 30;
+    /// The default of [`Settings::frame_bytes_max`]. With the names of its fields, a list of small
+    /// structs can be ten times as long in CBOR as in postcard.
+    pub(crate) const FRAME_BYTES_DEFAULT: u32 = 16 << 20;
+    /// The default of [`Settings::frame_bytes_max`] in release 0.2.0 and older ones.
+    pub(crate) const FRAME_BYTES_FORMER: u32 = 1 << 20;
 }
 
 impl Default for Settings {
@@ -46,7 +51,7 @@ impl Default for Settings {
             link_timeout: Duration::from_secs(3),
             call_timeout: Duration::from_secs(10),
             session_ttl: Duration::from_secs(30),
-            frame_bytes_max: 1 << 20,
+            frame_bytes_max: Self::FRAME_BYTES_DEFAULT,
         }
     }
 }
@@ -119,6 +124,8 @@ impl ServerSettings {
         options.election_max_ns = 1_000 * MILLISECOND_NS;
         options.heartbeat_ns = 100 * MILLISECOND_NS;
         options.check_quorum_ns = 1_000 * MILLISECOND_NS;
+        // A heartbeat waits behind a whole batch, and older releases accept no larger one.
+        options.append_bytes_max = u64::from(Settings::FRAME_BYTES_FORMER / 2);
         // Without these triggers, the runtime's own `SnapshotPolicy` applies.
         options.snapshot_entries = 0;
         options.snapshot_bytes = 0;
@@ -186,13 +193,14 @@ pub(super) fn fit_to_frames(options: &mut Options, frame_bytes_max: u32) -> Opti
         options.tail_bytes_max = options.tail_bytes_max.max(2 * half);
     }
     options.entry_bytes_max = half.min(options.tail_bytes_max);
-    (options.entry_bytes_max < half).then(|| {
-        format!(
-            "a command may have only {} bytes instead of half of frame_bytes_max, because it \
-                 must fit into tail_bytes_max; raise tail_bytes_max",
-            options.entry_bytes_max
-        )
-    })
+
+    // A program that has only lowered the cache must not lose its pipelining.
+    if frame_bytes_max == Settings::FRAME_BYTES_DEFAULT {
+        let former_bytes_max = u64::from(Settings::FRAME_BYTES_FORMER / 2);
+        let pipelined_bytes_max = (options.tail_bytes_max / 2).max(former_bytes_max);
+        options.entry_bytes_max = options.entry_bytes_max.min(pipelined_bytes_max);
+    }
+    None
 }
 
 /// All that an engine learns from the wall clock and from the system's random generator.
@@ -248,12 +256,15 @@ mod tests {
         assert!(
             fit_to_frames(&mut options, 1 << 20).is_some_and(|warning| warning.contains("524288"))
         );
+    }
 
+    #[test]
+    fn a_small_cache_has_room_for_two_entries() {
         let mut options = Options::default();
-        options.tail_bytes_max = 2 << 20;
-        assert!(
-            fit_to_frames(&mut options, 8 << 20).is_some_and(|warning| warning.contains("2097152"))
-        );
+        options.tail_bytes_max = 4 << 20;
+        assert_eq!(fit_to_frames(&mut options, Settings::FRAME_BYTES_DEFAULT), None);
+
+        assert_eq!(options.entry_bytes_max, 2 << 20);
         assert_eq!(options.validate(), Ok(()));
     }
 }

@@ -175,7 +175,7 @@ fn a_request_that_serde_cannot_carry_is_rejected() {
 fn a_result_that_cannot_be_delivered_fails_alike_on_every_handle() {
     on_every_handle(|handle| {
         let read = |query| handle.read(query).wait();
-        let too_large = Faulty::Inflate(2 << 20);
+        let too_large = Faulty::Inflate(17 << 20);
         assert!(matches!(read(too_large.clone()), Err(Error::Rejected(Never::TooLarge { .. }))));
         let json = read(Faulty::Produce(Unsendable::Json));
         assert!(matches!(json, Err(Error::Rejected(Never::Unreadable))));
@@ -193,8 +193,8 @@ fn a_result_that_cannot_be_delivered_fails_alike_on_every_handle() {
 fn a_local_read_has_no_limit() {
     let cluster = mirrors(1);
     cluster.await_health(1, Health::Ready);
-    let read = cluster.server(1).read(Faulty::Inflate(2 << 20)).level(ReadLevel::Local);
-    assert!(matches!(read.wait(), Ok(Faulty::Text(text)) if text.len() == 2 << 20));
+    let read = cluster.server(1).read(Faulty::Inflate(17 << 20)).level(ReadLevel::Local);
+    assert!(matches!(read.wait(), Ok(Faulty::Text(text)) if text.len() == 17 << 20));
 }
 
 #[test]

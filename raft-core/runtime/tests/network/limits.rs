@@ -35,6 +35,19 @@ fn a_command_may_have_half_of_a_large_frame_and_survives_a_restart() {
 }
 
 #[test]
+fn a_command_may_have_8_mib_by_default() {
+    let server = start(single(), Texts::default()).unwrap();
+    let client = connect::<Texts>(server.address()).unwrap();
+    let host = Runtime::start(single()).unwrap();
+    let group = host.group("texts", Texts::default()).unwrap();
+
+    for handle in [&server, &client, &group] {
+        handle.write(store(8 * MIB - 100)).timeout(TIMEOUT).wait().unwrap();
+        assert_limit(handle, 8 * MIB + 1, 8 * MIB);
+    }
+}
+
+#[test]
 fn a_named_group_has_the_same_limit() {
     let host = Runtime::start(single().frame_bytes_max(8 << 20)).unwrap();
     let group = host.group("texts", Texts::default()).unwrap();

@@ -46,7 +46,7 @@ fn a_slow_query_that_fails_reports_its_error_after_retries() {
 
     // The wait outlasts the server's notices, so the client retries.
     let results = together(
-        [Query::Pass, Query::Produce(2 << 20)].into_iter().map(|query| client.read(query)),
+        [Query::Pass, Query::Produce(17 << 20)].into_iter().map(|query| client.read(query)),
     );
     server.sleep(Duration::from_secs(8)).wait().unwrap();
     probe.is_blocked.store(false, SeqCst);

@@ -4,7 +4,7 @@ use raft_core::{Instant, NodeId, client::protocol::Stranger};
 
 use super::{clients::Clients, peers::Peers};
 use crate::engine::{
-    ConnectionId, Identity,
+    ConnectionId, Identity, Settings,
     group::Group,
     network::{
         Failure, FailureKind, Network,
@@ -65,8 +65,10 @@ impl Admission<'_> {
         let own = network.limits().frame_bytes_max;
         let other = theirs.limits()?.frame_bytes_max;
         let is_first_connection = self.peers.greeting(node).is_none();
+        let are_defaults =
+            own == Settings::FRAME_BYTES_DEFAULT && other == Settings::FRAME_BYTES_FORMER;
 
-        (other != own && is_first_connection).then(|| {
+        (other != own && !are_defaults && is_first_connection).then(|| {
             format!(
                 "frame_bytes_max is {own} on this server and {other} on {node}, so the size limit \
                  of a request depends on the server that receives it; give all servers the same \

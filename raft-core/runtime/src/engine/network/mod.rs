@@ -32,6 +32,9 @@ use crate::util::nanos;
 
 /// The maximum number of frames of the largest size that may wait on a connection between peers.
 const QUEUE_FRAMES_MAX: usize = 16;
+/// The maximum number of bytes that may wait on a connection between peers, unless two frames of the
+/// largest size need more.
+const QUEUE_BYTES_MAX: usize = 32 << 20;
 /// The unsent bytes above which a client holds new writes back.
 const CONGESTED_BYTES: usize = 4 << 20;
 /// The unsent bytes that a client may have in any case, for example in the writes of many sessions.
@@ -327,7 +330,8 @@ impl Network {
         let was_empty = connection.output.is_empty();
         connection.output.reserve(FIRST_OUTPUT_BYTES);
 
-        let frames_bytes = QUEUE_FRAMES_MAX.saturating_mul(self.frame_bytes_max);
+        let frames = |count| self.frame_bytes_max.saturating_mul(count);
+        let frames_bytes = QUEUE_BYTES_MAX.clamp(frames(2), frames(QUEUE_FRAMES_MAX));
         let queue_bytes_max = match connection.owner {
             // The admission of requests bounds the responses.
             Owner::Host if connection.admission.is_some() => usize::MAX,

@@ -105,6 +105,9 @@ use crate::{
 
 /// The default payload of the entries that a named group keeps below its snapshot, in bytes.
 const KEPT_BYTES_MAX: u64 = 512 << 10;
+/// The room in a replica's cache in addition to an entry of the largest size. A leader pipelines its
+/// appends within this room.
+const TAIL_ROOM_BYTES: u64 = 1 << 20;
 /// The number of entries that a replica may keep in memory by default, however small its messages are.
 const TAIL_ENTRIES_MIN: u64 = 4_096;
 
@@ -237,7 +240,9 @@ fn options_for_many_groups(mut options: Options, frame_bytes_max: u32) -> Option
     }
     if has_default_tail {
         let frame_bytes = u64::from(frame_bytes_max).min(options.entry_bytes_max.saturating_mul(2));
-        options.tail_bytes_max = options.entry_bytes_max.max(frame_bytes).max(1 << 20);
+        let room_bytes = frame_bytes.saturating_sub(options.entry_bytes_max).min(TAIL_ROOM_BYTES);
+        options.tail_bytes_max =
+            options.entry_bytes_max.saturating_add(room_bytes).max(TAIL_ROOM_BYTES);
     }
     if options.snapshot_keep_bytes == default.snapshot_keep_bytes {
         options.snapshot_keep_bytes = KEPT_BYTES_MAX;
