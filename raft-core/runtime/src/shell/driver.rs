@@ -15,10 +15,11 @@ use tokio::{
 };
 
 use super::{
-    acceptor::Acceptor, clock::Clock, network::Network, supervision::Supervision, workers::Workers,
+    acceptor::Acceptor, clock::Clock, facade::Facade, network::Network, supervision::Supervision,
+    workers::Workers,
 };
 use crate::{
-    engine::{Action, Engine, Event, Level, Metric, MetricKind, Sample, Work},
+    engine::{Action, Engine, Event, Level, Work},
     log,
     request::blocking::Runner,
 };
@@ -39,8 +40,7 @@ pub(super) struct ServerParts {
     pub(super) acceptor: Acceptor,
     pub(super) workers: Workers,
     pub(super) supervision: Supervision,
-    pub(super) metrics_prefix: String,
-    pub(super) cluster: String,
+    pub(super) facade: Facade,
 }
 
 pub(super) struct Driver {
@@ -236,27 +236,9 @@ impl Driver {
         }
     }
 
-    /// Publishes each sample of a histogram as a series of its own, because the facade accepts only
-    /// single observations.
     fn publish_metrics(&mut self) {
-        let Some(server) = &self.server else { return };
+        let Some(server) = &mut self.server else { return };
         self.engine.set_certificate_expiry(self.network.certificate_expiry());
-        let own = [("cluster", server.cluster.clone()), ("node", server.id.0.to_string())];
-
-        for Metric { name, help, kind, samples } in self.engine.metrics(self.clock.now()) {
-            for Sample { suffix, label, value, is_ns } in samples {
-                let name = format!("{}_{name}{suffix}", server.metrics_prefix);
-                let labels: Vec<_> = own.iter().cloned().chain(label).collect();
-                // The application may install its recorder at any time, so nothing is cached.
-                if kind == MetricKind::Gauge || is_ns {
-                    let seconds = Duration::from_nanos(value).as_secs_f64();
-                    metrics::describe_gauge!(name.clone(), help);
-                    metrics::gauge!(name, &labels).set(if is_ns { seconds } else { value as f64 });
-                } else {
-                    metrics::describe_counter!(name.clone(), help);
-                    metrics::counter!(name, &labels).absolute(value);
-                }
-            }
-        }
+        server.facade.publish(self.engine.metrics(self.clock.now()));
     }
 }

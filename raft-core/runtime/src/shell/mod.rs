@@ -6,6 +6,7 @@ mod acceptor;
 mod clock;
 mod driver;
 mod executor;
+mod facade;
 mod limits;
 mod network;
 mod online;
@@ -34,6 +35,7 @@ use self::{
     acceptor::Acceptor,
     driver::{Driver, ServerParts},
     executor::Executor,
+    facade::Facade,
     limits::{Limits, raise_descriptor_limit},
     network::Network,
     supervision::Supervision,
@@ -156,8 +158,7 @@ fn launch<H: Send>(
         acceptor: Acceptor::new(id, listener, limits),
         workers,
         supervision,
-        metrics_prefix: server.metrics_prefix.clone(),
-        cluster: common.settings.cluster.clone(),
+        facade: Facade::new(server.metrics_prefix.clone(), common.settings.cluster.clone(), id),
     };
 
     let create_engine = || create(common.settings, server, storage, entropy()?);
