@@ -74,6 +74,17 @@ fn check_timeout(name: &str, timeout: Duration) -> Result<()> {
 }
 
 impl Config {
+    /// Fails if a panic would end the process, unless the program has accepted that.
+    pub(crate) fn check_panic_strategy(&self, unwinds: bool) -> Result<()> {
+        require!(
+            unwinds || self.accepts_panic_abort,
+            "this program is built with `panic = \"abort\"`, so one query or command that panics \
+             would end every server in turn; remove that setting from the Cargo profile, or call \
+             `Config::accept_panic_abort`"
+        );
+        Ok(())
+    }
+
     /// Checks everything that does not depend on the listener, and fills in the settings.
     pub(crate) fn settle(&mut self) -> Result<()> {
         require!(
@@ -292,5 +303,19 @@ impl Config {
 
         self.server.advertise = own;
         Ok(listener)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_aborts_must_accept_the_consequences() {
+        let error = Config::new().check_panic_strategy(false).unwrap_err().to_string();
+        assert!(error.contains(r#"panic = "abort""#) && error.contains("accept_panic_abort"));
+
+        Config::new().accept_panic_abort().check_panic_strategy(false).unwrap();
+        Config::new().check_panic_strategy(true).unwrap();
     }
 }

@@ -55,6 +55,7 @@ pub struct Config {
     waits_until_added: bool,
     may_bootstrap: bool,
     is_insecure: bool,
+    accepts_panic_abort: bool,
     link_timeout: Option<Duration>,
     heartbeat: Option<Duration>,
     pub(crate) common: ClientConfig,
@@ -87,6 +88,7 @@ impl Default for Config {
             waits_until_added: false,
             may_bootstrap: true,
             is_insecure: false,
+            accepts_panic_abort: false,
             link_timeout: None,
             heartbeat: None,
             common: ClientConfig {
@@ -369,12 +371,23 @@ impl Config {
 
 /// Threads and monitoring.
 impl Config {
-    /// Runs the server as a task of this tokio runtime, which must have I/O and time enabled.
+    /// Runs the server as a task of this tokio runtime, which must have I/O and time enabled. The server
+    /// does not start otherwise.
     ///
     /// By default, the server has a thread of its own. Sharing a runtime saves a thread switch per
     /// call, but a task that blocks the runtime then delays heartbeats and can cause an election.
     pub fn executor(mut self, executor: runtime::Handle) -> Self {
         self.common.executor = Some(executor);
+        self
+    }
+
+    /// Lets the server start in a program that is built with `panic = "abort"`.
+    ///
+    /// The server cannot contain a panic in such a program. One query that panics ends the process,
+    /// and the client's retries then end the other servers. A command that panics ends every server at
+    /// each start, so it cannot be skipped until the program is fixed or built to unwind.
+    pub const fn accept_panic_abort(mut self) -> Self {
+        self.accepts_panic_abort = true;
         self
     }
 

@@ -22,13 +22,8 @@ impl Executor {
         let Some(handle) = given else { return Self::dedicated("raft") };
         let executor = Self { handle, thread: None };
 
-        // Tokio reports a disabled timer only by panicking.
-        match executor.enter(|| catch_unwind(|| drop(tokio::time::sleep(Duration::ZERO)))) {
-            Ok(()) => Ok(executor),
-            Err(_) => Err(Error::Config(
-                "the executor has no timers: build the tokio runtime with `enable_all()`".into(),
-            )),
-        }
+        executor.enter(check_drivers)?;
+        Ok(executor)
     }
 
     pub(super) fn dedicated(name: &str) -> Result<Self> {
@@ -70,4 +65,30 @@ impl Executor {
             let _ = thread.send(task);
         }
     }
+}
+
+/// Fails unless the current runtime has timers and I/O. Tokio reports a missing driver only by
+/// panicking, which would otherwise end a task later and leave its callers waiting.
+fn check_drivers() -> Result<()> {
+    let lacks = |driver| {
+        Error::Config(format!(
+            "the executor has no {driver}: build the tokio runtime with `enable_all()`"
+        ))
+    };
+
+    catch_unwind(|| drop(tokio::time::sleep(Duration::ZERO))).map_err(|_| lacks("timers"))?;
+    let registered = catch_unwind(register_socket).map_err(|_| lacks("I/O"))?;
+    registered.map_err(|error| Error::io("use the I/O of the executor", error))
+}
+
+#[cfg(unix)]
+fn register_socket() -> io::Result<()> {
+    tokio::net::UnixDatagram::unbound().map(drop)
+}
+
+#[cfg(not(unix))]
+fn register_socket() -> io::Result<()> {
+    let socket = std::net::UdpSocket::bind((std::net::Ipv4Addr::LOCALHOST, 0))?;
+    socket.set_nonblocking(true)?;
+    tokio::net::UdpSocket::from_std(socket).map(drop)
 }

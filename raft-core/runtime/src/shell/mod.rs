@@ -64,7 +64,8 @@ use crate::{
 /// # Errors
 /// Returns an error if the configuration is invalid, if the data directory is locked, belongs to
 /// another node, or is corrupt and cannot be repaired from other members, if the address is in use,
-/// or if a thread cannot be started.
+/// if a thread cannot be started, or if the program is built with `panic = "abort"` and lacks
+/// [`Config::accept_panic_abort`].
 pub fn start<M>(config: Config, machine: M) -> Result<Handle<M>>
 where
     M: Replicated + Serialize + DeserializeOwned + Send,
@@ -117,6 +118,7 @@ fn launch<H: Send>(
     machine_threads: usize,
     create: impl FnOnce(Settings, ServerSettings, Storage, Entropy) -> Result<(Engine, H)> + Send,
 ) -> Result<H> {
+    config.check_panic_strategy(cfg!(panic = "unwind"))?;
     config.settle()?;
     if config.log_format.is_some() || config.log_level.is_some() {
         log_to_stderr_as(config.log_format.unwrap_or_default(), config.log_level)?;

@@ -124,9 +124,27 @@ async fn the_writes_of_tasks_that_are_ready_together_share_a_batch() {
 }
 
 #[test]
-fn an_executor_without_timers_is_an_error() {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    assert!(start_error(single().executor(runtime.handle().clone())).contains("enable_all"));
+fn an_executor_without_timers_or_io_is_an_error_for_servers_and_clients() {
+    let builder = tokio::runtime::Builder::new_current_thread;
+    let without_timers = builder().enable_io().build().unwrap();
+    let without_io = builder().enable_time().build().unwrap();
+
+    for (runtime, reason) in [(without_timers, "has no timers"), (without_io, "has no I/O")] {
+        let server = start_error(single().executor(runtime.handle().clone()));
+        assert!(server.contains(reason) && server.contains("enable_all"), "{server}");
+
+        let config = ClientConfig::new(["a"]).transport(InProcess::new());
+        let client = connect_with::<Queue>(config.executor(runtime.handle().clone()));
+        assert_eq!(client.unwrap_err().to_string(), server);
+    }
+}
+
+#[test]
+fn an_executor_that_has_shut_down_is_an_error() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let executor = runtime.handle().clone();
+    drop(runtime);
+    assert!(start_error(single().executor(executor)).contains("executor"));
 }
 
 #[tokio::test]
