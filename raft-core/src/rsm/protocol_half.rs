@@ -266,7 +266,12 @@ impl<M: Format> ProtocolHalf<M> {
         self.node.deadline().into_iter().chain(self.clock_deadline()).min()
     }
 
-    /// Returns when a session or the state machine's timer needs a tick, on the leader only.
+    /// Sets whether a quiet log is left as it is, because the server is out of space.
+    pub(crate) const fn set_out_of_space(&mut self, is_out_of_space: bool) {
+        self.clock_entries.set_out_of_space(is_out_of_space);
+    }
+
+    /// Returns when replicated time needs a tick, on the leader only.
     pub(crate) fn clock_deadline(&self) -> Option<Instant> {
         self.clock_entries.deadline(&self.node)
     }
@@ -287,7 +292,7 @@ impl<M: Format> ProtocolHalf<M> {
         let serving_term = self.serving_term();
         if serving_term != self.leader_term {
             self.leader_term = serving_term;
-            self.clock_entries.catch_up(self.now, &mut self.node);
+            self.clock_entries.on_leadership_changed(self.now, &mut self.node);
             return Some(Work::Job(Job(Task::SetLeaderTerm(serving_term))));
         }
         if let Some(watch) = self.cancelled.pop_front() {
@@ -581,6 +586,12 @@ impl<M: Format> ProtocolHalf<M> {
     /// Returns whether a comparison is expected whose entry has not been emitted for applying.
     pub const fn expects_comparison(&self) -> bool {
         self.splitter.is_expecting()
+    }
+
+    /// Returns the index of the last entry that may have changed the state. The entries with which this
+    /// leader has only recorded the time do not count.
+    pub fn last_active(&self) -> LogIndex {
+        self.clock_entries.last_active(&self.node)
     }
 
     /// Proposes the entry of a comparison.

@@ -174,6 +174,7 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// [`RequestHandler::set_out_of_space`].
     pub const fn set_out_of_space(&mut self, is_out_of_space: bool) {
         self.handler.set_out_of_space(is_out_of_space);
+        self.replica.set_out_of_space(is_out_of_space);
     }
 
     /// Limits the entries that the node and a journal in a database cache without needing them. Both
@@ -228,6 +229,12 @@ impl<M: Format, C: Clone> Server<M, C> {
     /// see [`Node::deadline_without_heartbeats`].
     pub fn deadline_without_heartbeats(&self) -> Option<Instant> {
         self.deadline_with(self.node().deadline_without_heartbeats())
+    }
+
+    /// Returns when a leader needs a tick to record replicated time in its log, even if it is
+    /// [quiescent](Server::is_quiescent). If that tick is withheld, a failover loses more time.
+    pub fn clock_deadline(&self) -> Option<Instant> {
+        self.replica.clock_deadline()
     }
 
     fn deadline_with(&self, node: Option<Instant>) -> Option<Instant> {

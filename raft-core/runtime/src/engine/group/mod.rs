@@ -152,6 +152,9 @@ pub(super) trait Group: Any + Send {
     /// Returns the time up to which ticks may be withheld in order to send fewer heartbeats.
     fn deadline_without_heartbeats(&self) -> Option<Instant>;
 
+    /// Returns when a leader needs a tick to record replicated time, even if it is quiescent.
+    fn clock_deadline(&self) -> Option<Instant>;
+
     /// Returns whether only heartbeats are left to do.
     fn is_quiescent(&self) -> bool;
 

@@ -99,7 +99,7 @@ impl HostedReplica {
 
     /// Returns when a comparison needs a turn, even if the group is idle.
     pub(super) fn comparison_deadline(&self) -> Option<Instant> {
-        Some(self.engine_time(self.group.comparer().deadline(self.node())?))
+        Some(self.engine_time(self.group.comparer().deadline()?))
     }
 
     /// Passes an input to the node, and returns whether the node has accepted it.

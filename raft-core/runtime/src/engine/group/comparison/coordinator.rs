@@ -30,6 +30,8 @@ pub(super) struct Coordinator {
     pub(super) interval: Option<Duration>,
     /// On a leader with an interval, the time before which no periodic comparison starts.
     due_at: Option<Instant>,
+    /// On a leader, the last entry that may have changed the state.
+    last_active: LogIndex,
     pub(super) schedule: Schedule,
     /// The number of comparisons that this replica has started.
     started: u64,
@@ -53,7 +55,7 @@ impl Coordinator {
         std::mem::take(&mut self.is_record_due)
     }
 
-    pub(super) fn deadline(&self, node: &Node) -> Option<Instant> {
+    pub(super) fn deadline(&self) -> Option<Instant> {
         if let Some(round) = &self.round {
             return Some(round.deadline());
         }
@@ -61,7 +63,7 @@ impl Coordinator {
         let due_at = self.due_at?;
         let result_index =
             self.latest.as_ref().map_or(LogIndex::ZERO, |latest| latest.comparison.index);
-        (node.last().index > result_index).then_some(due_at)
+        (self.last_active > result_index).then_some(due_at)
     }
 
     /// Handles an operator's request for a new comparison, or for the result of `awaited`.
@@ -131,6 +133,7 @@ impl Coordinator {
         if self.round.as_ref().is_some_and(|round| round.id.term != node.term()) {
             self.round = None;
         }
+        self.last_active = context.protocol.last_active();
         if self.due_at.is_none() {
             self.due_at = self.interval.map(|interval| now.plus(first_delay_ns(interval, node)));
         }
@@ -152,7 +155,7 @@ impl Coordinator {
     }
 
     fn start_if_due<F: Format>(&mut self, now: Instant, node: &Node, previous: Previous) {
-        let is_periodic = self.deadline(node).is_some_and(|at| at <= now);
+        let is_periodic = self.deadline().is_some_and(|at| at <= now);
         let is_automatic = !self.is_requested && !is_periodic;
         if is_automatic {
             if !self.schedule.take_due::<F>(now, node, previous) {

@@ -130,8 +130,8 @@ impl Comparer {
     }
 
     /// Returns when [`Comparer::advance`] has work to do, even if the group is idle.
-    pub(in crate::engine) fn deadline(&self, node: &Node) -> Option<Instant> {
-        self.coordinator.deadline(node)
+    pub(in crate::engine) fn deadline(&self) -> Option<Instant> {
+        self.coordinator.deadline()
     }
 
     /// Returns whether this replica leads a comparison, or is about to.

@@ -451,6 +451,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         earliest([self.server.deadline_without_heartbeats(), self.tasks.deadline()])
     }
 
+    fn clock_deadline(&self) -> Option<Instant> {
+        self.server.clock_deadline()
+    }
+
     fn is_quiescent(&self) -> bool {
         self.tasks.is_idle() && self.server.is_quiescent() && !self.comparer.is_leading()
     }

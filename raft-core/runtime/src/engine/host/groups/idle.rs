@@ -6,6 +6,7 @@
 //!    relies on the liveness of the leader's host, and on a `Wake` if the leader steps down.
 //! 3. The leader stops its heartbeats once each member on a live host has accepted or has no open
 //!    replica, provided that those that have accepted form a quorum with it.
+//! 4. The leader's host wakes it from time to time for a clock entry; see `timekeeping`.
 //!
 //! Only ticks are withheld. The node's clock keeps running, so leases and vote promises expire as
 //! usual, and a mistake here can delay a group but cannot make it unsafe.
@@ -142,6 +143,9 @@ impl Member {
             io.shared.idle_count += 1;
             io.shared.wakes.on_idle(io.now, self.id);
         }
+
+        let clock_due = self.replica.group.clock_deadline().filter(|_| state == State::Leading);
+        io.shared.timekeeping.set(self.id, clock_due.map(|at| self.replica.engine_time(at)));
 
         let liveness = &mut io.shared.liveness;
         match state {

@@ -15,6 +15,7 @@
 //! | `restore` | the groups of a restored archive, until they have been created |
 //! | `inquiry` | the creation of a group in a cluster without a catalogue |
 //! | `idle`, `liveness`, `wakes` | stopping and restarting the timers of groups with nothing to do |
+//! | `timekeeping` | waking idle leaders in turn, so that their logs record replicated time |
 //! | `crowding` | sending and expecting fewer heartbeats while many groups are awake |
 //! | `comparison` | the host's part in comparing the replicas of a group |
 //! | `log` | reading the shared log, and removing files |
@@ -47,6 +48,7 @@ mod rows;
 #[cfg(feature = "io")]
 mod stopped;
 mod table;
+mod timekeeping;
 mod types;
 mod wakes;
 
@@ -65,6 +67,7 @@ use self::{
     registrar::Registrar,
     restore::Restore,
     table::Table,
+    timekeeping::Timekeeping,
     wakes::Wakes,
 };
 pub(super) use self::{
@@ -125,6 +128,7 @@ struct Shared {
     clearing: Clearing,
     liveness: Liveness,
     wakes: Wakes,
+    timekeeping: Timekeeping,
     comparisons: Comparisons,
     /// The news for the replicas' handles, by channel.
     news: Vec<(u64, ReplicaNews)>,
@@ -270,6 +274,7 @@ impl Groups {
             clearing: Clearing::default(),
             liveness: Liveness::new(random.random()),
             wakes: Wakes::new(),
+            timekeeping: Timekeeping::default(),
             comparisons: Comparisons::new(server.checks()),
             news: Vec::new(),
             open_count: 0,
@@ -413,8 +418,13 @@ impl Groups {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let Shared { liveness, wakes, .. } = &self.shared;
-        earliest([self.table.deadline(), Some(liveness.deadline()), wakes.deadline()])
+        let Shared { liveness, wakes, timekeeping, .. } = &self.shared;
+        earliest([
+            self.table.deadline(),
+            Some(liveness.deadline()),
+            wakes.deadline(),
+            timekeeping.deadline(),
+        ])
     }
 
     pub(super) fn figures(&self) -> [Figure; 2] {

@@ -14,6 +14,7 @@ use super::{
     lifecycle::{Entry, Stage},
     liveness::Liveness,
     log::Clearing,
+    timekeeping::Timekeeping,
     wakes::Wakes,
 };
 use crate::{Error, Result, engine::client::ReplicaNews};
@@ -38,6 +39,7 @@ impl Groups {
         shared.clearing = Clearing::default();
         shared.liveness = Liveness::new(shared.random.random());
         shared.wakes = Wakes::new();
+        shared.timekeeping = Timekeeping::default();
         shared.idle_count = 0;
         shared.is_repaired = true;
 

@@ -211,6 +211,11 @@ impl Table {
                 member.examine(io);
             }
         }
+        for id in io.shared.timekeeping.take_round(io.now) {
+            if let Some(member) = self.touch_member(id) {
+                member.on_activity(io);
+            }
+        }
         while let Some(&(at, id)) = self.timers.first()
             && at <= io.now
         {
