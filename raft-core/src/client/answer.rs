@@ -163,7 +163,8 @@ impl fmt::Display for Never {
             Self::Change(error) => error.fmt(f),
             Self::OutOfSpace => f.write_str(
                 "the leader is out of disk space and accepts only commands that free space; \
-                 delete data or enlarge the disk, then submit the command again",
+                 delete data or enlarge the disk, then submit the command again. If this command \
+                 deletes data, make `command_frees_space` return `true` for it",
             ),
             Self::Unreadable => f.write_str(
                 "the leader cannot decode the request, or the client cannot decode the result; \

@@ -148,7 +148,9 @@ pub trait Machine {
     /// Whether `command` can only shrink the state, as a deletion does. The default is `false`.
     ///
     /// A server that is [out of space](crate::client::RequestHandler::set_out_of_space) accepts
-    /// only such commands.
+    /// only such commands. `raft-runtime` also tries other commands on a copy of a state that it
+    /// encodes itself, and accepts those that shrink the copy. Implement this method if the state is
+    /// large, or has its own [`Format`](super::Format).
     fn command_frees_space(_command: &Self::Command) -> bool {
         false
     }

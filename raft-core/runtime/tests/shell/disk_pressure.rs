@@ -1,13 +1,18 @@
 //! Slow and full disks under the main group and under named groups.
 
 use std::{
-    sync::{Arc, atomic::Ordering::SeqCst},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::Duration,
 };
 
-use raft_runtime::{Config, Handle, Health, NodeId, Runtime, start, transport::InProcess};
+use raft_runtime::{
+    Config, Error, Handle, Health, Never, NodeId, Runtime, start, transport::InProcess,
+};
 
-use crate::{Queue, disk::Disk, enqueue, wait_until};
+use crate::{Command, Queue, disk::Disk, enqueue, wait_until};
 
 /// Returns the configurations of three servers, and their disks.
 fn three() -> ([Config; 3], [Arc<Disk>; 3]) {
@@ -50,6 +55,67 @@ fn the_leader_of_a_named_group_hands_over_to_a_voter_with_room() {
     let (configs, disks) = three();
     let hosts = configs.map(|config| Runtime::start(config).unwrap());
     assert_leadership_moves_to_room(&open_on_all(&hosts), &disks);
+}
+
+/// Fills all disks, and empties a queue that does not implement `command_frees_space`.
+fn assert_can_be_purged(replicas: &[Handle<Queue>; 3], disks: &[Arc<Disk>; 3]) {
+    let is_out_of_space = |result| matches!(result, Err(Error::Rejected(Never::OutOfSpace)));
+    let [queue, other, _] = replicas;
+    for item in ["a", "b", "c"] {
+        queue.write(enqueue(item)).wait().unwrap();
+    }
+
+    disks.iter().for_each(|disk| disk.is_nearly_full.store(true, SeqCst));
+    wait_until("the disks are low", || {
+        let servers = queue.admin().status().wait().unwrap();
+        servers
+            .iter()
+            .all(|server| server.status.as_ref().is_ok_and(|it| it.health == Health::DiskLow))
+    });
+
+    let is_done = AtomicBool::new(false);
+    let dequeued = std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                while !is_done.load(SeqCst) {
+                    assert!(is_out_of_space(other.write(enqueue("x")).wait()));
+                }
+            });
+        }
+
+        let dequeued = queue.session(Duration::from_secs(60)).wait().and_then(|session| {
+            let in_session = session.write(Command::Dequeue).wait()?;
+            Ok([
+                in_session,
+                queue.write(Command::Dequeue).wait()?,
+                other.write(Command::Dequeue).wait()?,
+            ])
+        });
+        is_done.store(true, SeqCst);
+        dequeued
+    });
+
+    assert_eq!(dequeued.unwrap(), ["a", "b", "c"].map(|item| Some(item.to_owned())));
+    assert!(is_out_of_space(queue.write(Command::Dequeue).wait()), "nothing is left to free");
+    assert_eq!(queue.read(()).wait().unwrap(), 0);
+
+    disks.iter().for_each(|disk| disk.is_nearly_full.store(false, SeqCst));
+    wait_until("writes are accepted", || queue.write(enqueue("d")).wait().is_ok());
+    assert_eq!(queue.read(()).wait().unwrap(), 1);
+}
+
+#[test]
+fn the_main_group_is_purged_on_full_disks_during_a_stream_of_writes() {
+    let (configs, disks) = three();
+    let servers = configs.map(|config| start(config, Queue::default()).unwrap());
+    assert_can_be_purged(&servers, &disks);
+}
+
+#[test]
+fn a_named_group_is_purged_on_full_disks_during_a_stream_of_writes() {
+    let (configs, disks) = three();
+    let hosts = configs.map(|config| Runtime::start(config).unwrap());
+    assert_can_be_purged(&open_on_all(&hosts), &disks);
 }
 
 #[test]

@@ -50,7 +50,8 @@ impl Recorder for Gauges {
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
         let words: Vec<_> =
             [key.name()].into_iter().chain(key.labels().map(|it| it.value())).collect();
-        Gauge::from_arc(Arc::clone(self.0.lock().unwrap().entry(words.join(" ")).or_default()))
+        let bits = Arc::clone(self.0.lock().unwrap().entry(words.join(" ")).or_default());
+        Gauge::from_arc(bits)
     }
 
     fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {

@@ -5,3 +5,4 @@
 
 mod cluster;
 mod simulation;
+mod time;

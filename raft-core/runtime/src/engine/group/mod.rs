@@ -6,6 +6,7 @@
 mod comparison;
 mod joint;
 mod machine_queue;
+mod purges;
 mod replica;
 mod restart;
 mod retries;

@@ -13,6 +13,7 @@ use raft_core::{
 use super::{
     Requester,
     comparison::{Digested, ReloadCheck},
+    purges::{StateCopy, Verdicts},
     state_checks::{FinalState, check_loaded, check_older_format},
 };
 use crate::{
@@ -34,6 +35,8 @@ pub(super) enum Task<F: Format> {
     CheckReload(ComparisonId),
     /// Describes the state with which the next start is compared.
     RecordState,
+    /// Encodes the state, on which commands are then tried.
+    CopyState,
 }
 
 /// A state machine, with the files from which it loads snapshots.
@@ -54,6 +57,7 @@ pub(super) struct MachineWorker<F: Format> {
 pub(super) enum Done<F: Format> {
     Machine(Result<Progress<F>>),
     Digest(Digested),
+    Tried(Verdicts),
     File {
         fact: Option<Fact<F, Requester>>,
         response: Option<(Requester, u64, Operated)>,
@@ -71,6 +75,8 @@ pub(super) struct Progress<F: Format> {
     pub(super) reload_check: Option<(ComparisonId, ReloadCheck)>,
     /// The result of [`Task::RecordState`].
     pub(super) recorded_state: Option<FinalState>,
+    /// The result of [`Task::CopyState`].
+    pub(super) state_copy: Option<StateCopy>,
 }
 
 const fn database_error(failure: HostFailure) -> Error {
@@ -107,6 +113,7 @@ impl<F: Format> MachineWorker<F> {
         let has_older_version = self.machine.version() < F::VERSION;
         let mut reload_check = None;
         let mut recorded_state = None;
+        let mut state_copy = None;
         for task in tasks {
             match task {
                 Task::Core(MachineTask::Run(job)) => match &self.expected {
@@ -118,6 +125,7 @@ impl<F: Format> MachineWorker<F> {
                     self.machine.report_commands(COMMANDS_REPORTED_AGAIN, log_end);
                 }
                 Task::RecordState => recorded_state = self.final_state(),
+                Task::CopyState => state_copy = Some(StateCopy::of(self.machine.machine())),
                 Task::CheckReload(id) => {
                     reload_check = Some((id, ReloadCheck::begin(&mut self.machine)?));
                 }
@@ -139,6 +147,7 @@ impl<F: Format> MachineWorker<F> {
             has_released_data: self.machine.has_released_data(),
             reload_check,
             recorded_state,
+            state_copy,
         })
     }
 

@@ -50,7 +50,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let is_install = |task: &Task<F>| matches!(task, Task::Core(MachineTask::Install(..)));
         let is_quick = self.apply_inline && !tasks.iter().any(is_install);
         // So would the digest of a large state.
-        let is_record = |task: &Task<F>| matches!(task, Task::RecordState);
+        let is_record = |task: &Task<F>| matches!(task, Task::RecordState | Task::CopyState);
         let is_quick = is_quick && !self.comparer.is_digest_due() && !tasks.iter().any(is_record);
 
         let describes = self.allows_descriptions;
@@ -68,8 +68,12 @@ impl<F: Format + Replicated + Send> Replica<F> {
             has_released_data,
             reload_check,
             recorded_state,
+            state_copy,
         } = progress;
         self.tasks.on_finished();
+        if let Some(state) = state_copy {
+            self.on_state_copied(state);
+        }
         if let Some((id, check)) = reload_check {
             self.comparer.on_reload_check(id, check);
         }

@@ -2,6 +2,7 @@
 
 mod machine;
 mod requests;
+mod space;
 mod subscribers;
 
 use std::{
@@ -23,12 +24,13 @@ use raft_core::{
     rsm::{ComparisonId, Event, Format, MachineHalf, Reader, Stop, Write},
 };
 
-use self::subscribers::Subscribers;
+use self::{space::HeldWrite, subscribers::Subscribers};
 use super::{
     Caller, Group, GroupOutput, Requester, Restart,
     comparison::{Comparer, Context},
     joint::LostVoters,
     machine_queue::MachineQueue,
+    purges::Purges,
     retries::Retries,
     snapshot_policy::SnapshotPolicy,
     state_checks::{FinalState, FinalStateJob},
@@ -85,6 +87,8 @@ pub(in crate::engine) struct Replica<F: Format> {
     /// A reusable buffer, through which the local handle's responses pass.
     scratch: Vec<u8>,
     frame_bytes_max: usize,
+    is_out_of_space: bool,
+    purges: Purges<HeldWrite<F::Command>>,
     snapshots: SnapshotPolicy,
     checks: Checks,
     comparer: Comparer,
@@ -146,6 +150,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
             interface,
             scratch: Vec::new(),
             frame_bytes_max: frame_bytes_max as usize,
+            is_out_of_space: false,
+            purges: Purges::new(),
             snapshots: SnapshotPolicy::default(),
             checks: Checks::default(),
             comparer: Comparer::default(),
@@ -365,6 +371,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             Done::Digest(done) => {
                 self.with_comparer(now, |comparer, context| comparer.on_digested(done, context))
             }
+            Done::Tried(verdicts) => self.on_tried(now, &verdicts),
             Done::File { fact, response, warning } => {
                 if let Some(line) = warning {
                     self.outputs.push_back(GroupOutput::Log(Level::Warn, line));
@@ -415,6 +422,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         }
         self.requests = requests;
 
+        self.advance_trials(now);
         self.notify_waiting_callers(now);
         self.with_comparer(now, Comparer::advance);
         if self.comparer.take_record_due() {
@@ -444,11 +452,20 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        earliest([self.server.deadline(), self.notice_at(), self.tasks.deadline()])
+        earliest([
+            self.server.deadline(),
+            self.notice_at(),
+            self.tasks.deadline(),
+            self.trials_at(),
+        ])
     }
 
     fn deadline_without_heartbeats(&self) -> Option<Instant> {
-        earliest([self.server.deadline_without_heartbeats(), self.tasks.deadline()])
+        earliest([
+            self.server.deadline_without_heartbeats(),
+            self.tasks.deadline(),
+            self.trials_at(),
+        ])
     }
 
     fn clock_deadline(&self) -> Option<Instant> {
@@ -456,7 +473,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn is_quiescent(&self) -> bool {
-        self.tasks.is_idle() && self.server.is_quiescent() && !self.comparer.is_leading()
+        self.tasks.is_idle()
+            && self.purges.is_idle()
+            && self.server.is_quiescent()
+            && !self.comparer.is_leading()
     }
 
     fn has_reads(&self) -> bool {
@@ -575,6 +595,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn set_out_of_space(&mut self, is_out_of_space: bool) {
+        self.is_out_of_space = is_out_of_space;
         self.snapshots.is_out_of_space = is_out_of_space;
         self.server.set_out_of_space(is_out_of_space);
     }
@@ -607,6 +628,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn end(&mut self, now: Instant) -> Vec<(Caller, Vec<u8>)> {
+        self.end_trials(now);
         let frames: Vec<_> = self.server.end(now).collect();
         let responses =
             frames.into_iter().filter_map(|(to, frame)| self.respond(to, frame)).collect();

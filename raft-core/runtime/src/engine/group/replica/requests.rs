@@ -99,7 +99,11 @@ impl<F: Format + Replicated + Send> Replica<F> {
             change.force |= self.lost_voters.permit_leaving(node);
         }
 
-        self.server.ask(now, from, tag, request);
+        if self.is_out_of_space {
+            self.ask_without_space(now, from, tag, request);
+        } else {
+            self.server.ask(now, from, tag, request);
+        }
     }
 
     /// Responds to a request that needs the agreed state, which this replica does not have.
