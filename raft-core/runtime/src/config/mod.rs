@@ -258,7 +258,7 @@ impl Config {
     }
 
     /// Keeps the log and the snapshots in memory, for tests and benchmarks. Such a node loses its
-    /// data when it stops, and logs a warning about that when it starts.
+    /// data when it stops.
     pub fn in_memory(self) -> Self {
         self.store(Memory::new()).fs(Arc::new(MemoryFs::new()))
     }
@@ -351,7 +351,9 @@ impl Config {
     }
 
     /// Changes the options of the Raft node. Of the [group settings](raft_core::Settings), an
-    /// existing cluster adopts only the [timeouts](Self::election_timeout), and warns of the others.
+    /// existing cluster adopts only the [timeouts](Self::election_timeout), and warns of the others that
+    /// are changed here. While its `clock_error_ppm` is below a changed value, a quorum confirms this
+    /// server's lease reads.
     pub fn options(mut self, change: impl FnOnce(&mut Options)) -> Self {
         let timeouts = |options: &Options| {
             [

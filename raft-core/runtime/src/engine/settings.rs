@@ -114,22 +114,25 @@ pub struct ServerSettings {
 /// Creates the observer for a replica of the named group, each time that one starts.
 pub type GroupObservers = std::sync::Arc<dyn Fn(&str) -> Box<dyn Observer> + Send + Sync>;
 
+pub(super) fn default_options() -> Options {
+    let mut options = Options::default();
+    // The disks and processors of small hosts pause for longer than the core's defaults allow.
+    options.election_min_ns = 500 * MILLISECOND_NS;
+    options.election_max_ns = 1_000 * MILLISECOND_NS;
+    options.heartbeat_ns = 100 * MILLISECOND_NS;
+    options.check_quorum_ns = 1_000 * MILLISECOND_NS;
+    // A heartbeat waits behind a whole batch, and older releases accept no larger one.
+    options.append_bytes_max = u64::from(Settings::FRAME_BYTES_FORMER / 2);
+    // Without these triggers, the runtime's own `SnapshotPolicy` applies.
+    options.snapshot_entries = 0;
+    options.snapshot_bytes = 0;
+    options
+}
+
 impl ServerSettings {
     /// Creates the default settings for node `id`.
     #[must_use]
     pub fn new(id: NodeId, advertise: String) -> Self {
-        let mut options = Options::default();
-        // The disks and processors of small hosts pause for longer than the core's defaults allow.
-        options.election_min_ns = 500 * MILLISECOND_NS;
-        options.election_max_ns = 1_000 * MILLISECOND_NS;
-        options.heartbeat_ns = 100 * MILLISECOND_NS;
-        options.check_quorum_ns = 1_000 * MILLISECOND_NS;
-        // A heartbeat waits behind a whole batch, and older releases accept no larger one.
-        options.append_bytes_max = u64::from(Settings::FRAME_BYTES_FORMER / 2);
-        // Without these triggers, the runtime's own `SnapshotPolicy` applies.
-        options.snapshot_entries = 0;
-        options.snapshot_bytes = 0;
-
         Self {
             id,
             advertise,
@@ -137,7 +140,7 @@ impl ServerSettings {
             start: Start::Bootstrap,
             joins_automatically: false,
             bootstrap_delay: Duration::ZERO,
-            options,
+            options: default_options(),
             clients_max: 16_384,
             apply_inline: false,
             crowded_above: 64,
@@ -154,17 +157,22 @@ impl ServerSettings {
         }
     }
 
-    pub(super) const fn checks(&self) -> Checks {
+    pub(super) fn checks(&self) -> Checks {
+        let clock_error_ppm = self.options.clock_error_ppm;
+        let is_chosen = clock_error_ppm != Options::default().clock_error_ppm;
         Checks {
+            clock_error_ppm_min: if is_chosen { clock_error_ppm } else { 0 },
             compare_interval: self.compare_interval,
             compares_automatically: self.compares_automatically,
         }
     }
 }
 
-/// The part of [`ServerSettings`] that selects how each replica checks its state machine.
+/// The part of [`ServerSettings`] that selects how each replica checks its results.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Checks {
+    /// The clock error that the group must allow for before this server trusts its lease.
+    pub(super) clock_error_ppm_min: u32,
     pub(super) compare_interval: Option<Duration>,
     pub(super) compares_automatically: bool,
 }

@@ -135,13 +135,6 @@ fn launch<H: Send>(
     let storage = open_storage(&mut config)?;
     let listener = executor.enter(|| config.bind())?;
     executor.enter(|| supervision.bind(&config))?;
-    if !storage.is_durable() {
-        tracing::warn!(
-            node = config.server.id.0,
-            "this server keeps its log in memory, and loses it when it stops; use a store on \
-             disk unless this is a test"
-        );
-    }
 
     let Config { common, mut server, handshake_timeout, .. } = config;
     let id = server.id;

@@ -297,12 +297,6 @@ impl Storage {
         self.store.blocks()
     }
 
-    /// Returns whether the log outlasts the process, or will do so after its repair.
-    #[cfg(feature = "io")]
-    pub(crate) fn is_durable(&self) -> bool {
-        self.home.0.is_durable() && (self.blocks() || self.damage.is_some())
-    }
-
     /// Switches off the eviction of entries. Call this before [`Storage::start_server`].
     pub const fn keep_log_in_memory(&mut self) {
         self.options.cache_bytes = u64::MAX;

@@ -14,6 +14,7 @@ use crate::engine::{
     Defence, Level, ServerSettings,
     group::Group,
     network::frame::{ConfiguredTimeouts, Timeouts},
+    settings::default_options,
 };
 
 const HOW_TO_CHANGE: &str = "call `Admin::change` with `ConfigAction::SetSettings`";
@@ -29,8 +30,6 @@ pub(super) struct Configured {
     /// When the leader next tries to change the timeouts.
     retry_at: Option<Instant>,
     has_warned: bool,
-    /// Whether the server starts new clusters at its version, and has not compared that yet.
-    must_compare_version: bool,
 }
 
 impl Configured {
@@ -43,7 +42,6 @@ impl Configured {
             compared: None,
             retry_at: None,
             has_warned: false,
-            must_compare_version: server.starts_at_newest_version,
         }
     }
 
@@ -128,7 +126,7 @@ impl Configured {
     }
 
     fn warn_of_settings(&self, group: &Settings, own: ConfiguredTimeouts, outbox: &mut Outbox) {
-        let configured = self.settings;
+        let configured = chosen(&self.settings, self.timeouts.is_some(), group);
         let group_timeouts = Timeouts::of(group);
 
         let own_timeouts = Timeouts::of(&configured).applied_to(*group);
@@ -151,34 +149,6 @@ impl Configured {
             let line = format!(
                 "an existing cluster keeps its stored settings, so {differences}; to change them, \
                  {HOW_TO_CHANGE}"
-            );
-            outbox.log(Level::Warn, line);
-        }
-    }
-
-    /// Warns once if the server would start a new cluster at a higher version than its cluster has.
-    pub(super) fn compare_version(
-        &mut self,
-        group: &mut dyn Group,
-        has_book: bool,
-        outbox: &mut Outbox,
-    ) {
-        // A new cluster raises its version before it replicates the first address book.
-        if !self.must_compare_version || !has_book {
-            return;
-        }
-        let node = group.node();
-        if node.leader_hint().is_none() || node.term_at(node.applied()) != Some(node.term()) {
-            return;
-        }
-
-        self.must_compare_version = false;
-        let own = group.version();
-        let used = group.cluster_version();
-        if used < own {
-            let line = format!(
-                "this code has version {own}, but the existing cluster stays at version {used}; \
-                 upgrade all servers, and then call `Admin::raise_version`"
             );
             outbox.log(Level::Warn, line);
         }
@@ -244,6 +214,26 @@ impl Timeouts {
         settings.check_quorum_ns = self.check_quorum_ns;
         settings
     }
+}
+
+/// Returns `stored` with the values that the configuration has chosen. A value that is left at its
+/// default is no choice, so it does not contradict a change that an operator has made.
+fn chosen(configured: &Settings, sets_timeouts: bool, stored: &Settings) -> Settings {
+    let default = default_options().settings();
+    let timeouts = Timeouts::of(configured);
+    let has_timeouts = sets_timeouts || timeouts != Timeouts::of(&default);
+    let mut chosen = if has_timeouts { timeouts.applied_to(*stored) } else { *stored };
+
+    macro_rules! choose {
+        ($($field:ident),*) => {$(
+            if configured.$field != default.$field {
+                chosen.$field = configured.$field;
+            }
+        )*};
+    }
+    choose!(lease, clock_error_ppm, witness_after_data_copy);
+    choose!(apply_queue_entries_max, apply_queue_bytes_max);
+    chosen
 }
 
 /// Describes the values in `configured` that differ from those of the `group`, if there are any.
@@ -348,11 +338,15 @@ impl ConfiguredForGroups {
             return None;
         }
 
+        let chosen = chosen(&configured, self.sets_timeouts, &stored);
+        if chosen == stored {
+            return None;
+        }
+        let differences = differences(&chosen, &stored)?;
         self.has_warned = true;
         Some(format!(
-            "an existing group keeps its stored settings, so {}; to change them, {HOW_TO_CHANGE} \
-             on the group's handle. Other groups may differ too",
-            differences(&configured, &stored)?
+            "an existing group keeps its stored settings, so {differences}; to change them, \
+             {HOW_TO_CHANGE} on the group's handle. Other groups may differ too"
         ))
     }
 }

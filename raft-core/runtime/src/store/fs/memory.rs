@@ -32,10 +32,6 @@ impl Fs for MemoryFs {
         "memory".into()
     }
 
-    fn is_durable(&self) -> bool {
-        false
-    }
-
     fn open(&self, name: &str) -> io::Result<Box<dyn FsFile>> {
         Ok(Box::new(locked(&self.files).get(name).ok_or(ErrorKind::NotFound)?.clone()))
     }

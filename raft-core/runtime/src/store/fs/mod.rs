@@ -55,12 +55,6 @@ pub trait Fs: Debug + Send + Sync {
         None
     }
 
-    /// Returns `false` if the files end with the process, so that the server can warn of that. The
-    /// default is `true`.
-    fn is_durable(&self) -> bool {
-        true
-    }
-
     /// Locks the directory. Fails with [`io::ErrorKind::WouldBlock`] if it is locked already.
     fn lock(&self) -> io::Result<FsLock>;
 

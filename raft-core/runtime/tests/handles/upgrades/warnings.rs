@@ -26,19 +26,22 @@ async fn a_restart_without_the_data_causes_a_warning() {
 }
 
 #[tokio::test]
-async fn a_log_in_memory_causes_a_warning() {
+async fn only_a_chosen_setting_that_the_cluster_ignores_causes_a_warning() {
     let log = Log::capture();
     let site = Site::new(1);
-    let without_directory = Config::new().in_memory().listen("127.0.0.1:0");
-    let with_directory = site.config(1).store(raft_runtime::store::Memory::new());
-    let with_files =
-        Config::new().in_memory().listen("127.0.0.1:0").store(raft_runtime::store::Files);
+    let run = async |configure: fn(&mut raft_core::Options)| {
+        let server =
+            raft_runtime::start(site.logged(1).options(configure), First::default()).unwrap();
+        server.write(Command::Deposit(1)).await.unwrap();
+        server.shutdown().await.unwrap();
+        log.lines_with("keeps its stored settings")
+    };
 
-    for config in [without_directory, with_directory, with_files] {
-        raft_runtime::start(config, First::default()).unwrap().shutdown().await.unwrap();
-    }
-    let lines = log.lines_with("keeps its log in memory");
-    assert!(lines.len() == 3 && lines.iter().all(|line| line.contains("WARN")), "{lines:?}");
+    assert_eq!(run(|options| options.lease = true).await, [""; 0]);
+    assert_eq!(run(|_| {}).await, [""; 0]);
+    let lines = run(|options| options.clock_error_ppm = 5_000).await;
+    let expected = "so clock_error_ppm is 1000 instead of 5000;";
+    assert!(matches!(&lines[..], [line] if line.contains(expected)), "{lines:?}");
 }
 
 #[tokio::test]

@@ -72,9 +72,11 @@ impl<F: Format + Replicated + Send> Replica<F> {
         }
 
         // Without a lease, for example because leases are off, a quorum confirms the read instead.
+        // It also does so if the group's settings trust the clocks more than this server's configuration.
         if let Request::Read(read, _) = &mut request
             && read.level == ReadLevel::Lease
-            && node.lease().is_err()
+            && (node.lease().is_err()
+                || node.settings().clock_error_ppm < self.checks.clock_error_ppm_min)
         {
             read.level = ReadLevel::Linearizable;
         }

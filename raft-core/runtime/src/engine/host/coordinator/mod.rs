@@ -255,8 +255,7 @@ impl Host {
         }
 
         let has_book = !self.addresses.replicated().is_empty();
-        let Resources { peers, outbox, .. } = &mut self.resources;
-        self.configured.compare_version(self.main.group.as_mut(), has_book, outbox);
+        let peers = &mut self.resources.peers;
         self.meters.update(now, self.main.node());
         self.removals.close_revoked(now, network, self.main.node(), &self.clients);
         peers.dial(now, network, &self.addresses);
