@@ -6,6 +6,8 @@ use crate::{Input, Instant, LogIndex, LogPosition, Node, Role};
 /// The time without an entry after which a leader appends one. A new leader continues from the time
 /// of the last entry, so this bounds the time that a failover or a restart loses.
 const QUIET_NS: u64 = 10_000_000_000;
+/// The lower bound of that time in heartbeat intervals, so that a slow group can still go idle.
+const QUIET_HEARTBEATS: u64 = 20;
 
 /// Appends the entries at which sessions expire and timers fire in a group without writes, and those
 /// that record the time for the next leader.
@@ -73,7 +75,7 @@ impl ClockEntries {
         // state machine's clock, and must not postpone session expiry.
         let expiry = Expiry { clock: report.clock, remaining_ns: report.expires_in };
         if expiry.clock != self.expiry.clock {
-            self.quiet_until = now.plus(QUIET_NS);
+            self.quiet_until = now.plus(quiet_ns(node));
         }
         if expiry != self.expiry {
             self.expiry = expiry;
@@ -84,7 +86,7 @@ impl ClockEntries {
 
     /// Records that the node has begun or ceased to serve as the leader.
     pub(super) fn on_leadership_changed(&mut self, now: Instant, node: &mut RecordedNode) {
-        self.quiet_until = now.plus(QUIET_NS);
+        self.quiet_until = now.plus(quiet_ns(node));
         self.catch_up(now, node);
     }
 
@@ -107,7 +109,7 @@ impl ClockEntries {
 
         // The next report normally resets these timers. Until then, they retry an entry that was
         // rejected or lost.
-        self.quiet_until = now.plus(QUIET_NS);
+        self.quiet_until = now.plus(quiet_ns(node));
         let is_expiry = self.expires_at.is_some_and(|at| at <= now);
         if is_expiry {
             self.expires_at = Some(now.plus(node.options().election_max_ns));
@@ -123,4 +125,8 @@ impl ClockEntries {
             self.before_quiet = if is_expiry { node.last().index } else { last_active };
         }
     }
+}
+
+fn quiet_ns(node: &Node) -> u64 {
+    QUIET_NS.max(node.options().heartbeat_ns.saturating_mul(QUIET_HEARTBEATS))
 }

@@ -70,7 +70,7 @@ fn assert_can_be_purged(replicas: &[Handle<Queue>; 3], disks: &[Arc<Disk>; 3]) {
         let servers = queue.admin().status().wait().unwrap();
         servers
             .iter()
-            .all(|server| server.status.as_ref().is_ok_and(|it| it.health == Health::DiskLow))
+            .all(|server| server.status.as_ref().is_ok_and(|it| it.health == Some(Health::DiskLow)))
     });
 
     let is_done = AtomicBool::new(false);

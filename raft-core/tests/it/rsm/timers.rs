@@ -89,11 +89,17 @@ fn idle(command: SetAlarm, wait_ns: u64) -> (Vec<Tick>, u64) {
 #[test]
 fn a_timer_fires_on_time_in_an_idle_group_with_one_entry() {
     for delay in [0, 2 * SECOND] {
-        let (ticks, entries) = idle(once_after(delay), 10 * SECOND);
+        let (ticks, entries) = idle(once_after(delay), 9 * SECOND);
         let [Tick { deadline, now }] = ticks[..] else { panic!("{ticks:?}") };
         assert!((deadline..=deadline + MS).contains(&now), "{deadline} {now}");
         assert_eq!(entries, 1);
     }
+}
+
+#[test]
+fn a_quiet_log_gets_one_entry_in_ten_seconds() {
+    let (ticks, entries) = idle(once_after(3_600 * SECOND), 65 * SECOND);
+    assert_eq!((ticks.len(), entries), (0, 6));
 }
 
 #[test]
