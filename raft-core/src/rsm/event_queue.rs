@@ -39,13 +39,6 @@ impl<M: Format> EventQueue<M> {
     pub(super) fn reserve(&mut self, events: usize) {
         self.0.reserve(events);
     }
-
-    /// Returns whether the queue holds an [`Event::Save`].
-    #[must_use]
-    pub fn has_snapshot(&self) -> bool {
-        let is_save = |event: &Event<M>| matches!(event, Event::Save(_));
-        self.0.iter().any(|queued| matches!(queued, QueuedEvent::Other(event) if is_save(event)))
-    }
 }
 
 impl<M: Format> Iterator for EventQueue<M> {

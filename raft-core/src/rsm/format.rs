@@ -40,7 +40,8 @@ pub trait Format: Machine + Sized {
     /// state of up to 16 MiB.
     const HAS_CANONICAL_DIGEST: bool = false;
 
-    /// Whether [`Format::encode_copy`] and [`Format::decode_copy`] are implemented.
+    /// Whether [`Format::encode_state`], [`Format::read_back`] and [`Format::decode_copy`] are
+    /// implemented.
     #[doc(hidden)]
     const HAS_COPIES: bool = false;
 
@@ -168,6 +169,19 @@ pub trait Format: Machine + Sized {
         self.capture()
     }
 
+    /// Does the first part of [`Format::capture_in`], which is the only one that needs this state machine.
+    #[doc(hidden)]
+    fn encode_state(&self, _syntax: Syntax) -> Result<Vec<u8>, FormatError> {
+        Err(FormatError::Unsupported)
+    }
+
+    /// Checks the result of [`Format::encode_state`]. Returns the state machine that `state` decodes to,
+    /// and `state` as a capture.
+    #[doc(hidden)]
+    fn read_back(_syntax: Syntax, _state: Bytes) -> Result<(Self, Self::Capture), FormatError> {
+        Err(FormatError::Unsupported)
+    }
+
     /// Like [`Format::capture_as`], for a group that stores the state of `version` in `syntax`.
     #[doc(hidden)]
     fn capture_older(&self, version: u32, _syntax: Syntax) -> Option<Self::Capture> {
@@ -223,7 +237,7 @@ pub trait Format: Machine + Sized {
     /// Encodes the state for [`Format::decode_copy`].
     #[doc(hidden)]
     fn encode_copy(&self) -> Option<Vec<u8>> {
-        None
+        self.encode_state(Self::ENCODING.new_syntax(Self::VERSION)).ok()
     }
 
     /// Returns the state machine that a snapshot with this `state` would restore.
@@ -415,9 +429,15 @@ where
     }
 
     fn capture(&self) -> Result<Self::Capture, FormatError> {
-        let state = Bytes::from(self.0.to_bytes());
-        Reader::copying(&state).last::<M>().map_err(|_| FormatError::Unreadable)?;
-        Ok(core::iter::once(state))
+        read_back_plain::<M>(self.0.to_bytes().into()).map(|(_, capture)| capture)
+    }
+
+    fn encode_state(&self, _: Syntax) -> Result<Vec<u8>, FormatError> {
+        Ok(self.0.to_bytes())
+    }
+
+    fn read_back(_: Syntax, state: Bytes) -> Result<(Self, Self::Capture), FormatError> {
+        read_back_plain(state)
     }
 
     fn capture_as(&self, version: u32) -> Option<Self::Capture> {
@@ -432,13 +452,14 @@ where
         Ok(())
     }
 
-    fn encode_copy(&self) -> Option<Vec<u8>> {
-        Some(self.0.to_bytes())
-    }
-
     fn decode_copy(state: &[u8]) -> Option<Self> {
         Reader::copying(&Bytes::copy_from_slice(state)).last().ok().map(Self)
     }
+}
+
+fn read_back_plain<M: Codec>(state: Bytes) -> Result<(Plain<M>, Once<Bytes>), FormatError> {
+    let machine = Reader::copying(&state).last().map_err(|_| FormatError::Unreadable)?;
+    Ok((Plain(machine), core::iter::once(state)))
 }
 
 fn decode_plain<M: Machine + Codec>(version: u32, state: &Bytes) -> Result<M, CursorError> {

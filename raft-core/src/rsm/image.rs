@@ -94,6 +94,7 @@ pub(super) struct Prefix {
 }
 
 impl Prefix {
+    /// Creates the prefix without the digests of the fields, which [`Image::new`] adds.
     pub(super) fn of<M: Format>(state: &State<M>, machine_id: u64, written_by: u32) -> Self {
         let State { index, clock, version, limits, .. } = *state;
         let extension = Extension {
@@ -102,10 +103,9 @@ impl Prefix {
         };
         let head = Head { machine_id, index, clock, written_by, version, limits };
         let description = match &state.description {
-            Some(shape) if written_by == M::VERSION => Some(Description {
-                shape: shape.clone(),
-                fields: state.machine.field_digests().unwrap_or_default(),
-            }),
+            Some(shape) if written_by == M::VERSION => {
+                Some(Description { shape: shape.clone(), fields: FieldDigests::default() })
+            }
             _ => None,
         };
         Self { head, extension, description, sessions: state.sessions.freeze() }
@@ -171,13 +171,17 @@ impl<M: Format> Image<M> {
             None => (M::VERSION, state.machine.capture_in(state.syntax_at(M::VERSION))?),
         };
 
-        Ok(Self {
-            prefix: Some(Prefix::of(state, machine_id, written_by)),
-            stored_prefix: None,
-            state: capture,
-            digest: SnapshotDigest::new(),
-            done: false,
-        })
+        Ok(Self::new(Prefix::of(state, machine_id, written_by), &state.machine, capture))
+    }
+
+    /// Creates the image whose `state` was captured from `machine`.
+    pub(super) fn new(mut prefix: Prefix, machine: &M, state: M::Capture) -> Self {
+        if let Some(description) = &mut prefix.description {
+            description.fields = machine.field_digests().unwrap_or_default();
+        }
+
+        let digest = SnapshotDigest::new();
+        Self { prefix: Some(prefix), stored_prefix: None, state, digest, done: false }
     }
 
     /// Captures the latest commit of a state machine on disk, in the format of application

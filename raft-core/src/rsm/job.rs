@@ -43,6 +43,21 @@ impl<M: Format> Job<M> {
         entries.runs().last().map(Run::last)
     }
 
+    /// Returns the entry that this job skips, if it skips one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn skipped(&self) -> Option<LogIndex> {
+        let Task::Apply(Apply { entries, skipped: true, .. }) = &self.0 else { return None };
+        entries.first()
+    }
+
+    /// Returns whether this job takes a snapshot or an export.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_snapshot(&self) -> bool {
+        matches!(self.0, Task::Capture { .. } | Task::Recapture(_) | Task::Export(_))
+    }
+
     /// Returns the comparison whose digest this job computes, if it computes one.
     #[doc(hidden)]
     #[must_use]

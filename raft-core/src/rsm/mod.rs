@@ -91,6 +91,7 @@ mod checkpoint;
 mod clock_entries;
 mod codec;
 mod comparison;
+mod draft;
 mod encoding;
 mod error;
 mod event;
@@ -141,6 +142,8 @@ pub use codec::{Codec, Reader};
 pub use comparison::{
     ComparisonId, ComparisonPoint, DigestFailure, FinishedDigest, PendingDigest, StateDigest,
 };
+#[doc(hidden)]
+pub use draft::Draft;
 pub use encoding::Encoding;
 #[doc(hidden)]
 pub use encoding::Syntax;

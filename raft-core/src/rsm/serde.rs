@@ -135,9 +135,16 @@ where
     }
 
     fn capture_in(&self, syntax: Syntax) -> Result<Self::Capture, FormatError> {
-        let state = syntax.encode(&self.0)?;
-        syntax.check_state::<M>(&state)?;
-        Ok(once(state.into()))
+        let state = self.encode_state(syntax)?;
+        Self::read_back(syntax, state.into()).map(|(_, capture)| capture)
+    }
+
+    fn encode_state(&self, syntax: Syntax) -> Result<Vec<u8>, FormatError> {
+        syntax.encode(&self.0)
+    }
+
+    fn read_back(syntax: Syntax, state: Bytes) -> Result<(Self, Self::Capture), FormatError> {
+        Ok((Self(syntax.check_state(&state)?), once(state)))
     }
 
     fn capture_as(&self, version: u32) -> Option<Self::Capture> {
@@ -209,10 +216,6 @@ where
     fn field_digests_via(&self, version: u32) -> Option<FieldDigests> {
         let state = self.0.to_older(version)?;
         FieldDigests::of(&read_older::<M>(version, M::ENCODING.syntax_at(version), &state)?)
-    }
-
-    fn encode_copy(&self) -> Option<Vec<u8>> {
-        M::ENCODING.new_syntax(M::VERSION).encode(&self.0).ok()
     }
 
     fn decode_copy(state: &[u8]) -> Option<Self> {

@@ -81,6 +81,8 @@ pub enum Queue {
     Log,
     /// Operations on files other than the log, and slow computations on a copy of a state.
     Files,
+    /// The building and checking of snapshots. It takes long, and must not delay a snapshot transfer.
+    Upkeep,
     /// Calls into the state machine of a group. Any free thread may run them, because the engine emits
     /// one at a time. Only the work that drops a replica may overlap an earlier call.
     Machine(GroupId),

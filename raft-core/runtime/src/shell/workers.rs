@@ -1,4 +1,4 @@
-//! The threads for blocking work: one for the log, one for files, and a pool for state machines.
+//! The threads for blocking work: one for the log, one for files, one for snapshots, and a pool for state machines.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -25,6 +25,7 @@ pub(super) struct Workers {
     // The engine bounds the work that is in flight, and with it these queues.
     log: mpsc::Sender<Work>,
     files: mpsc::Sender<Work>,
+    upkeep: mpsc::Sender<Work>,
     machine: mpsc::Sender<Work>,
     completions: Receiver<thread::Result<Completion>>,
 }
@@ -36,6 +37,7 @@ impl Workers {
         Ok(Self {
             log: spawn("raft-log", 1, &sender, runner)?,
             files: spawn("raft-files", 1, &sender, runner)?,
+            upkeep: spawn("raft-upkeep", 1, &sender, runner)?,
             machine: spawn("raft-machine", machine_threads, &sender, runner)?,
             completions,
         })
@@ -45,6 +47,7 @@ impl Workers {
         let queue = match work.queue() {
             Queue::Log => &self.log,
             Queue::Files => &self.files,
+            Queue::Upkeep => &self.upkeep,
             Queue::Machine(_) => &self.machine,
         };
         // The threads outlive their queues, so this cannot fail.

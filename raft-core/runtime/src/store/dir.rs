@@ -12,6 +12,8 @@ use super::{Fs, FsFile, FsLock, StoreError};
 pub(super) const PIECE_BYTES: u64 = 1 << 20;
 /// Pieces that are smaller than this are collected before they are written.
 const WRITE_BYTES: usize = 256 << 10;
+/// The amount of a large file after which it is synced, in bytes.
+const SYNC_BYTES: u64 = 16 << 20;
 /// The action in the error for a file that cannot be opened.
 pub(super) const OPEN_ACTION: &str = "open";
 
@@ -120,7 +122,10 @@ impl Dir {
             let mut offset = 0;
             coalesce(pieces, |bytes| {
                 check(bytes.len())?;
-                file.write(offset, bytes)?;
+                match lifetime {
+                    Lifetime::Durable => file.write_steadily(offset, bytes)?,
+                    Lifetime::UntilRestart => file.write(offset, bytes)?,
+                }
                 offset += bytes.len() as u64;
                 Ok(())
             })?;
@@ -192,6 +197,20 @@ impl File {
 
     pub(super) fn size(&self) -> Result<u64, StoreError> {
         self.file.size().map_err(self.failed("read"))
+    }
+
+    /// Writes a part of a large file, and syncs at each multiple of [`SYNC_BYTES`]. The log's syncs would
+    /// wait for seconds behind a single sync of the whole file.
+    fn write_steadily(&self, mut offset: u64, mut bytes: &[u8]) -> Result<(), StoreError> {
+        while let Some((head, tail)) =
+            bytes.split_at_checked((SYNC_BYTES - offset % SYNC_BYTES) as usize)
+        {
+            self.write(offset, head)?;
+            self.sync()?;
+            offset += head.len() as u64;
+            bytes = tail;
+        }
+        if bytes.is_empty() { Ok(()) } else { self.write(offset, bytes) }
     }
 
     /// Reads a range that the file must contain.

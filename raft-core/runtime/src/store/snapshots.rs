@@ -34,6 +34,11 @@ impl Snapshots {
         Self { dir, options, incoming: None }
     }
 
+    /// Returns separate access to the same files, for another thread.
+    pub(crate) fn reopen(&self) -> Self {
+        Self::new(self.dir.clone(), self.options)
+    }
+
     /// Writes a snapshot durably, or removes what it wrote if that fails.
     pub fn save(
         &mut self,

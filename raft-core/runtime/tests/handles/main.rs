@@ -22,4 +22,5 @@ mod recovery;
 mod removals;
 mod timers;
 mod upgrades;
+mod upkeep;
 mod walkthroughs;

@@ -107,18 +107,19 @@ impl Syntax {
         }
     }
 
-    /// Checks that the encoded state `bytes` decodes to the state that was encoded.
+    /// Checks that the encoded state `bytes` decodes to the state that was encoded, and returns that state.
     pub(in crate::rsm) fn check_state<T: Serialize + DeserializeOwned>(
         self,
         bytes: &[u8],
-    ) -> Result<(), FormatError> {
+    ) -> Result<T, FormatError> {
         // The comparison of the bytes also notices a dropped field, so decoding need not.
         let state = match self {
             Self::Postcard => compact::read::<T>(bytes, STATE_DEPTH_MAX),
             _ => cbor::read_known_fields(bytes, STATE_DEPTH_MAX),
         };
         let state = state.map_err(|_| FormatError::Unreadable)?;
-        self.check_writes_as(Role::State, &state, bytes)
+        self.check_writes_as(Role::State, &state, bytes)?;
+        Ok(state)
     }
 
     /// Checks that the encoded command `bytes` decodes, and that decoding does not keep changing it.

@@ -8,9 +8,11 @@ use crate::{
     rsm::{
         checkpoint::{DatabaseEvent, export},
         comparison::{ComparisonPoint, DigestFailure, DigestRequest, PendingDigest, StateDigest},
+        draft::Draft,
         event::{Event, Save},
         format::{Format, FormatError},
         image::Image,
+        job::{Job, Task},
     },
 };
 
@@ -23,6 +25,25 @@ impl<M: Format> MachineHalf<M> {
     /// failed install has left it incomplete.
     pub fn image(&self) -> Result<Image<M>, FormatError> {
         Image::of(&self.state, self.machine_id)
+    }
+
+    /// Begins the snapshot that `job` requests, without reading the application's state.
+    ///
+    /// # Errors
+    /// Returns `job` if [`MachineHalf::run`] must carry it out.
+    #[doc(hidden)]
+    pub fn draft(&self, job: Job<M>) -> Result<Draft, Job<M>> {
+        let is_running = self.loading.is_none() && self.stopped.is_none() && !self.state.is_torn;
+        if !M::HAS_COPIES || !is_running {
+            return Err(job);
+        }
+
+        let (id, meta) = match job.0 {
+            Task::Capture { id, meta } => (id, meta),
+            Task::Recapture(meta) if meta.index() == self.state.index => (SnapshotId::EXPORT, meta),
+            task => return Err(Job(task)),
+        };
+        Ok(Draft::of(&self.state, self.machine_id, self.owner, id, *meta))
     }
 
     /// Takes a snapshot of a state machine in memory.

@@ -45,7 +45,7 @@ impl<A: Application> World<'_, A> {
 
         let (kind, floor_ns) = match queue {
             WorkQueue::Log => (DiskOpId::WRITE, self.sizes.write_ns),
-            WorkQueue::Files => (DiskOpId::READ, 0),
+            WorkQueue::Files | WorkQueue::Upkeep => (DiskOpId::READ, 0),
             WorkQueue::Machine(_) => (DiskOpId::APPLY, 0),
         };
         let id = DiskOpId { node: host as u64 + 1, boot, kind, first: 0, last: 0, nth };

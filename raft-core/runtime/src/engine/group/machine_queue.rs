@@ -8,6 +8,8 @@ use super::work::Task;
 
 /// The time after the start of a batch for which a follower may collect tasks that no caller waits for.
 const COLLECT_NS: u64 = 1_000_000;
+/// The time after which upkeep is taken to hang.
+const UPKEEP_NS_MAX: u64 = 600_000_000_000;
 
 pub(super) struct MachineQueue<F: Format> {
     tasks: Vec<Task<F>>,
@@ -15,11 +17,22 @@ pub(super) struct MachineQueue<F: Format> {
     /// The last entry of the tasks, if they do nothing but apply the commands of other nodes.
     last_unawaited: Option<LogIndex>,
     collects_until: Instant,
+    /// Whether the latest batch consists of upkeep.
+    is_upkeep: bool,
+    /// The time until which upkeep explains a lack of progress.
+    excused_until: Option<Instant>,
 }
 
 impl<F: Format> MachineQueue<F> {
     pub(super) const fn new() -> Self {
-        Self { tasks: Vec::new(), is_busy: false, last_unawaited: None, collects_until: Instant(0) }
+        Self {
+            tasks: Vec::new(),
+            is_busy: false,
+            last_unawaited: None,
+            collects_until: Instant(0),
+            is_upkeep: false,
+            excused_until: None,
+        }
     }
 
     pub(super) fn push(&mut self, task: Task<F>) {
@@ -36,6 +49,20 @@ impl<F: Format> MachineQueue<F> {
     /// Returns whether a batch is running.
     pub(super) const fn is_busy(&self) -> bool {
         self.is_busy
+    }
+
+    /// Returns whether the latest batch consists of upkeep.
+    pub(super) const fn is_upkeep(&self) -> bool {
+        self.is_upkeep
+    }
+
+    /// Returns whether upkeep explains why the state machine has applied nothing for a while.
+    pub(super) const fn is_excused(&self) -> bool {
+        self.excused_until.is_some()
+    }
+
+    pub(super) fn expire_excuse(&mut self, now: Instant) {
+        self.excused_until.take_if(|until| *until <= now);
     }
 
     pub(super) const fn is_idle(&self) -> bool {
@@ -63,10 +90,22 @@ impl<F: Format> MachineQueue<F> {
         self.is_busy = true;
         self.last_unawaited = None;
         self.collects_until = now.plus(COLLECT_NS);
-        Some(mem::take(&mut self.tasks))
+
+        // Upkeep has batches of its own, so that it delays no earlier reply and excuses no command.
+        self.is_upkeep = self.tasks.first().is_some_and(Task::is_upkeep);
+        if self.is_upkeep {
+            self.excused_until = Some(now.plus(UPKEEP_NS_MAX));
+        }
+        let count = self.tasks.iter().take_while(|task| task.is_upkeep() == self.is_upkeep).count();
+        let rest = self.tasks.split_off(count);
+        Some(mem::replace(&mut self.tasks, rest))
     }
 
-    pub(super) const fn on_finished(&mut self) {
+    /// Ends the running batch. After upkeep, the state machine has `grace_ns` to make progress again.
+    pub(super) const fn on_finished(&mut self, now: Instant, grace_ns: u64) {
         self.is_busy = false;
+        if self.is_upkeep {
+            self.excused_until = Some(now.plus(grace_ns));
+        }
     }
 }

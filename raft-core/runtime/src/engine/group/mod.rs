@@ -10,11 +10,15 @@ mod purges;
 mod replica;
 mod restart;
 mod retries;
+mod snapshot_builder;
 mod snapshot_policy;
 mod state_checks;
 mod work;
 
-use std::{any::Any, sync::Arc};
+use std::{
+    any::Any,
+    sync::{Arc, Mutex},
+};
 
 use bytes::{Bytes, BytesMut};
 use raft_core::{
@@ -36,7 +40,7 @@ use super::{
     network::{Failure, comparison::ComparisonMessage},
     settings::Checks,
 };
-use crate::{Result, request::command::CommandReply};
+use crate::{Result, request::command::CommandReply, store::Storage};
 
 /// The sender of a request, to which the response must go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,6 +78,8 @@ pub(super) enum GroupOutput {
     Save(Box<Batch>),
     Read(ReadEntries),
     Run(Work),
+    /// Creates work that needs the host's log.
+    RunOnLog(Box<dyn FnOnce(Arc<Mutex<Storage>>) -> Work + Send>),
     Log(Level, String),
     /// A warning that applies to every group with this state machine.
     TypeWarning(String),
@@ -158,6 +164,10 @@ pub(super) trait Group: Any + Send {
 
     /// Returns whether only heartbeats are left to do.
     fn is_quiescent(&self) -> bool;
+
+    /// Returns whether the state machine is taking or installing a snapshot or computing a digest, or has
+    /// only just finished that.
+    fn is_in_upkeep(&self) -> bool;
 
     /// Returns whether responses wait for the local handle.
     fn has_local_answers(&self) -> bool;

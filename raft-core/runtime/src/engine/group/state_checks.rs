@@ -77,15 +77,14 @@ pub(super) fn check_loaded<F: Format>(machine: &MachineHalf<F>) -> Option<String
     ))
 }
 
-/// Returns a warning if the group is at an older version, whose format lacks a part of the state.
-pub(super) fn check_older_format<F: Format>(machine: &MachineHalf<F>) -> Option<String> {
-    let version = machine.version();
+/// Returns a warning if the group is at an older `version`, whose format lacks a part of the state.
+pub(super) fn check_older_format<F: Format>(machine: &F, version: u32) -> Option<String> {
     if version >= F::VERSION {
         return None;
     }
 
-    let converted = contain(|| machine.machine().field_digests_via(version)).ok()??;
-    let current = contain(|| machine.machine().field_digests()).ok()??;
+    let converted = contain(|| machine.field_digests_via(version)).ok()??;
+    let current = contain(|| machine.field_digests()).ok()??;
     let changed = list(&current.changed_in(&converted))?;
 
     let effect = match F::ENCODING {

@@ -14,7 +14,8 @@ use super::{
     Requester,
     comparison::{Digested, ReloadCheck},
     purges::{StateCopy, Verdicts},
-    state_checks::{FinalState, check_loaded, check_older_format},
+    snapshot_builder::{Base, Source},
+    state_checks::{FinalState, check_loaded},
 };
 use crate::{
     Error, Result,
@@ -29,6 +30,8 @@ const COMMANDS_REPORTED_AGAIN: usize = 1_024;
 
 pub(super) enum Task<F: Format> {
     Core(MachineTask<F>),
+    /// Begins the snapshot that the job requests, in a second state machine if there is a base for one.
+    Snapshot(Job<F>, Option<Box<Base>>),
     /// Starts to report the commands after this position.
     ReportCommands(LogPosition),
     /// Begins to check the digest that the previous task has computed for this comparison.
@@ -37,6 +40,17 @@ pub(super) enum Task<F: Format> {
     RecordState,
     /// Encodes the state, on which commands are then tried.
     CopyState,
+}
+
+impl<F: Format> Task<F> {
+    /// Returns whether this task may read or replace the whole state.
+    pub(super) fn is_upkeep(&self) -> bool {
+        match self {
+            Self::Core(MachineTask::Run(job)) => job.comparison().is_some(),
+            Self::ReportCommands(_) => false,
+            _ => true,
+        }
+    }
 }
 
 /// A state machine, with the files from which it loads snapshots.
@@ -68,6 +82,8 @@ pub(super) enum Done<F: Format> {
 pub(super) struct Progress<F: Format> {
     pub(super) events: EventQueue<F>,
     pub(super) report: Option<Report>,
+    /// The snapshots that have begun.
+    pub(super) snapshots: Vec<Source>,
     pub(super) addresses: Arc<Book>,
     pub(super) warnings: Vec<String>,
     pub(super) has_released_data: bool,
@@ -110,16 +126,26 @@ impl<F: Format> MachineWorker<F> {
     }
 
     fn run_tasks(&mut self, tasks: Vec<Task<F>>) -> Result<Progress<F>> {
-        let has_older_version = self.machine.version() < F::VERSION;
+        let mut snapshots = Vec::new();
         let mut reload_check = None;
         let mut recorded_state = None;
         let mut state_copy = None;
         for task in tasks {
             match task {
-                Task::Core(MachineTask::Run(job)) => match &self.expected {
-                    Some(expected) => self.replay(job, expected.index),
-                    None => self.run_job(job),
-                },
+                Task::Snapshot(job, base) if self.expected.is_none() => {
+                    match self.machine.draft(job) {
+                        Ok(draft) => {
+                            snapshots.push(Source::of(draft, base, &self.machine, &self.files));
+                        }
+                        Err(job) => self.run_job(job),
+                    }
+                }
+                Task::Core(MachineTask::Run(job)) | Task::Snapshot(job, _) => {
+                    match &self.expected {
+                        Some(expected) => self.replay(job, expected.index),
+                        None => self.run_job(job),
+                    }
+                }
                 Task::Core(MachineTask::Install(meta, file)) => self.install(&meta, file)?,
                 Task::ReportCommands(log_end) => {
                     self.machine.report_commands(COMMANDS_REPORTED_AGAIN, log_end);
@@ -132,16 +158,10 @@ impl<F: Format> MachineWorker<F> {
             }
         }
 
-        let events = self.machine.take_events();
-        if has_older_version
-            && events.has_snapshot()
-            && let Some(warning) = check_older_format(&self.machine)
-        {
-            self.warnings.push(warning);
-        }
         Ok(Progress {
-            events,
+            events: self.machine.take_events(),
             report: self.machine.report(),
+            snapshots,
             addresses: Arc::clone(self.machine.addresses()),
             warnings: mem::take(&mut self.warnings),
             has_released_data: self.machine.has_released_data(),

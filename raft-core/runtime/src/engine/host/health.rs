@@ -25,7 +25,9 @@ pub(super) fn health_of(group: &dyn Group, is_disk_low: bool) -> Health {
     let node = group.node();
     let status = node.status();
     let health = status.health();
-    let is_installing = status.installing_since.is_some();
+    let is_machine_stalled = status.stall == Some(Stall::Machine);
+    let is_in_upkeep =
+        status.installing_since.is_some() || is_machine_stalled && group.is_in_upkeep();
 
     if node.lifecycle() != Lifecycle::Running || node.apply_halted().is_some() {
         Health::Failed
@@ -33,15 +35,13 @@ pub(super) fn health_of(group: &dyn Group, is_disk_low: bool) -> Health {
         || node.membership() == Membership::Removed
     {
         Health::NotMember
-    } else if status.stall == Some(Stall::Disk)
-        || status.stall == Some(Stall::Machine) && !is_installing
-    {
+    } else if status.stall == Some(Stall::Disk) || is_machine_stalled && !is_in_upkeep {
         Health::Stalled
     } else if group.comparer().alarm().distrusts_own_state(node) {
         Health::Diverged
     } else if health.stale || status.leader.is_none() {
         Health::NoLeader
-    } else if is_catching_up(node) || is_installing {
+    } else if is_catching_up(node) || is_in_upkeep {
         Health::CatchingUp
     } else if is_disk_low {
         Health::DiskLow

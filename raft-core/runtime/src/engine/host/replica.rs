@@ -182,6 +182,10 @@ impl HostedReplica {
                 services.outbox.run(work);
                 return Some(Notice::JobStarted);
             }
+            GroupOutput::RunOnLog(create) => {
+                services.outbox.run(create(Arc::clone(&services.disk.storage)));
+                return Some(Notice::JobStarted);
+            }
             GroupOutput::Save(batch) => {
                 services.disk.next_save.push(self.id, batch);
                 return Some(Notice::JobStarted);

@@ -139,11 +139,6 @@ impl Comparer {
         self.coordinator.is_busy()
     }
 
-    /// Returns whether the state machine may be about to compute a digest.
-    pub(super) fn is_digest_due(&self) -> bool {
-        self.participant.is_pending()
-    }
-
     pub(super) fn on_command(&mut self, node: &Node, id: Option<ComparisonId>) -> CommandReply {
         self.coordinator.on_command(node, id)
     }

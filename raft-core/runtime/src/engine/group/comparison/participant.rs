@@ -46,7 +46,7 @@ pub(in crate::engine::group) struct Digested {
 }
 
 impl Participant {
-    pub(super) fn is_pending(&self) -> bool {
+    fn is_pending(&self) -> bool {
         self.request.as_ref().is_some_and(|request| request.outcome.is_none())
     }
 

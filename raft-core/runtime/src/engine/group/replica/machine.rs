@@ -14,12 +14,17 @@ use crate::{
         Level, Queue, Work,
         group::{
             GroupOutput,
+            snapshot_builder::Stage,
             work::{Done, MachineWorker, Progress, Task},
         },
     },
     schema::implicit_owner_warning,
     util::lock,
 };
+
+/// The time after upkeep in which the state machine must make progress, in maximum election timeouts. It
+/// is the time after which the node detects a stall.
+const GRACE_TIMEOUTS: u64 = 10;
 
 impl<F: Format + Replicated + Send> Replica<F> {
     pub(super) fn queue_machine_task(&mut self, task: MachineTask<F>) {
@@ -31,7 +36,11 @@ impl<F: Format + Replicated + Send> Replica<F> {
             }
         };
 
-        self.tasks.push(Task::Core(task));
+        let task = match task {
+            MachineTask::Run(job) => self.task_for(job),
+            install => Task::Core(install),
+        };
+        self.tasks.push(task);
         if let Some(id) = comparison.filter(|id| self.comparer.checks_reload(*id)) {
             self.tasks.push(Task::CheckReload(id));
         }
@@ -46,12 +55,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let tasks = self.tasks.start(now, may_collect)?;
         let machine = self.machine.clone()?;
 
-        // Loading a snapshot reads a file of any size, which would delay heartbeats.
-        let is_install = |task: &Task<F>| matches!(task, Task::Core(MachineTask::Install(..)));
-        let is_quick = self.apply_inline && !tasks.iter().any(is_install);
-        // So would the digest of a large state.
-        let is_record = |task: &Task<F>| matches!(task, Task::RecordState | Task::CopyState);
-        let is_quick = is_quick && !self.comparer.is_digest_due() && !tasks.iter().any(is_record);
+        // Upkeep reads a state of any size, which would delay heartbeats.
+        let is_quick = self.apply_inline && !self.tasks.is_upkeep();
 
         let describes = self.allows_descriptions;
         let job = move || Done::Machine(lock(&machine).run(tasks, describes));
@@ -63,6 +68,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let Progress {
             events,
             report,
+            snapshots,
             addresses,
             warnings,
             has_released_data,
@@ -70,7 +76,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
             recorded_state,
             state_copy,
         } = progress;
-        self.tasks.on_finished();
+        let election_ns = self.server.node().options().election_max_ns;
+        self.tasks.on_finished(now, election_ns.saturating_mul(GRACE_TIMEOUTS));
         if let Some(state) = state_copy {
             self.on_state_copied(state);
         }
@@ -93,6 +100,9 @@ impl<F: Format + Replicated + Send> Replica<F> {
 
         if let Err(halted) = self.server.take_progress(now, events, report) {
             self.failure.get_or_insert(explain(halted));
+        }
+        for source in snapshots {
+            self.advance_snapshot(now, Stage::Source(source));
         }
 
         let before = mem::replace(&mut self.group_version, self.server.replica_mut().version());

@@ -2,6 +2,7 @@
 
 mod machine;
 mod requests;
+mod snapshots;
 mod space;
 mod subscribers;
 
@@ -32,6 +33,7 @@ use super::{
     machine_queue::MachineQueue,
     purges::Purges,
     retries::Retries,
+    snapshot_builder::{SnapshotBuilder, Stage},
     snapshot_policy::SnapshotPolicy,
     state_checks::{FinalState, FinalStateJob},
     work::{Done, MachineWorker, Task, run_file_task},
@@ -90,6 +92,7 @@ pub(in crate::engine) struct Replica<F: Format> {
     is_out_of_space: bool,
     purges: Purges<HeldWrite<F::Command>>,
     snapshots: SnapshotPolicy,
+    builder: SnapshotBuilder,
     checks: Checks,
     comparer: Comparer,
     outputs: VecDeque<GroupOutput>,
@@ -153,10 +156,17 @@ impl<F: Format + Replicated + Send> Replica<F> {
             is_out_of_space: false,
             purges: Purges::new(),
             snapshots: SnapshotPolicy::default(),
+            builder: SnapshotBuilder::new(),
             checks: Checks::default(),
             comparer: Comparer::default(),
             failure: None,
         }
+    }
+
+    /// Passes the captured state before the first command, with which a serde state can be encoded
+    /// without a pause.
+    pub(in crate::engine) fn set_initial_state(&mut self, initial: Option<Bytes>) {
+        self.builder.initial = initial.filter(|_| self.schema.has_serde_state());
     }
 
     /// Gives up the state machine and the local handle's queues, unless work is still in flight.
@@ -362,6 +372,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn on_finished(&mut self, now: Instant, result: Box<dyn Any + Send>) {
+        let result = match result.downcast::<Stage<F>>() {
+            Ok(stage) => return self.advance_snapshot(now, *stage),
+            Err(other) => other,
+        };
         let Ok(done) = result.downcast::<Done<F>>() else { return };
         match *done {
             Done::Machine(Ok(progress)) => self.on_progress(now, progress),
@@ -408,6 +422,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             self.subscribers.get_or_insert_with(Subscribers::new).add(subscribers);
         }
 
+        self.tasks.expire_excuse(now);
         if self.snapshots.take_due(now, self.server.node()) {
             // The policy repeats a request that has failed.
             let _ = self.server.step(now, Input::TakeSnapshot);
@@ -479,6 +494,10 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             && !self.comparer.is_leading()
     }
 
+    fn is_in_upkeep(&self) -> bool {
+        self.tasks.is_excused()
+    }
+
     fn has_reads(&self) -> bool {
         self.retries.has_reads()
     }
@@ -542,6 +561,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         let apply_inline = self.apply_inline;
         let frame_bytes_max = self.frame_bytes_max as u32;
         let checks = self.checks;
+        let initial = self.builder.initial.take();
 
         Some(Box::new(move |storage, recipe| {
             let (server, machine) = recipe.start(storage, machine, frame_bytes_max)?;
@@ -549,6 +569,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             let mut replica =
                 Self::new(server, machine, files, loopback, frame_bytes_max, apply_inline);
             replica.set_checks(checks);
+            replica.set_initial_state(initial);
             Ok(Box::new(replica))
         }))
     }

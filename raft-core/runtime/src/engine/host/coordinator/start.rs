@@ -76,11 +76,13 @@ impl Host {
         own.options.validate().map_err(|error| Error::Config(error.to_string()))?;
 
         let may_repair = own.repairs && storage.is_repairable();
-        let initial = if may_repair { capture_initial(&machine) } else { None };
-        let has_seeds = !settings.seeds.is_empty();
-        let repair = Repair::new(&own, &storage, initial, has_seeds, blank.secret, unix_ms);
-
         let schema = Schema::shared::<F>();
+        let needs_initial = may_repair || schema.has_serde_state();
+        let initial = if needs_initial { capture_initial(&machine) } else { None };
+        let for_repair = initial.clone().filter(|_| may_repair);
+        let has_seeds = !settings.seeds.is_empty();
+        let repair = Repair::new(&own, &storage, for_repair, has_seeds, blank.secret, unix_ms);
+
         let initial_state_digest = initial_digest(&schema, &machine);
         let (mut server, machine) =
             start_server(&mut storage, &blank, &own.options, settings.frame_bytes_max, machine)?;
@@ -109,6 +111,7 @@ impl Host {
         );
         group.set_checks(own.checks());
         group.restore_findings(&startup.record.findings);
+        group.set_initial_state(initial);
         group.expect_state(&startup.record.final_state);
         if let Some(observer) = &mut own.observer
             && damage.is_none()

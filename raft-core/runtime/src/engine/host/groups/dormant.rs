@@ -102,13 +102,13 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
     fn start(self: Box<Self>, starting: Starting) -> Result<Started> {
         let Self { mut machine, loopback, mut initial } = *self;
         let Starting { directory, frame_bytes_max, mut predecessors, .. } = starting;
+        let schema = Schema::shared::<F>();
         if let Some(initial) = &initial {
             reset(&mut machine, initial.clone())?;
-        } else if starting.may_restart {
+        } else if starting.may_restart || schema.has_serde_state() {
             initial = capture_initial(&machine);
         }
 
-        let schema = Schema::shared::<F>();
         let initial_state_digest = initial_digest(&schema, &machine);
 
         let (mut server, machine, boot) = directory.start_server(
@@ -146,8 +146,10 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
 
         let files = |id| directory.files(id);
         let apply_inline = starting.apply_inline;
-        let replica = Replica::new(server, machine, files, loopback, frame_bytes_max, apply_inline);
-        let release = initial.map(release::<F>);
+        let mut replica =
+            Replica::new(server, machine, files, loopback, frame_bytes_max, apply_inline);
+        replica.set_initial_state(initial.clone());
+        let release = initial.filter(|_| starting.may_restart).map(release::<F>);
         Ok(Started { group: Box::new(replica), boot, types, predecessors, seed, release })
     }
 }

@@ -1,0 +1,129 @@
+//! Measures how long a write waits while a cluster takes snapshots of a large serde state.
+//!
+//! ```sh
+//! cargo run --release -p raft-runtime --example longest_wait -- SERVERS MEGABYTES
+//! ```
+//!
+//! The servers run in this process with the default settings, and keep their data in the temporary
+//! directory (`TMPDIR`). One client sends a small write every 10 ms, and records the longest wait.
+
+#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "this is a measurement")]
+
+use std::{
+    collections::BTreeMap,
+    env, io,
+    net::TcpListener,
+    path::Path,
+    thread,
+    time::{Duration, Instant},
+};
+
+use raft_runtime::{Applying, Config, Handle, Machine};
+use serde::{Deserialize, Serialize};
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+const VALUE_BYTES: u64 = 1_000;
+const ITEMS_PER_WRITE: usize = 200;
+const PROBE_INTERVAL: Duration = Duration::from_millis(10);
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Items(BTreeMap<u64, String>);
+
+impl Machine for Items {
+    type Command = Vec<(u64, String)>;
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, _: &Applying, items: Self::Command) {
+        self.0.extend(items);
+    }
+
+    fn query(&self, (): ()) {}
+}
+
+fn main() -> Result<()> {
+    let arguments: Vec<String> = env::args().skip(1).collect();
+    let [count, megabytes] = &arguments[..] else {
+        return Err("usage: longest_wait SERVERS MEGABYTES".into());
+    };
+    let state_bytes = megabytes.parse::<u64>()?.max(1) * 1_000_000;
+
+    let directory = tempfile::tempdir()?;
+    let servers = start(count.parse()?, directory.path())?;
+    let client = raft_runtime::connect::<Items>(servers.iter().filter_map(Handle::address))?;
+    client.write(Vec::new()).wait()?;
+
+    let admin = client.admin();
+    measure("load, with snapshots", &client, || load(&servers, state_bytes))?;
+    measure("backup", &client, || {
+        Ok(admin.backup_to(io::sink()).timeout(TIMEOUT).wait().map(drop)?)
+    })?;
+    measure("comparison", &client, || Ok(admin.compare().timeout(TIMEOUT).wait().map(drop)?))?;
+
+    for server in servers {
+        server.shutdown().timeout(TIMEOUT).wait()?;
+    }
+    Ok(())
+}
+
+fn start(count: u64, directory: &Path) -> Result<Vec<Handle<Items>>> {
+    let mut listeners = Vec::new();
+    let mut peers = Vec::new();
+    for id in 1..=count {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        peers.push((id, listener.local_addr()?.to_string()));
+        listeners.push((id, listener));
+    }
+
+    let start = |(id, listener): (u64, TcpListener)| {
+        let config = Config::new().id(id).peers(peers.clone()).listener(listener);
+        Ok(raft_runtime::start(config.data(directory.join(id.to_string())), Items::default())?)
+    };
+    listeners.into_iter().map(start).collect()
+}
+
+/// Fills the state, and overwrites it until every server has a snapshot of the full size.
+fn load(servers: &[Handle<Items>], state_bytes: u64) -> Result<()> {
+    let mut keys = (0..state_bytes / VALUE_BYTES).cycle();
+    for server in servers {
+        while snapshot_bytes(server)? < state_bytes {
+            let item = |key| (key, "x".repeat(VALUE_BYTES as usize));
+            let items = keys.by_ref().take(ITEMS_PER_WRITE).map(item).collect();
+            server.write(items).timeout(TIMEOUT).wait()?;
+        }
+    }
+    Ok(())
+}
+
+fn snapshot_bytes(server: &Handle<Items>) -> Result<u64> {
+    let metrics = server.metrics().wait()?;
+    let value = metrics.lines().find_map(|line| line.strip_prefix("raft_snapshot_size_bytes "));
+    Ok(value.ok_or("the server reports no snapshot size")?.parse()?)
+}
+
+/// Prints the longest wait of a small write while `work` runs.
+fn measure(
+    name: &str,
+    client: &Handle<Items>,
+    work: impl FnOnce() -> Result<()> + Send,
+) -> Result<()> {
+    let began = Instant::now();
+    let mut longest = Duration::ZERO;
+
+    thread::scope(|scope| {
+        let worker = scope.spawn(work);
+        while !worker.is_finished() {
+            let sent = Instant::now();
+            client.write(Vec::new()).timeout(TIMEOUT).wait()?;
+            longest = longest.max(sent.elapsed());
+            thread::sleep(PROBE_INTERVAL);
+        }
+        worker.join().map_err(|_| "the work has panicked")?
+    })?;
+
+    println!("{name}: took {:.1?}, the longest write {longest:.0?}", began.elapsed());
+    Ok(())
+}

@@ -1,0 +1,65 @@
+//! Passes snapshots to their builder, and reports the results to the server.
+
+use std::ops::ControlFlow;
+
+use raft_core::{
+    Instant,
+    driver::{Fact, MachineTask},
+    rsm::{Event, Format, Job},
+};
+
+use super::Replica;
+use crate::{
+    Replicated,
+    engine::{
+        Level,
+        group::{
+            GroupOutput,
+            snapshot_builder::{Ending, Stage},
+            work::Task,
+        },
+    },
+};
+
+impl<F: Format + Replicated + Send> Replica<F> {
+    /// Returns the task that carries out `job`.
+    pub(super) fn task_for(&mut self, job: Job<F>) -> Task<F> {
+        if let Some(index) = job.skipped() {
+            self.builder.on_skipped(index);
+        }
+        if !job.is_snapshot() {
+            return Task::Core(MachineTask::Run(job));
+        }
+
+        let log_bytes = self.server.node().bytes_since_snapshot();
+        Task::Snapshot(job, self.builder.base(self.server.journal().snapshot(), log_bytes))
+    }
+
+    pub(super) fn advance_snapshot(&mut self, now: Instant, stage: Stage<F>) {
+        match self.builder.start(now, self.id, stage) {
+            ControlFlow::Continue(output) => self.outputs.push_back(output),
+            ControlFlow::Break(ending) => self.end_snapshot(now, ending),
+        }
+    }
+
+    fn end_snapshot(&mut self, now: Instant, ending: Ending<F>) {
+        match ending {
+            Ending::Finished { save, warning } => {
+                self.outputs.extend(warning.map(|line| GroupOutput::Log(Level::Warn, line)));
+                self.take(now, Fact::Machine(vec![Event::Save(save)], None));
+            }
+            Ending::Unwritable(id, error) => {
+                self.take(now, Fact::Machine(vec![Event::Unwritable(error)], None));
+                self.take(now, Fact::NotSaved(id));
+            }
+            Ending::NotReplayed { id, base, reason } => {
+                let line = format!(
+                    "cannot build a snapshot from the one at entry {base}, so commands may wait for \
+                     the next attempt: {reason}"
+                );
+                self.outputs.push_back(GroupOutput::Log(Level::Info, line));
+                self.take(now, Fact::NotSaved(id));
+            }
+        }
+    }
+}
