@@ -138,7 +138,8 @@ impl DiskMachine for ListFile {
 
 impl Subject for ListOnDisk {
     fn start(config: Config, database: &Path) -> Result<Handle<Self>> {
-        raft_runtime::start_on_disk(config, ListFile::open(database))
+        // A comparison commits, and the tests depend on the entries that a database lacks.
+        raft_runtime::start_on_disk(config.no_automatic_comparison(), ListFile::open(database))
     }
 
     fn open(database: &Path) -> impl Format + Send + use<> {
