@@ -9,7 +9,7 @@ use super::sink::Sink;
 use crate::{
     rsm::{
         FormatError,
-        nesting::{self, Dialect, LOGGED_DEPTH_MAX, Nesting, ReadError},
+        nesting::{self, LOGGED_DEPTH_MAX, Nesting, Observer, ReadError},
     },
     wire::CursorError,
 };
@@ -25,7 +25,7 @@ pub(super) fn write(
     out: &mut impl Sink,
     levels: u32,
 ) -> Result<(), FormatError> {
-    let value = Nesting { levels, dialect: () }.wrap(value);
+    let value = Nesting { levels, observer: () }.wrap(value);
     postcard::serialize_with_flavor(&value, Output(out)).map_err(|_| FormatError::Unsupported)
 }
 
@@ -79,9 +79,9 @@ fn needs_self_description(error: &ReadError) -> bool {
 #[must_use]
 pub fn was_never_readable<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> bool {
     let has_unknown_variant = Cell::new(false);
-    let nesting = Nesting { levels: LOGGED_DEPTH_MAX, dialect: &has_unknown_variant };
+    let nesting = Nesting { levels: LOGGED_DEPTH_MAX, observer: &has_unknown_variant };
 
-    match nesting::take_in_dialect::<T>(bytes, nesting) {
+    match nesting::take_observed::<T>(bytes, nesting) {
         Err(error) if needs_self_description(&error) => true,
         // The value is nested too deeply, or the type's own validation has rejected it.
         Err(ReadError::Custom(_)) if !has_unknown_variant.get() => true,
@@ -90,7 +90,7 @@ pub fn was_never_readable<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> bool
 }
 
 /// Records whether an enum has met a variant that it does not know.
-impl Dialect for &Cell<bool> {
+impl Observer for &Cell<bool> {
     fn on_unknown_variant(self) {
         self.set(true);
     }

@@ -1,15 +1,9 @@
 //! The encodings of a state machine whose types use serde.
 
 #[cfg(feature = "postcard")]
-mod added_fields;
-#[cfg(feature = "postcard")]
 mod cbor;
 #[cfg(feature = "postcard")]
-mod census;
-#[cfg(feature = "postcard")]
 mod compact;
-#[cfg(feature = "postcard")]
-mod defaults;
 #[cfg(feature = "postcard")]
 mod sink;
 #[cfg(feature = "postcard")]

@@ -5,7 +5,9 @@ use alloc::vec::Vec;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    Encoding, Syntax, cbor, compact, defaults,
+    Encoding, Syntax,
+    cbor::{self, Form},
+    compact,
     sink::{Matcher, Sink},
 };
 use crate::rsm::{
@@ -86,9 +88,9 @@ impl Syntax {
         value: &T,
         out: &mut Vec<u8>,
     ) -> Result<(), FormatError> {
-        match self {
-            Self::Postcard => self.write_to(role, value, out),
-            _ => defaults::write_request(value, out, role.levels()),
+        match self.cbor_form() {
+            None => self.write_to(role, value, out),
+            Some(form) => cbor::write_request(form, value, out, role.levels()),
         }
     }
 
@@ -103,21 +105,22 @@ impl Syntax {
         match self {
             Self::Postcard => compact::read(bytes, role.levels()),
             _ if role == Role::Result => cbor::read_known_fields(bytes, role.levels()),
-            _ => cbor::read(bytes, role),
+            _ => Ok(cbor::read(bytes, role)?.value),
         }
     }
 
     /// Checks that the encoded state `bytes` decodes to the state that was encoded, and returns that state.
-    pub(in crate::rsm) fn check_state<T: Serialize + DeserializeOwned>(
+    #[doc(hidden)]
+    pub fn check_state<T: Serialize + DeserializeOwned>(
         self,
         bytes: &[u8],
     ) -> Result<T, FormatError> {
-        // The comparison of the bytes also notices a dropped field, so decoding need not.
-        let state = match self {
-            Self::Postcard => compact::read::<T>(bytes, STATE_DEPTH_MAX),
-            _ => cbor::read_known_fields(bytes, STATE_DEPTH_MAX),
-        };
-        let state = state.map_err(|_| FormatError::Unreadable)?;
+        if self != Self::Postcard {
+            let state = cbor::read(bytes, Role::State).ok().filter(|state| state.is_written_back);
+            return state.map(|state| state.value).ok_or(FormatError::Unreadable);
+        }
+
+        let state = self.read(Role::State, bytes).map_err(|_| FormatError::Unreadable)?;
         self.check_writes_as(Role::State, &state, bytes)?;
         Ok(state)
     }
@@ -131,7 +134,16 @@ impl Syntax {
         self,
         bytes: &[u8],
     ) -> Result<(), FormatError> {
-        let command: T = self.read(Role::Request, bytes)?;
+        let command: T = if self == Self::PrefixedCbor {
+            // A replica of release 0.2.0 would stop at a command that only later releases can read.
+            let decoded = cbor::read(bytes, Role::Request)?;
+            if decoded.needs_newer_reader {
+                return Err(FormatError::Unreadable);
+            }
+            decoded.value
+        } else {
+            self.read(Role::Request, bytes)?
+        };
         if self.check_writes_as(Role::Request, &command, bytes).is_ok() {
             return Ok(());
         }
@@ -160,9 +172,17 @@ impl Syntax {
         value: &impl Serialize,
         out: &mut impl Sink,
     ) -> Result<(), FormatError> {
+        match self.cbor_form() {
+            None => compact::write(value, out, role.levels()),
+            Some(form) => cbor::write(form, value, out, role.levels()),
+        }
+    }
+
+    const fn cbor_form(self) -> Option<Form> {
         match self {
-            Self::Postcard => compact::write(value, out, role.levels()),
-            _ => cbor::write(value, out, role.levels()),
+            Self::Postcard => None,
+            Self::PrefixedCbor => Some(Form::First),
+            Self::Cbor => Some(Form::Second),
         }
     }
 }

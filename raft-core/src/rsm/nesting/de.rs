@@ -1,4 +1,4 @@
-//! The nesting limit and the dialect for deserialization.
+//! The nesting limit for deserialization.
 
 use alloc::{string::String, vec::Vec};
 use core::fmt;
@@ -7,12 +7,12 @@ use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
-use super::{Dialect, Nested, Nesting, TOO_DEEP, is_set};
+use super::{Nested, Nesting, Observer, TOO_DEEP};
 
 type Name = &'static str;
 type Names = &'static [&'static str];
 
-fn enter<X: Dialect, E: Error>(nesting: Nesting<X>, levels: u32) -> Result<Nesting<X>, E> {
+fn enter<X: Observer, E: Error>(nesting: Nesting<X>, levels: u32) -> Result<Nesting<X>, E> {
     nesting.deeper(levels).ok_or_else(|| E::custom(TOO_DEEP))
 }
 
@@ -40,7 +40,7 @@ macro_rules! compounds {
     )*};
 }
 
-impl<'de, D: Deserializer<'de>, X: Dialect> Deserializer<'de> for Nested<D, X> {
+impl<'de, D: Deserializer<'de>, X: Observer> Deserializer<'de> for Nested<D, X> {
     type Error = D::Error;
 
     scalars! {
@@ -48,6 +48,7 @@ impl<'de, D: Deserializer<'de>, X: Dialect> Deserializer<'de> for Nested<D, X> {
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
         deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf
+        deserialize_unit deserialize_identifier deserialize_ignored_any
     }
 
     compounds! {
@@ -55,84 +56,16 @@ impl<'de, D: Deserializer<'de>, X: Dialect> Deserializer<'de> for Nested<D, X> {
         0 deserialize_tuple(len: usize);
         0 deserialize_tuple_struct(name: Name, len: usize);
         0 deserialize_struct(name: Name, fields: Names);
+        0 deserialize_unit_struct(name: Name);
+        0 deserialize_option(); // `visit_some` counts this level.
+        1 deserialize_seq();
         1 deserialize_map();
-    }
-
-    fn deserialize_enum<V: Visitor<'de>>(
-        self,
-        name: Name,
-        variants: Names,
-        visitor: V,
-    ) -> Result<V::Value, D::Error> {
-        let nesting = enter::<X, D::Error>(self.nesting, 1)?;
-        nesting.dialect.begin_enum(variants);
-        self.inner.deserialize_enum(name, variants, nesting.wrap(visitor))
-    }
-
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        if X::IS_LIKE_JSON && is_set::<V::Value>() {
-            self.nesting.dialect.on_unseen_loss();
-        }
-        let nesting = enter::<X, D::Error>(self.nesting, 1)?;
-        self.inner.deserialize_seq(nesting.wrap(visitor))
-    }
-
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        // `visit_some` counts this level of nesting.
-        let visitor = self.nesting.wrap(visitor);
-        if self.nesting.dialect.take_some() {
-            return visitor.visit_some(self.inner);
-        }
-        self.inner.deserialize_option(visitor)
-    }
-
-    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        if self.nesting.dialect.take_null() {
-            return visitor.visit_unit();
-        }
-        self.inner.deserialize_unit(visitor)
-    }
-
-    fn deserialize_unit_struct<V: Visitor<'de>>(
-        self,
-        _: Name,
-        visitor: V,
-    ) -> Result<V::Value, D::Error> {
-        self.deserialize_unit(visitor)
-    }
-
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        let dialect = self.nesting.dialect;
-        dialect.on_unseen_loss();
-
-        if dialect.take_null() {
-            visitor.visit_unit()
-        } else if dialect.take_some() {
-            self.nesting.wrap(visitor).visit_some(self.inner)
-        } else {
-            let nesting = enter::<X, D::Error>(self.nesting, 1)?;
-            self.inner.deserialize_any(nesting.wrap(visitor))
-        }
-    }
-
-    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        if X::IS_LIKE_JSON {
-            // The keys of a flattened map are read as identifiers, and may be numbers.
-            return self.inner.deserialize_any(self.nesting.wrap(visitor));
-        }
-        self.inner.deserialize_identifier(visitor)
-    }
-
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        if self.nesting.dialect.take_null() {
-            return visitor.visit_unit();
-        }
-        self.nesting.dialect.on_ignored();
-        self.deserialize_any(visitor)
+        1 deserialize_enum(name: Name, variants: Names);
+        1 deserialize_any();
     }
 
     fn is_human_readable(&self) -> bool {
-        X::IS_LIKE_JSON
+        false
     }
 }
 
@@ -145,7 +78,7 @@ macro_rules! visits {
     )*};
 }
 
-impl<'de, V: Visitor<'de>, X: Dialect> Visitor<'de> for Nested<V, X> {
+impl<'de, V: Visitor<'de>, X: Observer> Visitor<'de> for Nested<V, X> {
     type Value = V::Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -184,7 +117,7 @@ impl<'de, V: Visitor<'de>, X: Dialect> Visitor<'de> for Nested<V, X> {
     }
 }
 
-impl<'de, S: DeserializeSeed<'de>, X: Dialect> DeserializeSeed<'de> for Nested<S, X> {
+impl<'de, S: DeserializeSeed<'de>, X: Observer> DeserializeSeed<'de> for Nested<S, X> {
     type Value = S::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, inner: D) -> Result<S::Value, D::Error> {
@@ -192,7 +125,7 @@ impl<'de, S: DeserializeSeed<'de>, X: Dialect> DeserializeSeed<'de> for Nested<S
     }
 }
 
-impl<'de, A: SeqAccess<'de>, X: Dialect> SeqAccess<'de> for Nested<A, X> {
+impl<'de, A: SeqAccess<'de>, X: Observer> SeqAccess<'de> for Nested<A, X> {
     type Error = A::Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(
@@ -207,7 +140,7 @@ impl<'de, A: SeqAccess<'de>, X: Dialect> SeqAccess<'de> for Nested<A, X> {
     }
 }
 
-impl<'de, A: MapAccess<'de>, X: Dialect> MapAccess<'de> for Nested<A, X> {
+impl<'de, A: MapAccess<'de>, X: Observer> MapAccess<'de> for Nested<A, X> {
     type Error = A::Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(
@@ -226,7 +159,7 @@ impl<'de, A: MapAccess<'de>, X: Dialect> MapAccess<'de> for Nested<A, X> {
     }
 }
 
-impl<'de, A: EnumAccess<'de>, X: Dialect> EnumAccess<'de> for Nested<A, X> {
+impl<'de, A: EnumAccess<'de>, X: Observer> EnumAccess<'de> for Nested<A, X> {
     type Error = A::Error;
     type Variant = Nested<A::Variant, X>;
 
@@ -235,12 +168,12 @@ impl<'de, A: EnumAccess<'de>, X: Dialect> EnumAccess<'de> for Nested<A, X> {
         seed: S,
     ) -> Result<(S::Value, Self::Variant), A::Error> {
         let found = self.inner.variant_seed(seed);
-        let (tag, variant) = found.inspect_err(|_| self.nesting.dialect.on_unknown_variant())?;
+        let (tag, variant) = found.inspect_err(|_| self.nesting.observer.on_unknown_variant())?;
         Ok((tag, self.nesting.wrap(variant)))
     }
 }
 
-impl<'de, D: VariantAccess<'de>, X: Dialect> VariantAccess<'de> for Nested<D, X> {
+impl<'de, D: VariantAccess<'de>, X: Observer> VariantAccess<'de> for Nested<D, X> {
     type Error = D::Error;
 
     fn unit_variant(self) -> Result<(), D::Error> {

@@ -1,9 +1,9 @@
-//! Adapters between serde's types and an encoding, which limit how deeply values are nested.
+//! Adapters between serde's types and postcard, which limit how deeply values are nested.
 //!
 //! Serde handles a recursive type by recursion, so a few kilobytes of input can overflow the stack,
 //! which aborts the process. The adapters in this module count each enum, `Some`, sequence and map
-//! as one level, because a finite value of a recursive type must pass through one of these. They see
-//! every part of a value, so they also call the hooks of the encoding's [`Dialect`].
+//! as one level, because a finite value of a recursive type must pass through one of these. The
+//! reader and the writer of CBOR count the same levels themselves.
 
 use alloc::vec::Vec;
 
@@ -28,67 +28,24 @@ pub(super) fn is_set<T>() -> bool {
     core::any::type_name::<T>().split('<').next().is_some_and(|path| path.ends_with("Set"))
 }
 
-/// The ways in which an encoding departs from the crate that implements it, and the events that it
-/// observes. The defaults change nothing.
-pub(super) trait Dialect: Copy {
-    /// Whether the encoding treats values as JSON does: the unit is null, and types such as
-    /// addresses and UUIDs take their form for humans.
-    ///
-    /// Serde buffers flattened structs and tagged enums, and reads that buffer in the form for
-    /// humans whatever the encoding reports.
-    const IS_LIKE_JSON: bool = false;
-
-    /// Called before the content of a `Some` is written.
-    fn begin_some(self) {}
-
-    /// Returns the name under which a field of a struct is written.
-    fn field_name(self, name: &'static str) -> &'static str {
-        name
-    }
-
-    /// Called when `skip_serializing_if` leaves a field out.
-    fn on_skipped_field(self) {}
-
-    /// Called before a map of unknown length is written. That may be a struct with `flatten`, which
-    /// does not report the fields that it leaves out.
-    fn begin_open_map(self) {}
-
-    /// Consumes the marker of a `Some` whose content is blank, if that comes next.
-    fn take_some(self) -> bool {
-        false
-    }
-
-    /// Consumes a null, if that comes next.
-    fn take_null(self) -> bool {
-        false
-    }
-
-    /// Called when a type reads a value of which it may drop parts without a further call.
-    fn on_unseen_loss(self) {}
-
-    /// Called before a type discards the next value, unless that is a null.
-    fn on_ignored(self) {}
-
-    /// Called before an enum with these variants is read.
-    fn begin_enum(self, _variants: &[&str]) {}
-
+/// Observes the reading of a value.
+pub(super) trait Observer: Copy {
     /// Called when an enum does not know the variant that was read.
     fn on_unknown_variant(self) {}
 }
 
-/// The dialect of postcard, which needs no changes.
-impl Dialect for () {}
+impl Observer for () {}
 
 /// The state that the adapters pass down into a value.
 #[derive(Clone, Copy)]
 pub(super) struct Nesting<X> {
     /// The number of levels that may still be entered.
     pub(super) levels: u32,
-    pub(super) dialect: X,
+    pub(super) observer: X,
 }
 
-impl<X: Dialect> Nesting<X> {
-    /// Applies the limit and the dialect to a value, a serializer or a deserializer.
+impl<X: Observer> Nesting<X> {
+    /// Applies the limit to a value, a serializer or a deserializer.
     pub(super) const fn wrap<T>(self, inner: T) -> Nested<T, X> {
         Nested { inner, nesting: self }
     }
@@ -112,7 +69,7 @@ pub(super) type ReadError = DeserializerError<UnexpectedEnd, !>;
 
 /// Like [`postcard::to_vec`], but fails with `Custom` beyond `levels` of nesting.
 pub(crate) fn to_vec(value: &impl Serialize, levels: u32) -> Result<Vec<u8>, WriteError> {
-    postcard::to_vec(&Nesting { levels, dialect: () }.wrap(value))
+    postcard::to_vec(&Nesting { levels, observer: () }.wrap(value))
 }
 
 /// Like [`postcard::take_from_bytes`], but fails with `Custom` beyond `levels` of nesting.
@@ -120,13 +77,13 @@ pub(crate) fn take_from_bytes<T: DeserializeOwned>(
     bytes: &[u8],
     levels: u32,
 ) -> Result<(T, &[u8]), ReadError> {
-    take_in_dialect(bytes, Nesting { levels, dialect: () })
+    take_observed(bytes, Nesting { levels, observer: () })
 }
 
-/// Like [`take_from_bytes`], but also calls the hooks of a dialect.
-pub(super) fn take_in_dialect<T: DeserializeOwned>(
+/// Like [`take_from_bytes`], but also calls an observer.
+pub(super) fn take_observed<T: DeserializeOwned>(
     bytes: &[u8],
-    nesting: Nesting<impl Dialect>,
+    nesting: Nesting<impl Observer>,
 ) -> Result<(T, &[u8]), ReadError> {
     let mut deserializer = postcard::Deserializer::from_bytes(bytes);
     let value = T::deserialize(nesting.wrap(&mut deserializer))?;

@@ -1,4 +1,4 @@
-//! The nesting limit and the dialect for serialization.
+//! The nesting limit for serialization.
 
 use alloc::string::String;
 use core::fmt::{self, Write};
@@ -8,9 +8,9 @@ use serde::ser::{
     SerializeTuple, SerializeTupleStruct, SerializeTupleVariant, Serializer,
 };
 
-use super::{Dialect, Nested, Nesting, TOO_DEEP};
+use super::{Nested, Nesting, Observer, TOO_DEEP};
 
-impl<T: Serialize + ?Sized, X: Dialect> Serialize for Nested<&T, X> {
+impl<T: Serialize + ?Sized, X: Observer> Serialize for Nested<&T, X> {
     fn serialize<S: Serializer>(&self, inner: S) -> Result<S::Ok, S::Error> {
         self.inner.serialize(self.nesting.wrap(inner))
     }
@@ -40,11 +40,11 @@ macro_rules! compounds {
 
 type Name = &'static str;
 
-fn enter<X: Dialect, E: Error>(nesting: Nesting<X>, levels: u32) -> Result<Nesting<X>, E> {
+fn enter<X: Observer, E: Error>(nesting: Nesting<X>, levels: u32) -> Result<Nesting<X>, E> {
     nesting.deeper(levels).ok_or_else(|| E::custom(TOO_DEEP))
 }
 
-impl<S: Serializer, X: Dialect> Serializer for Nested<S, X> {
+impl<S: Serializer, X: Observer> Serializer for Nested<S, X> {
     type Ok = S::Ok;
     type Error = S::Error;
 
@@ -56,11 +56,12 @@ impl<S: Serializer, X: Dialect> Serializer for Nested<S, X> {
         serialize_u64(value: u64); serialize_u128(value: u128);
         serialize_f32(value: f32); serialize_f64(value: f64);
         serialize_str(value: &str); serialize_bytes(value: &[u8]);
-        serialize_none();
+        serialize_none(); serialize_unit(); serialize_unit_struct(name: Name);
     }
 
     compounds! {
         1 serialize_seq(len: Option<usize>) -> SerializeSeq;
+        1 serialize_map(len: Option<usize>) -> SerializeMap;
         0 serialize_tuple(len: usize) -> SerializeTuple;
         0 serialize_tuple_struct(name: Name, len: usize) -> SerializeTupleStruct;
         0 serialize_struct(name: Name, len: usize) -> SerializeStruct;
@@ -70,27 +71,8 @@ impl<S: Serializer, X: Dialect> Serializer for Nested<S, X> {
             -> SerializeStructVariant;
     }
 
-    type SerializeMap = Nested<S::SerializeMap, X>;
-
-    fn serialize_map(self, len: Option<usize>) -> Result<Self::SerializeMap, S::Error> {
-        let nesting = enter::<X, S::Error>(self.nesting, 1)?;
-        if len.is_none() {
-            nesting.dialect.begin_open_map();
-        }
-        Ok(nesting.wrap(self.inner.serialize_map(len)?))
-    }
-
-    fn serialize_unit(self) -> Result<S::Ok, S::Error> {
-        if X::IS_LIKE_JSON { self.inner.serialize_none() } else { self.inner.serialize_unit() }
-    }
-
-    fn serialize_unit_struct(self, _: Name) -> Result<S::Ok, S::Error> {
-        self.serialize_unit()
-    }
-
     fn serialize_some<T: Serialize + ?Sized>(self, inner: &T) -> Result<S::Ok, S::Error> {
         let nesting = enter::<X, S::Error>(self.nesting, 1)?;
-        nesting.dialect.begin_some();
         self.inner.serialize_some(&nesting.wrap(inner))
     }
 
@@ -124,22 +106,21 @@ impl<S: Serializer, X: Dialect> Serializer for Nested<S, X> {
     }
 
     fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<S::Ok, S::Error> {
-        // Postcard would ignore a failure to format and write a part of the text. CBOR would cut a
-        // long text into chunks, unlike an equal `String`.
+        // Postcard would ignore a failure to format and write a part of the text.
         let mut text = String::new();
         write!(text, "{value}").map_err(S::Error::custom)?;
         self.inner.serialize_str(&text)
     }
 
     fn is_human_readable(&self) -> bool {
-        X::IS_LIKE_JSON
+        false
     }
 }
 
 /// Implements the traits that serialize the members of a compound value.
 macro_rules! members {
     ($($compound:ident { $($method:ident($($key:ident)?)),* })*) => {$(
-        impl<S: $compound, X: Dialect> $compound for Nested<S, X> {
+        impl<S: $compound, X: Observer> $compound for Nested<S, X> {
             type Ok = S::Ok;
             type Error = S::Error;
 
@@ -148,14 +129,8 @@ macro_rules! members {
                 $($key: Name,)?
                 inner: &T,
             ) -> Result<(), S::Error> {
-                $(let $key = self.nesting.dialect.field_name($key);)?
                 self.inner.$method($($key,)? &self.nesting.wrap(inner))
             })*
-
-            $($(fn skip_field(&mut self, $key: Name) -> Result<(), S::Error> {
-                self.nesting.dialect.on_skipped_field();
-                self.inner.skip_field($key)
-            })?)*
 
             fn end(self) -> Result<S::Ok, S::Error> {
                 self.inner.end()

@@ -19,14 +19,125 @@ use raft_core::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use super::world::World;
+use super::{
+    serde_idioms::{Dice, Tree},
+    world::World,
+};
 
 fn assert_round_trip<T: Debug + PartialEq + Serialize + DeserializeOwned>(value: T) {
-    let bytes = Encoding::Cbor.encode(&value).unwrap();
-    for end in 0..bytes.len() {
-        assert!(Encoding::Cbor.decode::<T>(&bytes[..end]).is_err(), "{value:?} cut at {end}");
+    for syntax in [Syntax::PrefixedCbor, Syntax::Cbor] {
+        let bytes = encode(syntax, &value);
+        for end in 0..bytes.len() {
+            assert!(Encoding::Cbor.decode::<T>(&bytes[..end]).is_err(), "{value:?} cut at {end}");
+        }
+        assert_eq!(Encoding::Cbor.decode::<T>(&bytes).as_ref(), Ok(&value));
     }
-    assert_eq!(Encoding::Cbor.decode::<T>(&bytes), Ok(value));
+}
+
+fn encode(syntax: Syntax, value: &impl Serialize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    syntax.write(Role::State, value, &mut bytes).unwrap();
+    bytes
+}
+
+/// Returns what arrives of `tree` as a command, a query, a result and a state.
+fn in_every_role(tree: &Tree) -> [Result<Tree, FormatError>; 4] {
+    [Role::Proposal, Role::Request, Role::Result, Role::State].map(|role| {
+        let mut bytes = Vec::new();
+        match role {
+            Role::Proposal | Role::Request => Syntax::Cbor.write_request(role, tree, &mut bytes)?,
+            Role::Result | Role::State => Syntax::Cbor.write(role, tree, &mut bytes)?,
+        }
+        match role {
+            Role::Proposal => Syntax::Cbor.check_command::<Tree>(&bytes)?,
+            Role::State => return Syntax::Cbor.check_state(&bytes),
+            Role::Request | Role::Result => {}
+        }
+        Syntax::Cbor.read(role, &bytes)
+    })
+}
+
+const SEEDS: u64 = 3_000;
+
+#[test]
+fn every_value_that_survives_json_survives_cbor() {
+    let mut survivors = 0;
+    for seed in 0..SEEDS {
+        let tree = Dice(seed).tree(seed as u32 % 5);
+        let text = serde_json::to_string(&tree);
+        if text.and_then(|text| serde_json::from_str::<Tree>(&text)).is_ok_and(|copy| copy == tree)
+        {
+            survivors += 1;
+            for (position, copy) in in_every_role(&tree).iter().enumerate() {
+                assert_eq!(copy.as_ref(), Ok(&tree), "seed {seed}, role {position}");
+            }
+        }
+    }
+    assert!((SEEDS * 3 / 4..SEEDS).contains(&survivors), "{survivors}");
+}
+
+#[test]
+fn a_value_that_json_would_change_survives_cbor_or_is_rejected() {
+    for seed in 0..SEEDS {
+        let tree = Dice(seed).tree(seed as u32 % 5);
+
+        // These types have changed their values before the encoding sees them.
+        let text = format!("{tree:?}");
+        if !text.contains("ThroughValue") && !text.contains("Ratio") {
+            for copy in in_every_role(&tree).into_iter().flatten() {
+                assert_eq!(copy, tree, "seed {seed}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_list_of_bytes_is_as_short_as_in_postcard() {
+    let list: Vec<u8> = (0..=u8::MAX).cycle().take(10_000).collect();
+    let queue = std::collections::VecDeque::from(list.clone());
+
+    assert_eq!(encode(Syntax::Cbor, &list).len(), 10_010);
+    assert_eq!(encode(Syntax::Cbor, &queue), encode(Syntax::Cbor, &list));
+    assert_eq!(encode(Syntax::Cbor, &[200_u8; 32]).len(), 41);
+
+    let wider: Vec<Option<u32>> = Encoding::Cbor.decode(&encode(Syntax::Cbor, &list)).unwrap();
+    assert!(wider.into_iter().eq(list.iter().map(|byte| Some(u32::from(*byte)))));
+    let set = Encoding::Cbor.decode::<HashSet<u8>>(&encode(Syntax::Cbor, &list));
+    assert_eq!(set, Err(FormatError::UnknownField));
+}
+
+#[test]
+fn the_bytes_of_both_forms_of_cbor_are_fixed() {
+    #[derive(Serialize)]
+    struct Sample {
+        a: Option<u8>,
+        b: (Vec<u8>, Vec<u8>, ()),
+    }
+    let sample = Sample { a: Some(0), b: (vec![24; 8], vec![1], ()) };
+
+    let first = b"\xd9\xd9\xf7\xa2\x61a\xd9\xd3\x4f\x00\x61b\x83\x88";
+    let first = [first.as_slice(), &[24; 16], b"\x81\x01\xf6"].concat();
+    let second = b"\xda\x00\x00\xd9\xf7\xbf\x61a\xd9\xd3\x4f\x00\x61b\x9f\xd8\x40\x48";
+    let second = [second.as_slice(), &[24; 8], b"\x81\x01\xf6\xff\xff"].concat();
+    assert_eq!(encode(Syntax::PrefixedCbor, &sample), first);
+    assert_eq!(encode(Syntax::Cbor, &sample), second);
+}
+
+#[test]
+fn the_first_form_keeps_the_values_and_the_commands_of_release_0_2_0() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    struct Order {
+        cents: u64,
+    }
+
+    let blob = encode(Syntax::PrefixedCbor, &bytes::Bytes::from("abc"));
+    assert_eq!(Syntax::Cbor.read(Role::Request, &blob), Ok(Untagged::Text("abc".into())));
+
+    // That release wrote such a state without being able to load it, and rejected such a command.
+    let order = encode(Syntax::PrefixedCbor, &Order { cents: 5 });
+    assert_eq!(Encoding::Cbor.decode(&order), Ok(Order { cents: 5 }));
+    assert_eq!(Syntax::PrefixedCbor.check_command::<Order>(&order), Err(FormatError::Unreadable));
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -225,12 +336,17 @@ fn cbor_rejects_postcard_and_deep_nesting_and_survives_any_changed_byte() {
     let thread = std::thread::Builder::new().stack_size(64 << 20).spawn(decode);
     assert!(thread.unwrap().join().unwrap());
 
-    let intact = Encoding::Cbor.encode(&json!({ "op": "Ping", "a": [1, "b", null, 0.5] })).unwrap();
-    for position in 0..intact.len() {
+    let value = Flattened { tags: vec!['a'], rest: [("n".into(), Untagged::Number(-1))].into() };
+    let first = encode(Syntax::PrefixedCbor, &json!({ "op": "Ping", "a": [1, "b", null, 0.5] }));
+    let second = encode(Syntax::Cbor, &(value, [7_u8; 8], Some(0)));
+    let places = [&first, &second].map(|intact| (0..intact.len()).map(move |at| (intact, at)));
+
+    for (intact, position) in places.into_iter().flatten() {
         for byte in 0..=u8::MAX {
             let mut bytes = intact.clone();
             bytes[position] = byte;
             let _as_value = Encoding::Cbor.decode::<Value>(&bytes);
+            let _as_ignored = Syntax::Cbor.read::<(Sparse, [u8; 8], u8)>(Role::Result, &bytes);
             let _as_tagged = Encoding::Cbor.decode::<Tagged>(&bytes);
         }
     }

@@ -17,6 +17,7 @@ pub(crate) mod ran;
 pub(crate) mod replica;
 pub(crate) mod retries;
 pub(crate) mod scripted_client;
+pub(crate) mod serde_idioms;
 pub(crate) mod server_guarantees;
 pub(crate) mod servers;
 pub(crate) mod service;

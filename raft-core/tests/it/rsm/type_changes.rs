@@ -46,10 +46,15 @@ where
     assert_eq!(conflict.is_some(), reverse.is_some(), "both sides of a connection must agree");
 
     let decode = |encoding: Encoding| encoding.decode(&encoding.encode(old).unwrap()).ok();
-    Outcome {
-        postcard: decode(Encoding::Postcard).filter(|_| conflict.is_none()),
-        cbor: decode(Encoding::Cbor),
-    }
+    let cbor: Option<New> = decode(Encoding::Cbor);
+
+    let mut bytes = Vec::new();
+    Syntax::Cbor.write(Role::State, old, &mut bytes).unwrap();
+    let second: Option<New> = Encoding::Cbor.decode(&bytes).ok();
+    let encode = |value| Encoding::Cbor.encode(value);
+    assert_eq!(encode(&second), encode(&cbor), "both forms of CBOR must agree");
+
+    Outcome { postcard: decode(Encoding::Postcard).filter(|_| conflict.is_none()), cbor }
 }
 
 /// Like [`decode`], and checks that a server would not warn of the change.
@@ -204,6 +209,29 @@ fn a_field_of_the_state_cannot_stop_being_written() {
 }
 
 #[test]
+fn a_field_that_is_only_written_hides_no_dropped_field() {
+    types! {
+        #[serde(tag = "kind")]
+        struct Order { cents: u32 }
+        #[serde(tag = "kind", rename = "Order")]
+        struct Noted { cents: u32, #[serde(default = "five")] fee: u32 }
+        #[serde(tag = "kind", rename = "Order")]
+        struct Renamed { #[serde(default = "five")] price: u32 }
+        struct Unread { #[serde(skip_deserializing)] cents: u32 }
+    }
+    const fn five() -> u32 {
+        5
+    }
+    let order = Order { cents: 7 };
+
+    assert_eq!(decode(&order).cbor, Some(Noted { cents: 7, fee: 5 }));
+    assert_eq!(decode(&Noted { cents: 7, fee: 0 }).cbor, Some(Order { cents: 7 }));
+    assert_eq!(decode::<_, Order>(&Noted { cents: 7, fee: 5 }).cbor, None);
+    assert_eq!(decode::<_, Renamed>(&order).cbor, None);
+    assert_eq!(decode::<_, Unread>(&Unread { cents: 7 }).cbor, None);
+}
+
+#[test]
 fn old_code_reads_an_added_field_only_while_it_is_blank() {
     types! {
         struct Counted { from: u32, to: u32, fee: u32 }
@@ -295,6 +323,9 @@ fn no_encoding_allows_a_field_or_a_used_variant_to_be_removed() {
 #[test]
 fn no_encoding_allows_a_field_to_get_an_unrelated_type() {
     assert_eq!(read(&0_u32), in_neither::<String>());
+    assert_eq!(read(&u64::MAX), in_neither::<f64>());
+    assert_eq!(read(&0.1_f64), in_neither::<f32>());
+    assert_eq!(decode::<_, Transfer>(&(1_u32, 2_u32)).cbor, None);
     assert_eq!(read(&vec![1_u32]), in_neither::<Option<u32>>());
 }
 
