@@ -6,7 +6,7 @@
 //! queue --id 4 --data n4 --listen 127.0.0.1:7004 --join 127.0.0.1:7001
 //! ```
 
-use raft_runtime::{Applying, Config, Encoding, Machine};
+use raft_runtime::{Applying, Config, Machine};
 use serde::{Deserialize, Serialize};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -23,7 +23,6 @@ impl Machine for Queue {
     type Reply = Option<String>;
     type Query = ();
     type Answer = usize;
-    const ENCODING: Encoding = Encoding::Cbor;
     fn apply(&mut self, _: &Applying, command: Command) -> Option<String> {
         let Command::Enqueue { item } = command else { return self.0.pop_front() };
         self.0.push_back(item);

@@ -19,7 +19,6 @@ impl Machine for Queue {
     type Reply = Option<String>;
     type Query = ();
     type Answer = usize;
-    const ENCODING: Encoding = Encoding::Cbor;
     const VERSION: u32 = 2;
 
     fn apply(&mut self, _: &Applying, command: Command) -> Option<String> {

@@ -69,12 +69,6 @@ impl Draft {
         self.meta.index()
     }
 
-    /// Returns the group's application version at that entry.
-    #[must_use]
-    pub const fn version(&self) -> u32 {
-        self.version
-    }
-
     /// Creates a second state machine from the captured `initial` state. It waits for the data of the
     /// snapshot `base`, unless that has none.
     ///
@@ -111,11 +105,11 @@ impl Draft {
         machine.machine().encode_state(self.current.syntax)
     }
 
-    /// Reads the encoded `state` back. Returns the snapshot, and the state machine that it has read.
+    /// Reads the encoded `state` back. Returns the snapshot.
     ///
     /// # Errors
     /// Returns a [`FormatError`] if `state` does not decode to the state that was encoded.
-    pub fn finish<M: Format>(self, state: Vec<u8>) -> Result<(Save<M>, M), FormatError> {
+    pub fn finish<M: Format>(self, state: Vec<u8>) -> Result<Save<M>, FormatError> {
         let Self { id, meta, version, current, older, .. } = self;
         let (machine, capture) = M::read_back(current.syntax, state.into())?;
 
@@ -124,6 +118,6 @@ impl Draft {
         let (prefix, capture) = older.unwrap_or((current.prefix, capture));
 
         let image = Image::new(prefix, &machine, capture);
-        Ok((Save { id, meta, image }, machine))
+        Ok(Save { id, meta, image })
     }
 }

@@ -8,7 +8,7 @@ use super::{
     limits::Limits,
     machine::{Applying, SessionId},
     sessions::Session,
-    state::State,
+    state::{State, owner},
     write::{EncodedCommand, SessionCommand, plain_command, session_command},
 };
 use crate::{
@@ -39,34 +39,42 @@ impl<M: Format> State<M> {
         }
 
         let mut at = Applying { now_ns: clock, version: self.version, ..Applying::default() };
+        let syntax = self.syntax_at(self.version);
         let mut session = None;
-        if let Some(write) = session_command(&first.entry.payload) {
-            at.session = Some(write.session);
-            session = self.sessions.renew(write.session, write.acknowledged, start, clock).ok();
+        if let Some(SessionCommand { session: id, acknowledged, .. }) =
+            session_command(&first.entry.payload)
+            && let Ok(renewed) = self.sessions.renew(id, acknowledged, start, clock)
+        {
+            at.session = owner(self.rules.as_ref(), id, renewed);
+            session = Some((id, renewed));
         }
 
         while let Some(&entry) = entries.peek()
             && follows(self.index, &entry)
             && entry.entry.stamp <= clock
             && self.machine.replicated_deadline_ns().is_none_or(|deadline| clock < deadline)
-            && let Some(write) =
-                admit(entry.entry, at.session.zip(session.as_deref()), &self.limits)
+            && let Some(write) = admit(
+                entry.entry,
+                session.as_ref().map(|(id, session)| (*id, &**session)),
+                &self.limits,
+            )
             && let Ok(command) = write.command.decode::<M>(at.version)
         {
             let index = entry.position.index;
-            at.index = index;
+            at.entry = index;
             at.term = entry.position.term;
+            self.calls.begin(&mut at);
             let reply = self.machine.try_apply(&at, command);
             self.clock = clock;
             let reply = reply.map_err(|failure| Stop::Host { index, failure })?;
 
-            if let Some(Session { replies, .. }) = &mut session {
+            if let Some((_, Session { replies, .. })) = &mut session {
                 let bytes_max = self.limits.replies_bytes_max;
                 replies.acknowledge(write.acknowledged);
                 replies.insert_reply::<M>(
                     write.serial,
                     &reply,
-                    at.version,
+                    syntax,
                     bytes_max,
                     &mut self.encoder,
                 );

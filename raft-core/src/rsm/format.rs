@@ -215,22 +215,9 @@ pub trait Format: Machine + Sized {
         Vec::new()
     }
 
-    /// Returns the type of a part of the state that can change behind a shared reference.
-    #[doc(hidden)]
-    fn mutable_part() -> Option<&'static str> {
-        None
-    }
-
     /// Returns the digests of the state's fields, if serde encodes the state.
     #[doc(hidden)]
     fn field_digests(&self) -> Option<FieldDigests> {
-        None
-    }
-
-    /// Like [`Format::field_digests`], after a conversion to the format of the older `version` and
-    /// back.
-    #[doc(hidden)]
-    fn field_digests_via(&self, _version: u32) -> Option<FieldDigests> {
         None
     }
 

@@ -10,13 +10,16 @@ use core::{fmt, iter::Once};
 use bytes::Bytes;
 
 use super::{
+    calls::Calls,
     codec::{Codec, Reader, codec},
+    encoding::Syntax,
     error::ImageError,
     field_digests::FieldDigests,
     format::{Format, FormatError},
     limits::Limits,
     machine::HostFailure,
     pieces::Pieces,
+    rules::{Adopted, Rules, syntax_of},
     sessions::{Sessions, SessionsSnapshot},
     state::State,
     timer::{Suspension, Timer},
@@ -34,6 +37,9 @@ const BASIC: u8 = 1;
 const EXTENDED: u8 = 2;
 /// The format with an [`Extension`] and a [`Description`] after the head.
 const DESCRIBED: u8 = 3;
+/// The format of a group that has adopted the [`Rules`], with an [`Extension`], an optional
+/// [`Description`], the rules and the index of the latest call after the head.
+const RULED: u8 = 4;
 
 struct Head {
     machine_id: u64,
@@ -90,6 +96,8 @@ pub(super) struct Prefix {
     head: Head,
     extension: Extension,
     description: Option<Description>,
+    /// The rules, and the index of the latest call of the state machine.
+    rules: Option<(Rules, LogIndex)>,
     sessions: SessionsSnapshot,
 }
 
@@ -108,11 +116,13 @@ impl Prefix {
             }
             _ => None,
         };
-        Self { head, extension, description, sessions: state.sessions.freeze() }
+        let rules = state.rules.clone().map(|rules| (rules, state.calls.latest_index()));
+        Self { head, extension, description, rules, sessions: state.sessions.freeze() }
     }
 
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         let format = match self.description {
+            _ if self.rules.is_some() => RULED,
             Some(_) => DESCRIBED,
             None if self.extension != Extension::default() => EXTENDED,
             None => BASIC,
@@ -123,7 +133,10 @@ impl Prefix {
         if format != BASIC {
             self.extension.write(out);
         }
-        if let Some(description) = &self.description {
+        if let Some(rules) = &self.rules {
+            self.description.write(out);
+            rules.write(out);
+        } else if let Some(description) = &self.description {
             description.write(out);
         }
         self.sessions.write(out);
@@ -279,6 +292,10 @@ impl Codec for Preamble {
 pub struct Provenance {
     /// The application version in whose format the state was serialized.
     pub written_by: u32,
+    /// The syntax in which a serde state was read.
+    pub syntax: Syntax,
+    /// The rules of the group at the snapshot, if it had adopted them.
+    pub adopted: Option<Adopted>,
     /// Whether [`Machine::from_older`](super::Machine::from_older) has read a serde state.
     pub is_converted: bool,
     /// The writer's description of the state's type, if the snapshot has one.
@@ -333,7 +350,7 @@ impl<M: Format> State<M> {
     ) -> Result<(), ImageError> {
         let damaged = |_| ImageError::Damaged;
         let Preamble(format) = from.read().map_err(damaged)?;
-        if !matches!(format, BASIC | EXTENDED | DESCRIBED) {
+        if !matches!(format, BASIC | EXTENDED | DESCRIBED | RULED) {
             return Err(ImageError::Format(format));
         }
         let head: Head = from.read().map_err(damaged)?;
@@ -341,11 +358,18 @@ impl<M: Format> State<M> {
 
         let extension =
             if format == BASIC { Extension::default() } else { from.read().map_err(damaged)? };
-        let description: Option<Description> =
-            if format == DESCRIBED { Some(from.read().map_err(damaged)?) } else { None };
+        let description: Option<Description> = match format {
+            DESCRIBED => Some(from.read().map_err(damaged)?),
+            RULED => from.read().map_err(damaged)?,
+            _ => None,
+        };
+        let rules: Option<(Rules, LogIndex)> =
+            if format == RULED { Some(from.read().map_err(damaged)?) } else { None };
         let sessions = Sessions::read(from).map_err(damaged)?;
 
-        from.syntax = Some(M::ENCODING.syntax_at(head.written_by));
+        let adopted = rules.as_ref().map(|(rules, _)| rules.summary());
+        let syntax = syntax_of(adopted, M::ENCODING, head.written_by);
+        from.syntax = Some(syntax);
         self.is_torn = true;
         restore(&mut self.machine, head.written_by, from).map_err(ImageError::State)?;
         if !from.drain_and_verify() {
@@ -362,6 +386,8 @@ impl<M: Format> State<M> {
         }
         self.provenance = Some(Provenance {
             written_by: head.written_by,
+            syntax,
+            adopted,
             is_converted: from.is_converted,
             changed_fields,
             description: description.map(|description| description.shape),
@@ -372,6 +398,8 @@ impl<M: Format> State<M> {
         self.version = head.version;
         self.limits = head.limits;
         self.sessions = sessions;
+        self.calls = rules.as_ref().map_or_default(|(_, latest)| Calls::numbered_after(*latest));
+        self.rules = rules.map(|(rules, _)| rules);
         self.addresses = Arc::new(extension.addresses);
         self.timer = Timer::new(&self.machine, extension.suspension);
 

@@ -5,6 +5,7 @@ use alloc::boxed::Box;
 use super::{
     comparison::{ComparisonId, DigestRequest},
     format::Format,
+    rules::Adopted,
     watch::WatchId,
 };
 use crate::{Apply, LogIndex, Output, ReadLevel, ReadTicket, Run, SnapshotId, SnapshotMeta, Term};
@@ -134,6 +135,7 @@ pub struct Report {
     pub(super) applied: LogIndex,
     pub(super) failed: Option<StoppedAt>,
     pub(super) version: u32,
+    pub(super) rules: Option<Adopted>,
     /// The replicated time of the last applied entry.
     pub(super) clock: u64,
     /// The replicated time remaining until a session or the timer is due, in nanoseconds.

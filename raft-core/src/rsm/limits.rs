@@ -5,6 +5,7 @@ use core::fmt;
 use super::codec::codec;
 
 const SECOND_NS: u64 = 1_000_000_000;
+const REPLIES_BYTES_BEFORE_ADOPTION: u64 = 64 << 10;
 
 /// The limits on client sessions.
 ///
@@ -25,7 +26,8 @@ pub struct Limits {
     /// This bounds both a session's concurrent writes and its cached replies. It must be at least
     /// 1.
     pub window: u64,
-    /// The maximum size of the cached replies of one session, in bytes. Default: 64 KiB.
+    /// The maximum size of the cached replies of one session, in bytes. By default, only `window`
+    /// limits them.
     ///
     /// A reply that does not fit is not cached, so a retry of its write gets `Response::ReplyLost`.
     pub replies_bytes_max: u64,
@@ -47,7 +49,7 @@ impl Default for Limits {
         Self {
             sessions_max: 10_000,
             window: 64,
-            replies_bytes_max: 64 << 10,
+            replies_bytes_max: u64::MAX,
             ttl_min_ns: SECOND_NS,
             ttl_max_ns: 3_600 * SECOND_NS,
         }
@@ -55,6 +57,18 @@ impl Default for Limits {
 }
 
 impl Limits {
+    /// Returns the limits of a group that has not adopted the rules, with which its log must replay.
+    pub(super) fn before_adoption() -> Self {
+        Self { replies_bytes_max: REPLIES_BYTES_BEFORE_ADOPTION, ..Self::default() }
+    }
+
+    /// Lifts the limit on cached replies, unless an operator has chosen it.
+    pub(super) fn on_adoption(&mut self) {
+        if self.replies_bytes_max == REPLIES_BYTES_BEFORE_ADOPTION {
+            self.replies_bytes_max = Self::default().replies_bytes_max;
+        }
+    }
+
     /// Checks that the limits are consistent. A leader additionally compares them with its election
     /// timeout.
     ///

@@ -54,18 +54,18 @@ pub trait Machine {
 
     /// The application version that this code implements.
     ///
-    /// Increase it when older code could not process this code's commands or state in the same way.
-    /// A group stays at version 1 until [`Replica::raise_version`] is called.
+    /// A version names the types and the behaviour, so increase it whenever either changes. An existing
+    /// group keeps its version until [`Replica::raise_version`] is called.
     ///
     /// [`Replica::raise_version`]: super::Replica::raise_version
     const VERSION: u32 = 1;
 
-    /// How serde encodes this state machine's types. Choose [`Encoding::Cbor`] for a new program.
+    /// How serde encodes this state machine's types. By default, a new group uses CBOR.
     ///
-    /// The default is [`Encoding::Postcard`]. A group that has data can change it only to
-    /// [`Encoding::CborSince`]. If the state machine implements [`Format`](super::Format) itself, this
-    /// applies only to the requests and results on the network.
-    const ENCODING: Encoding = Encoding::Postcard;
+    /// A group that stores postcard can change only to [`Encoding::CborSince`]. If the state machine
+    /// implements [`Format`](super::Format) itself, this applies only to the requests and results on
+    /// the network.
+    const ENCODING: Encoding = Encoding::Auto;
 
     /// Executes a committed command and returns its result. Every replica must compute the same
     /// state and reply.
@@ -115,9 +115,7 @@ pub trait Machine {
     /// lock or an ephemeral key. The default is `true`.
     ///
     /// [`BlockingClient`](crate::client::BlockingClient) replaces an expired session without
-    /// reporting an error if this was `false` for all of the session's commands. The runtime warns
-    /// of a plain write for which it is `true`, once a call of `session_ended` has reported a key
-    /// or has omitted [`Applying::unchanged`].
+    /// reporting an error if this was `false` for all of the session's commands.
     fn binds_to_session(_command: &Self::Command) -> bool {
         true
     }
@@ -185,8 +183,15 @@ pub trait Machine {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Applying {
-    /// The log index of the command. It is unique, and higher for each later command.
+    /// The index of this call, which is higher for each later command, tick and end of a session. It
+    /// serves as a unique id or as a fencing token.
+    ///
+    /// It is the log index of the entry, unless an earlier call has taken that, because one entry can
+    /// cause several calls. It is then the next unused number.
     pub index: LogIndex,
+    /// The log index of the entry.
+    #[doc(hidden)]
+    pub entry: LogIndex,
     /// The term of the command's entry.
     pub term: Term,
     /// The replicated time in nanoseconds: how long the group has had a working leader. It never
@@ -194,10 +199,8 @@ pub struct Applying {
     pub now_ns: u64,
     /// The group's current application version.
     pub version: u32,
-    /// The session that submitted the command, if any.
-    ///
-    /// A plain write of the runtime has a session too, which ends a few seconds after its last use. Send
-    /// a command that makes its session the owner of something through an explicit session.
+    /// The session that submitted the command, if any. A plain write of the runtime has none, because
+    /// only an explicit session can own data.
     pub session: Option<SessionId>,
     pub(super) touched: RefCell<ChangedKeys>,
 }
@@ -225,7 +228,7 @@ impl Applying {
     /// machine.
     #[must_use]
     pub fn at(index: LogIndex, now_ns: u64) -> Self {
-        Self { index, now_ns, version: 1, ..Self::default() }
+        Self { index, entry: index, now_ns, version: 1, ..Self::default() }
     }
 
     /// Sets the session that submitted the command, for unit tests of a state machine.

@@ -87,6 +87,7 @@
 //! group's version stops its state machine with [`Stop::NewerVersion`].
 
 mod boundary;
+mod calls;
 mod checkpoint;
 mod clock_entries;
 mod codec;
@@ -117,6 +118,7 @@ mod recorded_node;
 mod replica;
 mod replies;
 mod response;
+mod rules;
 #[cfg(feature = "postcard")]
 mod serde;
 mod sessions;
@@ -162,7 +164,7 @@ pub use limits::{Limits, LimitsError};
 pub use machine::{Applying, HostFailure, Machine, SessionId};
 pub use machine_half::MachineHalf;
 #[doc(hidden)]
-pub use offline::{LogSurvey, try_load};
+pub use offline::{LogSurvey, starts_with_cbor, try_load};
 pub use offline::{Renumbering, Replay, first_undecodable};
 pub use pages::Pages;
 pub use pieces::Pieces;
@@ -170,6 +172,10 @@ pub use protocol_half::{ProtocolHalf, Work, WriteError};
 pub use ran::Ran;
 pub use replica::Replica;
 pub use response::{Refusal, Response};
+#[doc(hidden)]
+pub use rules::{Adopted, Adoption};
+#[doc(hidden)]
+pub use sessions::implicit_nonce;
 pub(crate) use sessions::numbering_base;
 pub use watch::{Cause, Ended, Fired, NotArmed, Scope, WatchId};
 pub use write::Write;

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use super::{
     checkpoint::{Contents, DatabaseError, Owner, Provisional, ensure_commit, not_exported},
     codec::{Codec, Reader},
-    encoding::Encoding,
+    encoding::Syntax,
     error::{ImageError, StartError, Stop},
     format::{Format, FormatError},
     image::{Image, Incoming, Preamble, Prefix, Provenance},
     pieces::SUM_BYTES,
     state::State,
-    write::{EncodedCommand, NotDecoded, Record, Write},
+    write::{NotDecoded, Record, Write},
 };
 use crate::{
     Boot, Entries, Entry, EntryKind, LogIndex, Settings, SnapshotMeta,
@@ -224,8 +224,12 @@ impl LogSurvey {
                 {
                     skipped.push(index);
                 }
-                let Some(command) = command_of(entry) else { continue };
-                let is_postcard = M::ENCODING.at(command.needs) == Encoding::Postcard;
+                let Some(Record::Write(Write::Run(command) | Write::InSession { command, .. })) =
+                    record_of(entry)
+                else {
+                    continue;
+                };
+                let is_postcard = command.syntax::<M>() == Syntax::Postcard;
 
                 match command.decode::<M>(M::VERSION) {
                     Ok(_) => {}
@@ -254,14 +258,19 @@ impl LogSurvey {
     }
 }
 
-fn command_of(entry: &Entry) -> Option<EncodedCommand<'_>> {
+/// Returns whether one of `entries` states that its group has only ever used CBOR. That entry precedes
+/// the group's first command.
+#[must_use]
+pub fn starts_with_cbor(entries: &Entries) -> bool {
+    let mut records = entries.iter().filter_map(|next| record_of(next.entry));
+    records.any(|record| matches!(record, Record::Adopt(adopt) if adopt.has_only_cbor))
+}
+
+fn record_of(entry: &Entry) -> Option<Record<'_>> {
     if entry.kind != EntryKind::COMMAND {
         return None;
     }
-    match Record::read(&entry.payload) {
-        Ok(Record::Write(Write::Run(command) | Write::InSession { command, .. })) => Some(command),
-        _ => None,
-    }
+    Record::read(&entry.payload).ok()
 }
 
 /// Loads the snapshot data of `meta` into `machine`, as a replica would, and returns how it was read.

@@ -14,15 +14,20 @@ use super::{
     clock_entries::ClockEntries,
     codec::{Codec, Reader},
     comparison::{ComparisonId, Splitter},
+    encoding::Syntax,
     format::{Format, FormatError},
     job::{Job, ReadyQuery, Report, StoppedAt, Task, WatchRequest},
     limits::LimitsError,
     machine::SessionId,
     recorded_node::RecordedNode,
+    rules::{Adopt, Adopted, Adoption, RulesInLog, syntax_of},
     small_payload::SmallPayload,
     state::FIRST_VERSION,
     watch::WatchId,
-    write::{ADDRESSES_BYTES_MAX, Write, clock_entry, comparison_entry, marker_at, tombstone},
+    write::{
+        ADDRESSES_BYTES_MAX, Write, adopt_entry, clock_entry, comparison_entry, marker_at,
+        tombstone, types_entry,
+    },
 };
 use crate::{
     Accepted, Bootstrap, BootstrapError, Change, ChangeError, ConfigChange, Input, Instant,
@@ -126,6 +131,7 @@ pub struct ProtocolHalf<M: Format> {
     leader_term: Option<Term>,
     applied: LogIndex,
     version: u32,
+    rules: RulesInLog,
     clock_entries: ClockEntries,
     /// While the node is ineligible to lead because its state machine has failed, the `can_lead`
     /// value to restore afterwards.
@@ -158,6 +164,7 @@ impl<M: Format> ProtocolHalf<M> {
             leader_term: None,
             applied: LogIndex::ZERO,
             version: FIRST_VERSION,
+            rules: RulesInLog::new(),
             clock_entries: ClockEntries::new(),
             saved_can_lead: None,
             splitter: Splitter::new(),
@@ -330,6 +337,7 @@ impl<M: Format> ProtocolHalf<M> {
     pub fn report(&mut self, now: Instant, report: Report) {
         self.now = self.now.max(now);
         self.version = report.version;
+        self.rules.on_applied(report.rules);
         self.queries_done = report.queries_done;
         self.restored_at = report.restored_at;
 
@@ -532,26 +540,41 @@ impl<M: Format> ProtocolHalf<M> {
             _ => {}
         }
 
+        let term = self.node.term();
+        if matches!(write, Write::InSession { .. }) && self.rules.holds_commands(term) {
+            let refusal = self.node.refusal().map(WriteError::Node);
+            return Err(refusal.unwrap_or(WriteError::VersionUnknown { needs: self.version }));
+        }
+        let (rules, version) = self.rules.next(term);
+        let version = version.max(self.version);
+        let syntax = syntax_of(rules, M::ENCODING, version);
+
         self.scratch.clear();
-        write.encode_head(marker_at::<M>(self.version), &mut self.scratch);
+        write.encode_head(syntax, marker_at::<M>(version), &mut self.scratch);
         let Some(command) = write.command() else {
             return Ok(SmallPayload::payload(&mut self.scratch));
         };
 
         let boundary = self.boundary;
-        let payload = boundary.call(|| self.encode_command(command)).ok_or(WriteError::Panicked)?;
+        let payload = boundary
+            .call(|| self.encode_command(command, version, syntax))
+            .ok_or(WriteError::Panicked)?;
         Ok(payload?.unwrap_or_else(|| write.undecodable()))
     }
 
     /// Completes the payload in `scratch`. Returns `None` if the replicas could not decode it.
-    fn encode_command(&mut self, command: &M::Command) -> Result<Option<Bytes>, WriteError> {
+    fn encode_command(
+        &mut self,
+        command: &M::Command,
+        version: u32,
+        syntax: Syntax,
+    ) -> Result<Option<Bytes>, WriteError> {
         let needs = M::needs(command);
-        if needs > self.version {
-            return Err(self.version_error(needs, self.version));
+        if needs > version {
+            return Err(self.version_error(needs, version));
         }
 
         let start = self.scratch.len();
-        let syntax = M::ENCODING.syntax_at(self.version);
         M::write_command_in(syntax, command, &mut self.scratch).map_err(WriteError::Format)?;
         let payload = SmallPayload::payload(&mut self.scratch);
 
@@ -559,18 +582,64 @@ impl<M: Format> ProtocolHalf<M> {
         Ok(check.is_ok().then_some(payload))
     }
 
+    /// Returns whether this node leads, and has applied all entries of earlier terms.
+    fn knows_whole_log(&self) -> bool {
+        self.node.role() == Role::Leader
+            && self.node.term_at(self.applied) == Some(self.node.term())
+    }
+
     /// Returns the error for an unsupported version. It is definite only on a leader that has
     /// applied an entry of its own term, because an earlier unapplied entry may have raised the
     /// version.
     #[cold]
     fn version_error(&self, needs: u32, version: u32) -> WriteError {
-        let node = &self.node;
-        if let Some(refusal) = node.refusal() {
+        if let Some(refusal) = self.node.refusal() {
             WriteError::Node(refusal)
-        } else if node.role() == Role::Leader && node.term_at(self.applied) == Some(node.term()) {
+        } else if self.knows_whole_log() {
             WriteError::Version { needs, version }
         } else {
             WriteError::VersionUnknown { needs }
+        }
+    }
+}
+
+/// The adoption of the rules. It is public only for `raft-runtime`.
+#[doc(hidden)]
+impl<M: Format> ProtocolHalf<M> {
+    /// Returns the rules as of this replica's applied index.
+    #[must_use]
+    pub const fn rules(&self) -> Option<Adopted> {
+        self.rules.applied()
+    }
+
+    /// On the leader, appends the entries that adopt the rules and record the `types` of this code, if
+    /// the group lacks them. `terms` is `None` unless every member knows the rules.
+    ///
+    /// Call this before each batch of writes. Commands in sessions are rejected until it is certain
+    /// under which rules they will be applied.
+    pub fn advance_rules(&mut self, now: Instant, terms: Option<Adoption>, types: &Bytes) {
+        self.now = self.now.max(now);
+        let term = self.node.term();
+        let knows_whole_log = self.knows_whole_log();
+        self.rules.set_uncertain(terms.is_some() || !knows_whole_log);
+        if !knows_whole_log {
+            return;
+        }
+
+        if let (Some(terms), (None, _)) = (terms, self.rules.next(term)) {
+            let adopt = Adopt::new(terms, M::ENCODING);
+            if self.node.propose(now, adopt_entry(adopt)).is_ok() {
+                self.rules.on_appended(term, adopt);
+            }
+        }
+
+        let version = self.rules.next(term).1.max(self.version);
+        if version == M::VERSION
+            && !types.is_empty()
+            && self.rules.lacks_types(term, version)
+            && self.node.propose(now, types_entry(version, types)).is_ok()
+        {
+            self.rules.on_types_appended(term, version);
         }
     }
 }

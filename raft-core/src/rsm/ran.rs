@@ -9,6 +9,7 @@ use alloc::{collections::VecDeque, vec::Vec};
 use bytes::Bytes;
 
 use super::{
+    calls::Calls,
     codec::Reader,
     format::Format,
     machine::SessionId,
@@ -21,8 +22,8 @@ use crate::{LogIndex, LogPosition, Term};
 pub struct Ran<M: Format> {
     /// The term in which the reporting node is leader.
     pub term: Term,
-    /// The log index of the command. It is the same on every node, so use it to deduplicate side
-    /// effects.
+    /// The [`Applying::index`](super::Applying::index) of the command. It is the same on every node, so
+    /// use it to deduplicate side effects.
     pub index: LogIndex,
     /// The session that submitted the command, if any.
     pub session: Option<SessionId>,
@@ -34,6 +35,7 @@ pub struct Ran<M: Format> {
 
 struct AppliedCommand {
     index: LogIndex,
+    session: Option<SessionId>,
     payload: Bytes,
     reply: Bytes,
 }
@@ -58,6 +60,7 @@ impl UnreportedCommands {
     pub(super) fn keep<M: Format>(
         &mut self,
         at: LogPosition,
+        calls: &Calls,
         payload: &Bytes,
         reply: &M::Reply,
         is_leader: bool,
@@ -70,7 +73,8 @@ impl UnreportedCommands {
         }
 
         self.commands.push_back(AppliedCommand {
-            index: at.index,
+            index: calls.latest_index(),
+            session: calls.latest_session(),
             // A slice would keep a whole network message alive.
             payload: Bytes::copy_from_slice(payload),
             reply: bytes.into(),
@@ -83,13 +87,11 @@ impl UnreportedCommands {
     /// Removes and decodes the next command to report as leader of `term`.
     pub(super) fn next<M: Format>(&mut self, term: Term) -> Option<Ran<M>> {
         loop {
-            let AppliedCommand { index, payload, reply } = self.commands.pop_front()?;
-            let (session, command) = match Record::read(&payload) {
-                Ok(Record::Write(Write::Run(command))) => (None, command),
-                Ok(Record::Write(Write::InSession { session, command, .. })) => {
-                    (Some(session), command)
-                }
-                _ => continue,
+            let AppliedCommand { index, session, payload, reply } = self.commands.pop_front()?;
+            let Ok(Record::Write(Write::Run(command) | Write::InSession { command, .. })) =
+                Record::read(&payload)
+            else {
+                continue;
             };
 
             if let Ok(command) = command.decode::<M>(M::VERSION)

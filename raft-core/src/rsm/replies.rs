@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::{
     boundary::Boundary,
     codec::{Codec, Reader, codec},
+    encoding::Syntax,
     format::Format,
     response::{Refusal, Response},
     state::FIRST_VERSION,
@@ -30,8 +31,8 @@ pub(super) enum CachedReply {
     /// The command needed a higher application version than the group's, or the write was a
     /// tombstone.
     NeedsVersion { needs: u32, version: u32 },
-    /// Like `Reply`, but in the encoding to which the group has moved.
-    MovedReply(u64),
+    /// Like `Reply`, but in CBOR, even if the program declares another encoding for version 1.
+    CborReply(u64),
 }
 
 codec!(enum CachedReply {
@@ -40,7 +41,7 @@ codec!(enum CachedReply {
     2 Skipped {},
     3 Malformed {},
     4 NeedsVersion { needs, version },
-    5 MovedReply(len),
+    5 CborReply(len),
 });
 
 impl CachedReply {
@@ -55,7 +56,7 @@ impl CachedReply {
 
     #[inline]
     fn len(self) -> usize {
-        let (Self::Reply(len) | Self::MovedReply(len)) = self else { return 0 };
+        let (Self::Reply(len) | Self::CborReply(len)) = self else { return 0 };
         usize::try_from(len).unwrap_or(usize::MAX)
     }
 }
@@ -153,17 +154,15 @@ impl Replies {
         }
 
         let (cached, bytes) = self.get(serial)?;
-        let decode = |version| {
+        let decode = |syntax| {
             let bytes = Bytes::copy_from_slice(bytes);
-            let reply = boundary.call(|| {
-                M::read_reply_in(M::ENCODING.syntax_at(version), &mut Reader::new(&bytes)).ok()
-            });
+            let reply = boundary.call(|| M::read_reply_in(syntax, &mut Reader::new(&bytes)).ok());
             reply.flatten().map_or(Response::ReplyLost { digest: 0 }, Response::Replayed)
         };
 
         Some(match cached {
-            CachedReply::Reply(_) => decode(FIRST_VERSION),
-            CachedReply::MovedReply(_) => decode(M::VERSION),
+            CachedReply::Reply(_) => decode(M::ENCODING.syntax_at(FIRST_VERSION)),
+            CachedReply::CborReply(_) => decode(Syntax::Cbor),
             CachedReply::Lost(digest) => Response::ReplyLost { digest },
             CachedReply::Skipped => Response::Skipped,
             CachedReply::Malformed => Response::Refused(Refusal::Malformed),
@@ -174,23 +173,22 @@ impl Replies {
     }
 
     /// Caches the reply to a new write, or only its digest if the session's replies would exceed
-    /// `bytes_max`. `version` is the group's application version.
+    /// `bytes_max`.
     #[inline(always)]
     pub(super) fn insert_reply<M: Format>(
         &mut self,
         serial: u64,
         reply: &M::Reply,
-        version: u32,
+        syntax: Syntax,
         bytes_max: u64,
         encoder: &mut ReplyEncoder,
     ) {
         let ReplyEncoder { scratch, boundary } = encoder;
         let used = self.bytes.len().saturating_sub(self.start);
-        let has_moved = M::ENCODING.has_moved_at(version);
-        let cached = if has_moved { CachedReply::MovedReply } else { CachedReply::Reply };
+        let is_first = syntax == M::ENCODING.syntax_at(FIRST_VERSION);
+        let cached = if is_first { CachedReply::Reply } else { CachedReply::CborReply };
 
-        let encoded =
-            boundary.call(|| M::write_reply_in(M::ENCODING.syntax_at(version), reply, scratch));
+        let encoded = boundary.call(|| M::write_reply_in(syntax, reply, scratch));
         if encoded != Some(Ok(())) {
             self.insert(serial, CachedReply::Lost(0), &[]);
         } else if used.saturating_add(scratch.len()) as u64 > bytes_max {
@@ -294,7 +292,7 @@ mod tests {
                 replies.insert_reply::<Plain<Echo>>(
                     serial,
                     &reply,
-                    1,
+                    Syntax::Postcard,
                     BYTES_MAX as u64,
                     &mut encoder,
                 );

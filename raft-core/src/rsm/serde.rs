@@ -9,7 +9,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     codec::Reader,
     comparison::StateDigest,
-    encoding::{Encoding, Syntax},
+    encoding::Syntax,
     field_digests::FieldDigests,
     format::{Format, FormatError, convert_older, forward_machine},
     machine::{Applying, HostFailure, Machine, SessionId},
@@ -156,20 +156,7 @@ where
 
         // This code must be able to start from the snapshot too, with the same state.
         let converted = read_older::<M>(version, syntax, &state)?;
-        let digest = value_digest(&converted);
-        if digest == value_digest(&self.0) {
-            return Some(once(state.into()));
-        }
-
-        // Existing postcard programs leave their new fields out of the old format, and still expect
-        // a rollback to work. A conversion that changes the state on each pass misreads it.
-        if M::ENCODING != Encoding::Postcard {
-            return None;
-        }
-        let second_pass = converted.to_older(version)?;
-        drop(converted);
-        let is_stable = value_digest(&read_older::<M>(version, syntax, &second_pass)?) == digest;
-        is_stable.then(|| once(state.into()))
+        (value_digest(&converted) == value_digest(&self.0)).then(|| once(state.into()))
     }
 
     fn state_digest(&self) -> Result<StateDigest<Self::Capture>, FormatError> {
@@ -205,17 +192,8 @@ where
         Shape::partial_structs::<M>()
     }
 
-    fn mutable_part() -> Option<&'static str> {
-        Shape::mutable_part::<M>()
-    }
-
     fn field_digests(&self) -> Option<FieldDigests> {
         FieldDigests::of(&self.0)
-    }
-
-    fn field_digests_via(&self, version: u32) -> Option<FieldDigests> {
-        let state = self.0.to_older(version)?;
-        FieldDigests::of(&read_older::<M>(version, M::ENCODING.syntax_at(version), &state)?)
     }
 
     fn decode_copy(state: &[u8]) -> Option<Self> {

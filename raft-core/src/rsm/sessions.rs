@@ -42,6 +42,19 @@ pub(crate) const fn numbering_base(nonce: u128) -> u64 {
     (DERIVED << DERIVED_SHIFT) | (hash << COUNTER_BITS)
 }
 
+/// The high bits of the nonce of an implicit session. The log depends on them.
+const IMPLICIT: u128 = 0xf1d3_5e55_10a7;
+const IMPLICIT_SHIFT: u32 = 80;
+
+/// Returns the nonce for an *implicit* session, from the low 80 bits of `random`.
+///
+/// Such a session only deduplicates writes. Its client may close it at any time, so the state machine
+/// does not see it. Older replicas take it for an ordinary session.
+#[must_use]
+pub const fn implicit_nonce(random: u128) -> u128 {
+    (IMPLICIT << IMPLICIT_SHIFT) | (random & !(u128::MAX << IMPLICIT_SHIFT))
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Session {
     nonce: u128,
@@ -53,6 +66,11 @@ pub(super) struct Session {
 codec!(struct Session { nonce, ttl_ns, deadline, replies });
 
 impl Session {
+    #[inline]
+    pub(super) const fn is_implicit(&self) -> bool {
+        self.nonce >> IMPLICIT_SHIFT == IMPLICIT
+    }
+
     /// Whether `number`, a serial or watch number, was derived from another nonce than this
     /// session's. Clients that count from 1 cannot be checked.
     #[inline]
@@ -119,14 +137,13 @@ impl Sessions {
     }
 
     /// Removes and returns the next session that has expired at replicated time `clock`, if any.
-    pub(super) fn expire(&mut self, clock: u64) -> Option<SessionId> {
+    pub(super) fn expire(&mut self, clock: u64) -> Option<(SessionId, Session)> {
         let (deadline, id) = self.deadlines.first().copied()?;
         if deadline > clock {
             return None;
         }
 
-        let was_open = self.close(id);
-        was_open.then_some(id)
+        Some((id, self.close(id)?))
     }
 
     /// Opens a session whose id is `index`, or renews the open one that has the same `nonce`.
@@ -184,12 +201,12 @@ impl Sessions {
         Ok(session)
     }
 
-    /// Closes a session, and returns whether it was open.
-    pub(super) fn close(&mut self, id: SessionId) -> bool {
-        let Some(session) = self.table.remove(&id) else { return false };
+    /// Closes a session, and returns it if it was open.
+    pub(super) fn close(&mut self, id: SessionId) -> Option<Session> {
+        let session = self.table.remove(&id)?;
         self.deadlines.remove(&(session.deadline, id));
         self.nonces.remove(&session.nonce);
-        true
+        Some(session)
     }
 
     pub(super) fn freeze(&self) -> SessionsSnapshot {

@@ -10,6 +10,7 @@ use alloc::{collections::BTreeMap, string::String, sync::Arc};
 use bytes::Bytes;
 
 use super::{
+    calls::Calls,
     encoding::Syntax,
     error::Stop,
     format::Format,
@@ -18,7 +19,8 @@ use super::{
     machine::{Applying, ChangedKeys, SessionId},
     replies::{CachedReply, ReplyEncoder},
     response::{Refusal, Response},
-    sessions::Sessions,
+    rules::{Adopt, Rules, syntax_of},
+    sessions::{Session, Sessions},
     timer::{Suspension, Timer},
     watch::{Cause, Effects, Ended},
     write::{
@@ -48,6 +50,9 @@ pub(super) struct State<M> {
     pub(super) sessions: Sessions,
     pub(super) addresses: Arc<BTreeMap<NodeId, String>>,
     pub(super) timer: Timer,
+    /// `None` until the group has adopted the rules.
+    pub(super) rules: Option<Rules>,
+    pub(super) calls: Calls,
     pub(super) effects: Effects,
     /// The index of the backup that this cluster was restored from, if this replica has loaded
     /// that backup since it started; otherwise 0. Not replicated.
@@ -61,8 +66,6 @@ pub(super) struct State<M> {
     pub(super) provenance: Option<Provenance>,
     /// The description of the state's type that snapshots include. Not replicated.
     pub(super) description: Option<Bytes>,
-    /// Whether the end of a session may have changed `machine` since this replica has started.
-    pub(super) has_released_data: bool,
     pub(super) encoder: ReplyEncoder,
 }
 
@@ -75,7 +78,9 @@ impl<M: Format> State<M> {
             index: LogIndex::ZERO,
             clock: 0,
             version: FIRST_VERSION,
-            limits: Limits::default(),
+            limits: Limits::before_adoption(),
+            rules: None,
+            calls: Calls::default(),
             sessions: Sessions::default(),
             addresses: Arc::default(),
             effects: Effects::default(),
@@ -84,14 +89,13 @@ impl<M: Format> State<M> {
             is_stale: false,
             provenance: None,
             description: None,
-            has_released_data: false,
             encoder: ReplyEncoder::new(),
         }
     }
 
     /// Returns the syntax in which the group writes the values of application `version`.
-    pub(super) const fn syntax_at(&self, version: u32) -> Syntax {
-        M::ENCODING.syntax_at(version)
+    pub(super) fn syntax_at(&self, version: u32) -> Syntax {
+        syntax_of(self.rules.as_ref().map(Rules::summary), M::ENCODING, version)
     }
 
     /// Advances the index and the clock to those of a snapshot that has no data, so that applying
@@ -123,7 +127,7 @@ impl<M: Format> State<M> {
         let previous_clock = self.clock;
         self.clock = self.clock.max(entry.entry.stamp);
         let mut at = Applying {
-            index,
+            entry: index,
             term: entry.position.term,
             now_ns: self.clock,
             version: self.version,
@@ -135,12 +139,12 @@ impl<M: Format> State<M> {
             if skipped {
                 self.expire_at_skipped_entry(entry.entry, previous_clock);
             } else {
-                self.expire(&at, previous_clock);
+                self.expire(&mut at, previous_clock);
             }
         }
         if let Some(deadline) = self.due_tick(self.clock) {
             let is_alone = !has_expired_session && !calls_machine(entry.entry);
-            self.tick(&at, deadline, is_alone, skipped);
+            self.tick(&mut at, deadline, is_alone, skipped);
         }
 
         let mut response = None;
@@ -173,10 +177,10 @@ impl<M: Format> State<M> {
     /// Ends the sessions that have expired. If some were already overdue at `previous_clock`, a
     /// skipped entry deferred them, and only one is ended per entry.
     #[inline(never)]
-    fn expire(&mut self, at: &Applying, previous_clock: u64) {
+    fn expire(&mut self, at: &mut Applying, previous_clock: u64) {
         let has_backlog = self.has_expired_session(previous_clock);
-        while let Some(session) = self.sessions.expire(self.clock) {
-            self.session_ended(at, session, Ended::Expired);
+        while let Some((id, session)) = self.sessions.expire(self.clock) {
+            self.session_ended(at, id, &session, Ended::Expired);
             if has_backlog {
                 return;
             }
@@ -200,7 +204,7 @@ impl<M: Format> State<M> {
         if !calls_machine(entry)
             && !is_tick_due
             && is_only_session
-            && let Some(session) = self.sessions.expire(self.clock)
+            && let Some((session, _)) = self.sessions.expire(self.clock)
         {
             self.effects.ended.push((session, Ended::Expired));
         }
@@ -216,8 +220,14 @@ impl<M: Format> State<M> {
         match Record::read(payload) {
             Ok(Record::Write(write)) => self.apply_write(at, write, skipped).map(Some),
             Ok(Record::Clock) => Ok(None),
+            // A skip does not affect these records, because they do not call the state machine.
+            Ok(Record::Adopt(adopt)) => self.adopt(at.entry, adopt).map(|()| None),
+            Ok(Record::Types { version, types }) => {
+                self.record_types(version, &types);
+                Ok(None)
+            }
             Err(RecordError::Malformed) => Ok(Some(Response::Refused(Refusal::Malformed))),
-            Err(RecordError::Unknown(kind)) => Err(Stop::UnknownEntry { index: at.index, kind }),
+            Err(RecordError::Unknown(kind)) => Err(Stop::UnknownEntry { index: at.entry, kind }),
         }
     }
 
@@ -244,31 +254,29 @@ impl<M: Format> State<M> {
                     && !self.has_expired_session(self.clock)
                     && self.timer.suspension != Suspension::Suspected =>
             {
-                if self.sessions.close(session) {
+                if self.sessions.close(session).is_some() {
                     self.effects.ended.push((session, Ended::Closed));
                 }
                 return Ok(Response::Skipped);
             }
             _ if skipped => return Ok(Response::Skipped),
             Write::Run(command) => {
-                run(&mut self.machine, &mut self.effects, at, command)?.map(Response::Reply)
+                run(&mut self.machine, &mut self.calls, &mut self.effects, at, command)?
+                    .map(Response::Reply)
             }
-            Write::Open { nonce, ttl_ns } => self.open_session(at.index, nonce, ttl_ns),
+            Write::Open { nonce, ttl_ns } => self.open_session(at.entry, nonce, ttl_ns),
             Write::KeepAlive { session, acknowledged } => {
-                self.keep_alive(at.index, session, acknowledged)
+                self.keep_alive(at.entry, session, acknowledged)
             }
             Write::Close { session } | Write::CloseOwn { session, .. } => {
-                let was_live = self.sessions.close(session);
-                if was_live {
-                    self.session_ended(at, session, Ended::Closed);
+                let closed = self.sessions.close(session);
+                if let Some(closed) = &closed {
+                    self.session_ended(at, session, closed, Ended::Closed);
                 }
-                Ok(Response::Closed { was_live })
-            }
-            Write::RaiseVersion(version) if version > M::VERSION => {
-                return Err(Stop::NewerVersion { version, known: M::VERSION });
+                Ok(Response::Closed { was_live: closed.is_some() })
             }
             Write::RaiseVersion(version) => {
-                self.version = self.version.max(version);
+                self.raise_version(version)?;
                 // The new code may have fixed a tick that was skipped.
                 self.timer.suspension = Suspension::None;
                 Ok(Response::Set)
@@ -281,6 +289,43 @@ impl<M: Format> State<M> {
         };
 
         Ok(result.unwrap_or_else(Response::Refused))
+    }
+
+    fn raise_version(&mut self, version: u32) -> Result<(), Stop> {
+        if version > M::VERSION {
+            return Err(Stop::NewerVersion { version, known: M::VERSION });
+        }
+
+        if version > self.version {
+            self.version = version;
+            if let Some(rules) = &mut self.rules {
+                rules.types = Bytes::new();
+            }
+        }
+        Ok(())
+    }
+
+    fn adopt(&mut self, index: LogIndex, adopt: Adopt) -> Result<(), Stop> {
+        self.raise_version(adopt.version)?;
+
+        if self.rules.is_none() {
+            let has_only_cbor = adopt.has_only_cbor;
+            self.rules = Some(Rules { since: index, has_only_cbor, types: Bytes::new() });
+            self.calls = Calls::numbered_after(index);
+            self.limits.on_adoption();
+        }
+        Ok(())
+    }
+
+    /// Records the types of the group's version, unless an earlier entry has done so.
+    fn record_types(&mut self, version: u32, types: &[u8]) {
+        if let Some(rules) = &mut self.rules
+            && version == self.version
+            && rules.types.is_empty()
+        {
+            // A slice would keep a whole network message alive.
+            rules.types = Bytes::copy_from_slice(types);
+        }
     }
 
     fn open_session(
@@ -311,11 +356,18 @@ impl<M: Format> State<M> {
         Ok(Response::Set)
     }
 
-    fn session_ended(&mut self, at: &Applying, session: SessionId, why: Ended) {
+    fn session_ended(&mut self, at: &mut Applying, id: SessionId, session: &Session, why: Ended) {
+        // An implicit session that precedes the rules may own data.
+        let follows_rules = self.rules.as_ref().is_some_and(|rules| id.0 > rules.since.0);
+        if follows_rules && session.is_implicit() {
+            self.effects.ended.push((id, why));
+            return;
+        }
+
+        self.calls.begin(at);
         at.touched.replace(ChangedKeys::Unspecified);
-        self.machine.session_ended(at, session);
+        self.machine.session_ended(at, id);
         let mut touched = at.touched.take();
-        self.has_released_data |= !matches!(&touched, ChangedKeys::Keys(keys) if keys.is_empty());
 
         if let ChangedKeys::Keys(keys) = &mut touched {
             for (_, cause) in keys {
@@ -325,7 +377,7 @@ impl<M: Format> State<M> {
         if self.effects.watched {
             self.effects.add(touched);
         }
-        self.effects.ended.push((session, why));
+        self.effects.ended.push((id, why));
     }
 
     fn apply_in_session(
@@ -335,14 +387,17 @@ impl<M: Format> State<M> {
         skipped: bool,
     ) -> Result<Response<M::Reply>, Stop> {
         let SessionCommand { session: id, serial, acknowledged, command } = write;
-        let session = self.sessions.renew(id, acknowledged, at.index, self.clock);
+        let syntax = self.syntax_at(self.version);
+        let session = self.sessions.renew(id, acknowledged, at.entry, self.clock);
         let admitted = session.and_then(|session| {
-            session.admit(serial, acknowledged, &self.limits).map(|()| &mut session.replies)
+            session.admit(serial, acknowledged, &self.limits).map(|()| session)
         });
-        let replies = match admitted {
-            Ok(replies) => replies,
+        let session = match admitted {
+            Ok(session) => session,
             Err(refusal) => return Ok(Response::Refused(refusal)),
         };
+        at.session = owner(self.rules.as_ref(), id, session);
+        let replies = &mut session.replies;
 
         if let Some(response) = replies.replay::<M>(serial, self.encoder.boundary) {
             return Ok(response);
@@ -354,11 +409,10 @@ impl<M: Format> State<M> {
             return Ok(Response::Skipped);
         }
 
-        at.session = Some(id);
-        Ok(match run(&mut self.machine, &mut self.effects, at, command)? {
+        Ok(match run(&mut self.machine, &mut self.calls, &mut self.effects, at, command)? {
             Ok(reply) => {
                 let bytes_max = self.limits.replies_bytes_max;
-                replies.insert_reply::<M>(serial, &reply, at.version, bytes_max, &mut self.encoder);
+                replies.insert_reply::<M>(serial, &reply, syntax, bytes_max, &mut self.encoder);
                 Response::Reply(reply)
             }
             // Cache the rejection, so that a duplicate of this write later in the log is not
@@ -371,11 +425,22 @@ impl<M: Format> State<M> {
     }
 }
 
+/// Returns the session that the state machine sees for a command of `session`.
+#[inline]
+pub(super) const fn owner(
+    rules: Option<&Rules>,
+    id: SessionId,
+    session: &Session,
+) -> Option<SessionId> {
+    if rules.is_some() && session.is_implicit() { None } else { Some(id) }
+}
+
 /// Decodes and executes a command. A [`Refusal`] rejects only the command, on every replica.
 fn run<M: Format>(
     machine: &mut M,
+    calls: &mut Calls,
     effects: &mut Effects,
-    at: &Applying,
+    at: &mut Applying,
     command: EncodedCommand<'_>,
 ) -> Result<Result<M::Reply, Refusal>, Stop> {
     let command = match command.decode::<M>(at.version) {
@@ -386,14 +451,15 @@ fn run<M: Format>(
             return Ok(Err(Refusal::Malformed));
         }
         Err(NotDecoded::OtherCode(error)) => {
-            return Err(Stop::Undecodable { index: at.index, error });
+            return Err(Stop::Undecodable { index: at.entry, error });
         }
     };
 
+    calls.begin(at);
     effects.begin(at);
     let reply = machine.try_apply(at, command);
     if effects.watched {
         effects.add(at.touched.take());
     }
-    reply.map(Ok).map_err(|failure| Stop::Host { index: at.index, failure })
+    reply.map(Ok).map_err(|failure| Stop::Host { index: at.entry, failure })
 }

@@ -86,7 +86,13 @@ impl<M: Format> State<M> {
     /// Runs the ticks that are due from `deadline` on. `is_alone` says that the entry causes no
     /// other call to the state machine.
     #[inline(never)]
-    pub(super) fn tick(&mut self, at: &Applying, mut deadline: u64, is_alone: bool, skipped: bool) {
+    pub(super) fn tick(
+        &mut self,
+        at: &mut Applying,
+        mut deadline: u64,
+        is_alone: bool,
+        skipped: bool,
+    ) {
         let suspension = &mut self.timer.suspension;
         let must_wait = *suspension == Suspension::Suspected && !is_alone;
         if must_wait || *suspension == Suspension::Skipped(deadline) {
@@ -101,6 +107,7 @@ impl<M: Format> State<M> {
         *suspension = Suspension::None;
         self.timer.stuck_at = None;
         for _ in 0..TICKS_MAX {
+            self.calls.begin(at);
             self.effects.begin(at);
             self.machine.replicated_tick(at);
             self.effects.add(at.touched.take());

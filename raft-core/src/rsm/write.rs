@@ -10,10 +10,12 @@ use bytes::Bytes;
 
 use super::{
     codec::{Codec, Reader},
+    encoding::Syntax,
     format::{Format, FormatError},
     limits::Limits,
     machine::SessionId,
     response::Refusal,
+    rules::Adopt,
     state::FIRST_VERSION,
 };
 use crate::{Entry, EntryKind, NodeId, base::cursor::put_u64, wire::CursorError};
@@ -100,6 +102,11 @@ const SET_LIMITS: u8 = 7;
 const CLOCK: u8 = 8;
 const SET_ADDRESSES: u8 = 9;
 const CLOSE_OWN: u8 = 10;
+const ADOPT: u8 = 11;
+const TYPES: u8 = 12;
+/// The tags of commands in CBOR, whatever encoding the program declares.
+const RUN_CBOR: u8 = 13;
+const IN_SESSION_CBOR: u8 = 14;
 
 /// The marker of a command that its leader has decoded, in the encoding that the group started with.
 const CHECKED: u32 = 0;
@@ -119,12 +126,13 @@ impl<C> Write<C> {
     }
 
     /// Appends the log entry payload for this write to `out`, up to where its command begins.
-    /// `marker` is the result of [`marker_at`].
-    pub(super) fn encode_head(&self, marker: u32, out: &mut Vec<u8>) {
+    /// The command follows in `syntax`, and `marker` is the result of [`marker_at`].
+    pub(super) fn encode_head(&self, syntax: Syntax, marker: u32, out: &mut Vec<u8>) {
+        let is_cbor = syntax == Syntax::Cbor;
         match self {
-            Self::Run(_) => out.push(RUN),
+            Self::Run(_) => out.push(if is_cbor { RUN_CBOR } else { RUN }),
             Self::InSession { session, serial, acknowledged, .. } => {
-                out.push(IN_SESSION);
+                out.push(if is_cbor { IN_SESSION_CBOR } else { IN_SESSION });
                 put_u64(out, session.0);
                 put_u64(out, *serial);
                 put_u64(out, *acknowledged);
@@ -172,7 +180,7 @@ impl<C> Write<C> {
     #[cold]
     pub(super) fn undecodable(&self) -> Bytes {
         let mut out = Vec::new();
-        self.encode_head(UNDECODABLE, &mut out);
+        self.encode_head(Syntax::Postcard, UNDECODABLE, &mut out);
         out.into()
     }
 }
@@ -199,7 +207,10 @@ pub(super) fn tombstone(session: SessionId, serial: u64, acknowledged: u64) -> B
 /// for sessions and timers that are due at the entry.
 pub(super) fn calls_machine(entry: &Entry) -> bool {
     entry.kind == EntryKind::COMMAND
-        && matches!(entry.payload.first(), Some(&(RUN | IN_SESSION | CLOSE | CLOSE_OWN)))
+        && matches!(
+            entry.payload.first(),
+            Some(&(RUN | RUN_CBOR | IN_SESSION | IN_SESSION_CBOR | CLOSE | CLOSE_OWN))
+        )
 }
 
 /// Returns the payload of an entry whose only purpose is to advance the replicated clock.
@@ -214,12 +225,29 @@ pub(super) fn comparison_entry(number: u64) -> Bytes {
     out.into()
 }
 
+/// Returns the payload of the entry with which a group adopts the rules.
+pub(super) fn adopt_entry(adopt: Adopt) -> Bytes {
+    let mut out = alloc::vec![ADOPT];
+    adopt.write(&mut out);
+    out.into()
+}
+
+/// Returns the payload of the entry that records the `types` of an application `version`.
+pub(super) fn types_entry(version: u32, types: &Bytes) -> Bytes {
+    let mut out = alloc::vec![TYPES];
+    version.write(&mut out);
+    types.write(&mut out);
+    out.into()
+}
+
 /// A command in its encoded form. Decoding is deferred, because a skipped command must not be
 /// decoded.
 pub(super) struct EncodedCommand<'a> {
     /// The application version that the command requires, or the result of [`marker_at`].
-    pub(super) needs: u32,
-    pub(super) from: Reader<'a>,
+    needs: u32,
+    /// Whether the record's tag states CBOR.
+    is_cbor: bool,
+    from: Reader<'a>,
 }
 
 /// The fields of a [`Write::InSession`] whose command is still encoded.
@@ -242,6 +270,15 @@ pub(super) enum NotDecoded {
 }
 
 impl EncodedCommand<'_> {
+    #[inline(always)]
+    pub(super) fn syntax<M: Format>(&self) -> Syntax {
+        if self.is_cbor {
+            Syntax::Cbor
+        } else {
+            M::ENCODING.syntax_at(self.needs.max(FIRST_VERSION))
+        }
+    }
+
     /// Decodes the command, if the group's application `version` allows it.
     #[inline(always)]
     pub(super) fn decode<M: Format>(mut self, version: u32) -> Result<M::Command, NotDecoded> {
@@ -253,7 +290,7 @@ impl EncodedCommand<'_> {
         }
 
         let start = self.from.clone();
-        M::read_command_in(M::ENCODING.syntax_at(self.needs.max(FIRST_VERSION)), &mut self.from)
+        M::read_command_in(self.syntax::<M>(), &mut self.from)
             .map_err(|error| Self::classify_error::<M>(self.needs, start.as_slice(), error))
     }
 
@@ -272,6 +309,8 @@ impl EncodedCommand<'_> {
 pub(super) enum Record<'a> {
     Write(Write<EncodedCommand<'a>>),
     Clock,
+    Adopt(Adopt),
+    Types { version: u32, types: Bytes },
 }
 
 /// The reason why a payload could not be parsed.
@@ -296,13 +335,15 @@ impl<'a> Record<'a> {
         let write = match from.tag()? {
             // The rest of the payload is the command, which the state machine's format validates
             // later.
-            RUN => return Ok(Self::Write(Write::Run(command(from)?))),
-            IN_SESSION => {
+            tag @ (RUN | RUN_CBOR) => {
+                return Ok(Self::Write(Write::Run(command(from, tag == RUN_CBOR)?)));
+            }
+            tag @ (IN_SESSION | IN_SESSION_CBOR) => {
                 let write = Write::InSession {
                     session: from.read()?,
                     serial: from.read()?,
                     acknowledged: from.read()?,
-                    command: command(from)?,
+                    command: command(from, tag == IN_SESSION_CBOR)?,
                 };
                 return Ok(Self::Write(write));
             }
@@ -318,6 +359,8 @@ impl<'a> Record<'a> {
             SET_ADDRESSES => Write::SetAddresses(from.read()?),
             // The number of a comparison may follow.
             CLOCK => return Ok(Self::Clock),
+            ADOPT => return Ok(Self::Adopt(from.last()?)),
+            TYPES => return Ok(Self::Types { version: from.read()?, types: from.last()? }),
             other => return Err(RecordError::Unknown(other)),
         };
 
@@ -336,8 +379,9 @@ impl<'a> Record<'a> {
 #[inline]
 pub(super) fn plain_command(payload: &Bytes) -> Option<EncodedCommand<'_>> {
     match payload.get(..2) {
-        Some([RUN, needs @ ..0x80]) => Some(EncodedCommand {
+        Some([tag @ (RUN | RUN_CBOR), needs @ ..0x80]) => Some(EncodedCommand {
             needs: u32::from(*needs),
+            is_cbor: *tag == RUN_CBOR,
             from: Reader::copying_from(payload, 2),
         }),
         _ => None,
@@ -347,14 +391,16 @@ pub(super) fn plain_command(payload: &Bytes) -> Option<EncodedCommand<'_>> {
 /// Parses a write in a session. Returns `None` if the payload needs the general parser.
 #[inline(always)]
 pub(super) fn session_command(payload: &Bytes) -> Option<SessionCommand<'_>> {
-    let (&IN_SESSION, rest) = payload.split_first()? else { return None };
+    let (&tag @ (IN_SESSION | IN_SESSION_CBOR), rest) = payload.split_first()? else {
+        return None;
+    };
     let (session, rest) = split_number(rest)?;
     let (serial, rest) = split_number(rest)?;
     let (acknowledged, rest) = split_number(rest)?;
     let [needs @ ..0x80, command @ ..] = rest else { return None };
 
     let from = Reader::copying_from(payload, payload.len().saturating_sub(command.len()));
-    let command = EncodedCommand { needs: (*needs).into(), from };
+    let command = EncodedCommand { needs: (*needs).into(), is_cbor: tag == IN_SESSION_CBOR, from };
     Some(SessionCommand { session: SessionId(session), serial, acknowledged, command })
 }
 
@@ -387,8 +433,8 @@ fn split_number(bytes: &[u8]) -> Option<(u64, &[u8])> {
     }
 }
 
-fn command(mut from: Reader<'_>) -> Result<EncodedCommand<'_>, CursorError> {
-    Ok(EncodedCommand { needs: from.read()?, from })
+fn command(mut from: Reader<'_>, is_cbor: bool) -> Result<EncodedCommand<'_>, CursorError> {
+    Ok(EncodedCommand { needs: from.read()?, is_cbor, from })
 }
 
 #[cfg(test)]

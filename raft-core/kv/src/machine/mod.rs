@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::rsm::{
-    Applying, Machine, Scope, SessionId,
+    Applying, Encoding, Machine, Scope, SessionId,
     machines::{Item, Kv, KvAnswer, KvCommand, KvQuery, KvRefusal, KvReply},
 };
 
@@ -182,6 +182,7 @@ impl Machine for Keyspace {
     type Answer = Answer;
 
     const VERSION: u32 = 2;
+    const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, at: &Applying, command: Command) -> Reply {
         let is_upgraded = self.begin_change(at);

@@ -199,9 +199,9 @@ impl Config {
         self
     }
 
-    /// Makes a new or restored cluster start at this code's [`Machine::VERSION`](crate::Machine::VERSION)
-    /// instead of version 1. All initial members must then run code of that version. An existing
-    /// cluster still needs [`Admin::raise_version`](crate::Admin::raise_version).
+    /// Makes a cluster or group that is restored from a backup start like a new one, at the newest
+    /// [`Machine::VERSION`](crate::Machine::VERSION) that all its initial members have. By default it
+    /// keeps the version of its backup.
     pub const fn start_at_newest_version(mut self) -> Self {
         self.server.starts_at_newest_version = true;
         self

@@ -91,7 +91,7 @@ pub struct ServerSettings {
     pub crowded_above: u64,
     /// Whether a node with corrupt data is rebuilt from its peers. Otherwise it stops.
     pub repairs: bool,
-    /// Whether the first leader of a new cluster raises the application version to its own.
+    /// Whether a restored cluster or group starts at the newest application version, like a new one.
     pub starts_at_newest_version: bool,
     /// The interval of a leader's periodic comparison of its replicas' states, if there is one.
     pub compare_interval: Option<Duration>,

@@ -49,8 +49,8 @@ pub trait DiskMachine: Send + 'static {
     /// The application version that this code implements.
     const VERSION: u32 = 1;
 
-    /// How serde encodes the commands, the queries and their results.
-    const ENCODING: Encoding = Encoding::Postcard;
+    /// How serde encodes the commands, the queries and their results. By default, a new group uses CBOR.
+    const ENCODING: Encoding = Encoding::Auto;
 
     /// Whether equal states always have the same [`Self::export_for_comparison`], for example because
     /// the export lists the rows in the order of their keys.

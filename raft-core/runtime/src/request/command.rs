@@ -21,7 +21,7 @@ pub(crate) enum Command {
     /// Asks the leader for a new comparison, or for the result of this one.
     Compare(Option<ComparisonId>),
     Catalogue(CatalogueCommand),
-    /// Reports that a plain write may have made its implicit session the owner of data.
+    /// A notice from a client of release 0.2.0, which has no effect.
     ImplicitOwner,
 }
 

@@ -1,7 +1,7 @@
 //! Rejecting a state machine that would skip or misread the data that another one has stored.
 //!
-//! Each start records the state machine's types. An upgrade may change them in many harmless ways, so
-//! a different record alone is no reason to fail. It only causes a closer look at the stored data.
+//! Each start records the state machine's types. They must stay the same until its version changes. A new
+//! version may change them in many harmless ways, which only cause a closer look at the stored data.
 
 use std::{any::type_name, collections::BTreeMap};
 
@@ -10,21 +10,19 @@ use raft_core::{
     Entries, GroupId, LogIndex,
     chunk::SnapshotDigest,
     driver::Journal,
-    rsm::{Encoding, Format, LogSurvey, Provenance, StateDigest, serde_format::Shape},
+    rsm::{Format, LogSurvey, Provenance, StateDigest, serde_format::Shape, starts_with_cbor},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{Storage, StoreError, dir::PIECE_BYTES};
 use crate::{
     boundary::contain,
-    schema::{Schema, conflict},
+    schema::{self, GroupEncoding, Schema},
 };
 
 /// The number of other application versions whose state's shape is remembered.
 const OTHER_STATES_MAX: usize = 4;
 
-const KEEP_COMMANDS: &str = "Keep the old variants and fields as they were, and append a variant \
-                             for the new form of the command";
 const DECODE_COMMANDS: &str = "New code must still decode every old command. With CBOR, give a new \
                                field `#[serde(default)]`, keep an old name as an `alias`, and do \
                                not narrow a type. If a later release wrote the command, run that \
@@ -32,8 +30,6 @@ const DECODE_COMMANDS: &str = "New code must still decode every old command. Wit
 const KEEP_INITIAL_STATE: &str = "the state machine was given another initial state than before, and \
                                   the log starts from that state. Keep the initial state, and make \
                                   the change with a command";
-const MOVE_ENCODING: &str = "Keep the encoding, or move from postcard by raising `Machine::VERSION` \
-                             and setting `Encoding::CborSince` to that version";
 
 /// A digest of the name and the application version of a state machine's type, or 0 if unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,10 +79,10 @@ impl RecordedTypes {
     pub(crate) fn succeed<F: Format>(
         &self,
         schema: &Schema,
-        mut data: StoredData<'_, impl FnMut(GroupId, LogIndex) -> Result<Entries, StoreError>>,
+        data: &mut StoredData<'_, impl FnMut(GroupId, LogIndex) -> Result<Entries, StoreError>>,
     ) -> Result<Self, StoreError> {
         let machine = MachineType::of::<F>();
-        let history: Option<History> = postcard::from_bytes(&self.history).ok();
+        let history: Option<History> = schema::decode(&self.history);
 
         if let Some(snapshot) = data.snapshot {
             let recorded =
@@ -103,24 +99,30 @@ impl RecordedTypes {
 
         let recorded = history.as_ref().map(|history| &history.schema);
         let recorded = recorded.filter(|old| old.logs_with_serde && schema.logs_with_serde);
-        let conflict = recorded.and_then(|old| log_conflict(old, schema));
+        if let Some(conflict) = recorded
+            .zip(data.snapshot)
+            .and_then(|(old, snapshot)| schema.state_conflict(old, snapshot))
+        {
+            return Err(data.other_types(conflict));
+        }
+
+        let has_only_cbor = data.has_only_cbor()?;
+        let conflict = recorded.filter(|_| !has_only_cbor).and_then(|old| schema.log_conflict(old));
         let is_same_machine = machine == self.machine || recorded.is_some() && conflict.is_none();
         data.check_log::<F>(schema, is_same_machine, conflict)?;
         if let Some(history) = &history {
             data.check_initial_state::<F>(history, schema)?;
         }
+        // A server that its peers have rejected has no data, and must be able to start with other types.
+        let has_data = !data.journal.log().configuration().is_blank();
+        if let Some(conflict) =
+            recorded.filter(|_| has_data).and_then(|old| schema.version_conflict(old))
+        {
+            return Err(data.other_types(conflict));
+        }
 
         Ok(Self { machine, history: History::after(history, schema, data.initial).encode() })
     }
-}
-
-/// Describes how the commands that `old` has logged would be misread by `new`, and the remedy.
-fn log_conflict(old: &Schema, new: &Schema) -> Option<String> {
-    if let Some(difference) = old.encoding_conflict(new) {
-        return Some(format!("{difference}. {MOVE_ENCODING}"));
-    }
-    let difference = conflict("`Command`", &old.command, &new.command)?;
-    (new.encoding.at(1) == Encoding::Postcard).then(|| format!("{difference}. {KEEP_COMMANDS}"))
 }
 
 impl History {
@@ -168,6 +170,19 @@ impl<R: FnMut(GroupId, LogIndex) -> Result<Entries, StoreError>> StoredData<'_, 
         StoreError::OtherTypes { dir: self.dir.clone(), cause }
     }
 
+    /// Returns whether the snapshot or the first entries state that the group has only ever used CBOR.
+    pub(crate) fn has_only_cbor(&mut self) -> Result<bool, StoreError> {
+        if let Some(adopted) = self.snapshot.and_then(|snapshot| snapshot.adopted) {
+            return Ok(adopted.has_only_cbor);
+        }
+
+        let log = self.journal.log();
+        if log.first() > log.last().index {
+            return Ok(false);
+        }
+        Ok(starts_with_cbor(&(self.read)(log.hard_state().group, log.first())?))
+    }
+
     /// Fails if the commands in the log would be applied to another state than before.
     fn check_initial_state<F: Format>(
         &mut self,
@@ -212,7 +227,8 @@ impl<R: FnMut(GroupId, LogIndex) -> Result<Entries, StoreError>> StoredData<'_, 
         let Some(conflict) = conflict else { return Ok(()) };
         let members =
             log.snapshot().map_or(log.configuration(), |meta| &meta.configuration).members();
-        let expects_postcard = members.len() > 1 && schema.uses_postcard_at(self.version);
+        let expects_postcard = members.len() > 1
+            && schema.uses_postcard(GroupEncoding { version: self.version, has_only_cbor: false });
 
         if expects_postcard || self.survey::<F>(log.first())?.first_in_postcard.is_some() {
             return Err(self.other_types(conflict));

@@ -239,7 +239,7 @@ impl<'a> Stopped<'a> {
             error => failed(error.to_string()),
         })?;
 
-        let data = StoredData {
+        let mut data = StoredData {
             version: replay.version(),
             initial,
             dir: dir.clone(),
@@ -247,7 +247,7 @@ impl<'a> Stopped<'a> {
             snapshot: replay.provenance(),
             read: |group, first| self.store.read(group, first, LogIndex(u64::MAX), PIECE_BYTES),
         };
-        recorded.succeed::<F>(&schema, data)?;
+        recorded.succeed::<F>(&schema, &mut data)?;
         replay.describe_state(schema.state_description());
 
         while replay.applied() < self.disk.last.index {

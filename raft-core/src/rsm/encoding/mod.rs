@@ -15,7 +15,7 @@ pub use self::{compact::was_never_readable, values::Role};
 /// How the serde types of a state machine become bytes: in the log, in snapshots and on the network.
 ///
 /// Set it as [`Machine::ENCODING`](super::Machine::ENCODING). `docs/build/upgrades.md` lists the
-/// changes to types that are safe in each encoding.
+/// changes to types that each encoding reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -29,25 +29,40 @@ pub enum Encoding {
     /// Postcard until the group's application version is raised to this one, and CBOR from then on.
     /// It moves an existing group to CBOR in a rolling upgrade.
     CborSince(u32),
+    /// CBOR for a new group. An existing group keeps its encoding, which is postcard if release 0.2.0
+    /// or an older one has created it. This is the default.
+    Auto,
 }
 
 impl Encoding {
-    /// Returns the encoding of the values that are written at application `version`, which is either
-    /// [`Encoding::Postcard`] or [`Encoding::Cbor`].
+    /// Returns the encoding of the values that a new group writes at application `version`, which is
+    /// either [`Encoding::Postcard`] or [`Encoding::Cbor`].
     #[must_use]
     pub const fn at(self, version: u32) -> Self {
         match self {
             Self::CborSince(first) if first <= 1 || version >= first => Self::Cbor,
             Self::CborSince(_) => Self::Postcard,
+            Self::Auto => Self::Cbor,
             fixed => fixed,
         }
     }
 
-    /// Returns the syntax in which every release reads the values of application `version`.
+    /// Returns the equivalent encoding for a group that has not started with CBOR. Release 0.2.0 knows
+    /// the result.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn of_existing(self) -> Self {
+        match self {
+            Self::Auto => Self::CborSince(u32::MAX),
+            stated => stated,
+        }
+    }
+
+    /// Returns the syntax of application `version` in a group that has not adopted the rules.
     #[doc(hidden)]
     #[must_use]
     pub const fn syntax_at(self, version: u32) -> Syntax {
-        match self.at(version) {
+        match self.of_existing().at(version) {
             Self::Postcard => Syntax::Postcard,
             _ => Syntax::PrefixedCbor,
         }

@@ -74,8 +74,15 @@ impl<M: Format> MachineHalf<M> {
             && let Some(Response::Reply(reply)) = &response
         {
             let is_leader = self.leader_term.is_some();
-            let keep =
-                || unreported.keep::<M>(entry.position, &entry.entry.payload, reply, is_leader);
+            let keep = || {
+                unreported.keep::<M>(
+                    entry.position,
+                    &self.state.calls,
+                    &entry.entry.payload,
+                    reply,
+                    is_leader,
+                )
+            };
             self.state.encoder.boundary.call(keep);
             self.emit_commands();
         }

@@ -28,6 +28,7 @@ use super::{
     job::{Job, ReadyQuery, Report, StoppedAt, Task},
     machine::HostFailure,
     ran::UnreportedCommands,
+    rules::Rules,
     state::State,
     watch::{Fired, WatchId, Watches},
 };
@@ -120,6 +121,17 @@ impl<M: Format> MachineHalf<M> {
         }
     }
 
+    /// Like [`MachineHalf::run`], but lets a request for a snapshot fail.
+    #[doc(hidden)]
+    pub fn run_without_snapshots(&mut self, job: Job<M>) {
+        if let Task::Capture { id, .. } = job.0 {
+            self.has_changed = true;
+            self.fail_capture(id);
+        } else {
+            self.run(job);
+        }
+    }
+
     /// Returns the next event, if any.
     pub fn poll(&mut self) -> Option<Event<M>> {
         self.recover_from_panic();
@@ -155,6 +167,7 @@ impl<M: Format> MachineHalf<M> {
                 .as_ref()
                 .map(|_| StoppedAt { index: index.next(), may_be_poisoned }),
             version: *version,
+            rules: self.state.rules.as_ref().map(Rules::summary),
             clock: *clock,
             expires_in: self.state.wait_ns(),
             failed_snapshot: self.failed_snapshot.take(),
@@ -274,11 +287,11 @@ impl<M: Format> MachineHalf<M> {
         self.state.is_stale
     }
 
-    /// Returns whether [`Machine::session_ended`](super::Machine::session_ended) may have changed the
-    /// state since this replica has started.
+    /// Returns the description of its types that the group has recorded for its application version.
+    #[doc(hidden)]
     #[must_use]
-    pub const fn has_released_data(&self) -> bool {
-        self.state.has_released_data
+    pub fn recorded_types(&self) -> Option<&Bytes> {
+        self.state.rules.as_ref().map(|rules| &rules.types).filter(|types| !types.is_empty())
     }
 
     /// Commits the database, if there is one. If that fails, stops the state machine and returns

@@ -1,6 +1,6 @@
 //! A replicated counter.
 
-use crate::rsm::{Applying, Machine, codec::codec};
+use crate::rsm::{Applying, Encoding, Machine, codec::codec};
 
 /// A state machine that holds one integer. Replicate it as `Plain<Counter>`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,6 +26,8 @@ codec!(enum CounterCommand { 0 Add(amount), 1 Set(value) });
 
 impl Machine for Counter {
     type Command = CounterCommand;
+
+    const ENCODING: Encoding = Encoding::Postcard;
     /// The value of the counter after the command.
     type Reply = i64;
     type Query = ();

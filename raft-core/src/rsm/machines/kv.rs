@@ -13,7 +13,7 @@ use super::kv_types::{
     KvReply,
 };
 use crate::rsm::{
-    Applying, Codec, Format, FormatError, Machine, Pieces, Reader, Scope, SessionId,
+    Applying, Codec, Encoding, Format, FormatError, Machine, Pieces, Reader, Scope, SessionId,
     pages::{Captured, Pages},
 };
 
@@ -256,6 +256,8 @@ impl Machine for Kv {
     type Reply = KvReply;
     type Query = KvQuery;
     type Answer = KvAnswer;
+
+    const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, at: &Applying, command: KvCommand) -> KvReply {
         let reply = match command {

@@ -6,7 +6,9 @@ use bytes::Bytes;
 
 use crate::{
     LogIndex,
-    rsm::{Applying, Codec, Machine, Reader, Scope, SessionId, codec::codec, pages::Pages},
+    rsm::{
+        Applying, Codec, Encoding, Machine, Reader, Scope, SessionId, codec::codec, pages::Pages,
+    },
     wire::CursorError,
 };
 
@@ -202,6 +204,8 @@ impl Locks {
 impl Machine for Locks {
     type Command = LockCommand;
     type Reply = LockReply;
+
+    const ENCODING: Encoding = Encoding::Postcard;
     /// The name of the lock to look up.
     type Query = Bytes;
     /// The lock's holder and waiters, or `None` if it is free.

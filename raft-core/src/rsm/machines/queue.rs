@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::rsm::{
-    Applying, Codec, Format, FormatError, Machine, Pieces, Reader,
+    Applying, Codec, Encoding, Format, FormatError, Machine, Pieces, Reader,
     codec::codec,
     pages::{Captured, Pages},
 };
@@ -71,6 +71,8 @@ impl Machine for Queue {
     type Reply = QueueReply;
     type Query = QueueQuery;
     type Answer = QueueAnswer;
+
+    const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, at: &Applying, command: QueueCommand) -> QueueReply {
         match command {

@@ -13,7 +13,7 @@ use alloc::{
 use super::{Kind, Member, Node, Shape};
 
 /// The most members that one comparison looks at. Further parts count as unknown.
-const MEMBERS_MAX: usize = 100_000;
+pub(super) const MEMBERS_MAX: usize = 100_000;
 /// The most combinations of aliases by which a nested field is known.
 const PATHS_MAX: usize = 8;
 /// The length at which the description of a place stops growing, in bytes.
@@ -23,10 +23,21 @@ impl Shape {
     /// Describes a part that a type with this shape and a type with the `other` shape would misread in
     /// each other's postcard, if there is one.
     ///
-    /// A variant that only one type has at its end is no conflict, because it causes an error. Nor is a
-    /// new name, unless the other type has that name at another position.
+    /// A variant that only one type has at its end is no conflict, because it causes an error. A new name
+    /// is one, unless it has the old one as an alias, because it may also have a new meaning.
     #[must_use]
     pub fn conflict_with(&self, other: &Self) -> Option<String> {
+        self.find_conflict(other, true)
+    }
+
+    /// Like [`Shape::conflict_with`], but accepts a new name unless the other type has it at another
+    /// position. Release 0.2.0 has accepted data by this rule.
+    #[must_use]
+    pub fn conflict_of_positions(&self, other: &Self) -> Option<String> {
+        self.find_conflict(other, false)
+    }
+
+    fn find_conflict(&self, other: &Self, compares_names: bool) -> Option<String> {
         let root = || vec![Member { names: Vec::new(), node: Some(0) }];
         let mut comparison = Comparison {
             ours: self,
@@ -34,6 +45,7 @@ impl Shape {
             pending: [Pair { place: String::new(), ours: root(), theirs: root() }].into(),
             visited: BTreeSet::new(),
             members_left: MEMBERS_MAX,
+            compares_names,
         };
 
         while let Some(pair) = comparison.pending.pop_front() {
@@ -44,7 +56,7 @@ impl Shape {
         None
     }
 
-    fn node(&self, member: &Member) -> Option<&Node> {
+    pub(super) fn node(&self, member: &Member) -> Option<&Node> {
         self.nodes.get(member.node?)
     }
 
@@ -94,6 +106,7 @@ struct Comparison<'a> {
     pending: VecDeque<Pair>,
     visited: BTreeSet<(Option<usize>, Option<usize>)>,
     members_left: usize,
+    compares_names: bool,
 }
 
 impl Comparison<'_> {
@@ -116,7 +129,7 @@ impl Comparison<'_> {
             }
             None => check_count(&pair.place, &ours, &theirs)?,
         }
-        check_order(&pair.place, &ours, &theirs)?;
+        self.check_names(&pair.place, &ours, &theirs)?;
 
         for (our, their) in ours.iter().zip(&theirs) {
             let Some(our_node) = self.ours.node(our) else { continue };
@@ -126,6 +139,19 @@ impl Comparison<'_> {
             }
         }
         Ok(())
+    }
+
+    fn check_names(&self, place: &str, ours: &[Member], theirs: &[Member]) -> Result<(), String> {
+        check_order(place, ours, theirs)?;
+
+        match ours.iter().zip(theirs).find(|(our, their)| !our.may_be(their)) {
+            Some((our, their)) if self.compares_names => Err(format!(
+                "{} in one type has the place of {} in the other, without `#[serde(alias)]`",
+                quote(&join(place, our.name())),
+                quote(&join(place, their.name()))
+            )),
+            _ => Ok(()),
+        }
     }
 
     fn compare_nodes(&mut self, place: String, ours: &Node, theirs: &Node) -> Result<(), String> {
@@ -144,7 +170,7 @@ impl Comparison<'_> {
         self.members_left = left;
 
         if kind == Kind::Enum {
-            check_order(&place, &ours.members, &theirs.members)?;
+            self.check_names(&place, &ours.members, &theirs.members)?;
             for (our, their) in ours.members.iter().zip(&theirs.members) {
                 let content =
                     |variant: &Member| vec![Member { names: Vec::new(), node: variant.node }];
@@ -204,12 +230,18 @@ fn paths(outer: &[String], inner: &[String]) -> Vec<String> {
 }
 
 impl Member {
-    fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         self.names.first().map_or("", String::as_str)
+    }
+
+    /// Returns whether the two members share a name, or one has none.
+    pub(super) fn may_be(&self, other: &Self) -> bool {
+        let is_unnamed = self.names.is_empty() || other.names.is_empty();
+        is_unnamed || self.names.iter().any(|name| other.names.contains(name))
     }
 }
 
-fn join(place: &str, name: &str) -> String {
+pub(super) fn join(place: &str, name: &str) -> String {
     if name.is_empty() || place.len() > PLACE_BYTES_MAX {
         return place.into();
     }
@@ -217,12 +249,12 @@ fn join(place: &str, name: &str) -> String {
     if place.is_empty() { name.into() } else { format!("{place}.{name}") }
 }
 
-fn quote(place: &str) -> String {
+pub(super) fn quote(place: &str) -> String {
     if place.is_empty() { "the value".into() } else { format!("`{}`", place.escape_debug()) }
 }
 
 impl Kind {
-    const fn describe(self) -> &'static str {
+    pub(super) const fn describe(self) -> &'static str {
         match self {
             Self::Product => "a struct",
             Self::Enum => "an enum",

@@ -7,6 +7,7 @@
 //! occurs twice, such as `Result`, and needs a list of all enums and samples of validated types.
 
 mod compare;
+mod difference;
 mod probe;
 mod skipped;
 
@@ -25,9 +26,6 @@ use self::{
 
 /// The most nodes in a shape. Further parts of a type remain unknown.
 const NODES_MAX: usize = 4_096;
-/// The parts of a type's name that reveal interior mutability.
-const CELLS: [&str; 4] =
-    ["::mutex::Mutex<", "::rwlock::RwLock<", "core::cell::", "core::sync::atomic::"];
 
 /// The structure of a type, as a graph whose first node is the type itself. It has no names of types,
 /// so it does not depend on the compiler or on the module that holds the type.
@@ -98,12 +96,6 @@ impl Shape {
         partial.map(|(_, space)| space.name).collect()
     }
 
-    /// Returns the type of a part of `T` that can change behind a shared reference, if there is one.
-    #[must_use]
-    pub fn mutable_part<T: DeserializeOwned>() -> Option<&'static str> {
-        Explorer::default().explore(probe::find::<T>).mutable_part
-    }
-
     /// Returns whether a part of the type needs an encoding that describes itself.
     #[must_use]
     pub fn needs_names(&self) -> bool {
@@ -136,7 +128,6 @@ struct Explorer {
     slots: VecDeque<Slot>,
     /// The memory of each node that is a struct.
     spaces: BTreeMap<usize, Space>,
-    mutable_part: Option<Name>,
 }
 
 impl Explorer {
@@ -196,9 +187,6 @@ impl Explorer {
 
         if let Some(space) = self.spaces.get_mut(&slot.parent) {
             space.add_field(form.size_bytes);
-        }
-        if self.mutable_part.is_none() && CELLS.iter().any(|cell| form.rust_type.contains(cell)) {
-            self.mutable_part = Some(form.rust_type);
         }
     }
 

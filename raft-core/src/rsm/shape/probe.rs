@@ -52,8 +52,6 @@ pub(super) struct Form {
     pub(super) key: Option<TypeKey>,
     /// The memory that the part occupies in its parent, in bytes.
     pub(super) size_bytes: usize,
-    /// The Rust type of a field or an element, with any wrappers that serde does not show.
-    pub(super) rust_type: Name,
     /// `None` unless the part is a struct that derives its decoding.
     pub(super) space: Option<Space>,
 }
@@ -77,7 +75,6 @@ pub(super) fn find<T: DeserializeOwned>(path: &[usize], name: Option<Name>) -> F
         finding: Cell::new(Finding::Unreachable),
         in_order: RefCell::default(),
         size_bytes: Cell::new(0),
-        rust_type: Cell::new(""),
         space: Cell::new(None),
     };
     let mut attempt = 0;
@@ -101,7 +98,6 @@ struct Search {
     finding: Cell<Finding>,
     /// The parts of the wanted [`Form`] that are known before it is reported.
     size_bytes: Cell<usize>,
-    rust_type: Cell<Name>,
     space: Cell<Option<Space>>,
     /// The visitors and fields of the structs that need all their fields in order. The others let a
     /// probe select one field by its number, which needs no values for the earlier fields.
@@ -159,7 +155,6 @@ impl Probe<'_> {
                 names,
                 key,
                 size_bytes,
-                rust_type: self.search.rust_type.get(),
                 space,
             }));
         }
@@ -181,7 +176,6 @@ impl Probe<'_> {
     fn feed<'de, S: DeserializeSeed<'de>>(self, seed: S) -> Probed<S::Value> {
         if self.is_wanted() {
             self.search.size_bytes.set(Space::explained_by::<S::Value>());
-            self.search.rust_type.set(type_name::<S::Value>());
         }
         seed.deserialize(self)
     }

@@ -2,7 +2,7 @@
 //!
 //! Serde never mentions such a field, but the field occupies memory. Unless a struct has `repr(C)`, the
 //! compiler orders its fields so that its padding is less than its alignment. The language does not
-//! guarantee that, so further bytes cause only a warning.
+//! guarantee that, so the result may only decide how a snapshot is built.
 
 use core::any::type_name;
 

@@ -454,21 +454,3 @@ fn an_undecodable_command_is_passed_only_if_its_own_types_can_have_written_it() 
     assert!(stops::<u64>(UNCHECKED, &(5_u64, 6_u64)), "a field was removed");
     assert!(stops::<Result<u8, u8>>(UNCHECKED, &(2_u8, 0_u8)), "the variant is from newer code");
 }
-
-#[test]
-fn a_part_with_interior_mutability_is_named() {
-    use std::{
-        cell::Cell,
-        sync::{Arc, Mutex, RwLock, atomic::AtomicU64},
-    };
-
-    fn part<T: DeserializeOwned>() -> Option<&'static str> {
-        raft_core::rsm::serde_format::Shape::mutable_part::<(u8, T)>()
-    }
-
-    assert_eq!(part::<Arc<String>>(), None);
-    assert_eq!(part::<Cell<u8>>(), Some("core::cell::Cell<u8>"));
-    assert!(part::<Vec<Arc<Mutex<u8>>>>().is_some());
-    assert!(part::<Option<RwLock<u8>>>().is_some());
-    assert!(part::<AtomicU64>().is_some());
-}

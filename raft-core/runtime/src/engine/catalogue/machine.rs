@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use raft_core::{
     GroupId,
-    rsm::{Applying, Format, FormatError, Machine, Reader},
+    rsm::{Applying, Encoding, Format, FormatError, Machine, Reader},
 };
 
 use super::{Catalogue, Update};
@@ -71,6 +71,7 @@ impl Machine for SharedCatalogue {
     type Answer = ();
 
     const VERSION: u32 = HOSTS_VERSION;
+    const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, at: &Applying, update: Update) {
         let State { catalogue, changed } = &mut *lock(&self.0);

@@ -40,7 +40,7 @@ struct StatedAgreement {
 impl Agreements {
     pub(super) fn new<M: Replicated>() -> Self {
         let own = Interface::of::<M>();
-        Self { assumed: own.assumed_agreement(), own, stated: BTreeMap::new() }
+        Self { assumed: own.agree_with(&own), own, stated: BTreeMap::new() }
     }
 
     /// Records the interface that `node` has stated on its current connection.
@@ -86,11 +86,7 @@ impl Agreements {
         let mut frame = Vec::new();
         let is_own = agreement.id == self.own.id;
         let stamp = Stamp { interface: agreement.id, encoding: agreement.encoding, is_own };
-        match typed::encode_request(tag, request, stamp, &mut frame) {
-            // The request may need CBOR, which the server has not offered yet.
-            Err(Never::Unwritable) if agreement.id == 0 => frame = typed::interface_request(tag),
-            encoded => encoded?,
-        }
+        typed::encode_request(tag, request, stamp, &mut frame)?;
         check_size(request, &frame, context.links.frame_bytes_max(to))?;
         context.send_frame(to, Sender::Call(tag), frame);
         Ok(())
@@ -103,7 +99,7 @@ impl Agreements {
         request: &RequestOf<M>,
     ) -> Result<RequestOf<M>, Never> {
         let mut frame = Vec::new();
-        let stamp = Stamp::unchecked(M::ENCODING.syntax_at(u32::MAX));
+        let stamp = Stamp::unchecked(M::ENCODING.new_syntax(u32::MAX));
         typed::encode_request(tag, request, stamp, &mut frame)?;
         check_size(request, &frame, context.network.frame_bytes_max())?;
 

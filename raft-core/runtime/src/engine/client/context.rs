@@ -15,12 +15,9 @@ use super::{
 };
 use crate::{
     Error,
-    engine::network::{Network, frame::Control, routed::Route},
-    request::{call::Timeout, command::Command},
+    engine::network::{Network, routed::Route},
+    request::call::Timeout,
 };
-
-/// The number of a command whose reply is ignored. The operator does not use it.
-const UNTRACKED: u64 = 0;
 
 pub(super) struct Context<'a> {
     pub(super) now: Instant,
@@ -61,15 +58,6 @@ impl Context<'_> {
             frame = route.wrap(&frame);
         }
         self.links.send(self.now, self.network, to, Origin { route: self.route, sender }, frame);
-    }
-
-    /// Sends `command` to the leader and ignores the reply. Returns that leader, unless it is not
-    /// connected or runs an earlier release.
-    pub(super) fn notify_leader(&mut self, command: Command) -> Option<NodeId> {
-        let leader = self.leader.filter(|leader| self.links.states_limits(*leader))?;
-        let frame = Control::Command(UNTRACKED, command).encode();
-        self.send_frame(leader, Sender::Command(UNTRACKED), frame);
-        Some(leader)
     }
 
     pub(super) fn timed_out(&self) -> Error {

@@ -102,7 +102,6 @@ struct Link {
     failure: Option<String>,
     /// The size limit of the server's requests at its latest handshake.
     frame_bytes_max: Option<usize>,
-    states_limits: bool,
     /// The latest other server whose address book had this one.
     listed_by: Option<NodeId>,
     /// Whether the server has left the address book. It is forgotten once its connection has ended.
@@ -243,12 +242,6 @@ impl Links {
             let known = self.links.values().filter_map(|link| link.frame_bytes_max);
             known.fold(self.frame_bytes_max, usize::max)
         })
-    }
-
-    /// Returns whether `node` is local, or is connected and runs a release that states its limits.
-    pub(super) fn states_limits(&self, node: NodeId) -> bool {
-        let link = self.links.get(&node).filter(|link| link.connection().is_some());
-        self.local == Some(node) || link.is_some_and(|link| link.states_limits)
     }
 
     /// Returns whether new writes should wait for the connection to `leader`, or for any connection
@@ -535,7 +528,6 @@ impl Links {
         };
         link.failure = None;
         link.frame_bytes_max = Some(frame_bytes_max);
-        link.states_limits = stated.is_some();
         let previous = mem::replace(&mut link.state, State::Open { connection, is_extended });
 
         let acknowledges = stated.is_some();

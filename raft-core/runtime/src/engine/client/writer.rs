@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use raft_core::{
     Instant, NodeId,
     client::{Answer, Failure, Never, SessionAction, SessionClient, SessionEnd, Tag},
-    rsm::Response,
+    rsm::{Response, implicit_nonce},
 };
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -26,7 +26,6 @@ use crate::{
     Error, Replicated, Result, boundary,
     request::{
         call::{Reply, complete},
-        command::Command,
         messages::OpenSession,
     },
     util::{earliest, nanos},
@@ -59,10 +58,6 @@ pub(super) struct Writer<M: Replicated> {
     pub(super) watches: Watches<M>,
     /// After the cluster has rejected an implicit session, when to try again. [`NEVER`] at a shutdown.
     reopen_at: Option<Instant>,
-    /// Whether a plain write may have made its session the owner of data, which is a mistake. Only a
-    /// server can tell whether the state machine has such data, so each leader is notified once.
-    has_implicit_owner: bool,
-    notified_leader: Option<NodeId>,
     ttl_ns: u64,
     /// Whether the latest implicit session that has ended could not be opened or renewed in time.
     needs_long_ttl: bool,
@@ -81,8 +76,6 @@ impl<M: Replicated> Writer<M> {
             replies: Slab::new(),
             watches: Watches::new(),
             reopen_at: None,
-            has_implicit_owner: false,
-            notified_leader: None,
             ttl_ns,
             needs_long_ttl: false,
             random,
@@ -98,8 +91,6 @@ impl<M: Replicated> Writer<M> {
         reply: Reply<M::Reply>,
     ) {
         let Some(key) = key else {
-            self.has_implicit_owner |=
-                boundary::contain(|| M::binds_to_session(&command)).unwrap_or(true);
             if let Err((_, reply)) = self.backlog.push(deadline, (command, reply)) {
                 complete(reply, Err(Error::Overloaded));
             }
@@ -216,10 +207,6 @@ impl<M: Replicated> Writer<M> {
             if !self.distribute(context) {
                 break;
             }
-        }
-
-        if self.has_implicit_owner && self.notified_leader != context.leader {
-            self.notified_leader = context.notify_leader(Command::ImplicitOwner);
         }
     }
 
@@ -338,10 +325,14 @@ impl<M: Replicated> Writer<M> {
         deadline: Instant,
         purpose: Purpose,
     ) -> usize {
+        let nonce = match purpose {
+            Purpose::Implicit => implicit_nonce(self.random.random()),
+            Purpose::Explicit { .. } => self.random.random(),
+        };
         let mut client = SessionClient::open(
             context.links.peers(context.leader),
             context.links.answer_ns(),
-            (self.random.random(), ttl_ns),
+            (nonce, ttl_ns),
             (context.now, deadline),
         );
 

@@ -10,6 +10,7 @@ mod purges;
 mod replica;
 mod restart;
 mod retries;
+mod rules;
 mod snapshot_builder;
 mod snapshot_policy;
 mod state_checks;
@@ -26,14 +27,14 @@ use raft_core::{
     ReadEntries,
     client::protocol::Book,
     driver::{Batch, Figure, SnapshotFile, StoredSnapshot},
-    rsm::{ComparisonId, Syntax},
+    rsm::{Adoption, ComparisonId, Syntax},
 };
 
 use self::comparison::Comparer;
 pub(super) use self::{
     replica::Replica,
     restart::{Recipe, Restart, capture_initial, reset},
-    state_checks::FinalStateJob,
+    state_checks::{FinalStateJob, check_loaded},
 };
 use super::{
     ConnectionId, Level, Observer, Work,
@@ -81,8 +82,6 @@ pub(super) enum GroupOutput {
     /// Creates work that needs the host's log.
     RunOnLog(Box<dyn FnOnce(Arc<Mutex<Storage>>) -> Work + Send>),
     Log(Level, String),
-    /// A warning that applies to every group with this state machine.
-    TypeWarning(String),
     /// The digests of the state, which the host stores for a comparison after the next start.
     State(Bytes),
     /// The replicated address book, at the start and after each change.
@@ -118,8 +117,12 @@ pub(super) trait Group: Any + Send {
     /// request becomes a plain `Close`.
     fn allow_close_own(&mut self);
 
-    /// Records that a plain write may have made its implicit session the owner of data.
-    fn on_implicit_owner(&mut self);
+    /// Sets the terms on which a leader makes the group adopt the rules, or `None` unless all members
+    /// know them.
+    fn offer_rules(&mut self, terms: Option<Adoption>);
+
+    /// Returns whether this replica has applied the entry that adopts the rules.
+    fn has_rules(&self) -> bool;
 
     fn figures(&self) -> Vec<Figure>;
 

@@ -23,7 +23,7 @@ use raft_core::{
     rsm::{Draft, Format, FormatError, Job, MachineHalf, Save},
 };
 
-use super::{GroupOutput, state_checks::check_older_format};
+use super::GroupOutput;
 use crate::{
     Replicated,
     boundary::{self, contain},
@@ -79,7 +79,7 @@ pub(super) enum Stage<F: Format> {
 }
 
 pub(super) enum Ending<F: Format> {
-    Finished { save: Box<Save<F>>, warning: Option<String> },
+    Finished(Box<Save<F>>),
     Unwritable(SnapshotId, FormatError),
     NotReplayed { id: SnapshotId, base: LogIndex, reason: String },
 }
@@ -152,7 +152,7 @@ impl SnapshotBuilder {
 
     fn on_ended<F: Format>(&mut self, now: Instant, ending: &Ending<F>) {
         match ending {
-            Ending::Finished { .. } => {
+            Ending::Finished(_) => {
                 let is_quick = now.since(self.check_began_at) <= QUICK_CHECK_NS;
                 self.small_bytes = if is_quick { SMALL_BYTES_IF_QUICK } else { 0 };
             }
@@ -256,12 +256,7 @@ impl<F: Format> Replay<F> {
 
 fn check<F: Format>(draft: Draft, state: Result<Vec<u8>, FormatError>) -> Ending<F> {
     let id = draft.id();
-    let version = draft.version();
-    let checked = contain(|| {
-        let (save, machine) = draft.finish::<F>(state?)?;
-        let warning = check_older_format(&machine, version);
-        Ok(Ending::Finished { save: Box::new(save), warning })
-    });
+    let checked = contain(|| Ok(Ending::Finished(Box::new(draft.finish::<F>(state?)?))));
 
     let checked = checked.unwrap_or(Err(FormatError::Unsupported));
     checked.unwrap_or_else(|error| Ending::Unwritable(id, error))

@@ -1,24 +1,21 @@
-//! Checks that a restart, a snapshot and a conversion to an older format reproduce the state.
+//! Checks that a restart and a snapshot reproduce the state.
 //!
-//! Some mistakes leave no trace in the stored bytes: a field gets another default, `from_older`
-//! forgets a field, or `apply` gives an old command another effect. They show only in the state. An
-//! application may also intend such a change, so a difference causes a warning and no failure.
+//! Some changes leave no trace in the types: a field gets another default, or `apply` gives an old
+//! command another effect. They show only in the state. A version names its behaviour, so a server that
+//! reaches other values than the same version has recorded must not serve them.
 
 use bytes::Bytes;
 use raft_core::{
     LogIndex,
-    rsm::{Encoding, FieldDigests, Format, MachineHalf},
+    rsm::{FieldDigests, Format, MachineHalf},
 };
 use serde::{Deserialize, Serialize};
 
-use crate::boundary::contain;
+use super::comparison::RELOADS;
+use crate::{Error, Result, boundary::contain, schema::Schema};
 
-/// The most fields that a warning names.
+/// The most fields that an error names.
 const NAMED_FIELDS_MAX: usize = 8;
-
-const ADVICE: &str = "Unless this release changes those values on purpose, stop the upgrade and run \
-                      the previous release. If this server has taken a snapshot by then, replace its \
-                      disk or restore a backup";
 
 /// Returns the encoded [`FinalState`] of a replica that has ended, if it has one. It reads the whole
 /// state, so it must run outside the engine.
@@ -30,6 +27,8 @@ pub(in crate::engine) type FinalStateJob = Box<dyn FnOnce() -> Option<Bytes> + S
 pub(super) struct FinalState {
     pub(super) index: LogIndex,
     fields: FieldDigests,
+    /// The application version of the code.
+    version: u32,
 }
 
 impl FinalState {
@@ -40,70 +39,96 @@ impl FinalState {
             return None;
         }
         let fields = contain(|| machine.machine().field_digests()).ok()??;
-        Some(Self { index: machine.applied(), fields })
+        Some(Self { index: machine.applied(), fields, version: F::VERSION })
     }
 
     pub(super) fn encode(&self) -> Bytes {
         postcard::to_vec(self).unwrap_or_default().into()
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes).ok()
+    /// Returns the recorded state if the version of `F` has recorded it. The records of release 0.2.0
+    /// name no version.
+    pub(super) fn decode<F: Format>(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes::<Self>(bytes).ok().filter(|state| state.version == F::VERSION)
     }
 
-    /// Returns a warning if `machine` is at the same entry, and has other values.
-    pub(super) fn compare<F: Format>(&self, machine: &MachineHalf<F>) -> Option<String> {
+    /// Fails if `machine` is at the same entry, and has other values.
+    pub(super) fn check<F: Format>(&self, machine: &MachineHalf<F>) -> Result<()> {
         if machine.applied() != self.index {
-            return None;
+            return Ok(());
         }
-        let current = Self::of(machine)?;
-        let changed = list(&self.fields.changed_in(&current.fields))?;
+        let Some(current) = Self::of(machine) else { return Ok(()) };
 
-        Some(format!(
-            "the state at entry {} differs from the one that this server had before its restart, in \
-             {changed}. This code reads the stored data differently, `apply` gives old commands \
-             another effect, or `apply` is not deterministic. {ADVICE}",
-            self.index
-        ))
+        let subject = format!("the state at entry {}", self.index);
+        check_fields(machine.machine(), self.fields.changed_in(&current.fields), &subject)
     }
 }
 
-/// Returns a warning if `machine` has read other values from its latest snapshot than the writer had.
-pub(super) fn check_loaded<F: Format>(machine: &MachineHalf<F>) -> Option<String> {
-    let changed = list(&machine.provenance()?.changed_fields)?;
-    Some(format!(
-        "the state that this server has loaded from a snapshot differs from the saved one, in \
-         {changed}. Check `from_older` and the serde attributes. {ADVICE}"
-    ))
+/// Fails if `machine` has misread the snapshot that it has just loaded.
+pub(in crate::engine) fn check_loaded<F: Format>(
+    machine: &MachineHalf<F>,
+    schema: &Schema,
+) -> Result<()> {
+    let Some(snapshot) = machine.provenance() else { return Ok(()) };
+    if let Some(conflict) = schema.snapshot_conflict(snapshot, None) {
+        return Err(Error::Halted(format!(
+            "the state machine would misread a snapshot: {conflict}"
+        )));
+    }
+    check_types(machine, schema)?;
+
+    // Before the rules, a program could change its behaviour without a new version.
+    if snapshot.adopted.is_none() || snapshot.written_by != F::VERSION {
+        return Ok(());
+    }
+    check_fields(machine.machine(), snapshot.changed_fields.clone(), "the state from the snapshot")
 }
 
-/// Returns a warning if the group is at an older `version`, whose format lacks a part of the state.
-pub(super) fn check_older_format<F: Format>(machine: &F, version: u32) -> Option<String> {
-    if version >= F::VERSION {
-        return None;
+/// Fails if the group has recorded other types for the version of this code.
+pub(super) fn check_types<F: Format>(machine: &MachineHalf<F>, schema: &Schema) -> Result<()> {
+    match machine.recorded_types().and_then(|record| schema.record_conflict(record)) {
+        Some(conflict) => Err(Error::Halted(format!("in this cluster, {conflict}"))),
+        None => Ok(()),
+    }
+}
+
+/// Fails if any of the `changed` fields of `machine` has really changed.
+fn check_fields<F: Format>(machine: &F, mut changed: Vec<String>, subject: &str) -> Result<()> {
+    if !changed.is_empty() {
+        // A state that cannot be reloaded gives no excuse for the difference.
+        let _ = contain(|| keep_reproducible(machine, &mut changed));
+    }
+    if changed.is_empty() {
+        return Ok(());
     }
 
-    let converted = contain(|| machine.field_digests_via(version)).ok()??;
-    let current = contain(|| machine.field_digests()).ok()??;
-    let changed = list(&current.changed_in(&converted))?;
-
-    let effect = match F::ENCODING {
-        Encoding::Postcard => "a server that loads the snapshot may get other values",
-        _ => "the snapshot has the current format, which old code rejects",
-    };
-    Some(format!(
-        "a conversion to version {version} and back changes {changed}, so {effect}. Make `to_older` \
-         and `from_older` copy every field, and leave a new field unchanged until the version is raised"
-    ))
-}
-
-/// Lists the first of the fields with these `paths`, if there are any.
-fn list(paths: &[String]) -> Option<String> {
     let describe = |path: &String| match path.as_str() {
         "" => "the values outside named fields".into(),
         path => format!("`{}`", path.escape_debug()),
     };
-    let names: Vec<String> = paths.iter().take(NAMED_FIELDS_MAX).map(describe).collect();
+    let names: Vec<String> = changed.iter().take(NAMED_FIELDS_MAX).map(describe).collect();
+    Err(Error::Halted(format!(
+        "{subject} differs from the one that version {} has recorded, in {}. This code reads the stored \
+         data differently, `apply` gives old commands another effect, or `apply` is not deterministic. \
+         Run the previous release, or raise `Machine::VERSION` and keep the old effect while \
+         `Applying::version` is below it",
+        F::VERSION,
+        names.join(", ")
+    )))
+}
 
-    (!names.is_empty()).then(|| names.join(", "))
+/// Removes the fields whose digests do not survive a reload, such as a hash table that is written as a
+/// list. Returns `None` if the state cannot be reloaded.
+fn keep_reproducible<F: Format>(machine: &F, fields: &mut Vec<String>) -> Option<()> {
+    let digests = machine.field_digests()?;
+    let state = machine.encode_copy()?;
+
+    for _ in 0..RELOADS {
+        let unstable = digests.changed_in(&F::decode_copy(&state)?.field_digests()?);
+        fields.retain(|field| !unstable.contains(field));
+        if fields.is_empty() {
+            break;
+        }
+    }
+    Some(())
 }

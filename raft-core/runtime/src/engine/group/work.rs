@@ -1,7 +1,7 @@
 //! The work of a group that runs outside the engine: calls into the state machine, and operations on
 //! snapshot files.
 
-use std::{mem, sync::Arc};
+use std::sync::Arc;
 
 use raft_core::{
     LogIndex, LogPosition, SnapshotMeta,
@@ -15,7 +15,7 @@ use super::{
     comparison::{Digested, ReloadCheck},
     purges::{StateCopy, Verdicts},
     snapshot_builder::{Base, Source},
-    state_checks::{FinalState, check_loaded},
+    state_checks::{FinalState, check_loaded, check_types},
 };
 use crate::{
     Error, Result,
@@ -61,10 +61,11 @@ pub(super) struct MachineWorker<F: Format> {
     /// Whether the snapshots describe the state's type.
     describes: bool,
     /// The state before the restart, until the state machine has reached its entry.
-    pub(super) expected: Option<FinalState>,
-    /// Whether the state has differed there. Its record is then kept, for a rollback or another start.
-    has_differed: bool,
-    warnings: Vec<String>,
+    expected: Option<FinalState>,
+    /// The application version whose recorded types have been checked.
+    checked_version: Option<u32>,
+    /// Set if the state is known to be wrong. The record of the earlier state is then kept.
+    failure: Option<Error>,
 }
 
 /// The result of a group's work.
@@ -85,8 +86,6 @@ pub(super) struct Progress<F: Format> {
     /// The snapshots that have begun.
     pub(super) snapshots: Vec<Source>,
     pub(super) addresses: Arc<Book>,
-    pub(super) warnings: Vec<String>,
-    pub(super) has_released_data: bool,
     /// The result of [`Task::CheckReload`].
     pub(super) reload_check: Option<(ComparisonId, ReloadCheck)>,
     /// The result of [`Task::RecordState`].
@@ -101,16 +100,19 @@ const fn database_error(failure: HostFailure) -> Error {
 
 impl<F: Format> MachineWorker<F> {
     pub(super) fn new(machine: MachineHalf<F>, files: Snapshots, schema: Arc<Schema>) -> Self {
-        let warnings = check_loaded(&machine).into_iter().collect();
         Self {
             machine,
             files,
             schema,
             describes: false,
             expected: None,
-            has_differed: false,
-            warnings,
+            checked_version: None,
+            failure: None,
         }
+    }
+
+    pub(super) fn expect(&mut self, state: Option<FinalState>) {
+        self.expected = state;
     }
 
     /// Runs `tasks`. If `describes` is set, snapshots describe the state's type from now on.
@@ -120,7 +122,12 @@ impl<F: Format> MachineWorker<F> {
             self.machine.describe_state(self.schema.state_description());
         }
 
-        let progress = self.run_tasks(tasks);
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
+
+        let progress =
+            self.run_tasks(tasks).inspect_err(|error| self.failure = Some(error.clone()));
         // Results that were computed after a failure of the database may be wrong.
         self.machine.database_failure().map_or(progress, |failure| Err(database_error(failure)))
     }
@@ -142,7 +149,7 @@ impl<F: Format> MachineWorker<F> {
                 }
                 Task::Core(MachineTask::Run(job)) | Task::Snapshot(job, _) => {
                     match &self.expected {
-                        Some(expected) => self.replay(job, expected.index),
+                        Some(expected) => self.replay(job, expected.index)?,
                         None => self.run_job(job),
                     }
                 }
@@ -158,13 +165,18 @@ impl<F: Format> MachineWorker<F> {
             }
         }
 
+        if self.machine.recorded_types().is_some()
+            && self.checked_version != Some(self.machine.version())
+        {
+            check_types(&self.machine, &self.schema)?;
+            self.checked_version = Some(self.machine.version());
+        }
+
         Ok(Progress {
             events: self.machine.take_events(),
             report: self.machine.report(),
             snapshots,
             addresses: Arc::clone(self.machine.addresses()),
-            warnings: mem::take(&mut self.warnings),
-            has_released_data: self.machine.has_released_data(),
             reload_check,
             recorded_state,
             state_copy,
@@ -177,25 +189,33 @@ impl<F: Format> MachineWorker<F> {
     }
 
     /// Runs `job`, and pauses at `final_index` to compare the state with the one before the restart.
-    fn replay(&mut self, job: Job<F>, final_index: LogIndex) {
+    fn replay(&mut self, job: Job<F>, final_index: LogIndex) -> Result<()> {
+        self.compare_if_due()?; // A snapshot may end at that index.
+        if job.skipped().is_some() {
+            // The earlier state may include the effect of the skipped entry.
+            self.expected = None;
+        }
+        if self.expected.is_none() {
+            self.run_job(job);
+            return Ok(());
+        }
+
+        // A snapshot would make a wrong state permanent.
         let (head, tail) = job.split_after(final_index);
-        self.compare_if_due(); // A snapshot may end at that index.
-        self.run_job(head);
-        self.compare_if_due();
+        let result = contain(|| self.machine.run_without_snapshots(head));
+        recover(&mut self.machine, result);
+        self.compare_if_due()?;
 
         if let Some(tail) = tail {
             self.run_job(tail);
         }
+        Ok(())
     }
 
-    fn compare_if_due(&mut self) {
-        if let Some(expected) = self.expected.take_if(|state| state.index <= self.machine.applied())
-        {
-            let warning = expected.compare(&self.machine);
-            self.has_differed = warning.is_some();
-            if let Some(warning) = warning {
-                self.warnings.push(warning);
-            }
+    fn compare_if_due(&mut self) -> Result<()> {
+        match self.expected.take_if(|state| state.index <= self.machine.applied()) {
+            Some(expected) => expected.check(&self.machine),
+            None => Ok(()),
         }
     }
 
@@ -208,29 +228,16 @@ impl<F: Format> MachineWorker<F> {
             // An install also runs the jobs that waited for it, and one of those may panic.
             Err(panic) => recover(&mut self.machine, Err(panic)),
         }
-        if let Some(warning) = check_loaded(&self.machine) {
-            self.warnings.push(warning);
-        }
-        check_installed(&self.machine, &self.schema)
+        check_loaded(&self.machine, &self.schema)
     }
 
     /// Returns the state with which the next start is compared, unless that is still the earlier one.
     pub(super) fn final_state(&self) -> Option<FinalState> {
-        if self.expected.is_some() || self.has_differed {
+        if self.expected.is_some() || self.failure.is_some() {
             None
         } else {
             FinalState::of(&self.machine)
         }
-    }
-}
-
-/// Fails if `machine` has misread the snapshot that it has installed. Its results are then discarded.
-fn check_installed<F: Format>(machine: &MachineHalf<F>, schema: &Schema) -> Result<()> {
-    match machine.provenance().and_then(|snapshot| schema.snapshot_conflict(snapshot, None)) {
-        Some(conflict) => Err(Error::Halted(format!(
-            "the state machine would misread the snapshot that it has received: {conflict}"
-        ))),
-        None => Ok(()),
     }
 }
 

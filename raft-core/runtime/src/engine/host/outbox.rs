@@ -15,7 +15,6 @@ const RARE_WARNING_INTERVAL_NS: u64 = 1_000_000_000;
 pub(super) struct Outbox {
     actions: VecDeque<Action>,
     work_in_flight: usize,
-    given_warnings: BTreeSet<String>,
     next_rare_warning: Instant,
     defences: BTreeSet<Defence>,
     /// The encoded responses to the requests of this process that have not used a loopback.
@@ -25,13 +24,6 @@ pub(super) struct Outbox {
 impl Outbox {
     pub(super) fn log(&mut self, level: Level, line: String) {
         self.actions.push_back(Action::Log(level, line));
-    }
-
-    /// Logs a warning unless it has been given before. The program must have only a few such lines.
-    pub(super) fn warn_once(&mut self, line: String) {
-        if self.given_warnings.insert(line.clone()) {
-            self.log(Level::Warn, line);
-        }
     }
 
     /// Logs a warning that thousands of groups may give together. Only one per second keeps its level.

@@ -98,6 +98,11 @@ impl Peers {
         self.extension(node).is_some_and(|extension| !extension.schema.is_empty())
     }
 
+    /// Returns the application version of `node`, if it is connected and knows the rules that a group adopts.
+    pub(super) fn version_with_rules(&self, node: NodeId) -> Option<u32> {
+        crate::schema::version_with_rules(&self.extension(node)?.schema)
+    }
+
     /// Returns the connected nodes and their greetings.
     pub(super) fn connected(&self) -> impl Iterator<Item = (NodeId, &Greeting)> {
         self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.greeting.as_ref()?)))

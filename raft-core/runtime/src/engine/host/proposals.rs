@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{Instant, LogPosition, Node, NodeId, Role, client::protocol::Book};
+use raft_core::{Instant, LogPosition, Node, NodeId, Role, client::protocol::Book, rsm::Adoption};
 
 use super::{groups::Groups, peers::Peers, record::HostRecord, replica::HostedReplica};
 use crate::engine::{
@@ -26,16 +26,11 @@ pub(super) struct Proposals {
     ends: BTreeMap<Subject, LogPosition>,
     /// When to propose the address book again.
     retry_at: Option<Instant>,
-    starts_at_newest_version: bool,
     /// Whether this process has taken part in the bootstrap of the cluster.
     has_bootstrapped: bool,
 }
 
 impl Proposals {
-    pub(super) fn new(starts_at_newest_version: bool) -> Self {
-        Self { starts_at_newest_version, ..Self::default() }
-    }
-
     pub(super) const fn deadline(&self) -> Option<Instant> {
         self.retry_at
     }
@@ -83,7 +78,7 @@ impl Proposals {
         self.record(Subject::Addresses, main.node());
     }
 
-    /// Proposes the entries with which a new cluster begins. Returns `false` if that must be repeated.
+    /// Proposes the entries with which a new cluster of hosts begins. Returns `false` if that must be repeated.
     ///
     /// A repetition skips the entries that have been applied, because their copies could fill the
     /// leader's queue each time.
@@ -94,21 +89,15 @@ impl Proposals {
         groups: Option<&Groups>,
         peers: &Peers,
     ) -> bool {
-        let groups = groups.filter(|groups| groups.supports_catalogue());
-        let is_wanted = match groups {
-            // An older host could not follow a catalogue.
-            Some(_) => peers.connected().all(|(node, _)| peers.states_schema(node)),
-            None => self.starts_at_newest_version,
-        };
-        if !is_wanted {
+        let Some(groups) = groups.filter(|groups| groups.supports_catalogue()) else { return true };
+        // An older host could not follow a catalogue.
+        if !peers.connected().all(|(node, _)| peers.states_schema(node)) {
             return true;
         }
 
         // The hosts of a restored cluster must first reserve the names of their groups.
-        let must_begin = groups.is_some_and(|groups| {
-            groups.archive_id().is_none()
-                && groups.read_catalogue(Catalogue::is_complete) != Some(true)
-        });
+        let must_begin = groups.archive_id().is_none()
+            && groups.read_catalogue(Catalogue::is_complete) != Some(true);
         let is_proposed = main.raise_initial_version(now)
             && (!must_begin || propose_update(now, main.group.as_mut(), &Update::Begin));
 
@@ -145,6 +134,16 @@ impl Proposals {
     fn record(&mut self, subject: Subject, leader: &Node) {
         self.ends.retain(|_, end| is_unapplied(*end, leader));
         self.ends.insert(subject, leader.last());
+    }
+}
+
+/// Returns the terms for a group whose initial members all have the application `version`. A restored
+/// group keeps the encoding of its backup, and also its version unless `raises_restored` is set.
+pub(super) const fn founding(version: u32, is_restored: bool, raises_restored: bool) -> Adoption {
+    if is_restored && !raises_restored {
+        Adoption::EXISTING
+    } else {
+        Adoption { version, is_new: !is_restored }
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use raft_core::{
     ClusterId, ConfigLevel, Incarnation, LogIndex, Node, NodeId, client::protocol::Book,
+    rsm::Adoption,
 };
 use serde::{Deserialize, Serialize};
 
@@ -78,6 +79,8 @@ pub(super) struct HostRecord {
     pub(super) claimants: BTreeMap<NodeId, Incarnation>,
     /// The differences that comparisons of the replicas have found, or nothing.
     pub(super) findings: Bytes,
+    /// The terms on which the cluster adopts the rules, if all its initial members have known them.
+    pub(super) founding: Option<Adoption>,
 }
 
 /// The durable state of a repair that is not complete.

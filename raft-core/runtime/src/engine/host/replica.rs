@@ -172,7 +172,6 @@ impl HostedReplica {
                 comparison::send(self.group.as_mut(), local, to, *message, services);
             }
             GroupOutput::Response(to, frame) => services.respond(self.id, to, frame),
-            GroupOutput::TypeWarning(line) => services.outbox.warn_once(line),
             // After the turns of all other groups, this replica would no longer be in the cache.
             GroupOutput::Run(work) if work.is_quick() && is_named(self.id) => {
                 self.group.on_finished(local, work.run().result);
@@ -336,10 +335,7 @@ impl HostedReplica {
             }
             Command::Compare(awaited) => self.group.compare(awaited),
             Command::Catalogue(_) => CommandReply::NoCatalogue,
-            Command::ImplicitOwner => {
-                self.group.on_implicit_owner();
-                CommandReply::Begun
-            }
+            Command::ImplicitOwner => CommandReply::Begun,
         }
     }
 

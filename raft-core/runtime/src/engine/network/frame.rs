@@ -10,6 +10,7 @@ use raft_core::{
         Tag,
         protocol::{Book, Frame, Hello, Operate, Stranger},
     },
+    rsm::Adoption,
 };
 use serde::{Deserialize, Serialize};
 
@@ -104,6 +105,8 @@ pub(in crate::engine) struct Extension {
     pub(in crate::engine) may_enter: bool,
     /// Identifies the sender's directory across repairs, or is 0 while that record is lost.
     pub(in crate::engine) first_disk: Incarnation,
+    /// The terms on which the cluster adopts the rules, if all its initial members have known them.
+    pub(in crate::engine) founding: Option<Adoption>,
 }
 
 /// Orders the greetings of one run of a server, which can overtake each other on its two connections.
@@ -443,8 +446,8 @@ mod tests {
         let update = Control::Greeting(greeting.clone().into()).encode();
         let body = split(&update).1;
 
-        // Each of the ten fields from `schema` on takes one byte here.
-        let decoded = Control::decode(&body[..body.len() - 10]);
+        // Each of the eleven fields from `schema` on takes one byte here.
+        let decoded = Control::decode(&body[..body.len() - 11]);
         assert!(matches!(decoded, Some(Control::Greeting(found)) if *found == greeting));
     }
 

@@ -20,8 +20,6 @@ pub(crate) type AnswerOf<M> = Answer<<M as Machine>::Reply, <M as Machine>::Answ
 
 /// The last bytes of a request that ends with a [`Stamp`].
 const STAMP_MAGIC: [u8; 7] = *b"\xffstamp\xfe";
-/// A variant of `Request` that does not exist, so that an older server rejects the request.
-const NO_REQUEST: u8 = 0x7f;
 
 /// The variant numbers that precede the value in a response.
 const REPLY: &[u8] = &[0, 0];
@@ -43,6 +41,8 @@ pub(crate) struct Stamp {
 impl Stamp {
     const CBOR: u8 = 1;
     const OWN: u8 = 2;
+    /// Accompanies `CBOR` if the client reads and writes [`Syntax::Cbor`].
+    const PLAIN: u8 = 4;
 
     /// Returns the stamp of a request that has not been checked against any interface.
     pub(crate) const fn unchecked(encoding: Syntax) -> Self {
@@ -50,7 +50,11 @@ impl Stamp {
     }
 
     fn write(self, out: &mut Vec<u8>) {
-        let cbor = if self.encoding == Syntax::Postcard { 0 } else { Self::CBOR };
+        let cbor = match self.encoding {
+            Syntax::Postcard => 0,
+            Syntax::PrefixedCbor => Self::CBOR,
+            Syntax::Cbor => Self::CBOR | Self::PLAIN,
+        };
         let own = if self.is_own { Self::OWN } else { 0 };
 
         out.extend_from_slice(&self.interface.to_le_bytes());
@@ -65,10 +69,10 @@ impl Stamp {
             let (content, interface) = rest.split_last_chunk()?;
             let stamp = Self {
                 interface: u64::from_le_bytes(*interface),
-                encoding: if flags & Self::CBOR == 0 {
-                    Syntax::Postcard
-                } else {
-                    Syntax::PrefixedCbor
+                encoding: match (flags & Self::CBOR, flags & Self::PLAIN) {
+                    (0, _) => Syntax::Postcard,
+                    (_, 0) => Syntax::PrefixedCbor,
+                    _ => Syntax::Cbor,
                 },
                 is_own: flags & Self::OWN != 0,
             };
@@ -111,17 +115,6 @@ pub(crate) fn encode_request<C: Serialize + DeserializeOwned, Q: Serialize + Des
         result.is_ok()
     });
     result
-}
-
-/// Returns a request without content, to which a server responds with its interface.
-pub(crate) fn interface_request(tag: Tag) -> Vec<u8> {
-    let mut out = Vec::new();
-    write_frame(&mut out, kind::ASK, |out| {
-        let is_written = write_head(&(tag, NO_REQUEST), out).is_ok();
-        Stamp::unchecked(Syntax::Postcard).write(out);
-        is_written
-    });
-    out
 }
 
 fn write_stamped<T: Serialize + DeserializeOwned>(
@@ -362,11 +355,11 @@ pub(crate) fn decode_answer<M: Replicated>(
 fn decode_cbor_answer<M: Replicated>(content: &[u8]) -> Result<AnswerOf<M>, Never> {
     let head = postcard::take_from_bytes::<Answer<(), ()>>(content);
     let (head, value) = head.map_err(|_| Never::Unreadable)?;
-    let reply = || read_value(Syntax::PrefixedCbor, Role::Result, value);
+    let reply = || read_value(Syntax::Cbor, Role::Result, value);
 
     let answer = match head {
         Answer::Read { index, .. } => {
-            let answer = read_value(Syntax::PrefixedCbor, Role::Result, value);
+            let answer = read_value(Syntax::Cbor, Role::Result, value);
             answer.map(|answer| Answer::Read { answer, index })
         }
         Answer::Written(Response::Replayed(())) => {

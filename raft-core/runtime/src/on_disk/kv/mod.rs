@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, fmt, io::Read, sync::Arc};
 
 use bytes::Bytes;
 use raft_core::rsm::{
-    Applying, Machine, Pages, Scope, SessionId,
+    Applying, Encoding, Machine, Pages, Scope, SessionId,
     machines::{Change, Item, Kv, KvAnswer, KvCommand, KvLimits, KvQuery, KvReply},
 };
 
@@ -109,6 +109,7 @@ impl DiskMachine for DiskKv {
     type Answer = KvAnswer;
     type Export = Box<dyn Iterator<Item = DiskResult<Vec<u8>>> + Send>;
 
+    const ENCODING: Encoding = Encoding::Postcard;
     const HAS_CANONICAL_DIGEST: bool = true;
 
     fn apply(&mut self, at: &Applying, command: KvCommand) -> DiskResult<KvReply> {

@@ -36,7 +36,10 @@ use self::{
     participant::Participant,
     round::Finished,
 };
-pub(super) use self::{participant::Digested, verification::ReloadCheck};
+pub(super) use self::{
+    participant::Digested,
+    verification::{RELOADS, ReloadCheck},
+};
 use super::GroupOutput;
 use crate::{
     Replicated,

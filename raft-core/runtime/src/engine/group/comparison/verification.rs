@@ -15,7 +15,7 @@ use crate::{Error, Result, boundary::contain, engine::network::comparison::Reloa
 
 /// The number of reloads. A map with two entries keeps its order in all of them with a probability
 /// of 2^-24.
-const RELOADS: usize = 24;
+pub(in crate::engine::group) const RELOADS: usize = 24;
 /// The largest state that is reloaded in place, because commands wait for that.
 const IN_PLACE_BYTES_MAX: usize = 16 << 20;
 

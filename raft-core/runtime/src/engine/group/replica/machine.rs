@@ -1,9 +1,6 @@
 //! Starts the tasks of the state machine, and handles their results.
 
-use std::{
-    mem,
-    sync::{Arc, Mutex},
-};
+use std::sync::{Arc, Mutex};
 
 use raft_core::{Instant, Role, driver::MachineTask, rsm::Format};
 
@@ -11,14 +8,13 @@ use super::{Replica, explain};
 use crate::{
     Replicated,
     engine::{
-        Level, Queue, Work,
+        Queue, Work,
         group::{
             GroupOutput,
             snapshot_builder::Stage,
             work::{Done, MachineWorker, Progress, Task},
         },
     },
-    schema::implicit_owner_warning,
     util::lock,
 };
 
@@ -58,7 +54,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         // Upkeep reads a state of any size, which would delay heartbeats.
         let is_quick = self.apply_inline && !self.tasks.is_upkeep();
 
-        let describes = self.allows_descriptions;
+        let describes = self.allows_descriptions || self.rules.is_adopted();
         let job = move || Done::Machine(lock(&machine).run(tasks, describes));
         let work = Work::new(Queue::Machine(self.id), Some(self.id), is_quick, job);
         Some(GroupOutput::Run(work))
@@ -70,8 +66,6 @@ impl<F: Format + Replicated + Send> Replica<F> {
             report,
             snapshots,
             addresses,
-            warnings,
-            has_released_data,
             reload_check,
             recorded_state,
             state_copy,
@@ -85,13 +79,8 @@ impl<F: Format + Replicated + Send> Replica<F> {
             self.comparer.on_reload_check(id, check);
         }
 
-        self.outputs.extend(warnings.into_iter().map(|line| GroupOutput::Log(Level::Warn, line)));
         if let Some(state) = recorded_state {
             self.outputs.push_back(GroupOutput::State(state.encode()));
-        }
-        if has_released_data && self.has_implicit_owner {
-            self.has_implicit_owner = false;
-            self.outputs.push_back(GroupOutput::TypeWarning(implicit_owner_warning::<F>()));
         }
         if !Arc::ptr_eq(&addresses, &self.addresses) {
             self.addresses = Arc::clone(&addresses);
@@ -105,10 +94,23 @@ impl<F: Format + Replicated + Send> Replica<F> {
             self.advance_snapshot(now, Stage::Source(source));
         }
 
-        let before = mem::replace(&mut self.group_version, self.server.replica_mut().version());
-        if F::ENCODING.at(before) != F::ENCODING.at(self.group_version) {
+        self.follow_rules(now);
+    }
+
+    fn follow_rules(&mut self, now: Instant) {
+        let before = self.rules.encoding();
+        let was_adopted = self.rules.is_adopted();
+        self.rules.follow(self.server.replica_mut());
+        self.rules.advance(now, self.server.replica_mut());
+
+        let after = self.rules.encoding();
+        let has_left_postcard =
+            self.schema.uses_postcard(before) && !self.schema.uses_postcard(after);
+        if has_left_postcard && !after.has_only_cbor {
             // The types may change freely only when no postcard is left.
             self.snapshots.cover(self.server.node().last().index);
+        }
+        if has_left_postcard || was_adopted != self.rules.is_adopted() {
             self.outputs.push_back(GroupOutput::Changed);
         }
     }

@@ -22,7 +22,7 @@ use raft_core::{
         protocol::{Book, Frame, FrameOf},
     },
     driver::{Batch, Fact, Figure, Halted, Server, SnapshotFile, StoredSnapshot, Todo, Who},
-    rsm::{ComparisonId, Event, Format, MachineHalf, Reader, Stop, Write},
+    rsm::{Adoption, ComparisonId, Event, Format, MachineHalf, Reader, Stop, Write},
 };
 
 use self::{space::HeldWrite, subscribers::Subscribers};
@@ -33,6 +33,7 @@ use super::{
     machine_queue::MachineQueue,
     purges::Purges,
     retries::Retries,
+    rules::Rules,
     snapshot_builder::{SnapshotBuilder, Stage},
     snapshot_policy::SnapshotPolicy,
     state_checks::{FinalState, FinalStateJob},
@@ -53,7 +54,7 @@ use crate::{
         settings::Checks,
     },
     request::command::CommandReply,
-    schema::{Interface, Schema, type_warnings},
+    schema::{Interface, Schema},
     store::Snapshots,
     util::{earliest, lock},
 };
@@ -80,11 +81,9 @@ pub(in crate::engine) struct Replica<F: Format> {
     retries: Retries,
     lost_voters: LostVoters,
     schema: Arc<Schema>,
-    /// The group's application version, as of the state machine's latest report.
-    group_version: u32,
+    rules: Rules,
     allows_descriptions: bool,
     allows_close_own: bool,
-    has_implicit_owner: bool,
     interface: Arc<Interface>,
     /// A reusable buffer, through which the local handle's responses pass.
     scratch: Vec<u8>,
@@ -119,17 +118,15 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let schema = Schema::shared::<F>();
         let interface = Interface::of::<F>();
 
-        let mut outputs = VecDeque::from([GroupOutput::Addresses(Arc::clone(&addresses))]);
-        outputs.extend(type_warnings::<F>().iter().cloned().map(GroupOutput::TypeWarning));
+        let outputs = VecDeque::from([GroupOutput::Addresses(Arc::clone(&addresses))]);
 
         Self {
             id,
-            group_version: server.replica_mut().version(),
+            rules: Rules::new(server.replica_mut(), schema.to_record(frame_bytes_max as usize)),
             allows_descriptions: machine
                 .provenance()
                 .is_some_and(|loaded| loaded.description.is_some()),
             allows_close_own: false,
-            has_implicit_owner: false,
             lost_voters: LostVoters::default(),
             log_end_at_start: server.node().last(),
             server,
@@ -167,6 +164,12 @@ impl<F: Format + Replicated + Send> Replica<F> {
     /// without a pause.
     pub(in crate::engine) fn set_initial_state(&mut self, initial: Option<Bytes>) {
         self.builder.initial = initial.filter(|_| self.schema.has_serde_state());
+    }
+
+    /// Records that the stored log starts the group with CBOR. The replica's peers must learn that before
+    /// they elect a leader, and so before that entry is applied.
+    pub(in crate::engine) const fn on_cbor_in_log(&mut self) {
+        self.rules.on_cbor_in_log();
     }
 
     /// Gives up the state machine and the local handle's queues, unless work is still in flight.
@@ -317,11 +320,11 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
     }
 
     fn stated_schema(&self) -> Bytes {
-        self.schema.state_at(self.group_version, self.frame_bytes_max)
+        self.schema.state_to_peers(self.rules.encoding(), self.frame_bytes_max)
     }
 
     fn peer_conflict(&self, stated: &[u8]) -> Option<String> {
-        self.schema.peer_conflict(self.group_version, stated)
+        self.schema.peer_conflict(self.rules.encoding(), stated)
     }
 
     fn allow_descriptions(&mut self) {
@@ -332,8 +335,12 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
         self.allows_close_own = true;
     }
 
-    fn on_implicit_owner(&mut self) {
-        self.has_implicit_owner = true;
+    fn offer_rules(&mut self, terms: Option<Adoption>) {
+        self.rules.offer(terms);
+    }
+
+    fn has_rules(&self) -> bool {
+        self.rules.is_adopted()
     }
 
     fn figures(&self) -> Vec<Figure> {
@@ -428,10 +435,11 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
             let _ = self.server.step(now, Input::TakeSnapshot);
         }
 
+        self.rules.advance(now, self.server.replica_mut());
         for (tag, request) in requests.drain(..) {
             let is_local =
                 matches!(request, Request::Read(read, _) if read.level == ReadLevel::Local);
-            let encoding = (!is_local).then(|| F::ENCODING.syntax_at(u32::MAX));
+            let encoding = (!is_local).then(|| F::ENCODING.new_syntax(u32::MAX));
             let from = Requester { caller: Caller::Handle, encoding };
             self.ask(now, from, tag, request);
         }
@@ -639,7 +647,7 @@ impl<F: Format + Replicated + Send> Group for Replica<F> {
 
     fn expect_state(&mut self, final_state: &[u8]) {
         if let Some(machine) = self.comparable_machine() {
-            lock(machine).expected = FinalState::decode(final_state);
+            lock(machine).expect(FinalState::decode::<F>(final_state));
         }
     }
 

@@ -44,8 +44,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
 
     fn end_snapshot(&mut self, now: Instant, ending: Ending<F>) {
         match ending {
-            Ending::Finished { save, warning } => {
-                self.outputs.extend(warning.map(|line| GroupOutput::Log(Level::Warn, line)));
+            Ending::Finished(save) => {
                 self.take(now, Fact::Machine(vec![Event::Save(save)], None));
             }
             Ending::Unwritable(id, error) => {

@@ -93,7 +93,7 @@ impl<F: Format + Replicated + Send> Replica<F> {
         let status = self.server.node().status();
         let mut at = Applying::at(status.last.index.next(), status.stamp);
         at.term = status.term;
-        at.version = self.group_version;
+        at.version = self.rules.encoding().version;
 
         let trial = |held: &HeldWrite<F::Command>| {
             let at = match held.write {

@@ -86,6 +86,8 @@ pub(in crate::engine) struct Host {
     /// Whether an earlier run or disk has asked to join, and a removal since must keep this node out.
     resumes_join: bool,
     proposals: Proposals,
+    /// Whether a restored cluster starts at the newest version, like a new one.
+    raises_restored: bool,
     configured: Configured,
     repair: Repair,
     damaged: DamagedPeers,

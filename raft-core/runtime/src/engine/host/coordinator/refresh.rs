@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use raft_core::{
     Bootstrap, Instant, Membership, NodeId,
     client::protocol::{Book, Hello},
+    rsm::Adoption,
 };
 
 use super::Host;
@@ -14,7 +15,9 @@ use crate::{
         Defence, Level,
         host::{
             bootstrap::{Decision, PendingBootstrap},
-            claims, replaced,
+            claims,
+            proposals::founding,
+            replaced,
             services::Resources,
         },
         network::{
@@ -67,6 +70,7 @@ impl Host {
 
         let members = self.node().configuration_in_force_ref().members();
         self.choose_peers(now, network, &members);
+        self.offer_rules(&members);
         self.save_record(&members);
         self.replicate_addresses(now);
         self.allow_descriptions(&members);
@@ -158,6 +162,41 @@ impl Host {
         }
     }
 
+    /// Returns the newest application version that all `members` have, if each knows the rules.
+    fn version_with_rules(&self, members: &[NodeId]) -> Option<u32> {
+        let mut others = members.iter().filter(|member| **member != self.node().id());
+        others.try_fold(self.main.group.version(), |version, member| {
+            Some(version.min(self.resources.peers.version_with_rules(*member)?))
+        })
+    }
+
+    /// Lets the leader adopt the rules, once all `members` are known to run a release that has them.
+    fn offer_rules(&mut self, members: &[NodeId]) {
+        if self.main.group.has_rules() {
+            if let Some(groups) = &mut self.named {
+                groups.on_hosts_have_rules();
+            }
+            return;
+        }
+
+        // A member that has not taken part in the bootstrap may become the first leader.
+        let cluster = self.node().origin().cluster;
+        let mut peers = self.resources.peers.connected().map(|(_, greeting)| greeting);
+        self.record.founding = self.record.founding.or_else(|| {
+            peers.find_map(|greeting| {
+                greeting
+                    .extension
+                    .as_ref()?
+                    .founding
+                    .filter(|_| greeting.cluster_id() == Some(cluster))
+            })
+        });
+
+        let is_supported = !members.is_empty() && self.version_with_rules(members).is_some();
+        let terms = self.record.founding.or(is_supported.then_some(Adoption::EXISTING));
+        self.main.group.offer_rules(terms);
+    }
+
     fn new_greeting(&self, members: &[NodeId], limits: LinkLimits) -> Greeting {
         let node = self.node();
         let me = node.id();
@@ -191,6 +230,7 @@ impl Host {
             granted_at: self.record.granted_at,
             may_enter: self.may_enter && self.is_repairing(),
             first_disk: self.record.first_disk.unwrap_or_default(),
+            founding: self.record.founding,
         };
         Greeting { hello, extension: Some(extension) }
     }
@@ -272,10 +312,13 @@ impl Host {
     ) -> Result<()> {
         let is_restored = arguments.digest != 0;
         let failed = |error| Error::Halted(format!("cannot bootstrap the cluster: {error}"));
+        let version = self.version_with_rules(&arguments.configuration.members());
         self.proposals.on_bootstrapped();
 
         if self.main.bootstrap(now, arguments).map_err(failed)? {
             self.record.replicates_addresses |= are_all_extended;
+            self.record.founding =
+                version.map(|version| founding(version, is_restored, self.raises_restored));
             if !is_restored {
                 self.record.may_be_accident = true;
                 self.log(Level::Warn, NEW_CLUSTER.into());

@@ -15,7 +15,7 @@ use crate::{
     boundary::contain,
     engine::{
         Defence, Level, ServerSettings, Settings, Start,
-        group::{Group, Replica, Requester, capture_initial},
+        group::{Group, Replica, Requester, capture_initial, check_loaded},
         host::{
             access::AccessControl,
             addresses::Addresses,
@@ -90,7 +90,7 @@ impl Host {
         server.replica_mut().record(own.observer.is_some() && damage.is_none());
 
         let stored_record = read_record(&storage)?;
-        let data = StoredData {
+        let mut data = StoredData {
             version: server.replica_mut().version(),
             initial: initial_state_digest,
             dir: storage.path(),
@@ -98,7 +98,9 @@ impl Host {
             snapshot: machine.provenance(),
             read: |group, first| storage.read_from(group, first),
         };
-        let types = stored_record.recorded_types().succeed::<F>(&schema, data)?;
+        let types = stored_record.recorded_types().succeed::<F>(&schema, &mut data)?;
+        let has_only_cbor = schema.logs_with_serde && data.has_only_cbor()?;
+        check_loaded(&machine, &schema)?;
         let startup = Startup::decide(&own, &storage, &mut server, &machine, stored_record, types)?;
 
         let mut group = Replica::new(
@@ -109,6 +111,9 @@ impl Host {
             settings.frame_bytes_max,
             own.apply_inline,
         );
+        if has_only_cbor {
+            group.on_cbor_in_log();
+        }
         group.set_checks(own.checks());
         group.restore_findings(&startup.record.findings);
         group.set_initial_state(initial);
@@ -161,7 +166,8 @@ impl Host {
             bootstrap,
             may_enter: own.joins_automatically,
             resumes_join,
-            proposals: Proposals::new(own.starts_at_newest_version),
+            proposals: Proposals::default(),
+            raises_restored: own.starts_at_newest_version,
             configured,
             repair,
             damaged: Default::default(),

@@ -12,7 +12,7 @@ use crate::{
     Error, GroupConfig, Replicated, Result,
     engine::{
         Start,
-        group::{Group, Replica, capture_initial, reset},
+        group::{Group, Replica, capture_initial, check_loaded, reset},
         loopback::Loopback,
     },
     request::group::NameGuard,
@@ -119,7 +119,7 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
             machine,
             &predecessors,
         )?;
-        let data = StoredData {
+        let mut data = StoredData {
             version: server.replica_mut().version(),
             initial: initial_state_digest,
             dir: directory.path(),
@@ -127,7 +127,9 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
             snapshot: machine.provenance(),
             read: |group, first| lock(&starting.storage).read_from(group, first),
         };
-        let types = starting.previous.succeed::<F>(&schema, data)?;
+        let types = starting.previous.succeed::<F>(&schema, &mut data)?;
+        let has_only_cbor = schema.logs_with_serde && data.has_only_cbor()?;
+        check_loaded(&machine, &schema)?;
 
         let id = server.node().origin().group;
         let is_blank = server.node().configuration_in_force_ref().is_blank();
@@ -148,6 +150,9 @@ impl<F: Format + Replicated + Send> Dormant for Typed<F> {
         let apply_inline = starting.apply_inline;
         let mut replica =
             Replica::new(server, machine, files, loopback, frame_bytes_max, apply_inline);
+        if has_only_cbor {
+            replica.on_cbor_in_log();
+        }
         replica.set_initial_state(initial.clone());
         let release = initial.filter(|_| starting.may_restart).map(release::<F>);
         Ok(Started { group: Box::new(replica), boot, types, predecessors, seed, release })

@@ -235,7 +235,7 @@ impl Entry {
                 record.learners.clone_from(&member.learners);
                 record.is_blank = is_blank;
                 record.configuration_index = index;
-                record.initial_version = member.initial_version;
+                record.founding = member.founding;
             });
         }
         (self.must_close && member.has_retired(io.now)).then_some(Ok(()))

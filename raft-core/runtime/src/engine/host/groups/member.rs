@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{GroupId, Incarnation, Instant, Lifecycle, NodeId, Term};
+use raft_core::{GroupId, Incarnation, Instant, Lifecycle, NodeId, Term, rsm::Adoption};
 
 use super::{
     Io, crowding::Pace, dormant::SeedResult, entrance::Entrance, idle::Idling,
@@ -45,8 +45,8 @@ pub(super) struct Member {
     was_stored: bool,
     /// The number of groups with which the node shares the budget for its log.
     other_groups: u32,
-    /// The version to which this replica is to raise the group that it has created, or 0.
-    pub(super) initial_version: u32,
+    /// The terms on which the group adopts the rules, if this replica has created it with them.
+    pub(super) founding: Option<Adoption>,
     /// The version of the group's settings when the replica first ran with the host's timeouts, or a
     /// later one that another replica has reported. It is 0 if neither is known.
     pub(super) configured_since: u64,
@@ -98,7 +98,7 @@ impl Member {
             leader_hint: None,
             is_retiring: false,
             other_groups: 0,
-            initial_version: record.map_or(0, |record| record.initial_version),
+            founding: record.and_then(|record| record.founding),
             configured_since: timeouts.map_or(0, |timeouts| timeouts.since_version),
             notified_term: Term::ZERO,
             unsaved_state: None,
@@ -127,6 +127,8 @@ impl Member {
         if io.shared.allows_descriptions {
             self.replica.group.allow_descriptions();
         }
+        let existing = io.shared.hosts_have_rules.then_some(Adoption::EXISTING);
+        self.replica.group.offer_rules(self.founding.or(existing));
         // A cluster with a catalogue has no hosts of earlier releases.
         if io.shared.registrar.has_catalogue() {
             self.replica.group.allow_close_own();
@@ -260,9 +262,6 @@ impl Member {
                 io.shared.has_sole_voter |= voters == [node.id()];
                 self.must_check_row = true;
                 self.record_difference(io);
-                if self.initial_version == self.replica.group.version() {
-                    self.replica.raise_initial_version(io.now);
-                }
             }
             Notice::State(state) => self.unsaved_state = Some(state),
             Notice::Addresses(_) | Notice::Bootstrapped => {}

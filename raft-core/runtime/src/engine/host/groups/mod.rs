@@ -144,6 +144,8 @@ struct Shared {
     is_removed: bool,
     /// Whether all hosts can read a snapshot that describes its state's type.
     allows_descriptions: bool,
+    /// Whether the group of the hosts has adopted the rules, which shows that every host knows them.
+    hosts_have_rules: bool,
     configured: ConfiguredForGroups,
     observers: Option<GroupObservers>,
     directory: GroupDirectory,
@@ -283,6 +285,7 @@ impl Groups {
             has_sole_voter: false,
             is_removed: false,
             allows_descriptions: false,
+            hosts_have_rules: false,
             is_repaired: storage.has_damaged_files()?,
             configured: ConfiguredForGroups::new(server),
             observers: server.group_observers.clone(),
@@ -305,6 +308,10 @@ impl Groups {
 
     pub(super) const fn allow_descriptions(&mut self) {
         self.shared.allows_descriptions = true;
+    }
+
+    pub(super) const fn on_hosts_have_rules(&mut self) {
+        self.shared.hosts_have_rules = true;
     }
 
     /// Opens a replica whose handle has the given channel.

@@ -1,7 +1,7 @@
 //! The data that the engine stores about a named replica, in addition to its journal.
 
 use bytes::Bytes;
-use raft_core::{GroupId, Incarnation, LogIndex};
+use raft_core::{GroupId, Incarnation, LogIndex, rsm::Adoption};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -40,8 +40,8 @@ pub(super) struct Record {
     /// Whether the replica has found that the catalogue no longer lists it. It then never runs again,
     /// because it could form a quorum with others like it before their hosts reach the catalogue.
     pub(super) is_given_up: bool,
-    /// The application version with which this replica has created its group, or 0.
-    pub(super) initial_version: u32,
+    /// A number that only release 0.2.0 uses.
+    unused: u32,
     /// The latest explicitly configured timeouts with which the host has opened the replica.
     pub(super) timeouts: Option<ConfiguredTimeouts>,
     /// The index of the replica's newest configuration, unless it is empty or that is unknown.
@@ -49,6 +49,8 @@ pub(super) struct Record {
     pub(super) learners: KnownLearners,
     /// The differences that comparisons of the replicas have found, or nothing.
     pub(super) findings: Bytes,
+    /// The terms on which the group adopts the rules, if this replica has created it with them.
+    pub(super) founding: Option<Adoption>,
 }
 
 impl Record {

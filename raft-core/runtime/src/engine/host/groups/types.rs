@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::{ClusterId, NodeId};
+use raft_core::{ClusterId, NodeId, rsm::Adoption};
 
 use super::{Io, entrance::Entrance, member::Member};
 use crate::{
@@ -26,12 +26,19 @@ pub(super) struct Verdicts(BTreeMap<NodeId, Verdict>);
 
 struct Verdict {
     digest: u64,
+    version: Option<u32>,
     conflict: Option<String>,
 }
 
 impl Verdicts {
-    fn record(&mut self, host: NodeId, digest: u64, conflict: Option<String>) {
-        self.0.insert(host, Verdict { digest, conflict });
+    fn record(&mut self, host: NodeId, stated: &[u8], conflict: Option<String>) {
+        let version = schema::version_with_rules(stated);
+        self.0.insert(host, Verdict { digest: schema::digest(&stated), version, conflict });
+    }
+
+    /// Returns the application version of the schema with this `digest`, if it is known.
+    fn version(&self, digest: u64) -> Option<u32> {
+        self.0.values().find(|verdict| verdict.digest == digest)?.version
     }
 
     /// Returns the digests of the compatible schemas.
@@ -84,6 +91,21 @@ impl Member {
         hosts
     }
 
+    /// Returns the newest application version that all initial members are known to have.
+    pub(super) fn common_version(&self, io: &Io<'_>) -> u32 {
+        let first = Adoption::EXISTING.version;
+        let (Entrance::Outside(application), Some(Row { phase: Phase::Live { schemas, .. }, .. })) =
+            (&self.entrance, &io.shared.registrar.row(self.id))
+        else {
+            return first;
+        };
+
+        let own = self.plan(io).schema;
+        let others = schemas.iter().filter(|digest| **digest != own);
+        let versions = others.map(|digest| application.verdicts.version(*digest).unwrap_or(first));
+        versions.fold(self.replica.group.version(), u32::min)
+    }
+
     pub(super) fn ask_for_schemas(&self, hosts: &[NodeId], io: &mut Io<'_>) {
         for host in hosts {
             io.signal(*host, self.id, GroupSignal::Inquiry(self.replica.incarnation()));
@@ -106,7 +128,7 @@ impl Member {
             // This only concerns a creation. An existing group sends its schema with an invitation.
             Entrance::Outside(application) => {
                 let conflict = self.replica.group.peer_conflict(theirs);
-                application.verdicts.record(from, schema::digest(&theirs), conflict);
+                application.verdicts.record(from, theirs, conflict);
                 return;
             }
             Entrance::Admitted(own, _) => *own,

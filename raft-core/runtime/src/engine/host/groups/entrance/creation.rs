@@ -10,7 +10,10 @@ use crate::{
     engine::{
         Start,
         catalogue::{Change, Phase, Plan, Row},
-        host::groups::{Io, member::Member, types::Verdicts},
+        host::{
+            groups::{Io, member::Member, types::Verdicts},
+            proposals::founding,
+        },
     },
     schema,
     store::Seed,
@@ -98,15 +101,18 @@ impl Member {
         let members =
             Configuration::with_lives(members).map_err(|error| failed(error.to_string()))?;
 
+        let is_restored = seed.is_some();
         let bootstrap = match seed {
             Some(seed) => Bootstrap { configuration: members, ..seed.bootstrap },
             None => Bootstrap::new(members),
         };
 
-        let earlier = std::mem::replace(&mut self.entrance, Entrance::Done);
-        if io.shared.starts_at_newest_version {
-            self.initial_version = self.replica.group.version();
+        if io.shared.hosts_have_rules {
+            let version = self.common_version(io);
+            self.founding =
+                Some(founding(version, is_restored, io.shared.starts_at_newest_version));
         }
+        let earlier = std::mem::replace(&mut self.entrance, Entrance::Done);
 
         let has_bootstrapped =
             self.replica.bootstrap(io.now, bootstrap).map_err(|error| failed(error.to_string()))?;

@@ -1,0 +1,94 @@
+//! The types that a server and its clients exchange, and the syntax in which they do so.
+//!
+//! The leader encodes each command again, so that syntax does not depend on the one in the log.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft_core::rsm::{Encoding, Syntax, serde_format::Shape};
+use serde::{Deserialize, Serialize};
+
+use super::{conflict, decode, digest, encode_within, shape_of, shared};
+use crate::Replicated;
+
+/// The types of a server or a client. New fields may only be appended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Interface {
+    /// A digest of the other fields.
+    pub(crate) id: u64,
+    version: u32,
+    encoding: Encoding,
+    command: Shape,
+    reply: Shape,
+    query: Shape,
+    answer: Shape,
+    /// Whether the program reads [`Syntax::Cbor`], which release 0.2.0 does not.
+    reads_cbor: bool,
+}
+
+/// The terms on which a client uses a server.
+#[derive(Clone, Debug)]
+pub(crate) struct Agreement {
+    /// The [`Interface::id`] of the server.
+    pub(crate) id: u64,
+    pub(crate) encoding: Syntax,
+    pub(crate) write_conflict: Option<String>,
+    pub(crate) read_conflict: Option<String>,
+}
+
+impl Interface {
+    pub(crate) fn of<M: Replicated>() -> Arc<Self> {
+        shared::<M, _>(|| {
+            let mut interface = Self {
+                id: 0,
+                version: M::VERSION,
+                encoding: M::ENCODING.of_existing(),
+                command: shape_of::<M::Command>(),
+                reply: shape_of::<M::Reply>(),
+                query: shape_of::<M::Query>(),
+                answer: shape_of::<M::Answer>(),
+                reads_cbor: true,
+            };
+            // A client of release 0.2.0 names the id 0 in order to ask for the interface.
+            interface.id = digest(&interface) | 1;
+            interface
+        })
+    }
+
+    pub(crate) fn encode(&self, frame_bytes_max: usize) -> Bytes {
+        encode_within(self, frame_bytes_max, |interface| {
+            vec![
+                &mut interface.answer,
+                &mut interface.reply,
+                &mut interface.query,
+                &mut interface.command,
+            ]
+        })
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        decode(bytes)
+    }
+
+    /// Returns the terms on which a client with this interface can use `server`.
+    pub(crate) fn agree_with(&self, server: &Self) -> Agreement {
+        let encoding = if server.reads_cbor { Syntax::Cbor } else { Syntax::PrefixedCbor };
+        let in_cbor =
+            Agreement { id: server.id, encoding, write_conflict: None, read_conflict: None };
+        if server.encoding != Encoding::Postcard || self.encoding.at(1) != Encoding::Postcard {
+            return in_cbor;
+        }
+
+        let write_conflict = conflict("`Command`", &self.command, &server.command)
+            .or_else(|| conflict("`Reply`", &self.reply, &server.reply));
+        let read_conflict = conflict("`Query`", &self.query, &server.query)
+            .or_else(|| conflict("`Answer`", &self.answer, &server.answer));
+
+        // Calls must succeed during a rolling upgrade, so other types are then matched by their names.
+        let has_conflict = write_conflict.is_some() || read_conflict.is_some();
+        if has_conflict && self.version != server.version {
+            return in_cbor;
+        }
+        Agreement { id: server.id, encoding: Syntax::Postcard, write_conflict, read_conflict }
+    }
+}
