@@ -174,6 +174,7 @@ defects! {
     ForbiddenRequestServed, AccessControl, "forbidden request served";
     ConfigurationNotStored, ConfigurationSafety, "voters differ from the log";
     ThreadUsed, Pure, "work on another thread";
+    IndexRepeated, Sessions, "two calls of the state machine share an index";
 }
 
 impl Defect {

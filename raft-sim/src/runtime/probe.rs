@@ -9,7 +9,9 @@ use std::panic::{catch_unwind, resume_unwind};
 use bytes::Bytes;
 use raft_core::{
     NodeId,
-    rsm::{Applying, Format, FormatError, HostFailure, Machine, Reader, Scope, SessionId},
+    rsm::{
+        Applying, Encoding, Format, FormatError, HostFailure, Machine, Reader, Scope, SessionId,
+    },
 };
 use raft_runtime::Replicated;
 
@@ -104,6 +106,7 @@ impl<M: Format + Replicated> Machine for Probe<M> {
     type Answer = M::Answer;
 
     const VERSION: u32 = M::VERSION;
+    const ENCODING: Encoding = M::ENCODING;
 
     fn apply(&mut self, at: &Applying, command: Self::Command) -> M::Reply {
         self.try_apply(at, command).unwrap_or_else(|failure| resume_unwind(Box::new(failure)))
@@ -114,7 +117,7 @@ impl<M: Format + Replicated> Machine for Probe<M> {
         at: &Applying,
         (call, command): Self::Command,
     ) -> Result<M::Reply, HostFailure> {
-        if self.ledger.lock().inject_apply_failure(self.position(), at.index, call) {
+        if self.ledger.lock().inject_apply_failure(self.position(), at.entry, call) {
             self.is_intact = false;
             // Unlike `panic!`, this prints nothing.
             resume_unwind(Box::new("the simulator has poisoned this command"));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raft_core::rsm::{
-    Applying, Codec, Machine, Reader, Scope, Serde, SessionId,
+    Applying, Codec, Encoding, Machine, Reader, Scope, Serde, SessionId,
     machines::{LockCommand, LockReply, LockState, Locks},
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
@@ -106,6 +106,8 @@ impl<const VERSION: u32> Machine for State<VERSION> {
     type Answer = Answer;
 
     const VERSION: u32 = VERSION;
+    /// The sizes in a plan are those of postcard.
+    const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, at: &Applying, command: Command) -> Reply {
         match command {

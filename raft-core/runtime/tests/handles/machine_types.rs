@@ -4,7 +4,7 @@ use std::path::Path;
 
 use raft_core::rsm::Serde;
 use raft_runtime::{
-    Applying, Config, Error, Machine, Maintenance, Result, Runtime, store::StoreError,
+    Applying, Config, Encoding, Error, Machine, Maintenance, Result, Runtime, store::StoreError,
 };
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,7 @@ impl Machine for Other {
     type Reply = ();
     type Query = ();
     type Answer = ();
+    const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, _: &Applying, _: Untagged) {}
 

@@ -57,7 +57,7 @@ where
     Outcome { postcard: decode(Encoding::Postcard).filter(|_| conflict.is_none()), cbor }
 }
 
-/// Like [`decode`], and checks that a server would not warn of the change.
+/// Like [`decode`], and checks that the digests of the fields show no change.
 fn read<Old, New>(old: &Old) -> Outcome<New>
 where
     Old: Serialize + DeserializeOwned,
@@ -65,7 +65,7 @@ where
 {
     let outcome = decode(old);
     for new in outcome.postcard.iter().chain(&outcome.cbor) {
-        assert_eq!(changed_fields(old, new), [""; 0], "a safe change must cause no warning");
+        assert_eq!(changed_fields(old, new), [""; 0], "a safe change must keep the values");
     }
     outcome
 }
@@ -263,7 +263,7 @@ fn only_cbor_allows_a_value_to_become_optional() {
 }
 
 #[test]
-fn cbor_needs_an_alias_for_a_renamed_field_or_variant() {
+fn a_renamed_field_or_variant_needs_an_alias() {
     types! {
         struct Renamed { #[serde(default)] source: u32, to: u32 }
         struct Aliased { #[serde(alias = "from")] source: u32, to: u32 }
@@ -274,9 +274,9 @@ fn cbor_needs_an_alias_for_a_renamed_field_or_variant() {
         #[serde(tag = "op")]
         enum TaggedAliased { Transfer { #[serde(alias = "from")] source: u32, to: u32 } }
     }
-    let renamed = Outcome { postcard: Some(Renamed { source: 1, to: 2 }), cbor: None };
-    assert_eq!(read(&TRANSFER), renamed);
-    assert_eq!(read(&Command::Withdraw(5)), Outcome { postcard: Some(Paid::Pay(5)), cbor: None });
+    assert_eq!(read(&TRANSFER), in_neither::<Renamed>());
+    assert_eq!(read(&Command::Withdraw(5)), in_neither::<Paid>());
+    assert_eq!(Shape::of::<Renamed>().conflict_of_positions(&Shape::of::<Transfer>()), None);
     assert_eq!(read(&TRANSFER), in_both(|| Aliased { source: 1, to: 2 }));
     assert_eq!(read(&Command::Withdraw(5)), in_both(|| PaidAliased::Pay(5)));
 
@@ -432,4 +432,37 @@ fn comparing_arbitrary_shapes_ends_without_a_panic() {
         }
     }
     assert!(compared > 100, "{compared}");
+}
+
+#[test]
+fn any_other_field_or_variant_is_a_difference_under_the_same_version() {
+    fn difference<New: DeserializeOwned, Old: DeserializeOwned>() -> Option<String> {
+        Shape::of::<New>().difference_from(&Shape::of::<Old>())
+    }
+    types! {
+        struct Payment { from: u32, to: u32 }
+        struct Noted { from: u32, to: u32, note: Option<String> }
+        struct Swapped { to: u32, from: u32 }
+        struct Textual { from: u32, to: String }
+        enum Longer { Deposit(u32), Withdraw(u32), Close }
+    }
+
+    assert_eq!(difference::<(Payment, Transfer), (Transfer, Transfer)>(), None);
+    let found = [
+        difference::<Vec<Noted>, Vec<Transfer>>(),
+        difference::<Transfer, Noted>(),
+        difference::<Swapped, Transfer>(),
+        difference::<Textual, Transfer>(),
+        difference::<Longer, Command>(),
+        difference::<(u8, u8, u8), (u8, u8)>(),
+    ];
+    let expected = [
+        "`note` is new",
+        "`note` is missing",
+        "`to` has another position",
+        "`to` is a text instead of a wide unsigned integer",
+        "`Close` is new",
+        "the value has 3 elements instead of 2",
+    ];
+    assert_eq!(found, expected.map(|text| Some(text.to_owned())));
 }

@@ -19,7 +19,7 @@ pub(super) struct Unreported {
 
 impl Unreported {
     pub(super) fn on_command(&mut self, at: &Applying) {
-        if at.index > self.log_end.index || at.term > self.log_end.term {
+        if at.entry > self.log_end.index || at.term > self.log_end.term {
             self.indexes.push_back(at.index);
         }
     }

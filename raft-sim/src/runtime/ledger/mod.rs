@@ -271,7 +271,7 @@ impl Ledger {
     /// Returns the log index of the last step among the first `steps`.
     fn index_after(&self, steps: usize) -> LogIndex {
         let last = steps.checked_sub(1).and_then(|last| self.steps.get(last));
-        last.map_or(LogIndex::ZERO, |step| step.context.index)
+        last.map_or(LogIndex::ZERO, |step| step.context.entry)
     }
 
     fn describe(&self, context: &Applying, input: &Input) -> String {
@@ -310,7 +310,7 @@ impl Ledger {
 
         self.poisoned.insert(at);
         // The skip will also undo the ticks and the ends of sessions at this entry.
-        while let Some(step) = self.steps.pop_if(|step| step.context.index == at) {
+        while let Some(step) = self.steps.pop_if(|step| step.context.entry == at) {
             if let Input::SessionEnded(session) = step.input {
                 self.sessions.entry(session).or_default().has_ended = false;
             }
@@ -338,7 +338,7 @@ impl Ledger {
         input: Input,
         reply: Vec<u8>,
     ) {
-        if self.poisoned.contains(&at.index) {
+        if self.poisoned.contains(&at.entry) {
             return;
         }
         if let (Input::Command(..), Some(unreported)) = (&input, self.unreported.get_mut(&node)) {
@@ -347,6 +347,7 @@ impl Ledger {
 
         // The original also carries the keys that the step has changed.
         let mut context = Applying::at(at.index, at.now_ns);
+        context.entry = at.entry;
         context.term = at.term;
         context.version = at.version;
         context.session = at.session;
@@ -365,12 +366,31 @@ impl Ledger {
 
         let problem = self.time.on_step(self.now, at);
         self.check(Defect::TimeJumps, Some(node), problem);
+        let problem = self.repeated_index(at);
+        self.check(Defect::IndexRepeated, Some(node), problem);
         match step.input {
             Input::Command(call, _) => self.on_command(node, call, at),
             Input::SessionEnded(session) => self.on_session_ended(node, session, at.index),
             Input::Tick => {}
         }
         self.steps.push(step);
+    }
+
+    /// Returns the problem if the index of a new step does not exceed that of the previous one.
+    fn repeated_index(&self, at: &Applying) -> Option<Details> {
+        // Sessions can end before the group has adopted the rules, but no command runs that early.
+        self.first_version()?;
+        let previous = self.steps.last()?.context.index;
+        (at.index <= previous).then(|| {
+            format!("a call has index {}, after one with index {previous}", at.index)
+                .about(&[&at.index])
+        })
+    }
+
+    /// Returns the application version at the first command, if there has been one.
+    pub(super) fn first_version(&self) -> Option<u32> {
+        let first = self.steps.iter().find(|step| matches!(step.input, Input::Command(..)))?;
+        Some(first.context.version)
     }
 
     fn difference(&self, first: &Step, second: &Step) -> Option<Details> {
@@ -497,7 +517,7 @@ impl Ledger {
 
     /// Forgets everything after `index`, because the cluster restarts from a backup.
     pub(super) fn rewind(&mut self, index: LogIndex) {
-        self.steps.retain(|step| step.context.index <= index);
+        self.steps.retain(|step| step.context.entry <= index);
         self.observed_steps = self.steps.len();
         self.samples.clear();
         self.leaders.clear();

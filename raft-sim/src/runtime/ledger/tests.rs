@@ -414,3 +414,14 @@ fn a_handle_must_report_a_command_at_its_index() {
         assert_eq!(defect, expected);
     }
 }
+
+#[test]
+fn each_call_must_have_its_own_index() {
+    for (index, expected) in [(3, None), (2, Some(Defect::IndexRepeated))] {
+        let defect = defect_of(|history| {
+            history.write(2, 1);
+            history.end_session(index);
+        });
+        assert_eq!(defect, expected);
+    }
+}

@@ -12,7 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use raft_core::rsm::{FormatError, Reader, serde_format::value_digest};
+use raft_core::rsm::{Encoding, FormatError, Reader, serde_format::value_digest};
 use raft_runtime::{Applying, Format, Machine, Message, Replicated, Scope, SessionId};
 use serde::{Deserialize, Serialize};
 
@@ -168,6 +168,8 @@ impl<O: Replicated, F: Replicated> Machine for Adapter<O, F> {
     type Answer = Outcome;
 
     const VERSION: u32 = O::VERSION;
+    /// The values of the application are already encoded.
+    const ENCODING: Encoding = Encoding::Postcard;
 
     fn apply(&mut self, at: &Applying, command: Self::Command) -> Outcome {
         let command = expect(command.encoded());

@@ -66,15 +66,19 @@ impl Exchange {
 
     /// Compares the shapes of the types, as servers and clients do when they connect.
     pub(super) fn check_shapes(&self) -> Checked {
-        if !self.old.has_only_postcard && !self.new.has_only_postcard {
-            return Ok(());
-        }
+        let has_postcard = self.old.has_only_postcard || self.new.has_only_postcard;
 
         for role in Role::ALL {
-            let old = (self.old.get(role).shape)();
-            if let Some(conflict) = old.conflict_with(&(self.new.get(role).shape)()) {
+            let [old, new] = [&self.old, &self.new].map(|types| (types.get(role).shape)());
+            if has_postcard && let Some(conflict) = old.conflict_with(&new) {
                 let text = format!("the two {} types are incompatible: {conflict}", role.name());
                 return Err(Cause::ChangedShape.shown_by(text));
+            }
+            if self.old.version == self.new.version
+                && let Some(difference) = new.difference_from(&old)
+            {
+                let text = format!("in the new {} type, {difference}", role.name());
+                return Err(Cause::MissingVersion.shown_by(text));
             }
         }
         Ok(())

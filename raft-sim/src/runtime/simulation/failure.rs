@@ -127,8 +127,8 @@ impl Cause {
             }
             Self::UnreadableInPostcard => {
                 "Postcard does not support `serde_json::Value`, or the serde attributes `flatten`, \
-                 `untagged`, `tag` and `skip_serializing_if`. Remove them, or set the state \
-                 machine's `ENCODING` to `Encoding::Cbor`. A cluster that already has data needs \
+                 `untagged`, `tag` and `skip_serializing_if`. Remove them, or remove the state \
+                 machine's `ENCODING`, which selects `Encoding::Cbor`. A cluster that already has data needs \
                  `Encoding::CborSince` instead."
             }
             Self::Unreadable => {
@@ -177,9 +177,9 @@ impl Cause {
                  CBOR, keep its old name with `#[serde(rename)]`."
             }
             Self::MissingVersion => {
-                "A new command needs a new version. Raise `Machine::VERSION` above the old one, \
-                 and return that version for the command from `Machine::needs`. If you have only \
-                 renamed something in CBOR, keep its old name with `#[serde(rename)]`."
+                "A changed type needs a new version. Raise `Machine::VERSION` above the old one, \
+                 and return that version for a new command from `Machine::needs`. If you have only \
+                 renamed something, keep its old name with `#[serde(rename)]`."
             }
             Self::ChangedFields => {
                 "A field was added or removed, or has another type. Logs and running processes \

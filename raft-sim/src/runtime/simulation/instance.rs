@@ -103,13 +103,13 @@ impl Versions {
         exchange.check_shapes()?;
 
         // The application converts between the states of different versions itself.
-        if old.version() != self.new.version() || !old.types.has_only_postcard {
+        if old.version() != self.new.version() {
             return Ok(());
         }
-        let Some(conflict) = (old.state_shape)().conflict_with(&(self.new.state_shape)()) else {
+        let Some(conflict) = (self.new.state_shape)().difference_from(&(old.state_shape)()) else {
             return Ok(());
         };
-        Err(Cause::ChangedState.shown_by(format!("the two states are incompatible: {conflict}")))
+        Err(Cause::ChangedState.shown_by(format!("in the new state, {conflict}")))
     }
 
     /// Returns a command of the workload as the old or the new code reads it.

@@ -64,6 +64,8 @@ pub(super) struct Position {
     pub(super) at: Context,
     /// The index of the latest entry for which the ticks have run.
     ticked: Option<u64>,
+    /// The index that the latest call has had.
+    latest_call: u64,
 }
 
 pub(super) struct Run<'a> {
@@ -92,7 +94,7 @@ impl<'a> Run<'a> {
             script,
             machine: None,
             is_old: script.starts_old && side == Side::B,
-            position: Position { at: Context::START, ticked: None },
+            position: Position { at: Context::START, ticked: None, latest_call: 0 },
             commits: Commits::default(),
             transcript: Transcript::default(),
         }
@@ -145,18 +147,19 @@ impl<'a> Run<'a> {
             Step::Wait(until) => self.wait(*until, TICKS_MAX)?,
             Step::SessionEnded(at, session) => {
                 self.position.at = *at;
-                self.machine()?.end_session(&at.applying(), *session)?;
+                let at = self.next_call(*at);
+                self.machine()?.end_session(&at, *session)?;
             }
             Step::Time(at) => self.reach(*at)?,
             Step::Command(at, command) => {
                 self.reach(*at)?;
-                return self.apply(&at.applying(), command);
+                return self.apply(*at, command);
             }
         }
         Ok(None)
     }
 
-    fn apply(&mut self, at: &Applying, command: &Encoded) -> Checked<Option<Encoded>> {
+    fn apply(&mut self, at: Context, command: &Encoded) -> Checked<Option<Encoded>> {
         if (self.versions.new.needs)(command)? > at.version {
             if self.is_old
                 && let Some(exchange) = self.versions.exchange()
@@ -174,8 +177,15 @@ impl<'a> Run<'a> {
             Err(failure)
         })?;
 
-        let reply = self.machine()?.apply(at, &converted)?;
+        let at = self.next_call(at);
+        let reply = self.machine()?.apply(&at, &converted)?;
         self.comparable(Role::Reply, reply).map(Some)
+    }
+
+    /// Returns the context of a call at the entry `at`, with an index of its own as on a server.
+    fn next_call(&mut self, at: Context) -> Applying {
+        self.position.latest_call = at.index.max(self.position.latest_call.saturating_add(1));
+        Context { index: self.position.latest_call, ..at }.applying()
     }
 
     fn comparable(&self, role: Role, result: Encoded) -> Checked<Encoded> {
@@ -198,7 +208,7 @@ impl<'a> Run<'a> {
     }
 
     fn run_due_ticks(&mut self) -> Checked {
-        let at = Context { session: None, ..self.position.at }.applying();
+        let at = Context { session: None, ..self.position.at };
         let mut previous: Option<u64> = None;
         for _ in 0..REPEATED_TICKS_MAX {
             let Some(due) = self.machine()?.deadline()? else { break };
@@ -208,7 +218,8 @@ impl<'a> Run<'a> {
             previous = Some(due);
 
             self.transcript.ticks += 1;
-            self.machine()?.tick(&at)?;
+            let call = self.next_call(at);
+            self.machine()?.tick(&call)?;
             if self.transcript.ticks <= CHECKED_TICKS_MAX {
                 self.machine()?.check_invariants()?;
             }

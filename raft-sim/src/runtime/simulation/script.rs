@@ -48,7 +48,7 @@ pub(super) enum DiskStep {
     Upgrade,
 }
 
-/// The public fields of [`Applying`].
+/// The entry of a call, with the fields of [`Applying`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Context {
     pub(super) index: u64,
@@ -63,8 +63,8 @@ impl Context {
     pub(super) const START: Self = Self { index: 0, term: 1, now_ns: 0, version: 1, session: None };
 
     pub(super) const fn of(at: &Applying) -> Self {
-        let Applying { index, term, now_ns, version, session, .. } = *at;
-        Self { index: index.0, term: term.0, now_ns, version, session }
+        let Applying { entry, term, now_ns, version, session, .. } = *at;
+        Self { index: entry.0, term: term.0, now_ns, version, session }
     }
 
     pub(super) fn applying(self) -> Applying {

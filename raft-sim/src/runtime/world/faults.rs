@@ -198,13 +198,33 @@ impl<A: Application> World<'_, A> {
 
     /// Restarts the server on `host` with the new or the old code, unless a downgrade is too late.
     fn change_version(&mut self, host: usize, is_upgrade: bool, down_ns: Ns) -> bool {
-        if !is_upgrade && self.is_version_raised {
+        // Until its first command, the cluster may still start at the new version.
+        let has_version = self.ledger.lock().first_version().is_some();
+        if !is_upgrade && (self.is_version_raised || !has_version) {
             return false;
         }
 
         self.servers[host].is_upgraded = is_upgrade;
         self.shut_down(host, down_ns, None);
+        if !has_version {
+            self.expect_newest_version(down_ns);
+        }
         true
+    }
+
+    /// Upgrades the other servers too, if all initial members of a new cluster have the new code.
+    fn expect_newest_version(&mut self, down_ns: Ns) {
+        let voters = usize::from(self.schedule.plan.voters);
+        if !self.servers.iter().take(voters).all(|server| server.is_upgraded) {
+            return;
+        }
+
+        self.is_version_raised = true;
+        for host in voters..self.servers.len() {
+            if !core::mem::replace(&mut self.servers[host].is_upgraded, true) {
+                self.shut_down(host, down_ns, None);
+            }
+        }
     }
 
     fn on_operation(&mut self, host: usize, operation: &Operation, word: u64) -> bool {

@@ -273,7 +273,7 @@ impl<'a, A: Application> World<'a, A> {
             triggers: Vec::new(),
             backup: Rc::default(),
             needs_force: Rc::default(),
-            is_version_raised: false,
+            is_version_raised: servers::old_servers(schedule).is_empty(),
             highest_commit: LogIndex::ZERO,
             phase: Some(Phase::Chaos),
             limit_at: 0,

@@ -106,6 +106,22 @@ pub(super) struct Restart {
     pub(super) corruption: Option<u64>,
 }
 
+/// Returns the servers that start with the old code.
+///
+/// A cluster starts at the newest version that all its initial members have. A run with mixed versions
+/// therefore needs an initial member with the old code.
+pub(super) fn old_servers(schedule: &Schedule) -> Vec<u64> {
+    let mut old = schedule.plan.versions.old.clone();
+    let changes_code =
+        schedule.faults.iter().any(|timed| matches!(timed.fault, Fault::Relevel { .. }));
+    let is_mixed = changes_code || !old.is_empty();
+
+    if is_mixed && old.iter().all(|node| *node > u64::from(schedule.plan.voters)) {
+        old.push(1);
+    }
+    old
+}
+
 impl Server {
     pub(super) fn new(schedule: &Schedule, fates: &Fates, id: NodeId) -> Self {
         let is_voter = id.0 <= u64::from(schedule.plan.voters);
@@ -115,7 +131,7 @@ impl Server {
             incarnation: None,
             start: if is_voter { Start::Bootstrap } else { Start::Wait },
             moves: 0,
-            is_upgraded: !schedule.plan.versions.old.contains(&id.0),
+            is_upgraded: !old_servers(schedule).contains(&id.0),
             was_started_old: false,
             has_larger_frames: false,
             misconfiguration: None,

@@ -1,9 +1,5 @@
 //! Releases whose types differ, in one data directory and in one cluster.
 
-mod rejections;
-mod versions;
-mod warnings;
-
 use std::time::Duration;
 
 use raft_runtime::{
@@ -78,6 +74,12 @@ fn take_snapshot<M: Replicated>(server: &Handle<M>) {
     server.admin().backup_to(Vec::new()).wait().unwrap();
 }
 
+#[track_caller]
+fn assert_error<T>(result: Result<T>, expected: &str) {
+    let Err(error) = result else { panic!("there is no error with {expected:?}") };
+    assert!(error.to_string().contains(expected), "{error}");
+}
+
 #[derive(Clone, Serialize, Deserialize)]
 enum Command {
     Deposit(i64),
@@ -137,14 +139,29 @@ macro_rules! release {
     };
 }
 
-release!(First { balance, limit }, Command, amount;);
-release!(SwappedFields { limit, balance }, Command, amount;);
-release!(SwappedCommands { balance, limit }, Reordered, reordered_amount;);
+// The modules follow the macro, so that they can use it.
+mod defaults;
+mod rejections;
+mod replays;
+mod versions;
+mod warnings;
+
+release!(Usual { balance, limit }, Command, amount;);
+release!(First { balance, limit }, Command, amount;
+    const ENCODING: Encoding = Encoding::Postcard;
+);
+release!(SwappedFields { limit, balance }, Command, amount;
+    const ENCODING: Encoding = Encoding::Postcard;
+);
+release!(SwappedCommands { balance, limit }, Reordered, reordered_amount;
+    const ENCODING: Encoding = Encoding::Postcard;
+);
 release!(ForgetsNeeds { balance, limit }, Appended, |command| match command {
     Appended::Deposit(cents) | Appended::Refund { cents } => cents,
     Appended::Withdraw(cents) => -cents,
 };
     const VERSION: u32 = 2;
+    const ENCODING: Encoding = Encoding::Postcard;
 );
 release!(Moving { balance, limit }, Command, amount;
     const VERSION: u32 = 2;
@@ -154,14 +171,16 @@ release!(Moving { balance, limit }, Command, amount;
     }
 );
 release!(MovedAndReordered { limit, balance }, Reordered, reordered_amount;
-    const VERSION: u32 = 2;
+    const VERSION: u32 = 3;
     const ENCODING: Encoding = Encoding::CborSince(2);
 );
 release!(ForgetsFromOlder { limit, balance }, Command, amount;
     const VERSION: u32 = 2;
+    const ENCODING: Encoding = Encoding::Postcard;
 );
 release!(WrongToOlder { limit, balance }, Command, amount;
     const VERSION: u32 = 2;
+    const ENCODING: Encoding = Encoding::Postcard;
     fn from_older(_: u32, state: &[u8]) -> Option<Self> {
         let First { balance, limit } = Encoding::Postcard.decode(state).ok()?;
         Some(Self { limit, balance })
@@ -177,17 +196,13 @@ release!(LossyToOlder { balance, limit }, Command, amount;
         Encoding::Cbor.encode(&First { balance: 0, limit: self.limit }).ok()
     }
 );
-release!(ForgetsAField { limit, balance }, Command, amount;
+release!(LossyInPostcard { balance, limit }, Command, amount;
     const VERSION: u32 = 2;
-    fn from_older(_: u32, state: &[u8]) -> Option<Self> {
-        let First { limit, .. } = Encoding::Postcard.decode(state).ok()?;
-        Some(Self { limit, balance: 0 })
-    }
+    const ENCODING: Encoding = Encoding::Postcard;
     fn to_older(&self, _: u32) -> Option<Vec<u8>> {
-        Encoding::Postcard.encode(&First { balance: self.balance, limit: self.limit }).ok()
+        Encoding::Postcard.encode(&First { balance: 0, limit: self.limit }).ok()
     }
 );
-release!(ChargesAFee { balance, limit }, Command, |command| amount(command) - 1;);
 release!(Jumping { balance, limit }, Command, amount;
     const ENCODING: Encoding = Encoding::Cbor;
 );

@@ -1,25 +1,17 @@
 //! Servers, clients and backups are rejected if their types would misread data.
 
 use raft_core::rsm::Serde;
-use raft_runtime::{
-    Config, Error, Format, GroupConfig, Health, Maintenance, Never, Result, Runtime,
-};
+use raft_runtime::{Config, Error, Format, GroupConfig, Health, Maintenance, Never, Runtime};
 
 use super::{
-    Appended, Command, First, ForgetsFromOlder, ForgetsNeeds, Jumping, LossyToOlder,
-    MovedAndReordered, Moving, Reordered, Site, SwappedCommands, SwappedFields, WrongToOlder,
-    await_local_balance, take_snapshot, until,
+    Appended, Command, First, ForgetsFromOlder, ForgetsNeeds, Jumping, LossyInPostcard,
+    LossyToOlder, MovedAndReordered, Moving, Reordered, Site, SwappedCommands, SwappedFields,
+    WrongToOlder, assert_error, await_local_balance, take_snapshot, until,
 };
 use crate::{
     cluster::{LONG_TIMEOUT, SHORT_TIMEOUT},
     log::Log,
 };
-
-#[track_caller]
-fn assert_error<T>(result: Result<T>, expected: &str) {
-    let Err(error) = result else { panic!("there is no error with {expected:?}") };
-    assert!(error.to_string().contains(expected), "{error}");
-}
 
 #[test]
 fn a_start_fails_if_the_types_would_misread_the_log_or_the_snapshot() {
@@ -72,6 +64,7 @@ fn a_snapshot_from_a_wrong_to_older_is_not_used() {
     let machine = Serde(WrongToOlder { limit: 1, balance: 2 });
     assert!(machine.capture_as(1).is_none());
     assert!(Serde(LossyToOlder { balance: 1, limit: 2 }).capture_as(1).is_none());
+    assert!(Serde(LossyInPostcard { balance: 1, limit: 2 }).capture_as(1).is_none());
     assert!(Serde(Moving { balance: 1, limit: 2 }).capture_as(1).is_some());
 }
 
@@ -107,7 +100,10 @@ fn a_client_with_incompatible_types_is_rejected_and_a_compatible_one_is_served()
     assert!(matches!(write, Err(Error::Rejected(Never::Incompatible(_)))), "{write:?}");
     assert_eq!(swapped.read(()).wait().unwrap(), 0, "its queries are compatible");
     let jumping = raft_runtime::connect_with::<Jumping>(site.client()).unwrap();
-    assert_error(jumping.read(()).wait(), "`Encoding::Cbor`");
+    assert_eq!(jumping.read(()).wait().unwrap(), 0, "every server also serves CBOR");
+    let reordered = raft_runtime::connect_with::<MovedAndReordered>(site.client()).unwrap();
+    assert_eq!(reordered.write(Reordered::Withdraw(2)).wait().unwrap(), -2);
+    assert_eq!(reordered.write(Reordered::Deposit(2)).wait().unwrap(), 0);
 
     let newer = raft_runtime::connect_with::<ForgetsNeeds>(site.client()).unwrap();
     assert_eq!(newer.write(Appended::Deposit(5)).wait().unwrap(), 5);

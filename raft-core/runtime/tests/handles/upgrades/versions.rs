@@ -1,16 +1,16 @@
 //! The version at which a group starts, and rolling upgrades to a newer one.
 
-use raft_runtime::{Applying, Handle, Health, Machine, ReadLevel, Runtime};
+use raft_runtime::{Applying, Handle, Health, Machine, Maintenance, ReadLevel, Runtime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Appended, Command, First, ForgetsNeeds, MovedAndReordered, Moving, Reordered, Site,
+    Appended, Command, First, ForgetsNeeds, MovedAndReordered, Moving, Reordered, Site, Usual,
     take_snapshot, until,
 };
 use crate::cluster::SHORT_TIMEOUT;
 
-#[derive(Serialize, Deserialize)]
-struct ReportsVersion;
+#[derive(Default, Serialize, Deserialize)]
+struct ReportsVersion(Usual);
 
 impl Machine for ReportsVersion {
     type Command = Command;
@@ -33,15 +33,56 @@ fn snapshot_count(server: &Handle<Moving>) -> u64 {
 }
 
 #[test]
+fn a_new_cluster_starts_at_the_newest_version_that_all_its_initial_members_have() {
+    for (is_mixed, expected) in [(false, 2), (true, 1)] {
+        let site = Site::new(3);
+        let new = [1, 2].map(|id| site.start::<ReportsVersion>(id).unwrap());
+        let _old = is_mixed.then(|| site.start::<Usual>(3).unwrap());
+        let _third = (!is_mixed).then(|| site.start::<ReportsVersion>(3).unwrap());
+
+        until(&new[0], || new[0].admin().transfer_to(1).wait().is_ok());
+        assert_eq!(new[0].write(Command::Deposit(1)).wait().unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_restored_cluster_keeps_the_version_of_its_backup_by_default() {
+    let source = Site::new(1);
+    let backup = source.directory.path().join("backup");
+    source.start::<Usual>(1).unwrap().admin().backup(&backup).wait().unwrap();
+
+    for (is_raised, expected) in [(false, 1), (true, 2)] {
+        let site = Site::new(1);
+        Maintenance::new().restore(&backup, site.directory.path().join("n1")).unwrap();
+        let config = site.config(1);
+        let config = if is_raised { config.start_at_newest_version() } else { config };
+
+        let server = raft_runtime::start(config, ReportsVersion::default()).unwrap();
+        assert_eq!(server.write(Command::Deposit(1)).wait().unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_named_group_of_mixed_versions_starts_at_the_older_one() {
+    let site = Site::new(2);
+    let hosts = [1, 2].map(|id| Runtime::start(site.config(id)).unwrap());
+    let new = hosts[0].group("a", ReportsVersion::default()).unwrap();
+    let _old = hosts[1].group("a", Usual::default()).unwrap();
+
+    until(&new, || new.admin().transfer_to(1).wait().is_ok());
+    assert_eq!(new.write(Command::Deposit(1)).wait().unwrap(), 1);
+}
+
+#[test]
 fn only_a_new_named_group_starts_at_the_newest_version() {
     let site = Site::new(1);
     let host = Runtime::start(site.config(1)).unwrap();
-    host.group("old", First::default()).unwrap().write(Command::Deposit(1)).wait().unwrap();
+    host.group("old", Usual::default()).unwrap().write(Command::Deposit(1)).wait().unwrap();
     host.shutdown().wait().unwrap();
 
-    let host = Runtime::start(site.config(1).start_at_newest_version()).unwrap();
+    let host = Runtime::start(site.config(1)).unwrap();
     let version_of = |name| {
-        let group = host.group(name, ReportsVersion).unwrap();
+        let group = host.group(name, ReportsVersion::default()).unwrap();
         group.write(Command::Deposit(1)).wait().unwrap()
     };
     assert_eq!([version_of("old"), version_of("new")], [1, 2]);
@@ -50,16 +91,16 @@ fn only_a_new_named_group_starts_at_the_newest_version() {
 #[test]
 fn a_named_group_starts_at_the_newest_version_although_it_is_closed_before_its_first_election() {
     let site = Site::new(2);
-    let hosts = [1, 2].map(|id| Runtime::start(site.config(id).start_at_newest_version()).unwrap());
+    let hosts = [1, 2].map(|id| Runtime::start(site.config(id)).unwrap());
     hosts[0].all_groups().wait().unwrap();
 
     for host in [&hosts[0], &hosts[1], &hosts[0]] {
-        let alone = host.group("a", ReportsVersion).unwrap();
+        let alone = host.group("a", ReportsVersion::default()).unwrap();
         assert!(alone.read(()).timeout(3 * SHORT_TIMEOUT).wait().is_err());
         alone.shutdown().wait().unwrap();
     }
 
-    let replicas = hosts.each_ref().map(|host| host.group("a", ReportsVersion).unwrap());
+    let replicas = hosts.each_ref().map(|host| host.group("a", ReportsVersion::default()).unwrap());
     assert_eq!(replicas[0].write(Command::Deposit(1)).wait().unwrap(), 2);
 }
 

@@ -30,7 +30,7 @@ macro_rules! documents {
 
 macro_rules! failure_with {
     ($($type:ty),*) => {{
-        documents!($($type),*);
+        documents!($($type),*, const ENCODING: Encoding = Encoding::Postcard;);
         let simulation = Simulation::new(Documents::default);
         panic_of(|| simulation.commands_with(|_| 1.into()).queries_with(|_| 1.into()).check(0..1))
     }};
@@ -53,7 +53,7 @@ fn a_json_value_in_any_type_is_explained_for_postcard() {
 
 #[test]
 fn json_values_pass_with_cbor_and_a_failure_can_be_replayed() {
-    documents!(Value, Value, Value, Value, Value, const ENCODING: Encoding = Encoding::Cbor;);
+    documents!(Value, Value, Value, Value, Value);
     let document = |random: &mut raft_sim::Random| json!({"size": random.below(4), "tags": [null]});
     let simulation = Simulation::new(Documents::default).commands_with(document);
     let simulation = simulation.queries_with(document);
@@ -80,7 +80,7 @@ fn tagged_enums_and_flattened_hash_maps_pass_with_cbor() {
         }
     }
 
-    documents!(Event, Event, Event, Event, Event, const ENCODING: Encoding = Encoding::Cbor;);
+    documents!(Event, Event, Event, Event, Event);
     let simulation = Simulation::new(Documents::default).commands_with(|_| 1.into());
     simulation.queries_with(|_| 1.into()).check(0..1);
 }

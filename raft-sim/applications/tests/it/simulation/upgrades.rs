@@ -4,10 +4,13 @@ use raft_core::rsm::Encoding;
 
 use super::*;
 
-/// Defines the module of a release with a state machine `Bank`.
+/// Defines the module of a release with a state machine `Bank`, which uses postcard by default.
 macro_rules! release {
-    ($module:ident, $version:expr, { $($field:ident),* }, enum $variants:tt, $amount:expr
-        $(, $more:item)*) => {
+    ($module:ident, $($rest:tt)*) => {
+        release!(in Encoding::Postcard, $module, $($rest)*);
+    };
+    (in $encoding:expr, $module:ident, $version:expr, { $($field:ident),* }, enum $variants:tt,
+        $amount:expr $(, $more:item)*) => {
         mod $module {
             use super::*;
 
@@ -25,6 +28,7 @@ macro_rules! release {
                 type Query = Command;
                 type Answer = i64;
                 const VERSION: u32 = $version;
+                const ENCODING: Encoding = $encoding;
 
                 fn apply(&mut self, _: &Applying, command: Command) -> i64 {
                     self.balance = self.query(command);
@@ -98,15 +102,35 @@ fn an_appended_variant_with_needs_passes_as_a_command_and_as_a_query() {
 }
 
 #[test]
-fn renamed_fields_and_variants_pass() {
-    release!(second, 1, { balance, owed },
+fn renamed_fields_and_variants_need_a_version_and_an_alias() {
+    release!(second, 2, { balance, debt },
         enum { Pay(i64), Move { from: i64, into: i64 } },
         |command| match command {
             Pay(amount) => amount,
             Move { from, into } => into - from,
         }
     );
-    upgrade!(first => second, |amount| [Pay(amount), Move { from: 1, into: amount }])();
+    let upgrade = upgrade!(first => second, |amount| [Pay(amount), Move { from: 1, into: amount }]);
+    assert_advice(upgrade, &["without `#[serde(alias)]`"], "from_older");
+
+    release!(same_version, 1, { balance, debt },
+        enum { #[serde(alias = "Add")] Pay(i64), Move { from: i64, to: i64 } },
+        |command| match command {
+            Pay(amount) => amount,
+            Move { from, to } => to - from,
+        }
+    );
+    let upgrade = upgrade!(first => same_version, |amount| [Pay(amount)]);
+    assert_advice(upgrade, &["is new", "Raise `Machine::VERSION`"], "from_older");
+
+    release!(aliased, 2, { balance, debt },
+        enum { #[serde(alias = "Add")] Pay(i64), Move { from: i64, #[serde(alias = "to")] into: i64 } },
+        |command| match command {
+            Pay(amount) => amount,
+            Move { from, into } => into - from,
+        }
+    );
+    upgrade!(first => aliased, |amount| [Pay(amount), Move { from: 1, into: amount }])();
 }
 
 #[test]
@@ -139,7 +163,13 @@ fn a_needs_that_returns_the_previous_version_is_found() {
 
 #[test]
 fn a_changed_state_needs_a_version_and_from_older() {
-    release!(same_version, 1, { balance, debt, fees }, enum { Add(i64) }, |Add(amount)| amount);
+    release!(same_version, 1, { balance, debt, fees },
+        enum { Add(i64), Move { from: i64, to: i64 } },
+        |command| match command {
+            Add(amount) => amount,
+            Move { from, to } => to - from,
+        }
+    );
     let parts = ["its version has not", "`Machine::from_older`"];
     assert_advice(upgrade!(first => same_version, |n| [Add(n)]), &parts, "needs");
 
@@ -203,24 +233,20 @@ fn a_changed_variant_that_is_never_generated_is_found_by_its_shape() {
 
 #[test]
 fn the_move_to_cbor_needs_a_version() {
-    release!(moved, 2, { balance, debt }, enum { Add(i64) }, |Add(amount)| amount,
-        const ENCODING: Encoding = Encoding::CborSince(2););
+    release!(in Encoding::CborSince(2), moved, 2, { balance, debt }, enum { Add(i64) }, |Add(amount)| amount);
     upgrade!(first => moved, |n| [Add(n)])();
 
-    release!(switched, 2, { balance, debt }, enum { Add(i64) }, |Add(amount)| amount,
-        const ENCODING: Encoding = Encoding::Cbor;);
+    release!(in Encoding::Cbor, switched, 2, { balance, debt }, enum { Add(i64) }, |Add(amount)| amount);
     assert_advice(upgrade!(first => switched, |n| [Add(n)]), &["`Encoding::CborSince`"], "needs");
 }
 
 #[test]
 fn a_field_that_is_added_in_cbor_needs_a_default_and_a_version() {
-    release!(old, 1, { balance }, enum { Pay { amount: i64 } }, |Pay { amount }| amount,
-        const ENCODING: Encoding = Encoding::Cbor;);
+    release!(in Encoding::Auto, old, 1, { balance }, enum { Pay { amount: i64 } }, |Pay { amount }| amount);
     macro_rules! tipping {
         ($module:ident, $tip:ty, $needs:expr) => {
-            release!($module, 2, { balance }, enum { Pay { amount: i64, tip: $tip } },
+            release!(in Encoding::Auto, $module, 2, { balance }, enum { Pay { amount: i64, tip: $tip } },
                 |Pay { amount, tip }| amount + Option::<i64>::from(tip).unwrap_or(0),
-                const ENCODING: Encoding = Encoding::Cbor;,
                 fn needs(Command::Pay { tip, .. }: &Command) -> u32 {
                     if Option::<i64>::from(*tip).is_some() { $needs } else { 1 }
                 }

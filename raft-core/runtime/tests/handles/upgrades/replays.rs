@@ -1,0 +1,115 @@
+//! A server does not serve other values than its version has recorded.
+
+use std::collections::HashMap;
+
+use raft_runtime::{Applying, Machine, Runtime};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{Command, Site, Usual, amount, assert_error, await_local_balance, take_snapshot};
+use crate::cluster::LONG_TIMEOUT;
+
+const DIFFERS: &str = "differs from the one that version 1 has recorded, in `balance`.";
+
+release!(ChargesAFee { balance, limit }, Command, |command| amount(command) - 1;);
+release!(AdmitsTheFee { balance, limit }, Command, |command| amount(command) - 1;
+    const VERSION: u32 = 2;
+);
+
+#[test]
+fn a_server_whose_replay_reaches_other_values_stops_and_keeps_its_data() {
+    let site = Site::new(1);
+    let server = site.start::<Usual>(1).unwrap();
+    for _ in 0..20 {
+        server.write(Command::Deposit(100)).wait().unwrap();
+    }
+    server.shutdown().wait().unwrap();
+
+    for _ in 0..2 {
+        let config = site.config(1).options(|options| {
+            options.snapshot_entries = 2;
+            options.apply_inflight_entries_max = 1;
+        });
+        let server = raft_runtime::start(config, ChargesAFee::default()).unwrap();
+        assert!(server.read(()).wait().is_err());
+        assert_error(server.stopped().timeout(LONG_TIMEOUT).wait(), DIFFERS);
+    }
+
+    let server = site.start::<Usual>(1).unwrap();
+    assert_eq!(server.read(()).wait().unwrap(), 2_000);
+    server.shutdown().wait().unwrap();
+    assert_eq!(site.start::<AdmitsTheFee>(1).unwrap().read(()).wait().unwrap(), 1_980);
+}
+
+#[tokio::test]
+async fn a_named_replica_is_compared_with_its_state_before_a_restart_of_its_host() {
+    let site = Site::new(1);
+    let host = Runtime::start(site.config(1)).unwrap();
+    let group = host.group("a", Usual::default()).unwrap();
+    group.write(Command::Deposit(5)).await.unwrap();
+    await_local_balance(&group, 5).await;
+    host.shutdown().await.unwrap();
+
+    let host = Runtime::start(site.config(1)).unwrap();
+    let group = host.group("a", ChargesAFee::default()).unwrap();
+    assert_error(group.stopped().timeout(LONG_TIMEOUT).await, DIFFERS);
+}
+
+/// Defines an account whose stored balance is read through the function `$read`.
+macro_rules! account {
+    ($name:ident, $read:literal) => {
+        #[derive(Default, Serialize, Deserialize)]
+        struct $name {
+            #[serde(deserialize_with = $read)]
+            balance: i64,
+            #[serde(serialize_with = "write_as_list", deserialize_with = "read_from_list")]
+            deposits: HashMap<i64, u64>,
+        }
+
+        impl Machine for $name {
+            type Command = i64;
+            type Reply = ();
+            type Query = ();
+            type Answer = i64;
+
+            fn apply(&mut self, _: &Applying, cents: i64) {
+                self.balance += cents;
+                *self.deposits.entry(cents).or_default() += 1;
+            }
+
+            fn query(&self, (): ()) -> i64 {
+                self.balance
+            }
+        }
+    };
+}
+
+account!(Exact, "i64::deserialize");
+account!(Rounding, "round");
+
+fn round<'de, D: Deserializer<'de>>(from: D) -> Result<i64, D::Error> {
+    i64::deserialize(from).map(|cents| cents / 100 * 100)
+}
+
+fn write_as_list<S: Serializer>(map: &HashMap<i64, u64>, to: S) -> Result<S::Ok, S::Error> {
+    Vec::from_iter(map).serialize(to)
+}
+
+fn read_from_list<'de, D: Deserializer<'de>>(from: D) -> Result<HashMap<i64, u64>, D::Error> {
+    Vec::deserialize(from).map(HashMap::from_iter)
+}
+
+#[test]
+fn other_values_in_a_snapshot_are_a_difference_but_the_order_of_a_hash_table_is_not() {
+    let site = Site::new(1);
+    for round in 1..=3 {
+        let server = site.start::<Exact>(1).unwrap();
+        (1..=10).for_each(|cents| server.write(cents).wait().unwrap());
+        take_snapshot(&server);
+        server.write(0).wait().unwrap();
+
+        assert_eq!(server.read(()).wait().unwrap(), 55 * round);
+        server.shutdown().wait().unwrap();
+    }
+
+    assert_error(site.start::<Rounding>(1), DIFFERS);
+}
