@@ -89,7 +89,7 @@ pub(in crate::engine) fn reset<F: Format>(machine: &mut F, initial: Bytes) -> Re
 mod tests {
     use std::cell::Cell;
 
-    use raft_core::rsm::{Applying, Machine, Serde};
+    use raft_core::rsm::{Applying, Encoding, Machine, Serde};
     use serde::{Deserialize, Serialize, Serializer, ser::Error};
 
     use super::*;
@@ -113,6 +113,7 @@ mod tests {
         type Reply = ();
         type Query = ();
         type Answer = ();
+        const ENCODING: Encoding = Encoding::Postcard;
 
         fn apply(&mut self, _: &Applying, (): ()) {}
 
@@ -122,7 +123,7 @@ mod tests {
     #[test]
     fn the_initial_state_is_captured_despite_a_temporary_failure() {
         let capture = |failures| capture_initial(&Serde(Flaky { failures: Cell::new(failures) }));
-        assert!(capture(1).is_some());
+        assert_eq!(capture(1).as_deref(), Some(&[0][..]));
         assert_eq!(capture(u8::MAX), None);
     }
 }
