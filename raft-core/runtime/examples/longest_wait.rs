@@ -124,6 +124,6 @@ fn measure(
         worker.join().map_err(|_| "the work has panicked")?
     })?;
 
-    println!("{name}: took {:.1?}, the longest write {longest:.0?}", began.elapsed());
+    println!("{name}: took {:.1?}, the longest write {longest:.2?}", began.elapsed());
     Ok(())
 }
